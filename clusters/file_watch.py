@@ -9,14 +9,16 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from watchdog.events import (
     DirCreatedEvent,
     DirDeletedEvent,
+    DirModifiedEvent,
     DirMovedEvent,
     FileCreatedEvent,
     FileDeletedEvent,
@@ -42,6 +44,9 @@ _EVENTS: list[type[FileSystemEvent]] = [
 """What the system is asked for: not what readers cause, since we are one.  The last lets all pass
 that comes nevertheless, changed rights above all."""
 
+Counts = Callable[[Path], bool]
+"""Whether a file is, by its name, one that is read."""
+
 
 @dataclass(frozen=True, slots=True)
 class Moves:
@@ -56,7 +61,10 @@ class Moves:
 class FileWatch(FileSystemEventHandler):
     """Some folders, watched by a thread; made by :func:`watching`."""
 
-    def __init__(self, folders: tuple[Path, ...], clock: Clock, *, recursive: bool) -> None:
+    def __init__(
+        self, folders: tuple[Path, ...], clock: Clock, counts: Counts, *, recursive: bool
+    ) -> None:
+        self._counts = counts
         self._folders = folders
         self._clock = clock
         self._recursive = recursive
@@ -107,24 +115,34 @@ class FileWatch(FileSystemEventHandler):
 
     def on_any_event(self, event: FileSystemEvent) -> None:
         """See :class:`FileSystemEventHandler`; called in the thread that watches."""
-        with contextlib.suppress(RuntimeError):  # The loop may have ended.
-            self._loop.call_soon_threadsafe(self._note, event)
-
-    def _note(self, event: FileSystemEvent) -> None:
-        gone = Path(os.fsdecode(event.src_path))
-        hidden = not event.is_directory and gone.name.startswith(".")
-        if isinstance(event, FileMovedEvent):
-            self._placed.add(Path(os.fsdecode(event.dest_path)))
-        elif hidden:
+        if isinstance(event, DirModifiedEvent):
+            return  # comes with every other event; a folder's own rights count at the next look
+        more = event.is_directory or self._counts(Path(os.fsdecode(event.src_path)))
+        if not more and isinstance(event, FileCreatedEvent | FileModifiedEvent):
             return  # somebody writes what will be renamed into place
-        self._more |= not hidden
+        placed = Path(os.fsdecode(event.dest_path)) if isinstance(event, FileMovedEvent) else None
+        # What is not read itself may be a link that leads to what is, as in a mounted ConfigMap.
+        more = more or placed is None or not self._counts(placed)
+        with contextlib.suppress(RuntimeError):  # The loop may have ended.
+            self._loop.call_soon_threadsafe(partial(self._note, placed, more=more))
+
+    def _note(self, placed: Path | None, *, more: bool) -> None:
+        if placed is not None:
+            self._placed.add(placed)
+        self._more |= more
         self._moved.set()
 
 
+def _not_hidden(path: Path) -> bool:
+    return not path.name.startswith(".")
+
+
 @contextmanager
-def watching(*folders: Path, clock: Clock, recursive: bool = False) -> Iterator[FileWatch]:
+def watching(
+    *folders: Path, clock: Clock, counts: Counts = _not_hidden, recursive: bool = False
+) -> Iterator[FileWatch]:
     """Watch ``folders`` as long as this, whether they are there or not."""
-    watch = FileWatch(folders, clock, recursive=recursive)
+    watch = FileWatch(folders, clock, counts, recursive=recursive)
     watch.follow()
     try:
         yield watch

@@ -1,7 +1,7 @@
 """A folder of manifests, kept in a :class:`~clusters.reading.catalog.ServiceCatalog`.
 
-Whatever moves makes everything be looked at.  A file that was renamed into place counts at once, as
-it is complete; what else looks otherwise counts once it was quiet for a tenth of a second: a file
+A file that was renamed into place counts at once, as it is complete.  Whatever else moves makes
+everything be looked at, and a change counts once it was quiet for a tenth of a second: a file
 that was written or deleted, with its folder or alone.  One that does not parse, or has a slip for
 which an API server would refuse it, keeps its last good content and is counted, so a half-written
 file never removes anything.  What cannot be looked at (rights, I/O, the whole folder not there, or
@@ -30,6 +30,7 @@ from clusters.folder.manifest_file import (
     ManifestFile,
     Outcome,
     Signature,
+    counts,
     read_manifests,
 )
 from clusters.folder.walk import Walk, in_several, look_at, walk_below
@@ -42,6 +43,8 @@ _log = structlog.get_logger()
 QUIET_SECONDS = 0.1
 """How long a file must look the same to count."""
 
+_FEW = 8
+"""Files that take less to look at than to hand to a thread."""
 _MOST = 20
 """Problems that are told at once."""
 
@@ -136,7 +139,7 @@ class Folder:
 
     async def follow(self) -> None:
         """Follow the folder until cancelled; waits for it while it is missing."""
-        with watching(self.root, clock=self._clock, recursive=True) as watch:
+        with watching(self.root, clock=self._clock, counts=counts, recursive=True) as watch:
             moves, due = Moves(frozenset(), more=True), 0.0
             while True:
                 now = self._clock.monotonic()
@@ -193,17 +196,23 @@ class Folder:
             f"write {self.uid} into {self.root / UID_FILE})"
         )
 
+    async def _find(self, placed: frozenset[Path], *, whole: bool) -> Walk:
+        """What the ``whole`` folder looks like, or only what was ``placed``."""
+        if whole:
+            walk = await asyncio.to_thread(self._walk)
+            self._unreadable = walk.unreadable
+            return walk
+        if len(placed) > _FEW:
+            return await asyncio.to_thread(look_at, placed, self.root)
+        return look_at(placed, self.root)
+
     async def _look(self, placed: frozenset[Path], *, whole: bool) -> bool:
         """Take in what was ``placed`` complete and, of the ``whole`` folder, what was quiet.
 
         Returns whether nothing else has changed.
         """
         async with self._lock:
-            if whole:
-                walk = await asyncio.to_thread(self._walk)
-                self._unreadable = walk.unreadable
-            else:
-                walk = await asyncio.to_thread(look_at, placed, self.root)
+            walk = await self._find(placed, whole=whole)
             now, settled = self._clock.monotonic(), True
             gone: list[Path] = []
             for path in sorted({*self._files, *walk.found} if whole else walk.found):
