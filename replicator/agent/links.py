@@ -247,8 +247,7 @@ class Links:
             while frames := self._replica.pull(number):
                 cluster, ended = running.link.identity.cluster, self._clock.monotonic()
                 rest = self.shares.took(cluster, began, ended)
-                for frame in frames:
-                    await running.link.send(frame)
+                await running.link.send(*frames)
                 await self._clock.sleep(rest)
                 began = self._clock.monotonic()
             if running.closing is not None:

@@ -108,11 +108,11 @@ class Link(Protocol):
         """Why the peer's certificate counts no more at this wall clock; None while it does."""
         ...
 
-    async def send(self, frame: bytes) -> None:
-        """Send one frame; returns when the link can take more (less than ``HIGH_WATER`` waits).
+    async def send(self, *frames: bytes) -> None:
+        """Send frames; returns when the link can take more (less than ``HIGH_WATER`` waits).
 
         Raises :class:`LinkClosed`; :class:`ValueError` for a frame above the limit, with nothing
-        sent.  A peer that takes nothing for ten seconds loses the link.
+        of it sent.  A peer that takes nothing for ten seconds loses the link.
         """
         ...
 

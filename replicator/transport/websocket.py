@@ -16,7 +16,7 @@ import socket
 import ssl
 import struct
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from datetime import datetime
 
@@ -160,8 +160,27 @@ class WebSocketLink:
             return "certificate_expired"
         return self._peer.doubt()
 
-    async def send(self, frame: bytes) -> None:
+    async def send(self, *frames: bytes) -> None:
         """See :class:`~replicator.transport.base.Link`."""
+        with self._corked() if len(frames) > 1 else nullcontext():
+            for frame in frames:
+                await self._send(frame)
+
+    @contextmanager
+    def _corked(self) -> Iterator[None]:
+        """What is written inside shares packets, and wakes the peer once."""
+        self._cork(1)
+        try:
+            yield
+        finally:
+            self._cork(0)
+
+    def _cork(self, on: int) -> None:
+        if self._socket is not None:
+            with suppress(OSError):  # of a connection that is over
+                self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, on)
+
+    async def _send(self, frame: bytes) -> None:
         if len(frame) > self._max_frame:
             message = f"a frame of {len(frame)} bytes is above the limit of {self._max_frame}"
             raise ValueError(message)

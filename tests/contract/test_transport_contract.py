@@ -327,3 +327,10 @@ async def test_the_owner_has_the_last_word_on_who_is_let_in(stage: Stage) -> Non
     assert "fjord was forgotten" in error.message
     await stage.dial(listener, by="tundra")
     assert asked == [identity("fjord"), identity("tundra")]
+
+
+async def test_frames_that_are_sent_together_arrive_one_by_one_in_order(stage: Stage) -> None:
+    ours, theirs = await stage.ends()
+    await ours.send(b"heads", b"beat")
+    await ours.send(b"delta")
+    assert [await theirs.receive() for _ in range(3)] == [b"heads", b"beat", b"delta"]

@@ -88,8 +88,12 @@ class MemoryLink:
         over = self.expires_ns is not None and wall_ns > self.expires_ns
         return "certificate_expired" if over else None
 
-    async def send(self, frame: bytes) -> None:
+    async def send(self, *frames: bytes) -> None:
         """See :class:`~replicator.transport.base.Link`."""
+        for frame in frames:
+            await self._send(frame)
+
+    async def _send(self, frame: bytes) -> None:
         if len(frame) > self._max_frame:
             message = f"a frame of {len(frame)} bytes is above the limit of {self._max_frame}"
             raise ValueError(message)

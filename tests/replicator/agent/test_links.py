@@ -45,7 +45,7 @@ class Silent:
     def distrust(self, wall_ns: int) -> None:
         """Its certificate never ends."""
 
-    async def send(self, frame: bytes) -> None:
+    async def send(self, *frames: bytes) -> None:
         """Say nothing to anybody."""
 
     async def receive(self) -> bytes:
