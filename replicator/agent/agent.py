@@ -28,14 +28,13 @@ from replicator.ops.watch import Feed
 from replicator.origins.decisions import Decision
 from replicator.replication.agreement import Agreement
 from replicator.replication.effects import Changed, Drop, Effect, Notice, Remember, Spoken, Store
-from replicator.replication.loop import Loop
+from replicator.replication.loop import TICK_SECONDS, Loop
 from replicator.replication.receiving import PendingChanges
 from replicator.replication.replica import Replica
 from replicator.replication.startup import Start
 from replicator.transport.credentials import Credentials
 from replicator.transport.limits import Seldom
 
-_TICK_SECONDS = 0.1
 _WHO = ("peer", "origin", "source")
 """Fields of a notice that say which clusters caused it."""
 _log = structlog.get_logger()
@@ -97,7 +96,7 @@ class Agent:
         return self._local.exporter.synced.is_set() and self.leads
 
     async def tick(self) -> None:
-        """Do what is due, ten times a second, for ever."""
+        """Do what is due, tick by tick, for ever."""
         while True:
             now = self._clock.monotonic()
             self._loop.tick(now, self._clock.wall_ns())
@@ -108,8 +107,8 @@ class Agent:
             self.agreement.tick(now)
             self.links.review(self._expected(), settled=self._loop.may_publish)
             self.links.load.note(now, process_seconds(), self._local.waiting)
-            await self._clock.sleep(_TICK_SECONDS)
-            lag = self._clock.monotonic() - now - _TICK_SECONDS
+            await self._clock.sleep(TICK_SECONDS)
+            lag = self._clock.monotonic() - now - TICK_SECONDS
             self._metrics.set("event_loop_lag_seconds", max(0.0, lag))
 
     def use(self, credentials: Credentials) -> None:

@@ -17,7 +17,7 @@ from enum import Enum, auto
 STATIC_SECONDS = 10.0
 """How long after the start stored clusters are waited for."""
 _STOPPED_SECONDS = 2.0
-"""Who looks ten times a second, and did not for so long, was stopped."""
+"""Who looks several times a second, and did not for so long, was stopped."""
 
 
 class Standing(Enum):
@@ -47,7 +47,7 @@ class Silence:
         self._records = {cluster: _Record() for cluster in stored}
 
     def look(self, now: float) -> None:
-        """We are running; to be called ten times a second."""
+        """We are running; to be called several times a second."""
         if now - self._looked_at > _STOPPED_SECONDS:
             self._start = now
         self._looked_at = now

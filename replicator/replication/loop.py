@@ -30,6 +30,8 @@ from replicator.replication.startup import (
     may_publish,
 )
 
+TICK_SECONDS = 0.25
+"""No change waits for a tick; most of what an agent at rest costs is its ticks."""
 _WINDOW_SECONDS = 0.010
 _WINDOW_PER_CLUSTER_SECONDS = 0.001
 
@@ -82,7 +84,7 @@ class Loop:
         self._begun = begun
 
     def tick(self, now: float, wall_ns: int) -> None:
-        """Do what is due; to be called ten times a second."""
+        """Do what is due; to be called every :data:`TICK_SECONDS`."""
         self.perform(self.replica.tick(now, wall_ns))
         announcements = self.replica.announcements
         if self.may_publish and announcements.relaying:

@@ -14,6 +14,7 @@ from dataclasses import asdict, dataclass, fields, replace
 from typing import Any, NamedTuple
 
 from replicator.errors import InputError
+from replicator.replication.loop import TICK_SECONDS
 
 CHANGE = "change"
 """``region`` states service ``other``: the bits of ``amount`` are its endpoints and readiness."""
@@ -109,7 +110,7 @@ class Plan:
     services: int = 20
     """Services of the churn, with ``endpoints`` each."""
     endpoints: int = 10
-    tick: float = 0.1
+    tick: float = TICK_SECONDS
     """Seconds between two looks at what is due."""
     chunk: int = 128 * 1024
     """Bytes of a chunk, about."""
@@ -307,7 +308,6 @@ def make_plan(seed: int, shape: Shape) -> Plan:
         regions=dice.names,
         seconds=shape.seconds,
         churn=0.0 if small else shape.churn,
-        tick=0.25 if small else 0.1,
         chunk=chunk,
         delay=delay,
         jitter=jitter,

@@ -199,7 +199,7 @@ class Process:
     # ---- time ----------------------------------------------------------------------------------
 
     def tick(self, now: float) -> None:
-        """What the agent looks after ten times a second."""
+        """What the agent looks after at each tick."""
         self.loop.tick(self.site.monotonic(now), self.wall_ns(now))
         while self.replica.receiving.pending_changes.has_more:
             self.loop.perform(self.replica.receiving.pending_changes.more())
