@@ -30,8 +30,8 @@ from clusters.model import Endpoint, Port, ServiceKey
 from crdt import Head, OriginSet, Version
 from crdt.entries import ADD, NIL, REMOVE
 from replicator.agent.journal import Journal
+from replicator.agent.memory import COLLECT_AFTER
 from replicator.agent.recorder import Recorder
-from replicator.cli.agent import COLLECT_AFTER
 from replicator.origins.elements import endpoint_element, endpoint_value
 from replicator.origins.quota import Quota
 from replicator.origins.remote_origin import Outcome, RemoteOrigin

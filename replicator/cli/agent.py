@@ -17,6 +17,7 @@ from typing import Annotated
 import typer
 
 from clusters.clock import Clock, SystemClock
+from replicator.agent.memory import COLLECT_AFTER, import_without, keep_trimmed
 from replicator.cli.output import (
     DEFAULT_ADDRESS,
     AgentOption,
@@ -31,11 +32,6 @@ from replicator.config.loading import schema
 from replicator.errors import ConfigError, PkiError
 from replicator.protocol.identity import PeerIdentity
 from replicator.transport.certificate_check import Report, check, check_bundle, rfc3339
-
-COLLECT_AFTER = (10_000, 100, 50)
-"""Allocations between passes of the cyclic collector: an agent holds hundreds of thousands of
-small objects without cycles, and walking them took a seventh of its time under load.  The young
-ones are looked at often, since asyncio leaves a cycle of a dozen behind for each connection."""
 
 
 def agent(
@@ -53,6 +49,7 @@ def run_agent(config: Path, clock: Clock) -> None:
 
 
 def _log_to_stderr() -> None:
+    import_without("structlog", "rich")  # 3 MiB for colours, which lines of JSON do not have
     import structlog  # noqa: PLC0415 - as in _run
 
     structlog.configure(
@@ -99,6 +96,7 @@ async def _run(path: Path, clock: Clock) -> None:
     rng = random.Random(secrets.randbits(64))  # noqa: S311 - jitter, and an instance id
     stop = asyncio.Event()
     stop_on_signals(stop)
+    keep_trimmed()
 
     def listen(admit: Admit) -> Listener:
         gc.freeze()  # what was restored and imported stays: not to be walked at each full pass

@@ -21,6 +21,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
+from bench.members import status_of
 from clusters.clock import Clock, SystemClock
 from replicator.cli.chaos.faults import Victims
 from replicator.cli.chaos.page import page
@@ -50,7 +51,6 @@ _ANYWHERE: dict[Kind, str | None] = {
 _ENDING = (Kind.KILL, Kind.STATE_LOST)
 _SERIES = {
     "process_start_time_seconds": "process",
-    "process_resident_memory_bytes": "memory",
     "process_open_fds": "descriptors",
     "replicator_tasks": "tasks",
 }
@@ -91,7 +91,7 @@ class Measured(Victims):
         began = self.clock.monotonic()
         while True:
             for region, samples in self.samples.items():
-                with contextlib.suppress(OSError):
+                with contextlib.suppress(OSError, KeyError):  # it was killed just now
                     at = self.clock.monotonic() - began
                     samples.append(await asyncio.to_thread(self._sample, region, at))
             await self.clock.sleep(_SAMPLE_SECONDS)
@@ -101,7 +101,9 @@ class Measured(Victims):
         with urllib.request.urlopen(address, timeout=_PATIENCE_SECONDS) as answer:
             series = dict(line.rsplit(" ", 1) for line in answer.read().decode().splitlines())
         used = {name: float(series[key]) for key, name in _SERIES.items()}
-        used["memory"] /= _MEGA
+        # Not the pages of libraries: the kernel drops and reads them as it likes, 2 MB at a time.
+        kibibytes = status_of(Path(f"/proc/{self.pid(region)}"))
+        used["memory"] = (kibibytes["RssAnon"] + kibibytes["VmSwap"]) * 1024 / _MEGA
         files = (self.home(region) / "state").rglob("*")
         used["journal"] = sum(path.stat().st_size for path in files) / _MEGA
         return Sample(at, used.pop("process"), used)

@@ -1,0 +1,54 @@
+"""What an agent does about the memory of its process, each in a process of its own."""
+
+from __future__ import annotations
+
+import platform
+import subprocess
+import sys
+
+import pytest
+
+HOLES = """
+import asyncio, pathlib
+from replicator.agent.memory import TRIM_SECONDS, keep_trimmed
+
+def pages():
+    return int(pathlib.Path("/proc/self/statm").read_text().split()[1])
+
+async def main():
+    loop, now = asyncio.get_running_loop(), 0.0
+    loop.time = lambda: now
+    keep_trimmed()
+    for _ in range(2):
+        before = pages()
+        kept = [b"x" * 50_000 + bytes(size % 2) for size in range(400)][19::20]
+        grown, now = pages() - before, now + TRIM_SECONDS + 1
+        for _ in range(3):
+            await asyncio.sleep(0)
+        print((pages() - before) / grown)
+
+asyncio.run(main())
+"""
+WITHOUT = """
+import sys
+from replicator.agent.memory import import_without
+
+import_without("structlog", "rich")
+print("structlog" in sys.modules, any(name.startswith("rich") for name in sys.modules))
+import rich
+import_without("structlog", "rich")
+print(sys.modules["rich"] is rich)
+"""
+
+
+def printed(program: str) -> list[str]:
+    return subprocess.check_output([sys.executable, "-c", program], text=True).split()
+
+
+@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="only glibc has to be asked")
+def test_holes_in_the_heap_are_given_back_again_and_again() -> None:
+    assert [float(left) < 0.25 for left in printed(HOLES)] == [True, True]
+
+
+def test_a_library_that_was_left_out_is_there_for_whoever_asks_later() -> None:
+    assert printed(WITHOUT) == ["True", "False", "True"]
