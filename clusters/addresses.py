@@ -116,7 +116,8 @@ def _read_v4(address: str) -> tuple[str, str]:
     fault = _quad_fault(address)
     if fault:
         return ("family_mismatch" if _is_v6(address) else fault), ""
-    return _purpose_v4(numeric_key(address)[1]), address
+    special = address.partition(".")[0] in _SPECIAL_OCTETS
+    return _purpose_v4(numeric_key(address)[1]) if special else "", address
 
 
 def _is_v6(address: str) -> bool:
@@ -160,6 +161,12 @@ def _table(rows: Iterable[tuple[str, str]]) -> tuple[tuple[int, int, str], ...]:
 
 
 _TABLE_V4, _TABLE_V6 = _table(_SPECIAL_V4), _table(_SPECIAL_V6)
+_SPECIAL_OCTETS = frozenset(
+    str(octet)
+    for network in (ip_network(text) for text, _ in _SPECIAL_V4)
+    for octet in range(network[0].packed[0], network[-1].packed[0] + 1)
+)
+"""What the special networks begin with: no other address has to be looked up."""
 
 
 def _purpose_v4(number: int) -> str:
@@ -216,7 +223,7 @@ class Allowed:
 
     def offers_in(self, namespace: str) -> bool:
         """Whether the cluster may offer services in ``namespace``."""
-        return not any(fnmatchcase(namespace, pattern) for pattern in self.closed)
+        return not self.closed or not any(fnmatchcase(namespace, one) for one in self.closed)
 
 
 class AllowLists:

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import cached_property
 from operator import attrgetter
-from typing import Any
+from typing import Any, NamedTuple
 
 from clusters.moved import moved
 
@@ -26,9 +26,8 @@ MANAGED_BY = "crdt-replicator"
 """Value of ``endpointslice.kubernetes.io/managed-by`` on every slice we write."""
 
 
-@dataclass(frozen=True, slots=True, order=True)
-class ServiceKey:
-    """A service within one cluster."""
+class ServiceKey(NamedTuple):
+    """A service within one cluster; a tuple, since everything is looked up and sorted by it."""
 
     namespace: str
     name: str

@@ -11,7 +11,7 @@ Source: MessagePack specification (github.com/msgpack/msgpack/blob/master/spec.m
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 
 from crdt.errors import CanonicalError
 
@@ -104,11 +104,6 @@ def _pack(value: object, depth: int) -> bytes:
         return _pack_list(value, depth - 1)
     message = f"{type(value).__name__} has no canonical form"
     raise CanonicalError(message)
-
-
-def pack_items(items: Sequence[bytes]) -> bytes:
-    """Canonical bytes of the list of values whose canonical bytes are ``items``."""
-    return _head(len(items), _SHORT_LISTS, _LISTS) + b"".join(items)
 
 
 def pack(value: object) -> bytes:

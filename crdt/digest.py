@@ -100,29 +100,21 @@ def _digest(node: _Node) -> bytes:
     return blake2b(b"\x01" + node.digests, digest_size=ROOT_SIZE).digest()
 
 
-def _found(records: bytes, start: bytes) -> int:
-    """Where in a leaf the first record is that begins with ``start``; -1 when none does."""
-    found = records.find(start)
-    while found > 0 and found % RECORD_SIZE:
-        found = records.find(start, found + 1)
-    return found
-
-
-def _place(records: bytes, key: bytes) -> int:
-    """Where in a leaf the first record of ``key`` is, or belongs."""
-    found = _found(records, key)
-    if found >= 0:
-        return found
-    places = range(0, len(records), RECORD_SIZE)
-    index = bisect_left(places, key, key=lambda at: records[at : at + KEY_SIZE])
-    return index * RECORD_SIZE
+def _place(records: bytes, key: bytes, depth: int) -> int:
+    """Where in a leaf at this depth the first record of ``key`` is, or belongs."""
+    # The bytes before this one are the same in all of its records, so this column is in order.
+    column = min(depth >> 1, KEY_SIZE - 1)
+    at = bisect_left(records[column::RECORD_SIZE], key[column]) * RECORD_SIZE
+    while b"" < records[at : at + KEY_SIZE] < key:
+        at += RECORD_SIZE
+    return at
 
 
 def _rewritten(
-    records: bytes, key: bytes, old: Callable[[], bytes] | None, new: bytes | None
+    records: bytes, depth: int, key: bytes, old: Callable[[], bytes] | None, new: bytes | None
 ) -> bytes:
     """A leaf's records after a replacement."""
-    start = _place(records, key)
+    start = _place(records, key, depth)
     known = records.startswith(key, start)
     end = start + RECORD_SIZE if known else start
     if known and (old is None or records.startswith(key, end)):
@@ -205,7 +197,7 @@ class MerkleDigest:
             path.append((node, at))
             node = node.children[at]
             shift -= 4
-        grown = _grown(_rewritten(node, key, old, new), len(path), owner)
+        grown = _grown(_rewritten(node, len(path), key, old, new), len(path), owner)
         growth = (new is not None) - (old is not None)
         for branch, at in path:
             branch.dirty.add(at)  # rule root
@@ -224,16 +216,14 @@ class MerkleDigest:
         return copy
 
     def _attach(self, path: list[tuple[_Branch, int]], node: _Node) -> None:
-        """Put ``node`` at the end of ``path``; the topmost branch now too small becomes a leaf."""
-        if path:
-            branch, at = path[-1]
+        """Put ``node`` at the end of ``path``; branches that are too small now become a leaf."""
+        while path:
+            branch, at = path.pop()
             branch.children[at] = node
-        else:
-            self._root = node
-        for depth, (branch, _) in enumerate(path):
-            if branch.count <= LEAF_RECORDS:
-                self._attach(path[:depth], _gathered(branch))
+            if branch.count > LEAF_RECORDS:
                 return
+            node = _gathered(branch)
+        self._root = node
 
     def root(self) -> bytes:
         """:data:`ROOT_SIZE` bytes that are equal exactly for equal sets."""

@@ -38,12 +38,8 @@ class Change(NamedTuple):
     stamp: int
 
 
-class Received(NamedTuple):
-    """An entry that a chunk brought, and what had been staged of its element before."""
-
-    entry: Entry
-    stored: Stored
-    former: Stored | None
+Received = tuple[Entry, Stored, Stored | None]
+"""An entry that a chunk brought, as it is kept, and what had been staged of its element before."""
 
 
 @dataclass(slots=True)
@@ -180,7 +176,7 @@ class Staging:
             known = staged.get(element)
             if known is None or stamp_of(known) < stamp:
                 staged[element] = stored = stored_of(stamp, op, value)
-                waiting.append(Received(entry, stored, known))
+                waiting.append((entry, stored, known))
         self.position = max(self.position, to)
 
     def spend(self) -> None:

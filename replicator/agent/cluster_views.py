@@ -24,7 +24,7 @@ from replicator.ops import documents as d
 from replicator.ops.items import item_of
 from replicator.ops.snapshot import OriginSnapshot, build
 from replicator.ops.views import Selection
-from replicator.origins.elements import address_of, place_of
+from replicator.origins.elements import place_of
 from replicator.origins.own_origin import OwnOrigin
 from replicator.origins.remote_origin import RemoteOrigin
 from replicator.origins.schema import ENDPOINT
@@ -245,7 +245,7 @@ def _shown(key: ServiceKey, rows: Iterable[_Row]) -> list[d.EndpointItem]:
 
 def _change(cluster: str, element: bytes, stamp: int, op: int) -> d.StatedChange | None:
     """One entry for people; None for what is neither an endpoint nor an export."""
-    kind, key = place_of(element)
+    kind, key, address = place_of(element)
     if key is None:
         return None
     return {
@@ -254,7 +254,7 @@ def _change(cluster: str, element: bytes, stamp: int, op: int) -> d.StatedChange
         "kind": "endpoint" if kind == ENDPOINT else "export",
         "namespace": key.namespace,
         "service": key.name,
-        "address": address_of(element) if kind == ENDPOINT else None,
+        "address": address if kind == ENDPOINT else None,
     }
 
 

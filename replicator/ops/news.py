@@ -12,7 +12,6 @@ import asyncio
 import re
 from collections import deque
 from collections.abc import Callable, Iterable
-from itertools import islice
 from typing import Any, Generic, TypeVar
 
 from replicator.errors import LaggedError
@@ -66,7 +65,7 @@ class News(Generic[T]):
             self._bytes -= self._size(self._kept.popleft())
         self._last += count
         self._moved.set()
-        self._moved = asyncio.Event()
+        self._moved.clear()
 
     def after(self, place: str) -> list[tuple[str, dict[str, Any] | None]]:
         """The next items after ``place``, each with its own place; empty when there are none.
@@ -79,7 +78,7 @@ class News(Generic[T]):
             raise LaggedError(
                 f"this reader is more than {len(self._kept)} changes behind", cure=_CURE
             )
-        found = islice(self._kept, first, first + _AT_ONCE)
+        found = (self._kept[at] for at in range(first, min(first + _AT_ONCE, len(self._kept))))
         return [(f"{self._run}-{at}", self._show(one)) for at, one in enumerate(found, seen + 1)]
 
     def _number(self, place: str) -> int:
@@ -89,6 +88,8 @@ class News(Generic[T]):
         raise LaggedError(f"there is no place {place[:80]!r} in this run of the agent", cure=_CURE)
 
     async def beyond(self, place: str) -> None:
-        """Wait until there is more than who is at ``place`` has seen."""
+        """Wait until there is more than who is at ``place`` has seen; others have a turn first."""
+        if place != self.place:
+            await asyncio.sleep(0)
         while place == self.place:
             await self._moved.wait()

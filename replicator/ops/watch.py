@@ -16,14 +16,14 @@ import orjson
 from aiohttp import web
 
 from clusters.addresses import ANYWHERE, AllowLists
-from clusters.clock import Clock
+from clusters.clock import Clock, race
 from clusters.model import ServiceKey
 from crdt import Change, Origin, Stamp
 from replicator.errors import LaggedError
 from replicator.ops.items import item_of
 from replicator.ops.news import DEFAULT_LIMIT, News
 from replicator.ops.views import Json, Selection
-from replicator.origins.elements import address_of, endpoint_of, may_be_visible, place_of
+from replicator.origins.elements import endpoint_of, may_be_visible, place_of
 from replicator.origins.schema import ENDPOINT
 
 PLACE = "Last-Event-ID"
@@ -67,12 +67,18 @@ class EventStream:
     async def serve(self, request: web.Request) -> web.StreamResponse:
         """Answer ``request``; returns when the stream has ended."""
         response = web.StreamResponse(headers=_HEADERS)
-        closing = asyncio.ensure_future(self._closing.wait())
+        carrying = asyncio.ensure_future(self._answer(request, response))
+        await race(carrying, self._closing.wait())
+        if not carrying.cancelled():
+            carrying.result()
+        return response
+
+    async def _answer(self, request: web.Request, response: web.StreamResponse) -> None:
         try:
             await response.prepare(request)
             await self._write(response, f"retry: {_RETRY_MILLISECONDS}\n")
             try:
-                await self._carry(response, closing)
+                await self._carry(response)
             except LaggedError as error:
                 told = {"code": error.code, "cure": error.cure, "message": error.message}
                 self._place = self._news.place  # before the reader reads the list
@@ -80,25 +86,18 @@ class EventStream:
         except (TimeoutError, ConnectionError):
             if request.transport is not None:
                 request.transport.abort()
-        finally:
-            closing.cancel()
-        return response
 
-    async def _carry(self, response: web.StreamResponse, closing: asyncio.Task[Any]) -> None:
+    async def _carry(self, response: web.StreamResponse) -> None:
         """Send changes, and between them at least the place, also of who chose little."""
         found = self._news.after(self._place)
         await self._write(response, self._end())
-        while not closing.done():
+        while True:
             if told := "".join(self._told(found)):
                 await self._write(response, told)
-            more = asyncio.ensure_future(self._news.beyond(self._place))
-            silence = self._silent_until - self._now()
-            first = asyncio.FIRST_COMPLETED
             try:
-                await asyncio.wait({more, closing}, timeout=max(0, silence), return_when=first)
-            finally:
-                more.cancel()
-            if self._now() >= self._silent_until:
+                async with asyncio.timeout_at(self._silent_until):
+                    await self._news.beyond(self._place)
+            except TimeoutError:
                 await self._write(response, f": beat\n{self._end()}")
             found = self._news.after(self._place)
 
@@ -162,14 +161,14 @@ class Feed(News[_Told]):
         """What was removed lately: as far back as changes are kept."""
         found = Removed()
         for origin, (element, _, after, stamp), _, _ in self._kept:
-            kind, key = place_of(element)
+            kind, key, address = place_of(element)
             if after is None and kind == ENDPOINT and key is not None:
-                found.setdefault((key, address_of(element)), {})[origin] = stamp
+                found.setdefault((key, address), {})[origin] = stamp
         return found
 
     def _event(self, told: _Told) -> Json | None:
         element, before, after, stamp = told.change
-        kind, key = place_of(element)
+        kind, key, _ = place_of(element)
         value = before if after is None else after
         if key is None or value is None or kind != ENDPOINT:
             return None

@@ -9,9 +9,7 @@ here, by who reads, never when committed.
 from __future__ import annotations
 
 from functools import lru_cache
-from typing import Any, NamedTuple, cast
-
-import msgpack
+from typing import Any, NamedTuple
 
 from clusters.addresses import IPV4, IPV6, Networks, canonical
 from clusters.errors import AddressError
@@ -19,11 +17,12 @@ from clusters.model import Endpoint, ExportedService, LocalService, Port, PortSe
 from clusters.moved import moved
 from crdt import pack
 from replicator.origins.schema import CLUSTER, ENDPOINT, EXPORT, unpack
+from replicator.protocol.codec import pack_plain
 
 _READY, _SERVING, _TERMINATING = 1, 2, 4
 _OF_A_SERVICE = frozenset((ENDPOINT, EXPORT))
 _PORT_SETS = 256
-_PLACES, _PLACE_BYTES = 4096, 1024
+_PLACES, _PLACE_BYTES = 1024, 1024
 """Elements whose place is remembered; larger ones are not, so that nobody can make this grow."""
 
 
@@ -35,14 +34,6 @@ class ClusterInfo(NamedTuple):
     software: str
 
 
-def _pack_list(fields: list[object]) -> bytes:
-    """Canonical bytes of lists and scalars by the library, ten times as fast as ``crdt.pack``.
-
-    Without maps both write the same bytes (held by a property test).
-    """
-    return cast("bytes", msgpack.packb(fields))
-
-
 def _ports_field(ports: PortSet) -> list[list[object]] | None:
     if ports is None:
         return None
@@ -52,12 +43,12 @@ def _ports_field(ports: PortSet) -> list[list[object]] | None:
 def endpoint_element(cluster: str, key: ServiceKey, endpoint: Endpoint) -> bytes:
     """Element of one endpoint of ``cluster``."""
     ports = _ports_field(endpoint.ports)
-    return _pack_list([ENDPOINT, cluster, key.namespace, key.name, endpoint.address, ports])
+    return pack_plain([ENDPOINT, cluster, key.namespace, key.name, endpoint.address, ports])
 
 
 def elements_at(cluster: str, key: ServiceKey, address: str) -> bytes:
     """How the elements of all endpoints of ``cluster`` with that address begin."""
-    return _pack_list([ENDPOINT, cluster, key.namespace, key.name, address, None])[:-1]
+    return pack_plain([ENDPOINT, cluster, key.namespace, key.name, address, None])[:-1]
 
 
 def endpoint_value(endpoint: Endpoint) -> bytes:
@@ -65,12 +56,12 @@ def endpoint_value(endpoint: Endpoint) -> bytes:
     flags = (
         _READY * endpoint.ready + _SERVING * endpoint.serving + _TERMINATING * endpoint.terminating
     )
-    return _pack_list([flags, endpoint.hostname, endpoint.zone, endpoint.node, endpoint.pod])
+    return pack_plain([flags, endpoint.hostname, endpoint.zone, endpoint.node, endpoint.pod])
 
 
 def export_entry(cluster: str, key: ServiceKey, export: ExportedService) -> tuple[bytes, bytes]:
     """Element and value of a service's export state."""
-    element = _pack_list([EXPORT, cluster, key.namespace, key.name])
+    element = pack_plain([EXPORT, cluster, key.namespace, key.name])
     return element, pack([export.created_at, dict(export.properties)])
 
 
@@ -109,17 +100,18 @@ def cluster_element(cluster: str, info: ClusterInfo) -> tuple[bytes, bytes]:
     return pack([CLUSTER, cluster]), pack(list(info))
 
 
-def _place(element: bytes) -> tuple[int, ServiceKey | None]:
+def _place(element: bytes) -> tuple[int, ServiceKey | None, str]:
     fields = unpack(element)
-    kind = int(fields[0])
-    return kind, ServiceKey(fields[2], fields[3]) if kind in _OF_A_SERVICE else None
+    kind = fields[0]
+    key = ServiceKey(fields[2], fields[3]) if kind in _OF_A_SERVICE else None
+    return kind, key, fields[4] if kind == ENDPOINT else ""
 
 
 _known_place = lru_cache(maxsize=_PLACES)(_place)
 
 
-def place_of(element: bytes) -> tuple[int, ServiceKey | None]:
-    """Kind number of an element, and its service if it is an endpoint or export.
+def place_of(element: bytes) -> tuple[int, ServiceKey | None, str]:
+    """Kind number of an element, its service if it has one, and its address if it has one.
 
     Elements come back: what changes now often changed a moment ago.
     """
@@ -184,13 +176,12 @@ def cluster_info(value: bytes) -> ClusterInfo:
 def stated_by(cluster: str, element: bytes) -> bytes:
     """The element by which ``cluster`` would state the same endpoint."""
     fields = unpack(element)
-    return _pack_list([fields[0], cluster, *fields[2:]])
+    return pack_plain([fields[0], cluster, *fields[2:]])
 
 
 def address_of(element: bytes) -> str:
     """The address of an endpoint's element, as it was stated."""
-    address: str = unpack(element)[4]
-    return address
+    return place_of(element)[2]
 
 
 def may_be_visible(address: str, networks: Networks | None = None) -> bool:

@@ -218,18 +218,18 @@ class OwnOrigin:
             return NOTHING
         use = self._uses.get(key.namespace, NOTHING)
         state = use.state + len(after or b"") - len(before or b"")
-        use = use._replace(state=state, objects=use.objects + self._tally.objects - objects)
+        use = Use(use.elements, state, use.objects + self._tally.objects - objects, 0)
         if use.elements:
             self._uses[key.namespace] = use
         return use
 
     def _hold(self, element: bytes, by: int) -> None:
         """Count an element from when it is first stated until its tombstone is gone."""
-        key = service_of(element)
+        key = service_of(element) if by else None
         if key is None:
             return
         use = self._uses.pop(key.namespace, NOTHING)
-        use = use._replace(elements=use.elements + by, state=use.state + by * len(element))
+        use = Use(use.elements + by, use.state + by * len(element), use.objects, 0)
         if use.elements:
             self._uses[key.namespace] = use
 

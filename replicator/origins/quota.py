@@ -12,7 +12,7 @@ from typing import Annotated, NamedTuple
 
 from annotated_types import Ge
 
-from replicator.origins.elements import address_of, place_of
+from replicator.origins.elements import place_of
 from replicator.origins.layer import Layer
 from replicator.origins.schema import ENDPOINT
 from replicator.units import size
@@ -53,7 +53,7 @@ class Quota:
 
     def exceeded(self, use: Use, share: float = 1.0) -> str | None:
         """Which limit ``use`` is above, or above that share of."""
-        for name, used in use._asdict().items():
+        for name, used in zip(use._fields, use, strict=True):
             if used > share * getattr(self, name):
                 return f"limits.quota.{name}"
         return None
@@ -107,12 +107,11 @@ class Tally:
         self._move(element, -1)
 
     def _move(self, element: bytes, by: int) -> None:
-        kind, key = place_of(element)
+        kind, key, address = place_of(element)
         if key is None:
             return
         self.namespaces += self._distinct(key.namespace, by)
         if kind == ENDPOINT:
-            address = address_of(element)
             family = b"6" if ":" in address else b"4"
             element = family + element.replace(address.encode(), b"", 1)
         self.objects += self._distinct(element, by)

@@ -20,7 +20,7 @@ from typing import Any
 import msgpack
 
 from replicator.errors import ProtocolError
-from replicator.protocol.codec import unpack_plain
+from replicator.protocol.codec import pack_plain, unpack_plain
 
 MAX_ENTRY_BYTES = 64 * 1024
 _MAX_TEXT = 1024
@@ -32,7 +32,9 @@ _NESTED_BYTES = 4
 value becomes much larger than it came."""
 _INT63 = 2**63 - 1
 _NESTED = (list, dict)
-_REMEMBERED, _REMEMBERED_BYTES = 8192, 1024
+_NOT_NESTING = bytes({*range(256)} - {*range(0x80, 0xA0), *range(0xDC, 0xE0)})
+"""No list or map begins with these: what has few others is neither too deep nor too much."""
+_REMEMBERED, _REMEMBERED_BYTES = 1024, 1024
 
 
 class _Wrong(Exception):  # noqa: N818 - never leaves this module
@@ -45,8 +47,10 @@ def _text(value: object, limit: int = _MAX_TEXT) -> str:
     return value
 
 
-def _optional_text(value: object) -> str | None:
-    return None if value is None else _text(value)
+def _optional_texts(*values: object) -> None:
+    for value in values:
+        if value is not None and (type(value) is not str or len(value) > _MAX_TEXT):
+            raise _Wrong
 
 
 def _integer(value: object, top: int) -> int:
@@ -67,7 +71,7 @@ def _port(value: object) -> None:
     if number is not None:
         _integer(number, _MAX_PORT)
     _text(protocol)
-    _optional_text(app_protocol)
+    _optional_texts(app_protocol)
 
 
 def _endpoint_key(key: list[Any]) -> None:
@@ -85,8 +89,7 @@ def _endpoint_key(key: list[Any]) -> None:
 def _endpoint_value(value: object) -> None:
     fields = _listed(value, 5)
     _integer(fields[0], _INT63)
-    for text in fields[1:5]:
-        _optional_text(text)
+    _optional_texts(*fields[1:5])
 
 
 def _export_key(key: list[Any]) -> None:
@@ -97,7 +100,7 @@ def _export_key(key: list[Any]) -> None:
 
 def _export_value(value: object) -> None:
     created_at, properties = _listed(value, 2)[:2]
-    _optional_text(created_at)
+    _optional_texts(created_at)
     if not isinstance(properties, dict) or not all(isinstance(name, str) for name in properties):
         raise _Wrong
 
@@ -145,21 +148,18 @@ def unpack(data: bytes) -> Any:  # noqa: ANN401 - any MessagePack value
 
 
 def _canonical(data: bytes, what: str) -> object:
-    """The value in ``data``, which must be its canonical form.
-
-    With map keys in order, the library's packer writes exactly what :func:`crdt.pack` does (a
-    property test holds that), in a tenth of the time.
-    """
+    """The value in ``data``, which must be its canonical form."""
+    few = len(data.translate(None, _NOT_NESTING)) <= _MAX_DEPTH
     try:
-        value = unpack_plain(data, _MAX_DEPTH + len(data) // _NESTED_BYTES)
+        value = unpack_plain(data, None if few else _MAX_DEPTH + len(data) // _NESTED_BYTES)
     except ProtocolError as error:
         message = f"{what} is not canonical MessagePack of plain values"
         code = error.code if error.code == "ext_not_allowed" else "bad_entry"
         raise ProtocolError(message, code=code) from error
-    if _too_deep(value):
+    if not few and _too_deep(value):
         message = f"{what} is nested deeper than {_MAX_DEPTH}"
         raise ProtocolError(message, code="bad_entry")
-    if msgpack.packb(value) != data:
+    if pack_plain(value) != data:
         message = f"{what} is not in canonical form"
         raise ProtocolError(message, code="bad_entry")
     return value

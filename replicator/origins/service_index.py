@@ -184,7 +184,7 @@ class ServiceIndex:
                 self.decisions.pop(topic, None)
 
     def _insert(self, element: bytes) -> None:
-        kind, key = projection.place_of(element)
+        kind, key, _ = projection.place_of(element)
         self.tally.put(element)
         if kind == CLUSTER:
             self._cluster = element
@@ -218,8 +218,7 @@ class ServiceIndex:
 
     def hidden_by(self, element: bytes) -> str | None:
         """What keeps an endpoint from being seen here, in words; None if nothing does."""
-        key = projection.service_of(element)
-        address = projection.address_of(element)
+        _, key, address = projection.place_of(element)
         if key is not None and not self._allowed.offers_in(key.namespace):
             return "the setting accept"
         if projection.may_be_visible(address, self._allowed.networks):

@@ -15,17 +15,22 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from itertools import pairwise
-from typing import Any, TypeVar, cast
+from typing import Any, TypeVar
 
 import msgpack
 
-from crdt import Base, Entry, Head, pack
+from crdt import Base, Entry, Head
 from replicator.errors import ProtocolError
 from replicator.protocol import fields as w
 from replicator.protocol import messages as m
 from replicator.protocol.fields import FRAME_LIMIT, LIST_LIMIT, TEXT_LIMIT
 
 T = TypeVar("T")
+_Hook = Callable[[Any], object]
+
+pack_plain: Callable[[object], bytes] = msgpack.Packer().pack
+"""Canonical bytes of a value whose maps are in order, ten times as fast as ``crdt.pack``; a
+property test holds that both write the same.  One packer for all: each takes 256 KiB."""
 
 MAJOR = 1
 MINOR = 0
@@ -207,7 +212,7 @@ def _refuse_extension(code: int, _: bytes) -> None:
 
 
 def _ordered(pairs: list[tuple[object, object]]) -> dict[object, object]:
-    keys = [msgpack.packb(key) for key, _ in pairs] if len(pairs) > 1 else []
+    keys = [pack_plain(key) for key, _ in pairs] if len(pairs) > 1 else []
     if any(before >= after for before, after in pairwise(keys)):
         raise w.bad("a map that names a key twice or out of order")
     return dict(pairs)
@@ -231,18 +236,17 @@ def _counting(most: int = LISTS_LIMIT) -> Callable[[T], T]:
     return passed
 
 
-def _unpacked(data: bytes | memoryview, **limits: object) -> object:
+def _unpacked(data: bytes | memoryview, maps: _Hook, lists: _Hook | None, pairs: int) -> object:
     try:
-        return cast(
-            "object",
-            msgpack.unpackb(
-                data,
-                strict_map_key=False,
-                ext_hook=_refuse_extension,
-                max_ext_len=0,
-                max_array_len=LIST_LIMIT,
-                **limits,
-            ),
+        return msgpack.unpackb(
+            data,
+            strict_map_key=False,
+            ext_hook=_refuse_extension,
+            object_pairs_hook=maps,
+            list_hook=lists,
+            max_ext_len=0,
+            max_array_len=LIST_LIMIT,
+            max_map_len=pairs,
         )
     except (UnicodeDecodeError, msgpack.exceptions.ExtraData) as error:
         message = "trailing bytes, or text that is not UTF-8"
@@ -258,24 +262,22 @@ def _unpacked(data: bytes | memoryview, **limits: object) -> object:
         raise ProtocolError(message, code="bad_frame") from error
 
 
-def unpack_plain(data: bytes | memoryview, nested: int = LISTS_LIMIT) -> object:
+def unpack_plain(data: bytes | memoryview, nested: int | None = LISTS_LIMIT) -> object:
     """One MessagePack value without extension types, its map keys in canonical order.
 
     Raises :class:`ProtocolError` otherwise, and for a list or map of more than :data:`LIST_LIMIT`
     items, with code ``ext_not_allowed`` or ``bad_frame``; with code ``too_large`` as soon as there
-    are more than ``nested`` lists and maps.  Other canonical forms are not checked.
+    are more than ``nested`` lists and maps (None: the caller knows that they are few).  Other
+    canonical forms are not checked.
     """
-    passed: Callable[[Any], Any] = _counting(nested)
-    return _unpacked(
-        data,
-        object_pairs_hook=lambda pairs: passed(_ordered(pairs)),
-        list_hook=passed,
-        max_map_len=LIST_LIMIT,
-    )
+    if nested is None:
+        return _unpacked(data, _ordered, None, LIST_LIMIT)
+    passed: _Hook = _counting(nested)
+    return _unpacked(data, lambda pairs: passed(_ordered(pairs)), passed, LIST_LIMIT)
 
 
 def _unpack_frame(data: memoryview) -> object:
-    return _unpacked(data, object_pairs_hook=_refuse_map, list_hook=_counting(), max_map_len=0)
+    return _unpacked(data, _refuse_map, _counting(), 0)
 
 
 def decode(frame: bytes) -> m.Message:
@@ -297,8 +299,8 @@ def decode(frame: bytes) -> m.Message:
     return decoder(w.listed(value[1:], "a message", fields))
 
 
-def _head_fields(head: Head | None) -> list[object] | None:
-    return None if head is None else [*head.fields(), head.signature]
+def _head_fields(head: Head) -> list[object]:
+    return [*head.fields(), head.signature]
 
 
 def _advert_fields(advert: m.Advert) -> list[object]:
@@ -327,7 +329,8 @@ def _fields(message: m.Message) -> list[object]:  # noqa: PLR0911 - one a messag
         case m.Want(origin, version, snapshot):
             return [_WANT, origin, *version, snapshot]
         case m.Transfer(origin, epoch, snapshot, start, to, entries, head):
-            return [_TRANSFER, origin, epoch, snapshot, start, to, entries, _head_fields(head)]
+            last = None if head is None else _head_fields(head)
+            return [_TRANSFER, origin, epoch, snapshot, start, to, entries, last]
         case m.Reject(code, detail):
             return [_REJECT, code, detail[:TEXT_LIMIT]]
         case m.Unknown():
@@ -338,12 +341,12 @@ def _fields(message: m.Message) -> list[object]:  # noqa: PLR0911 - one a messag
 
 def encode(message: m.Message) -> bytes:
     """The frame of ``message``; the sender keeps transfers within the frame limit."""
-    return bytes((MAJOR,)) + cast("bytes", msgpack.packb(_fields(message)))
+    return bytes((MAJOR,)) + pack_plain(_fields(message))
 
 
 def encode_head(head: Head) -> bytes:
     """A signed head as kept in journals and snapshot files."""
-    return pack(_head_fields(head))
+    return pack_plain(_head_fields(head))
 
 
 def decode_head(data: bytes) -> Head:
@@ -353,7 +356,7 @@ def decode_head(data: bytes) -> Head:
 
 def encode_record(record: m.Record) -> bytes:
     """A record as kept in journals and snapshot files."""
-    return pack([record.origin, record.key_id, list(record.chain)])
+    return pack_plain([record.origin, record.key_id, list(record.chain)])
 
 
 def decode_record(data: bytes) -> m.Record:

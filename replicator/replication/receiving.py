@@ -226,12 +226,9 @@ def stored(remote: RemoteOrigin, entries: tuple[Entry, ...] | None, *, replace: 
 
 def confirm(session: Session, remotes: Mapping[Origin, RemoteOrigin], now: float) -> None:
     """A beat of a directly linked origin confirms what is committed of it."""
-    advert_of = session.adverts.get
-    for origin, remote in remotes.items():
-        if origin == session.cluster and remote.known:
-            advert = advert_of(origin)
-            if advert is not None and advert.version <= remote.version:
-                remote.fresh_at = now
+    remote, advert = remotes.get(session.cluster), session.adverts.get(session.cluster)
+    if remote and advert and remote.known and advert.version <= remote.version:
+        remote.fresh_at = now
 
 
 def convergence(sessions: Iterable[Session], cluster: str, observed_at: int, wall_ns: int) -> float:

@@ -12,13 +12,12 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from hashlib import blake2b
 
-from crdt import ZERO, Chunk, Head, Origin, pack
-from crdt.canonical import pack_items
+from crdt import ZERO, Chunk, Head, Origin
 from replicator.origins.own_origin import OwnOrigin
 from replicator.origins.remote_origin import RemoteOrigin
 from replicator.origins.transfer import Cursor, Served
 from replicator.protocol import messages as m
-from replicator.protocol.codec import ROOT_MARK_SIZE, encode
+from replicator.protocol.codec import ROOT_MARK_SIZE, encode, pack_plain
 from replicator.protocol.fields import LIST_LIMIT
 from replicator.replication.effects import Effect, Wake
 from replicator.replication.session import Session
@@ -163,8 +162,6 @@ class Announcements:
         self._remotes = remotes
         self._sessions = sessions
         self._digest: bytes | None = None
-        self._rows: dict[Origin, tuple[Head, bytes]] = {}
-        """What the digest was made of last."""
 
     def serve(self, origin: Origin) -> Served | None:
         """What may be served of an origin: ours once durable, others' committed once relaying."""
@@ -239,7 +236,8 @@ class Announcements:
 
         Or ``at_once``, for news that those who do not want it may be waiting for.
         """
-        self._digest = None
+        if news:
+            self._digest = None
         effects: list[Effect] = []
         for number, session in self._sessions.items():
             if session.peer is None:
@@ -269,21 +267,11 @@ class Announcements:
     def digest(self) -> bytes:
         """Hash over all served heads: equal on two replicas exactly when they agree."""
         if self._digest is None:
-            heads = [remote.head for remote in self._remotes.values()]
-            rows = [
-                (head.origin, head, self._row(head))
-                for head in [self._own.published_head, *heads]
+            heads = [self._own.published_head, *(one.head for one in self._remotes.values())]
+            rows = {
+                head.origin: (head.origin, *head.version, head.floor, head.count, head.root)
+                for head in heads
                 if head is not None
-            ]
-            self._rows = {origin: (head, row) for origin, head, row in rows}
-            in_order = [self._rows[origin][1] for origin in sorted(self._rows)]
-            self._digest = blake2b(pack_items(in_order), digest_size=8).digest()
+            }
+            self._digest = blake2b(pack_plain(sorted(rows.values())), digest_size=8).digest()
         return self._digest
-
-    def _row(self, head: Head) -> bytes:
-        """Canonical bytes of what the digest says of one head; packed once a head."""
-        known = self._rows.get(head.origin)
-        if known is not None and known[0] is head:
-            return known[1]
-        state = [*head.version, head.floor, head.count, head.root]
-        return pack([head.origin, *state])

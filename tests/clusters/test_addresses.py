@@ -138,3 +138,16 @@ def test_addresses_sort_by_family_and_number() -> None:
         "fd00:db8::9",
         "fd00:db8::10",
     ]
+
+
+@pytest.mark.parametrize("rest", ["0.0.0", "0.0.9", "18.0.1", "63.129.16", "88.99.1", "254.1.1"])
+def test_an_address_is_judged_alike_bare_and_in_nat64_whatever_it_begins_with(rest: str) -> None:
+    def reason(address: str, family: str) -> str:
+        try:
+            canonical(address, family)
+        except AddressError as error:
+            return error.reason
+        return ""
+
+    for address in (f"{first}.{rest}" for first in range(256)):
+        assert reason(address, "IPv4") == reason(f"64:ff9b::{address}", "IPv6")
