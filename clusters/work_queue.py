@@ -127,7 +127,7 @@ class WorkQueue(Generic[K]):
         self._heap: list[tuple[float, int, K]] = []
         self._entries = 0
         self._bucket_free_at = clock.monotonic() - self._back_off.burst / self._back_off.rate
-        self._waiters: set[asyncio.Future[None]] = set()
+        self._waiters: list[asyncio.Future[None]] = []
 
     def __len__(self) -> int:
         """Keys that wait to be handed out, delayed ones included (``queue_depth``)."""
@@ -143,7 +143,8 @@ class WorkQueue(Generic[K]):
         self._due.pop(key, None)
         self._dirty.add(key)
         self._lone.add(key, whose, self._clock.monotonic())
-        self._wake()
+        if key not in self._processing:
+            self._wake()
 
     def notice(self, key: K) -> None:
         """``key`` may need work: now, or if it failed lately, when its back-off is over."""
@@ -213,6 +214,8 @@ class WorkQueue(Generic[K]):
                 self._bulk.remove(key)
                 self._processing[key] = whose
                 self._at_once[whose] += key not in self._patient
+                if self._dirty or self._due:
+                    self._wake()
                 return key
             await self._wait()
 
@@ -262,19 +265,23 @@ class WorkQueue(Generic[K]):
                 return
 
     def _wake(self) -> None:
-        """Let every waiting getter look again."""
+        """Let one waiting getter look again; if it leaves, it wakes the next for what is left."""
         for waiter in self._waiters:
             if not waiter.done():
                 waiter.set_result(None)
+                return
 
     async def _wait(self) -> None:
         """Until something changed or the next delayed key is due."""
         changed = asyncio.get_running_loop().create_future()
-        self._waiters.add(changed)
+        self._waiters.append(changed)
         try:
             if self._heap:
                 await race(changed, self._clock.sleep(self._heap[0][0] - self._clock.monotonic()))
             else:
                 await changed
+        except asyncio.CancelledError:
+            self._wake()
+            raise
         finally:
-            self._waiters.discard(changed)
+            self._waiters.remove(changed)

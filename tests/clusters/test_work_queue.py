@@ -351,3 +351,12 @@ class QueueMachine(RuleBasedStateMachine):
 
 
 TestQueueMachine = QueueMachine.TestCase
+
+
+async def test_a_getter_that_is_woken_and_cancelled_leaves_the_key_to_another() -> None:
+    queue: WorkQueue[str] = WorkQueue(FakeClock())
+    first, second = asyncio.create_task(queue.get()), asyncio.create_task(queue.get())
+    await asyncio.sleep(0)
+    queue.add("a")
+    first.cancel()
+    assert await second == "a"
