@@ -301,7 +301,9 @@ class ServiceCatalog:
         key = ServiceKey(named.namespace, service)
         if not self._filter.admits_service(key):
             return self._excluded(key, named)
-        return _Record(_Role.SLICE, key, read_slice(manifest, named, self._arrivals))
+        held = self._objects.get(named)
+        former = held.content.claims if held and held.role is _Role.SLICE else ()
+        return _Record(_Role.SLICE, key, read_slice(manifest, named, self._arrivals, former))
 
     def _is_stray(self, named: Reference, manifest: Manifest, record: _Record) -> bool:
         """Whether a slice lacks its Service by an oversight.
@@ -476,10 +478,7 @@ def _identity(manifest: Manifest) -> tuple[str | None, str | None]:
     """(uid, resourceVersion) as far as they are texts; compared for equality only."""
     metadata = manifest["metadata"]
     uid, version = metadata.get("uid"), metadata.get("resourceVersion")
-    return (
-        uid if isinstance(uid, str) else None,
-        version if isinstance(version, str) else None,
-    )
+    return (uid if isinstance(uid, str) else None, version if isinstance(version, str) else None)
 
 
 def _standing(service: ServiceFacts | None) -> Standing:

@@ -313,3 +313,27 @@ def test_any_json_in_any_field_is_read_or_skipped_but_never_fails(
         for skipped in found.skipped:
             assert skipped.reason
             assert (skipped.address or "").encode() is not None
+
+
+VARIED: dict[str, list[object]] = {
+    "addresses": [["10.20.1.4"], ["10.20.1.4", "10.20.1.4"], ["fd00::1"], [[]]],
+    "conditions": [None, {"ready": False}, {"serving": False}, {"terminating": True}, {"ready": 1}],
+    "targetRef": [None, {"uid": "1"}, {"kind": "Pod", "name": "one"}],
+    "hostname": [None, "one"],
+    "zone": [None, "one"],
+    "nodeName": [None, "one"],
+    "addressType": ["IPv4", "IPv6"],
+    "ports": [None, [{"port": 80}]],
+}
+
+
+@given(st.fixed_dictionaries({name: st.sampled_from(VARIED[name]) for name in VARIED}))
+def test_former_claims_change_nothing_of_what_is_read(fields: Manifest) -> None:
+    def whole(given: Manifest) -> Manifest:
+        return {**slice_of("s", given), **given}
+
+    named = reference(whole(fields))
+    former = read_slice(whole(fields), named, 1).claims
+    for name, values in VARIED.items():
+        for manifest in (whole({**fields, name: value}) for value in values):
+            assert read_slice(manifest, named, 2, former) == read_slice(manifest, named, 2)
