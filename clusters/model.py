@@ -10,8 +10,9 @@ Source: discovery.k8s.io/v1 EndpointSlice, v1 Endpoints, KEP-1645.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from collections import Counter
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from functools import cached_property
 from operator import attrgetter
@@ -24,6 +25,7 @@ Manifest = dict[str, Any]
 
 MANAGED_BY = "crdt-replicator"
 """Value of ``endpointslice.kubernetes.io/managed-by`` on every slice we write."""
+_PORTS = attrgetter("ports")
 
 
 class ServiceKey(NamedTuple):
@@ -87,36 +89,84 @@ class Endpoint:
         return (self.address, self.ports)
 
 
+Edit = tuple[int, Endpoint | None]
+"""A place in a sequence and what is put in before it; None takes out what is there."""
+
+
 class Endpoints(tuple[Endpoint, ...]):  # noqa: SLOT001 - keeps what is worked out of it
-    """What one cluster states of a service, for as long as it states that."""
+    """What one cluster states of a service, for as long as it states that.
 
-    _former: tuple[Endpoints, tuple[int, ...]] | None = None
-    """What was stated before, and the places of what differs."""
+    What is :meth:`edited` knows how it came about, so that nobody has to compare all of it: a
+    replaced endpoint of 10,000 is planned in 2 ms instead of 20, or 3 instead of 145 where all are
+    written as not ready.
+    """
 
-    def replaced(self, others: Mapping[int, Endpoint]) -> Endpoints:
-        """The same with ``others`` at their places."""
-        endpoints = list(self)
-        for place, one in others.items():
-            endpoints[place] = one
+    _former: tuple[Endpoints, dict[int, Endpoint], dict[int, Endpoint]] | None = None
+    """What was stated before, what of it is gone, and what came."""
+
+    def edited(self, edits: Sequence[Edit]) -> Endpoints:
+        """The same after one edit after the other; no object may both come and go."""
+        if not edits:
+            return self
+        endpoints, gone, come = list(self), {}, {}
+        for place, one in edits:
+            if one is None:
+                taken = endpoints.pop(place)
+                gone[id(taken)] = taken
+            else:
+                endpoints.insert(place, one)
+                come[id(one)] = one
         after = Endpoints(endpoints)
-        after._former, self._former = (self, tuple(others)), None
-        if all(one.ports is self[place].ports for place, one in others.items()):
-            after.port_sets = self.port_sets
+        after._former, self._former = (self, gone, come), None
+        if "_ports" in vars(self):
+            after._ports = self._ports.copy()
+            after._ports.update(map(_PORTS, come.values()))
+            after._ports -= Counter(map(_PORTS, gone.values()))
+        if "not_ready" in vars(self):
+            after.not_ready = self.not_ready.edited([(at, one and _off(one)) for at, one in edits])
         return after
+
+    @staticmethod
+    def of(endpoints: Iterable[Endpoint]) -> Endpoints:
+        """The same object, if it is one of these."""
+        return endpoints if isinstance(endpoints, Endpoints) else Endpoints(endpoints)
+
+    @property
+    def is_edited(self) -> bool:
+        """Whether this is the last of a line of :meth:`edited` ones."""
+        return self._former is not None
 
     def moved(self, before: Sequence[Endpoint]) -> tuple[dict[int, Endpoint], dict[int, Endpoint]]:
         """What :func:`clusters.moved.moved` says, without looking at all if these came of those."""
+        if before is self:
+            return {}, {}
         if self._former is None or self._former[0] is not before:
             return moved(before, self)
-        places = self._former[1]
-        gone, come = ({id(those[at]): those[at] for at in places} for those in (before, self))
-        return gone, come
+        return self._former[1:]
 
     @cached_property
-    def port_sets(self) -> tuple[PortSet, ...]:
-        """All that they have, each object once."""
-        ports = [*map(attrgetter("ports"), self)]
-        return tuple(dict(zip(map(id, ports), ports, strict=True)).values())
+    def not_ready(self) -> Endpoints:
+        """The same, none of them ready."""
+        return Endpoints(map(_off, self))
+
+    @property
+    def port_sets(self) -> Collection[PortSet]:
+        """All that they have, each once."""
+        return self._ports.keys()
+
+    @cached_property
+    def _ports(self) -> Counter[PortSet]:
+        """How many have each; counted by identity first, since a port set is slow to hash."""
+        ports = [*map(_PORTS, self)]
+        objects = dict(zip(map(id, ports), ports, strict=True))
+        found: Counter[PortSet] = Counter()
+        for at, count in Counter(map(id, ports)).items():
+            found[objects[at]] += count
+        return found
+
+
+def _off(endpoint: Endpoint) -> Endpoint:
+    return replace(endpoint, ready=False) if endpoint.ready else endpoint
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,7 +16,7 @@ from base64 import b32hexencode
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import lru_cache
-from typing import Any, cast
+from typing import Any, NamedTuple, cast
 
 from clusters.errors import ManifestError
 from clusters.model import MANAGED_BY, Manifest, PortSet, ServiceKey
@@ -95,8 +95,7 @@ def ports_digest(ports: PortSet) -> str:
     return _digest([[port.name, port.port, port.protocol, port.app_protocol] for port in ports])
 
 
-@dataclass(frozen=True, slots=True, order=True)
-class GroupKey:
+class GroupKey(NamedTuple):
     """What one of our slices may hold: one source cluster, one address family, one port set."""
 
     cluster: str
@@ -181,7 +180,11 @@ def stored_key(manifest: Manifest) -> tuple[str, GroupKey, int] | None:
 
     Anybody may write one, so it names only what may exist: the names go into logs and answers.
     """
-    text = texts(manifest, "annotations").get(ANNOTATION_KEY, "")
+    metadata = manifest.get("metadata")
+    annotations = metadata.get("annotations") if isinstance(metadata, dict) else None
+    text = annotations.get(ANNOTATION_KEY) if isinstance(annotations, dict) else None
+    if not isinstance(text, str):
+        return None
     return _known_key(text) if len(text) <= _KEY_CHARACTERS else _parsed_key(text)
 
 
@@ -339,8 +342,7 @@ def is_our_import(manifest: Manifest) -> bool:
     return ANNOTATION_EXPORTED in texts(manifest, "annotations")
 
 
-@dataclass(frozen=True, slots=True, order=True)
-class Reference:
+class Reference(NamedTuple):
     """What an object is called: ``Kind/namespace/name``."""
 
     kind: str

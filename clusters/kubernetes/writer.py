@@ -240,7 +240,7 @@ class SliceWriter:
     def _about(self, change: SliceChange) -> Iterator[tuple[str, Name]]:
         """Note what the watch shows of the object while a call about it is made."""
         name = change.namespace, change.name
-        held = (one for one in self._held(change) if name_of(one) == name)
+        held = (one for one in self._held(change) if one["metadata"]["name"] == change.name)
         known = next(held, None)
         own_writes = self._own_writes[change.kind]
         own_writes.begin(name, None if known is None else version_of(known))

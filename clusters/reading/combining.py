@@ -19,10 +19,10 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from operator import attrgetter
 
-from clusters.model import Endpoint, Endpoints, PortSet, Skipped
+from clusters.model import Edit, Endpoint, Endpoints, PortSet, Skipped
 from clusters.reading.objects import Claim, Reading, order_of, skipped_key
 
-_ORDER, _ENDPOINT = attrgetter("order"), attrgetter("endpoint")
+_ORDER = attrgetter("order")
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,13 +113,15 @@ class Combination:
     one takes 1 ms instead of 15.  Otherwise all is combined anew.
     """
 
-    __slots__ = ("_claims", "_readings")
+    __slots__ = ("_claims", "_endpoints", "_readings")
 
     def __init__(self) -> None:
         """Nothing yet."""
         self._readings: dict[int, Reading] = {}
         self._claims: list[Claim] = []
         """All of the readings, in canonical order; nothing when two are about one endpoint."""
+        self._endpoints = Endpoints()
+        """What those claim."""
 
     def of(
         self, slices: Collection[Reading], endpoints: Reading | None
@@ -132,21 +134,26 @@ class Combination:
             found = combine(slices, endpoints)
             claims = sorted(_claims(slices).values(), key=_ORDER)
             self._claims = claims if len(claims) == len(found[0]) else []
-            return found
+            self._endpoints = Endpoints(found[0])
+            return self._endpoints, found[1]
         skipped = {item for reading in slices for item in reading.skipped}
-        return tuple(map(_ENDPOINT, self._claims)), tuple(sorted(skipped, key=skipped_key))
+        return self._endpoints, tuple(sorted(skipped, key=skipped_key))
 
     def _follow(self, gone: Mapping[int, Claim], come: Mapping[int, Claim]) -> bool:
         """Move on by some claims, unless one of them is about an endpoint that has another."""
-        claims = self._claims
+        claims, edits = self._claims, list[Edit]()
         for at in gone.keys() - come.keys():
-            del claims[bisect_left(claims, gone[at].order, key=_ORDER)]
+            place = bisect_left(claims, gone[at].order, key=_ORDER)
+            del claims[place]
+            edits.append((place, None))
         for at in come.keys() - gone.keys():
             claim = come[at]
             place = bisect_left(claims, claim.order, key=_ORDER)
             if place < len(claims) and claims[place].order == claim.order:
                 return False
             claims.insert(place, claim)
+            edits.append((place, claim.endpoint))
+        self._endpoints = self._endpoints.edited(edits)
         return bool(claims)
 
 
@@ -155,10 +162,9 @@ def _claims(readings: Iterable[Reading]) -> dict[int, Claim]:
     return {id(claim): claim for reading in readings for claim in reading.claims}
 
 
-def port_sets(endpoints: Sequence[Endpoint]) -> tuple[PortSet, ...]:
-    """All that the endpoints have, each object once."""
-    known = endpoints if isinstance(endpoints, Endpoints) else Endpoints(endpoints)
-    return known.port_sets
+def port_sets(endpoints: Sequence[Endpoint]) -> Collection[PortSet]:
+    """All that the endpoints have, each once."""
+    return Endpoints.of(endpoints).port_sets
 
 
 def under_ports(

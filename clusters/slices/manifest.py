@@ -11,9 +11,9 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from operator import eq
+from operator import attrgetter
 from typing import Any
 
 from clusters.addresses import numeric_key
@@ -45,7 +45,6 @@ from clusters.reading.objects import (
     PROTOCOLS,
     TOP_PORT,
     Unusable,
-    order_of,
     read_conditions,
     read_ports,
 )
@@ -53,6 +52,7 @@ from clusters.reading.objects import (
 _OWN_LABELS = (LABEL_MANAGED_BY, LABEL_SERVICE, LABEL_SOURCE_CLUSTER, LABEL_PROXIED)
 _OWN_ANNOTATIONS = (ANNOTATION_KEY, ANNOTATION_PODS)
 _NEVER_WRITTEN = ("nodeName", "zone", "targetRef", "hints", "deprecatedTopology")
+_ORDER, _POD = attrgetter("order"), attrgetter("pod")
 _MOST_POD_BYTES = 128 * 1024
 """Of 256 KiB that all annotations of an object may have."""
 _NAME_PART = re.compile(r"[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?", re.ASCII)
@@ -72,6 +72,11 @@ class Unit:
     """In the source cluster; written into, and compared as, an annotation of the slice."""
     spoiled: bool = False
     """Read back with something that we never write: has to be restored."""
+    order: int = field(init=False, compare=False, repr=False)
+    """Where it stands in its slice: by its first address."""
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "order", numeric_key(self.addresses[0])[1])
 
     def manifest(self) -> Manifest:
         """The entry as written: conditions spelled out, absent texts left out."""
@@ -120,25 +125,30 @@ def is_qualified_name(text: str) -> bool:
     return _NAME_PART.fullmatch(name) is not None and (not slash or is_dns_name(prefix))
 
 
-def units_of(endpoints: Iterable[Endpoint], *, proxied: bool = False) -> tuple[Unit, ...]:
+def units_of(
+    endpoints: Iterable[Endpoint], *, proxied: bool = False, known: Mapping[int, Unit]
+) -> tuple[Unit, ...]:
     """Endpoints of one group as entries, in order of address.
 
     Addresses under one host name that agree in everything else are one endpoint with several
     addresses, as they were in the source; but where kube-proxy reads them (``proxied``), which
     takes the first address only, each is one.  A host name that is no DNS label, which the API
-    server would refuse, is left out.
+    server would refuse, is left out.  What is ``known`` by the identity of its only endpoint is not
+    made again.
     """
-    members: dict[Endpoint | str, list[Endpoint]] = {}
-    for endpoint in sorted(endpoints, key=order_of):
-        named = not proxied and is_dns_label(endpoint.hostname or "")
-        alike = replace(endpoint, address="", ports=None) if named else endpoint.address
-        members.setdefault(alike, []).append(endpoint)
-    units = (
-        _unit(group[start : start + MOST_ADDRESSES])
-        for group in members.values()
-        for start in range(0, len(group), MOST_ADDRESSES)
-    )
-    return tuple(sorted(units, key=_unit_order))
+    alone: dict[str, Unit] = {}
+    named: dict[Endpoint, list[Endpoint]] = {}
+    for one in endpoints:
+        if not proxied and one.hostname and is_dns_label(one.hostname):
+            named.setdefault(replace(one, address="", ports=None), []).append(one)
+        elif one.address not in alone:
+            alone[one.address] = known.get(id(one)) or _unit([one])
+    units = list(alone.values())
+    for group in named.values():
+        group.sort(key=lambda one: numeric_key(one.address))
+        starts = range(0, len(group), MOST_ADDRESSES)
+        units += (_unit(group[start : start + MOST_ADDRESSES]) for start in starts)
+    return tuple(sorted(units, key=_ORDER))
 
 
 def _unit(endpoints: Sequence[Endpoint]) -> Unit:
@@ -152,10 +162,6 @@ def _unit(endpoints: Sequence[Endpoint]) -> Unit:
         hostname=first.hostname if is_dns_label(first.hostname or "") else None,
         pod=first.pod,
     )
-
-
-def _unit_order(unit: Unit) -> tuple[int, int]:
-    return numeric_key(unit.addresses[0])
 
 
 def _pods_annotation(units: Iterable[Unit]) -> str | None:
@@ -220,7 +226,7 @@ class Desired:
             "metadata": metadata,
             "addressType": self.group.family,
             "ports": ports,
-            "endpoints": [unit.manifest() for unit in sorted(self.units, key=_unit_order)],
+            "endpoints": [unit.manifest() for unit in sorted(self.units, key=_ORDER)],
         }
 
 
@@ -262,7 +268,7 @@ class Observed:
         """Whether its endpoints are ``units`` (without repeats), in any order."""
         if self.spoiled or len(self.units) != len(units):
             return False
-        return all(map(eq, self.units, units)) or set(self.units) == set(units)
+        return sorted(self.units, key=_ORDER) == sorted(units, key=_ORDER)
 
     def in_sync_with(self, desired: Desired) -> bool:
         """Whether writing ``desired`` would change nothing."""
@@ -286,8 +292,8 @@ def observe(manifest: Manifest) -> Observed:
     """Read a slice of ours back; never fails, whatever was made of it meanwhile."""
     faults: list[Skipped] = []
     ports = read_ports(manifest.get("ports") or None, "", faults)
-    pods = _stored_pods(manifest)
     endpoints = manifest.get("endpoints") or []
+    pods = _stored_pods(manifest) if endpoints else {}
     family = manifest.get("addressType")
     listed = endpoints if isinstance(endpoints, list) else []
     units = [_read_unit(item, pods) for item in listed]
@@ -299,8 +305,18 @@ def observe(manifest: Manifest) -> Observed:
         family=family if isinstance(family, str) else "",
         ports=ports,
         units=tuple(unit for unit in units if unit is not None),
-        spoiled=bool(faults) or listed is not endpoints or None in units,
+        spoiled=bool(faults) or listed is not endpoints or not all(units),
     )
+
+
+def as_written(manifest: Manifest, written: Manifest, desired: Desired) -> Observed | None:
+    """What :func:`observe` says, if a slice is just what was ``written`` for ``desired``."""
+    units = tuple(sorted(desired.units, key=_ORDER))
+    pods = ANNOTATION_PODS in written["metadata"]["annotations"] or not any(map(_POD, units))
+    if not pods or manifest.get("endpoints") != written["endpoints"]:
+        return None
+    found = replace(observe({**manifest, "endpoints": []}), manifest=manifest, units=units)
+    return found if found.in_sync_with(desired) else None
 
 
 def _stored_pods(manifest: Manifest) -> dict[str, str]:

@@ -24,7 +24,8 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from heapq import nsmallest
-from itertools import count
+from itertools import count, groupby
+from operator import attrgetter
 
 from clusters.model import ChangeOp, Endpoint, Endpoints, Manifest, PortSet, ServiceKey, SliceChange
 from clusters.names import (
@@ -91,7 +92,7 @@ class _Group:
     settled: Mapping[int, Settled]
     """By shard: those that hold none of ``units`` and need nothing."""
     taken: frozenset[int]
-    """Shards whose names are in use by objects that cannot be kept."""
+    """Shards whose names are in use by objects that cannot be kept, or wait for their turn."""
     deletable: bool
     belonging: Belonging
 
@@ -129,38 +130,35 @@ def full_plan(
     memory = Memory() if memory is None else memory
     remote = {cluster: _of_few_port_sets(endpoints) for cluster, endpoints in remote.items()}
     found = memory.recall(remote, observed, (limit, belonging))
+    if not found.others and not any(found.rest.values()):
+        return Plan()
     wanted, refused = _wanted(key, found.rest)
     settled: dict[GroupKey, dict[int, Settled]] = {}
     for one in found.settled:
         wanted.setdefault(one.group, (one.observed.ports, []))
         settled.setdefault(one.group, {})[one.shard] = one
     name_of = partial(slice_name, key, prefix=belonging.prefix)
-    alike = Counter((one.family, one.ports) for one in memory.read)
-    shards = {
-        group: alike[group.family, ports] + len(endpoints) // limit + 1
-        for group, (ports, endpoints) in wanted.items()
-    }
-    placed, extra = _place(name_of, shards, found.others)
+    placed, extra = _place(name_of, partial(_shards, wanted, memory.read, limit), found.others)
     changes: list[SliceChange] = []
     for group_key in sorted({*wanted, *placed}):
         ports, endpoints = wanted.get(group_key, (None, []))
         holders = placed.get(group_key, {})
         usable = {shard: item for shard, item in holders.items() if item.family == group_key.family}
         extra += (item for shard, item in holders.items() if shard not in usable)
-        taken = frozenset(holders) - frozenset(usable)
         calm = settled.get(group_key, {})
         for one in memory.stirred(calm, endpoints, usable.values()):
             usable[one.shard] = one.observed
             endpoints += one.endpoints
+        due = memory.turns.take(usable, endpoints)
         group = _Group(
             service=key,
             key=group_key,
             ports=ports,
-            units=units_of(endpoints, proxied=belonging.proxied is not None),
-            stated={endpoint.address: endpoint for endpoint in endpoints},
+            units=units_of(due, proxied=belonging.proxied is not None, known=memory.units),
+            stated={endpoint.address: endpoint for endpoint in due},
             observed=usable,
             settled=calm,
-            taken=taken,
+            taken=frozenset(holders) - frozenset(usable),
             deletable=deletable(group_key.cluster),
             belonging=belonging,
         )
@@ -172,10 +170,10 @@ def full_plan(
 
 def _of_few_port_sets(endpoints: Collection[Endpoint]) -> Collection[Endpoint]:
     """Those whose ports are among the first :data:`MOST_PORT_SETS`; as a rule all."""
-    endpoints = endpoints if isinstance(endpoints, Endpoints) else Endpoints(endpoints)
+    endpoints = Endpoints.of(endpoints)
     if len(endpoints.port_sets) <= MOST_PORT_SETS:
         return endpoints
-    first = {*nsmallest(MOST_PORT_SETS, {*endpoints.port_sets}, key=port_key)}
+    first = {*nsmallest(MOST_PORT_SETS, endpoints.port_sets, key=port_key)}
     return Endpoints([one for one in endpoints if one.ports in first])
 
 
@@ -191,12 +189,11 @@ def _wanted(
     refused: list[Refused] = []
     for cluster in sorted(remote):
         digests: dict[PortSet, str] = {}
-        for endpoint in remote[cluster]:
-            ports = endpoint.ports
+        for (ports, family), alike in groupby(remote[cluster], attrgetter("ports", "family")):
             if ports not in digests:
                 digests[ports] = ports_digest(ports)
-            group = GroupKey(cluster, endpoint.family, digests[ports])
-            groups.setdefault(group, (ports, []))[1].append(endpoint)
+            group = GroupKey(cluster, family, digests[ports])
+            groups.setdefault(group, (ports, []))[1].extend(alike)
     for group, (ports, endpoints) in sorted(groups.items()):
         reason = _unwritable(key, group.cluster) or refusal(ports)
         if reason:
@@ -212,9 +209,20 @@ def _unwritable(key: ServiceKey, cluster: str) -> str:
     return "" if is_dns_label(cluster) else "bad_cluster_name"
 
 
+def _shards(
+    wanted: Mapping[GroupKey, tuple[PortSet, list[Endpoint]]], read: Iterable[Observed], limit: int
+) -> dict[GroupKey, int]:
+    """How many shards each group may come to have."""
+    alike = Counter((one.family, one.ports) for one in read)
+    return {
+        group: alike[group.family, ports] + len(endpoints) // limit + 1
+        for group, (ports, endpoints) in wanted.items()
+    }
+
+
 def _place(
     name_of: Callable[[GroupKey, int], str],
-    shards: Mapping[GroupKey, int],
+    shards: Callable[[], Mapping[GroupKey, int]],
     seen: Iterable[Observed],
 ) -> tuple[dict[GroupKey, dict[int, Observed]], list[Observed]]:
     """Where each observed slice belongs, by its own key; and those that belong nowhere.
@@ -224,7 +232,7 @@ def _place(
     extra.  All shards together are no more than there are slices and endpoints, for each cluster:
     anybody may put a slice here that looks like ours.
     """
-    names: dict[str, tuple[GroupKey, int]] = {}
+    names: dict[str, tuple[GroupKey, int]] | None = None
     placed: dict[GroupKey, dict[int, Observed]] = {}
     extra: list[Observed] = []
     for item in sorted(seen, key=lambda item: item.name):
@@ -232,10 +240,10 @@ def _place(
         if stored is not None and item.name == name_of(stored[1], stored[2]):
             placed.setdefault(stored[1], {})[stored[2]] = item
             continue
-        if not names:
+        if names is None:
             names = {
                 name_of(group, shard): (group, shard)
-                for group, number in shards.items()
+                for group, number in shards().items()
                 for shard in range(number)
             }
         where = names.get(item.name)
@@ -250,40 +258,37 @@ def _group_changes(group: _Group, limit: int, memory: Memory) -> list[SliceChang
     """The writes of one group; what needs none is noted in ``memory``."""
     if not group.units and not group.settled and not group.deletable:
         return []
-    changes: list[SliceChange] = []
-    for slot in _pack(group, limit):
-        change = None if slot.settled else _slot_change(group, slot)
-        if change is not None:
-            changes.append(change)
-        elif slot.observed is not None and not slot.settled:
-            memory.settle(slot.observed, (group.key, slot.shard), slot.units, group.stated)
-    return changes
+    slots = (slot for slot in _pack(group, limit) if not slot.settled)
+    return [change for slot in slots if (change := _slot_change(group, slot, memory))]
 
 
-def _slot_change(group: _Group, slot: _Slot) -> SliceChange | None:
+def _slot_change(group: _Group, slot: _Slot, memory: Memory) -> SliceChange | None:
     if not slot.units:
         return SliceChange(ChangeOp.DELETE, slot.observed.manifest) if slot.observed else None
     desired = Desired(
         group.service, group.key, slot.shard, group.ports, slot.units, group.belonging
     )
     if slot.observed is None:
-        return SliceChange(ChangeOp.CREATE, desired.manifest())
-    if slot.observed.in_sync_with(desired):
+        change = SliceChange(ChangeOp.CREATE, desired.manifest())
+    elif slot.observed.in_sync_with(desired):
+        memory.settle(slot.observed, desired, group.stated)
         return None
-    return SliceChange(ChangeOp.UPDATE, updated(slot.observed.manifest, desired))
+    else:
+        change = SliceChange(ChangeOp.UPDATE, updated(slot.observed.manifest, desired))
+    memory.expect(change.manifest, desired, group.stated)
+    return change
 
 
 def _pack(group: _Group, limit: int) -> list[_Slot]:
     """Give every unit a slot, moving as few as possible; slots by shard, emptied ones included."""
     slots = {shard: _Slot(shard, group.observed[shard]) for shard in sorted(group.observed)}
     holder: dict[str, _Slot] = {}
-    for slot in slots.values():
-        assert slot.observed is not None  # noqa: S101 - made so above
-        for address in slot.observed.addresses:
-            holder.setdefault(address, slot)
+    for shard in reversed(slots):
+        holder.update(dict.fromkeys(group.observed[shard].addresses, slots[shard]))
     homeless: list[Unit] = []
     for unit in group.units:
-        home = next((holder[item] for item in unit.addresses if item in holder), None)
+        home = holder.get(unit.addresses[0])
+        home = home or next(filter(None, map(holder.get, unit.addresses)), None)
         if home is None or len(home.units) >= limit:
             homeless.append(unit)
         else:
@@ -293,8 +298,9 @@ def _pack(group: _Group, limit: int) -> list[_Slot]:
     for slot in slots.values():
         slot.dirty = slot.observed is not None and not slot.observed.holds_exactly(slot.units)
     for shard, one in group.settled.items():
-        slots[shard] = _Slot(shard, one.observed, [*one.units], settled=True)
-    _house(homeless, slots, group.taken, limit)
+        if homeless and len(one.units) < limit:
+            slots[shard] = _Slot(shard, one.observed, [*one.units], settled=True)
+    _house(homeless, slots, group.taken.union(group.settled), limit)
     return [slots[shard] for shard in sorted(slots)]
 
 

@@ -9,19 +9,52 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 
 import structlog
 
 from clusters.base import Cluster
 from clusters.clock import Clock
 from clusters.errors import ClusterError
-from clusters.model import LocalService, ServiceKey
+from clusters.model import Endpoint, Endpoints, LocalService, ServiceKey
 from clusters.work_queue import WorkQueue
-from replicator.origins.elements import Projector
+from replicator.origins.elements import Projector, endpoint_element
 from replicator.origins.own_origin import OwnOrigin
 
 _SLICE_SECONDS = 0.01
 _log = structlog.get_logger()
+
+
+class Statements:
+    """Tells our origin what the services are: of one that it states whole, only what moved.
+
+    A replaced endpoint of 10,000 is read and stated in 1 ms instead of 12.
+    """
+
+    def __init__(self, own: OwnOrigin) -> None:
+        """Nobody else may state services in ``own`` from now on."""
+        self._own = own
+        self._whole: dict[ServiceKey, tuple[Endpoint, ...]] = {}
+        self._partial: dict[ServiceKey, Projector] = {}
+        """Services of which something is left out: all of them is offered each time."""
+
+    def state(self, local: LocalService, wall_ns: int) -> int:
+        """Have exactly this stated of a service; returns how many elements changed."""
+        own, key = self._own, local.key
+        before = self._whole.pop(key, None)
+        projector = self._partial.pop(key, None) or Projector(own.origin)
+        if before is None or local.export is None:
+            changed = own.state(key, projector.elements_of(local), wall_ns)
+        else:
+            gone, come = Endpoints.of(local.endpoints).moved(before)
+            stated = projector.elements_of(replace(local, endpoints=tuple(come.values())))
+            elements = {endpoint_element(own.origin, key, one) for one in gone.values()}
+            changed = own.amend(key, elements - stated.keys(), stated, wall_ns)
+        if key in own.left_out or key in own.unfit:
+            self._partial[key] = projector
+        elif local.export is not None:
+            self._whole[key] = local.endpoints
+        return changed
 
 
 class Exporter:
@@ -49,7 +82,7 @@ class Exporter:
         self._on_change = on_change
         self._about = about or {}
         self._timed = timed
-        self._projector = Projector(own.origin)
+        self._statements = Statements(own)
         self._skipped: dict[ServiceKey, LocalService] = {}
         self.synced = asyncio.Event()
         """All of the cluster was looked at."""
@@ -95,12 +128,11 @@ class Exporter:
         except ClusterError as error:
             _log.warning("service_unreadable", service=str(key), code=error.code, detail=str(error))
             return
-        stated = self._projector.elements_of(local)
         if local.skipped:
             self._skipped[key] = local
         else:
             self._skipped.pop(key, None)
-        changed = self._own.state(key, stated, self._clock.wall_ns())
+        changed = self._statements.state(local, self._clock.wall_ns())
         if key in self._own.left_out:
             self._queue.retry(key)
         else:

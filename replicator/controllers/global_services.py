@@ -17,6 +17,7 @@ from clusters.clock import Clock
 from clusters.model import (
     ChangeOp,
     Endpoint,
+    Endpoints,
     GlobalService,
     LocalService,
     Manifest,
@@ -56,6 +57,8 @@ class GlobalServices:
         self._slices = SlicePlanner(lambda key: Belonging(proxied=key.name, joined=True))
         self._off_at: dict[ServiceKey, float] = {}
         """When others' endpoints go off, of services that have their own again."""
+        self._off: dict[ServiceKey, Sequence[Manifest]] = {}
+        """Slices in which nothing was ready at the last look, of services that have several."""
         self._looked_at = clock.monotonic()
         self._told: dict[ServiceKey, frozenset[str]] = {}
         """Reasons of the remarks that hold and were told."""
@@ -74,6 +77,7 @@ class GlobalServices:
         service, remarks = local.joined, [] if local.joined is None else [*local.joined.remarks]
         if service is None or service.closed:
             self._off_at.pop(key, None)
+            self._off.pop(key, None)
             writes = [SliceChange(ChangeOp.DELETE, manifest) for manifest in joined]
         else:
             remarks += _left_out(service, seen.endpoints)
@@ -81,9 +85,10 @@ class GlobalServices:
             sources = {*map(source_cluster_of, joined)} - {None, *seen.held}
             for cluster in sorted(str(name) for name in sources if not case.deletable(str(name))):
                 stated = shown.get(cluster, ())
-                shown[cluster] = [*stated, *_kept(cluster, joined, stated)]
+                kept = [*_kept(cluster, joined, stated)]
+                shown[cluster] = [*stated, *kept] if kept else stated
             if service.prefers_local and not self._are_on(key, local, joined):
-                shown = {cluster: _not_ready(shown[cluster]) for cluster in shown}
+                shown = {cluster: Endpoints.of(shown[cluster]).not_ready for cluster in shown}
             view = replace(seen, endpoints=shown)
             writes = list(self._slices.plan(replace(case, seen=view, owned=joined)))
         if self._imports():
@@ -91,14 +96,22 @@ class GlobalServices:
             writes += self._others.plan(replace(case, owned=rest))
         return writes + self._events(key, service, remarks)
 
-    def _are_on(self, key: ServiceKey, local: LocalService, joined: Iterable[Manifest]) -> bool:
+    def _are_on(self, key: ServiceKey, local: LocalService, joined: Sequence[Manifest]) -> bool:
         """Whether others' endpoints count now, where our own go first."""
         needed = not any(endpoint.ready for endpoint in local.endpoints)
-        if needed or not any(map(_has_ready, joined)):
+        if needed or self._are_off(key, joined):
             self._off_at.pop(key, None)
             return needed
         now = self._clock.monotonic()
         return now < self._off_at.setdefault(key, now + HEALTHY_SECONDS)
+
+    def _are_off(self, key: ServiceKey, joined: Sequence[Manifest]) -> bool:
+        """Whether nothing is written as ready; what was found so is not read again."""
+        known = {*map(id, self._off.pop(key, ()))}
+        off = not any(_has_ready(one) for one in joined if id(one) not in known)
+        if off and len(joined) > 1:
+            self._off[key] = joined
+        return off
 
     def _events(
         self, key: ServiceKey, service: GlobalService | None, remarks: Sequence[Remark]
@@ -138,10 +151,6 @@ def _has_ready(manifest: Manifest) -> bool:
     return any((entry.get("conditions") or {}).get("ready") is not False for entry in entries)
 
 
-def _not_ready(endpoints: Iterable[Endpoint]) -> list[Endpoint]:
-    return [replace(one, ready=False) if one.ready else one for one in endpoints]
-
-
 def _kept(
     cluster: str, joined: Iterable[Manifest], shown: Iterable[Endpoint]
 ) -> Iterator[Endpoint]:
@@ -150,10 +159,12 @@ def _kept(
     Whether it was ready is told by its serving, which is written as stated.
     """
     stated = {endpoint.address for endpoint in shown}
+    found: set[tuple[str, PortSet]] = set()
     for one in (observe(manifest) for manifest in joined if source_cluster_of(manifest) == cluster):
         for unit in one.units:
             for address in unit.addresses:
-                if address not in stated:
+                if address not in stated and (address, one.ports) not in found:
+                    found.add((address, one.ports))
                     yield Endpoint(
                         address,
                         one.ports,

@@ -15,6 +15,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from hashlib import blake2b
 from math import inf
 from typing import Any
@@ -41,6 +42,8 @@ _FIGHT_TIMES = 3
 """So often somebody may undo a write of a service before it is a problem to show."""
 _LATE_SECONDS = 5.0
 """A change that waits longer for its turn is a problem to show."""
+_FEW_WRITES = 4
+"""More at once of one service, as in a rolling restart, let those of other services pass."""
 _OURS = "replicator.dev/"
 _REFUSED_SECONDS = 600.0
 """An object refused for good is not sent again, unchanged, for this long."""
@@ -200,13 +203,16 @@ class Importer:
             held = cluster in kept or cluster in seen.held
             return cluster in seen.withdrawn or (not held and self._deletable(cluster))
 
-        return self._planner.plan(Case(key, seen, owned, deletable, self.failing.get(key, "")))
+        refusal = self.failing.get(key, "")
+        again = partial(self._queue.add, key, self._queue.whose(key))
+        return self._planner.plan(Case(key, seen, owned, deletable, refusal, again))
 
     async def _carry_out(
         self, key: ServiceKey, changes: Sequence[SliceChange]
     ) -> tuple[bool, str | None]:
         """Write; returns whether to try again, and why something was refused."""
-        again, refused, patient = False, None, self._queue.is_patient(key)
+        again, refused = False, None
+        patient = self._queue.is_patient(key) or len(changes) > _FEW_WRITES
         for change in changes:
             known = self._refused_before(change)
             if known is not None:

@@ -40,6 +40,8 @@ class Case:
     """Whether what came from a cluster may be taken away."""
     refusal: str = ""
     """Why its last write failed."""
+    again: Callable[[], None] | None = None
+    """Asks for another plan after this one, which may then leave slices to that."""
 
 
 class Planner(Protocol):
@@ -70,7 +72,7 @@ class SlicePlanner:
             case.owned,
             deletable=case.deletable,
             belonging=self._belonging(case.key),
-            memory=self._memories.of(case.key, case.owned),
+            memory=self._memories.of(case.key, case.owned, case.again),
         ).changes
 
 
@@ -123,7 +125,7 @@ class MulticlusterPlanner:
         exports = {name: stated[name] for name in stated if name not in seen.unconfirmed}
         if local.export is not None:
             exports[self._cluster] = local.export
-            endpoints[self._cluster] = list(local.endpoints)
+            endpoints[self._cluster] = local.endpoints
         observed, now = observed_of(key, owned), instant(self._wall_ns())
         merged = merge(exports, exporters_since(observed.service_import), now)
         given = Circumstances(
@@ -131,7 +133,7 @@ class MulticlusterPlanner:
             now=now,
             member=self._member,
             refusal=case.refusal,
-            memory=self._memories.of(key, observed.slices),
+            memory=self._memories.of(key, observed.slices, case.again),
         )
         writes = list(import_plan(key, merged, endpoints, observed, given).changes)
         for manifest in owned:

@@ -141,7 +141,9 @@ class Shadow:
         picture = {(one["kind"], one["metadata"]["name"]): one for one in case.owned}
         self._pictures.pop(key, None)
         for _ in range(_PASSES):
-            changes = self._inner.plan(replace(case, owned=[*picture.values()], refusal=""))
+            changes = self._inner.plan(
+                replace(case, owned=[*picture.values()], refusal="", again=None)
+            )
             for change in changes:
                 if change.op is ChangeOp.DELETE:
                     picture.pop((change.kind, change.name), None)

@@ -16,7 +16,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from hashlib import blake2b
 
-from clusters.model import Endpoint, ServiceKey
+from clusters.model import Endpoint, Endpoints, ServiceKey
 from replicator.origins.decisions import FULL_WEIGHT, UNTOUCHED, Traffic
 
 View = Mapping[str, Sequence[Endpoint]]
@@ -55,11 +55,10 @@ def _shown(
 ) -> Sequence[Endpoint]:
     """One cluster's endpoints; without ``gentle`` only drains that take the last ones count."""
     if traffic.last or (traffic.drained and gentle):
-        stays: frozenset[str] = frozenset()
-    elif weighed and traffic.weight < FULL_WEIGHT:
-        stays = chosen(key, cluster, endpoints, traffic.weight)
-    else:
+        return Endpoints.of(endpoints).not_ready
+    if not weighed or traffic.weight >= FULL_WEIGHT:
         return endpoints
+    stays = chosen(key, cluster, endpoints, traffic.weight)
     return [
         endpoint if endpoint.address in stays else replace(endpoint, ready=False)
         for endpoint in endpoints

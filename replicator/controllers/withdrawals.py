@@ -117,11 +117,10 @@ class Withdrawals:
     def _written(self, written: Sequence[Manifest]) -> dict[str, set[str]]:
         """Addresses by source cluster, of those that are not heard steadily."""
         found: dict[str, set[str]] = {}
-        for manifest in written:
-            cluster = source_cluster_of(manifest)
-            if cluster is None or not self._is_shaky(cluster):
-                continue
-            if manifest.get("kind") == "EndpointSlice":
+        sources = list(map(source_cluster_of, written))
+        shaky = {cluster for cluster in set(sources) if cluster and self._is_shaky(cluster)}
+        for cluster, manifest in zip(sources, written, strict=True):
+            if cluster in shaky and manifest.get("kind") == "EndpointSlice":
                 addresses = found.setdefault(cluster, set())
                 for entry in manifest.get("endpoints") or ():
                     addresses.update(entry.get("addresses") or ())

@@ -13,7 +13,7 @@ exactly the state at the last durable head.
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from heapq import merge
 from operator import itemgetter
@@ -148,10 +148,15 @@ class OwnOrigin:
         A decision is no entry of ours to leave out.
         """
         self.unfit.discard(key)
+        self.left_out.discard(key)
+        return self.amend(key, self._services.get(key, {}).keys() - stated.keys(), stated, wall_ns)
+
+    def amend(
+        self, key: Group, gone: Iterable[bytes], stated: Mapping[bytes, bytes], wall_ns: int
+    ) -> int:
+        """As :meth:`state`, but of live elements that are not ``stated`` only ``gone`` ones go."""
         current = self._services.setdefault(key, {})
-        changes: list[tuple[bytes, int, bytes]] = [
-            (element, REMOVE, NIL) for element in current.keys() - stated.keys()
-        ]
+        changes = [(element, REMOVE, NIL) for element in gone if element in current]
         others = [item for item in stated.items() if current.get(item[0]) != item[1]]
         for element, value in others:
             if says_the_same(current.get(element, b""), value):  # rule unchanged
@@ -162,7 +167,6 @@ class OwnOrigin:
             self.unfit.add(key)
             if element in current:
                 changes.append((element, REMOVE, NIL))
-        self.left_out.discard(key)
         added = 0
         for element, op, value in sorted(changes):
             if op == ADD and not self._finds_room(key, element, value):

@@ -11,10 +11,10 @@ from bisect import bisect_left
 from collections.abc import Iterable, Iterator, MutableMapping
 from copy import copy
 from dataclasses import dataclass, field
-from itertools import chain
+from itertools import chain, filterfalse, islice
 
 from clusters.addresses import ANYTHING, Allowed
-from clusters.model import Endpoint, Endpoints, ExportedService, PortSet, ServiceKey
+from clusters.model import Edit, Endpoint, Endpoints, ExportedService, PortSet, ServiceKey
 from crdt import Change, OriginSet
 from replicator.origins import elements as projection
 from replicator.origins.decisions import (
@@ -52,7 +52,15 @@ class Read:
     """Those of :attr:`endpoints`, in order."""
     endpoints: Endpoints = field(default_factory=Endpoints)
     stale: set[bytes] = field(default_factory=set)
-    """Elements that were stated anew since."""
+    """Elements that came, went or were stated anew since."""
+    whole: bool = False
+    """No element is left out as one too many, or as the same endpoint as another."""
+
+    def has_room(self, place: int, address: str) -> bool:
+        """Whether another element, put in at ``place``, is shown and leaves all others shown."""
+        beside = self.elements[max(0, place - 1) : place + 1]
+        alone = all(self.known[element][1].address != address for element in beside)
+        return alone and len(self.elements) < MOST_SHOWN
 
 
 def touched(changes: Iterable[Change]) -> frozenset[ServiceKey]:
@@ -101,7 +109,9 @@ class ServiceIndex:
         """How often that changed."""
         self.tally = Tally()
         self._read: dict[ServiceKey, Read] = {}
-        """What was read of large services that have the same elements since."""
+        """What was read of large services of which not everything changed since."""
+        self._read_before: dict[ServiceKey, Read] = {}
+        """In a fork that of the other index, which learns only with the commit what is stale."""
         self._insert_all()
 
     def _insert_all(self) -> None:
@@ -124,7 +134,8 @@ class ServiceIndex:
     def fork(self) -> ServiceIndex:
         """The same, to be changed for a commit to come; this one must stay as it is meanwhile.
 
-        Takes no time, whatever is held here; nor does :meth:`settle`, with the commit.
+        Takes a step for each large service that was read, and no other time whatever is held here;
+        so does :meth:`settle`, with the commit.
         """
         other = copy(self)
         other._part()  # noqa: SLF001 - of this class
@@ -137,6 +148,13 @@ class ServiceIndex:
             if isinstance(held, Layer):
                 setattr(self, name, held.settled())
         self.tally.settle()
+        noted, self._read = self._read, {}
+        for key, last in self._read_before.items():
+            if key in noted and noted[key].whole == last.whole:
+                last.stale |= noted[key].stale
+                if len(last.stale) < len(last.elements):
+                    self._read[key] = last
+        self._read_before = {}
 
     def _clear(self) -> None:
         # Whatever was decided may be decided no more.
@@ -148,7 +166,9 @@ class ServiceIndex:
         """Change nothing of the index that this one is a shallow copy of."""
         for name in _LAYERED:
             setattr(self, name, Layer(getattr(self, name)))
-        self.tally, self._read = self.tally.fork(), {}
+        self.tally, self._read_before = self.tally.fork(), self._read
+        read = self._read.items()
+        self._read = {key: Read(elements=last.elements, whole=last.whole) for key, last in read}
 
     def apply(self, changes: Iterable[Change]) -> set[ServiceKey]:
         """Follow a commit; returns the services whose visible state may have changed."""
@@ -157,10 +177,8 @@ class ServiceIndex:
             key = projection.service_of(element)
             if key is not None:
                 found.add(key)
-                if before is None or after is None:
-                    self._read.pop(key, None)
-                elif key in self._read:
-                    self._read[key].stale.add(element)
+                if key in self._read:
+                    self._outdate(key, element, stays=before is not None and after is not None)
             else:
                 self._decide(element, after)
             if before is None:
@@ -168,6 +186,17 @@ class ServiceIndex:
             elif after is None:
                 self._discard(element, key)
         return found
+
+    def _outdate(self, key: ServiceKey, element: bytes, *, stays: bool) -> None:
+        """Note what is to be read again: an element, or all of its service."""
+        last = self._read[key]
+        if projection.kind_of(element) == ENDPOINT:
+            last.stale.add(element)
+            followed = (stays or last.whole) and len(last.stale) < len(last.elements)
+        else:
+            followed = stays
+        if not followed:
+            del self._read[key]
 
     def _decide(self, element: bytes, value: bytes | None) -> None:
         """Keep the decision that an element states now, nothing for None."""
@@ -287,13 +316,18 @@ class ServiceIndex:
     def recall(self, key: ServiceKey, last: Read) -> Endpoints:
         """The endpoints that :meth:`visible` has; what did not change are the same objects again.
 
-        What is read is put into ``last``.  To read 10,000 of which one changed takes 3 ms instead
-        of 70, or 0.2 if all were there before.  When none did, all of it is the same object.
+        What is read is put into ``last``.  Of a large service only what changed is looked at.  When
+        nothing did, all of it is the same object.
         """
-        if self._read.get(key) is last:
-            return self._followed(last)
+        if self._read.pop(key, None) is not last or not self._follow(last):
+            self._read_all(key, last)
+        if len(last.elements) > LARGE:
+            self._read[key] = last
+        return last.endpoints
+
+    def _read_all(self, key: ServiceKey, last: Read) -> None:
         known = last.known
-        elements = self._elements_seen(key)
+        elements = list(self._elements_seen(key))
         stored = dict(zip(elements, self._set.stored(elements), strict=True))
         fresh = [one for one, now in stored.items() if known.get(one, _UNREAD)[0] is not now]
         for element, _, value in self._states(fresh):
@@ -304,28 +338,34 @@ class ServiceIndex:
         elements = _told_apart((element, known[element][1]) for element in elements)
         last.elements, last.stale = elements, set()
         last.endpoints = Endpoints([known[element][1] for element in elements])
-        if len(elements) > LARGE:
-            self._read[key] = last
-        return last.endpoints
+        last.whole = len(elements) == len(stored) < MOST_SHOWN
 
-    def _followed(self, last: Read) -> Endpoints:
-        """What was read, with what was stated anew since."""
-        stale, last.stale = last.stale, set()
-        others: dict[int, Endpoint] = {}
-        for element, _, value in self._states(sorted(stale)):
+    def _follow(self, last: Read) -> bool:
+        """Read what is stale; False if that does not tell what is shown."""
+        stale, last.stale = sorted(last.stale), set()
+        edits: list[Edit] = []
+        for element, stored in zip(stale, self._set.stored(stale), strict=True):
             place = bisect_left(last.elements, element)
-            if last.elements[place : place + 1] == [element]:
-                others[place] = one = projection.endpoint_of(element, value)
-                last.known[element] = self._set.stored([element])[0], one
-        if others:
-            last.endpoints = last.endpoints.replaced(others)
-        return last.endpoints
+            shown = last.elements[place : place + 1] == [element]
+            if shown:
+                del last.elements[place], last.known[element]
+                edits.append((place, None))
+            found = self._set.get(element)
+            if found is None or element in self._hidden or not (shown or last.whole):
+                continue
+            one = projection.endpoint_of(element, found[1])
+            if not shown and not last.has_room(place, one.address):
+                return False
+            last.elements.insert(place, element)
+            last.known[element] = stored, one
+            edits.append((place, one))
+        last.endpoints = last.endpoints.edited(edits)
+        return True
 
-    def _elements_seen(self, key: ServiceKey) -> list[bytes]:
+    def _elements_seen(self, key: ServiceKey) -> Iterator[bytes]:
         """The elements of what consumers may see of a service."""
         elements = chain.from_iterable(self._endpoints.get(key, ()) if key in self._exports else ())
-        hidden = self._hidden
-        return [element for element in elements if element not in hidden][:MOST_SHOWN]
+        return islice(filterfalse(self._hidden.__contains__, elements), MOST_SHOWN)
 
     def _seen(self, key: ServiceKey) -> Iterator[tuple[bytes, int, bytes]]:
         """(element, stamp, value) of the same."""

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from hypothesis import given
 from hypothesis import strategies as st
 
-from clusters.model import Endpoint, Endpoints, Port
+from clusters.model import Edit, Endpoint, Endpoints, Port
 from clusters.moved import moved
 
 ITEMS = [[number] for number in range(12)]
@@ -23,13 +25,26 @@ def test_what_only_one_of_two_sequences_has_is_told_in_order(
     assert list(gone) == [id(one) for one in gone.values()]
 
 
-@given(st.dictionaries(st.integers(0, 9), st.sampled_from([None, (Port("http", 80),)])))
-def test_endpoints_that_were_replaced_know_what_moved(ports: dict[int, tuple[Port] | None]) -> None:
-    before = Endpoints(Endpoint(f"10.0.0.{number}", None) for number in range(10))
-    assert before.port_sets == (None,)
-    others = {at: Endpoint(f"10.0.0.{at}", new, ready=False) for at, new in ports.items()}
-    after = before.replaced(others)
-    assert after.moved(before) == moved(before, after)
-    assert set(after.port_sets) == {one.ports for one in after}
-    again = after.replaced({3: Endpoint("10.0.0.3", None)})
-    assert again.moved(before) == moved(before, again)
+PORTS = st.sampled_from([None, (Port("http", 80),), (Port("http", 81),)])
+FRESH = st.builds(Endpoint, st.just("10.0.1.1"), PORTS, st.booleans())
+
+
+@given(st.data())
+def test_endpoints_that_were_edited_say_what_those_made_anew_say(data: st.DataObject) -> None:
+    first = before = Endpoints(data.draw(st.lists(FRESH, max_size=6)))
+    for _ in range(3):
+        plain, edits = list(before), list[Edit]()
+        for _ in range(data.draw(st.integers(0, len(plain)))):
+            edits.append((data.draw(st.integers(0, len(plain) - 1)), None))
+            del plain[edits[-1][0]]
+        for one in data.draw(st.lists(FRESH, max_size=3)):
+            edits.append((data.draw(st.integers(0, len(plain))), one))
+            plain.insert(edits[-1][0], one)
+        after = before.edited(edits)
+        assert list(after) == plain
+        assert after.moved(before) == moved(before, after)
+        assert after.moved(first) == moved(first, after)
+        assert set(after.port_sets) == {one.ports for one in after}
+        assert list(after.not_ready) == [replace(one, ready=False) for one in plain]
+        assert after.not_ready.moved(before.not_ready) == moved(before.not_ready, after.not_ready)
+        before = after

@@ -6,13 +6,16 @@ import copy
 from collections.abc import Callable
 from dataclasses import replace
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from clusters.model import ChangeOp, Endpoint, Manifest, SliceChange
+from clusters.model import ChangeOp, Endpoint, Manifest, PortSet, SliceChange
 from clusters.names import NOWHERE, Belonging
+from clusters.slices.manifest import observe
 from clusters.slices.memory import Memory
 from clusters.slices.plan import Plan, full_plan
+from clusters.slices.turns import Turns
 from tests.clusters.makers import CART, endpoint, endpoint_sets
 
 CLUSTERS = st.sampled_from(["mesa", "tundra"])
@@ -116,3 +119,54 @@ def test_a_plan_that_remembers_is_the_one_made_from_nothing(data: st.DataObject)
         assert remembered == fresh
         for change in remembered.changes[: data.draw(st.sampled_from([99, 99, 1, 0]))]:
             world.apply(change)
+
+
+def written(world: World) -> set[tuple[str | None, str, PortSet]]:
+    found = map(observe, world.slices.values())
+    return {(one.cluster, address, one.ports) for one in found for address in one.addresses}
+
+
+@settings(max_examples=150, deadline=None)
+@given(st.data())
+def test_plans_by_turns_lose_nothing_stated_and_leave_nothing_to_do(data: st.DataObject) -> None:
+    world, known, asked = World(data), frozenset({"mesa", "tundra"}), list[None]()
+    world.stated["mesa"] = [Endpoint(f"10.99.0.{number}", None) for number in range(1, 13)]
+    world.memory.turns = Turns(lambda: asked.append(None), at_once=1)
+
+    def turn() -> bool:
+        asked.clear()
+        stated = {(name, *one.identity) for name, those in world.stated.items() for one in those}
+        staying, changes = written(world) & stated, world.plan(world.memory, known).changes
+        for change in changes:
+            world.apply(change)
+        assert staying <= written(world)
+        return bool(asked or changes)
+
+    for lap in range(3):
+        turn()
+        mesa = world.stated["mesa"]
+        for at in data.draw(st.sets(st.integers(0, len(mesa) - 1))):
+            others = [replace(mesa[at], ready=False), Endpoint(f"10.98.{lap}.{at + 1}", None)]
+            mesa[at] = data.draw(st.sampled_from(others))
+        world.change()
+    assert not all(turn() for _ in range(20))
+    assert world.plan(None, known).changes == ()
+
+
+@pytest.mark.parametrize("refused", [False, True])
+def test_a_restart_has_each_slice_planned_in_its_turn_and_none_made(*, refused: bool) -> None:
+    asked, slices = list[None](), dict[str, Manifest]()
+    memory = Memory(turns=Turns(lambda: asked.append(None), at_once=2))
+    old, new = ([Endpoint(f"10.{net}.0.{n}", None) for n in range(1, 19)] for net in (1, 2))
+
+    def planned(stated: list[Endpoint]) -> dict[str, Manifest]:
+        there = list(slices.values())
+        plan = full_plan(CART, {"mesa": stated}, there, limit=3, deletable=bool, memory=memory)
+        return {change.name: copy.deepcopy(change.manifest) for change in plan.changes}
+
+    slices |= planned(old)
+    for turn in (1, 2, 3):
+        writes = planned(new)
+        assert writes.keys() <= slices.keys()
+        assert (len(writes), len(asked)) == (2 * turn if refused else 2, min(turn, 2))
+        slices |= {} if refused else writes

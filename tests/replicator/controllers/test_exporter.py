@@ -6,15 +6,18 @@ import asyncio
 from collections.abc import AsyncIterator
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from clusters.errors import ManifestError
-from clusters.model import LocalService, ServiceKey, Skipped
+from clusters.model import Endpoint, ExportedService, LocalService, ServiceKey, Skipped
 from clusters.simulated import SimulatedCluster
 from clusters.work_queue import WorkQueue
 from crdt import OriginSet, StampClock
-from replicator.controllers.exporter import Exporter
-from replicator.origins.elements import ClusterInfo, cluster_element
+from replicator.controllers.exporter import Exporter, Statements
+from replicator.origins.elements import ClusterInfo, Projector, cluster_element
 from replicator.origins.own_origin import OwnOrigin
+from replicator.origins.quota import Quota
 from tests.support.clock import FakeClock
 from tests.support.signers import FakeSigner
 
@@ -125,3 +128,28 @@ async def test_a_service_that_vanished_while_we_were_away_is_removed_at_the_star
 async def test_what_the_cluster_is_itself_is_stated_with_its_services(bed: Bed) -> None:
     batch = bed.own.seal(bed.clock.wall_ns())
     assert ABOUT[0] in [entry[0] for entry in batch.entries]
+
+
+ROWS = [
+    Endpoint(f"10.0.0.{number}", None, pod=pod)
+    for number in range(1, 7)
+    for pod in (None, "one", "other", "too long" * 200)
+]
+SERVICES = st.builds(
+    LocalService,
+    st.just(ServiceKey("shop", "cart")),
+    st.lists(st.sampled_from(ROWS), unique_by=lambda one: one.address, max_size=5).map(tuple),
+    st.sampled_from([ExportedService(), ExportedService("t"), None]),
+)
+
+
+@given(st.lists(st.tuples(SERVICES, st.sampled_from([1000, 6])), max_size=8))
+def test_to_state_what_moved_is_to_state_all(history: list[tuple[LocalService, int]]) -> None:
+    quick, plain = Bed().own, Bed().own
+    statements = Statements(quick)
+    for local, room in history:
+        quick.quota = plain.quota = Quota(elements=room)
+        stated = Projector("fjord").elements_of(local)
+        assert statements.state(local, 1) == plain.state(local.key, stated, 1)
+        assert (quick.unfit, quick.left_out) == (plain.unfit, plain.left_out)
+        assert quick.seal(1).entries == plain.seal(1).entries

@@ -761,3 +761,26 @@ async def test_a_stale_policy_that_was_decided_goes_before_the_configured_one() 
         assert bed.conditions == DOWN
         await bed.decide(("stale", Subject("", "shop", "cart"), "keep"))
         assert bed.conditions == UP
+
+
+class Noting(SimulatedCluster):
+    """Keeps whether each write was patient."""
+
+    patient: tuple[bool, ...] = ()
+
+    async def apply(self, change: SliceChange) -> None:
+        self.patient += (change.patient,)
+        await super().apply(change)
+
+
+async def test_a_restart_of_a_large_service_is_written_by_turns_and_lets_others_pass() -> None:
+    cluster = Noting(cluster="mesa", seed=1, services=1, endpoints=1, churn=0.0, clock=FakeClock())
+    old, new = ([f"10.{net}.{n // 100}.{n % 100 + 1}" for n in range(900)] for net in (20, 21))
+    async with at_work(Bed(cluster=cluster)) as made:
+        made.offer(*old)
+        await made.settle()
+        cluster.patient = ()
+        made.offer(*new)
+        await made.settle()
+        assert sorted(made.written) == sorted(new)
+        assert cluster.patient == (*[True] * 8, False)

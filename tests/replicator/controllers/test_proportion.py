@@ -11,6 +11,8 @@ from cProfile import Profile
 from dataclasses import replace
 from types import CodeType
 
+import pytest
+
 from clusters.model import (
     Endpoint,
     ExportedService,
@@ -23,14 +25,15 @@ from clusters.model import (
 from clusters.reading.catalog import ServiceCatalog
 from clusters.settings import ExportMode, NamespaceFilter
 from crdt import Change, OriginSet, StampClock, Version
-from crdt.entries import ADD, Entry
+from crdt.entries import ADD, NIL, REMOVE, Entry
+from replicator.controllers.exporter import Statements
 from replicator.controllers.global_services import GlobalServices
 from replicator.controllers.planners import Case, SlicePlanner
 from replicator.controllers.silence import Silence
 from replicator.controllers.visibility import Rule, Visibility
 from replicator.controllers.withdrawals import Guard, Withdrawals
 from replicator.origins.decisions import Rules
-from replicator.origins.elements import Projector, endpoint_element, endpoint_value, export_entry
+from replicator.origins.elements import endpoint_element, endpoint_value, export_entry
 from replicator.origins.own_origin import OwnOrigin
 from replicator.origins.service_index import Read, ServiceIndex
 from tests.clusters.makers import CART, entry, slice_of
@@ -59,9 +62,9 @@ class Owner:
     def __init__(self, count: int) -> None:
         filters = NamespaceFilter()
         self.catalog = ServiceCatalog(cluster="mesa", export=ExportMode.ALL, namespaces=filters)
-        self.projector = Projector("mesa")
         signer = FakeSigner("mesa", "1")
         self.own = OwnOrigin("mesa", signer, epoch=1, clock=StampClock(), elements=OriginSet())
+        self.statements = Statements(self.own)
         for number in range(count // SLICE):
             self.catalog.upsert(self.slice(number))
         self.changed = self.state()
@@ -72,7 +75,7 @@ class Owner:
         return slice_of(f"s{number}", *(entry(address(n), ready=n != unready) for n in numbers))
 
     def state(self) -> int:
-        return self.own.state(CART, self.projector.elements_of(self.catalog.local(CART)), 1)
+        return self.statements.state(self.catalog.local(CART), 1)
 
     def follow(self, manifest: Manifest) -> None:
         """A slice of the cluster is another one now."""
@@ -83,11 +86,11 @@ class Owner:
 class Writer:
     """Another cluster, where the endpoints are joined to a global Service."""
 
-    def __init__(self, count: int) -> None:
+    def __init__(self, count: int, own: tuple[Endpoint, ...] = ()) -> None:
         silence = Silence(0.0, 60.0, ())
         self.visibility = Visibility(Rule(), 0.0, silence, lambda: Rules({}), lambda _: False)
         self.withdrawals = Withdrawals(Guard(), silence)
-        here = LocalService(CART, joined=GlobalService("uid", (Port("http", 80),)))
+        here = LocalService(CART, own, joined=GlobalService("uid", (Port("http", 80),)))
         self.planner = GlobalServices(SlicePlanner(), lambda _: here, FakeClock(), lambda: False)
         self.elements = OriginSet()
         self.index = ServiceIndex(self.elements)
@@ -108,8 +111,8 @@ class Writer:
         before = [self.elements.get(entry[0]) for entry in entries]
         self.elements.advance(entries, version=Version(1, entries[-1][1]), floor=0)
         self.index.apply(
-            Change(element, None if old is None else old[1], value, stamp)
-            for (element, stamp, _, value), old in zip(entries, before, strict=True)
+            Change(element, None if old is None else old[1], value if op == ADD else None, stamp)
+            for (element, stamp, op, value), old in zip(entries, before, strict=True)
         )
 
     def plan(self) -> list[SliceChange]:
@@ -147,3 +150,22 @@ def test_one_changed_endpoint_is_read_at_the_same_cost_in_a_larger_service() -> 
 
 def test_one_changed_endpoint_is_written_at_the_same_cost_in_a_larger_service() -> None:
     assert writing(LARGE) < MORE * writing(SMALL)
+
+
+def replacing(count: int, own: tuple[Endpoint, ...]) -> int:
+    writer = Writer(count, own)
+    writer.follow()
+    old, stamp = writer.rows[307], writer.elements.version.stamp
+    gone = endpoint_element("mesa", CART, old), stamp + 1, REMOVE, NIL
+    writer.commit([gone, writer.said(replace(old, address=address(count)), stamp + 2)])
+    found = calls(writer.follow)
+    assert len(writer.changes) == 1
+    return found
+
+
+@pytest.mark.parametrize("own", [(), (Endpoint("10.9.0.1", None),)], ids=["on", "off"])
+def test_a_replaced_endpoint_is_written_without_a_look_at_the_other_endpoints(
+    own: tuple[Endpoint, ...],
+) -> None:
+    more_slices = (LARGE - SMALL) // SLICE
+    assert replacing(LARGE, own) - replacing(SMALL, own) < 10 * more_slices

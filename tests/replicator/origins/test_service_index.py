@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from clusters.addresses import ANYTHING, Allowed, Networks
-from clusters.model import Endpoint, ExportedService, ServiceKey
+from clusters.model import Endpoint, ExportedService, Port, ServiceKey
 from crdt import Change, Entry, OriginSet, Version, pack
 from crdt.entries import ADD, NIL, REMOVE
 from replicator.origins.elements import (
@@ -190,6 +190,55 @@ def test_what_is_recalled_is_what_is_visible_and_the_same_objects_while_nothing_
         found = owner.index.recall(CART, last)
         assert [*found] == [row for _, row in owner.index.visible(CART)]
         assert list(map(id, owner.index.recall(CART, last))) == list(map(id, found))
+
+
+HTTP = Port("http", 80)
+rows = st.builds(
+    Endpoint,
+    st.sampled_from(["10.20.1.1", "10.20.1.2", "10.20.1.50", "127.0.0.1"]),
+    st.sampled_from([None, (HTTP,), (HTTP, HTTP)]),  # the last two are read as one
+    st.booleans(),
+)
+
+
+@given(st.lists(st.lists(st.tuples(rows, st.booleans()), max_size=4), max_size=10), st.booleans())
+def test_what_is_recalled_by_its_changes_is_what_is_read_anew(
+    history: list[list[tuple[Endpoint, bool]]],
+    forks: bool,  # noqa: FBT001 - drawn
+) -> None:
+    owner, last = Owner(), Read()
+    owner.put(export(), *(endpoint(number) for number in range(20, LARGE + 30)))
+    for commits in [[], *history]:
+        for row, kept in commits:
+            owner.index = owner.index.fork() if forks else owner.index
+            owner.put((endpoint_element("fjord", CART, row), endpoint_value(row) if kept else None))
+            if forks:
+                owner.index.settle()
+        assert owner.index.recall(CART, last) == owner.index.rebuilt().recall(CART, Read())
+
+
+def test_what_a_fork_changes_is_recalled_with_its_commit_and_nothing_else_anew() -> None:
+    owner, last = Owner(), Read()
+    owner.put(export(), *(endpoint(number) for number in range(1, LARGE + 2)))
+    former, read = owner.index, owner.index.recall(CART, last)
+    owner.index = former.fork()
+    owner.put(endpoint(200))
+    assert former.recall(CART, last) is read
+    owner.index.settle()
+    after = owner.index.recall(CART, last)
+    assert after.is_edited
+    assert len(after) == len(read) + 1
+
+
+def test_what_waits_to_be_recalled_is_no_more_than_was_read() -> None:
+    owner, last = Owner(), Read()
+    owner.put(export(), *(endpoint(number) for number in range(1, LARGE + 2)))
+    read = owner.index.recall(CART, last)
+    for number in range(LARGE + 2, 250):
+        owner.put(endpoint(number))
+        owner.put((endpoint(number)[0], None))
+    assert len(last.stale) <= len(read)
+    assert owner.index.recall(CART, last) == read
 
 
 def test_a_large_service_is_the_same_list_again_until_it_changes() -> None:
