@@ -8,17 +8,25 @@ end once the namespaces are there: every slice is written by the measurement its
 from __future__ import annotations
 
 import asyncio
+import base64
 import os
 import re
 import shutil
+import signal
+import sys
+from collections.abc import Awaitable
 from contextlib import AsyncExitStack
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
+from urllib.parse import urlsplit
 
+import yaml
+
+from bench.kube_agent import LONGEST_STEP
 from clusters.clock import SystemClock
 from replicator.cli.demo.relay import RelayMesh
-from tests.e2e.agent_programs import agent_of, change_config, init
+from tests.e2e.agent_programs import ENVIRONMENT, agent_of, change_config, init
 from tests.e2e.agents import ACCOUNT, ACCOUNT_USER
 from tests.e2e.kube import build
 from tests.e2e.kube.api import Api
@@ -48,6 +56,7 @@ class Pair:
         self.clock = SystemClock()
         self.planes: dict[str, ControlPlane] = {}
         self.agents: dict[str, Program] = {}
+        self._probes: dict[str, Api] = {}
         self._health: dict[str, int] = {}
         self._exits = AsyncExitStack()
 
@@ -102,8 +111,47 @@ class Pair:
             }
             change_config(config, changes)
             probe = await stack.enter_async_context(Api(f"http://127.0.0.1:{self._health[name]}"))
+            self._probes[name] = probe
             self.agents[name] = agent_of(name, config, probe)
             stack.push_async_callback(self.agents[name].stop)
+
+    async def move_into_pods(self) -> None:
+        """Start both agents anew as pods have them: with a service account, and no kubeconfig."""
+        for name in self.planes:
+            await self.forget_state(name)
+            self.agents[name] = self._in_a_pod(name)
+            self._exits.push_async_callback(self.agents[name].stop)
+        await asyncio.gather(*(agent.start() for agent in self.agents.values()))
+
+    def _in_a_pod(self, name: str) -> Program:
+        config, account = self.folder / "agents" / name / "agent.yaml", self.folder / f"pod-{name}"
+        source = yaml.safe_load(config.read_bytes())["source"]
+        given = yaml.safe_load(Path(source.pop("kubeconfig")).read_bytes())
+        change_config(config, {"source": source})
+        cluster = given["clusters"][0]["cluster"]
+        account.mkdir(mode=0o700, exist_ok=True)
+        (account / "token").write_text(given["users"][0]["user"]["token"], encoding="ascii")
+        (account / "ca.crt").write_bytes(base64.b64decode(cluster["certificate-authority-data"]))
+        host, _, port = urlsplit(cluster["server"]).netloc.rpartition(":")
+        server = {"KUBERNETES_SERVICE_HOST": host, "KUBERNETES_SERVICE_PORT": port}
+        return Program(
+            f"agent of {name}",
+            [sys.executable, "-m", "bench.kube_agent", str(account), "agent", f"--config={config}"],
+            log=self.agents[name].log,
+            ready=lambda: self._probes[name].answers_ok("/readyz"),
+            environment=ENVIRONMENT | server,
+        )
+
+    async def longest_steps(self, during: Awaitable[object]) -> dict[str, float]:
+        """Milliseconds of CPU of the longest step of each agent's loop; they must be in pods."""
+        for agent in self.agents.values():
+            os.kill(agent.pid, signal.SIGUSR1)
+        await during
+        for agent in self.agents.values():
+            os.kill(agent.pid, signal.SIGUSR2)
+        await self.clock.sleep(1.0)
+        files = {name: self.folder / f"pod-{name}" / LONGEST_STEP for name in self.agents}
+        return {name: float(file.read_bytes()) for name, file in files.items()}
 
     async def forget_state(self, name: str) -> None:
         """End an agent and throw its journal away: its next start is its first."""

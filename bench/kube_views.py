@@ -18,6 +18,8 @@ from tests.e2e.kube.api import Object
 from tests.e2e.objects import SERVICE_LABEL, SLICES, SOURCE_LABEL
 
 _MARK = "10.9."
+RESTARTED = "10.70."
+"""How the addresses of pods begin that a rolling restart made."""
 _LATE_SECONDS = 240.0
 
 
@@ -30,6 +32,8 @@ class Views:
     """Endpoints of each slice in the second cluster, by its name."""
     totals: Counter[str] = field(default_factory=Counter)
     """The same, by what stands before the first hyphen of the service's name."""
+    restarted: Counter[str] = field(default_factory=Counter)
+    """Those of each slice there that a rolling restart made."""
     changed: asyncio.Event = field(default_factory=asyncio.Event)
 
     def take(self, event: Object, now: float, *, there: bool) -> None:
@@ -47,6 +51,9 @@ class Views:
             of = event["object"]["metadata"]["name"]
             self.totals[name.partition("-")[0]] += now_held - self.held.get(of, 0)
             self.held[of] = now_held
+            new = sum(one["addresses"][0].startswith(RESTARTED) for one in endpoints[:now_held])
+            self.totals[RESTARTED] += new - self.restarted[of]
+            self.restarted[of] = new
             self.changed.set()
 
 

@@ -17,7 +17,7 @@ from typing import Any
 
 from bench import machine
 from bench.kube_pair import ONE_WAY_MS, SOURCE, TARGET, Pair
-from bench.kube_views import Views, address, empty, until, watching
+from bench.kube_views import RESTARTED, Views, address, empty, until, watching
 from bench.sightings import Sightings, spread
 from tests.e2e.kube.api import Object
 from tests.e2e.objects import (
@@ -47,6 +47,8 @@ class Scale:
     seconds: float = 30.0
     big_endpoints: int = 10_000
     big_changes: int = 20
+    restarted_at_once: int = 10
+    """Endpoints that one write of a slice replaces, ``rate`` times a second."""
     services: int = 2_000
     endpoints: int = 10
 
@@ -189,33 +191,75 @@ async def _one_of_many(pair: Pair, views: Views, scale: Scale) -> dict[str, Any]
     await clock.sleep(_QUIET_SECONDS)
     quiet = await _counted(pair, lambda: clock.sleep(scale.big_changes / 2))
 
-    async def changes() -> None:
+    async def changes(*, replacing: bool) -> None:
         for number in range(scale.big_changes):
             at = number * 7 % (scale.big_endpoints // _ADDRESSES)
             endpoints = _endpoints(100_000 + at * _ADDRESSES, _ADDRESSES)
             endpoints[3] = endpoint(endpoints[3]["addresses"][0], ready=False)
+            if replacing:
+                endpoints[5] = _endpoints(200_000 + number, 1)[0]
             await api.patch(f"{SLICES}/big-{at}", {"endpoints": endpoints})
             await clock.sleep(0.5)
 
-    busy = await _counted(pair, changes)
-
-    def each(what: str, name: str) -> float:
-        anyway = quiet[what][name] / quiet["seconds"] * busy["seconds"]
-        return float(round((busy[what][name] - anyway) / scale.big_changes, 2))
-
+    busy = await _counted(pair, lambda: changes(replacing=False))
+    replacing = await _counted(pair, lambda: changes(replacing=True))
     return {
         "endpoints": scale.big_endpoints,
         "filled_in_seconds": round(filled, 1),
         "changes": scale.big_changes,
         "quiet": quiet,
         "busy": busy,
-        "per_change": {
-            "elements": each("elements", TARGET),
-            "slices_written": busy["writes"] / scale.big_changes,
-            "bytes_sent": each("bytes_sent", SOURCE),
-            "cpu_ms_source": each("cpu_ms", SOURCE),
-            "cpu_ms_target": each("cpu_ms", TARGET),
-        },
+        "per_change": _each(busy, quiet, scale.big_changes),
+        "per_replacement": _each(replacing, quiet, scale.big_changes),
+        "load": machine.load(),
+    }
+
+
+def _each(busy: dict[str, Any], quiet: dict[str, Any], changes: int) -> dict[str, float]:
+    """What one change adds to a quiet time."""
+
+    def each(what: str, name: str) -> float:
+        anyway = quiet[what][name] / quiet["seconds"] * busy["seconds"]
+        return float(round((busy[what][name] - anyway) / changes, 2))
+
+    return {
+        "elements": each("elements", TARGET),
+        "slices_written": busy["writes"] / changes,
+        "bytes_sent": each("bytes_sent", SOURCE),
+        "cpu_ms_source": each("cpu_ms", SOURCE),
+        "cpu_ms_target": each("cpu_ms", TARGET),
+    }
+
+
+async def _restart(pair: Pair, views: Views, scale: Scale) -> None:
+    """Replace all endpoints of the big service, a few of each slice in turn, until it shows."""
+    due, step = pair.clock.monotonic(), scale.restarted_at_once
+    for done in range(step, _ADDRESSES + 1, step):
+        for at in range(scale.big_endpoints // _ADDRESSES):
+            old = _endpoints(100_000 + at * _ADDRESSES + done, _ADDRESSES - done)
+            new = [endpoint(f"{RESTARTED}{at}.{number}") for number in range(done)]
+            await pair.planes[SOURCE].admin.patch(f"{SLICES}/big-{at}", {"endpoints": new + old})
+            due += 1 / scale.rate
+            await pair.clock.sleep(max(0.0, due - pair.clock.monotonic()))
+    await until(views, RESTARTED, scale.big_endpoints)
+    await until(views, "big", scale.big_endpoints)
+
+
+async def _rolling_restart(pair: Pair, views: Views, scale: Scale) -> dict[str, Any]:
+    """Restart the big service while the live ones change."""
+    views.sightings = Sightings()
+    began, used = pair.clock.monotonic(), _cpu(pair)
+    restart = asyncio.create_task(_restart(pair, views, scale))
+    steps = await pair.longest_steps(_churn(pair, views, scale, lambda: not restart.done()))
+    await restart
+    meanwhile = views.sightings.milliseconds()
+    return {
+        "seconds": round(pair.clock.monotonic() - began, 1),
+        "longest_step_ms": steps,
+        "live_meanwhile": meanwhile,
+        "live_over_delay": _over(meanwhile["from_event"]),
+        "lost": views.sightings.lost(),
+        "cpu_seconds": {name: round(now - used[name], 2) for name, now in _cpu(pair).items()},
         "load": machine.load(),
     }
 
@@ -223,13 +267,16 @@ async def _one_of_many(pair: Pair, views: Views, scale: Scale) -> dict[str, Any]
 async def _counted(pair: Pair, doing: Callable[[], Awaitable[object]]) -> dict[str, Any]:
     """CPU, elements committed, bytes and writes while something is done."""
     mark, before = pair.planes[TARGET].audit.end(), await _counters(pair)
-    began = pair.clock.monotonic()
+    began, used = pair.clock.monotonic(), _cpu(pair)
     await doing()
-    after, spent = await _counters(pair), pair.clock.monotonic() - began
+    # Before the metrics are asked for: to answer that is no part of a change.
+    spent, cpu = pair.clock.monotonic() - began, _cpu(pair)
+    after = await _counters(pair)
     writes = await pair.writes_since(mark)
     return {
         "seconds": round(spent, 2),
         "writes": len(writes),
+        "cpu_ms": {name: round(1e3 * (cpu[name] - used[name]), 2) for name in cpu},
         **{
             what: {name: round(after[what][name] - count, 2) for name, count in counts.items()}
             for what, counts in before.items()
@@ -240,7 +287,6 @@ async def _counted(pair: Pair, doing: Callable[[], Awaitable[object]]) -> dict[s
 async def _counters(pair: Pair) -> dict[str, dict[str, float]]:
     metrics = {name: await pair.metrics(name) for name in pair.agents}
     return {
-        "cpu_ms": {name: 1e3 * pair.cpu_seconds(name) for name in pair.agents},
         "elements": {
             TARGET: _sum(metrics[TARGET], "replicator_changes_total", f'origin="{SOURCE}"')
         },
@@ -315,14 +361,22 @@ async def _lateness(pair: Pair, found: list[float]) -> None:
         found.append(1e3 * (pair.clock.monotonic() - due))
 
 
+def _mebibytes(pair: Pair) -> float:
+    return round(max(pair.memory(name)["resident_bytes"] for name in pair.agents) / 2**20, 1)
+
+
 async def _measure(scale: Scale, folder: Path) -> dict[str, Any]:
     async with Pair(folder) as pair, watching(pair) as views:
         found: dict[str, Any] = {**pair.describe()}
+        with_kubeconfig = _mebibytes(pair)
+        await pair.move_into_pods()
+        found["mebibytes_empty"] = {"kubeconfig": with_kubeconfig, "pod": _mebibytes(pair)}
         found["memory_of_empty"] = {name: pair.memory(name) for name in pair.agents}
         await _offer_live(pair, views, scale)
         found["latency"] = await _latency(pair, views, scale, 0)
         found["latency_preferred"] = await _latency(pair, views, scale, _PREFERRED)
         found["one_of_many"] = await _one_of_many(pair, views, scale)
+        found["rolling_restart"] = await _rolling_restart(pair, views, scale)
         found["first_sync"] = await _first_sync(pair, views, scale)
         return found
 

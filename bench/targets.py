@@ -191,7 +191,9 @@ TARGETS = (
         "API event to slice beyond at 20 changes/s: p50 over the one-way delay",
         "ms",
         aim=12,
-        limit="To the slice: the API server's write takes 5 ms, the journal 2, watches the rest.",
+        limit="To the slice, means by the agents' own account: 4.2 ms until the change is "
+        "published (1.8 of them the journal), 2.3 until it is committed beyond, 10 for the "
+        "plan, the API server's answer to the write, and the look at that.",
     ),
     Target(
         "kubernetes.latency_preferred.over_delay.p50",
@@ -233,12 +235,53 @@ TARGETS = (
         "the same: CPU of the agent it comes from",
         "ms",
         aim=5,
+        limit="CPU of the owner, 6.1 ms for a replaced endpoint on a busy machine: 1.2 to decode "
+        "and read the slice of 100, 1.2 to state what moved, 1.1 to hash and sign, 0.8 for "
+        "sockets and link, 0.4 for its own importer, 1.4 for the event loop and the "
+        "journal's thread.",
     ),
     Target(
         "kubernetes.one_of_many.per_change.cpu_ms_target",
         "the same: CPU of the agent that writes it",
         "ms",
         aim=5,
+        limit="CPU of the writer, 8.6 ms for a replaced endpoint on a busy machine: 1.3 to verify"
+        " and commit, 3.4 for two plans (before and after the write, each a look at 100 "
+        "slices), 1.7 for the call, 0.9 for sockets and the watch's echo, 1.3 for the event"
+        " loop and the journal.",
+    ),
+    Target(
+        "kubernetes.one_of_many.per_replacement.cpu_ms_source",
+        "one replaced endpoint of 10,000: CPU of the agent it comes from",
+        "ms",
+        aim=5,
+    ),
+    Target(
+        "kubernetes.one_of_many.per_replacement.cpu_ms_target",
+        "the same: CPU of the agent that writes it",
+        "ms",
+        aim=5,
+    ),
+    Target(
+        "kubernetes.rolling_restart.longest_step_ms.a",
+        "rolling restart of 10,000 endpoints, 200 a second: CPU of the owner's longest step",
+        "ms",
+        aim=50,
+    ),
+    Target(
+        "kubernetes.rolling_restart.longest_step_ms.b",
+        "the same: of the writer's longest step",
+        "ms",
+        aim=50,
+    ),
+    Target(
+        "kubernetes.rolling_restart.live_over_delay.p99",
+        "other services' changes meanwhile: p99 over the one-way delay",
+        "ms",
+        aim=60,
+        limit="Beside a rolling restart: none of 1,000 other changes waited for the write budget;"
+        " the agents take 0.23 and 0.32 of a core, and share two cores with both API "
+        "servers.",
     ),
     Target(
         "kubernetes.first_sync.seconds_from_first_slice",
@@ -246,18 +289,38 @@ TARGETS = (
         " (what the write budget leaves beside 20 changes/s: 63 s)",
         "s",
         aim=65,
+        limit="First sync: the time is the write budget's; past the first 50, each write waits "
+        "for its turn.",
     ),
     Target(
         "kubernetes.first_sync.live_over_delay.p99",
         "live changes meanwhile: p99 over the one-way delay",
         "ms",
         aim=60,
+        limit="Live changes in a first sync: the late ones are those of its first second.  Traced"
+        " with 500 services on a busy machine, a write takes 300 ms while the state is "
+        "taken in and connections are opened, 30 to 60 beside the burst of the budget, and "
+        "6 to 14 from then on.",
     ),
     Target(
         "kubernetes.first_sync.live_over_delay.max",
         "live changes meanwhile: slowest over the one-way delay",
         "ms",
         aim=500,
+    ),
+    Target(
+        "kubernetes.mebibytes_empty.pod",
+        "memory of an empty agent in a pod",
+        "MiB",
+        aim=70,
+        limit="In a pod, MiB by import: Python with asyncio 20, aiohttp 16, the settings with "
+        "pydantic 13, cryptography 8, structlog 5, the Kubernetes client 0.6, all else 11; "
+        "running adds 8.",
+    ),
+    Target(
+        "kubernetes.mebibytes_empty.kubeconfig",
+        "the same with a kubeconfig, and the library that reads it",
+        "MiB",
     ),
     Target(
         "kubernetes.first_sync.mebibytes_resident.a",
