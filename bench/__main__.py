@@ -3,7 +3,7 @@
 ``python -m bench`` measures all rows but ``kubernetes``; ``python -m bench delay heal`` only those.
 
 delay       how soon a change is seen in all regions, beside etcd and Serf; CPU and bytes of it
-cost        CPU of one change, by the parts of an agent that use it
+cost        one change from its manifest to the written slices: CPU by parts, waits, wake-ups
 sustained   changes of one cluster that reach all others each second, beside etcd
 heal        how soon all hold the same after a cut, by how much was missed
 regions     an agent at rest, and what a change costs it, among 2 to 50 regions
@@ -12,9 +12,11 @@ memory      an empty agent, and each element
 frames      bytes of a change
 steps       the longest steps of the event loop with a hundred thousand elements
 lists       answers of the operator API
+commands    CPU of a question, of the start of an agent, of the simulator
 kubernetes  between two real API servers, which are built at first use; has a page of its own
 
-Everything runs on two cores.  The exit code tells only whether the measuring worked.
+Serf, bytes and packets need root.  Everything runs on two cores.
+The exit code tells only whether the measuring worked.
 """
 
 from __future__ import annotations
@@ -29,6 +31,7 @@ from pathlib import Path
 from typing import Any
 
 from bench import (
+    commands,
     cost,
     delay,
     frames,
@@ -44,7 +47,7 @@ from bench import (
     steps,
     sustained,
 )
-from bench.members import Namespaces
+from bench.network import namespaces
 
 _SEED = 1
 _DOCS = Path(__file__).parent.parent / "docs"
@@ -55,12 +58,15 @@ class Run:
     """How it is measured."""
 
     quick: bool
-    network: Namespaces | None
+    before: str | None
+    """A commit that the row ``cost`` measures as well."""
 
 
 def _delay(run: Run) -> dict[str, Any]:
-    turns, seconds = (1, 5.0) if run.quick else (6, 10.0)
-    return asyncio.run(delay.measure(run.network, turns, seconds))
+    if run.quick:
+        return asyncio.run(delay.measure(None, (1.0, 5.0), 1, 5.0))
+    with namespaces() as network:
+        return asyncio.run(delay.measure(network, (1.0, 5.0, 20.0), 4, 10.0))
 
 
 def _merge(run: Run) -> dict[str, Any]:
@@ -70,7 +76,7 @@ def _merge(run: Run) -> dict[str, Any]:
 
 _ROWS: dict[str, Callable[[Run], dict[str, Any]]] = {
     "delay": _delay,
-    "cost": lambda _: asyncio.run(cost.measure(30.0)),
+    "cost": lambda run: asyncio.run(cost.measure(30.0, run.before)),
     "merge": _merge,
     "frames": lambda _: frames.measure(_SEED),
     "sustained": lambda _: asyncio.run(sustained.measure(20.0, _SEED)),
@@ -79,6 +85,7 @@ _ROWS: dict[str, Callable[[Run], dict[str, Any]]] = {
     "memory": lambda _: asyncio.run(memory.measure(100_000, _SEED)),
     "steps": lambda _: steps.measure(100_000),
     "lists": lambda _: asyncio.run(lists.measure(2000, 10, 10.0, _SEED)),
+    "commands": lambda _: asyncio.run(commands.measure(_SEED)),
     "kubernetes": lambda _: kubernetes.measure(_SEED),
 }
 _USUAL = tuple(row for row in _ROWS if row != "kubernetes")
@@ -138,15 +145,14 @@ def main(argv: Sequence[str] | None = None) -> int:
     )
     parser.add_argument("rows", nargs="*", metavar="ROW", help="what to measure")
     parser.add_argument("--quick", action="store_true", help="two minutes: fewer rows, fewer turns")
-    parser.add_argument("--network", metavar="COMMAND", help="what keeps a namespace a region")
+    parser.add_argument("--before", metavar="COMMIT", help="measure the row cost of this one, too")
     parser.add_argument("--json", type=Path, metavar="FILE", help="write the raw results there")
     parser.add_argument("--docs", action="store_true", help="put the results into the manual")
     options = parser.parse_args(argv)
     if unknown := [row for row in options.rows if row not in _ROWS]:
         parser.error(f"there is no row {unknown[0]!r}; rows are {' '.join(_ROWS)}")
-    network = None if options.network is None else Namespaces(options.network)
     rows = options.rows or (_QUICK if options.quick else _USUAL)
-    results = measured(rows, Run(options.quick, network))
+    results = measured(rows, Run(options.quick, options.before))
     if options.json is not None:
         text = json.dumps(results, indent=1, sort_keys=True) + "\n"
         options.json.write_text(text, encoding="utf-8")

@@ -13,7 +13,8 @@ from typing import Any
 
 import aiohttp
 
-from bench.members import Namespaces, cpu_seconds
+from bench.members import cpu_seconds
+from bench.network import Namespaces
 from clusters.clock import Clock
 from replicator.cli.demo.processes import AGENT, Churn, World
 from replicator.cli.demo.relay import REGIONS, one_way_ms

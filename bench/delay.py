@@ -10,14 +10,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import tempfile
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import count
 from pathlib import Path
 from typing import Any, Protocol
 
 from bench import agents, etcd, serf
-from bench.members import Namespaces
+from bench.network import MISSING, Namespaces
 from bench.sightings import spread
 from clusters.clock import SystemClock
 from replicator.cli.demo.relay import REGIONS, one_way_ms
@@ -27,6 +27,8 @@ _LINKS = len(REGIONS) * (len(REGIONS) - 1) // 2
 _LATE_SECONDS = 1.5
 """How long what was changed last in a turn may take to be seen."""
 _READY_SECONDS = 60.0
+_QUIET_SECONDS = 10.0
+"""All that agents at rest do comes round in this time."""
 
 
 class Fleet(Protocol):
@@ -172,13 +174,13 @@ def followed(runner: Runner) -> Iterator[None]:
             task.cancel()
 
 
-async def _quiet(network: Namespaces | None, seconds: float) -> dict[str, float]:
+async def _quiet(network: Namespaces | None) -> dict[str, float]:
     """What passes on the network each second now."""
     if network is None:
         return {}
-    await asyncio.sleep(seconds)  # what was just started has more to say at first
+    await asyncio.sleep(_QUIET_SECONDS + _LATE_SECONDS)  # until tombstones are gone
     began, before = asyncio.get_running_loop().time(), network.sent()
-    await asyncio.sleep(seconds)
+    await asyncio.sleep(_QUIET_SECONDS)
     spent = asyncio.get_running_loop().time() - began
     return {name: (value - before[name]) / spent for name, value in network.sent().items()}
 
@@ -198,7 +200,7 @@ async def _fleets(
         running = etcd.running(folder / "etcd", network, clock, program)
         yield await stack.enter_async_context(running)
     if network is None:
-        skipped.append(serf.MISSING)
+        skipped.append(MISSING)
         return
     try:
         yield await stack.enter_async_context(serf.running(folder / "serf", network))
@@ -224,8 +226,10 @@ def ratios(systems: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-async def measure(network: Namespaces | None, turns: int, seconds: float) -> dict[str, Any]:
-    """All systems at 1 and 5 changes a second and region, in so many turns of each."""
+async def measure(
+    network: Namespaces | None, rates: Sequence[float], turns: int, seconds: float
+) -> dict[str, Any]:
+    """All systems at these numbers of changes a second and region, in so many turns of each."""
     skipped: list[str] = []
     runners: list[Runner] = []
     anyway: dict[str, float] = {}
@@ -235,13 +239,13 @@ async def measure(network: Namespaces | None, turns: int, seconds: float) -> dic
             runners.append(runner)
             stack.enter_context(followed(runner))
             await runner.ready()
-            before, anyway = anyway, await _quiet(network, seconds)
+            before, anyway = anyway, await _quiet(network)
             runner.quiet = {
                 name: round((value - before.get(name, 0.0)) / _LINKS, 1)
                 for name, value in anyway.items()
             }
         for _ in range(turns):
-            for rate in (1.0, 5.0):
+            for rate in rates:
                 for runner in runners:
                     await runner.turn(rate, seconds)
         systems = {runner.fleet.name: runner.document(anyway) for runner in runners}

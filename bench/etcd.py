@@ -17,7 +17,8 @@ from typing import Any
 
 import aiohttp
 
-from bench.members import Namespaces, cpu_seconds
+from bench.members import cpu_seconds
+from bench.network import Namespaces
 from clusters.clock import Clock
 from replicator.cli.chaos.etcd_members import Members, text
 from replicator.cli.demo.processes import Churn, World

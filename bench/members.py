@@ -1,69 +1,46 @@
-"""Programs that are measured beside our agents: where a region's runs, and what it uses."""
+"""The processes that are measured: how those of others are run, and what each uses."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import json
 import os
-import socket
-import subprocess
-import sys
+import re
 from collections.abc import Sequence
 from pathlib import Path
 
+import aiohttp
+
 _STOP_SECONDS = 10.0
 _TICKS = os.sysconf("SC_CLK_TCK")
-_CONNECT = """
-import socket, sys
-made = socket.create_connection(("127.0.0.1", int(sys.argv[1])))
-socket.send_fds(socket.socket(fileno=0), [b"."], [made.fileno()])
-"""
-
-
-class Namespaces:
-    """A network kept by somebody else's program (root): one namespace a region.
-
-    It understands ``addr REGION``: an address of it; ``exec REGION -- PROGRAM ...``: run it there,
-    as the same pid; ``stats --json``: ``{"total": {"tx_packets": N, "tx_bytes": N}}`` of all that
-    passed between regions.  It delays each pair by half its round trip in
-    :mod:`replicator.cli.demo.relay`.
-    """
-
-    def __init__(self, command: str) -> None:
-        self.command = command
-
-    def _say(self, *words: str) -> str:
-        done = subprocess.run([self.command, *words], check=True, capture_output=True, text=True)  # noqa: S603
-        return done.stdout.strip()
-
-    def address(self, region: str) -> str:
-        """Where the others reach a region."""
-        return self._say("addr", region).split()[0]
-
-    def inside(self, region: str, program: Sequence[str]) -> list[str]:
-        """The command that runs ``program`` there."""
-        return [self.command, "exec", region, "--", *program]
-
-    def connect(self, region: str, port: int) -> socket.socket:
-        """A connection to a loopback port there, made by a program inside and handed out."""
-        ours, theirs = socket.socketpair()
-        with ours, theirs:
-            command = self.inside(region, [sys.executable, "-c", _CONNECT, str(port)])
-            subprocess.run(command, check=True, stdin=theirs.fileno())  # noqa: S603
-            _, files, _, _ = socket.recv_fds(ours, 1, 1)
-        return socket.socket(fileno=files[0])
-
-    def sent(self) -> dict[str, int]:
-        """Packets and bytes that passed between regions so far."""
-        total = json.loads(self._say("stats", "--json"))["total"]
-        return {"packets": int(total["tx_packets"]), "bytes": int(total["tx_bytes"])}
 
 
 def cpu_seconds(pid: int) -> float:
     """CPU time that a process has used since it began."""
     fields = Path(f"/proc/{pid}/stat").read_text(encoding="ascii").rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / _TICKS
+
+
+def status_of(folder: Path) -> dict[str, int]:
+    """The numbers that the kernel has of the process or thread of a folder in /proc."""
+    found = re.findall(r"(?m)^(\w+):\s+(\d+)\b", (folder / "status").read_text(encoding="utf-8"))
+    return {name: int(number) for name, number in found}
+
+
+def wake_ups(pid: int) -> dict[str, int]:
+    """How often the first thread of a process went to sleep, and how often its others."""
+    slept = {
+        int(task.name): status_of(task)["voluntary_ctxt_switches"]
+        for task in Path(f"/proc/{pid}/task").iterdir()
+    }
+    return {"loop": slept.pop(pid), "threads": sum(slept.values())}
+
+
+async def scraped(port: int) -> dict[str, float]:
+    """The metrics of an agent, by series."""
+    async with aiohttp.request("GET", f"http://127.0.0.1:{port}/metrics") as answer:
+        lines = [line.rsplit(" ", 1) for line in (await answer.text()).splitlines()]
+    return {name: float(value) for name, value in lines if not name.startswith("#")}
 
 
 class Processes:

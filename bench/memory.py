@@ -10,16 +10,18 @@ import gc
 import subprocess
 import sys
 import tracemalloc
+from dataclasses import asdict
 from typing import Any
 
 from bench.merge import FIRST_STAMP, TICK_NS, element, value
 from bench.worlds import row_of, running
 from crdt import OriginSet, Version
+from replicator.agent.memory import TRIM_SECONDS
 from replicator.cli.demo.processes import Churn
 
 _BATCH = 100
 _PER_SERVICE = 20
-_SETTLE_SECONDS = 3.0
+_SETTLE_SECONDS = TRIM_SECONDS + 3.0
 _LATE_SECONDS = 60.0
 _FULL, _HOLDER = "full", "holder"
 
@@ -71,7 +73,7 @@ async def _holding(services: int, endpoints: int, seed: int) -> dict[str, int]:
                 raise RuntimeError(message)
             await world.clock.sleep(0.2)
         await world.clock.sleep(_SETTLE_SECONDS)
-        return {"elements": held, "resident_bytes": world.usage(_HOLDER).resident_bytes}
+        return {"elements": held, **asdict(world.usage(_HOLDER))}
 
 
 async def measure(count: int, seed: int) -> dict[str, Any]:
@@ -82,6 +84,7 @@ async def measure(count: int, seed: int) -> dict[str, Any]:
     return {
         "elements": count,
         "empty_agent_mebibytes": round(empty["resident_bytes"] / 2**20, 1),
+        "mapped_mebibytes": round(empty["mapped_bytes"] / 2**20, 1),
         "bytes_per_element_of_set": _alone(count),
         "bytes_per_element_of_agent": round(
             (full["resident_bytes"] - empty["resident_bytes"]) / more, 1

@@ -122,7 +122,7 @@ def _systems(found: Results) -> Iterator[str]:
             f"{one['not_seen_everywhere']} of {one['changes']}",
         ]
         for name, rates in found["systems"].items()
-        for rate, one in rates.items()
+        for rate, one in sorted(rates.items(), key=lambda item: len(item[0]))
         if rate.startswith("at_")
     ]
     heads = ("ms until seen in all regions", *_PARTS, "CPU ms a member")
@@ -145,16 +145,33 @@ def _delay(found: Results) -> Iterator[str]:
     yield ""
 
 
+_STEPS = {
+    "all_ms": "**CPU ms, all**",
+    "loop_wake_ups": "wake-ups of the event loop",
+    "threads_wake_ups": "wake-ups of other threads",
+    "heads": "heads: each is one signature, one fsync and one frame a peer",
+    "publish_ms": "mean ms from the stamp until the head is signed and on disk",
+    "fsync_ms": "of those, the transaction with its fsync",
+    "commit_ms": "mean ms from the stamp to the commit elsewhere, over the one-way delay",
+    "write_ms": "mean ms of one pass that plans and writes",
+    "seen_ms": "median ms from the rename to a watch elsewhere, over the one-way delay",
+}
+
+
 def _cost(found: Results) -> Iterator[str]:
     yield "## What a change costs an agent"
     yield ""
-    yield f"CPU of one of five agents while each region changes {number(found['rate'])} times a"
-    yield f"second, over {found['changes']:,.0f} changes of all regions: most of them are others',"
-    yield "which it verifies, commits, stores and tells one reader of."
+    yield f"Each of five regions replaces an endpoint {number(found['rate'])} times a second, for"
+    yield f"{number(found['seconds'])} s. An agent reads, signs and sends one change in five; the"
+    yield "others it verifies, commits, stores, writes into a folder and tells one reader of."
+    yield "`--before COMMIT` measures a former commit in the same run."
     yield ""
-    parts = sorted(found["ms"].items(), key=lambda one: -one[1])
-    rows = [[name, number(each), f"{each / found['all_ms']:.0%}"] for name, each in parts]
-    yield from markdown(("", "ms", "share"), [*rows, ["all", number(found["all_ms"]), ""]])
+    runs = [found[when] for when in ("before", "now") if when in found]
+    parts = sorted(found["now"]["ms"], key=lambda name: -found["now"]["ms"][name])
+    rows = [[f"CPU ms, {name}", *(number(run["ms"].get(name)) for run in runs)] for name in parts]
+    rows += [[told, *(number(run[key]) for run in runs)] for key, told in _STEPS.items()]
+    heads = (f"before ({run['commit']})" if "commit" in run else "now" for run in runs)
+    yield from markdown(("for each change", *heads), rows)
     yield ""
 
 

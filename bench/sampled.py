@@ -19,7 +19,7 @@ from clusters.clock import SystemClock
 from replicator.cli.agent import run_agent
 
 _EVERY_SECONDS = 0.001
-LOOP, THREADS = "event loop, tasks and timers", "other threads: journal, watched files"
+LOOP, THREADS = "event loop, tasks and timers", "other threads: journal, files"
 _PARTS = {
     "links: TLS, WebSocket, deflate": (
         *("ssl", "asyncio.sslproto", "replicator.transport", "replicator.agent.links"),
@@ -30,9 +30,11 @@ _PARTS = {
         *("crdt", "replicator.origins", "replicator.replication", "replicator.protocol"),
     ),
     "journal": tuple(f"replicator.agent.{name}" for name in ("journal", "recorder", "database")),
-    "the cluster's own manifests": (
-        *("clusters.folder", "clusters.reading", "clusters.file_watch", "replicator.controllers"),
+    "manifests: watched and read": (
+        *("clusters.folder", "clusters.reading", "clusters.file_watch"),
+        "replicator.controllers.exporter",
     ),
+    "slices: planned": ("clusters.slices", "replicator.controllers"),
     "answers to who watches": ("replicator.ops", "aiohttp"),
     "all else of the agent": ("replicator.agent",),
 }

@@ -1,6 +1,6 @@
 """Five agents of Serf, which gossips: a user event sent at one, and seen at the others.
 
-Serf speaks UDP, so it runs only where :class:`~bench.members.Namespaces` keeps the network.  It is
+Serf speaks UDP, so it runs only where :class:`~bench.network.Namespaces` keeps the network.  It is
 built from its Go module, once, as the programs of the end-to-end tests are.
 """
 
@@ -14,11 +14,11 @@ from typing import Any
 
 import msgpack
 
-from bench.members import Namespaces, Processes
+from bench.members import Processes
+from bench.network import Namespaces
 from replicator.cli.demo.relay import REGIONS
 from tests.e2e.kube.build import Release, cache_folder, ensure_release
 
-MISSING = "Serf speaks UDP, which the relay does not carry: measured only with --network"
 _MODULE = "github.com/hashicorp/serf"
 _RELEASE = Release("serf-0.11.0", _MODULE, "v0.11.0", {"serf": f"{_MODULE}/cmd/serf"}, "-s -w")
 _RPC_PORT = 7373

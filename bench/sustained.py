@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from bench import etcd
-from bench.worlds import Bench, counter, started
+from bench.worlds import Bench, counter, row_of, started
 from clusters.clock import SystemClock
 from replicator.cli.chaos.etcd_members import text
 from replicator.cli.demo import summary
@@ -22,6 +22,7 @@ from replicator.cli.demo.processes import Churn
 from replicator.cli.demo.relay import REGIONS
 
 _SERVICES, _ENDPOINTS, _FAR_ABOVE = 1000, 20, 20_000.0
+_CALM = 5.0
 _LATE_SECONDS = 120.0
 _AT_ONCE = 256
 _PUT = b'{"key":"%s","value":"dXMtZWFzdC0x"}'
@@ -45,16 +46,33 @@ async def _arrived(world: Bench, seconds: float) -> tuple[int, float]:
     raise RuntimeError(message)
 
 
+def _churns(rate: float, seconds: float, seed: int) -> dict[str, Churn]:
+    """The first region changes so often, the second a little."""
+    return dict.fromkeys(REGIONS, Churn(1, 1, 0.0, seed, 0.0)) | {
+        REGIONS[0]: Churn(_SERVICES, _ENDPOINTS, rate, seed, seconds),
+        REGIONS[1]: Churn(1, _ENDPOINTS, _CALM, seed, seconds),
+    }
+
+
+async def _bystander(world: Bench) -> dict[str, float]:
+    """Milliseconds that changes of the second region took to the third."""
+    return dict(row_of(await world.status(REGIONS[2]), REGIONS[1])["convergence_ms"])
+
+
 async def _ours(seconds: float, seed: int) -> dict[str, Any]:
-    churns = dict.fromkeys(REGIONS, Churn(1, 1, 0.0, seed, 0.0))
-    churns[REGIONS[0]] = Churn(_SERVICES, _ENDPOINTS, _FAR_ABOVE, seed, seconds)
-    async with started(churns, direct=False) as world:
+    async with started(_churns(0.0, seconds, seed), direct=False) as world:
+        await world.clock.sleep(seconds)
+        calm = await _bystander(world)
+    async with started(_churns(_FAR_ABOVE, seconds, seed), direct=False) as world:
         events, spent = await _arrived(world, seconds)
         used = sum(world.usage(region).cpu_seconds for region in REGIONS)
+        beside = await _bystander(world)
     return {
         "changes": events,
         "seconds": round(spent, 1),
         "per_second": round(events / spent),
+        "others_ms": {"calm": calm, "beside": beside},
+        "others_times_calm": round(beside["p50"] / calm["p50"], 2),
         "cpu_us_per_change_and_member": round(1e6 * used / events / len(REGIONS), 1),
     }
 

@@ -59,6 +59,13 @@ TARGETS = (
     ),
     Target("delay.systems.replicator.at_5.over_delay_ms.p99", "the same: p99", "ms", aim=80),
     Target(
+        "delay.systems.replicator.at_20.over_delay_ms.p99",
+        "at 20 changes/s a region, over the one-way delay: p99",
+        "ms",
+        aim=80,
+    ),
+    Target("delay.ratio.etcd.at_20.p99", "the same, share of etcd's time: p99", ""),
+    Target(
         "delay.systems.replicator.at_5.cpu_ms_per_change_and_member",
         "CPU of an agent for each change, all included",
         "ms",
@@ -88,6 +95,7 @@ TARGETS = (
         "bytes/s",
         aim=150,
     ),
+    Target("cost.now.all_ms", "CPU of an agent for each change, a folder written", "ms", aim=2),
     Target(
         "sustained.replicator.per_second",
         "changes of one cluster that reach all others",
@@ -100,6 +108,17 @@ TARGETS = (
         aim=10,
         at_least=True,
         limit="Sustained: all five members share two cores, and each change takes CPU of all.",
+    ),
+    Target(
+        "sustained.replicator.cpu_us_per_change_and_member",
+        "CPU of an agent for each of them",
+        "microseconds",
+    ),
+    Target(
+        "sustained.replicator.others_times_calm",
+        "delay of another cluster's changes meanwhile, as a multiple of its usual: p50",
+        "",
+        aim=2,
     ),
     Target(
         "heal.missed.1000.seconds",
@@ -134,6 +153,7 @@ TARGETS = (
         aim=70,
         limit="An empty agent: its code alone takes 72 MiB once it is loaded.",
     ),
+    Target("memory.mapped_mebibytes", "of those, machine code of Python and libraries", "MiB"),
     Target(
         "memory.bytes_per_element_of_set",
         "memory for each element, in the set alone",
@@ -186,6 +206,11 @@ TARGETS = (
         at_least=True,
     ),
     Target("lists.p99_ms", "the same, 16 at a time: p99", "ms", aim=47),
+    Target("commands.version", "replicator --version", "s of CPU", aim=0.15),
+    Target("commands.question", "replicator status", "s of CPU", aim=0.4),
+    Target("commands.agent", "an agent until it is ready", "s of CPU", aim=1.5),
+    Target("commands.simulated_hour", "an hour of five regions, simulated", "s of CPU", aim=41),
+    Target("commands.schedule", "a simulated schedule of 60 steps", "s of CPU", aim=0.037),
     Target(
         "kubernetes.latency.over_delay.p50",
         "API event to slice beyond at 20 changes/s: p50 over the one-way delay",

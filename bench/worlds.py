@@ -8,24 +8,19 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
-import re
 import tempfile
-import urllib.request
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
+from bench.members import cpu_seconds, status_of
 from clusters.clock import SystemClock
 from replicator.cli.demo.processes import AGENT, Churn, World
 from replicator.cli.demo.relay import one_way_ms
 
 READY_SECONDS = 90.0
-_CHANGES = re.compile(r'^replicator_changes_total\{origin="([^"]+)"\} (\S+)$', re.MULTILINE)
-_TICKS = os.sysconf("SC_CLK_TCK")
-_PAGE = os.sysconf("SC_PAGE_SIZE")
 
 
 def no_delay(_: str, __: str) -> float:
@@ -43,6 +38,8 @@ class Usage:
 
     cpu_seconds: float
     resident_bytes: int
+    mapped_bytes: int
+    """Of those, files: the machine code of Python and of libraries."""
 
 
 class Bench(World):
@@ -75,21 +72,9 @@ class Bench(World):
 
     def usage(self, region: str) -> Usage:
         """CPU and memory of a region's agent, from the kernel."""
-        folder = Path("/proc") / str(self._processes[region].pid)
-        fields = (folder / "stat").read_text(encoding="ascii").rpartition(")")[2].split()
-        pages = (folder / "statm").read_text(encoding="ascii").split()[1]
-        return Usage((int(fields[11]) + int(fields[12])) / _TICKS, int(pages) * _PAGE)
-
-    async def committed(self, region: str) -> dict[str, int]:
-        """Changes committed at ``region`` since its start, by origin."""
-        url = f"http://127.0.0.1:{self._health[region]}/metrics"
-
-        def ask() -> str:
-            with urllib.request.urlopen(url, timeout=10) as answer:
-                return str(answer.read().decode())
-
-        text = await asyncio.to_thread(ask)
-        return {origin: int(float(count)) for origin, count in _CHANGES.findall(text)}
+        pid = self._processes[region].pid
+        kibibytes = status_of(Path(f"/proc/{pid}"))
+        return Usage(cpu_seconds(pid), kibibytes["VmRSS"] << 10, kibibytes["RssFile"] << 10)
 
     async def status(self, region: str) -> dict[str, Any]:
         """The status of one region."""

@@ -1,0 +1,119 @@
+"""A wide-area network on this machine: a namespace a region, and a process that delays packets.
+
+Each namespace has one TUN device.  What is sent into it comes out of the device of the region that
+it is addressed to, half their round trip later.  So any program runs over it, UDP too, and packets
+are counted as a wire has them.  It needs root and iproute2.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import heapq
+import multiprocessing
+import os
+import select
+import socket
+import struct
+import subprocess
+import sys
+import time
+from collections.abc import Iterator, Sequence
+
+from replicator.cli.demo.relay import REGIONS, one_way_ms
+
+MISSING = "Serf, bytes and packets are not measured: they need root, iproute2 and no --quick"
+_TUNSETIFF, _PLAIN_TUN = 0x400454CA, 0x1001
+"""Of ``linux/if_tun.h``: a device of IP packets, without a header before each."""
+_MTU = 1400
+_ADDRESSES = {region: f"10.77.{place}.1" for place, region in enumerate(REGIONS, 1)}
+_FORK = multiprocessing.get_context("fork")
+_CONNECT = """
+import socket, sys
+made = socket.create_connection(("127.0.0.1", int(sys.argv[1])))
+socket.send_fds(socket.socket(fileno=0), [b"."], [made.fileno()])
+"""
+
+
+def _ip(*words: str) -> None:
+    subprocess.run(["ip", *words], check=True, capture_output=True)  # noqa: S603, S607
+
+
+class Namespaces:
+    """The five regions; made by :func:`namespaces`."""
+
+    def __init__(self, stack: contextlib.ExitStack) -> None:
+        """All that is made ends with ``stack``."""
+        self._names = {region: f"bench{os.getpid()}-{at}" for at, region in enumerate(REGIONS)}
+        self._devices = {region: self._make(region, stack) for region in REGIONS}
+        self._sent = _FORK.RawArray("q", 2)
+        carrier = _FORK.Process(target=self._carry, daemon=True)
+        carrier.start()
+        stack.callback(carrier.join)
+        stack.callback(carrier.kill)
+
+    def _make(self, region: str, stack: contextlib.ExitStack) -> int:
+        """A region's namespace; returns the descriptor of its device."""
+        name = self._names[region]
+        _ip("netns", "add", name)
+        stack.callback(_ip, "netns", "delete", name)
+        device = os.open("/dev/net/tun", os.O_RDWR)
+        stack.callback(os.close, device)
+        fcntl.ioctl(device, _TUNSETIFF, struct.pack("16sH22x", name.encode(), _PLAIN_TUN))
+        _ip("link", "set", name, "netns", name)
+        _ip("-n", name, "address", "add", f"{self.address(region)}/16", "dev", name)
+        _ip("-n", name, "link", "set", name, "mtu", str(_MTU), "up")
+        _ip("-n", name, "link", "set", "lo", "up")
+        return device
+
+    def _carry(self) -> None:
+        """Hand every packet on when it is due, for ever."""
+        os.nice(-10)  # a wire waits for no core
+        devices, under_way = self._devices, list[tuple[float, int, bytes]]()
+        ways = {
+            (devices[here], socket.inet_aton(address)): (devices[to], one_way_ms(here, to) / 1e3)
+            for here in REGIONS
+            for to, address in _ADDRESSES.items()
+        }
+        while True:
+            rest = max(0.0, under_way[0][0] - time.monotonic()) if under_way else None
+            for device in select.select(devices.values(), (), (), rest)[0]:
+                packet = os.read(device, _MTU)
+                if way := ways.get((device, packet[16:20])):
+                    heapq.heappush(under_way, (time.monotonic() + way[1], way[0], packet))
+                    self._sent[0] += 1
+                    self._sent[1] += len(packet)
+            while under_way and under_way[0][0] <= time.monotonic():
+                os.write(*heapq.heappop(under_way)[1:])
+
+    def address(self, region: str) -> str:
+        """Where the others reach a region."""
+        return _ADDRESSES[region]
+
+    def inside(self, region: str, program: Sequence[str]) -> list[str]:
+        """The command that runs ``program`` there, as the same pid."""
+        return ["ip", "netns", "exec", self._names[region], *program]
+
+    def connect(self, region: str, port: int) -> socket.socket:
+        """A connection to a loopback port there, made by a program inside and handed out."""
+        ours, theirs = socket.socketpair()
+        with ours, theirs:
+            command = self.inside(region, [sys.executable, "-c", _CONNECT, str(port)])
+            subprocess.run(command, check=True, stdin=theirs.fileno())  # noqa: S603
+            _, files, _, _ = socket.recv_fds(ours, 1, 1)
+        return socket.socket(fileno=files[0])
+
+    def sent(self) -> dict[str, int]:
+        """Packets and bytes that passed between regions so far, IP headers included."""
+        return {"packets": self._sent[0], "bytes": self._sent[1]}
+
+
+@contextlib.contextmanager
+def namespaces() -> Iterator[Namespaces | None]:
+    """The network as long as the block runs; None where this user cannot make it."""
+    with contextlib.ExitStack() as stack:
+        try:
+            network = Namespaces(stack)
+        except (OSError, subprocess.CalledProcessError):
+            network = None
+        yield network
