@@ -3,6 +3,7 @@
 A new file is built under another name and renamed into place when its schema is on disk.  So a file
 that exists but is empty, or holds no schema row, was damaged: it is refused and never rebuilt.  The
 same holds for a write-ahead log that outlived its file, which SQLite would replay into a new one.
+A file of an older schema is copied, then migrated in one transaction.
 
 SQLite checks the frames of the log but not the pages of the file, hence :func:`check_of`: callers
 keep it beside every row, and a flipped bit shows when the row is read.
@@ -15,9 +16,9 @@ import errno
 import os
 import sqlite3
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import TypeVar
 from zlib import crc32
@@ -26,13 +27,14 @@ from replicator.errors import JournalError
 
 T = TypeVar("T")
 
-SCHEMA_VERSION = 1
 _QUICK_CHECK_BYTES = 256 << 20
 _WAL_PAGES = 4000
 """The log is folded into the file at 16 MiB, four times SQLite's figure: a fourth of the fsyncs."""
 _WAL_LIMIT_BYTES = 16 << 20
 _BUSY_SECONDS = 2.0
-_META = "CREATE TABLE meta (name TEXT PRIMARY KEY, value INTEGER NOT NULL) WITHOUT ROWID;"
+_META = """
+CREATE TABLE IF NOT EXISTS meta (name TEXT PRIMARY KEY, value INTEGER NOT NULL) WITHOUT ROWID;
+"""
 _CURE_CORRUPT = (
     "stop the agent, move the whole state folder aside and start again: "
     "the state is taken anew from the cluster and its peers"
@@ -99,11 +101,23 @@ def sync_folder(folder: Path) -> None:
         os.close(descriptor)
 
 
+@contextmanager
+def _drafted(path: Path) -> Iterator[sqlite3.Connection]:
+    """A new file, which gets the name ``path`` when all of it is on disk."""
+    draft = path.with_name(path.name + ".new")
+    draft.unlink(missing_ok=True)
+    with closing(sqlite3.connect(draft, isolation_level=None)) as connection:
+        connection.execute("PRAGMA synchronous = FULL")
+        yield connection
+    draft.rename(path)
+    sync_folder(path.parent)
+
+
 class Database:
     """One SQLite file in WAL mode, used from one thread of its own."""
 
-    def __init__(self, path: Path, schema: str, *, synchronous: str) -> None:
-        """``schema`` (statements ended by semicolons) makes a new file.
+    def __init__(self, path: Path, *schema: str, synchronous: str) -> None:
+        """``schema`` has for each version the statements, ended by semicolons, that lead to it.
 
         ``synchronous`` is FULL (fsync at each commit) or NORMAL (none).
         """
@@ -190,7 +204,7 @@ class Database:
         self._connection = connection
 
     def _prepare(self, connection: sqlite3.Connection) -> None:
-        self._check_schema(connection)
+        version = self._version(connection)
         if connection.execute("PRAGMA journal_mode = WAL").fetchone()[0] != "wal":
             raise JournalError(f"{self.path} cannot keep a log", cure=_CURE_READ_ONLY)
         connection.execute(f"PRAGMA synchronous = {self._synchronous}")
@@ -200,43 +214,45 @@ class Database:
             found = connection.execute("PRAGMA quick_check(1)").fetchone()[0]
             if found != "ok":
                 raise corrupt(self.path, found)
-        # An empty write transaction: a read-only file or disk is found now, not at the first batch.
+        if version < len(self._schema):
+            self._back_up(connection, version)
+        # Also without a step to take: a read-only disk is found now, not at the first batch.
+        self._migrate(connection, version)
+
+    def _back_up(self, connection: sqlite3.Connection, version: int) -> None:
+        """Keep the file as the former program can read it."""
+        with _drafted(self.path.with_name(f"{self.path.name}.schema-{version}")) as backup:
+            connection.backup(backup)
+
+    def _migrate(self, connection: sqlite3.Connection, version: int) -> None:
+        """Take all steps from ``version`` to ours, or none."""
         connection.execute("BEGIN IMMEDIATE")
-        connection.execute("UPDATE meta SET value = value WHERE name = 'schema'")
+        for statement in "".join((_META, *self._schema[version:])).split(";"):
+            connection.execute(statement)
+        connection.execute("REPLACE INTO meta VALUES ('schema', ?)", (len(self._schema),))
         connection.execute("COMMIT")
 
-    def _check_schema(self, connection: sqlite3.Connection) -> None:
+    def _version(self, connection: sqlite3.Connection) -> int:
         try:
             row = connection.execute("SELECT value FROM meta WHERE name = 'schema'").fetchone()
         except sqlite3.OperationalError as error:
             if getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_ERROR:
                 raise corrupt(self.path, "it has no schema") from error
             raise
-        if row is None:
+        if row is None or not isinstance(row[0], int) or row[0] < 1:
             raise corrupt(self.path, "its schema row is missing")
-        if row[0] > SCHEMA_VERSION:
-            message = f"{self.path} has schema {row[0]}, this program reads up to {SCHEMA_VERSION}"
+        if row[0] > (ours := len(self._schema)):
+            message = f"{self.path} has schema {row[0]}, this program reads up to {ours}"
             cure = "run the newer program that wrote it, or move the state folder aside"
             raise JournalError(message, cure=cure, code="journal_newer")
+        return row[0]
 
     def _create(self) -> None:
         log = self.path.with_name(self.path.name + "-wal")
         if log.exists():
             raise corrupt(self.path, f"the file is missing but {log.name} is there")
-        draft = self.path.with_name(self.path.name + ".new")
-        draft.unlink(missing_ok=True)
-        connection = sqlite3.connect(draft, isolation_level=None)
-        try:
-            connection.execute("PRAGMA synchronous = FULL")
-            connection.execute("BEGIN IMMEDIATE")
-            for statement in (_META + self._schema).split(";"):
-                connection.execute(statement)
-            connection.execute("INSERT INTO meta VALUES ('schema', ?)", (SCHEMA_VERSION,))
-            connection.execute("COMMIT")
-        finally:
-            connection.close()
-        draft.rename(self.path)
-        sync_folder(self.path.parent)
+        with _drafted(self.path) as connection:
+            self._migrate(connection, 0)
 
     def _close(self) -> None:
         connection, self._connection = self._connection, None
