@@ -109,7 +109,8 @@ class Memory:
         """Take in what a cluster states now.
 
         What equals an endpoint from before counts as that: under a weight all are made anew.
-        What was edited is taken as it is, or the next edit would not tell what moved.
+        What was edited is taken as it is, or the next edit would not tell what moved.  Only
+        that goes by turns: what is made anew for each plan would ask for the next one for ever.
         """
         before = self._stated.get(cluster)
         if endpoints is before:
@@ -127,7 +128,8 @@ class Memory:
         for one in list(self._settled.values()):
             if one.group.cluster == cluster and not one.ids.isdisjoint(ids):
                 self._unsettle(one)
-                self.turns.add(one.observed)
+                if endpoints.is_edited:
+                    self.turns.add(one.observed)
         rest = self._rest.setdefault(cluster, {})
         for at in gone:
             del rest[at]

@@ -3,20 +3,21 @@
 from __future__ import annotations
 
 import copy
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from clusters.model import ChangeOp, Endpoint, Manifest, PortSet, SliceChange
+from clusters.model import ChangeOp, Endpoint, Manifest, Port, PortSet, SliceChange
 from clusters.names import NOWHERE, Belonging
+from clusters.reading.combining import under_ports
 from clusters.slices.manifest import observe
 from clusters.slices.memory import Memory
 from clusters.slices.plan import Plan, full_plan
 from clusters.slices.turns import Turns
-from tests.clusters.makers import CART, endpoint, endpoint_sets
+from tests.clusters.makers import CART, edited, endpoint, endpoint_sets
 
 CLUSTERS = st.sampled_from(["mesa", "tundra"])
 OWNED = Belonging(owner={"kind": "ServiceImport", "name": "cart", "uid": "1"}, proxied="derived")
@@ -53,6 +54,7 @@ class World:
         self.stated: dict[str, list[Endpoint]] = {
             cluster: self.draw(endpoint_sets) for cluster in ("mesa", "tundra")
         }
+        self.given: Callable[[list[Endpoint]], Sequence[Endpoint]] = list
         self.memory = Memory()
         self.limit, self.belonging = 3, NOWHERE
 
@@ -98,7 +100,7 @@ class World:
     def plan(self, memory: Memory | None, known: frozenset[str]) -> Plan:
         return full_plan(
             CART,
-            self.stated,
+            {cluster: self.given(those) for cluster, those in self.stated.items()},
             list(self.slices.values()),
             limit=self.limit,
             deletable=known.__contains__,
@@ -132,6 +134,7 @@ def test_plans_by_turns_lose_nothing_stated_and_leave_nothing_to_do(data: st.Dat
     world, known, asked = World(data), frozenset({"mesa", "tundra"}), list[None]()
     world.stated["mesa"] = [Endpoint(f"10.99.0.{number}", None) for number in range(1, 13)]
     world.memory.turns = Turns(lambda: asked.append(None), at_once=1)
+    world.given = edited
 
     def turn() -> bool:
         asked.clear()
@@ -157,9 +160,9 @@ def test_plans_by_turns_lose_nothing_stated_and_leave_nothing_to_do(data: st.Dat
 def test_a_restart_has_each_slice_planned_in_its_turn_and_none_made(*, refused: bool) -> None:
     asked, slices = list[None](), dict[str, Manifest]()
     memory = Memory(turns=Turns(lambda: asked.append(None), at_once=2))
-    old, new = ([Endpoint(f"10.{net}.0.{n}", None) for n in range(1, 19)] for net in (1, 2))
+    old, new = (edited(Endpoint(f"10.{net}.0.{n}", None) for n in range(1, 19)) for net in (1, 2))
 
-    def planned(stated: list[Endpoint]) -> dict[str, Manifest]:
+    def planned(stated: Sequence[Endpoint]) -> dict[str, Manifest]:
         there = list(slices.values())
         plan = full_plan(CART, {"mesa": stated}, there, limit=3, deletable=bool, memory=memory)
         return {change.name: copy.deepcopy(change.manifest) for change in plan.changes}
@@ -170,3 +173,16 @@ def test_a_restart_has_each_slice_planned_in_its_turn_and_none_made(*, refused: 
         assert writes.keys() <= slices.keys()
         assert (len(writes), len(asked)) == (2 * turn if refused else 2, min(turn, 2))
         slices |= {} if refused else writes
+
+
+def test_endpoints_that_are_made_anew_for_each_plan_ask_for_no_other() -> None:
+    """Nine slices with a port that is left out here were planned for ever, and nothing else ran."""
+    asked, there = list[None](), list[Manifest]()
+    memory = Memory(turns=Turns(lambda: asked.append(None)))
+    ports = Port("http", 80), Port("metrics", 90)
+    stated = edited(Endpoint(f"10.1.0.{n}", ports) for n in range(1, 10))
+    for _ in range(3):
+        shown = {"mesa": under_ports(stated, lambda _: ports[:1])}
+        plan = full_plan(CART, shown, there, limit=1, deletable=bool, memory=memory)
+        there += [change.manifest for change in plan.changes]
+    assert (len(there), asked) == (9, [])

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import copy
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Sequence
 
 import pytest
 from structlog.testing import capture_logs
@@ -19,6 +19,7 @@ from replicator.controllers.silence import Silence
 from replicator.controllers.visibility import Policy, Rule, Visibility
 from replicator.controllers.withdrawals import Guard, Withdrawals
 from replicator.origins.decisions import Rules, Setting, Subject, counting
+from tests.clusters.makers import edited
 from tests.support.clock import FakeClock
 from tests.support.decisions import decision
 
@@ -50,7 +51,7 @@ class Bed:
         self.cluster = cluster or SimulatedCluster(
             cluster="mesa", seed=1, services=1, endpoints=1, churn=0.0, clock=self.clock
         )
-        self.view: dict[str, list[Endpoint]] = {}
+        self.view: dict[str, Sequence[Endpoint]] = {}
         self.known = {"fjord"}
         self.queue: WorkQueue[ServiceKey] = WorkQueue(self.clock)
         self.leads = True
@@ -71,7 +72,7 @@ class Bed:
         await self.settle()
 
     def offer(self, *addresses: str, cluster: str = "fjord") -> None:
-        self.view[cluster] = [Endpoint(a, (Port("http", 8080),)) for a in addresses]
+        self.view[cluster] = edited(Endpoint(a, (Port("http", 8080),)) for a in addresses)
 
     @property
     def written(self) -> list[str]:
