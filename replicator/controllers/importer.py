@@ -204,7 +204,8 @@ class Importer:
             return cluster in seen.withdrawn or (not held and self._deletable(cluster))
 
         refusal = self.failing.get(key, "")
-        again = partial(self._queue.add, key, self._queue.whose(key))
+        # Turns overtake the back-off, and each that failed would double it.
+        again = None if refusal else partial(self._queue.add, key, self._queue.whose(key))
         return self._planner.plan(Case(key, seen, owned, deletable, refusal, again))
 
     async def _carry_out(

@@ -785,3 +785,17 @@ async def test_a_restart_of_a_large_service_is_written_by_turns_and_lets_others_
         await made.settle()
         assert sorted(made.written) == sorted(new)
         assert cluster.patient == (*[True] * 8, False)
+
+
+async def test_the_turns_of_a_large_service_do_not_use_up_its_back_off(bed: Bed) -> None:
+    """Each turn failed at once: after a moment's outage 10,000 endpoints waited for 20 s."""
+    old, new = ([f"10.{net}.{n // 100}.{n % 100 + 1}" for n in range(2500)] for net in (20, 21))
+    bed.offer(*old)
+    await bed.settle()
+    bed.cluster.refuse = lambda _: WriteError("away", retryable=True)
+    bed.offer(*new)
+    await bed.settle()
+    bed.cluster.refuse = lambda _: None
+    bed.clock.advance(0.015)
+    await bed.quiet()
+    assert set(bed.written) == set(new)
