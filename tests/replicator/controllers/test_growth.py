@@ -10,12 +10,17 @@ from collections import Counter
 from collections.abc import Awaitable, Callable
 from cProfile import Profile
 
-from clusters.model import Endpoint, ServiceKey
+import pytest
+
+from clusters.model import ServiceKey
 from clusters.simulated import SimulatedCluster
 from clusters.work_queue import WorkQueue
 from crdt import OriginSet, StampClock
 from replicator.controllers.exporter import Exporter
+from replicator.controllers.global_services import GlobalServices
 from replicator.controllers.importer import Importer
+from replicator.controllers.planners import SlicePlanner
+from replicator.controllers.remote_view import RemoteView
 from replicator.controllers.silence import Silence
 from replicator.controllers.visibility import Policy, Rule, Visibility
 from replicator.controllers.withdrawals import Guard, Withdrawals
@@ -23,18 +28,21 @@ from replicator.origins.decisions import Rules
 from replicator.origins.own_origin import OwnOrigin
 from replicator.origins.remote_origin import Outcome, RemoteOrigin
 from replicator.protocol.messages import Record, Transfer
-from tests.clusters.makers import CART, entry, slice_of
+from tests.clusters.makers import CART, HTTP, entry, object_of, slice_of
 from tests.support.clock import FakeClock
+from tests.support.replicas import World
 from tests.support.signers import FakeSigner, FakeVerifier
 
 SMALL, LARGE = 200, 800
 """Endpoints of the service."""
 PER_SLICE = 50
-MOST = {"read": 1.2, "state": 4.0, "replicate": 1.2, "write": 4.0}
+MOST = {"read": 1.1, "state": 1.2, "replicate": 1.1, "write": 1.2}
 """How many times the calls of the small service each part may take in the large one.
 
-Stating and writing go through the whole service (docs/limits.md); who changes that lowers these.
+Stating and writing take a few calls for each slice, and none for an endpoint of the others.
 """
+GLOBAL = {"annotations": {"replicator.dev/global": "true"}}
+SERVICE = object_of("Service", "cart", metadata=GLOBAL, spec={"ports": [HTTP]})
 SIGNER = FakeSigner("fjord")
 RULE = Rule(Policy.KEEP, 60.0, 600.0, withdraw_last=False)
 
@@ -47,28 +55,31 @@ def empty(name: str, clock: FakeClock) -> SimulatedCluster:
 class Way:
     """From fjord, which has one large service, to mesa, where its slices are written."""
 
-    def __init__(self, size: int) -> None:
+    def __init__(self, size: int, mode: str) -> None:
         self.size, self.clock = size, FakeClock()
         self.fjord, self.mesa = empty("fjord", self.clock), empty("mesa", self.clock)
         self.own = OwnOrigin("fjord", SIGNER, epoch=1, clock=StampClock(), elements=OriginSet())
         self.remote = RemoteOrigin("fjord")
+        replica = World("mesa")["mesa"].replica
+        replica.remotes["fjord"] = self.remote
+        others = RemoteView(replica, ["fjord"], self.clock.monotonic)
+        planner = GlobalServices(SlicePlanner(), self.mesa.local, self.clock, lambda: False)
+        self.fjord.put(SERVICE)
+        self.mesa.put(SERVICE)
         keys: WorkQueue[ServiceKey] = WorkQueue(self.clock)
         self.exporter = Exporter(self.fjord, self.own, keys, self.clock, lambda: None)
         silence = Silence(self.clock.monotonic(), RULE.after, ())
         self.importer = Importer(
             self.mesa,
             WorkQueue(self.clock),
-            self.view,
+            others.view,
             lambda _: True,
             self.clock,
             Visibility(RULE, self.clock.monotonic(), silence, lambda: Rules({}), lambda _: False),
             withdrawals=Withdrawals(Guard(5, 15.0), silence),
+            planner=SlicePlanner() if mode == "slices" else planner,
         )
         self.calls: Counter[str] = Counter()
-
-    def view(self, key: ServiceKey) -> dict[str, list[Endpoint]]:
-        """What mesa knows of a service."""
-        return {"fjord": [endpoint for _, endpoint in self.remote.index.visible(key)]}
 
     def put(self, number: int, *, ready: bool) -> None:
         """A slice of the service, whose first endpoint is ready or not."""
@@ -121,8 +132,9 @@ class Way:
         return [one["conditions"]["ready"] for one in found]
 
 
-async def test_one_changed_endpoint_costs_at_most_in_proportion_to_its_service() -> None:
-    small, large = Way(SMALL), Way(LARGE)
+@pytest.mark.parametrize("mode", ["slices", "global"])
+async def test_one_changed_endpoint_costs_hardly_more_in_a_larger_service(mode: str) -> None:
+    small, large = Way(SMALL, mode), Way(LARGE, mode)
     for way in (small, large):
         await way.live()
         assert sorted(way.written()) == [False, *[True] * (way.size - 1)]
