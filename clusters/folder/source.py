@@ -143,7 +143,7 @@ class Folder:
             moves, due = Moves(frozenset(), more=True), 0.0
             while True:
                 now = self._clock.monotonic()
-                whole = moves.more or now >= due
+                whole = moves.more or not moves.placed or now >= due
                 settled = await self._look(moves.placed, whole=whole)
                 rest = now + (LOOK_SECONDS if settled else QUIET_SECONDS)
                 due = rest if whole else min(due, rest)

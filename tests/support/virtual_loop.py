@@ -132,8 +132,8 @@ class VirtualClock:
         return self.began_ns + round((self.monotonic() - self._began) * 1e9)
 
     async def sleep(self, seconds: float) -> None:
-        """Wait on the loop."""
-        await asyncio.sleep(seconds)
+        """Wait on the loop, for which less than a nanosecond would be over without time passing."""
+        await asyncio.sleep(max(seconds, 1e-6) if seconds > 0 else 0)
 
 
 def in_virtual_time(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., None]:
