@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from fractions import Fraction
 
 import pytest
 from hypothesis import given, settings
@@ -137,7 +138,7 @@ def test_p57_an_owner_that_restarts_counts_each_namespace_as_before(
     for batch, collected in batches:
         state(writer, batch)
         held = writer.own.elements
-        floor = held.floor + int(collected * (held.version.stamp - held.floor))
+        floor = held.floor + int(Fraction(collected) * (held.version.stamp - held.floor))
         writer.own.move_floor(floor, writer.wall_ns)
         state(writer, [])
         again = OwnOrigin(
