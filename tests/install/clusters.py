@@ -83,14 +83,19 @@ async def installed(
         yield {one.name: _install(one, folder / "mesh") for one in clusters}
 
 
-def _image(archive: Path) -> Path:
-    """Build the Dockerfile on the nodes' own image, since none can be pulled."""
+def build_image(source: Path, name: str) -> None:
+    """Build the Dockerfile of ``source`` on the nodes' own image, since none can be pulled."""
     base = image.ensure(build.cache_folder() / "node-image")
     # The certificates are this machine's: the index of packages may be behind a proxy of its own.
     options = ["--isolation=chroot", "--network=host", "--volume=/etc/ssl/certs:/etc/ssl/certs:ro"]
-    name = f"{IMAGE}:{__version__}"
     made = [f"--build-arg=BASE=docker-archive:{base}:{image.PAUSE}", f"--tag={name}"]
-    run(["buildah", "bud", "--layers", *options, *made, "."], ROOT)
+    run(["buildah", "bud", "--layers", *options, *made, "."], source)
+
+
+def _image(archive: Path) -> Path:
+    """Our image as an archive."""
+    name = f"{IMAGE}:{__version__}"
+    build_image(ROOT, name)
     run(["buildah", "push", name, f"docker-archive:{archive}:{name}"], ROOT)
     return archive
 

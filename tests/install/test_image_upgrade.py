@@ -1,0 +1,40 @@
+"""The image of the former release beside this one's, each with its own libraries."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from deploy.release import ROOT, Commit, export, run
+from tests.e2e.releases import Program, former_commit, upgrade_and_go_back
+
+from .clusters import IMAGE, build_image
+
+pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(1800)]
+
+ENTER = """
+for seen in /dev /proc "$1"; do mkdir -p "$0$seen"; mount --rbind "$seen" "$0$seen"; done
+shift; exec chroot "$0" /opt/replicator/bin/replicator agent "$@"
+"""
+"""Not ``buildah run``, which makes a SIGKILL of every signal."""
+
+
+@contextmanager
+def agent_of(source: Path, tag: str, folder: Path) -> Iterator[Program]:
+    """The agent in the image of ``source``; it sees ``folder``."""
+    build_image(source, f"{IMAGE}:{tag}")
+    container = run("buildah", "from", "--pull=never", f"{IMAGE}:{tag}").split()[-1]
+    try:
+        root = run("buildah", "mount", container).split()[-1]
+        yield ("unshare", "--mount", "sh", "-ec", ENTER, root, str(folder))
+    finally:
+        run("buildah", "rm", container)
+
+
+async def test_images_are_upgraded_one_by_one_and_go_back(tmp_path: Path) -> None:
+    source, mesh = export(Commit(former_commit(), 0), tmp_path / "former"), tmp_path / "mesh"
+    with agent_of(source, "former", mesh) as former, agent_of(ROOT, "newer", mesh) as newer:
+        await upgrade_and_go_back(mesh, former, newer)
