@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import os
 from pathlib import Path
+from threading import get_ident
 from typing import BinaryIO
 from uuid import uuid4
 
@@ -37,6 +38,7 @@ class OwnFiles:
     def __init__(self, root: Path) -> None:
         """``root`` is made when something is written."""
         self.root = root
+        self._writer = uuid4()
 
     def belongs(self, path: Path, manifest: Manifest | None) -> bool:
         """Whether an object in that file was written by us; None asks it of a damaged file."""
@@ -114,7 +116,8 @@ class OwnFiles:
             message = f"{path} exists and is not ours"
             raise WriteError(message, cure="move it away", code="name_taken", retryable=True)
         data = as_yaml(manifest, sort_keys=False).encode()
-        fresh = path.with_name(str(uuid4()).join(_TEMPORARY))
+        # No new name for each write: pathlib interns names, and Python 3.12 never frees those.
+        fresh = path.with_name(f"{self._writer}-{get_ident()}".join(_TEMPORARY))
         try:
             with _created(fresh) as file:
                 file.write(data)

@@ -101,7 +101,7 @@ class Measured(Victims):
         with urllib.request.urlopen(address, timeout=_PATIENCE_SECONDS) as answer:
             series = dict(line.rsplit(" ", 1) for line in answer.read().decode().splitlines())
         used = {name: float(series[key]) for key, name in _SERIES.items()}
-        # Not the pages of libraries: the kernel drops and reads them as it likes, 2 MB at a time.
+        # Not the pages of libraries: the kernel drops and reads them as it likes.
         kibibytes = status_of(Path(f"/proc/{self.pid(region)}"))
         used["memory"] = (kibibytes["RssAnon"] + kibibytes["VmSwap"]) * 1024 / _MEGA
         files = (self.home(region) / "state").rglob("*")

@@ -15,6 +15,7 @@ import yaml
 from clusters.clock import SystemClock
 from clusters.errors import WriteError
 from clusters.folder.cluster import DirectoryCluster
+from clusters.folder.own_files import OwnFiles
 from clusters.model import ChangeOp, Endpoint, LocalService, Port, ServiceKey, SliceChange
 from clusters.settings import ExportMode, NamespaceFilter
 from clusters.slices.plan import plan
@@ -409,3 +410,15 @@ async def test_the_export_mode_counts(tmp_path: Path) -> None:
     assert keys == [CART]
     task.cancel()
     await asyncio.gather(task, return_exceptions=True)
+
+
+def test_writing_again_brings_no_new_name_for_python_to_keep(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    files, drafts, rename = OwnFiles(tmp_path), [], os.replace
+    monkeypatch.setattr(os, "replace", lambda draft, to: drafts.append(draft) or rename(draft, to))
+    manifest = {"kind": "EndpointSlice", "metadata": {"namespace": "shop", "name": "cart"}}
+    change, ours = SliceChange(ChangeOp.UPDATE, manifest), None
+    for _ in range(3):
+        ours = files.carry_out(change, files.path_of(change), ours).signature
+    assert drafts == drafts[:1] * 3 != []
