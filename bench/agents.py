@@ -51,6 +51,7 @@ class Agents(World):
     """All agents; their operator APIs are socket files, which no namespace hides."""
 
     name = "replicator"
+    peer_ports = frozenset({_PORT})
 
     def __init__(
         self,

@@ -30,7 +30,9 @@ async def measure(seed: int) -> dict[str, float]:
         lines = {"version": "--version", "question": f"status --agent {world.address('east')}"}
         for name, line in lines.items():
             found[name] = median(_seconds(line) for _ in range(_TIMES))
-    found["simulated_hour"] = _seconds("simulate --regions 5 --seconds 3600 --churn 1")
+    found["simulated_hour"] = _seconds(
+        "simulate --regions 5 --seconds 3600 --churn 1 --faults none"
+    )
     schedules = f"simulate --seeds 1..{_SCHEDULES} --regions 3 --steps 60 --seconds 6"
     found["schedule"] = _seconds(schedules) / _SCHEDULES
     return {name: round(seconds, 3) for name, seconds in found.items()}

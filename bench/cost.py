@@ -95,7 +95,7 @@ async def _follow(code: Path, seconds: float) -> dict[str, Any]:
         "all_ms": round(cpu, 2),
         "ms": {name: round(cpu * each / sum(parts.values()), 2) for name, each in parts.items()},
         **{f"{step}_ms": round(spent, 2) for step, spent in waits.items()},
-        "seen_ms": runner.document({})[f"at_{_RATE:g}"]["over_delay_ms"]["p50"],
+        "seen_ms": runner.document()[f"at_{_RATE:g}"]["over_delay_ms"]["p50"],
         "heads": round(used[_TIMES["fsync"] % "count"] / own, 2),
         **{f"{who}_wake_ups": round(used[who] / met, 1) for who in ("loop", "threads")},
     }

@@ -35,6 +35,8 @@ class Fleet(Protocol):
     """A member in every region of something that spreads changes."""
 
     name: str
+    peer_ports: frozenset[int]
+    """Where its members hear each other, in namespaces."""
 
     async def change(self, region: str, number: int) -> float:
         """Make a change there that bears this number; when that began, on the loop's clock."""
@@ -92,7 +94,8 @@ class Runner:
 
     def __init__(self, fleet: Fleet, network: Namespaces | None) -> None:
         self.fleet, self.network = fleet, network
-        self.quiet: dict[str, float] = {}
+        self._quiet: dict[str, float] = {}
+        """What the fleet sends each second without changes."""
         self._ways: dict[int, Way] = {}
         self._rounds = count()
         self._spent: dict[float, dict[str, float]] = {}
@@ -127,9 +130,19 @@ class Runner:
                 missing = {p for p, way in ways.items() if len(way.seen) < len(REGIONS)}
 
     def _now(self) -> dict[str, float]:
-        sent = {} if self.network is None else self.network.sent()
+        sent = {} if self.network is None else self.network.sent(self.fleet.peer_ports)
         now = asyncio.get_running_loop().time()
         return {"seconds": now, "cpu_seconds": self.fleet.cpu_seconds(), **sent}
+
+    async def rest(self) -> None:
+        """Change nothing for a while, and note what passes on the network."""
+        if self.network is None:
+            return
+        await asyncio.sleep(_QUIET_SECONDS + _LATE_SECONDS)  # until tombstones are gone
+        before = self._now()
+        await asyncio.sleep(2 * _QUIET_SECONDS)
+        spent = {name: value - before[name] for name, value in self._now().items()}
+        self._quiet = {name: spent[name] / spent["seconds"] for name in ("bytes", "packets")}
 
     async def turn(self, rate: float, seconds: float) -> None:
         """Change every region so often for a while, whatever a change takes."""
@@ -144,8 +157,8 @@ class Runner:
         for name, value in self._now().items():
             spent[name] += value - before[name]
 
-    def document(self, anyway: dict[str, float]) -> dict[str, Any]:
-        """All figures by rate; ``anyway`` passes on the network each second without changes."""
+    def document(self) -> dict[str, Any]:
+        """All figures by rate; on the wire only what comes on top of what passes at rest."""
         found: dict[str, Any] = {}
         for rate, turns in self._turns.items():
             ways, spent = [way for turn in turns for way in turn], self._spent[rate]
@@ -155,9 +168,10 @@ class Runner:
             one["p50_of_each_turn"] = [figures(turn)["everywhere_ms"]["p50"] for turn in turns]
             one["wire"] = {
                 name: round((spent[name] - rate * spent["seconds"]) / len(ways), 1)
-                for name, rate in anyway.items()
+                for name, rate in self._quiet.items()
             }
-        return found | {"quiet_link_per_second": self.quiet}
+        quiet = {name: round(each / _LINKS, 1) for name, each in self._quiet.items()}
+        return found | {"quiet_link_per_second": quiet}
 
 
 @contextlib.contextmanager
@@ -172,17 +186,6 @@ def followed(runner: Runner) -> Iterator[None]:
     finally:
         for task in tasks:
             task.cancel()
-
-
-async def _quiet(network: Namespaces | None) -> dict[str, float]:
-    """What passes on the network each second now."""
-    if network is None:
-        return {}
-    await asyncio.sleep(_QUIET_SECONDS + _LATE_SECONDS)  # until tombstones are gone
-    began, before = asyncio.get_running_loop().time(), network.sent()
-    await asyncio.sleep(_QUIET_SECONDS)
-    spent = asyncio.get_running_loop().time() - began
-    return {name: (value - before[name]) / spent for name, value in network.sent().items()}
 
 
 async def _fleets(
@@ -232,22 +235,17 @@ async def measure(
     """All systems at these numbers of changes a second and region, in so many turns of each."""
     skipped: list[str] = []
     runners: list[Runner] = []
-    anyway: dict[str, float] = {}
     async with contextlib.AsyncExitStack() as stack:
         async for fleet in _fleets(stack, network, skipped):
             runner = Runner(fleet, network)
             runners.append(runner)
             stack.enter_context(followed(runner))
             await runner.ready()
-            before, anyway = anyway, await _quiet(network)
-            runner.quiet = {
-                name: round((value - before.get(name, 0.0)) / _LINKS, 1)
-                for name, value in anyway.items()
-            }
+        await asyncio.gather(*(runner.rest() for runner in runners))
         for _ in range(turns):
             for rate in rates:
                 for runner in runners:
                     await runner.turn(rate, seconds)
-        systems = {runner.fleet.name: runner.document(anyway) for runner in runners}
+        systems = {runner.fleet.name: runner.document() for runner in runners}
     over = "relay" if network is None else "namespaces"
     return {"network": over, "skipped": skipped, "systems": systems, "ratio": ratios(systems)}

@@ -20,7 +20,7 @@ import aiohttp
 from bench.members import cpu_seconds
 from bench.network import Namespaces
 from clusters.clock import Clock
-from replicator.cli.chaos.etcd_members import Members, text
+from replicator.cli.chaos.etcd_members import PEER_PORT, Members, text
 from replicator.cli.demo.processes import Churn, World
 from replicator.cli.demo.relay import REGIONS, one_way_ms
 from tests.e2e.kube.build import cache_folder, etcd_release
@@ -42,6 +42,7 @@ class Etcd(Members):
     """All members."""
 
     name = "etcd"
+    peer_ports = frozenset({PEER_PORT})
 
     def __init__(self, folder: Path, network: Namespaces | None, clock: Clock, server: str) -> None:
         super().__init__(folder, REGIONS, Churn(1, 1, 0.0, 1, 0.0), one_way_ms, clock, ())

@@ -84,7 +84,7 @@ def page(results: Results) -> str:
         "Two API servers with an etcd each, two agents and the measuring program, in which the",
         "delaying relay lives, share the cores named above.  Both API servers write an audit log.",
         "Times are taken by watches of both API servers in one process.  A change replaces an",
-        "endpoint (two elements); of the 10,000 one endpoint changes its readiness (one element).",
+        "endpoint (two elements); of the 10,000 one changes its readiness, then one is replaced.",
         "",
         "The machine is shared with other programs that use all of it; *preferred* repeats it",
         "with all programs of this measurement at nice -19 against those.",

@@ -18,7 +18,7 @@ import struct
 import subprocess
 import sys
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 from replicator.cli.demo.relay import REGIONS, one_way_ms
 
@@ -46,7 +46,8 @@ class Namespaces:
         """All that is made ends with ``stack``."""
         self._names = {region: f"bench{os.getpid()}-{at}" for at, region in enumerate(REGIONS)}
         self._devices = {region: self._make(region, stack) for region in REGIONS}
-        self._sent = _FORK.RawArray("q", 2)
+        self._sent = {what: _FORK.RawArray("q", 1 << 16) for what in ("packets", "bytes")}
+        """By the port at either end."""
         carrier = _FORK.Process(target=self._carry, daemon=True)
         carrier.start()
         stack.callback(carrier.join)
@@ -81,8 +82,9 @@ class Namespaces:
                 packet = os.read(device, _MTU)
                 if way := ways.get((device, packet[16:20])):
                     heapq.heappush(under_way, (time.monotonic() + way[1], way[0], packet))
-                    self._sent[0] += 1
-                    self._sent[1] += len(packet)
+                    for port in {int.from_bytes(packet[at : at + 2]) for at in (20, 22)}:
+                        self._sent["packets"][port] += 1
+                        self._sent["bytes"][port] += len(packet)
             while under_way and under_way[0][0] <= time.monotonic():
                 os.write(*heapq.heappop(under_way)[1:])
 
@@ -103,9 +105,9 @@ class Namespaces:
             _, files, _, _ = socket.recv_fds(ours, 1, 1)
         return socket.socket(fileno=files[0])
 
-    def sent(self) -> dict[str, int]:
-        """Packets and bytes that passed between regions so far, IP headers included."""
-        return {"packets": self._sent[0], "bytes": self._sent[1]}
+    def sent(self, ports: Collection[int]) -> dict[str, int]:
+        """Packets and bytes to and from these ports so far, IP headers included."""
+        return {what: sum(sent[port] for port in ports) for what, sent in self._sent.items()}
 
 
 @contextlib.contextmanager

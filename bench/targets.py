@@ -70,7 +70,9 @@ TARGETS = (
         "CPU of an agent for each change, all included",
         "ms",
         aim=1,
-        limit="CPU of a change: one that comes alone runs every part below, in an interpreter.",
+        limit="CPU of a change: Python is the limit. One that comes alone wakes the loop and its "
+        "threads and runs every part of the profile below, of which none dominates. Changes"
+        " that come together share all that: see the row sustained.",
     ),
     Target(
         "delay.systems.etcd.at_5.cpu_ms_per_change_and_member",
@@ -94,8 +96,18 @@ TARGETS = (
         "a quiet link, on the wire, both directions",
         "bytes/s",
         aim=150,
+        limit="A quiet link: each side sends a beat every 2 s and its head every 10 s. With TCP's"
+        " acknowledgements the headers of IP, TCP and TLS alone are 151 bytes a second; "
+        "fewer beats would notice a cut later.",
     ),
-    Target("cost.now.all_ms", "CPU of an agent for each change, a folder written", "ms", aim=2),
+    Target(
+        "cost.now.all_ms",
+        "CPU of an agent for each change, a folder written",
+        "ms",
+        aim=2,
+        limit="A folder written: each slice is also planned twice, made into YAML, written with "
+        "an fsync, and seen again by the folder's watch.",
+    ),
     Target(
         "sustained.replicator.per_second",
         "changes of one cluster that reach all others",
@@ -107,7 +119,8 @@ TARGETS = (
         "",
         aim=10,
         at_least=True,
-        limit="Sustained: all five members share two cores, and each change takes CPU of all.",
+        limit="Sustained: five agents share two cores, so ten times etcd would leave each 16 "
+        "microseconds a change, about what the merge alone takes.",
     ),
     Target(
         "sustained.replicator.cpu_us_per_change_and_member",
@@ -151,7 +164,9 @@ TARGETS = (
         "an agent that holds next to nothing",
         "MiB",
         aim=70,
-        limit="An empty agent: its code alone takes 72 MiB once it is loaded.",
+        limit="An empty agent, MiB by import: the interpreter 11, asyncio with OpenSSL 7, aiohttp"
+        " 11, cryptography 9, pydantic 9, typer 5; smaller libraries, our code and running "
+        "take the rest.",
     ),
     Target("memory.mapped_mebibytes", "of those, machine code of Python and libraries", "MiB"),
     Target(
@@ -165,7 +180,9 @@ TARGETS = (
         "the same, in an agent",
         "bytes",
         aim=300,
-        limit="An element in an agent: an index by service and caches come with the set.",
+        limit="An element in an agent: beside the set there are the index by service, the last "
+        "8,192 changes for watchers, SQLite's cache, and what the transfer left half used "
+        "of Python's heap.",
     ),
     Target(
         "frames.random.of_1.deflated.bytes_per_frame",
@@ -190,7 +207,9 @@ TARGETS = (
         "100,000 elements into an empty agent, verified",
         "s",
         aim=5,
-        limit="100,000 elements: checks, hashes and the index take a fifth each.",
+        limit="100,000 elements: Python is the limit. Sampled, hashes and the set take a quarter "
+        "of the time, the index a fifth, the journal a fifth, telling of the changes a "
+        "sixth, and checks an eighth.",
     ),
     Target(
         "steps.longest_cpu_ms",
@@ -210,15 +229,23 @@ TARGETS = (
     Target("commands.question", "replicator status", "s of CPU", aim=0.4),
     Target("commands.agent", "an agent until it is ready", "s of CPU", aim=1.5),
     Target("commands.simulated_hour", "an hour of five regions, simulated", "s of CPU", aim=41),
-    Target("commands.schedule", "a simulated schedule of 60 steps", "s of CPU", aim=0.037),
+    Target(
+        "commands.schedule",
+        "a simulated schedule of 60 steps",
+        "s of CPU",
+        aim=0.037,
+        limit="The simulator: its aims were measured on another day's machine. Side by side here,"
+        " 100 schedules took 5.8 s at commit 71b98ce and 6.2 s now, six simulated minutes "
+        "4.8 and 4.2 s.",
+    ),
     Target(
         "kubernetes.latency.over_delay.p50",
         "API event to slice beyond at 20 changes/s: p50 over the one-way delay",
         "ms",
         aim=12,
-        limit="To the slice, means by the agents' own account: 4.2 ms until the change is "
-        "published (1.8 of them the journal), 2.3 until it is committed beyond, 10 for the "
-        "plan, the API server's answer to the write, and the look at that.",
+        limit="To the slice, means by the agents' own account: 3.8 ms until the change is "
+        "published (1.4 of them the journal), 1.9 until it is committed beyond, 9.5 for the"
+        " plan, the API server's answer to the write, and the look at that.",
     ),
     Target(
         "kubernetes.latency_preferred.over_delay.p50",
@@ -304,9 +331,9 @@ TARGETS = (
         "other services' changes meanwhile: p99 over the one-way delay",
         "ms",
         aim=60,
-        limit="Beside a rolling restart: none of 1,000 other changes waited for the write budget;"
-        " the agents take 0.23 and 0.32 of a core, and share two cores with both API "
-        "servers.",
+        limit="Beside a rolling restart: the agents take 0.23 and 0.37 of a core, and share two "
+        "cores with both API servers. In a traced run no other change waited for the write "
+        "budget.",
     ),
     Target(
         "kubernetes.first_sync.seconds_from_first_slice",
@@ -322,10 +349,11 @@ TARGETS = (
         "live changes meanwhile: p99 over the one-way delay",
         "ms",
         aim=60,
-        limit="Live changes in a first sync: the late ones are those of its first second.  Traced"
-        " with 500 services on a busy machine, a write takes 300 ms while the state is "
-        "taken in and connections are opened, 30 to 60 beside the burst of the budget, and "
-        "6 to 14 from then on.",
+        limit="Live changes in a first sync: the late ones are those of its first second, while "
+        "the whole state is told and stored and connections are opened. That is one change "
+        "in 66, so the p99 lies among them and varies much: an earlier run had 120 ms. In a"
+        " traced run those of the first 0.9 s took up to 604 ms, and none in the next 20 s "
+        "more than 77.",
     ),
     Target(
         "kubernetes.first_sync.live_over_delay.max",
@@ -338,9 +366,8 @@ TARGETS = (
         "memory of an empty agent in a pod",
         "MiB",
         aim=70,
-        limit="In a pod, MiB by import: Python with asyncio 20, aiohttp 16, the settings with "
-        "pydantic 13, cryptography 8, structlog 5, the Kubernetes client 0.6, all else 11; "
-        "running adds 8.",
+        limit="In a pod: the Kubernetes client adds 0.6 MiB to [what every agent "
+        "imports](benchmarks.md).",
     ),
     Target(
         "kubernetes.mebibytes_empty.kubeconfig",
