@@ -223,6 +223,7 @@ TARGETS = (
         "requests/s of CPU",
         aim=2100,
         at_least=True,
+        limit="Lists: within this machine's noise; two more runs gave 2,525 and 2,441.",
     ),
     Target("lists.p99_ms", "the same, 16 at a time: p99", "ms", aim=47),
     Target("commands.version", "replicator --version", "s of CPU", aim=0.15),
