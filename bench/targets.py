@@ -180,9 +180,9 @@ TARGETS = (
         "the same, in an agent",
         "bytes",
         aim=300,
-        limit="An element in an agent: beside the set there are the index by service, the last "
-        "8,192 changes for watchers, SQLite's cache, and what the transfer left half used "
-        "of Python's heap.",
+        limit="An element in an agent, bytes by tracemalloc: the set 267, the index and the quota "
+        "29, names of services, queues and the last changes for watchers 67. The other 59 it does "
+        "not see, such as SQLite's cache and half-used pages.",
     ),
     Target(
         "frames.random.of_1.deflated.bytes_per_frame",
