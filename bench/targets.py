@@ -145,7 +145,14 @@ TARGETS = (
         "% of a core",
         aim=0.5,
     ),
-    Target("regions.among.50.quiet_percent", "the same, with 49 peers", "% of a core", aim=2),
+    Target(
+        "regions.among.50.quiet_percent",
+        "the same, with 49 peers",
+        "% of a core",
+        aim=2,
+        limit="Among fifty: each origin signs its head anew every 10 s, and relays pass it on. "
+        "Sampled, links take 44 % of the time, replication 27, the event loop 13, signatures 3.",
+    ),
     Target(
         "merge.bulk_per_second.crdt", "merge of a bulk delta, its root verified", "changes/s of CPU"
     ),
