@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import base64
 import os
-import re
 import shutil
 import signal
 import sys
@@ -24,6 +23,7 @@ from urllib.parse import urlsplit
 import yaml
 
 from bench.kube_agent import LONGEST_STEP
+from bench.members import cpu_seconds, scraped, status_of
 from clusters.clock import SystemClock
 from replicator.cli.demo.relay import RelayMesh
 from tests.e2e.agent_programs import ENVIRONMENT, agent_of, change_config, init
@@ -39,8 +39,6 @@ from tests.e2e.objects import NAMESPACE
 SOURCE, TARGET = "a", "b"
 ONE_WAY_MS = 40.0
 _RBAC = Path(build.__file__).with_name("rbac.yaml")
-_TICKS = os.sysconf("SC_CLK_TCK")
-_SAMPLE = re.compile(r"^(replicator_[a-z_]+(?:\{[^}]*\})?) (\S+)$", re.MULTILINE)
 
 
 def _delay(_: str, __: str) -> float:
@@ -162,11 +160,7 @@ class Pair:
 
     async def metrics(self, name: str) -> dict[str, float]:
         """Return every sample of an agent's metrics, by its name with labels."""
-        reader, writer = await asyncio.open_connection("127.0.0.1", self._health[name])
-        writer.write(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n")
-        text = (await reader.read()).decode()
-        writer.close()
-        return {sample: float(value) for sample, value in _SAMPLE.findall(text)}
+        return await scraped(self._health[name])
 
     def cpu_seconds(self, name: str) -> float:
         """CPU used so far by all threads of an agent, to the nanosecond where the kernel tells."""
@@ -175,17 +169,12 @@ class Pair:
             tasks = [(one / "schedstat").read_text() for one in (folder / "task").iterdir()]
             return sum(int(text.split()[0]) for text in tasks) / 1e9
         except FileNotFoundError:
-            fields = (folder / "stat").read_text().rpartition(")")[2].split()
-            return (int(fields[11]) + int(fields[12])) / _TICKS
+            return cpu_seconds(self.agents[name].pid)
 
     def memory(self, name: str) -> dict[str, int]:
         """Resident bytes of an agent: now, and the most there ever was."""
-        lines = (Path("/proc") / str(self.agents[name].pid) / "status").read_text().splitlines()
-        fields = dict(line.split(":", 1) for line in lines)
-        return {
-            "resident_bytes": int(fields["VmRSS"].split()[0]) * 1024,
-            "peak_bytes": int(fields["VmHWM"].split()[0]) * 1024,
-        }
+        kibibytes = status_of(Path(f"/proc/{self.agents[name].pid}"))
+        return {"resident_bytes": kibibytes["VmRSS"] << 10, "peak_bytes": kibibytes["VmHWM"] << 10}
 
     def prefer(self, nice: int) -> bool:
         """Give all programs and this process that nice value against other sessions of the machine.

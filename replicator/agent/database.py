@@ -240,7 +240,7 @@ class Database:
                 raise corrupt(self.path, "it has no schema") from error
             raise
         if row is None or not isinstance(row[0], int) or row[0] < 1:
-            raise corrupt(self.path, "its schema row is missing")
+            raise corrupt(self.path, "its schema row is missing, or names no version")
         if row[0] > (ours := len(self._schema)):
             message = f"{self.path} has schema {row[0]}, this program reads up to {ours}"
             cure = "run the newer program that wrote it, or move the state folder aside"
