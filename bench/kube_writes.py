@@ -3,8 +3,8 @@
 ``python -m bench.kube_writes 100 1000`` prints the raw results for these numbers of services.
 
 The bare client runs while the importing agent is stopped. It uses the agent's service account,
-makes one write per service, 16 at a time, and has nothing to watch or plan. For a failover it also
-makes the writes that cause it.
+repeats the agent's one write per service, 16 at a time, and has nothing to watch or plan. For a
+failover it also makes the writes that cause it.
 """
 
 from __future__ import annotations
@@ -57,7 +57,8 @@ class _Run:
         self.admin = pair.planes[TARGET].admin
         self.names = [f"bulk-{index}" for index in range(services)]
         self.imported: dict[str, Object] = {}
-        """The agent's slice for each service, which the bare client writes too."""
+        self.drained: dict[str, Object] = {}
+        """The agent's slices before and after the drain, which the bare client writes too."""
 
     async def each(self, write: Callable[[str], Awaitable[object]]) -> None:
         await concurrently(partial(write, name) for name in self.names)
@@ -156,16 +157,20 @@ class _Run:
         before = self.pair.cpu_seconds(TARGET)
         return {**await phase, "cpu_seconds": self.pair.cpu_seconds(TARGET) - before}
 
-    async def imported_slices(self) -> list[Object]:
-        return list((await self.target.get(SLICES, {"labelSelector": SOURCE_LABEL}))["items"])
+    async def imported_slices(self) -> dict[str, Object]:
+        """Return the agent's slices by service, without the metadata that the server sets."""
+        found = {}
+        for one in (await self.target.get(SLICES, {"labelSelector": SOURCE_LABEL}))["items"]:
+            metadata = {part: one["metadata"][part] for part in ("name", "labels", "annotations")}
+            found[metadata["labels"][SERVICE_LABEL]] = {**one, "metadata": metadata}
+        return found
 
     async def agent(self) -> dict[str, Any]:
         sync = await self.sync(self.launch(), bare=False)
         sync["cpu_seconds"] = self.pair.cpu_seconds(TARGET)
-        for one in await self.imported_slices():
-            metadata = {part: one["metadata"][part] for part in ("name", "labels", "annotations")}
-            self.imported[metadata["labels"][SERVICE_LABEL]] = {**one, "metadata": metadata}
+        self.imported = await self.imported_slices()
         drain = await self.with_cpu(self.drain())
+        self.drained = await self.imported_slices()
         local = {"metadata": {"annotations": {"replicator.dev/affinity": "local"}}}
         await self.each(lambda name: self.admin.patch(f"{SERVICES}/{name}", local))
         await self.settle()
@@ -183,9 +188,7 @@ class _Run:
             return began
 
         async def deactivate(name: str) -> None:
-            one = self.imported[name]
-            off = [endpoint(each["addresses"][0], ready=False) for each in one["endpoints"]]
-            await self.put({**one, "endpoints": off})
+            await self.put(self.drained[name])
 
         async def fail_over(name: str) -> None:
             await self.put(_local(name, ready=False))

@@ -11,13 +11,14 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, fields
+from dataclasses import field, fields
 from enum import IntEnum, StrEnum
 from functools import cached_property
 from itertools import repeat
 from operator import attrgetter, contains
 from typing import Any, NamedTuple
 
+from clusters.immutable import immutable
 from clusters.moved import moved
 
 Manifest = dict[str, Any]
@@ -38,7 +39,7 @@ class ServiceKey(NamedTuple):
         return f"{self.namespace}/{self.name}"
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class Port:
     """One port of a port set. If the slice has no port number, ``port`` is None, never 0."""
 
@@ -61,7 +62,7 @@ PortSet = tuple[Port, ...] | None
 """Unique ports sorted by :meth:`Port.sort_key`, or None for all ports."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class Endpoint:
     """One address and port set of a service, with its conditions and attributes.
 
@@ -94,7 +95,7 @@ Conditions = tuple[bool, bool]
 _values = attrgetter(*(one.name for one in fields(Endpoint)))
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class TurnedOff(Endpoint):
     """An endpoint that routing made neither ready nor serving.
 
@@ -201,7 +202,7 @@ def _census(endpoints: Collection[Endpoint]) -> Census:
     return found
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class ExportedService:
     """A service exported to the clusterset, with the Service properties that importers need.
 
@@ -223,7 +224,7 @@ class Standing(StrEnum):
     """A Service of type ExternalName."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class Skipped:
     """A source object or address that is not replicated, and the reason. It is not an error."""
 
@@ -235,7 +236,7 @@ class Skipped:
     """The cause and the fix, if ``reason`` is not enough."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class Remark:
     """A warning for the owner of a Service, reported as a Kubernetes Event."""
 
@@ -243,7 +244,7 @@ class Remark:
     message: str
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class GlobalService:
     """A Service that receives remote endpoints in addition to its local ones."""
 
@@ -263,7 +264,7 @@ class GlobalService:
     families: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class LocalService:
     """The current state of one service in the local cluster.
 
@@ -305,7 +306,7 @@ class Priority(IntEnum):
     """Initial sync, repair and Events."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class SliceChange:
     """One planned write to a managed object of any kind.
 

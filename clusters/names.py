@@ -14,13 +14,14 @@ import json
 import re
 from base64 import b32hexencode
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from functools import lru_cache
 from typing import Any, NamedTuple, cast
 
 import orjson
 
 from clusters.errors import ManifestError
+from clusters.immutable import immutable
 from clusters.model import MANAGED_BY, Manifest, PortSet, ServiceKey
 
 NAME_PREFIX = "crdt-replicator."
@@ -249,7 +250,7 @@ def source_cluster_of(manifest: Manifest) -> str | None:
     return texts(manifest, "labels").get(LABEL_SOURCE_CLUSTER) or None
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class Belonging:
     """The ServiceImport or Service that the slices of one service are attached to."""
 

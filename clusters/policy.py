@@ -11,6 +11,7 @@ from enum import StrEnum
 from functools import lru_cache
 from typing import Any
 
+from clusters.immutable import immutable
 from clusters.model import Remark
 from clusters.names import is_dns_label
 
@@ -55,7 +56,7 @@ class Failover:
         return ",".join(self.order) or "no remote cluster"
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class ServicePolicy:
     """A validated routing policy."""
 

@@ -16,8 +16,8 @@ from __future__ import annotations
 
 import asyncio
 import heapq
-from collections import Counter, OrderedDict
-from collections.abc import Callable, Collection, Container, Hashable
+from collections import OrderedDict
+from collections.abc import Collection, Container, Hashable, Iterator
 from dataclasses import dataclass
 from itertools import chain
 from math import ceil, inf
@@ -78,14 +78,14 @@ class _FairQueue(Generic[K]):
         lane = self.lanes.setdefault(cluster, OrderedDict())
         lane.setdefault(_namespace(key), OrderedDict()).setdefault(key, now)
 
-    def next(self, busy: Container[K], admits: Callable[[Flow], bool]) -> tuple[Flow, K] | None:
-        """Find the first key that is not ``busy`` in the first admitted flow."""
+    def heads(self, busy: Container[K]) -> Iterator[tuple[Flow, K]]:
+        """Yield each flow's first key that is not ``busy``."""
         for cluster, lane in self.lanes.items():
             for namespace, keys in lane.items():
-                key = next((key for key in keys if key not in busy), None)
-                if key is not None and admits(flow := Flow(self.priority, cluster, namespace)):
-                    return flow, key
-        return None
+                for key in keys:
+                    if key not in busy:
+                        yield Flow(self.priority, cluster, namespace), key
+                        break
 
     def rotate(self, flow: Flow, now: float) -> None:
         self.served_at = now
@@ -128,6 +128,9 @@ class WorkQueue(Generic[K]):
         self._burst_keys, self._burst_until = 0, -inf
         self._dirty: dict[K, Priority] = {}
         self._processing: dict[K, Flow] = {}
+        self._in_flow: dict[Flow, int] = {}
+        self._in_priority = [0] * len(Priority)
+        """The numbers of keys being processed."""
         self._failures: dict[K, int] = {}
         self._due: dict[K, float] = {}
         """The due time of each delayed key. This is authoritative; the heap is only an index."""
@@ -172,6 +175,12 @@ class WorkQueue(Generic[K]):
             priority = Priority.BULK if len(keys) > _BULK_KEYS else Priority.LIVE
         for key in keys:
             self.add(key, cluster, priority)
+
+    def clear(self) -> None:
+        """Drop the queued keys. Delayed keys stay."""
+        self._dirty.clear()
+        for queue in self._classes:
+            queue.lanes.clear()
 
     def demote_live(self) -> None:
         """Turn all queued LIVE keys into BULK work."""
@@ -244,6 +253,7 @@ class WorkQueue(Generic[K]):
                 for queue in self._classes[self._dirty.pop(key) :]:
                     queue.remove(key)
                 self._processing[key] = flow
+                self._count(flow, 1)
                 if self._dirty or self._due:
                     self._wake()
                 return key
@@ -257,24 +267,25 @@ class WorkQueue(Generic[K]):
         return bursting and bool(bulk.lanes) and now - bulk.backlog_since < STARVED_SECONDS
 
     def _next(self, now: float) -> tuple[Flow, K] | None:
-        ceiling = self.concurrency.ceiling
-        waiting = [t for t in self._classes if t.lanes and t.next(self._processing, lambda _: True)]
-        if not waiting or (waiting[0].priority is Priority.BULK and self._holds_bulk(now)):
+        """Return a key of the most urgent priority that has one, or of a starved priority."""
+        queues = [queue for queue in self._classes if queue.lanes]
+        while len(queues) > 1 and not any(queues[0].heads(self._processing)):
+            del queues[0]
+        if not queues or (queues[0].priority is Priority.BULK and self._holds_bulk(now)):
             return None
-        starved = [t for t in waiting[1:] if now - t.backlog_since >= STARVED_SECONDS]
+        starved = [t for t in queues[1:] if now - t.backlog_since >= STARVED_SECONDS]
         starved.sort(key=lambda queue: queue.served_at)
-        order = waiting[:1] + starved if self._turn % _STARVED_TURN else starved + waiting[:1]
-        limit, in_flight = self.concurrency.limit, Counter(self._processing.values())
+        order = queues[:1] + starved if self._turn % _STARVED_TURN else starved + queues[:1]
+        ceiling, limit = self.concurrency.ceiling, self.concurrency.limit
         per_flow = max(1, limit * 3 // 4)
         for queue in order:
             reserved = min(ceil(ceiling * _RESERVED) * queue.priority, ceiling // 2)
             if len(self._processing) >= ceiling - reserved:
                 continue
-            used = sum(n for flow, n in in_flight.items() if flow.priority <= queue.priority)
-            if used < limit and (
-                found := queue.next(self._processing, lambda flow: in_flight[flow] < per_flow)
-            ):
-                return found
+            if sum(self._in_priority[: queue.priority + 1]) < limit:
+                for flow, key in queue.heads(self._processing):
+                    if self._in_flow.get(flow, 0) < per_flow:
+                        return flow, key
         return None
 
     def flow(self, key: K) -> Flow:
@@ -283,8 +294,15 @@ class WorkQueue(Generic[K]):
 
     def done(self, key: K) -> None:
         """Finish processing ``key``. If it was added in the meantime, it becomes ready again."""
-        if self._processing.pop(key, None) and self._dirty:
-            self._wake()
+        if flow := self._processing.pop(key, None):
+            self._count(flow, -1)
+            if self._dirty:
+                self._wake()
+
+    def _count(self, flow: Flow, change: int) -> None:
+        self._in_priority[flow.priority] += change
+        if count := self._in_flow.pop(flow, 0) + change:
+            self._in_flow[flow] = count
 
     def _release_due(self) -> None:
         """Queue the delayed keys that are due, discarding outdated heap entries."""

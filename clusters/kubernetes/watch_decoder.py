@@ -17,6 +17,7 @@ from typing import Any
 
 import orjson
 
+from clusters.immutable import immutable
 from clusters.kubernetes.api_errors import ApiStatus, is_status, status_of
 from clusters.kubernetes.objects import version_of
 from clusters.model import Manifest
@@ -43,7 +44,7 @@ class Op(StrEnum):
 _KNOWN_TYPES = frozenset({*Op, "BOOKMARK", "ERROR"})
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class ObjectEvent:
     """An object's state after ``op``, or its last state if it was deleted."""
 

@@ -11,9 +11,8 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import AsyncGenerator, Callable, Iterator, Mapping
-from contextlib import asynccontextmanager, contextmanager
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from typing import Any
 
 from clusters.clock import Clock
@@ -23,6 +22,7 @@ from clusters.errors import (
     NamespaceUnavailableError,
     WriteError,
 )
+from clusters.immutable import immutable
 from clusters.kubernetes.api_errors import (
     ApiBusyError,
     WriteFailure,
@@ -49,6 +49,7 @@ from clusters.kubernetes.watch_decoder import ObjectEvent, Op
 from clusters.model import MANAGED_BY, ChangeOp, Manifest, ServiceKey, SliceChange
 from clusters.names import (
     LABEL_MANAGED_BY,
+    Reference,
     derived_from,
     is_our_import,
     service_of,
@@ -63,7 +64,7 @@ _MAX_RESPONSE_BYTES = 16 * 1024 * 1024
 _METHODS = {ChangeOp.CREATE: "POST", ChangeOp.UPDATE: "PUT", ChangeOp.DELETE: "DELETE"}
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class _PendingWrite:
     uid: object
     version: str | None
@@ -201,10 +202,8 @@ class SliceWriter:
     def _tracking(self, change: SliceChange) -> Iterator[tuple[str, Name]]:
         """Track watch events for an object while a request for it is in flight."""
         name = change.namespace, change.name
-        cached = (one for one in self._cached(change) if one["metadata"]["name"] == change.name)
-        known = next(cached, None)
         own_writes = self._own_writes[change.kind]
-        own_writes.begin(name, None if known is None else version_of(known))
+        own_writes.begin(name, self._catalog.version(Reference(change.kind, *name)))
         try:
             yield change.kind, name
         finally:
@@ -228,24 +227,19 @@ class SliceWriter:
             None if create else change.name,
             change.subresource,
         )
-        async with self._session() as session:
-            try:
-                return await session.call(
-                    _METHODS[change.op], path, body=body, limit=_MAX_RESPONSE_BYTES
-                )
-            except RuntimeError as error:
-                # aiohttp raises this for a closed session. The next write opens a new one.
-                self._running = None
-                raise ApiUnreachableError(f"{change.op.value} {path}: {error}") from error
+        return await self._call(_METHODS[change.op], path, body)
 
-    @asynccontextmanager
-    async def _session(self) -> AsyncGenerator[ApiSession]:
-        """Yield the shared session, or a temporary one if none is open."""
-        if self._running is not None:
-            yield self._running
-        else:
+    async def _call(self, method: str, path: str, body: Manifest | None = None) -> Any:
+        """Send a request in the shared session, or in a temporary one if none is open."""
+        if self._running is None:
             async with self._make_session(self._settings.write_seconds) as session:
-                yield session
+                return await session.call(method, path, body=body, limit=_MAX_RESPONSE_BYTES)
+        try:
+            return await self._running.call(method, path, body=body, limit=_MAX_RESPONSE_BYTES)
+        except RuntimeError as error:
+            # aiohttp raises this for a closed session. The next write opens a new one.
+            self._running = None
+            raise ApiUnreachableError(f"{method} {path}: {error}") from error
 
     def _record_success(self, change: SliceChange, response: Any) -> None:
         if change.op is ChangeOp.DELETE:
@@ -316,9 +310,7 @@ class SliceWriter:
 
     async def _read(self, change: SliceChange) -> Manifest:
         path = object_path(resource_of(change.manifest), change.namespace, change.name)
-        async with self._session() as session:
-            response = await session.call("GET", path, limit=_MAX_RESPONSE_BYTES)
-        stored = _object(change, response)
+        stored = _object(change, await self._call("GET", path))
         self._cache_response(stored)
         return stored
 

@@ -155,12 +155,9 @@ class ServiceCatalog:
         if old and uid and version and (old.uid, old.version) == (uid, version) and not force:
             return Touched()
         self._arrivals += 1
-        record = replace(
-            self._read(manifest, ref),
-            uid=uid,
-            version=version,
-            from_selector=is_from_selector(manifest),
-        )
+        read = self._read(manifest, ref)
+        selected = read.role is not Role.OWNED and is_from_selector(manifest)
+        record = Record(read.role, read.key, read.content, uid, version, read.whole, selected)
         touched = self._put(ref, old, record, manifest)
         if (old and old.content == record.content) or not self._is_stray(ref, manifest, record):
             return touched
@@ -455,6 +452,11 @@ class ServiceCatalog:
         records = self._owned.get(key, {})
         found = (records[ref].whole for ref in sorted(records))
         return tuple(manifest for manifest in found if manifest is not None)
+
+    def version(self, ref: Reference) -> str | None:
+        """Return the resourceVersion of a cached object."""
+        record = self._objects.get(ref)
+        return None if record is None else record.version
 
     def owned_services(self) -> frozenset[ServiceKey]:
         """Return the services that have managed objects."""

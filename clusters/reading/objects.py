@@ -19,6 +19,7 @@ from typing import Any, NamedTuple
 from clusters.addresses import IPV4, IPV6, canonical, numeric_key
 from clusters.endpoint_attributes import MANIFEST_KEYS, AttributeValues, attributes_of
 from clusters.errors import AddressError
+from clusters.immutable import immutable
 from clusters.model import Endpoint, Manifest, Port, PortSet, Skipped
 from clusters.names import Reference, is_dns_label, is_dns_name, texts
 
@@ -60,7 +61,7 @@ class Claim:
     """The endpoint's sort key within its service."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class Reading:
     """The parsed content of one EndpointSlice or Endpoints object."""
 

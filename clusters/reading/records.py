@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Any
 
+from clusters.immutable import immutable
 from clusters.model import Manifest, ServiceKey, Skipped, Standing
 from clusters.names import Reference
 from clusters.reading.exports import ServiceFacts
@@ -28,7 +28,7 @@ class Role(Enum):
     """Not part of a local service. ``content`` is the reason, or None if not worth reporting."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class Record:
     """A cached object: its role and its parsed content."""
 

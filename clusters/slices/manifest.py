@@ -17,6 +17,7 @@ from operator import attrgetter
 from typing import Any
 
 from clusters.addresses import numeric_key
+from clusters.immutable import immutable
 from clusters.model import (
     MANAGED_BY,
     Conditions,
@@ -216,7 +217,7 @@ def _port_manifest(port: Port) -> Manifest:
     return entry
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class Desired:
     """The desired state of one slice. Its manifest is rendered only if a write is needed."""
 
@@ -287,7 +288,7 @@ def updated(observed: Manifest, desired: Desired) -> Manifest:
     return {**fresh, "metadata": metadata}
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class Observed:
     """A managed slice as read from the cluster, with defaults applied."""
 

@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Mapping, MutableMapping, Sequence
 from dataclasses import dataclass, field
 
+from clusters.immutable import immutable
 from clusters.model import Endpoint, Endpoints, Manifest, ServiceKey
 from clusters.names import GroupKey
 from clusters.slices.batching import SliceBatches
 from clusters.slices.manifest import Desired, Observed, Unit, as_written, observe
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class Settled:
     """An in-sync slice. The record is valid until its manifest or an endpoint is replaced."""
 
@@ -27,7 +28,7 @@ class Settled:
     """The slice's addresses and hostnames. Another endpoint that shares one may belong here."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class Found:
     """The slices and endpoints of a service, split by whether they need planning."""
 

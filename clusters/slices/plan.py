@@ -25,6 +25,7 @@ from heapq import nsmallest
 from itertools import count, groupby
 from operator import attrgetter
 
+from clusters.immutable import immutable
 from clusters.model import ChangeOp, Endpoint, Endpoints, Manifest, PortSet, ServiceKey, SliceChange
 from clusters.names import (
     NOWHERE,
@@ -48,7 +49,7 @@ Each port set needs its own slice, and all slices of a service are planned in on
 """
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class Refused:
     """Endpoints that are not written because the API server would reject them."""
 
@@ -57,7 +58,7 @@ class Refused:
     endpoints: int
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class Plan:
     """The ordered writes for one service, and the endpoints that cannot be written."""
 
@@ -77,7 +78,7 @@ class _Slot:
     """True if the slice is in sync and received no new endpoint."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class _Group:
     """The planning input for one source cluster, address family and port set."""
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from math import inf
 
 from clusters.clock import Clock
+from clusters.immutable import immutable
 from clusters.model import ChangeOp, Manifest, Priority, Remark, ServiceKey, SliceChange
 from clusters.multicluster.conditions import instant
 from replicator.routing.describe import describe
@@ -29,7 +30,7 @@ _REASONS = {
 }
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class Report:
     """The current state of a Service or ServiceImport."""
 
@@ -101,6 +102,7 @@ class Events:
 
     def _event(self, key: ServiceKey, report: Report, remark: Remark) -> SliceChange:
         at = self._last_ns = max(self._clock.wall_ns(), self._last_ns + 1)
+        timestamp = instant(at)
         about = {"apiVersion": report.api_version, "kind": report.kind, "uid": report.uid}
         manifest: Manifest = {
             "apiVersion": "v1",
@@ -111,8 +113,8 @@ class Events:
             "reason": remark.reason,
             "message": remark.message[:_LONGEST_MESSAGE],
             "source": {"component": "crdt-replicator"},
-            "firstTimestamp": instant(at),
-            "lastTimestamp": instant(at),
+            "firstTimestamp": timestamp,
+            "lastTimestamp": timestamp,
             "count": 1,
         }
         return SliceChange(ChangeOp.CREATE, manifest, priority=Priority.BULK)

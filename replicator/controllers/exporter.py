@@ -9,16 +9,16 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping
-from dataclasses import replace
+from functools import partial
 
 import structlog
 
 from clusters.base import Cluster
 from clusters.clock import Clock, give_way
 from clusters.errors import ClusterError
-from clusters.model import Endpoint, Endpoints, LocalService, ServiceKey
+from clusters.model import Endpoints, LocalService, ServiceKey
 from clusters.work_queue import WorkQueue
-from replicator.origins.elements import Projector, endpoint_element
+from replicator.origins.elements import Projector, endpoint_element, endpoint_value, export_entry
 from replicator.origins.own_origin import OwnOrigin
 
 _SLICE_SECONDS = 0.01
@@ -31,7 +31,7 @@ class Statements:
     def __init__(self, own: OwnOrigin) -> None:
         """This object must be the only writer of services in ``own``."""
         self._own = own
-        self._whole: dict[ServiceKey, tuple[Endpoint, ...]] = {}
+        self._whole: dict[ServiceKey, LocalService] = {}
         self._partial: dict[ServiceKey, Projector] = {}
         """Partially exported services, which are resubmitted in full on every update."""
 
@@ -43,14 +43,17 @@ class Statements:
         if before is None or local.export is None:
             changed = own.state(key, projector.elements_of(local), wall_ns)
         else:
-            removed, added = Endpoints.of(local.endpoints).moved(before)
-            projected = projector.elements_of(replace(local, endpoints=tuple(added.values())))
-            elements = {endpoint_element(own.origin, key, one) for one in removed.values()}
-            changed = own.amend(key, elements - projected.keys(), projected, wall_ns)
+            removed, added = Endpoints.of(local.endpoints).moved(before.endpoints)
+            element_of = partial(endpoint_element, own.origin, key)
+            stated = {element_of(one): endpoint_value(one) for one in added.values()}
+            if local.export != before.export:
+                stated.update([export_entry(own.origin, key, local.export)])
+            gone = set(map(element_of, removed.values())) - stated.keys()
+            changed = own.amend(key, gone, stated, wall_ns)
         if key in own.left_out or key in own.unfit:
             self._partial[key] = projector
         elif local.export is not None:
-            self._whole[key] = local.endpoints
+            self._whole[key] = local
         return changed
 
 
@@ -97,6 +100,7 @@ class Exporter:
     async def _reconcile_all(self) -> None:
         began = self._clock.monotonic()
         self._own.state(None, self._cluster_info, self._clock.wall_ns())
+        self._queue.clear()  # The initial list queued the same services.
         for key in sorted(self._cluster.services() | self._own.stated_services):
             self.reconcile(key)
             if self._clock.monotonic() - began > _SLICE_SECONDS:

@@ -202,7 +202,10 @@ class Importer:
             if event is not None:
                 await self._write_event(event)
             else:
-                await self._execute(key, self._changes(key), attempt)
+                changes = self._changes(key)
+                if changes and self._queue.flow(key).priority is not Priority.LIVE:
+                    await asyncio.sleep(0)  # Planning a whole batch in a row takes less CPU time.
+                await self._execute(key, changes, attempt)
                 self._timed(self._clock.monotonic() - began)
         if attempt.failed or not attempt.preempted:
             self._conclude(key, attempt)
@@ -256,18 +259,24 @@ class Importer:
                 attempt.retries.append(priority)
             if change is None:
                 continue
+            object_id, content = _object_id(change), _content_of(change)
             if (known := self._cached_rejection(change)) is not None:
                 attempt.failed.append(change)
                 attempt.errors.append(known)
                 attempt.retries.append(Priority.BULK)
-            elif self._was_reverted(key, change):
+            elif self._was_reverted(key, object_id, content):
                 attempt.failed.append(change)
                 attempt.retries.append(priority)
-            elif not await self._write(key, change, priority, attempt):
+            elif not await self._write(key, change, content, priority, attempt):
                 return
 
     async def _write(
-        self, key: ServiceKey, change: SliceChange, priority: Priority, attempt: _Attempt
+        self,
+        key: ServiceKey,
+        change: SliceChange,
+        content: bytes,
+        priority: Priority,
+        attempt: _Attempt,
     ) -> bool:
         """Write one change and record the outcome. Return whether the plan can continue."""
         began = self._clock.monotonic()
@@ -293,7 +302,7 @@ class Importer:
             overdue = began - attempt.failing_since >= GRACE_SECONDS
             return not error.retry_after and (error.code != "timeout" or overdue)
         else:
-            self._remember(change)
+            self._remember(_object_id(change), content)
             overloaded = self.overloaded and self._queue.flow(key).priority >= Priority.LIVE
             self._queue.concurrency.succeeded(
                 began, self._clock.monotonic(), backlog=len(self._queue), overloaded=overloaded
@@ -331,19 +340,17 @@ class Importer:
     def _count_error(self, reason: str) -> None:
         self._errors[reason] = self._errors.get(reason, 0) + 1
 
-    def _was_reverted(self, key: ServiceKey, change: SliceChange) -> bool:
+    def _was_reverted(self, key: ServiceKey, object_id: _ObjectId, content: bytes) -> bool:
         """Return whether this write was recently reverted; true only once, so a retry proceeds."""
-        object_id = _object_id(change)
-        at, content = self._written.get(object_id, (0.0, None))
-        now = self._clock.monotonic()
-        if content is None or now - at >= _REVERT_WINDOW_SECONDS or content != _content_of(change):
+        at, written = self._written.get(object_id, (0.0, None))
+        if content != written or (now := self._clock.monotonic()) - at >= _REVERT_WINDOW_SECONDS:
             return False
         del self._written[object_id]
         if self._is_uncontested(key):
             self._queue.forget(key)
         self._reverts[key] = now, self._reverts.get(key, (now, 0))[1] + 1
         self._conflicts += 1
-        _log.warning("write_undone", service=str(key), object=change.name, kind=change.kind)
+        _log.warning("write_undone", service=str(key), object=object_id[2], kind=object_id[0])
         return True
 
     def _is_uncontested(self, key: ServiceKey) -> bool:
@@ -354,14 +361,16 @@ class Importer:
         self._reverts.pop(key, None)
         return True
 
-    def _remember(self, change: SliceChange) -> None:
-        now, object_id = self._clock.monotonic(), _object_id(change)
+    def _remember(self, object_id: _ObjectId, content: bytes) -> None:
+        now = self._clock.monotonic()
         self._written.pop(object_id, None)
-        self._written[object_id] = now, _content_of(change)
+        self._written[object_id] = now, content
         _expire(self._written, now - _REVERT_WINDOW_SECONDS)
 
     def _cached_rejection(self, change: SliceChange) -> str | None:
         """Return the error if this exact object recently got a permanent rejection."""
+        if not self._refused:
+            return None
         _expire(self._refused, self._clock.monotonic() - _REFUSED_SECONDS)
         found = self._refused.get(_object_id(change))
         if found is None or found[1] != _request_of(change):

@@ -111,6 +111,14 @@ class Inventory:
                 view.outputs += (Output.IMPORT,)
         return view
 
+    def may_import(self, key: ServiceKey) -> bool:
+        """Whether remote state can affect a service's objects. This is much cheaper than a read."""
+        if not self.settings.namespaces.admits_service(key):
+            return bool(self.owned(key))
+        if self.imports_served or not self.settings.mcs or not self.listed:
+            return True
+        return self.source.local(key).joined is not None or bool(self.owned(key))
+
     def _import_of(self, view: ServiceView) -> ImportView:
         published = self.others.exports(view.key)
         exports = {name: published[name] for name in published if name not in view.unconfirmed}

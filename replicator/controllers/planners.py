@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Protocol
 
+from clusters.immutable import immutable
 from clusters.model import ChangeOp, Endpoints, Manifest, ServiceKey, SliceChange
 from clusters.multicluster.conditions import export_change, instant
 from clusters.multicluster.plan import Circumstances, observed_of
@@ -21,7 +21,7 @@ from replicator.controllers.write_order import ordered
 from replicator.routing.model import Output, Reason, Route
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class Case:
     """The input for planning one service."""
 

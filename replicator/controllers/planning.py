@@ -45,9 +45,10 @@ class Planning:
         """Update every output of these services. ``whose`` is the cluster that caused it."""
         self.router.touch(services)
         if self.inventory.target is not None:
+            written = sorted(filter(self.inventory.may_import, services))
             if not whose:
-                self.rerouting.update(services)
-            self._queue.add_all(sorted(services), whose, priority)
+                self.rerouting.update(written)
+            self._queue.add_all(written, whose, priority)
 
     def review(self) -> None:
         """Queue the services whose routes or Events have become due."""

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from operator import attrgetter
 
+from clusters.immutable import immutable
 from clusters.model import (
     Endpoint,
     Endpoints,
@@ -25,7 +26,7 @@ from replicator.routing.model import Output
 _ADDRESS = attrgetter("address")
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class ImportView:
     """The state of a service's ServiceImport."""
 

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import StrEnum
 from math import inf
 
+from clusters.immutable import immutable
 from clusters.model import Endpoints, ServiceKey
 from clusters.policy import ServicePolicy
 
@@ -81,7 +82,7 @@ class Reachability(StrEnum):
     UNREACHABLE = "unreachable"
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class DataPath:
     """Probe results for one remote cluster. Any change reroutes the cluster's services."""
 
@@ -96,7 +97,7 @@ class DataPath:
     """The cluster is unreachable but accepts probes again, and the recovery delay is running."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class Condition:
     """A cluster's health and the operator decisions about it, for one service."""
 
@@ -116,7 +117,7 @@ class Condition:
 HEALTHY = Condition()
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class Inputs:
     """Everything that the route of one service depends on, apart from its history."""
 
@@ -139,7 +140,7 @@ class Inputs:
     """The client gets one list of addresses, so the address families cannot fail over apart."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class Summary:
     """A route without its endpoints: the history for the next route, and input to diagnostics."""
 
@@ -161,7 +162,7 @@ class Summary:
         return min(self.holds.values(), default=inf)
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class ClusterRoute:
     """One cluster's part of a route."""
 
@@ -175,7 +176,7 @@ class ClusterRoute:
     """Traffic per endpoint, in percent of a full share."""
 
 
-@dataclass(frozen=True, slots=True)
+@immutable
 class Route:
     """Where the clients of one cluster go for one service."""
 

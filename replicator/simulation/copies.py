@@ -40,12 +40,13 @@ _SHAPES: dict[type, tuple[str, ...]] = {}
 
 
 def _is_frozen(kind: type) -> bool:
-    """Whether a class is a frozen dataclass or a named tuple."""
+    """Whether a class is a frozen or ``@immutable`` dataclass, or a named tuple."""
     known = _FROZEN.get(kind)
     if known is None:
         parameters = getattr(kind, "__dataclass_params__", None)
         named = issubclass(kind, tuple) and kind is not tuple
-        known = _FROZEN[kind] = named or bool(parameters is not None and parameters.frozen)
+        frozen = parameters is not None and (parameters.frozen or parameters.unsafe_hash)
+        known = _FROZEN[kind] = named or frozen
     return known
 
 

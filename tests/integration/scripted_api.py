@@ -223,8 +223,9 @@ class ScriptedApi:
 async def eventually(condition: Callable[[], object], what: str = "") -> None:
     """Let the event loop run, without time passing on the fake clock, until the condition holds."""
     loop = asyncio.get_running_loop()
-    end = loop.time() + _REAL_SECONDS
+    end, turns = loop.time() + _REAL_SECONDS, 0
     while not condition():
         if loop.time() > end:
             raise AssertionError(what or "it never became so")
-        await asyncio.sleep(0)
+        turns += 1
+        await asyncio.sleep(0 if turns < _YIELDS else 0.001)  # Spinning would starve threads.

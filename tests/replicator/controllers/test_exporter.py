@@ -153,3 +153,18 @@ def test_to_state_what_moved_is_to_state_all(history: list[tuple[LocalService, i
         assert statements.state(local, 1) == plain.state(local.key, stated, 1)
         assert (quick.unfit, quick.left_out) == (plain.unfit, plain.left_out)
         assert quick.seal(1).entries == plain.seal(1).entries
+
+
+async def test_the_initial_list_is_reconciled_once():
+    bed, reconciled = Bed(), []
+    bed.queue.add_all(sorted(bed.cluster.services()))
+    exporter = Exporter(
+        bed.cluster, bed.own, bed.queue, bed.clock, lambda: None, timed=reconciled.append
+    )
+    task = asyncio.create_task(exporter.run())
+    await exporter.synced.wait()
+    await bed.clock.settle()
+    task.cancel()
+    await asyncio.gather(task, return_exceptions=True)
+    assert len(reconciled) == len(bed.own.stated_services) == 3
+    assert bed.queue.idle

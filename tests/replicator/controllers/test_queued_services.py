@@ -1,0 +1,43 @@
+"""Remote changes queue only the services whose objects they can affect."""
+
+import pytest
+
+from clusters.model import GlobalService, LocalService
+from clusters.settings import NamespaceFilter
+from clusters.work_queue import WorkQueue
+from tests.clusters.makers import CART, slice_of
+from tests.support.clock import FakeClock
+from tests.support.routing import Remotes, StaticCluster, planning_of
+
+ELSEWHERE = NamespaceFilter(("other",))
+
+
+@pytest.mark.parametrize(
+    ("state", "queued"),
+    [
+        (set(), False),
+        ({"global"}, True),
+        ({"crd"}, True),
+        ({"written"}, True),
+        ({"directory"}, True),
+        ({"starting"}, True),
+        ({"global", "crd", "excluded"}, False),
+        ({"written", "excluded"}, True),
+    ],
+)
+def test_a_remote_change_queues_a_service_only_if_it_is_or_was_imported(state, queued):
+    clock, touched = FakeClock(), []
+    joined = GlobalService("uid", ()) if "global" in state else None
+    owned = [slice_of("cart-a")] if "written" in state else []
+    cluster = StaticCluster(lambda key: LocalService(key, joined=joined), lambda _: owned)
+    planning = planning_of(
+        *(cluster, Remotes(), clock, queue := WorkQueue(clock)),
+        mcs="directory" not in state,
+        namespaces=ELSEWHERE if "excluded" in state else NamespaceFilter(),
+    )
+    planning.inventory.listed = "starting" not in state
+    planning.inventory.imports_served = "crd" in state
+    planning.router.subscribe(touched.extend)
+    planning.reroute([CART], "mesa")
+    assert len(queue) == queued
+    assert touched == [CART], "xDS and discovery clients may ask for any service"
