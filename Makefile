@@ -8,6 +8,7 @@ PYTHON ?= python3
 VENV ?= .venv
 OLD := .venv-lowest
 ARGS ?=
+COVERAGE :=
 MCS_SUITE ?=
 BIN := $(VENV)/bin
 PY := "$(BIN)/python"
@@ -47,15 +48,19 @@ demo: $(STAMP) ## Run five local agents through a partition and recovery (ARGS="
 	$(PY) -m replicator demo $(ARGS)
 
 test: $(STAMP) ## Run the quick tests
+ifeq ($(COVERAGE),)
 	$(PY) -m pytest -n auto --dist worksteal -m "$(QUICK)" $(ARGS)
+else
+	COVERAGE_CORE=sysmon $(PY) -m pytest -n auto --dist worksteal -m "$(QUICK)" --cov --cov-report= $(ARGS)
+	$(PY) -m coverage json --quiet -o coverage.json
+	$(PY) tests/support/coverage_gate.py coverage.json
+endif
 
 test-all: $(STAMP) ## Run all tests except e2e, with more examples and long simulations
 	$(PY) -m pytest -n auto -m "not e2e" --hypothesis-profile=thorough $(ARGS)
 
-coverage: $(STAMP) ## Run the quick tests and enforce coverage (fastest on Python 3.13)
-	COVERAGE_CORE=sysmon $(PY) -m pytest -n auto -m "$(QUICK)" --cov --cov-report= $(ARGS)
-	$(PY) -m coverage json --quiet -o coverage.json
-	$(PY) tests/support/coverage_gate.py coverage.json
+coverage: ## Run the quick tests and enforce coverage (fastest on Python 3.13)
+	$(MAKE) test COVERAGE=yes
 
 check: $(STAMP) ## Check style, types and import layers
 	$(PY) -m ruff check .
