@@ -99,5 +99,6 @@ nav:
       - results/failover.md
       - results/benchmarks.md
       - results/benchmarks-kubernetes.md
+      - results/missed-targets.md
       - results/conformance.md
       - results/sim-long.md

@@ -25,11 +25,12 @@ PARTS = {
         "Mass failover, drain and initial sync",
         """Each global Service has ten remote endpoints. A mass failover makes the local endpoints
         of all services unready and lasts until the last service has ready remote endpoints. The
-        baseline, "bare writes", is a plain client with the agent's service account that makes one
-        write per service, 16 at a time, plus the writes that cause a failover. During the initial
-        sync, other services change up to 20 times per second; their "live" latency excludes the
-        network delay. Each figure is the median of three runs on fresh clusters, except that 5,000
-        services are measured once.""",
+        baseline, "bare writes", is a plain client with the agent's service account. It repeats the
+        agent's one write per service, 16 at a time, plus the writes that cause a failover. During
+        the initial sync, other services change up to 20 times per second; their "live" latency
+        excludes the network delay. Each figure is the median of three runs on fresh clusters,
+        except that 5,000 services are measured once. Single ratios vary widely on shared cores; the
+        raw results list them. See [Missed targets](missed-targets.md) for the profile.""",
     ),
     "slices": (
         "Memory for imported EndpointSlices",
