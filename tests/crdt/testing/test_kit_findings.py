@@ -77,7 +77,9 @@ def test_there_are_at_least_ten_planted_mistakes_and_each_breaks_a_law_that_exis
 def test_the_convergence_machine_finds_mistakes_too(make: Callable[[], Crdt[Any]]) -> None:
     machine = convergence_machine(make())
     many = settings(machine.TestCase.settings, max_examples=400, derandomize=True, database=None)
-    with pytest.raises(LawBroken, match=r"the law .(inflation|convergence). is broken") as caught:
+    # Which law breaks first depends on the constants that Hypothesis finds in imported modules.
+    broken = r"the law .(inflation|convergence|meaning). is broken"
+    with pytest.raises(LawBroken, match=broken) as caught:
         run_state_machine_as_test(machine, settings=many)
     assert len(caught.value.reports[0].history) <= 6
 
