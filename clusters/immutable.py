@@ -12,6 +12,6 @@ T = TypeVar("T")
 def immutable(cls: type[T]) -> type[T]:
     """Make a hashable dataclass with slots that mypy treats as frozen.
 
-    A dataclass that is frozen at run time takes several times as long to construct.
+    A dataclass that is frozen at run time is slower to construct.
     """
     return dataclass(slots=True, unsafe_hash=True)(cls)

@@ -129,8 +129,7 @@ class WorkQueue(Generic[K]):
         self._dirty: dict[K, Priority] = {}
         self._processing: dict[K, Flow] = {}
         self._in_flow: dict[Flow, int] = {}
-        self._in_priority = [0] * len(Priority)
-        """The numbers of keys being processed."""
+        """The number of keys being processed in each flow."""
         self._failures: dict[K, int] = {}
         self._due: dict[K, float] = {}
         """The due time of each delayed key. This is authoritative; the heap is only an index."""
@@ -282,7 +281,7 @@ class WorkQueue(Generic[K]):
             reserved = min(ceil(ceiling * _RESERVED) * queue.priority, ceiling // 2)
             if len(self._processing) >= ceiling - reserved:
                 continue
-            if sum(self._in_priority[: queue.priority + 1]) < limit:
+            if sum(n for f, n in self._in_flow.items() if f.priority <= queue.priority) < limit:
                 for flow, key in queue.heads(self._processing):
                     if self._in_flow.get(flow, 0) < per_flow:
                         return flow, key
@@ -300,7 +299,6 @@ class WorkQueue(Generic[K]):
                 self._wake()
 
     def _count(self, flow: Flow, change: int) -> None:
-        self._in_priority[flow.priority] += change
         if count := self._in_flow.pop(flow, 0) + change:
             self._in_flow[flow] = count
 

@@ -155,9 +155,12 @@ class ServiceCatalog:
         if old and uid and version and (old.uid, old.version) == (uid, version) and not force:
             return Touched()
         self._arrivals += 1
-        read = self._read(manifest, ref)
-        selected = read.role is not Role.OWNED and is_from_selector(manifest)
-        record = Record(read.role, read.key, read.content, uid, version, read.whole, selected)
+        record = replace(
+            self._read(manifest, ref),
+            uid=uid,
+            version=version,
+            from_selector=is_from_selector(manifest),
+        )
         touched = self._put(ref, old, record, manifest)
         if (old and old.content == record.content) or not self._is_stray(ref, manifest, record):
             return touched
