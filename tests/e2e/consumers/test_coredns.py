@@ -42,9 +42,11 @@ async def coredns(pair):
 async def resolves(name, *addresses, zone="cluster.local"):
     def lookup():
         try:
-            return set(socket.gethostbyname_ex(f"{name}.shop.svc.{zone}.")[2])
+            # gethostbyname_ex queries twice, and fails if the records change in between.
+            found = socket.getaddrinfo(f"{name}.shop.svc.{zone}.", None, socket.AF_INET)
         except socket.gaierror as error:
             return set() if error.errno in {socket.EAI_NONAME, socket.EAI_NODATA} else error
+        return {address[0] for *_, address in found}
 
     await eventually(lambda: asyncio.to_thread(lookup), lambda found: found == set(addresses))
 
