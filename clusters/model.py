@@ -105,12 +105,22 @@ class TurnedOff(Endpoint):
     published: Conditions = (True, True)
 
 
+@immutable
+class Omitted(TurnedOff):
+    """A turned-off endpoint that a slice records in an annotation instead of listing it."""
+
+
 def turned_off(endpoint: Endpoint) -> Endpoint:
     """Return ``endpoint`` in a form that receives no traffic."""
     if not endpoint.ready and not endpoint.serving:
         return endpoint
     address, ports, ready, serving, *rest = _values(endpoint)
     return TurnedOff(address, ports, False, False, *rest, (ready, serving))  # type: ignore[call-arg]  # noqa: FBT003
+
+
+def omitted(endpoint: TurnedOff) -> Omitted:
+    """Return ``endpoint`` in a form that consumers do not see."""
+    return Omitted(*_values(endpoint), endpoint.published)  # type: ignore[call-arg]
 
 
 Census = Counter[tuple[PortSet, str, bool]]

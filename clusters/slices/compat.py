@@ -15,7 +15,7 @@ from clusters.names import (
     texts,
 )
 from clusters.slices.manifest import observe
-from clusters.slices.published import ANNOTATION_FORMAT, ANNOTATION_PUBLISHED
+from clusters.slices.published import ANNOTATION_FORMAT, ANNOTATION_OMITTED, ANNOTATION_PUBLISHED
 
 
 def in_format_1_0(manifest: Manifest) -> Manifest | None:
@@ -27,11 +27,12 @@ def in_format_1_0(manifest: Manifest) -> Manifest | None:
     annotations, found = texts(manifest, "annotations"), observe(manifest)
     if annotations.pop(ANNOTATION_FORMAT, None) is None or found.stored is None:
         return None
-    annotations.pop(ANNOTATION_PUBLISHED, None)
-    annotations.pop(ANNOTATION_LAST_VALID, None)
+    for name in (ANNOTATION_PUBLISHED, ANNOTATION_OMITTED, ANNOTATION_LAST_VALID):
+        annotations.pop(name, None)
     service, group, shard = found.stored
     key = ServiceKey(manifest["metadata"]["namespace"], service)
-    units = (replace(u, serving=u.published[1]) if u.published else u for u in found.units)
+    listed = (unit for unit in found.units if not unit.omitted)
+    units = (replace(u, serving=u.published[1]) if u.published else u for u in listed)
     prefix = JOINED_PREFIX if is_joined(manifest) else NAME_PREFIX
     metadata = {
         "name": slice_name(key, group, shard, prefix),

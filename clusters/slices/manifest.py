@@ -14,7 +14,7 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from operator import attrgetter
-from typing import Any
+from typing import Any, TypeVar
 
 from clusters.addresses import numeric_key
 from clusters.immutable import immutable
@@ -23,6 +23,7 @@ from clusters.model import (
     Conditions,
     Endpoint,
     Manifest,
+    Omitted,
     Port,
     PortSet,
     ServiceKey,
@@ -62,13 +63,15 @@ from clusters.reading.objects import (
     read_ports,
 )
 from clusters.slices import published
-from clusters.slices.published import ANNOTATION_FORMAT, ANNOTATION_PUBLISHED
+from clusters.slices.published import ANNOTATION_FORMAT, ANNOTATION_OMITTED, ANNOTATION_PUBLISHED
 
+_T = TypeVar("_T")
 _OWN_LABELS = (LABEL_MANAGED_BY, LABEL_SERVICE, LABEL_SOURCE_CLUSTER, LABEL_PROXIED, LABEL_HEADLESS)
 _OWN_ANNOTATIONS = (
     ANNOTATION_KEY,
     ANNOTATION_PODS,
     ANNOTATION_PUBLISHED,
+    ANNOTATION_OMITTED,
     ANNOTATION_FORMAT,
     ANNOTATION_LAST_VALID,
 )
@@ -98,6 +101,8 @@ class Unit:
     """True if the entry has a field that the agent never sets, so it must be rewritten."""
     published: Conditions | None = None
     """The published conditions, if routing turned the endpoint off."""
+    omitted: bool = False
+    """True if the entry is stored in an annotation instead of ``endpoints``."""
     order: int = field(init=False, compare=False, repr=False)
     """The sort key within the slice: the first address as a number."""
 
@@ -199,6 +204,7 @@ def _unit(first: Endpoint, addresses: tuple[str, ...], *, hostnames: bool = True
         hostname if hostnames and hostname and is_dns_label(hostname) else None,
         first.pod,
         published=first.published if isinstance(first, TurnedOff) else None,
+        omitted=isinstance(first, Omitted),
     )
 
 
@@ -247,6 +253,9 @@ class Desired:
         off = {unit.addresses[0]: unit.published for unit in self.units if unit.published}
         if off:
             found[ANNOTATION_PUBLISHED] = published.encode(off)
+            if omitted := [unit for unit in self.units if unit.omitted]:
+                entries = [unit.manifest() for unit in sorted(omitted, key=_ORDER)]
+                found[ANNOTATION_OMITTED] = compact_json(entries)
         if off or self.belonging.proxied or any(unit.off_in_format_1_0 for unit in self.units):
             found[ANNOTATION_FORMAT] = published.FORMAT
         if self.belonging.last_valid:
@@ -270,7 +279,9 @@ class Desired:
             "metadata": metadata,
             "addressType": self.group.family,
             "ports": ports,
-            "endpoints": [unit.manifest() for unit in sorted(self.units, key=_ORDER)],
+            "endpoints": [
+                unit.manifest() for unit in sorted(self.units, key=_ORDER) if not unit.omitted
+            ],
         }
 
 
@@ -350,11 +361,13 @@ def observe(manifest: Manifest) -> Observed:
     faults: list[Skipped] = []
     ports = read_ports(manifest.get("ports") or None, "", faults)
     endpoints = manifest.get("endpoints") or []
-    pods = _by_address(manifest, ANNOTATION_PODS) if endpoints else {}
-    off = _by_address(manifest, ANNOTATION_PUBLISHED) if endpoints else {}
+    omitted = _decoded(manifest, ANNOTATION_OMITTED, list)
+    pods = _decoded(manifest, ANNOTATION_PODS, dict) if endpoints or omitted else {}
+    off = _decoded(manifest, ANNOTATION_PUBLISHED, dict) if endpoints or omitted else {}
     family = manifest.get("addressType")
     listed = endpoints if isinstance(endpoints, list) else []
     units = [_read_unit(item, pods, off) for item in listed]
+    units += [_read_unit(item, pods, off, omitted=True) for item in omitted]
     return Observed(
         manifest=manifest,
         name=manifest["metadata"]["name"],
@@ -377,12 +390,14 @@ def as_written(manifest: Manifest, written: Manifest, desired: Desired) -> Obser
     return found if found.in_sync_with(desired) else None
 
 
-def _by_address(manifest: Manifest, annotation: str) -> dict[str, object]:
+def _decoded(manifest: Manifest, annotation: str, kind: type[_T]) -> _T:
+    """Return a JSON annotation's value; an empty ``kind`` if it is missing or invalid."""
+    text = texts(manifest, "annotations").get(annotation)
     try:
-        found = json.loads(texts(manifest, "annotations").get(annotation, "{}"))
+        found = text and json.loads(text)
     except (ValueError, RecursionError):
-        return {}
-    return found if isinstance(found, dict) else {}
+        return kind()
+    return found if isinstance(found, kind) else kind()
 
 
 def _is_address(value: object) -> bool:
@@ -392,7 +407,9 @@ def _is_address(value: object) -> bool:
         return False
 
 
-def _read_unit(entry: object, pods: Mapping[str, object], off: Mapping[str, object]) -> Unit | None:
+def _read_unit(
+    entry: object, pods: Mapping[str, object], off: Mapping[str, object], *, omitted: bool = False
+) -> Unit | None:
     """Parse one entry of ``endpoints``; return None if it is malformed."""
     if not isinstance(entry, dict):
         return None
@@ -415,4 +432,5 @@ def _read_unit(entry: object, pods: Mapping[str, object], off: Mapping[str, obje
         pod=pod if isinstance(pod, str) else None,
         needs_repair=any(entry.get(name) is not None for name in _NEVER_WRITTEN),
         published=None if ready or serving else published.decode(off.get(addresses[0])),
+        omitted=omitted,
     )

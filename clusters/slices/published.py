@@ -17,6 +17,8 @@ ANNOTATION_FORMAT = "replicator.dev/format"
 FORMAT = "1.1"
 ANNOTATION_PUBLISHED = "replicator.dev/published"
 """JSON object: the first address of each turned-off endpoint, and its published conditions."""
+ANNOTATION_OMITTED = "replicator.dev/omitted"
+"""JSON list: turned-off entries that are left out of ``endpoints``."""
 _WORDS = {(True, True): "ready", (False, True): "serving", (True, False): "ready-not-serving"}
 _CONDITIONS = {word: conditions for conditions, word in _WORDS.items()}
 

@@ -2,6 +2,7 @@
 
 kube-proxy keeps one arbitrary entry per address and port across a Service's slices. A copy that
 routing turned off in one cluster's slice could therefore hide the ready copy of another cluster.
+Such a copy moves to an annotation, where a new agent can still recover it.
 """
 
 from __future__ import annotations
@@ -9,14 +10,14 @@ from __future__ import annotations
 from itertools import chain
 from operator import attrgetter
 
-from clusters.model import Endpoint, Endpoints, TurnedOff
+from clusters.model import Endpoint, Endpoints, TurnedOff, omitted
 from replicator.routing.model import Route
 
 _ADDRESS, _READY = attrgetter("address"), attrgetter("ready")
 
 
 def without_masking_copies(route: Route) -> dict[str, Endpoints]:
-    """Drop turned-off copies of addresses in use. Returns only the clusters that share any."""
+    """Omit turned-off copies of addresses in use. Returns only the clusters that share any."""
     found = {}
     in_use: dict[str, set[str]] = {}
     for name, part in route.clusters.items():
@@ -34,9 +35,10 @@ def without_masking_copies(route: Route) -> dict[str, Endpoints]:
                 s for one in others if one.ready and one.address in shared for s in _sockets(one)
             }
             found[name] = Endpoints(
-                one
+                omitted(one)
+                if isinstance(one, TurnedOff) and not ready.isdisjoint(_sockets(one))
+                else one
                 for one in part.endpoints
-                if not isinstance(one, TurnedOff) or ready.isdisjoint(_sockets(one))
             )
     return found
 

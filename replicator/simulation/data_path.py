@@ -28,6 +28,8 @@ class SimulatedPath:
         self.pods: set[str] = set()
         """Addresses that the cluster has published. All others refuse connections."""
         self.unreachable = False
+        self.must_recover = False
+        """Unreachable, with something to probe. Otherwise recovery needs a heartbeat."""
         self._in_flight: list[Probe] = []
         self._down_at = self._excluded_at = -inf
         self._undetected_since = inf
@@ -56,6 +58,7 @@ class SimulatedPath:
         state = monitor.path.state
         detectable = down and state is Reachability.REACHABLE and monitor.pool.has_witness
         self._undetected_since = min(self._undetected_since, now) if detectable else inf
+        self.must_recover = state is Reachability.UNREACHABLE and bool(monitor.pool.targets)
         self._check(state, now)
         return self.unreachable != before
 
@@ -68,7 +71,7 @@ class SimulatedPath:
             self._excluded_at = now
             if now - self._down_at > _IN_FLIGHT_SECONDS:
                 raise Violation("R6", f"{name} counts as unreachable although its path works")
-        if self.unreachable and now - self._down_at > _MAX_RECOVERY_SECONDS:
+        if self.must_recover and now - self._down_at > _MAX_RECOVERY_SECONDS:
             raise Violation("R1", f"{name} still counts as unreachable after its path recovered")
         recovered = was_unreachable and state is Reachability.REACHABLE
         if recovered and now - self._excluded_at < _MIN_RECOVERY_SECONDS:

@@ -81,7 +81,7 @@ class RoutingChecker:
             path.restart()
         self._tick(agent, changed=self._read_inputs(agent))
         end = max((outage.at + outage.seconds for outage in self._routing.outages), default=0.0)
-        while clock.now < end or any(path.unreachable for path in paths):
+        while clock.now < end or any(path.must_recover for path in paths):
             clock.now += TICK_SECONDS
             self._tick(agent, changed=False)
         if not self._audited:

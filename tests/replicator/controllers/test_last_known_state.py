@@ -44,9 +44,14 @@ def exporting(pods=0, settings=None, **policy):
     ),
     st.sets(st.sampled_from(sorted(BOTH))),
     st.sets(st.sampled_from(DECISIONS)),
+    st.integers(0, 3),
 )
-def test_outputs_agree_and_an_agent_with_empty_state_changes_nothing(policy, dark, decisions):
+def test_outputs_agree_and_an_agent_with_empty_state_changes_nothing(
+    policy, dark, decisions, shared
+):
     east = exporting(**policy)
+    for endpoints in east.remote.values():
+        endpoints += [Endpoint(f"10.9.0.{n + 1}", WEB) for n in range(shared)]
     east.dark(*dark)
     east.decide(*decisions)
     east.settle()
@@ -74,6 +79,18 @@ def test_failover_probes_drains_and_forget_work_on_slices_alone():
     east.others.dropped = lambda _: True
     east.settle()
     assert (east.catalog.owned(CART), set(touched)) == ((), {CART})
+
+
+def test_a_new_agent_fails_over_to_a_cluster_whose_only_address_was_omitted():
+    east = Region()
+    east.remote = {name: [Endpoint("10.9.0.1", WEB)] for name in BOTH}
+    east.service(failover="west,north")
+    assert east.on() == {"west"}
+    assert sorted(len(in_format_1_0(one)["endpoints"]) for one in east.slices()) == [0, 1]
+    east.replace_agent()
+    assert east.settle() == []
+    east.decide(("drain", Subject("west"), "drained-last"))
+    assert east.on() == {"north"}
 
 
 def test_slices_of_an_unknown_cluster_are_reported():
