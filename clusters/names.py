@@ -68,6 +68,7 @@ _LONGEST_LABEL = 63
 LONGEST_NAME = 253
 _HASH_CHARACTERS = 16
 _DERIVED_HASH_CHARACTERS = 10
+_ascii_json = json.JSONEncoder(separators=(",", ":")).encode
 _CURE = "provide Kubernetes objects as YAML or JSON"
 
 
@@ -88,8 +89,7 @@ def can_exist(key: ServiceKey) -> bool:
 
 def _digest(value: object) -> str:
     """Hash a JSON value to short lower-case base32hex, which must be stable across releases."""
-    text = json.dumps(value, ensure_ascii=True, separators=(",", ":"))
-    hashed = hashlib.sha256(text.encode()).digest()
+    hashed = hashlib.sha256(_ascii_json(value).encode()).digest()
     return b32hexencode(hashed[: _HASH_CHARACTERS * 5 // 8]).decode().lower()
 
 
@@ -163,6 +163,14 @@ def texts(manifest: Manifest, field: str) -> dict[str, str]:
     }
 
 
+def text_of(manifest: Manifest, field: str, name: str) -> str | None:
+    """Return one label or annotation, or None if it is missing or malformed."""
+    metadata = manifest.get("metadata")
+    found = metadata.get(field) if isinstance(metadata, dict) else None
+    value = found.get(name) if isinstance(found, dict) else None
+    return value if isinstance(value, str) else None
+
+
 def _name(manifest: Manifest) -> str:
     metadata = manifest.get("metadata")
     name = metadata.get("name") if isinstance(metadata, dict) else None
@@ -175,9 +183,9 @@ def is_ours(manifest: Manifest) -> bool:
     Any one is enough, so that stripping labels never turns an import into an export.
     """
     return (
-        texts(manifest, "labels").get(LABEL_MANAGED_BY) == MANAGED_BY
+        text_of(manifest, "labels", LABEL_MANAGED_BY) == MANAGED_BY
         or _has_mark(manifest, (NAME_PREFIX, JOINED_PREFIX))
-        or ANNOTATION_KEY in texts(manifest, "annotations")
+        or text_of(manifest, "annotations", ANNOTATION_KEY) is not None
     )
 
 
@@ -209,10 +217,8 @@ def stored_key(manifest: Manifest) -> tuple[str, GroupKey, int] | None:
     The names are validated because any user can set the annotation, and they appear in logs and API
     responses.
     """
-    metadata = manifest.get("metadata")
-    annotations = metadata.get("annotations") if isinstance(metadata, dict) else None
-    text = annotations.get(ANNOTATION_KEY) if isinstance(annotations, dict) else None
-    if not isinstance(text, str):
+    text = text_of(manifest, "annotations", ANNOTATION_KEY)
+    if text is None:
         return None
     return _known_key(text) if len(text) <= _KEY_CHARACTERS else _parsed_key(text)
 

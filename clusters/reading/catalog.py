@@ -155,14 +155,11 @@ class ServiceCatalog:
         if old and uid and version and (old.uid, old.version) == (uid, version) and not force:
             return Touched()
         self._arrivals += 1
-        record = replace(
-            self._read(manifest, ref),
-            uid=uid,
-            version=version,
-            from_selector=is_from_selector(manifest),
-        )
+        read = self._read(manifest, ref)
+        from_selector = read.role is not Role.OWNED and is_from_selector(manifest)
+        record = Record(read.role, read.key, read.content, uid, version, read.whole, from_selector)
         touched = self._put(ref, old, record, manifest)
-        if (old and old.content == record.content) or not self._is_stray(ref, manifest, record):
+        if not self._is_stray(ref, manifest, record) or (old and old.content == record.content):
             return touched
         message = f"{ref} is ignored because it has no valid {LABEL_SERVICE} label"
         return touched._replace(errors=(ManifestError(message, cure="add the label"),))
@@ -333,8 +330,8 @@ class ServiceCatalog:
             self._results.pop(key, None)
         if self._multicluster and ref.kind == "EndpointSlice":
             owner = record.key if record and record.role is Role.OWNED else None
-            overlapping = self._addresses.update(ref, manifest, owner)
-            touched = touched._replace(owned=touched.owned | overlapping)
+            if overlapping := self._addresses.update(ref, manifest, owner):
+                touched = touched._replace(owned=touched.owned | overlapping)
         return touched
 
     def _slice_count(self, key: ServiceKey | None) -> int:

@@ -7,9 +7,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from clusters.model import GlobalService, Manifest, Port, Remark
-from clusters.names import LABEL_MANAGED_BY, is_dns_label, texts
+from clusters.names import LABEL_MANAGED_BY, is_dns_label, text_of, texts
 from clusters.policy import BACKEND, PREFIX
 
+_ENDPOINTS_MANAGED_BY = "endpoints.kubernetes.io/managed-by"
 _AWS_TARGET_TYPES = (
     "service.beta.kubernetes.io/aws-load-balancer-nlb-target-type",
     "alb.ingress.kubernetes.io/target-type",
@@ -97,10 +98,9 @@ def _targets_pods(spec: Manifest, annotations: Mapping[str, str]) -> bool:
 
 def is_from_selector(manifest: Manifest) -> bool:
     """Whether Kubernetes created this EndpointSlice or Endpoints object for a selector."""
-    labels = texts(manifest, "labels")
     return (
-        labels.get(LABEL_MANAGED_BY) == "endpointslice-controller.k8s.io"
-        or labels.get("endpoints.kubernetes.io/managed-by") == "endpoint-controller"
+        text_of(manifest, "labels", LABEL_MANAGED_BY) == "endpointslice-controller.k8s.io"
+        or text_of(manifest, "labels", _ENDPOINTS_MANAGED_BY) == "endpoint-controller"
     )
 
 

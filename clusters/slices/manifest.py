@@ -51,6 +51,7 @@ from clusters.names import (
     owners,
     source_cluster_of,
     stored_key,
+    text_of,
     texts,
 )
 from clusters.reading.objects import (
@@ -392,7 +393,7 @@ def as_written(manifest: Manifest, written: Manifest, desired: Desired) -> Obser
 
 def _decoded(manifest: Manifest, annotation: str, kind: type[_T]) -> _T:
     """Return a JSON annotation's value; an empty ``kind`` if it is missing or invalid."""
-    text = texts(manifest, "annotations").get(annotation)
+    text = text_of(manifest, "annotations", annotation)
     try:
         found = text and json.loads(text)
     except (ValueError, RecursionError):

@@ -117,10 +117,7 @@ class Memory:
             return
         before = before or Endpoints()
         removed, added = endpoints.moved(before)
-        known = {(one.address, id(one.ports)): one for one in removed.values()}
-        same = {at: known.get((one.address, id(one.ports))) for at, one in added.items()}
-        same = {at: one for at, one in same.items() if one == added[at]}
-        if same and not endpoints.is_edited:
+        if not endpoints.is_edited and (same := _equal_pairs(removed.values(), added)):
             endpoints = Endpoints([same.get(id(one)) or one for one in endpoints])
             removed, added = endpoints.moved(before)
         self._endpoints[cluster] = endpoints
@@ -195,6 +192,15 @@ class Memories(dict[ServiceKey, Memory]):
         if owned:
             self[key] = memory
         return memory
+
+
+def _equal_pairs(old: Collection[Endpoint], new: Mapping[int, Endpoint]) -> dict[int, Endpoint]:
+    """Map each key of ``new`` to an equal endpoint in ``old``, if there is one."""
+    if set(map(type, old)).isdisjoint(map(type, new.values())):
+        return {}  # The cluster is new, or was turned on or off as a whole.
+    known = {(one.address, id(one.ports)): one for one in old}
+    pairs = ((at, known.get((one.address, id(one.ports)))) for at, one in new.items())
+    return {at: one for at, one in pairs if one is not None and one == new[at]}
 
 
 def names_of(endpoints: Collection[Endpoint]) -> frozenset[str | None]:

@@ -141,7 +141,7 @@ class Agent:
         self.recorder.keep(effect)
 
     def notify(self, effect: Changed) -> None:
-        self._local.imports.committed(effect.origin, effect.services)
+        self._local.imports.committed(effect.origin, effect.services, bulk=effect.seconds is None)
         if effect.origin != self.replica.own.origin:
             self._metrics.changes.labels(origin=effect.origin).inc(len(effect.changes))
             if effect.seconds is not None:

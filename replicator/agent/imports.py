@@ -107,11 +107,16 @@ class Imports:
         """Reroute the services that an operator's decision affects."""
         self.planning.reroute(services, "", Priority.REROUTE)
 
-    def committed(self, origin: str, services: Collection[ServiceKey]) -> None:
-        """Reroute the services that a remote cluster changed."""
+    def committed(
+        self, origin: str, services: Collection[ServiceKey], *, bulk: bool = False
+    ) -> None:
+        """Reroute the services that a remote cluster changed.
+
+        ``bulk`` marks a snapshot or part of a large commit, which must not delay live changes.
+        """
         if self.inventory.staleness.unconfirmed or not self.router.current:
             self.router.review_clusters()
-        self.write(services, origin)
+        self.planning.reroute(services, origin, Priority.BULK if bulk else None)
 
     def write_all(self) -> None:
         """Reroute every service that has remote state or managed objects."""

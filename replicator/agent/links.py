@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 
 import structlog
 
-from clusters.clock import Clock, race
+from clusters.clock import Clock, give_way, race
 from replicator.agent.recorder import Recorder
 from replicator.agent.redial import REDIAL_SECONDS, Redial
 from replicator.agent.shares import Shares
@@ -29,6 +29,7 @@ from replicator.transport.base import NORMAL, Dialer, Link, LinkClosed, PeerRefu
 from replicator.transport.limits import Load, LogRateLimiter
 from replicator.transport.listener import supervise
 
+_LONG_STEP_SECONDS = 0.001
 _REVIEW_SECONDS = 2.0
 CERTIFICATES_SECONDS = 60.0
 """Interval between revalidations of connected peers' certificates."""
@@ -238,6 +239,8 @@ class Links:
                 self._log_link_event("link_opened", cluster, dialled_by=by)
             # Even a zero delay yields to other tasks before the next frame.
             await self._clock.sleep(self.shares.took(cluster, now, ended))
+            if ended - now > _LONG_STEP_SECONDS:
+                await give_way()
             await self._recorder.room()
 
     async def _write(self, number: int, running: _Running) -> None:

@@ -126,7 +126,8 @@ class RouteInputs:
         if last_uid is None:
             slices = view.slices_of(Output.GLOBAL if is_global else Output.IMPORT)
             records = (texts(s.manifest, "annotations").get(ANNOTATION_LAST_VALID) for s in slices)
-            last_uid, last = uid, recorded_policy(next(filter(None, records), ""), default)
+            record = next(filter(None, records), None)
+            last_uid, last = uid, recorded_policy(record, default) if record else None
         policy, warnings = read_policy(
             annotations, default, last if last_uid == uid else None, known
         )

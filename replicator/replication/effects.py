@@ -39,7 +39,8 @@ class Changed:
     services: frozenset[ServiceKey]
     changes: tuple[Change, ...]
     seconds: float | None
-    """Latency from observation at the origin to this commit; None for a snapshot."""
+    """Latency from observation at the origin to this commit; None for a snapshot, and for the
+    later batches of a large commit."""
 
 
 @dataclass(frozen=True, slots=True)
