@@ -381,6 +381,14 @@ def observe(manifest: Manifest) -> Observed:
     )
 
 
+def recorded_addresses(manifest: Manifest) -> list[str]:
+    """Return the addresses of a slice, including omitted ones. Most slices need no full parse."""
+    if text_of(manifest, "annotations", ANNOTATION_OMITTED):
+        return observe(manifest).addresses
+    entries = manifest.get("endpoints") or ()
+    return [address for entry in entries for address in entry.get("addresses") or ()]
+
+
 def as_written(manifest: Manifest, written: Manifest, desired: Desired) -> Observed | None:
     """Return :func:`observe`'s result cheaply if the slice matches ``written``, else None."""
     units = tuple(sorted(desired.units, key=_ORDER))

@@ -18,6 +18,7 @@ from annotated_types import Interval
 
 from clusters.model import Endpoint, Manifest, ServiceKey
 from clusters.names import source_cluster_of
+from clusters.slices.manifest import recorded_addresses
 from replicator.routing.silence import Silence
 from replicator.units import seconds
 
@@ -120,9 +121,7 @@ class Withdrawals:
         unstable = {cluster for cluster in set(sources) if cluster and self.is_unstable(cluster)}
         for cluster, manifest in zip(sources, written, strict=True):
             if cluster in unstable and manifest.get("kind") == "EndpointSlice":
-                addresses = found.setdefault(cluster, set())
-                for entry in manifest.get("endpoints") or ():
-                    addresses.update(entry.get("addresses") or ())
+                found.setdefault(cluster, set()).update(recorded_addresses(manifest))
         return found
 
     def release(self, cluster: str | None, key: ServiceKey | None) -> list[Withdrawal]:
