@@ -157,9 +157,7 @@ class Pair:
     async def forget_state(self, name: str) -> None:
         """Stop an agent and delete its journal, so that it next starts without state."""
         await self.agents[name].stop()
-        for folder in (self.folder / "agents" / name).iterdir():
-            if folder.is_dir() and any(folder.glob("*.sqlite*")):
-                shutil.rmtree(folder)
+        shutil.rmtree(self.folder / "agents" / name / "state")
 
     async def metrics(self, name: str) -> dict[str, float]:
         """Return every sample of an agent's metrics, by its name with labels."""

@@ -171,12 +171,6 @@ def text_of(manifest: Manifest, field: str, name: str) -> str | None:
     return value if isinstance(value, str) else None
 
 
-def _name(manifest: Manifest) -> str:
-    metadata = manifest.get("metadata")
-    name = metadata.get("name") if isinstance(metadata, dict) else None
-    return name if isinstance(name, str) else ""
-
-
 def is_ours(manifest: Manifest) -> bool:
     """Return whether the agent manages an EndpointSlice, by its label, name or key annotation.
 
@@ -196,7 +190,10 @@ def is_joined(manifest: Manifest) -> bool:
 
 def _has_mark(manifest: Manifest, marks: tuple[str, ...]) -> bool:
     """Whether the name has one of ``marks`` at its start or after the Service's name."""
-    name = _name(manifest)
+    metadata = manifest.get("metadata")
+    name = metadata.get("name") if isinstance(metadata, dict) else None
+    if not isinstance(name, str):
+        return False
     return name.startswith(marks) or name.partition(".")[2].startswith(marks)
 
 

@@ -10,6 +10,7 @@ backlog for :data:`STARVED_SECONDS` shares every fourth turn, so no key waits fo
 
 :class:`~clusters.concurrency.Concurrency` limits the keys in flight. Less urgent keys do not count
 against more urgent ones (except at the ceiling), and one namespace cannot use the whole limit.
+Bulk work uses half of a high limit, because every write in flight adds to the others' latency.
 """
 
 from __future__ import annotations
@@ -33,6 +34,8 @@ STARVED_SECONDS = 30.0
 _STARVED_TURN = 4
 _RESERVED = 1 / 16
 """The share of the ceiling that a priority leaves free for each more urgent one."""
+_BULK_FLOOR = 8
+"""Bulk work may fill a limit of this size."""
 _BULK_KEYS = 64
 """A larger batch without a priority is an initial sync or a resync."""
 _BURST_KEYS, _BURST_GAP_SECONDS = 32, 0.2
@@ -281,11 +284,19 @@ class WorkQueue(Generic[K]):
             reserved = min(ceil(ceiling * _RESERVED) * queue.priority, ceiling // 2)
             if len(self._processing) >= ceiling - reserved:
                 continue
-            if sum(n for f, n in self._in_flow.items() if f.priority <= queue.priority) < limit:
+            if self._has_room(queue.priority, limit):
                 for flow, key in queue.heads(self._processing):
                     if self._in_flow.get(flow, 0) < per_flow:
                         return flow, key
         return None
+
+    def _has_room(self, priority: Priority, limit: int) -> bool:
+        in_flight = self._in_flow.items()
+        if priority is Priority.BULK:
+            bulk = sum(n for flow, n in in_flight if flow.priority is priority)
+            if bulk >= max(limit // 2, _BULK_FLOOR):
+                return False
+        return sum(n for flow, n in in_flight if flow.priority <= priority) < limit
 
     def flow(self, key: K) -> Flow:
         """Return the flow that ``key`` was handed out from."""

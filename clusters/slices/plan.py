@@ -302,10 +302,12 @@ def _pack(group: _Group, limit: int) -> list[_Slot]:
             home.units.append(unit)
     if not group.deletable:
         _keep_all(group, slots)
+    if not unassigned:
+        return list(slots.values())
     for slot in slots.values():
         slot.dirty = slot.observed is not None and not slot.observed.holds_exactly(slot.units)
     for shard, one in group.settled.items():
-        if unassigned and len(one.units) < limit:
+        if len(one.units) < limit:
             slots[shard] = _Slot(shard, one.observed, [*one.units], settled=True)
     _assign(unassigned, slots, group.taken.union(group.settled), limit)
     return [slots[shard] for shard in sorted(slots)]

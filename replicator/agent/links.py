@@ -29,7 +29,8 @@ from replicator.transport.base import NORMAL, Dialer, Link, LinkClosed, PeerRefu
 from replicator.transport.limits import Load, LogRateLimiter
 from replicator.transport.listener import supervise
 
-_LONG_STEP_SECONDS = 0.001
+_TURN_SECONDS = 0.005
+"""A link gives way to other work after this much time spent on its frames."""
 _REVIEW_SECONDS = 2.0
 CERTIFICATES_SECONDS = 60.0
 """Interval between revalidations of connected peers' certificates."""
@@ -228,7 +229,7 @@ class Links:
             _log.info(event, peer=cluster, **fields)
 
     async def _read(self, number: int, link: Link) -> None:
-        session, opened = self._replica.sessions[number], False
+        session, opened, busy = self._replica.sessions[number], False, 0.0
         while True:
             frame = await link.receive()
             now, wall_ns = self._clock.monotonic(), self._clock.wall_ns()
@@ -239,7 +240,8 @@ class Links:
                 self._log_link_event("link_opened", cluster, dialled_by=by)
             # Even a zero delay yields to other tasks before the next frame.
             await self._clock.sleep(self.shares.took(cluster, now, ended))
-            if ended - now > _LONG_STEP_SECONDS:
+            if (busy := busy + ended - now) > _TURN_SECONDS:
+                busy = 0.0
                 await give_way()
             await self._recorder.room()
 

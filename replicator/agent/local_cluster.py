@@ -16,8 +16,7 @@ from replicator.config import Config
 from replicator.controllers.exporter import Exporter
 from replicator.controllers.remote_view import RemoteView
 from replicator.metrics import Metrics
-from replicator.origins.elements import ClusterInfo, cluster_element, kind_of
-from replicator.origins.schema import ENDPOINT
+from replicator.origins.elements import ClusterInfo, cluster_element
 from replicator.replication.replica import Replica
 
 Works = list[Coroutine[Any, Any, None]]
@@ -87,9 +86,9 @@ class LocalCluster:
 
     def published(self, changes: tuple[Change, ...]) -> None:
         """Count new local endpoints that another cluster publishes too, which suggests a loop."""
-        for element, before, _, _ in changes:
-            if before is None and kind_of(element) == ENDPOINT and self._others.state_too(element):
-                self._metrics.encode_suspect_loop.inc()
+        added = (element for element, before, _, _ in changes if before is None)
+        if shared := self._others.count_shared(added):
+            self._metrics.encode_suspect_loop.inc(shared)
 
 
 def _ignore(_: ServiceKey) -> None:

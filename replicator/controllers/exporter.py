@@ -21,7 +21,7 @@ from clusters.work_queue import WorkQueue
 from replicator.origins.elements import Projector, endpoint_element, endpoint_value, export_entry
 from replicator.origins.own_origin import OwnOrigin
 
-_SLICE_SECONDS = 0.01
+_SLICE_SECONDS = 0.005
 _log = structlog.get_logger()
 
 

@@ -37,8 +37,8 @@ from replicator.controllers.gap_guard import GRACE_SECONDS, guarded
 from replicator.units import spoken
 
 _WRITE_SECONDS = 15.0
-_BATCH = {Priority.RESTORE: 16, Priority.REROUTE: 16, Priority.LIVE: 1, Priority.BULK: 8}
-"""Services planned in a row. Batches save CPU time, but delay everything else."""
+_BATCH = {Priority.RESTORE: 16, Priority.REROUTE: 16, Priority.LIVE: 8, Priority.BULK: 8}
+"""Services planned in a row. Larger batches delay other tasks; smaller ones fall behind them."""
 _REVERT_WINDOW_SECONDS = 300.0
 """A service's revert count resets after this long without a reverted write."""
 _REVERT_THRESHOLD = 3

@@ -8,7 +8,7 @@ from itertools import islice
 from clusters.model import Endpoints, ExportedService, ServiceKey
 from crdt import Origin
 from replicator.origins.decisions import Rules
-from replicator.origins.elements import stated_by
+from replicator.origins.elements import endpoint_prefix
 from replicator.origins.remote_origin import RemoteOrigin
 from replicator.origins.service_index import LARGE, Read
 from replicator.replication.replica import Replica
@@ -69,10 +69,12 @@ class RemoteView:
         if all(len(one.endpoints) <= LARGE for one in self._reads.get(key, {}).values()):
             self._reads.pop(key, None)
 
-    def state_too(self, element: bytes) -> list[str]:
-        """Return the remote clusters that also export the local endpoint ``element``."""
-        clusters = ((remote, remote.origin) for remote in self.remotes())
-        return [name for remote, name in clusters if remote.elements.get(stated_by(name, element))]
+    def count_shared(self, elements: Iterable[bytes]) -> int:
+        """Count the local endpoints among ``elements`` that a remote cluster also exports."""
+        own = endpoint_prefix(self._me)
+        remotes = [(endpoint_prefix(one.origin), one.elements) for one in self.remotes()]
+        rests = (element[len(own) :] for element in elements if element.startswith(own))
+        return sum(any(held.get(prefix + rest) for prefix, held in remotes) for rest in rests)
 
     def exports(self, key: ServiceKey) -> Mapping[str, ExportedService]:
         """Return a service's remote exports by cluster."""

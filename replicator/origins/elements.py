@@ -173,10 +173,9 @@ def cluster_info(value: bytes) -> ClusterInfo:
     return ClusterInfo(*unpack(value)[:3])
 
 
-def stated_by(cluster: str, element: bytes) -> bytes:
-    """Return the same endpoint's element with ``cluster`` as its owner."""
-    fields = unpack(element)
-    return pack_plain([fields[0], cluster, *fields[2:]])
+def endpoint_prefix(cluster: str) -> bytes:
+    """Return the bytes that every endpoint element of ``cluster`` starts with."""
+    return pack_plain([ENDPOINT, cluster, None, None, None, None])[:-4]
 
 
 def address_of(element: bytes) -> str:

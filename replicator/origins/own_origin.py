@@ -24,6 +24,7 @@ from crdt.entries import ADD, NIL, REMOVE
 from replicator.errors import ProtocolError
 from replicator.origins.decisions import is_decision
 from replicator.origins.elements import service_of
+from replicator.origins.first_state import FirstState
 from replicator.origins.quota import DEFAULT_QUOTA, NOTHING, Tally, Use
 from replicator.origins.schema import check_entry, says_the_same
 from replicator.origins.service_index import ServiceIndex
@@ -102,6 +103,7 @@ class OwnOrigin:
         """Elements and bytes that the pending batch may add."""
         self._clock = clock
         self._pending: dict[bytes, Entry] = {}
+        self._first = FirstState() if elements.version == ZERO else None
         self._services: dict[Group, dict[bytes, bytes]] = {}
         self._observed_at: int | None = None
         self._moved = False
@@ -168,21 +170,34 @@ class OwnOrigin:
             self.unfit.add(key)
             if element in current:
                 changes.append((element, REMOVE, NIL))
-        added = 0
+        added = self._stamp(key, current, changes, wall_ns)
+        if added and self._observed_at is None:
+            self._observed_at = wall_ns
+        if added and self._first is not None:
+            self._first.add(added)
+        if not current:
+            del self._services[key]
+        return len(added)
+
+    def _stamp(
+        self,
+        key: Group,
+        current: dict[bytes, bytes],
+        changes: Iterable[tuple[bytes, int, bytes]],
+        wall_ns: int,
+    ) -> list[Entry]:
+        """Add the changes that fit the quota to the pending batch, and return their entries."""
+        added: list[Entry] = []
         for element, op, value in sorted(changes):
             if op == ADD and not self._reserve_quota(key, element, value):
                 self.left_out.add(key)
                 continue
-            added += 1
-            self._pending[element] = (element, self._clock.next(wall_ns), op, value)
+            self._pending[element] = entry = (element, self._clock.next(wall_ns), op, value)
+            added.append(entry)
             if op == ADD:
                 current[element] = value
             else:
                 self._count(key, element, current.pop(element), None)
-        if added and self._observed_at is None:
-            self._observed_at = wall_ns
-        if not current:
-            del self._services[key]
         return added
 
     def _is_valid(self, element: bytes, value: bytes) -> bool:
@@ -294,9 +309,15 @@ class OwnOrigin:
             if at > floor:
                 break
             self._hold(element, -(element not in self._pending))
-        self.elements.advance(entries, version=Version(self.epoch, stamp), floor=floor)
+        first, self._first = self._first, None
+        if first is not None:
+            self.elements, self.index = first.elements, first.index
+        self.elements.advance(
+            () if first else entries, version=Version(self.epoch, stamp), floor=floor
+        )
         changes = self._changes(before)
-        self.index.apply(changes)
+        if first is None:
+            self.index.apply(changes)
         observed = wall_ns if self._observed_at is None else self._observed_at
         if self.head is None or self.head.epoch != self.epoch:
             self.begun = self.elements.version

@@ -336,3 +336,19 @@ def test_an_origin_starts_with_the_services_its_set_holds() -> None:
     assert origin.clean_stop() == 11
     publish(origin)
     assert origin.index.visible(CART) == []
+
+
+@given(st.lists(st.sets(st.integers(1, 4)), min_size=1, max_size=5))
+def test_the_first_batch_is_hidden_until_sealed_and_then_matches_a_full_rebuild(states):
+    origin, projector = own(), Projector(FJORD)
+    for hosts in states:
+        endpoints = tuple(Endpoint(f"10.1.0.{host}", None) for host in sorted(hosts))
+        service = LocalService(CART, endpoints, ExportedService())
+        origin.state(CART, projector.elements_of(service), WALL)
+    assert (len(origin.elements), origin.index.has(CART)) == (0, False)
+    batch = publish(origin)
+    rebuilt = OriginSet.restored(batch.head.version, 0, batch.entries)
+    assert (batch.head.root, batch.head.count) == (rebuilt.root(), len(rebuilt))
+    assert origin.elements.since(0, 1 << 20) == rebuilt.since(0, 1 << 20)
+    assert tuple(one for _, one in origin.index.visible(CART)) == endpoints
+    assert origin.index.use == origin.index.rebuilt().use

@@ -120,6 +120,7 @@ def test_c57_a_relayed_entry_counts_only_under_its_owners_signed_head() -> None:
     # mesa signs a remove of fjord's element with mesa's own key and name.
     mesa = Author(world, "mesa")
     (element, stamp, _) = next(row for row in fjord.own.elements.live() if b"10.20" in row[0])
+    mesa.own._first = None
     mesa.own._pending[element] = (element, stamp + 1, 1, b"\xc0")
     mesa.own._clock.next(stamp + 1)
     mesa.own.seal(mesa.wall_ns)
