@@ -30,9 +30,7 @@ PARTS = {
         the initial sync, other services change up to 20 times per second; their "live" latency
         excludes the network delay. Each figure is the median of three runs on fresh clusters,
         except that 5,000 services are measured once. Single ratios vary widely on shared cores; the
-        raw results list them. The ratios depend on the interpreter: use a Python built with
-        profile-guided optimization, as in the image, Debian and conda-forge, but not pyenv's
-        default build.""",
+        raw results list them. See [Missed targets](missed-targets.md) for the profile.""",
     ),
     "slices": (
         "Memory for imported EndpointSlices",
