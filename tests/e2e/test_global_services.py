@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from testbed.agents import Mesh
-from testbed.objects import SERVICES, change, offer, service
+from testbed.objects import SERVICE_LABEL, SERVICES, SLICES, change, imported, offer, service
 
 pytestmark = [
     pytest.mark.e2e,
@@ -37,6 +37,35 @@ async def test_others_stand_in_while_no_endpoint_here_is_ready(mesh: Mesh, name:
         query={"fieldSelector": f"involvedObject.name={name},source=crdt-replicator"},
     )
     assert {event["reason"] for event in events} == {"Failover", "Recovered"}
+
+
+async def test_a_standby_copy_of_an_address_in_use_is_unlisted_until_it_is_needed(
+    mesh: Mesh, name: str
+) -> None:
+    ours, theirs = mesh.planes["a"].admin, mesh.planes["b"].admin
+    await ours.create(SERVICES, service(name, affinity="local"))
+    for api in (ours, theirs):
+        await offer(api, name, {"10.9.60.1": True})
+
+    async def omitted() -> None:
+        [standby] = await ours.wait_for(
+            SLICES,
+            lambda found: bool(found) and not found[0].get("endpoints"),
+            what="the standby slice lists no endpoint",
+            query=imported(SERVICE_LABEL, name, "b"),
+        )
+        assert "10.9.60.1" in standby["metadata"]["annotations"]["replicator.dev/omitted"]
+
+    await omitted()
+    await mesh.flush()
+    marks = await mesh.marks()
+    await change(ours, name, {"10.9.60.1": False})
+    await mesh.expect("a", name, {"10.9.60.1": True}, source="b")
+    await change(ours, name, {"10.9.60.1": True})
+    await omitted()
+    await mesh.flush()
+    writes = await mesh.writes_since(marks, "a")
+    assert [write.verb for write in writes if write.resource != "events"] == ["update", "update"]
 
 
 async def test_a_port_that_the_service_lacks_is_said_on_it(mesh: Mesh, name: str) -> None:
