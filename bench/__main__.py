@@ -101,7 +101,7 @@ _ROWS: dict[str, Callable[[Run], dict[str, Any]]] = {
     "shedding": lambda _: shedding.measure(),
     "commands": lambda _: asyncio.run(commands.measure(_SEED)),
     "kubernetes": lambda _: kubernetes.measure(_SEED),
-    "writes": lambda run: kube_writes.measure([100], 1) if run.quick else kube_writes.measure(),
+    "writes": lambda run: kube_writes.measure({100: 1}) if run.quick else kube_writes.measure(),
     "slices": lambda _: scale.measure_slices(SLICE_SIZES),
 }
 _USUAL = tuple(row for row in _ROWS if row not in kubernetes_report.PARTS)

@@ -13,8 +13,9 @@ import argparse
 import asyncio
 import json
 import subprocess
+import sys
 import tempfile
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from itertools import count
 from pathlib import Path
@@ -25,7 +26,7 @@ from bench.kube_pair import ONE_WAY_MS, SOURCE, TARGET, Pair
 from bench.kube_views import Views, address, empty, until, until_ready, watching
 from bench.kubernetes import concurrently, numbered_endpoints
 from bench.sightings import Sightings
-from bench.targets import WRITE_SIZES
+from bench.targets import WRITE_RUNS
 from testbed.agent_programs import COMMAND, ENVIRONMENT
 from testbed.agents import ACCOUNT
 from testbed.kube.api import Api, Object
@@ -44,8 +45,6 @@ _ENDPOINTS = 10
 _LIVE = tuple(f"live-{index}" for index in range(20))
 _LIVE_PER_SECOND = 20
 _IDLE_CORES = 0.02
-_MAX_REPEATED = 2000
-"""Larger sizes have no target and take long, so they run once."""
 
 
 class _Run:
@@ -242,16 +241,25 @@ def medians(runs: Sequence[Any]) -> Any:  # noqa: ANN401 - nested JSON
     return round(median(numbers), 3) if numbers else None
 
 
-def measure(sizes: Sequence[int] = WRITE_SIZES, repetitions: int = 3) -> dict[str, Any]:
-    """Measure each size several times, on fresh clusters."""
+def measure(plan: Mapping[int, int] = WRITE_RUNS) -> dict[str, Any]:
+    """Measure each number of services as often as ``plan`` says, on fresh clusters."""
     results = {}
-    for size in sizes:
-        runs = [_run_once(size) for _ in range(repetitions if size <= _MAX_REPEATED else 1)]
-        results[str(size)] = medians(runs) | {"ratios": [run["ratio"] for run in runs]}
+    for size, repetitions in plan.items():
+        runs = []
+        for number in range(1, repetitions + 1):
+            runs.append(_run_once(size))
+            ratios = ", ".join(f"{name} {ratio:.2f}" for name, ratio in runs[-1]["ratio"].items())
+            print(f"{size} services, run {number} of {repetitions}: {ratios}", file=sys.stderr)
+        singles = [
+            run["ratio"] | {"live_p99_over_bare_ms": run["live_p99_over_bare_ms"]} for run in runs
+        ]
+        results[str(size)] = medians(runs) | {"ratios": singles}
     return results
 
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("services", type=int, nargs="*", default=WRITE_SIZES)
-    print(json.dumps(measure(parser.parse_args().services)))
+    parser.add_argument("services", type=int, nargs="*", default=WRITE_RUNS)
+    parser.add_argument("--runs", type=int, default=3, help="runs per size (default: 3)")
+    arguments = parser.parse_args()
+    print(json.dumps(measure(dict.fromkeys(arguments.services, arguments.runs))))

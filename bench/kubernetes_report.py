@@ -28,9 +28,10 @@ PARTS = {
         baseline, "bare writes", is a plain client with the agent's service account. It repeats the
         agent's one write per service, 16 at a time, plus the writes that cause a failover. During
         the initial sync, other services change up to 20 times per second; their "live" latency
-        excludes the network delay. Each figure is the median of three runs on fresh clusters,
-        except that 5,000 services are measured once. Single ratios vary widely on shared cores; the
-        raw results list them. See [Missed targets](missed-targets.md) for the profile.""",
+        excludes the network delay. Each figure is a median over runs on fresh clusters: 3 runs with
+        100 services, 15 with 1,000, 7 with 2,000 and 1 with 5,000. Single ratios vary widely on
+        shared cores; the raw results list them.
+        See [Missed targets](missed-targets.md) for the profile.""",
     ),
     "slices": (
         "Memory for imported EndpointSlices",

@@ -34,7 +34,8 @@ class Figure:
         return "met" if met else "missed"
 
 
-WRITE_SIZES = (100, 1000, 2000, 5000)
+WRITE_RUNS = {100: 3, 1000: 15, 2000: 7, 5000: 1}
+"""Runs per number of services. Sizes with a target get more, because single runs vary widely."""
 """Numbers of services, with ten endpoints each, in the ``writes`` part."""
 SCALE_SIZES = (0, 10_000, 100_000, 1_000_000)
 SLICE_SIZES = (0, 10_000, 40_000)
@@ -154,7 +155,7 @@ FIGURES = (
     Figure("kubernetes.mebibytes_empty.kubeconfig", "Memory: empty, with a kubeconfig", "MiB"),
     Figure(f"{_RESIDENT}.a", "Memory: exporting 20,000 endpoints in 2,000 services", "MiB"),
     Figure(f"{_RESIDENT}.b", "Memory: importing 20,000 endpoints in 2,000 services", "MiB"),
-    *(figure for size in WRITE_SIZES for figure in _writes(size)),
+    *(figure for size in WRITE_RUNS for figure in _writes(size)),
 )
 
 
