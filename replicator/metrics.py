@@ -292,6 +292,10 @@ class Metrics(_Registry):
         self.reconcile_seconds = self._histogram(
             "reconcile_seconds", "Time to reconcile one Service.", _FAST, queue=_QUEUES
         )
+        self._write_histograms = (
+            self.reconcile_seconds.labels("import"),
+            self.propagation_seconds.labels("write"),
+        )
         self.event_loop_lag_seconds = self._gauge(
             "event_loop_lag_seconds", "Latest scheduling delay of the event loop."
         )
@@ -358,8 +362,8 @@ class Metrics(_Registry):
 
     def observe_write(self, seconds: float) -> None:
         """Record the duration of an import reconcile, including its writes."""
-        self.reconcile_seconds.labels("import").observe(seconds)
-        self.propagation_seconds.labels("write").observe(seconds)
+        for histogram in self._write_histograms:
+            histogram.observe(seconds)
 
     def observe_shadow(self, side: str, seconds: float) -> None:
         """Record how far one side of a shadow comparison lagged."""

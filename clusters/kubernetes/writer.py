@@ -124,7 +124,7 @@ class OwnWrites:
         self._seen_versions.clear()
 
     def hides(self, event: ObjectEvent, now: float) -> bool:
-        """Return whether a watch event is older than the cached object."""
+        """Return whether a watch event is no newer than the cached object."""
         name = name_of(event.manifest)
         gone = event.op is Op.DELETED
         if name in self._seen_versions:
@@ -136,7 +136,7 @@ class OwnWrites:
         seen = gone or (pending.version is not None and event.version == pending.version)
         if now > pending.until or (same_object and seen):
             del self._pending[name]
-            return False
+            return same_object and seen and not gone  # The response already supplied this version.
         return True
 
 

@@ -29,8 +29,11 @@ from replicator.transport.base import NORMAL, Dialer, Link, LinkClosed, PeerRefu
 from replicator.transport.limits import Load, LogRateLimiter
 from replicator.transport.listener import supervise
 
-_TURN_SECONDS = 0.005
-"""A link gives way to other work after this much time spent on its frames."""
+_TURN_BYTES = 12 * 1024
+"""A link gives way to other work after reading this much, which is about one snapshot chunk.
+
+Live changes are small, so those that queued behind a snapshot are read in a single turn.
+"""
 _REVIEW_SECONDS = 2.0
 CERTIFICATES_SECONDS = 60.0
 """Interval between revalidations of connected peers' certificates."""
@@ -229,7 +232,7 @@ class Links:
             _log.info(event, peer=cluster, **fields)
 
     async def _read(self, number: int, link: Link) -> None:
-        session, opened, busy = self._replica.sessions[number], False, 0.0
+        session, opened, size = self._replica.sessions[number], False, 0
         while True:
             frame = await link.receive()
             now, wall_ns = self._clock.monotonic(), self._clock.wall_ns()
@@ -240,8 +243,8 @@ class Links:
                 self._log_link_event("link_opened", cluster, dialled_by=by)
             # Even a zero delay yields to other tasks before the next frame.
             await self._clock.sleep(self.shares.took(cluster, now, ended))
-            if (busy := busy + ended - now) > _TURN_SECONDS:
-                busy = 0.0
+            if (size := size + len(frame)) > _TURN_BYTES:
+                size = 0
                 await give_way()
             await self._recorder.room()
 

@@ -37,7 +37,7 @@ from replicator.controllers.gap_guard import GRACE_SECONDS, guarded
 from replicator.units import spoken
 
 _WRITE_SECONDS = 15.0
-_BATCH = {Priority.RESTORE: 16, Priority.REROUTE: 16, Priority.LIVE: 8, Priority.BULK: 8}
+_URGENT_BATCH, _BATCH = 16, 8
 """Services planned in a row. Larger batches delay other tasks; smaller ones fall behind them."""
 _REVERT_WINDOW_SECONDS = 300.0
 """A service's revert count resets after this long without a reverted write."""
@@ -60,17 +60,17 @@ _ObjectId = tuple[str, str, str, str]
 
 
 def _object_id(change: SliceChange) -> _ObjectId:
-    return (change.kind, change.namespace, change.name, change.subresource)
+    metadata = change.manifest["metadata"]
+    return (change.manifest["kind"], metadata["namespace"], metadata["name"], change.subresource)
 
 
 def _content_of(change: SliceChange) -> bytes:
     """Return a digest of the fields of ``change`` that Replicator manages."""
     if change.op is ChangeOp.DELETE:
         return b""
-    content: dict[str, Any] = {k: v for k, v in change.manifest.items() if k != "metadata"}
     annotations = change.manifest["metadata"].get("annotations") or {}
-    content["metadata"] = {k: v for k, v in annotations.items() if k.startswith(_ANNOTATION_PREFIX)}
-    return _digest(content)
+    managed = {k: v for k, v in annotations.items() if k.startswith(_ANNOTATION_PREFIX)}
+    return _digest({**change.manifest, "metadata": managed})
 
 
 def _request_of(change: SliceChange) -> bytes:
@@ -176,7 +176,8 @@ class Importer:
             for number in count(1):
                 key = await self._queue.get()
                 group.create_task(self._work(key))
-                if number % _BATCH[self._queue.flow(key).priority] == 0:
+                urgent = self._queue.flow(key).priority < Priority.LIVE
+                if number % (_URGENT_BATCH if urgent else _BATCH) == 0:
                     await give_way()
 
     async def _work(self, key: ServiceKey) -> None:

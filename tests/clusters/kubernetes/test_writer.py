@@ -29,12 +29,12 @@ def written(version: str) -> OwnWrites:
     return writes
 
 
-def test_older_states_are_hidden_until_ours_is_shown() -> None:
+def test_events_up_to_the_written_version_are_hidden() -> None:
     writes = written("7")
 
     assert writes.hides(event("5"), 1.0)
     assert writes.hides(event("6"), 1.0)
-    assert not writes.hides(event("7"), 1.0)
+    assert writes.hides(event("7"), 1.0)
     assert not writes.hides(event("8"), 1.0)
 
 
@@ -108,7 +108,8 @@ def test_a_refused_write_leaves_what_was_awaited() -> None:
     writes.settled(NAME)
 
     assert writes.hides(event("6"), 1.0)
-    assert not writes.hides(event("7"), 1.0)
+    assert writes.hides(event("7"), 1.0)
+    assert not writes.hides(event("8"), 1.0)
 
 
 def test_an_answer_nobody_waits_for_is_ignored() -> None:
