@@ -63,6 +63,8 @@ async def crowd(stack: AsyncExitStack, address: tuple[str, int]) -> None:
 
     for _ in range(CROWD // 100):
         await asyncio.gather(*(come(said) for said in SAID * 50))
+        for _ in range(400):  # Let the listener accept them: a full backlog stalls for a second.
+            await asyncio.sleep(0)
     await asyncio.sleep(0.1)
 
 

@@ -15,9 +15,10 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
+from tests.long.code import ROOT, Code, code_of_tree
 from tests.long.ledger import Run, blocks, merged, missing, read, write
 from tests.long.page import WANTED, page_of
-from tests.long.search import ROOT, Code, code_of_tree, searched
+from tests.long.search import searched
 
 LEDGER = ROOT / "docs" / "results" / "sim-long.json"
 BLOCK = 250

@@ -19,7 +19,7 @@ class Run:
     first: int
     last: int
     code: str
-    """A hash of the product packages, equal for commits that change none of them."""
+    """A hash of the simulated modules, equal for commits that change none of them."""
     commit: str
     """The abbreviated commit of the first block."""
     cpu_seconds: float

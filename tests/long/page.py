@@ -12,8 +12,8 @@ _INTRODUCTION = """# Long simulation run
 
 `make sim-long` generates this page from [sim-long.json](sim-long.json); do not edit it.
 Each schedule has 60 steps over two to four regions; see [Simulation](../development/simulation.md).
-A run counts only if it has no violation, and only while `crdt`, `clusters` and `replicator` are
-unchanged from the commit below.
+A run counts only if it has no violation, and only while every module that the simulation imports
+is unchanged from the commits below.
 """
 
 

@@ -2,44 +2,16 @@
 
 from __future__ import annotations
 
-import subprocess
 import time
 from collections import Counter
 from collections.abc import Callable
-from hashlib import blake2b
-from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 from replicator.simulation.plan import Plan, Shape, make_plan
 from replicator.simulation.run import Cut, Found, Report, command_of, run, shrunk
+from tests.long.code import Code
 from tests.long.ledger import TOTALS, Run
 from tests.long.shapes import shape_of
-
-ROOT = Path(__file__).parents[2]
-PACKAGES = ("crdt", "clusters", "replicator")
-
-
-class Code(NamedTuple):
-    """Identifies the code under test."""
-
-    code: str
-    commit: str
-
-
-def _git(*words: str) -> str:
-    done = subprocess.run(["git", *words], cwd=ROOT, capture_output=True, text=True, check=True)  # noqa: S607
-    return done.stdout.strip()
-
-
-def code_of_tree() -> Code:
-    """Identify the checked-out code. Raise :class:`ValueError` if it is not committed."""
-    changed = _git("status", "--porcelain", "--", *PACKAGES)
-    if changed:
-        message = f"commit these changes first, so that the run is reproducible:\n{changed}"
-        raise ValueError(message)
-    trees = _git("rev-parse", *(f"HEAD:{package}" for package in PACKAGES))
-    code = blake2b(trees.encode(), digest_size=8).hexdigest()
-    return Code(code, _git("rev-parse", "--short=10", "HEAD"))
 
 
 def _replay(seed: int, shape: Shape, found: Found) -> dict[str, Any]:

@@ -12,9 +12,10 @@ from replicator.simulation.plan import KINDS, Plan, Shape
 from replicator.simulation.run import Found, Report
 from tests.long.__main__ import LEDGER, search
 from tests.long.__main__ import _arguments as arguments_of
+from tests.long.code import Code
 from tests.long.ledger import Run, blocks, merged, missing, read, write
 from tests.long.page import page_of
-from tests.long.search import Code, searched
+from tests.long.search import searched
 
 CODE = Code("c0de", "abc1234")
 
