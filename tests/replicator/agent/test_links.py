@@ -7,6 +7,7 @@ import gc
 import random
 import weakref
 from collections.abc import AsyncIterator
+from itertools import pairwise
 from typing import cast
 
 import pytest
@@ -191,3 +192,26 @@ async def test_a_link_that_ended_leaves_nothing_in_memory(bed: Bed) -> None:
         assert session() is None
     finally:
         gc.enable()
+
+
+@pytest.mark.parametrize(("size", "gives_way"), [(300, False), (15_000, True)])
+async def test_a_link_gives_way_after_snapshot_chunks_but_not_between_live_changes(
+    size, gives_way, monkeypatch
+):
+    bed, link = Bed(), Silent("c1")
+    iteration, read_at = 0, []
+
+    async def receive():
+        if len(read_at) == 20:
+            raise LinkClosed(1000, "done")
+        return bytes(size)
+
+    monkeypatch.setattr(link, "receive", receive)
+    monkeypatch.setattr(bed.replica, "receive", lambda *_: read_at.append(iteration) or [])
+    serving = asyncio.create_task(bed.links.serve(link))
+    while not serving.done():
+        iteration += 1
+        await asyncio.sleep(0)
+    await serving
+
+    assert {later - earlier > 1 for earlier, later in pairwise(read_at)} == {gives_way}
