@@ -10,7 +10,7 @@ backlog for :data:`STARVED_SECONDS` shares every fourth turn, so no key waits fo
 
 :class:`~clusters.concurrency.Concurrency` limits the keys in flight. Less urgent keys do not count
 against more urgent ones (except at the ceiling), and one namespace cannot use the whole limit.
-Bulk work uses only part of a high limit, because every write in flight adds to the others' latency.
+Bulk work uses half of a high limit, because every write in flight adds to the others' latency.
 """
 
 from __future__ import annotations
@@ -34,8 +34,8 @@ STARVED_SECONDS = 30.0
 _STARVED_TURN = 4
 _RESERVED = 1 / 16
 """The share of the ceiling that a priority leaves free for each more urgent one."""
-_BULK_FLOOR = 12
-"""Bulk work may fill a limit of this size, or a quarter of the limit if that is more."""
+_BULK_FLOOR = 8
+"""Bulk work may fill a limit of this size."""
 _BULK_KEYS = 64
 """A larger batch without a priority is an initial sync or a resync."""
 _BURST_KEYS, _BURST_GAP_SECONDS = 32, 0.2
@@ -294,7 +294,7 @@ class WorkQueue(Generic[K]):
         in_flight = self._in_flow.items()
         if priority is Priority.BULK:
             bulk = sum(n for flow, n in in_flight if flow.priority is priority)
-            if bulk >= max(limit // 4, _BULK_FLOOR):
+            if bulk >= max(limit // 2, _BULK_FLOOR):
                 return False
         return sum(n for flow, n in in_flight if flow.priority <= priority) < limit
 

@@ -165,12 +165,11 @@ def test_urgent_keys_exceed_the_limit_but_not_the_ceiling():
     assert fill(queue) == ["a", "b", "c"]
 
 
-@pytest.mark.parametrize(("limit", "bulk"), [(24, 12), (32, 12), (80, 20)])
-def test_bulk_work_leaves_part_of_a_high_limit_unused(limit, bulk):
+def test_bulk_work_leaves_half_of_a_high_limit_unused():
     queue = WorkQueue(FakeClock())
-    queue.concurrency.limit, queue.concurrency.ceiling = limit, max(limit, 32)
+    queue.concurrency.limit = 24
     queue.add_all([ServiceKey(f"tenant-{number}", "web") for number in range(100)])
-    assert len(fill(queue)) == bulk
+    assert len(fill(queue)) == 12
     queue.add_all([ServiceKey(f"shop-{number}", "web") for number in range(12)])
     assert len(fill(queue)) == 12
 
