@@ -44,6 +44,7 @@ from clusters.kubernetes.objects import (
 )
 from clusters.kubernetes.reflector import Reflector, Supervisor
 from clusters.kubernetes.watch_decoder import ObjectEvent, Op
+from clusters.kubernetes.write_session import WriteSession
 from clusters.kubernetes.writer import OwnWrites, SliceWriter
 from clusters.model import LocalService, Manifest, ServiceKey, SliceChange
 from clusters.names import Reference
@@ -99,7 +100,7 @@ class KubernetesCluster:
             self._reflector(resource, server, rng) for resource in _watched(export, settings)
         )
         self._writer = SliceWriter(
-            session=self._session,
+            session=partial(self._session, kind=WriteSession),
             catalog=self._catalog,
             own_writes=self._own_writes,
             on_change=self._notify,
@@ -246,8 +247,8 @@ class KubernetesCluster:
             confirm=self._verify_cluster_uid,
         )
 
-    def _session(self, seconds: float) -> ApiSession:
-        return ApiSession(
+    def _session(self, seconds: float, kind: type[ApiSession] = ApiSession) -> ApiSession:
+        return kind(
             self._connection, self._clock, response_timeout=seconds, warnings=self._warnings
         )
 
