@@ -35,8 +35,7 @@ class Figure:
 
 
 WRITE_RUNS = {100: 3, 1000: 15, 2000: 7, 5000: 1}
-"""Runs per number of services. Sizes with a target get more, because single runs vary widely."""
-"""Numbers of services, with ten endpoints each, in the ``writes`` part."""
+"""Runs per number of services in the ``writes`` part. Sizes with a target get more."""
 SCALE_SIZES = (0, 10_000, 100_000, 1_000_000)
 SLICE_SIZES = (0, 10_000, 40_000)
 """Total numbers of remote endpoints in the ``scale`` and ``slices`` parts."""

@@ -186,14 +186,14 @@ class Pool:
         return connection
 
     async def _exchange(self, connection: _Connection, request: bytes, limit: int) -> Response:
+        response = None
         try:
             response = await connection.send(request, limit)
-        except BaseException:
-            connection.close()  # After a timeout, the late response would answer the next request.
-            raise
-        if self._closed:
-            connection.close()
-        elif connection.is_open:
+        finally:
+            # After a timeout, the late response would answer the next request.
+            if response is None or self._closed:
+                connection.close()
+        if connection.is_open:
             connection.idle_since = self._clock.monotonic()
             self._idle.append(connection)
             self._timer = self._timer or self._clock.call_later(IDLE_SECONDS, self._expire)
