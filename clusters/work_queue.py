@@ -10,7 +10,7 @@ backlog for :data:`STARVED_SECONDS` shares every fourth turn, so no key waits fo
 
 :class:`~clusters.concurrency.Concurrency` limits the keys in flight. Less urgent keys do not count
 against more urgent ones (except at the ceiling), and one namespace cannot use the whole limit.
-Bulk work uses half of a high limit, because every write in flight adds to the others' latency.
+Bulk work uses a quarter of a high limit, because every write in flight delays the others.
 """
 
 from __future__ import annotations
@@ -294,7 +294,7 @@ class WorkQueue(Generic[K]):
         in_flight = self._in_flow.items()
         if priority is Priority.BULK:
             bulk = sum(n for flow, n in in_flight if flow.priority is priority)
-            if bulk >= max(limit // 2, _BULK_FLOOR):
+            if bulk >= max(limit // 4, _BULK_FLOOR):
                 return False
         return sum(n for flow, n in in_flight if flow.priority <= priority) < limit
 

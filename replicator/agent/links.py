@@ -34,6 +34,8 @@ _TURN_BYTES = 12 * 1024
 
 Live changes are small, so those that queued behind a snapshot are read in a single turn.
 """
+_MIN_FRAME_BYTES = 512
+"""Smaller frames count as this size, because each may need a signature check."""
 _REVIEW_SECONDS = 2.0
 CERTIFICATES_SECONDS = 60.0
 """Interval between revalidations of connected peers' certificates."""
@@ -241,9 +243,9 @@ class Links:
             if not opened and session.peer is not None and not session.closing:
                 opened, by = True, self._replica.me.cluster if link.dialled else cluster
                 self._log_link_event("link_opened", cluster, dialled_by=by)
-            # Even a zero delay yields to other tasks before the next frame.
-            await self._clock.sleep(self.shares.took(cluster, now, ended))
-            if (size := size + len(frame)) > _TURN_BYTES:
+            if rest := self.shares.took(cluster, now, ended):
+                await self._clock.sleep(rest)
+            if (size := size + max(len(frame), _MIN_FRAME_BYTES)) > _TURN_BYTES:
                 size = 0
                 await give_way()
             await self._recorder.room()

@@ -8,6 +8,7 @@ import os
 import random
 import secrets
 import signal
+import sys
 from contextlib import ExitStack
 from datetime import UTC, datetime
 from enum import StrEnum
@@ -37,6 +38,13 @@ from replicator.errors import ConfigError, PkiError
 from replicator.protocol.identity import PeerIdentity
 from replicator.transport.certificate_check import Report, check, check_bundle, rfc3339
 
+_GIL_SWITCH_SECONDS = 0.001
+"""A journal thread needs the GIL after every SQL statement, and demands it only after this long.
+
+Each system call of the event loop restarts that wait. The default of 5 ms is longer than most steps
+of a bulk transfer, so a commit could stall until the transfer ends.
+"""
+
 
 def agent(
     config: Annotated[Path, typer.Option("--config", help="Path to this cluster's agent.yaml.")],
@@ -49,6 +57,7 @@ def run_agent(config: Path, clock: Clock) -> None:
     """Run an agent with the given clock until a signal stops it."""
     log_to_stderr()
     gc.set_threshold(*COLLECT_AFTER)
+    sys.setswitchinterval(_GIL_SWITCH_SECONDS)
     asyncio.run(_run(config, clock))
 
 

@@ -165,13 +165,14 @@ def test_urgent_keys_exceed_the_limit_but_not_the_ceiling():
     assert fill(queue) == ["a", "b", "c"]
 
 
-def test_bulk_work_leaves_half_of_a_high_limit_unused():
-    queue = WorkQueue(FakeClock())
-    queue.concurrency.limit = 24
+@pytest.mark.parametrize(("limit", "bulk"), [(4, 4), (24, 8), (48, 12)])
+def test_bulk_work_uses_a_quarter_of_a_high_limit(limit, bulk):
+    queue = WorkQueue(FakeClock(), concurrency=Concurrency(100))
+    queue.concurrency.limit = limit
     queue.add_all([ServiceKey(f"tenant-{number}", "web") for number in range(100)])
-    assert len(fill(queue)) == 12
-    queue.add_all([ServiceKey(f"shop-{number}", "web") for number in range(12)])
-    assert len(fill(queue)) == 12
+    assert len(fill(queue)) == bulk
+    queue.add_all([ServiceKey(f"shop-{number}", "web") for number in range(limit)])
+    assert len(fill(queue)) == limit
 
 
 def test_keys_leave_in_the_order_of_their_most_urgent_request():
