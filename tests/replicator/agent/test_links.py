@@ -7,6 +7,7 @@ import gc
 import random
 import weakref
 from collections.abc import AsyncIterator
+from collections import Counter
 from itertools import pairwise
 from typing import cast
 
@@ -194,15 +195,15 @@ async def test_a_link_that_ended_leaves_nothing_in_memory(bed: Bed) -> None:
         gc.enable()
 
 
-@pytest.mark.parametrize(("size", "gives_way"), [(300, False), (15_000, True)])
-async def test_a_link_gives_way_after_snapshot_chunks_but_not_between_live_changes(
-    size, gives_way, monkeypatch
+@pytest.mark.parametrize(("size", "per_turn"), [(0, 25), (300, 25), (15_000, 1)])
+async def test_a_link_reads_many_live_changes_per_turn_but_only_one_snapshot_chunk(
+    size, per_turn, monkeypatch
 ):
     bed, link = Bed(), Silent("c1")
     iteration, read_at = 0, []
 
     async def receive():
-        if len(read_at) == 20:
+        if len(read_at) == 50:
             raise LinkClosed(1000, "done")
         return bytes(size)
 
@@ -214,4 +215,5 @@ async def test_a_link_gives_way_after_snapshot_chunks_but_not_between_live_chang
         await asyncio.sleep(0)
     await serving
 
-    assert {later - earlier > 1 for earlier, later in pairwise(read_at)} == {gives_way}
+    assert set(Counter(read_at).values()) == {per_turn}
+    assert all(later - earlier > 1 for earlier, later in pairwise(sorted(set(read_at))))
