@@ -19,6 +19,7 @@ import pytest
 
 from clusters.clock import SystemClock
 from deploy.release import ROOT, run
+from replicator.lab.chaos.folders import manifest
 from replicator.lab.chaos.run import Run
 from replicator.lab.chaos.script import Fault, Script, parse
 from replicator.lab.chaos.world import ChaosWorld
@@ -63,6 +64,14 @@ class Releases(ChaosWorld):
 
     def program(self, region: str) -> Sequence[str]:
         return self._programs[region in self._newer]
+
+    def state(self, region: str, service: str, addresses: Sequence[str]) -> None:
+        """Write in place for 1.0, which skips all other files after a rename during its startup."""
+        path = self.home(region) / "source" / f"{service}.yaml"
+        if region in self._newer or not path.exists():
+            super().state(region, service, addresses)
+        else:
+            path.write_text(manifest(service, addresses), encoding="utf-8")
 
     @asynccontextmanager
     async def broken(self, fault: Fault) -> AsyncIterator[None]:
