@@ -240,15 +240,6 @@ def test_what_a_restart_forgets_is_found_by_going_on() -> None:
     assert finding.report.contrast.left == "load(dump(a)), after updates"
 
 
-def test_the_same_search_finds_the_same_twice() -> None:
-    texts = [
-        [finding.report.text() for finding in examine(tied_register()) if finding.report]
-        for _ in range(2)
-    ]
-    assert texts[0] == texts[1]
-    assert len(texts[0]) == 4
-
-
 def test_states_alone_are_enough_for_the_laws_of_merge() -> None:
     check_laws(lww_element_set(), kit.lww_sets(), budget=FEW)
     floats: Crdt[int] = Crdt(name="difference", new=lambda _: 0, merge=lambda a, b: abs(a - b))
@@ -275,12 +266,14 @@ def test_states_alone_are_enough_for_the_laws_of_merge() -> None:
     assert "<title>difference: idempotent</title>" in report.svg()
 
 
-def test_all_breaches_are_told_at_once() -> None:
+def test_all_broken_laws_are_reported_together_and_reproducibly() -> None:
     with pytest.raises(LawBroken) as caught:
         check_laws(tied_register())
     laws = [report.law for report in caught.value.reports]
     assert laws == ["commutative", "any order", "convergence", "meaning"]
     assert str(caught.value).count("is broken") == len(laws)
+    again = [finding.report.text() for finding in examine(tied_register()) if finding.report]
+    assert again == [report.text() for report in caught.value.reports]
 
 
 def test_an_unknown_law_and_a_type_without_operations_are_refused() -> None:

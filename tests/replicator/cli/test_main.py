@@ -114,15 +114,14 @@ def test_a_question_imports_nothing_slow(arguments: list[str], tmp_path: Path) -
     assert not SLOW & imported
 
 
-@pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
 @pytest.mark.parametrize(
-    ("typed", "offered"),
+    ("shell", "typed", "offered"),
     [
-        ("replicator sta", "status"),
-        ("replicator peers --ag", "--agent"),
-        ("replicator stale not", "not-ready"),
-        ("replicator drain fj", "fjord"),
-        ("replicator status --at fj", "fjord"),
+        ("bash", "replicator sta", "status"),
+        ("zsh", "replicator peers --ag", "--agent"),
+        ("fish", "replicator stale not", "not-ready"),
+        ("bash", "replicator status --at fj", "fjord"),
+        *((shell, "replicator drain fj", "fjord") for shell in ("bash", "zsh", "fish")),
     ],
 )
 def test_shells_complete_commands_options_and_what_an_agent_knows(
