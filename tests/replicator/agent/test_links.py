@@ -6,8 +6,8 @@ import asyncio
 import gc
 import random
 import weakref
-from collections.abc import AsyncIterator
 from collections import Counter
+from collections.abc import AsyncIterator
 from itertools import pairwise
 from typing import cast
 
