@@ -101,7 +101,7 @@ sim-long: $(STAMP) ## Continue the search of 100,000 schedules and update its pa
 	$(PY) -m tests.long $(ARGS)
 
 exhaustive: $(STAMP) ## Check every interleaving of small scenarios
-	$(PY) -m replicator.simulation.exhaustive $(ARGS)
+	$(PY) -m tests.exhaustive $(ARGS)
 
 mutants: $(STAMP) ## Remove each replication rule and require a test to fail
 	$(PY) -m pytest -n auto tests/test_mutants.py $(ARGS)

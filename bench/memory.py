@@ -16,7 +16,7 @@ from typing import Any
 from bench.merge import FIRST_STAMP, TICK_NS, element, value
 from bench.worlds import row_of, running
 from crdt import OriginSet, Version
-from replicator.agent.memory import TRIM_SECONDS
+from replicator.agent.heap import TRIM_SECONDS
 from replicator.lab.harness.processes import Churn
 
 _BATCH = 100

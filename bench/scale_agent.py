@@ -22,7 +22,7 @@ from clusters.clock import SystemClock
 from replicator.agent import failover, run
 from replicator.agent.build import Parts
 from replicator.cli.agent import run_agent
-from replicator.probing.monitor import Result
+from replicator.probing.reachability import Result
 
 _SAMPLE_SECONDS = 0.005
 _RTT_SECONDS = 0.02

@@ -23,12 +23,12 @@ import structlog
 from bench.sightings import spread
 from replicator.errors import ReplicatorError
 from replicator.protocol.identity import PeerIdentity
-from replicator.transport.authority import Authority, create_ca, issue, save_pair
 from replicator.transport.base import NORMAL, Link
+from replicator.transport.certificate_authority import Authority, create_ca, issue, save_pair
 from replicator.transport.credentials import Tls
 from replicator.transport.dialer import TlsDialer
-from replicator.transport.limits import Load
 from replicator.transport.listener import TlsListener
+from replicator.transport.overload.load import Load
 from replicator.transport.tls import LiveTls
 
 _HOST = "127.0.0.1"

@@ -29,12 +29,12 @@ from clusters.clock import SystemClock
 from clusters.model import Endpoint, Port, ServiceKey
 from crdt import Head, OriginSet, Version
 from crdt.entries import ADD, NIL, REMOVE
+from replicator.agent.heap import COLLECT_AFTER
 from replicator.agent.journal import Journal
-from replicator.agent.memory import COLLECT_AFTER
 from replicator.agent.recorder import Recorder
 from replicator.origins.elements import endpoint_element, endpoint_value
 from replicator.origins.quota import Quota
-from replicator.origins.remote_origin import Outcome, RemoteOrigin
+from replicator.origins.remote_origin import ChunkOutcome, RemoteOrigin
 from replicator.origins.schema import check_entry
 from replicator.protocol.codec import decode, encode, encode_head, encode_record
 from replicator.protocol.messages import Record, Transfer
@@ -168,7 +168,7 @@ class Receiver:
         self.pending_changes = PendingChanges({_ORIGIN: self.remote})
         self.recorder = Recorder(journal, {_ORIGIN: self.remote}, SystemClock())
 
-    def take(self, frame: bytes) -> Outcome:
+    def take(self, frame: bytes) -> ChunkOutcome:
         """Decode, validate, and stage or commit a frame, as the replica does."""
         chunk = decode(frame)
         assert isinstance(chunk, Transfer)  # noqa: S101 - the owner sends nothing else
@@ -176,7 +176,7 @@ class Receiver:
             check_entry(_ORIGIN, key, op, content)
         taken = self.remote.take(chunk, FakeVerifier(), _RECORD)
         head = self.remote.head
-        if taken.outcome is Outcome.COMMITTED and head is not None:
+        if taken.outcome is ChunkOutcome.COMMITTED and head is not None:
             packed = encode_head(head), encode_record(_RECORD)
             store = Store(_ORIGIN, *packed, taken.entries, head.floor, replace=taken.replaced)
             self.recorder.keep(store)
@@ -185,7 +185,7 @@ class Receiver:
 
     async def receive(self, frames: Iterator[bytes]) -> dict[str, Any]:
         """Receive, announce and store one complete transfer."""
-        watch, outcome, started = Watch(), Outcome.STAGED, monotonic()
+        watch, outcome, started = Watch(), ChunkOutcome.STAGED, monotonic()
         looking = asyncio.create_task(watch.look())
         for frame in frames:
             await asyncio.sleep(0)
@@ -196,7 +196,7 @@ class Receiver:
             await asyncio.sleep(0)
         await self.recorder.flush()
         looking.cancel()
-        if outcome is not Outcome.COMMITTED:
+        if outcome is not ChunkOutcome.COMMITTED:
             message = f"the transfer ended as {outcome.value}"
             raise RuntimeError(message)
         return watch.document() | {"seconds": round(monotonic() - started, 2)}

@@ -250,7 +250,7 @@ class ExportedService:
     properties: tuple[tuple[str, Any], ...] = ()
 
 
-class Standing(StrEnum):
+class ExportValidity(StrEnum):
     """Whether a Service can be exported. The values are reasons of the ``Valid`` condition."""
 
     VALID = "Valid"
@@ -311,7 +311,7 @@ class LocalService:
     endpoints: tuple[Endpoint, ...] = ()
     export: ExportedService | None = None
     skipped: tuple[Skipped, ...] = ()
-    standing: Standing = Standing.NO_SERVICE
+    standing: ExportValidity = ExportValidity.NO_SERVICE
     """Whether there is a Service of this name that can be exported."""
     joined: GlobalService | None = None
     """The global Service settings, or None if the Service is not global."""

@@ -255,7 +255,7 @@ def source_cluster_of(manifest: Manifest) -> str | None:
 
 
 @immutable
-class Belonging:
+class SliceOwner:
     """The ServiceImport or Service that the slices of one service are attached to."""
 
     owner: Manifest | None = field(default=None, hash=False)
@@ -288,7 +288,7 @@ class Belonging:
         return JOINED_PREFIX if self.joined else NAME_PREFIX
 
 
-NOWHERE = Belonging()
+NOWHERE = SliceOwner()
 """The default for slices that have no owner and no proxied Service."""
 
 

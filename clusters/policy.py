@@ -41,7 +41,7 @@ class Affinity(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Failover:
+class FailoverOrder:
     """The order in which remote clusters become active."""
 
     order: tuple[str, ...] = (REST,)
@@ -63,7 +63,7 @@ class ServicePolicy:
 
     affinity: Affinity = Affinity.NONE
     min_ready: int = 1
-    failover: Failover = Failover()
+    failover: FailoverOrder = FailoverOrder()
     declared: bool = False
     """False if the service is not global and has no policy annotation."""
     last_valid: str = ""
@@ -155,7 +155,7 @@ def policy_names(annotations: Mapping[str, str]) -> tuple[str, ...]:
 
 
 def _safe(default: ServicePolicy) -> ServicePolicy:
-    return replace(default, failover=Failover(()))
+    return replace(default, failover=FailoverOrder(()))
 
 
 def _affinity(text: str) -> Affinity:
@@ -170,9 +170,9 @@ def _min_ready(text: str) -> int:
     return int(text)
 
 
-def _failover(text: str, known: Callable[[str], bool]) -> Failover:
+def _failover(text: str, known: Callable[[str], bool]) -> FailoverOrder:
     if text in {"all", _NEAREST}:
-        return Failover(nearest=text == _NEAREST)
+        return FailoverOrder(nearest=text == _NEAREST)
     order = tuple(name.strip() for name in text.split(","))
     if len(order) > _LONGEST_LIST or not all(n == REST or is_dns_label(n) for n in order):
         raise ValueError("set it to all, nearest or a list of clusters such as 'west,north,*'")
@@ -180,7 +180,7 @@ def _failover(text: str, known: Callable[[str], bool]) -> Failover:
         raise ValueError("name each cluster only once")
     if len(order) == 1 and not known(text) and get_close_matches(text, [_NEAREST], cutoff=0.8):
         raise ValueError("set it to nearest or to the name of a cluster")
-    return Failover(order)
+    return FailoverOrder(order)
 
 
 def _ineffective(policy: ServicePolicy, known: Callable[[str], bool]) -> Iterator[Remark]:
@@ -190,7 +190,7 @@ def _ineffective(policy: ServicePolicy, known: Callable[[str], bool]) -> Iterato
     if unknown:
         message = f"Annotation {FAILOVER} names unknown clusters: {unknown}."
         yield Remark("UnknownCluster", f"{message} Compare it with `replicator clusters`.")
-    ordered = REST in failover.order and failover != Failover()
+    ordered = REST in failover.order and failover != FailoverOrder()
     if policy.affinity is Affinity.NONE and (ordered or policy.min_ready > 1):
         message = "With affinity none, min-ready and the failover order have no effect."
         yield Remark("PolicyHasNoEffect", f"{message} Set {AFFINITY} to local or remote.")

@@ -93,7 +93,7 @@ class InputError(ReplicatorError):
     code = "bad_input"
 
 
-class NeverHeardError(InputError):
+class NotFoundError(InputError):
     """The requested cluster or Service is unknown to this agent."""
 
     code = "unknown_cluster"
@@ -111,7 +111,7 @@ class LaggedError(ReplicatorError):
     code = "lagged"
 
 
-class NotGood(ReplicatorError):  # noqa: N818 - a negative result, not a failure to run
+class CheckFailedError(ReplicatorError):
     """A check found problems, which the command has already printed (exit status 1)."""
 
     code = "not_good"

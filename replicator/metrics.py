@@ -330,7 +330,7 @@ class Metrics(_Registry):
             self.expect_peer(peer)
 
     def _declare_deprecated(self) -> None:
-        """Keep the names of release 152549c, so that existing queries still return data."""
+        """Keep the names of release 0.1, so that existing queries still return data."""
         self.clock_skew_seconds = self._gauge(
             "clock_skew_seconds", "Deprecated alias of clock_offset_seconds.", cluster=()
         )

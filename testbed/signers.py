@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from crdt import Head
 from replicator.errors import ProtocolError
+from replicator.lab.simulation.signers import KeyedSigner
 from replicator.protocol import messages as m
 from replicator.protocol.signatures import ALWAYS, Signed, Span
-from replicator.simulation.signers import KeyedSigner
 
 
 class FakeSigner(KeyedSigner):

@@ -69,11 +69,11 @@ MUTANTS = {
     "signature/skip": f"{SIGNATURES}::a_change_of_any_field_breaks_the_signature",
     "signer/never": f"{SIGNATURES}::c57_another_clusters_key_signs_nothing_of_ours",
     "validity/never": f"{SIGNATURES}::the_certificate_is_valid_now_with_a_day_of_tolerance",
-    "succession/never": "hostile/test_keys"
+    "succession/never": "security/test_keys"
     "::p56_a_key_that_does_not_count_changes_no_view_whatever_it_states",
-    "refused/never": "hostile/test_keys"
+    "refused/never": "security/test_keys"
     "::a_refused_key_stays_refused_under_a_certificate_written_in_another_way",
-    "quota/skip": "hostile/test_quotas::p60_nothing_of_a_member_exceeds_its_quota_in_any_replica",
+    "quota/skip": "security/test_quotas::p60_nothing_of_a_member_exceeds_its_quota_in_any_replica",
     # what consumers lose
     "silence/always": f"{GUARD}::only_of_a_cluster_that_was_silent",
     "silence/never": f"{GUARD}::all_or_more_than_half_and_not_just_a_few",

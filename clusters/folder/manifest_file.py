@@ -44,7 +44,7 @@ UNKNOWN = Signature(0, 0, 0, 0, 1)
 """The signature of a file for which ``stat`` fails."""
 
 
-class Outcome(Enum):
+class ReadOutcome(Enum):
     """The result of reading a file."""
 
     ABSENT = auto()
@@ -62,7 +62,7 @@ class Outcome(Enum):
 class ManifestFile:
     """The outcome of reading one file, with its objects or error."""
 
-    outcome: Outcome
+    outcome: ReadOutcome
     signature: Signature | None = None
     objects: tuple[tuple[Reference, Located], ...] = ()
     """Objects of supported kinds. A BROKEN file has them if it has no structure error."""
@@ -115,7 +115,7 @@ def read_manifests(path: Path, known: bytes = b"", *, strict: bool = False) -> M
     """
     try:
         if signature_of(path.stat()) is None:
-            return ManifestFile(Outcome.ABSENT)
+            return ManifestFile(ReadOutcome.ABSENT)
         descriptor = _open(path)
     except OSError as error:
         return _failed(path, error)
@@ -134,30 +134,32 @@ def _open(path: Path) -> int:
 
 def _failed(path: Path, error: OSError) -> ManifestFile:
     if is_absent(error):
-        return ManifestFile(Outcome.ABSENT)
+        return ManifestFile(ReadOutcome.ABSENT)
     text = f"cannot read {path}: {error.strerror}; give the agent read permission"
-    return ManifestFile(Outcome.UNREADABLE, error=text)
+    return ManifestFile(ReadOutcome.UNREADABLE, error=text)
 
 
 def _read(path: Path, descriptor: int, known: bytes, *, strict: bool) -> ManifestFile:
     signature = signature_of(os.fstat(descriptor))
     if signature is None:
-        return ManifestFile(Outcome.ABSENT)
+        return ManifestFile(ReadOutcome.ABSENT)
     data = _content(descriptor, SIZE_LIMIT) if signature.size <= SIZE_LIMIT else None
     digest = b"" if data is None else digest_of(data)
     # Take the signature after reading, so the caller can detect a concurrent write.
     read = partial(ManifestFile, signature=signature_of(os.fstat(descriptor)), digest=digest)
     if data is None or len(data) > SIZE_LIMIT:
-        return read(Outcome.BROKEN, error=f"{path} is larger than {SIZE_LIMIT} bytes; split it")
+        return read(ReadOutcome.BROKEN, error=f"{path} is larger than {SIZE_LIMIT} bytes; split it")
     if not data:
-        return read(Outcome.BROKEN, error=f"{path} is empty; delete the file to remove its objects")
+        return read(
+            ReadOutcome.BROKEN, error=f"{path} is empty; delete the file to remove its objects"
+        )
     if digest == known:
-        return read(Outcome.SAME)
+        return read(ReadOutcome.SAME)
     try:
         objects, invalid = _objects(path, data, strict=strict)
     except ManifestError as error:
-        return read(Outcome.BROKEN, error=str(error))
-    return read(Outcome.BROKEN if invalid else Outcome.GOOD, objects=objects, error=invalid)
+        return read(ReadOutcome.BROKEN, error=str(error))
+    return read(ReadOutcome.BROKEN if invalid else ReadOutcome.GOOD, objects=objects, error=invalid)
 
 
 def _objects(

@@ -16,7 +16,7 @@ from uuid import uuid4
 from clusters.errors import WriteError
 from clusters.folder.manifest_file import (
     ManifestFile,
-    Outcome,
+    ReadOutcome,
     Signature,
     digest_of,
     read_manifests,
@@ -94,7 +94,7 @@ class OwnFiles:
             if known is not None and signature_of(path.stat()) == known:
                 return False
         found = read_manifests(path)
-        if found.outcome is Outcome.UNREADABLE:
+        if found.outcome is ReadOutcome.UNREADABLE:
             message = f"cannot read {path} to check whether the replicator manages it"
             raise WriteError(
                 message,
@@ -102,7 +102,7 @@ class OwnFiles:
                 code="target_unwritable",
                 retryable=True,
             )
-        if found.outcome is Outcome.ABSENT:
+        if found.outcome is ReadOutcome.ABSENT:
             return os.path.lexists(path) and not path.is_symlink()
         if found.objects:
             return not all(is_ours(located.manifest) for _, located in found.objects)
@@ -137,7 +137,7 @@ class OwnFiles:
                 temporary.unlink()
             raise
         objects = ((reference(manifest), Located(manifest, str(path), 1)),)
-        return ManifestFile(Outcome.GOOD, signature, objects, digest=digest_of(data))
+        return ManifestFile(ReadOutcome.GOOD, signature, objects, digest=digest_of(data))
 
 
 def _created(path: Path) -> BinaryIO:

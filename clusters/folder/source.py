@@ -27,7 +27,7 @@ from clusters.folder.identity import UID_FILE, keep_uid
 from clusters.folder.manifest_file import (
     GONE,
     ManifestFile,
-    Outcome,
+    ReadOutcome,
     Signature,
     counts,
     read_manifests,
@@ -160,7 +160,7 @@ class Folder:
         """Update the catalog after the agent itself wrote or deleted a file."""
         async with self._lock:
             file = self._files.setdefault(path, _File())
-            if found.outcome is Outcome.ABSENT:
+            if found.outcome is ReadOutcome.ABSENT:
                 self._replace_objects(path, self._files.pop(path), {})
             else:
                 self._apply_read(path, file, found)
@@ -267,7 +267,7 @@ class Folder:
         """Load one file. Return False if it changed after the scan."""
         strict = self._belongs is None
         read = await asyncio.to_thread(read_manifests, path, file.digest, strict=strict)
-        if read.outcome is Outcome.ABSENT or read.signature not in {None, file.seen}:
+        if read.outcome is ReadOutcome.ABSENT or read.signature not in {None, file.seen}:
             return False
         self._apply_read(path, file, read)
         return True
@@ -277,10 +277,10 @@ class Folder:
         self._last_event = self._clock.monotonic()
         known = file.signature, file.error
         file.signature = read.signature
-        if read.outcome is Outcome.SAME:
+        if read.outcome is ReadOutcome.SAME:
             return
         file.digest, file.error = read.digest, read.error
-        if read.outcome is Outcome.GOOD:
+        if read.outcome is ReadOutcome.GOOD:
             objects, file.error = self._objects(path, read)
             self._replace_objects(path, file, objects)
             file.was_valid = True
@@ -290,7 +290,7 @@ class Folder:
         elif self._belongs is not None:
             if not self._belongs(path, None):
                 file.error = None
-            if read.outcome is Outcome.BROKEN:
+            if read.outcome is ReadOutcome.BROKEN:
                 self._replace_objects(path, file, {})
         if file.error is not None and known != (file.signature, file.error):
             self.file_errors += 1

@@ -19,7 +19,7 @@ import structlog
 from clusters.clock import Clock, Deadline
 from clusters.errors import ClusterError, ClusterUnavailableError
 from clusters.kubernetes.api_errors import ApiStatus, status_of_response
-from clusters.kubernetes.route import Route
+from clusters.kubernetes.connection_settings import ConnectionSettings
 from clusters.kubernetes.sockets import ApiConnector, ApiSockets
 
 _MAX_ERROR_BYTES = 64 * 1024
@@ -38,14 +38,14 @@ _log = structlog.get_logger()
 class Connection(Protocol):
     """Provides the address and credentials for an API server."""
 
-    async def route(self) -> Route:
+    async def route(self) -> ConnectionSettings:
         """Return the current connection settings, reloading any that may have changed.
 
         Raises :class:`~clusters.errors.ClusterError` if credentials are unavailable.
         """
         ...
 
-    async def renew(self, refused: Route) -> Route:
+    async def renew(self, refused: ConnectionSettings) -> ConnectionSettings:
         """Reload the credentials after a request that used ``refused`` returned 401."""
         ...
 
@@ -231,7 +231,7 @@ class ApiSession:
 
     async def _send(
         self,
-        route: Route,
+        route: ConnectionSettings,
         method: str,
         path: str,
         query: Mapping[str, str] | None,
@@ -259,7 +259,7 @@ class ApiSession:
             raise _connection_error(route, error) from error
 
 
-def _connection_error(route: Route, error: Exception) -> ApiUnreachableError:
+def _connection_error(route: ConnectionSettings, error: Exception) -> ApiUnreachableError:
     cause = error.os_error if isinstance(error, aiohttp.ClientConnectorError) else error
     detail = route.redact(f"{type(cause).__name__}: {cause}".removesuffix(": "))
     return ApiUnreachableError(f"{route.where}: {detail}", cure=_CURE)

@@ -21,6 +21,12 @@ import structlog
 
 from clusters.clock import Clock
 from clusters.errors import ClusterError
+from clusters.kubernetes.connection_settings import (
+    ConnectionSettings,
+    load_ca,
+    load_pair,
+    proxy_for,
+)
 from clusters.kubernetes.credentials import (
     CredentialsError,
     PluginCredential,
@@ -34,7 +40,6 @@ from clusters.kubernetes.kubeconfig import (
     read_kubeconfig,
     read_service_account,
 )
-from clusters.kubernetes.route import Route, load_ca, load_pair, proxy_for
 
 REFRESH_SECONDS = 60.0
 _EXPIRY_NS = 60_000_000_000
@@ -52,10 +57,10 @@ class ApiConnection:
         self._clock = clock
         self._environ = environ
         self._lock = asyncio.Lock()
-        self._known: tuple[Access, Route] | None = None
+        self._known: tuple[Access, ConnectionSettings] | None = None
         self._digest = b""
         self._credential: PluginCredential | None = None
-        self._route: Route | None = None
+        self._route: ConnectionSettings | None = None
         self._fresh_until = 0.0
 
     @classmethod
@@ -82,7 +87,7 @@ class ApiConnection:
         async with self._lock:
             await self._read_if_changed()
 
-    async def route(self) -> Route:
+    async def route(self) -> ConnectionSettings:
         async with self._lock:
             now = self._clock.monotonic()
             if self._route is not None and now < self._fresh_until:
@@ -96,7 +101,7 @@ class ApiConnection:
             self._fresh_until = now + REFRESH_SECONDS
             return self._route
 
-    async def renew(self, refused: Route) -> Route:
+    async def renew(self, refused: ConnectionSettings) -> ConnectionSettings:
         async with self._lock:
             if self._route is None or self._route is refused:
                 self._route = self._credential = None
@@ -108,7 +113,7 @@ class ApiConnection:
         moment = credential.expires_ns
         return moment is not None and moment - _EXPIRY_NS <= self._clock.wall_ns()
 
-    async def _current(self) -> Route:
+    async def _current(self) -> ConnectionSettings:
         access, base = await self._read_if_changed()
         if access.plugin is not None:
             return await self._with_plugin(base, access, access.plugin)
@@ -116,7 +121,7 @@ class ApiConnection:
             return _with_token(base, read_token(access.token_file))
         return base
 
-    async def _read_if_changed(self) -> tuple[Access, Route]:
+    async def _read_if_changed(self) -> tuple[Access, ConnectionSettings]:
         """Return the static connection settings, rebuilding them if a source file changed."""
         known = self._known
         if known is None or known[0].volatile or _digest(known[0]) != self._digest:
@@ -127,13 +132,13 @@ class ApiConnection:
             self._credential = None
         return known
 
-    def _build(self, access: Access) -> Route:
+    def _build(self, access: Access) -> ConnectionSettings:
         proxy = proxy_for(access.server, access.proxy_url, self._environ)
         if proxy is not None and not proxy.startswith(("http://", "https://")):
             cure = "use an http:// or https:// proxy, or exempt the server with NO_PROXY"
             raise KubeconfigError("the proxy's scheme is not supported", cure=cure)
         headers = {} if access.authorization is None else {"Authorization": access.authorization}
-        route = Route(
+        route = ConnectionSettings(
             access.server,
             headers=headers,
             tls=_context(access) if access.server.startswith("https") else None,
@@ -149,7 +154,9 @@ class ApiConnection:
         )
         return route
 
-    async def _with_plugin(self, base: Route, access: Access, plugin: ExecPlugin) -> Route:
+    async def _with_plugin(
+        self, base: ConnectionSettings, access: Access, plugin: ExecPlugin
+    ) -> ConnectionSettings:
         credential = self._credential
         if credential is None or self._expires(credential):
             credential = await run_plugin(plugin, access, self._clock, self._environ)
@@ -160,7 +167,7 @@ class ApiConnection:
         return route
 
 
-def _with_token(route: Route, token: str) -> Route:
+def _with_token(route: ConnectionSettings, token: str) -> ConnectionSettings:
     return replace(route, headers={"Authorization": f"Bearer {token}"})
 
 

@@ -21,8 +21,8 @@ from typing import Any
 
 from clusters.clock import Clock, Deadline
 from clusters.errors import ClusterUnavailableError
+from clusters.kubernetes.connection_settings import content, hide_tokens
 from clusters.kubernetes.kubeconfig import Access, ExecPlugin
-from clusters.kubernetes.route import content, hide_tokens
 
 _PLUGIN_SECONDS = 60.0
 _STDERR_BYTES = 200

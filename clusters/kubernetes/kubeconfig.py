@@ -20,7 +20,7 @@ import aiohttp
 import yaml
 
 from clusters.errors import ClusterError
-from clusters.kubernetes.route import Material, hide_tokens
+from clusters.kubernetes.connection_settings import Material, hide_tokens
 
 _CURE = "check the kubeconfig with `kubectl --kubeconfig FILE config view`"
 _AS_CURE = (

@@ -4,8 +4,8 @@ It does no I/O: the caller runs each step and reports the result. All times are 
 agent's monotonic clock; clocks of different agents are never compared.
 
 Leadership ends on evidence and not on a timer. A leader steps down only when the lease names
-another holder. A standby asks the leader directly, and :mod:`clusters.lease.evidence` decides when
-it may take over.
+another holder. A standby asks the leader directly, and :mod:`clusters.lease.takeover_rules` decides
+when it may take over.
 
 Replication is safe without timing: each acquisition uses a higher fencing number, which becomes the
 epoch, and peers reject a lower epoch once they have seen a higher one. Epochs do not fence writes
@@ -17,7 +17,6 @@ from __future__ import annotations
 
 import math
 
-from clusters.lease.evidence import Evidence
 from clusters.lease.steps import (
     RENEW_SECONDS,
     TICK_SECONDS,
@@ -29,6 +28,7 @@ from clusters.lease.steps import (
     WriteLease,
 )
 from clusters.lease.store import NO_CONTACT, Contact, LeaseClaim, LeaseRecord
+from clusters.lease.takeover_rules import HolderEvidence
 
 CONFIRMED_SECONDS = 2.5
 """How long a confirmation permits writes to the cluster."""
@@ -75,7 +75,7 @@ class Elector:
         """The lease as last read or written, or None if it does not exist."""
         self._last: LeaseRecord | None = None
         """The last record seen, retained after the lease is deleted."""
-        self._evidence = Evidence("", self._timing, -math.inf)
+        self._evidence = HolderEvidence("", self._timing, -math.inf)
         self._highest = 0
         """The highest fencing number seen in the lease."""
         self._epoch = 0
@@ -311,7 +311,7 @@ class Elector:
             self._write_at = now
             return
         if record.holder != self._evidence.holder:
-            self._evidence = Evidence(record.holder, self._timing, now)
+            self._evidence = HolderEvidence(record.holder, self._timing, now)
         if record.holder not in {"", self.me}:
             self.predecessor = record.contact
         self._last, self._highest = record, max(self._highest, record.transitions)

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import lru_cache
 
-from clusters.model import ChangeOp, Manifest, SliceChange, Standing
+from clusters.model import ChangeOp, ExportValidity, Manifest, SliceChange
 from clusters.multicluster.conflicts import messages, reasons
 from clusters.multicluster.merge import Merged
 
@@ -32,9 +32,9 @@ class Condition:
 
 
 _INVALID_MESSAGES = {
-    Standing.VALID: "",
-    Standing.NO_SERVICE: "this namespace has no Service with this name; create the Service",
-    Standing.INVALID_TYPE: "a Service of type ExternalName cannot be exported",
+    ExportValidity.VALID: "",
+    ExportValidity.NO_SERVICE: "this namespace has no Service with this name; create the Service",
+    ExportValidity.INVALID_TYPE: "a Service of type ExternalName cannot be exported",
 }
 
 
@@ -49,10 +49,10 @@ def _formatted(seconds: int) -> str:
 
 
 def export_conditions(
-    standing: Standing, merged: Merged | None, cluster: str
+    standing: ExportValidity, merged: Merged | None, cluster: str
 ) -> tuple[Condition, ...]:
     """Return the desired conditions of the ServiceExport in ``cluster``."""
-    valid = standing is Standing.VALID
+    valid = standing is ExportValidity.VALID
     exported = valid and merged is not None and cluster in merged.offers
     conflicts = merged.conflicts if exported and merged is not None else ()
     ready = Condition("Ready", status=True, reason="Exported")
@@ -109,7 +109,7 @@ def merge_conditions(
 
 
 def export_change(
-    manifest: Manifest, standing: Standing, merged: Merged | None, *, cluster: str, now: str
+    manifest: Manifest, standing: ExportValidity, merged: Merged | None, *, cluster: str, now: str
 ) -> SliceChange | None:
     """Return the status update for a ServiceExport, or None if its conditions are up to date."""
     existing = manifest.get("status")

@@ -27,10 +27,10 @@ from clusters.multicluster.service_import import (
     needs_derived,
     status_change,
 )
-from clusters.names import Belonging, owner_of, source_cluster_of
-from clusters.slices.memory import Memory
+from clusters.names import SliceOwner, owner_of, source_cluster_of
 from clusters.slices.plan import ENDPOINTS, MOST_ENDPOINTS, Plan
 from clusters.slices.plan import full_plan as slices_plan
+from clusters.slices.plan_cache import PlanCache
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,14 +56,14 @@ class Circumstances:
     """Whether a cluster could be a member of the clusterset."""
     refusal: str = ""
     """The error from the last write of this service, or "" if it succeeded."""
-    memory: Memory | None = None
+    memory: PlanCache | None = None
     """The cache from the previous plan of this service."""
     owner_first: bool = True
     """If True, dependents wait for the ServiceImport; otherwise they are planned with no owner."""
     routed: bool = False
     """True if the router supplied the endpoints, so the list is complete and its ports final."""
     last_valid: str = ""
-    """See :attr:`~clusters.names.Belonging.last_valid`."""
+    """See :attr:`~clusters.names.SliceOwner.last_valid`."""
 
 
 def observed_of(key: ServiceKey, manifests: Iterable[Manifest]) -> Observed:
@@ -217,7 +217,7 @@ def _slices(
         # A headless import fills each slice up to the API server's maximum.
         limit=MOST_ENDPOINTS if merged.headless else ENDPOINTS,
         deletable=lambda cluster: given.routed or given.deletable(cluster),
-        belonging=Belonging(
+        belonging=SliceOwner(
             owner=None if existing is None else owner_of(existing),
             proxied=names.derived_name(key) if needs_derived(merged) else None,
             last_valid=given.last_valid,
@@ -257,7 +257,7 @@ def _removal(
         observed.slices,
         limit=ENDPOINTS if proxied else MOST_ENDPOINTS,
         deletable=lambda cluster: given.routed or given.deletable(cluster),
-        belonging=Belonging(
+        belonging=SliceOwner(
             owner=None if existing is None else owner_of(existing),
             proxied=names.derived_name(key) if proxied else None,
             last_valid=given.last_valid,

@@ -6,7 +6,7 @@ from enum import Enum, auto
 from typing import Any
 
 from clusters.immutable import immutable
-from clusters.model import Manifest, ServiceKey, Skipped, Standing
+from clusters.model import ExportValidity, Manifest, ServiceKey, Skipped
 from clusters.names import Reference
 from clusters.reading.exports import ServiceFacts
 from clusters.reading.objects import Reading
@@ -89,11 +89,11 @@ def backend_of(record: Record) -> ServiceKey | None:
     return ServiceKey(record.key.namespace, joined.backend)
 
 
-def standing_of(service: ServiceFacts | None) -> Standing:
+def standing_of(service: ServiceFacts | None) -> ExportValidity:
     """Return whether a Service can be exported."""
     if service is None:
-        return Standing.NO_SERVICE
-    return Standing.INVALID_TYPE if service.external else Standing.VALID
+        return ExportValidity.NO_SERVICE
+    return ExportValidity.INVALID_TYPE if service.external else ExportValidity.VALID
 
 
 def namespace_state(manifest: Manifest) -> tuple[bool, str | None]:

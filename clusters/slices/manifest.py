@@ -37,8 +37,8 @@ from clusters.names import (
     LABEL_SERVICE,
     LABEL_SOURCE_CLUSTER,
     NOWHERE,
-    Belonging,
     GroupKey,
+    SliceOwner,
     compact_json,
     is_dns_label,
     is_dns_name,
@@ -241,7 +241,7 @@ class Desired:
     shard: int
     ports: PortSet
     units: Sequence[Unit]
-    belonging: Belonging = NOWHERE
+    belonging: SliceOwner = NOWHERE
 
     def labels(self) -> dict[str, str]:
         found = {LABEL_MANAGED_BY: MANAGED_BY, LABEL_SOURCE_CLUSTER: self.group.cluster}

@@ -12,7 +12,7 @@ hostname is simply omitted. Node, zone, targetRef and hints are never written (r
 endpoint is removed unless its source cluster is ``deletable`` (rule M9).
 
 This module does no I/O. An in-sync slice is skipped until it changes, one of its endpoints changes,
-or it receives a new one (:mod:`clusters.slices.memory`).
+or it receives a new one (:mod:`clusters.slices.plan_cache`).
 """
 
 from __future__ import annotations
@@ -29,16 +29,16 @@ from clusters.immutable import immutable
 from clusters.model import ChangeOp, Endpoint, Endpoints, Manifest, PortSet, ServiceKey, SliceChange
 from clusters.names import (
     NOWHERE,
-    Belonging,
     GroupKey,
+    SliceOwner,
     can_exist,
     is_dns_label,
     ports_digest,
 )
 from clusters.reading.objects import port_key
 from clusters.slices.manifest import Desired, Unit, refusal, units_of, updated
-from clusters.slices.memory import Memory, Settled
 from clusters.slices.observed import Observed
+from clusters.slices.plan_cache import PlanCache, Settled
 
 _OPS = tuple(ChangeOp)
 ENDPOINTS, MOST_ENDPOINTS = 100, 1000
@@ -96,7 +96,7 @@ class _Group:
     taken: frozenset[int]
     """Shards whose names belong to slices that are deferred or cannot be reused."""
     deletable: bool
-    belonging: Belonging
+    belonging: SliceOwner
 
 
 def plan(
@@ -118,8 +118,8 @@ def full_plan(
     *,
     deletable: Callable[[str], bool],
     limit: int = ENDPOINTS,
-    belonging: Belonging = NOWHERE,
-    memory: Memory | None = None,
+    belonging: SliceOwner = NOWHERE,
+    memory: PlanCache | None = None,
 ) -> Plan:
     """Plan the writes that make the managed slices of ``key`` contain exactly ``remote``.
 
@@ -131,7 +131,7 @@ def full_plan(
     Creates come first, then updates, then deletes, each sorted by name. The input manifests are not
     modified, but the planned manifests may share parts with them.
     """
-    memory = Memory() if memory is None else memory
+    memory = PlanCache() if memory is None else memory
     remote = {cluster: _limit_port_sets(endpoints) for cluster, endpoints in remote.items()}
     found = memory.recall(remote, observed, (limit, belonging))
     if not found.others and not any(found.rest.values()):
@@ -262,7 +262,7 @@ def _place(
     return placed, extra
 
 
-def _group_changes(group: _Group, limit: int, memory: Memory) -> list[SliceChange]:
+def _group_changes(group: _Group, limit: int, memory: PlanCache) -> list[SliceChange]:
     """Return the writes for one group, and record its in-sync slices in ``memory``."""
     if not group.units and not group.settled and not group.deletable:
         return []
@@ -270,7 +270,7 @@ def _group_changes(group: _Group, limit: int, memory: Memory) -> list[SliceChang
     return [change for slot in slots if (change := _slot_change(group, slot, memory))]
 
 
-def _slot_change(group: _Group, slot: _Slot, memory: Memory) -> SliceChange | None:
+def _slot_change(group: _Group, slot: _Slot, memory: PlanCache) -> SliceChange | None:
     if not slot.units:
         return SliceChange(ChangeOp.DELETE, slot.observed.manifest) if slot.observed else None
     desired = Desired(

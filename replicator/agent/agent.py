@@ -16,14 +16,14 @@ import structlog
 from clusters.clock import Clock, give_way, process_seconds
 from clusters.model import ServiceKey
 from crdt import Change
-from replicator.agent.api.remote_query import RemoteQueries
-from replicator.agent.fence import fenced_write
 from replicator.agent.journal import Journal
-from replicator.agent.leadership import Leadership
+from replicator.agent.leader_election import Leadership
+from replicator.agent.leader_fence import fenced_write
 from replicator.agent.links import Links
 from replicator.agent.local_cluster import LocalCluster
 from replicator.agent.publisher import Publisher
 from replicator.agent.recorder import Recorder
+from replicator.agent.views.remote_query import RemoteQueries
 from replicator.api.watch import Feed
 from replicator.metrics import Metrics
 from replicator.origins.decisions import Decision
@@ -34,7 +34,7 @@ from replicator.replication.receiving import PendingChanges
 from replicator.replication.replica import Replica
 from replicator.replication.startup import Start
 from replicator.transport.credentials import Credentials
-from replicator.transport.limits import LogRateLimiter
+from replicator.transport.log_limiter import LogRateLimiter
 
 _CLUSTER_FIELDS = ("peer", "origin", "source")
 """Notice fields that identify the cluster that caused it."""

@@ -10,22 +10,22 @@ from dataclasses import dataclass
 
 from clusters.clock import Clock, race
 from replicator.agent.agent import Agent
-from replicator.agent.api.cluster_views import ClusterViews
-from replicator.agent.api.explanation import Explanations
-from replicator.agent.api.gauges import Gauges
-from replicator.agent.api.health import Health
-from replicator.agent.api.operations import Operations
-from replicator.agent.api.peer_views import PeerViews
-from replicator.agent.api.views import Views
 from replicator.agent.clusters import open_checkpoint, open_clusters, open_node_ports
 from replicator.agent.failover import Failover, ProbeSettings
-from replicator.agent.fence import FencedStore
 from replicator.agent.ignored_inputs import IgnoredInputs
 from replicator.agent.journal import Journal
-from replicator.agent.leadership import Leadership
+from replicator.agent.leader_election import Leadership
+from replicator.agent.leader_fence import FencedStore
 from replicator.agent.local_cluster import LocalCluster
 from replicator.agent.restore import restore
-from replicator.api.questions import Questions
+from replicator.agent.views.clusters import ClusterViews
+from replicator.agent.views.decisions import Operations
+from replicator.agent.views.explain import Explanations
+from replicator.agent.views.gauges import Gauges
+from replicator.agent.views.health import Health
+from replicator.agent.views.peers import PeerViews
+from replicator.agent.views.views import Views
+from replicator.api.queries import Queries
 from replicator.api.watch import Feed
 from replicator.config import Config
 from replicator.controllers.remote_view import RemoteView
@@ -113,7 +113,7 @@ async def build(
         store=store,
     )
     views = _views(config, agent, local, others, metrics, tls, clock, failover=failover)
-    agent.remote_queries.answering = Questions(views).abroad
+    agent.remote_queries.answering = Queries(views).answer_remote
     return Parts(config, clock, tls, journal, others, local, agent, views, failover)
 
 

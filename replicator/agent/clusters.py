@@ -17,7 +17,7 @@ from clusters.folder.cluster import DirectoryCluster
 from clusters.kubernetes import KubernetesSettings
 from clusters.lease.store import LeaseStore
 from clusters.simulated import SimulatedCluster
-from replicator.agent.roles import LabelPod
+from replicator.agent.leader_labels import LabelPod
 from replicator.checkpoint.keeper import Store
 from replicator.config import Config
 

@@ -1,4 +1,4 @@
-"""Migrates the SQLite files of release 152549c.
+"""Migrates the SQLite files of release 0.1.
 
 That release also recorded schema version 1, so its files are recognized by the ``shard`` column.
 Both files are backed up first, and the table is converted in one transaction. Heads keep their
@@ -23,7 +23,7 @@ _log = structlog.get_logger()
 
 
 async def migrate(own: Database, remote: Database) -> None:
-    """Convert the files if 152549c wrote them; raises ``JournalError`` if a row is damaged."""
+    """Convert the files if release 0.1 wrote them; raises ``JournalError`` if a row is damaged."""
     if await remote.read(lambda connection: connection.execute(_IS_LEGACY).fetchone()):
         await own.back_up(_BACKUP_SUFFIX)
         await remote.back_up(_BACKUP_SUFFIX)

@@ -18,7 +18,7 @@ from replicator.agent.local_cluster import LocalCluster
 from replicator.config import Config
 from replicator.config.references import unmatched_settings
 from replicator.origins.elements import may_be_visible, place_of
-from replicator.protocol.refused import OPERATOR_PREFIX
+from replicator.protocol.revocation import OPERATOR_PREFIX
 from replicator.replication.replica import Replica
 from replicator.transport.tls import LiveTls
 

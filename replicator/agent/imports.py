@@ -13,7 +13,7 @@ from clusters.concurrency import Concurrency
 from clusters.model import Endpoints, Priority, ServiceKey, SliceChange
 from clusters.settings import NamespaceFilter
 from clusters.work_queue import WorkQueue
-from replicator.companions.companion_controller import Companions, companion_in
+from replicator.companions.controller import Companions, companion_in
 from replicator.config import Config
 from replicator.controllers.importer import Importer
 from replicator.controllers.inventory import Inventory, InventorySettings

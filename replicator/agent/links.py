@@ -17,7 +17,6 @@ import structlog
 from clusters.clock import Clock, give_way, race
 from replicator.agent.recorder import Recorder
 from replicator.agent.redial import REDIAL_SECONDS, Redial
-from replicator.agent.shares import Shares
 from replicator.config import Peer
 from replicator.errors import RefusedError, ReplicatorError, TransportError
 from replicator.protocol.identity import PeerIdentity
@@ -26,8 +25,10 @@ from replicator.replication.replica import Replica
 from replicator.replication.topology import Overlay
 from replicator.transport.admission import OVERLOADED, STANDING_BY, refused
 from replicator.transport.base import NORMAL, Dialer, Link, LinkClosed, PeerRefusedError, Refusal
-from replicator.transport.limits import Load, LogRateLimiter
 from replicator.transport.listener import supervise
+from replicator.transport.log_limiter import LogRateLimiter
+from replicator.transport.overload.cpu_shares import CpuShares
+from replicator.transport.overload.load import Load
 
 _TURN_BYTES = 12 * 1024
 """A link gives way to other work after reading this much, which is about one snapshot chunk.
@@ -106,7 +107,7 @@ class Links:
         self.draining = False
         self.overlay = Overlay(replica.me.cluster, others)
         self.load = Load()
-        self.shares = Shares()
+        self.shares = CpuShares()
         self._log_limiter = LogRateLimiter()
         self._overlay_changed = asyncio.Event()
         self._review_at = self._certificates_at = 0.0

@@ -140,7 +140,7 @@ async def _restore(
 
 
 async def _upgrade(journal: Journal, own: OwnOrigin, remotes: list[RemoteState]) -> None:
-    """Save the unsigned decisions of release 152549c before the next head removes them."""
+    """Save the unsigned decisions of release 0.1 before the next head removes them."""
     if await journal.recall(compat.UNSIGNED) is None:
         entries = chain(own.elements.entries(), *(remote.entries for remote in remotes))
         await journal.remember(compat.UNSIGNED, compat.dump(compat.extract(entries)))

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from replicator.agent.api.views import Views
-from replicator.agent.leadership import Leadership
+from replicator.agent.leader_election import Leadership
+from replicator.agent.views.views import Views
 from replicator.api.discovery import DiscoveryServer
 from replicator.api.listeners import HealthServer, Site
 from replicator.api.server import OperatorServer

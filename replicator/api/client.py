@@ -1,8 +1,9 @@
 """A blocking HTTP client for the operator API, over TCP or a Unix socket.
 
 Failures raise types from :mod:`replicator.errors`: ``UnreachableError`` for a missing or invalid
-response, ``RefusedError`` for denied access, ``InputError`` for an invalid request and ``NotGood``
-for a conflict. Proxy variables are ignored, because the address is local or a forwarded port.
+response, ``RefusedError`` for denied access, ``InputError`` for an invalid request and
+``CheckFailedError`` for a conflict. Proxy variables are ignored, because the address is local or a
+forwarded port.
 """
 
 from __future__ import annotations
@@ -19,9 +20,9 @@ from urllib.parse import urlencode
 from replicator.api.address import DEFAULT_AGENT, Address, UnixAddress
 from replicator.api.views import Json, Selection
 from replicator.errors import (
+    CheckFailedError,
     InputError,
     LaggedError,
-    NotGood,
     RefusedError,
     ReplicatorError,
     UnreachableError,
@@ -104,7 +105,7 @@ def _error_from(address: Address, status: int, body: bytes) -> ReplicatorError:
     if status in _BAD_INPUT:
         return InputError(text, cure=cure, code=code)
     if status == _NOT_GOOD:
-        return NotGood(message, cure=cure, code=code)
+        return CheckFailedError(message, cure=cure, code=code)
     return UnreachableError(text, cure=cure, code=code)
 
 
@@ -165,7 +166,7 @@ class AgentClient:
                 raise
             message = f"the agent on {self._address} is too old to probe on request"
             cure = "upgrade it to 1.2 or later"
-            raise NotGood(message, cure=cure, code="agent_outdated") from error
+            raise CheckFailedError(message, cure=cure, code="agent_outdated") from error
         if not all(isinstance(report.get(key), list) for key in ("results", "skipped")):
             raise self._invalid_response("no probe results")
         return report
@@ -218,7 +219,7 @@ class AgentClient:
         except InputError as error:
             if (path, error.code) != ("decisions", "not_found"):
                 raise
-            return []  # release 152549c has no signed decisions
+            return []  # release 0.1 has no signed decisions
 
     def _items_of(self, document: Json) -> list[Json]:
         items = document.get("items")
@@ -230,7 +231,7 @@ class AgentClient:
         """Parse a streamed list with one item per line (:mod:`replicator.api.rows`)."""
         with self._request(f"{self._at}/{path}") as response:
             first = response.readline(LONGEST_ANSWER).rstrip()
-            if first.startswith(b'{"items":[') and first.endswith(b"]}"):  # 152549c: one line
+            if first.startswith(b'{"items":[') and first.endswith(b"]}"):  # release 0.1: one line
                 yield from self._items_of(self._object(first))
                 return
             if first != b'{"items":[':

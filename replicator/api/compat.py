@@ -1,4 +1,4 @@
-"""The deprecated parts of the operator API that release 152549c had."""
+"""The deprecated parts of the operator API that release 0.1 had."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from typing_extensions import TypedDict
 
-from replicator.api.documents import FormerDecision
+from replicator.api.schema.decisions import FormerDecision
 from replicator.errors import RefusedError
 
 UNSIGNED_WRITES = {

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from clusters.model import Endpoint
-from replicator.api.items import parse_endpoint
+from replicator.formats.items import parse_endpoint
 from replicator.routing.model import Route, State
 
 EDS = "type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment"

@@ -13,7 +13,7 @@ from typing import Any
 
 from replicator.units import moment, spoken
 
-NOT_GOOD = 1
+CHECK_FAILED = 1
 REFUSED = 4
 Json = dict[str, Any]
 
@@ -80,7 +80,7 @@ class Finding:
     code: str
     message: str
     cure: str = ""
-    exit_status: int = NOT_GOOD
+    exit_status: int = CHECK_FAILED
     about: str | None = None
     """The remote cluster concerned."""
     key: str = ""
@@ -133,7 +133,7 @@ def _of_link(peer: Json) -> Iterator[Finding]:
         yield Finding(code or "refused", f"peer {name}: refused{detail}", cure, REFUSED)
     elif silent > SILENT_SECONDS:
         cure = "if this lasts, check the network to it, and that its agent is running"
-        status = NOT_GOOD if silent > LATE_SECONDS else 0
+        status = CHECK_FAILED if silent > LATE_SECONDS else 0
         yield Finding("silent", f"peer {name}: silent for {spoken(silent)}", cure, status)
 
 
@@ -201,7 +201,7 @@ def _all(status: Json) -> Iterator[Finding]:
     yield from _of_side(status.get("target") or {}, "target")
     for error in problems:
         code, message, cure = (str(error.get(key) or "") for key in ("code", "message", "cure"))
-        yield Finding(code or "problem", message, cure, 0 if code in _WARNINGS else NOT_GOOD)
+        yield Finding(code or "problem", message, cure, 0 if code in _WARNINGS else CHECK_FAILED)
 
 
 def _names(services: Json) -> str:
@@ -395,7 +395,7 @@ def with_findings(status: Mapping[str, Any]) -> Json:
 
 def findings_of(document: Json) -> list[Finding]:
     """Parse the findings of a status response, ignoring keys that newer agents add."""
-    if "findings" not in document and "agent" in document:  # release 152549c
+    if "findings" not in document and "agent" in document:  # release 0.1
         message = "this agent runs an old release that cannot connect to current agents"
         return [*assess(document), Finding("agent_outdated", message, "upgrade all agents")]
     return [

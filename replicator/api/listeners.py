@@ -23,18 +23,18 @@ from aiohttp.typedefs import Handler
 
 from clusters.lease.steps import Answer
 from replicator.api.address import Address, TcpAddress, UnixAddress
-from replicator.api.questions import error_document
+from replicator.api.queries import error_document
 from replicator.api.views import AgentViews
 from replicator.errors import ConfigError
 from replicator.metrics import CONTENT_TYPE
-from replicator.transport.connection_limiter import (
+from replicator.transport.log_limiter import LogRateLimiter
+from replicator.transport.overload.connection_limiter import (
     UNHEARD,
     Caller,
     ConnectionLimiter,
     affordable,
     listen,
 )
-from replicator.transport.limits import LogRateLimiter
 
 LEADER_PATH = "/leaderz"
 _PROBE_SECONDS = 1.0

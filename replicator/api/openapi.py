@@ -13,8 +13,8 @@ from aiohttp import web
 from pydantic import TypeAdapter
 
 from replicator import __version__
-from replicator.api.documents import Failure, Rows
-from replicator.api.questions import AT, Parameter, Question
+from replicator.api.queries import AT, Parameter, Query
+from replicator.api.schema.common import Failure, Rows
 from replicator.api.views import Json
 
 JSON = "application/json"
@@ -51,14 +51,14 @@ class Operation:
         return "GET" if self.body is None else "POST"
 
 
-def of_question(
-    path: str, question: Question, handler: Callable[[web.Request], Awaitable[web.StreamResponse]]
+def of_query(
+    path: str, query: Query, handler: Callable[[web.Request], Awaitable[web.StreamResponse]]
 ) -> Operation:
     """Build the GET operation for a query from its handler's docstring and return type."""
-    about, answer = str(question.ask.__doc__), get_type_hints(question.ask)["return"]
+    about, answer = str(query.ask.__doc__), get_type_hints(query.ask)["return"]
     if get_origin(answer) is Iterator:
         answer = Rows[get_args(answer)[0]]  # type: ignore[misc]  # made at run time
-    return Operation(path, handler, about, answer, question.parameters)
+    return Operation(path, handler, about, answer, query.parameters)
 
 
 def _parameters(one: Operation) -> Iterable[Json]:

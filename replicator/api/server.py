@@ -22,24 +22,26 @@ from aiohttp.typedefs import Middleware
 from clusters.model import ServiceKey
 from crdt.stamp import is_label
 from replicator.api import compat
-from replicator.api import documents as d
 from replicator.api.address import Address, TcpAddress, host_header_is_loopback, is_loopback
 from replicator.api.assets import add_page
 from replicator.api.listeners import Site
-from replicator.api.openapi import JSON, Operation, describe, of_question
-from replicator.api.probe import ProbeLimiter, ProbeReport, ProbeRequest
-from replicator.api.questions import (
+from replicator.api.openapi import JSON, Operation, describe, of_query
+from replicator.api.probe_limiter import ProbeLimiter
+from replicator.api.queries import (
     AT,
-    QUESTIONS,
+    QUERIES,
     SELECTION,
     BadRequestError,
-    Questions,
+    Queries,
     encoded,
     error_document,
     read,
     refused,
 )
 from replicator.api.rows import Rows
+from replicator.api.schema.decisions import Released, ReleaseOrder, SignedDecision, TakenDecision
+from replicator.api.schema.endpoints import ChangeEvent
+from replicator.api.schema.explain_probe import ProbeReport, ProbeRequest
 from replicator.api.views import AgentViews, Json, Selection
 from replicator.api.watch import PLACE, EventStream
 from replicator.errors import ConfigError, InputError, ReplicatorError
@@ -190,7 +192,7 @@ def probe_handler(views: AgentViews) -> Handler:
         given = {name: value for name, value in body.items() if value is not None}
         if not all(isinstance(value, str) for value in given.values()):
             raise BadRequestError("a value is not a string", cure=_PROBE_CURE, code="bad_body")
-        params = QUESTIONS["explain"].read(given.items())
+        params = QUERIES["explain"].read(given.items())
         address = str(ip_address(params["address"])) if "address" in params else None
         async with limiter.turn():
             return await views.probe(ServiceKey(params["namespace"], params["service"]), address)
@@ -238,7 +240,7 @@ class OperatorServer(Site):
                 cure="use 127.0.0.1, [::1] or unix:/path",
             )
         self._views = views
-        self._questions = Questions(views)
+        self._queries = Queries(views)
         self._described: bytes | None = None
         self._heartbeat = heartbeat_seconds
         self._write = write_seconds
@@ -250,18 +252,18 @@ class OperatorServer(Site):
         super().__init__(app, address, grace=_GRACE_SECONDS, keep_alive=True)
 
     def _operations(self) -> Iterator[Operation]:
-        for name, question in QUESTIONS.items():
-            yield of_question(f"/v1/{name}", question, self._document)
-            if question.abroad:
-                yield of_question(f"/v1/at/{{{AT.name}}}/{name}", question, self._forward)
+        for name, query in QUERIES.items():
+            yield of_query(f"/v1/{name}", query, self._document)
+            if query.remote_allowed:
+                yield of_query(f"/v1/at/{{{AT.name}}}/{name}", query, self._forward)
         decide, release = decision_handler(self._views.decide), release_handler(self._views.release)
         summary = "Stream committed endpoint changes as server-sent events."
-        follow = Operation("/v1/watch", self._watch, summary, d.ChangeEvent, SELECTION)
+        follow = Operation("/v1/watch", self._watch, summary, ChangeEvent, SELECTION)
         yield replace(follow, media="text/event-stream", headers=(PLACE,))
         summary = "Submit a signed operator decision."
-        yield Operation("/v1/decisions", decide, summary, d.TakenDecision, body=d.SignedDecision)
+        yield Operation("/v1/decisions", decide, summary, TakenDecision, body=SignedDecision)
         summary = "Apply deferred withdrawals."
-        yield Operation("/v1/release", release, summary, d.Released, body=d.ReleaseOrder)
+        yield Operation("/v1/release", release, summary, Released, body=ReleaseOrder)
         summary = "Connect once to up to 16 imported endpoints of a service in each remote cluster."
         probe = probe_handler(self._views)
         yield Operation("/v1/probe", probe, summary, ProbeReport, body=ProbeRequest)
@@ -290,7 +292,7 @@ class OperatorServer(Site):
 
     async def _document(self, request: web.Request) -> web.StreamResponse:
         name = request.path.rpartition("/")[2]
-        document = self._questions.answer(name, request.query.items())
+        document = self._queries.answer(name, request.query.items())
         if isinstance(document, Iterator):
             # A watch that resumes from this event ID misses no change after the list.
             headers = {**_HEADERS, PLACE: self._views.news().place}

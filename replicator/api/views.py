@@ -13,10 +13,21 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 if TYPE_CHECKING:  # keeps CLI startup fast
     from clusters.model import ServiceKey
-    from replicator.api import documents as d
     from replicator.api.event_buffer import EventBuffer
-    from replicator.api.impact import DrainProgress, Impact, WhatIf
-    from replicator.api.probe import ProbeReport
+    from replicator.api.schema.common import Page
+    from replicator.api.schema.decisions import (
+        DecisionRow,
+        FormerDecision,
+        TakenDecision,
+        Withdrawn,
+    )
+    from replicator.api.schema.endpoints import ServiceRow, StatedChanges
+    from replicator.api.schema.explain import Explanation
+    from replicator.api.schema.explain_probe import ProbeReport
+    from replicator.api.schema.impact import DrainProgress, Impact, WhatIf
+    from replicator.api.schema.status import ClusterRow, Difference, PeerRow, Status
+    from replicator.formats.items import EndpointItem
+    from replicator.formats.snapshot import SnapshotDocument
     from replicator.origins.decisions import Decision
 
 Json = dict[str, Any]
@@ -43,7 +54,7 @@ class Selection:
 class AgentViews(Protocol):
     """The queries and operations that a running agent supports."""
 
-    def status(self) -> d.Status:
+    def status(self) -> Status:
         """Return the ``/v1/status`` document.
 
         States are compared at equal versions, so churn does not look like divergence. A peer's
@@ -52,11 +63,11 @@ class AgentViews(Protocol):
         """
         ...
 
-    def peers(self) -> list[d.PeerRow]:
+    def peers(self) -> list[PeerRow]:
         """Return one row per configured or connected peer, sorted by cluster."""
         ...
 
-    def clusters(self, within: float | None = None) -> list[d.ClusterRow]:
+    def clusters(self, within: float | None = None) -> list[ClusterRow]:
         """Return one row per known or expected cluster, sorted by name.
 
         Latencies cover the last thousand changes, or those of the last ``within`` seconds.
@@ -65,25 +76,25 @@ class AgentViews(Protocol):
 
     def services(
         self, search: str = "", first: int = 0, most: int | None = None
-    ) -> d.Page[d.ServiceRow]:
+    ) -> Page[ServiceRow]:
         """Return the services whose names contain every word of ``search``.
 
         The page has up to ``most`` rows from offset ``first``, sorted by namespace and name.
         """
         ...
 
-    def endpoints(self, chosen: Selection) -> Iterator[d.EndpointItem]:
+    def endpoints(self, chosen: Selection) -> Iterator[EndpointItem]:
         """Yield the visible endpoints in canonical order.
 
         Each service is read when the iterator reaches it, so the list is never buffered.
         """
         ...
 
-    def routed(self, chosen: Selection) -> Iterator[d.EndpointItem]:
+    def routed(self, chosen: Selection) -> Iterator[EndpointItem]:
         """Like :meth:`endpoints`, with readiness after failover, drains and weights."""
         ...
 
-    def explain(self, key: ServiceKey, address: str | None) -> d.Explanation:
+    def explain(self, key: ServiceKey, address: str | None) -> Explanation:
         """Explain how a service's endpoints, or one address, reach local clients.
 
         Each endpoint lists where it is committed and written, or why it is not. Its ``told`` field
@@ -95,11 +106,11 @@ class AgentViews(Protocol):
         """Connect once to a sample of a service's imported endpoints, without affecting routes."""
         ...
 
-    def shadow(self) -> Iterator[d.Difference]:
+    def shadow(self) -> Iterator[Difference]:
         """Yield the differences between planned and existing slices, service by service."""
         ...
 
-    def changes(self, cluster: str, after: int) -> d.StatedChanges:
+    def changes(self, cluster: str, after: int) -> StatedChanges:
         """Return a cluster's locally committed changes after ``after``, in timestamp order."""
         ...
 
@@ -107,7 +118,7 @@ class AgentViews(Protocol):
         """Send ``NAME?QUERY`` to the agent of ``cluster`` and return its status and body.
 
         Raises :class:`~replicator.errors.UnreachableError` without a direct link, and
-        :class:`~replicator.errors.NeverHeardError` for an unknown cluster.
+        :class:`~replicator.errors.NotFoundError` for an unknown cluster.
         """
         ...
 
@@ -119,11 +130,11 @@ class AgentViews(Protocol):
         """Report how far this agent is with writing a drain."""
         ...
 
-    def snapshot(self) -> d.SnapshotDocument:
-        """Return the committed state as a snapshot (:mod:`replicator.api.snapshot`)."""
+    def snapshot(self) -> SnapshotDocument:
+        """Return the committed state as a snapshot (:mod:`replicator.formats.snapshot`)."""
         ...
 
-    def decisions(self) -> list[d.DecisionRow]:
+    def decisions(self) -> list[DecisionRow]:
         """Return the current operator decisions.
 
         ``holds`` is false once a decision has expired, and ``in_force`` is true if it changes the
@@ -131,11 +142,11 @@ class AgentViews(Protocol):
         """
         ...
 
-    def history(self) -> list[d.FormerDecision]:
+    def history(self) -> list[FormerDecision]:
         """Return current and recently replaced decisions, newest last."""
         ...
 
-    async def decide(self, decision: Decision) -> d.TakenDecision:
+    async def decide(self, decision: Decision) -> TakenDecision:
         """Apply a decision; return once it is on disk and peers have had time to confirm it.
 
         ``about`` describes the local effect. ``told`` lists the clusters that confirmed it,
@@ -144,12 +155,12 @@ class AgentViews(Protocol):
 
         Raises:
             RefusedError: The decision has no valid operator signature.
-            NotGood: The current state does not allow the decision.
+            CheckFailedError: The current state does not allow the decision.
             InputError: The cluster is unknown.
         """
         ...
 
-    def release(self, cluster: str | None, key: ServiceKey | None) -> list[d.Withdrawn]:
+    def release(self, cluster: str | None, key: ServiceKey | None) -> list[Withdrawn]:
         """Apply and return this agent's matching deferred withdrawals. None matches everything.
 
         A forgotten or unknown cluster raises the same errors as in :meth:`decide`.

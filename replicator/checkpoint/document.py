@@ -15,9 +15,9 @@ from pydantic import BaseModel, Field
 from clusters.model import ServiceKey
 from replicator.errors import InputError, ReplicatorError
 from replicator.origins.decisions import MOST_NUMBER, Decision, described, parse
-from replicator.probing.catalog import ServicePort
-from replicator.probing.monitor import PathState
-from replicator.probing.zones import ZoneState
+from replicator.probing.reachability import PathState
+from replicator.probing.target_catalog import ServicePort
+from replicator.probing.zone_reachability import ZoneState
 from replicator.routing.model import DataPath, Reachability
 
 VERSION = 1

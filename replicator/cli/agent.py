@@ -19,8 +19,8 @@ import typer
 
 from clusters.clock import Clock, SystemClock
 from clusters.folder.walk import IGNORED_CURE, walk_below
+from replicator.agent.heap import COLLECT_AFTER, keep_trimmed
 from replicator.agent.log import log_to_stderr
-from replicator.agent.memory import COLLECT_AFTER, keep_trimmed
 from replicator.cli.compat import lock_source
 from replicator.config import Config, follow_config, load_config, unknown_variables
 from replicator.config.loading import schema
@@ -36,7 +36,7 @@ from replicator.console.output import (
 )
 from replicator.errors import ConfigError, PkiError
 from replicator.protocol.identity import PeerIdentity
-from replicator.transport.certificate_check import Report, check, check_bundle, rfc3339
+from replicator.transport.certificate_check import CertificateReport, check, check_bundle, rfc3339
 
 _GIL_SWITCH_SECONDS = 0.001
 """A journal thread needs the GIL after every SQL statement, and demands it only after this long.
@@ -67,8 +67,8 @@ async def _run(path: Path, clock: Clock) -> None:
 
     from replicator.agent.build import build, unless  # noqa: PLC0415
     from replicator.agent.clusters import open_lease  # noqa: PLC0415
+    from replicator.agent.leader_takeover import Lifecycle  # noqa: PLC0415
     from replicator.agent.run import run  # noqa: PLC0415
-    from replicator.agent.standby import Life  # noqa: PLC0415
     from replicator.transport.base import Admit, Listener  # noqa: PLC0415
     from replicator.transport.dialer import TlsDialer  # noqa: PLC0415
     from replicator.transport.listener import TlsListener  # noqa: PLC0415
@@ -104,7 +104,7 @@ async def _run(path: Path, clock: Clock) -> None:
 
     dialer = TlsDialer(tls, now)
     if config.lease.enabled and config.source.kind == "kubernetes":
-        life = Life(config, clock, rng, tls, *await open_lease(config, clock, rng, os.environ))
+        life = Lifecycle(config, clock, rng, tls, *await open_lease(config, clock, rng, os.environ))
         await life.run(listen, dialer, stop, os.environ, follow)
         return
     with ExitStack() as held:
@@ -140,7 +140,7 @@ class CheckFormat(StrEnum):
     YAML = "yaml"
 
 
-def check_certificate(config: Config, now: datetime) -> Report:
+def check_certificate(config: Config, now: datetime) -> CertificateReport:
     """Check that the certificate is valid, identifies this cluster and chains to the bundle.
 
     Raises :class:`PkiError` or :class:`ConfigError` for problems that would prevent peer

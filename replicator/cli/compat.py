@@ -1,4 +1,4 @@
-"""Replaces the leader election that release 152549c had for directory sources with a file lock."""
+"""Replaces the leader election that release 0.1 had for directory sources with a file lock."""
 
 from __future__ import annotations
 

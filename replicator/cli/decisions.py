@@ -12,11 +12,11 @@ from typing import Annotated
 
 import typer
 
-from replicator.api.impact import WhatIf
+from replicator.api.schema.impact import WhatIf
 from replicator.api.views import Json
 from replicator.cli.drain_wait import wait_for
 from replicator.cli.impact import predict, report, require_evacuation, unmoved_notes
-from replicator.cli.signing import Options, Outcome, parse_seconds, submit
+from replicator.cli.signing import DecisionOutcome, Options, parse_seconds, submit
 from replicator.console.numbers import percentage
 from replicator.console.output import (
     DEFAULT_ADDRESS,
@@ -32,7 +32,7 @@ from replicator.console.output import (
     warn,
 )
 from replicator.console.tables import in_force, moment
-from replicator.errors import InputError, NotGood, ReplicatorError
+from replicator.errors import CheckFailedError, InputError, ReplicatorError
 from replicator.origins.decisions import (
     ADMITTED,
     DRAIN,
@@ -87,10 +87,12 @@ def _expiry(response: Json) -> str:
     return f" until {moment(response['ends'])}{cause}"
 
 
-def _show(outcome: Outcome, summary: str, options: Options, still: Sequence[Json] = ()) -> None:
+def _show(
+    outcome: DecisionOutcome, summary: str, options: Options, still: Sequence[Json] = ()
+) -> None:
     """Print the result, and the related decisions that ``still`` apply.
 
-    Raises :class:`NotGood` if other clusters are connected but none has confirmed the decision.
+    Raises :class:`CheckFailedError` if other clusters are connected but none has confirmed it.
     """
     response = outcome.response
     response["notes"] += [f"still in force: {line}" for line in in_force(still)]
@@ -109,7 +111,7 @@ def _show(outcome: Outcome, summary: str, options: Options, still: Sequence[Json
     if response["late"] and not response["told"]:
         message = f"no other cluster has confirmed this yet: {', '.join(response['untold'])}"
         cure = "the decision will replicate when peers respond; run `replicator peers`"
-        raise NotGood(message, cure=cure, code="not_told")
+        raise CheckFailedError(message, cure=cure, code="not_told")
 
 
 def _check_moves(result: Json, agent: str, what: WhatIf) -> bool:
@@ -224,7 +226,7 @@ def drain(  # noqa: PLR0913 - the options of a command
     _show(outcome, f"{cluster} is {partly}{'evacuated' if evacuate else 'drained'}", options)
     if wait and result["timed_out"]:
         message = f"the drain applies, but not every cluster has written it after {timeout}"
-        raise NotGood(message, cure="run `replicator doctor`", code="drain_timeout")
+        raise CheckFailedError(message, cure="run `replicator doctor`", code="drain_timeout")
 
 
 def undrain(

@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from replicator.api.views import Json
-from replicator.cli.probe import check_probes, show_probes
+from replicator.cli.explain_probe import check_probes, show_probes
 from replicator.console import tables
 from replicator.console.output import (
     DEFAULT_ADDRESS,

@@ -9,7 +9,7 @@ from typing import Annotated
 import typer
 
 from replicator.api.client import nonsense
-from replicator.api.impact import OUTAGE, WhatIf
+from replicator.api.schema.impact import OUTAGE, WhatIf
 from replicator.api.views import Json
 from replicator.console.output import (
     DEFAULT_ADDRESS,

@@ -29,7 +29,7 @@ from replicator.cli.advertising import SETTING, Advertise, inherited_mode, mode_
 from replicator.config import load_config
 from replicator.console.output import say
 from replicator.errors import ConfigError, InputError, PkiError
-from replicator.transport.authority import (
+from replicator.transport.certificate_authority import (
     Authority,
     create_ca,
     issue,
@@ -153,7 +153,7 @@ def lay_out(
         if name not in kept:
             _make_cluster(folder / name, clusterset, authority, members[name], others, now, values)
             result.created.append(name)
-        elif not (path := folder / name / "values.yaml").exists():  # release 152549c wrote none
+        elif not (path := folder / name / "values.yaml").exists():  # release 0.1 wrote none
             write_new({path: values})
     result.missing_peers = _missing_peers(folder, members, result.created)
     return result

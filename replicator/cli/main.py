@@ -21,70 +21,76 @@ from typer.main import get_group
 from replicator import __version__
 from replicator.cli.examples import examples_of
 from replicator.errors import (
+    CheckFailedError,
     ConfigError,
-    NotGood,
     RefusedError,
     ReplicatorError,
     TransportError,
     UnreachableError,
 )
 
-NOT_GOOD, BAD_INPUT, UNREACHABLE, REFUSED, INTERRUPTED, BROKEN_PIPE = 1, 2, 3, 4, 130, 141
+CHECK_FAILED, BAD_INPUT, UNREACHABLE, REFUSED, INTERRUPTED, BROKEN_PIPE = 1, 2, 3, 4, 130, 141
 _EXIT_STATUS_HELP = (
     "Exit status: 0 success, 1 a check failed, 2 invalid usage or input, 3 unreachable, "
     "4 rejected, 130 interrupted, 141 broken pipe."
 )
 GROUPS = {
     "Set up": {
-        "demo": ("trials", "Run a local multi-region demo with real agents."),
-        "init": ("init", "Generate a CA, certificates and configurations."),
-        "join": ("join", "Store the certificates from init as Kubernetes Secrets."),
-        "agent": ("agent", "Run a cluster's agent in the foreground."),
-        "config": ("agent", "Validate or show an agent's configuration."),
-        "pki": ("certificates", "Create a CA, and issue or check certificates."),
+        "demo": ("lab.demo.command", "Run a local multi-region demo with real agents."),
+        "init": ("cli.init", "Generate a CA, certificates and configurations."),
+        "join": ("cli.join", "Store the certificates from init as Kubernetes Secrets."),
+        "agent": ("cli.agent", "Run a cluster's agent in the foreground."),
+        "config": ("cli.agent", "Validate or show an agent's configuration."),
+        "pki": ("cli.pki", "Create a CA, and issue or check certificates."),
     },
     "Inspect": {
-        "status": ("status", "Show the health of an agent and its clusters."),
-        "peers": ("views", "List peer connections, their latency and errors."),
-        "clusters": ("views", "List clusters and when each was last seen."),
-        "services": ("views", "List services and the clusters that export them."),
-        "endpoints": ("views", "List the endpoints visible to this cluster."),
-        "watch": ("views", "Stream endpoint changes."),
-        "history": ("views", "List operator decisions, such as drains."),
-        "policies": ("views", "List traffic policies (deprecated: use history)."),
+        "status": ("cli.status", "Show the health of an agent and its clusters."),
+        "peers": ("cli.listings", "List peer connections, their latency and errors."),
+        "clusters": ("cli.listings", "List clusters and when each was last seen."),
+        "services": ("cli.listings", "List services and the clusters that export them."),
+        "endpoints": ("cli.listings", "List the endpoints visible to this cluster."),
+        "watch": ("cli.listings", "Stream endpoint changes."),
+        "history": ("cli.listings", "List operator decisions, such as drains."),
+        "policies": ("cli.listings", "List traffic policies (deprecated: use history)."),
     },
     "Troubleshoot": {
-        "doctor": ("everywhere", "Check all clusters for problems and suggest fixes."),
-        "explain": ("explain", "Show where a service's traffic goes and why."),
-        "lag": ("everywhere", "Show replication latency between clusters."),
-        "diff": ("difference", "Compare the state of two clusters or snapshot files."),
+        "doctor": ("cli.doctor", "Check all clusters for problems and suggest fixes."),
+        "explain": ("cli.explain", "Show where a service's traffic goes and why."),
+        "lag": ("cli.lag", "Show replication latency between clusters."),
+        "diff": ("cli.diff", "Compare the state of two clusters or snapshot files."),
     },
     "Control traffic": {
-        "impact": ("impact", "Show what clients would see if a cluster went down."),
-        "drain": ("decisions", "Move traffic away from a cluster."),
-        "undrain": ("decisions", "End a drain or an evacuation."),
-        "weight": ("decisions", "Use only a percentage of a cluster's endpoints."),
-        "stale": ("decisions", "Set the policy for clusters that stop sending updates."),
-        "release": ("release", "Apply mass withdrawals that an agent has deferred."),
+        "impact": ("cli.impact", "Show what clients would see if a cluster went down."),
+        "drain": ("cli.decisions", "Move traffic away from a cluster."),
+        "undrain": ("cli.decisions", "End a drain or an evacuation."),
+        "weight": ("cli.decisions", "Use only a percentage of a cluster's endpoints."),
+        "stale": ("cli.decisions", "Set the policy for clusters that stop sending updates."),
+        "release": ("cli.release", "Apply mass withdrawals that an agent has deferred."),
     },
     "Manage clusters": {
-        "forget": ("decisions", "Remove a cluster from the clusterset."),
-        "admit": ("decisions", "Allow a forgotten cluster to rejoin."),
-        "shadow": ("views", "Compare shadow-mode output with existing EndpointSlices."),
-        "prepare-rollback": ("rollback", "Convert EndpointSlices for a rollback to version 1.0."),
+        "forget": ("cli.decisions", "Remove a cluster from the clusterset."),
+        "admit": ("cli.decisions", "Allow a forgotten cluster to rejoin."),
+        "shadow": ("cli.listings", "Compare shadow-mode output with existing EndpointSlices."),
+        "prepare-rollback": (
+            "cli.prepare_rollback",
+            "Convert EndpointSlices for a rollback to version 1.0.",
+        ),
     },
     "Work with files": {
-        "export": ("export", "Print the endpoints for Prometheus or Envoy."),
-        "snapshot": ("snapshot", "Export, inspect, verify or merge state snapshots."),
-        "encode": ("offline", "Convert Kubernetes objects to replicated set elements."),
-        "plan": ("offline", "Preview the objects that an agent would write."),
+        "export": ("cli.export", "Print the endpoints for Prometheus or Envoy."),
+        "snapshot": ("cli.snapshot", "Export, inspect, verify or merge state snapshots."),
+        "encode": ("cli.offline", "Convert Kubernetes objects to replicated set elements."),
+        "plan": ("cli.offline", "Preview the objects that an agent would write."),
     },
     "Test resilience": {
-        "simulate": ("trials", "Simulate faults in virtual time and check invariants."),
-        "chaos": ("chaos_command", "Inject faults into real agents and check recovery."),
+        "simulate": (
+            "lab.simulation.command",
+            "Simulate faults in virtual time and check invariants.",
+        ),
+        "chaos": ("lab.chaos.command", "Inject faults into real agents and check recovery."),
     },
 }
-"""The sections of ``--help``, with each command's module in this package and its summary."""
+"""The sections of ``--help``, with each command's module in ``replicator`` and its summary."""
 COMMANDS = {name: entry for group in GROUPS.values() for name, entry in group.items()}
 _AGENT_COMMANDS = frozenset(COMMANDS) - {
     *("demo", "agent", "init", "join", "pki", "encode", "plan", "simulate", "chaos"),
@@ -94,7 +100,7 @@ _AGENT_COMMANDS = frozenset(COMMANDS) - {
 _NAME = "replicator"
 _PLUGIN = "kubectl-replicator"
 _STATUSES: tuple[tuple[type[Exception], int], ...] = (
-    (NotGood, NOT_GOOD),
+    (CheckFailedError, CHECK_FAILED),
     (UnreachableError, UNREACHABLE),
     (TransportError, UNREACHABLE),
     (RefusedError, REFUSED),
@@ -128,7 +134,7 @@ def _global_options(
         from replicator.console import cluster_access  # noqa: PLC0415  Slow to import.
 
         if ctx.invoked_subcommand in _AGENT_COMMANDS:
-            decides = COMMANDS[ctx.invoked_subcommand][0] == "decisions"
+            decides = COMMANDS[ctx.invoked_subcommand][0] == "cli.decisions"
             where = namespace or cluster_access.NAMESPACE
             cluster_access.use_agent_of(context, where, decides=decides)
             ctx.meta["kube_context"] = context
@@ -145,7 +151,7 @@ class _Commands(TyperGroup):
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:  # noqa: ANN401  Typer's internal type.
         """Load the requested command, for both execution and shell completion."""
         if args[0] in COMMANDS:
-            module = import_module(f"replicator.cli.{COMMANDS[args[0]][0]}")
+            module = import_module(f"replicator.{COMMANDS[args[0]][0]}")
             app = typer.Typer(rich_markup_mode=None)
             module.register(app)
             for name, command in get_group(app).commands.items():
@@ -219,7 +225,7 @@ def _invoke(app: typer.Typer, arguments: list[str], name: str) -> int:
         if isinstance(stop.__context__, BrokenPipeError):
             raise stop.__context__ from None
         _hint_at_misplaced_option(stop.__context__)
-        return stop.code if isinstance(stop.code, int) else 0 if stop.code is None else NOT_GOOD
+        return stop.code if isinstance(stop.code, int) else 0 if stop.code is None else CHECK_FAILED
     except Exception as error:
         status = _status_of(error)
         if status is not None:

@@ -51,7 +51,7 @@ class Options(NamedTuple):
     output: Format
 
 
-class Outcome(NamedTuple):
+class DecisionOutcome(NamedTuple):
     """The outcome of submitting a decision."""
 
     response: Json
@@ -154,7 +154,7 @@ def submit(
     options: Options,
     *,
     evacuate: bool = False,
-) -> Outcome:
+) -> DecisionOutcome:
     """Sign a decision and submit it to the agent."""
     subject = subject_of(kind, cluster, service)
     if len(options.reason) > MOST_REASON:
@@ -177,7 +177,9 @@ def submit(
         if evacuate:
             _evacuate(client, wanted, operator)
         response = client.decide(described(wanted.signed(operator.signer)))
-    return Outcome(response, [row for row in rows if row["cluster"] == cluster and row["in_force"]])
+    return DecisionOutcome(
+        response, [row for row in rows if row["cluster"] == cluster and row["in_force"]]
+    )
 
 
 def _evacuate(client: AgentClient, drain: Decision, operator: _Operator) -> None:

@@ -10,8 +10,7 @@ from typing import Annotated
 
 import typer
 
-from replicator.api.snapshot import Snapshot
-from replicator.cli.difference import diff
+from replicator.cli.diff import diff
 from replicator.cli.element_sets import Merge, parse_json, read_snapshot
 from replicator.console import tables as c
 from replicator.console.output import (
@@ -32,6 +31,7 @@ from replicator.console.output import (
     shown_name,
 )
 from replicator.errors import InputError, PkiError
+from replicator.formats.snapshot import Snapshot
 from replicator.offline.verify import Verdict, verify
 from replicator.protocol.signatures import TrustStore
 from replicator.transport.pem import parse_certificates

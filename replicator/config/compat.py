@@ -1,10 +1,10 @@
-"""Deprecated settings of release 152549c, which are still accepted with a warning."""
+"""Deprecated settings of release 0.1, which are still accepted with a warning."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
-from replicator.transport.limits import Bounds
+from replicator.transport.overload.link_limiter import Bounds
 
 _IGNORED = ("frame", "entry", "handshakes", "handshakes_per_address")
 ENDPOINTSLICES = (

@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterator
 from clusters.addresses import EVERY_OTHER
 from replicator.config.settings import Config
 from replicator.errors import did_you_mean
-from replicator.protocol.refused import kind_of
+from replicator.protocol.revocation import kind_of
 
 
 def _references(config: Config) -> Iterator[tuple[str, str, str]]:

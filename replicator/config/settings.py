@@ -37,7 +37,7 @@ from replicator.protocol.identity import is_trust_domain
 from replicator.routing.staleness import Rule
 from replicator.routing.withdrawals import Guard
 from replicator.transport.credentials import Tls
-from replicator.transport.limits import Bounds
+from replicator.transport.overload.link_limiter import Bounds
 from replicator.units import seconds
 
 

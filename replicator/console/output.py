@@ -37,6 +37,13 @@ _NAME = re.compile(r"[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?", re.ASCII)
 _CLEAR = "\x1b[H\x1b[2J\x1b[3J"
 
 
+class SummaryFormat(StrEnum):
+    """Output formats of commands that summarize a run."""
+
+    TABLE = "table"
+    JSON = "json"
+
+
 def _escape_one(match: re.Match[str]) -> str:
     code = ord(match[0])
     return f"\\x{code:02x}" if code <= 0xFF else f"\\u{code:04x}"  # noqa: PLR2004

@@ -8,7 +8,7 @@ from difflib import get_close_matches
 
 from replicator.api.client import AgentClient
 from replicator.api.views import Json
-from replicator.errors import InputError, NotGood, did_you_mean
+from replicator.errors import CheckFailedError, InputError, did_you_mean
 
 _LIST = "see replicator services"
 
@@ -27,7 +27,7 @@ def _similar(service: str, rows: Iterable[Json]) -> str:
 
 def no_endpoint(
     client: AgentClient, subject: str, service: str, explanation: Json | None = None
-) -> NotGood:
+) -> CheckFailedError:
     """Build the error for a subject without endpoints. Only an unknown service gets a suggestion.
 
     Pass the service's ``explanation`` if it has been printed already.
@@ -35,14 +35,14 @@ def no_endpoint(
     cure = "see the notes in the output"
     if explanation is None:
         cure, explanation = f"see replicator explain {service}", {}
-        with suppress(InputError):  # release 152549c has no such query
+        with suppress(InputError):  # release 0.1 has no such query
             namespace, _, name = service.partition("/")
             explanation = client.explain(namespace, name, None)
     if not explanation.get("service_exists"):
         rows = client.items("services")
         known = any(_name(row) == service for row in rows)
         cure = _LIST if known else _similar(service, rows) or _LIST
-    return NotGood(f"no endpoints found for {subject}", cure=cure)
+    return CheckFailedError(f"no endpoints found for {subject}", cure=cure)
 
 
 @contextmanager

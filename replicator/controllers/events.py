@@ -15,7 +15,7 @@ from clusters.immutable import immutable
 from clusters.model import ChangeOp, Manifest, Priority, Remark, ServiceKey, SliceChange
 from clusters.multicluster.conditions import instant
 from replicator.routing.describe import describe
-from replicator.routing.model import Outcome, Summary
+from replicator.routing.model import RouteOutcome, Summary
 
 BURST, INTERVAL_SECONDS = 4, 60.0
 """An object gets this many route Events at once, then one per interval."""
@@ -23,15 +23,15 @@ _LONGEST_MESSAGE = 1000
 """The API server accepts 1024 bytes."""
 _RECOVERED = "Recovered"
 _REASONS = {
-    Outcome.NORMAL: _RECOVERED,
-    Outcome.FAILOVER: "Failover",
-    Outcome.LAST_RESORT: "LastResort",
-    Outcome.NO_ENDPOINTS: "NoEndpoints",
+    RouteOutcome.NORMAL: _RECOVERED,
+    RouteOutcome.FAILOVER: "Failover",
+    RouteOutcome.LAST_RESORT: "LastResort",
+    RouteOutcome.NO_ENDPOINTS: "NoEndpoints",
 }
 
 
 @immutable
-class Report:
+class ServiceReport:
     """The current state of a Service or ServiceImport."""
 
     api_version: str
@@ -44,7 +44,7 @@ class Report:
 @dataclass(slots=True)
 class _Reported:
     warnings: set[tuple[str, str]] = field(default_factory=set)
-    route: tuple[Outcome, tuple[str, ...], Mapping[str, tuple[str, ...]]] | None = None
+    route: tuple[RouteOutcome, tuple[str, ...], Mapping[str, tuple[str, ...]]] | None = None
     """None until the service has had endpoints: a new, empty service is not an outage."""
     full_at: float = -inf
     """When the object's token bucket is full again."""
@@ -68,7 +68,9 @@ class Events:
             del self._deferred[key]
         return due
 
-    def plan(self, key: ServiceKey, reports: Sequence[Report], *, moved: bool) -> list[SliceChange]:
+    def plan(
+        self, key: ServiceKey, reports: Sequence[ServiceReport], *, moved: bool
+    ) -> list[SliceChange]:
         """Return the Events to create. ``moved`` says whether the plan redirects traffic."""
         before, events = self._reported.pop(key, {}), list[SliceChange]()
         for report in reports:
@@ -87,9 +89,9 @@ class Events:
         self, key: ServiceKey, reported: _Reported, summary: Summary, *, moved: bool
     ) -> Iterator[Remark]:
         outcome, now = summary.outcome, self._clock.monotonic()
-        state = outcome, () if outcome is Outcome.NORMAL else summary.active, summary.zones
+        state = outcome, () if outcome is RouteOutcome.NORMAL else summary.active, summary.zones
         if reported.route is None and (not moved or not summary.causes):
-            reported.route = None if outcome is Outcome.NO_ENDPOINTS else state
+            reported.route = None if outcome is RouteOutcome.NO_ENDPOINTS else state
             return
         failing_back = not summary.causes and summary.review_at < inf
         if state == reported.route or failing_back:
@@ -101,7 +103,7 @@ class Events:
         reported.route, reported.full_at = state, max(reported.full_at, now) + INTERVAL_SECONDS
         yield Remark(_REASONS[outcome], describe(summary))
 
-    def _event(self, key: ServiceKey, report: Report, remark: Remark) -> SliceChange:
+    def _event(self, key: ServiceKey, report: ServiceReport, remark: Remark) -> SliceChange:
         at = self._last_ns = max(self._clock.wall_ns(), self._last_ns + 1)
         timestamp = instant(at)
         about = {"apiVersion": report.api_version, "kind": report.kind, "uid": report.uid}

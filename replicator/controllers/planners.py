@@ -10,10 +10,10 @@ from clusters.model import ChangeOp, Endpoints, Manifest, ServiceKey, SliceChang
 from clusters.multicluster.conditions import export_change, instant
 from clusters.multicluster.plan import Circumstances, managed, observed_of
 from clusters.multicluster.plan import full_plan as import_plan
-from clusters.names import NOWHERE, Belonging, is_joined
+from clusters.names import NOWHERE, SliceOwner, is_joined
 from clusters.settings import NamespaceFilter
-from clusters.slices.memory import Memories
 from clusters.slices.plan import full_plan
+from clusters.slices.plan_cache import PlanCaches
 from replicator.controllers.route_inputs import moves_local_clients
 from replicator.controllers.service_view import ImportView, ServiceView
 from replicator.controllers.shared_addresses import without_masking_copies
@@ -62,7 +62,7 @@ class ObjectPlanner:
         self._namespaces = namespaces
         self._wall_ns = wall_ns
         self._member = member
-        self._slice_memories, self._import_memories = Memories(), Memories()
+        self._slice_memories, self._import_memories = PlanCaches(), PlanCaches()
 
     def writes(self, key: ServiceKey) -> bool:
         """See :class:`Planner`."""
@@ -80,7 +80,7 @@ class ObjectPlanner:
             (joined if is_joined(manifest) else rest).append(manifest)
         if Output.GLOBAL in case.routes and view.local.joined is not None:
             headless, name = view.local.joined.headless, case.key.name
-            belonging = Belonging(
+            belonging = SliceOwner(
                 proxied=name,
                 joined=True,
                 headless=headless,
@@ -100,7 +100,7 @@ class ObjectPlanner:
         return writes + others
 
     def _slices(
-        self, case: Case, output: Output, owned: Sequence[Manifest], belonging: Belonging
+        self, case: Case, output: Output, owned: Sequence[Manifest], belonging: SliceOwner
     ) -> list[SliceChange]:
         plan = full_plan(
             *(case.key, _rendered(case, output), owned),

@@ -8,7 +8,7 @@ from clusters.clock import Clock
 from clusters.model import ChangeOp, Priority, Remark, ServiceKey, SliceChange
 from clusters.names import API_VERSION, IMPORT_KIND
 from clusters.work_queue import WorkQueue
-from replicator.controllers.events import Events, Report
+from replicator.controllers.events import Events, ServiceReport
 from replicator.controllers.inventory import Inventory
 from replicator.controllers.planners import Case, ObjectPlanner, Planner
 from replicator.controllers.router import Router
@@ -90,7 +90,7 @@ class Planning:
 
     def _reports(
         self, view: ServiceView, results: Mapping[Output, tuple[Route, list[Remark]]]
-    ) -> list[Report]:
+    ) -> list[ServiceReport]:
         """Describe the Service and the ServiceImport, as far as they exist and concern us."""
         addresses = list(address_warnings(view, self.inventory.others.rejected(view.key)))
         addresses += pod_cidr_warnings(view, self.inventory.in_pod_cidr)
@@ -98,9 +98,9 @@ class Planning:
         if Output.GLOBAL in results:
             route, warnings = results[Output.GLOBAL]
             warnings = [*own, *warnings, *addresses]
-            reports.append(Report("v1", "Service", view.local.uid, warnings, route.summary))
+            reports.append(ServiceReport("v1", "Service", view.local.uid, warnings, route.summary))
         elif own and view.local.uid:
-            reports.append(Report("v1", "Service", view.local.uid, own, None))
+            reports.append(ServiceReport("v1", "Service", view.local.uid, own, None))
         manifest = view.imported.manifest if view.imported else None
         if Output.IMPORT in results and manifest is not None:
             route, warnings = results[Output.IMPORT]
@@ -109,7 +109,7 @@ class Planning:
                 manifest.get("apiVersion", API_VERSION),
                 manifest["metadata"].get("uid", ""),
             )
-            reports.append(Report(version, IMPORT_KIND, uid, warnings, route.summary))
+            reports.append(ServiceReport(version, IMPORT_KIND, uid, warnings, route.summary))
         return reports
 
     def problems(self) -> list[dict[str, str]]:

@@ -43,7 +43,7 @@ class Way(NamedTuple):
     port: str
 
 
-class Difference(NamedTuple):
+class ShadowDifference(NamedTuple):
     """A backend that is ready on only one side of the comparison."""
 
     key: ServiceKey
@@ -199,7 +199,7 @@ class Shadow:
         agree = sum(one.since is None for one in self._compared.values())
         return len(self._compared), agree
 
-    def differences(self) -> Iterator[Difference]:
+    def differences(self) -> Iterator[ShadowDifference]:
         """Yield the backends that are ready on only one side, sorted by service."""
         for key in sorted(key for key, one in self._compared.items() if one.since is not None):
             one = self._compared.get(key)
@@ -209,7 +209,7 @@ class Shadow:
             describe = {side: given.describe() for side, given in one.sides.items()}
             for way in sorted(one.ready(OURS) ^ one.ready(THEIRS)):
                 side, other = (OURS, THEIRS) if way in one.ready(OURS) else (THEIRS, OURS)
-                yield Difference(key, way, side, seconds, describe[other](way))
+                yield ShadowDifference(key, way, side, seconds, describe[other](way))
 
     # ---- the canary ----------------------------------------------------------------------------
 

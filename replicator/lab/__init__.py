@@ -1,1 +1,1 @@
-"""Local clustersets for the demo and for chaos experiments."""
+"""Tools that exercise the agent: the demo, chaos experiments and the simulator."""

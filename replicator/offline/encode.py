@@ -35,9 +35,8 @@ from clusters.reading.catalog import ServiceCatalog, is_foreign
 from clusters.reading.objects import order_of, skipped_key
 from clusters.settings import ExportMode, NamespaceFilter
 from crdt import Stamp, StampError
-from replicator.api.documents import EndpointItem
-from replicator.api.items import item_of
 from replicator.errors import InputError
+from replicator.formats.items import EndpointItem, item_of
 
 Json = dict[str, Any]
 _STREAM_CURE = (

@@ -16,7 +16,8 @@ from typing import Any
 
 from crdt import Entry, Head, OriginSet
 from crdt.stamp import is_label
-from replicator.api.snapshot import (
+from replicator.errors import ProtocolError
+from replicator.formats.snapshot import (
     Json,
     Snapshot,
     StatedOrigin,
@@ -27,7 +28,6 @@ from replicator.api.snapshot import (
     readable_head,
     visible_items,
 )
-from replicator.errors import ProtocolError
 from replicator.origins.schema import check_entry, unpack
 from replicator.protocol.messages import Record
 from replicator.protocol.signatures import Verifier, check_key_id, check_signature, read_chain

@@ -1,4 +1,4 @@
-"""Unsigned decisions (drains, weights, stale policies, forgotten clusters) of release 152549c.
+"""Unsigned decisions (drains, weights, stale policies, forgotten clusters) of release 0.1.
 
 Any member could write these, so they are never replicated or accepted from a peer. An agent reads
 them once from its own state directory and applies each until an operator signs a decision on the
@@ -45,7 +45,7 @@ def _matters(decision: d.Decision) -> bool:
 
 
 def extract(entries: Iterable[Entry]) -> list[d.Decision]:
-    """Return the decisions in force in 152549c entries: per topic, the highest (order, author)."""
+    """Return the decisions in force in 0.1 entries: per topic, the highest (order, author)."""
     cells = (entry for entry in entries if entry[2] == ADD and entry[0][1] in KIND_NAMES)
     found = filter(None, (_read(element, stamp, value) for element, stamp, _, value in cells))
     ranked = sorted(found, key=lambda one: (one.order, one.by, pack(one.setting), -one.at))

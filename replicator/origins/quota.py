@@ -12,8 +12,8 @@ from typing import Annotated, NamedTuple
 
 from annotated_types import Ge
 
+from replicator.origins.copy_on_write import Layer
 from replicator.origins.elements import place_of
-from replicator.origins.layer import Layer
 from replicator.origins.schema import ENDPOINT
 from replicator.units import size
 

@@ -48,7 +48,7 @@ SLICE = 2048
 """Maximum elements reported or stored per step, equal to the entry limit of a chunk."""
 
 
-class Outcome(Enum):
+class ChunkOutcome(Enum):
     """The result of processing a chunk."""
 
     STAGED = "staged"
@@ -72,7 +72,7 @@ class Outcome(Enum):
 class Taken(NamedTuple):
     """The outcome of a chunk and, for a commit, its changes."""
 
-    outcome: Outcome
+    outcome: ChunkOutcome
     changes: list[Change] = []  # noqa: RUF012 - never changed
     entries: tuple[Entry, ...] | None = ()
     """The entries to persist: the changed ones, or all of them if ``replaced``.
@@ -169,12 +169,12 @@ class RemoteOrigin:
             return Taken(self._renew(head, known, verifier, offered))
         old = Version(chunk.epoch, chunk.to) <= self.version and not chunk.snapshot
         if old and self.intake.phase is not Phase.FOLLOWED:
-            return Taken(Outcome.IGNORED)
+            return Taken(ChunkOutcome.IGNORED)
         count = not self._surely_fits(len(chunk.entries), replaces=False)
         if not self.intake.take(chunk, self.elements, self.index, count=count):
-            return Taken(Outcome.AGAIN)
+            return Taken(ChunkOutcome.AGAIN)
         if head is None:
-            return Taken(Outcome.STAGED)
+            return Taken(ChunkOutcome.STAGED)
         return self._commit(head, verifier, offered)
 
     def may_resume_at(self, version: Version) -> bool:
@@ -225,17 +225,17 @@ class RemoteOrigin:
 
     def _renew(
         self, head: Head, known: Head, verifier: Verifier, offered: Record | None
-    ) -> Outcome:
+    ) -> ChunkOutcome:
         same = head.same_state(known)
         if same and head.issued_at <= known.issued_at:
-            return Outcome.IGNORED
+            return ChunkOutcome.IGNORED
         record = self.verified_by(head, verifier, offered)
         if not same:
             self.needs_snapshot = self.needs_snapshot or head.supersedes(known)
             self.contradicted(known, head)
-            return Outcome.EQUIVOCATION
+            return ChunkOutcome.EQUIVOCATION
         self.head, self.record = head, record
-        return Outcome.RENEWED
+        return ChunkOutcome.RENEWED
 
     def _commit(self, head: Head, verifier: Verifier, offered: Record | None) -> Taken:
         staging = self.intake.staging
@@ -250,13 +250,13 @@ class RemoteOrigin:
             raise self._quota_error("limits.quota.state") from error
         except MismatchError:
             self.mismatches += 1
-            return Taken(Outcome.MISMATCH)
+            return Taken(ChunkOutcome.MISMATCH)
         except StaleError:
-            return Taken(Outcome.IGNORED)
+            return Taken(ChunkOutcome.IGNORED)
         except (GapError, ContinuityError):
             # Another delta would fail in the same way, so request a snapshot.
             self.needs_snapshot = True
-            return Taken(Outcome.AGAIN)
+            return Taken(ChunkOutcome.AGAIN)
         self.needs_snapshot, self.mismatches = False, 0
         self.head, self.record = head, record
         self.replacements += staging.replaces
@@ -267,7 +267,7 @@ class RemoteOrigin:
             self.intake.prepared = self.index.rebuilt() if staging.replaces else None
         changes, services = self._update_index(former)
         return Taken(
-            *(Outcome.COMMITTED, changes, entries, staging.replaces, services),
+            *(ChunkOutcome.COMMITTED, changes, entries, staging.replaces, services),
             decided=self.index.decisions_moved > moved,
         )
 

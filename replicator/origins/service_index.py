@@ -16,6 +16,7 @@ from clusters.addresses import ANYTHING, LOCAL, Allowed
 from clusters.model import Edit, Endpoint, Endpoints, ExportedService, PortSet, ServiceKey
 from crdt import Change, OriginSet
 from replicator.origins import elements as projection
+from replicator.origins.copy_on_write import Blocks, Layer, put_all, starting, taken
 from replicator.origins.decisions import (
     DECISION_LIMIT,
     Decision,
@@ -24,7 +25,6 @@ from replicator.origins.decisions import (
     is_decision,
     topic_of,
 )
-from replicator.origins.layer import Blocks, Layer, put_all, starting, taken
 from replicator.origins.patterns import service_prefix
 from replicator.origins.quota import Tally, Use
 from replicator.origins.schema import CLUSTER, ENDPOINT, EXPORT

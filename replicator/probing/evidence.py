@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from math import inf
 
-from replicator.probing.catalog import Target
+from replicator.probing.target_catalog import Target
 
 OUTAGE_FAILURES = 10
 RECOVERY_SECONDS = 10.0
@@ -33,7 +33,7 @@ class Probe:
 
 
 @dataclass(slots=True)
-class Evidence:
+class ProbeEvidence:
     """The current series of failures and of successes in one cluster or zone."""
 
     outages: int = 0

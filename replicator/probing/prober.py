@@ -13,7 +13,7 @@ from clusters.clock import Clock
 from clusters.model import ServiceKey
 from replicator.probing.dialer import Dial
 from replicator.probing.evidence import Probe
-from replicator.probing.monitor import TICK_SECONDS, PathMonitor, PathState, Result
+from replicator.probing.reachability import TICK_SECONDS, PathMonitor, PathState, Result
 from replicator.routing.model import DataPath, Reachability
 from replicator.routing.source import ProbeTargets
 

@@ -87,7 +87,7 @@ def _some_head(value: object) -> Head:
 
 
 def _hello(f: list[Any]) -> m.Hello:
-    if f[8:] and type(f[5]) is int:  # release 152549c sends nine fields, with its epoch here
+    if f[8:] and type(f[5]) is int:  # release 0.1 sends nine fields, with its epoch here
         message = "the agents run incompatible releases"
         raise ProtocolError(message, cure="upgrade the older agent", code="protocol_version")
     minor, clusterset, cluster, instance, uid, software, frame_limit = f[:7]

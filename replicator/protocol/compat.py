@@ -1,4 +1,4 @@
-"""Reads the signed heads of release 152549c, which have a shard number after the cluster name."""
+"""Reads the signed heads of release 0.1, which have a shard number after the cluster name."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ class LegacyHead(Head):
     __slots__ = ()
 
     def fields(self) -> list[object]:
-        """Return the signed fields in the order that 152549c used."""
+        """Return the signed fields in the order that release 0.1 used."""
         origin, *rest = super().fields()
         return [origin, 0, *rest]
 

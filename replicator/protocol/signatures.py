@@ -38,7 +38,7 @@ from replicator.protocol.identity import (
     speaker_of,
 )
 from replicator.protocol.messages import Record
-from replicator.protocol.refused import NOBODY, Refused, fingerprint, public_key_of
+from replicator.protocol.revocation import NOBODY, Refused, fingerprint, public_key_of
 
 _TOLERANCE = timedelta(hours=24)
 _EPOCH = datetime.fromtimestamp(0, UTC)

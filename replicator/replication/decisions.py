@@ -17,8 +17,8 @@ from clusters.model import ServiceKey
 from crdt import Change, Origin, pack
 from crdt.entries import ADD
 from replicator.errors import (
-    NeverHeardError,
-    NotGood,
+    CheckFailedError,
+    NotFoundError,
     ProtocolError,
     RefusedError,
     did_you_mean,
@@ -105,7 +105,7 @@ class Decisions:
         self.replaced: list[Decision] = []
         """Recently superseded decisions, oldest first, for display only."""
         self.unsigned: Table = {}
-        """Local decisions of release 152549c; a signed one on the same topic replaces each."""
+        """Local decisions of release 0.1; a signed one on the same topic replaces each."""
         self.holding: Table = {}
         """The winning decisions that have not expired."""
         self._next_change = ALWAYS.end
@@ -285,9 +285,9 @@ class Decisions:
         """Validate a newly submitted decision.
 
         Raises :class:`RefusedError` without a valid operator signature (``not_an_operator``), and
-        :class:`NeverHeardError` for an unknown cluster or Service. Raises :class:`NotGood` if the
-        decision is superseded (``overtaken``), concerns a forgotten cluster's traffic or exceeds
-        the limit (``too_many_decisions``).
+        :class:`NotFoundError` for an unknown cluster or Service. Raises :class:`CheckFailedError`
+        if the decision is superseded (``overtaken``), concerns a forgotten cluster's traffic or
+        exceeds the limit (``too_many_decisions``).
         """
         try:
             span = self.verifier.verify_operator(decision.word)
@@ -303,10 +303,12 @@ class Decisions:
             if known.order == MOST_NUMBER:
                 message = f"the decision by {known.by} has the maximum order and cannot be replaced"
                 cure = f"add operator/{known.by} to tls.refused on every agent, then retry"
-            raise NotGood(message, cure=cure, code="overtaken")
+            raise CheckFailedError(message, cure=cure, code="overtaken")
         if known is None and len(self.table) >= DECISION_LIMIT:
             message = f"the limit of {DECISION_LIMIT} decisions has been reached"
-            raise NotGood(message, cure="use cluster-wide decisions", code="too_many_decisions")
+            raise CheckFailedError(
+                message, cure="use cluster-wide decisions", code="too_many_decisions"
+            )
         if decision.topic not in self.unsigned:
             self._check(decision, known)
 
@@ -322,27 +324,27 @@ class Decisions:
             self.check_service(decision.subject)
 
     def check_service(self, subject: Subject) -> None:
-        """Raise :class:`NeverHeardError` if the subject names a service that its cluster lacks."""
+        """Raise :class:`NotFoundError` if the subject names a service that its cluster lacks."""
         cluster, key = subject.cluster, subject.key
         if key is not None and key not in self.services_of(Subject(cluster)):
             owner = f" of {cluster}" if cluster else ""
             message = f"no service {key}{owner} is known here"
-            raise NeverHeardError(message, cure="see replicator services", code="unknown_service")
+            raise NotFoundError(message, cure="see replicator services", code="unknown_service")
 
     def check_cluster(self, cluster: str) -> None:
-        """Like :meth:`check_known`, but also raise :class:`NotGood` for a forgotten cluster."""
+        """Like :meth:`check_known`, but raise :class:`CheckFailedError` if it is forgotten."""
         if self.forgotten(cluster):
             told = self.refusal(cluster)
-            raise NotGood(told.message, cure=told.cure, code=told.code)
+            raise CheckFailedError(told.message, cure=told.cure, code=told.code)
         self.check_known(cluster)
 
     def check_known(self, cluster: str) -> None:
-        """Raise :class:`NeverHeardError` for an unknown cluster."""
+        """Raise :class:`NotFoundError` for an unknown cluster."""
         me = self._own.origin
         known = {me, *self._uids, *self._acknowledged, *self._remotes, *self.written()}
         if cluster not in known:
             cure = did_you_mean(cluster, sorted(known)) or "see replicator clusters"
-            raise NeverHeardError(f"no cluster {cluster} is known", cure=cure)
+            raise NotFoundError(f"no cluster {cluster} is known", cure=cure)
 
     def alive(self, cluster: str, now: float) -> float | None:
         """Return the seconds since a remote cluster was last seen, or None after a minute."""

@@ -15,7 +15,7 @@ from replicator.errors import ProtocolError
 from replicator.origins.commits import Commit
 from replicator.origins.own_origin import OwnOrigin
 from replicator.origins.quota import OVER_QUOTA
-from replicator.origins.remote_origin import Outcome, RemoteOrigin, Taken
+from replicator.origins.remote_origin import ChunkOutcome, RemoteOrigin, Taken
 from replicator.origins.schema import check_entry
 from replicator.origins.service_index import touched
 from replicator.protocol.codec import encode_head, encode_record
@@ -122,7 +122,7 @@ class Receiving:
             notice = self._notice("head_refused", remote, session, code=error.code)
             return [notice, *self._subscriptions.refuse(remote, now)], False
         effects = self._apply_outcome(session, remote, taken, now, wall_ns)
-        if taken.outcome is Outcome.RENEWED and remote.record is not record:
+        if taken.outcome is ChunkOutcome.RENEWED and remote.record is not record:
             # Persist the new record so that older keys are still rejected after a restart.
             effects.append(stored(remote, taken.entries, replace=taken.replaced))
         return effects, taken.decided
@@ -158,27 +158,27 @@ class Receiving:
     ) -> list[Effect]:
         effects: list[Effect] = []
         match taken.outcome:
-            case Outcome.COMMITTED:
+            case ChunkOutcome.COMMITTED:
                 remote.supply.committed(session.number, now)
                 effects += self._subscriptions.prove(remote, now)
                 effects += self._committed(remote, taken, now, wall_ns)
-            case Outcome.RENEWED:
+            case ChunkOutcome.RENEWED:
                 self._rejected.pop(remote.origin, None)
                 remote.supply.progressed(now)
                 remote.fresh_at = now
                 effects += self._announcements.spread(remote.origin, news=False)
-            case Outcome.STAGED:
+            case ChunkOutcome.STAGED:
                 remote.supply.progressed(now)
-            case Outcome.IGNORED:
+            case ChunkOutcome.IGNORED:
                 pass
-            case Outcome.AGAIN:
+            case ChunkOutcome.AGAIN:
                 effects += self._subscriptions.ask(remote)
-            case Outcome.MISMATCH:
+            case ChunkOutcome.MISMATCH:
                 self.mismatches += 1
                 effects += self._subscriptions.prove(remote, now)
                 effects.append(self._notice("mismatch", remote, session))
                 effects += self._subscriptions.recover(remote, now)
-            case Outcome.EQUIVOCATION:
+            case ChunkOutcome.EQUIVOCATION:
                 effects.append(self._notice("equivocation", remote, session))
                 effects += self._subscriptions.ask(remote) if remote.needs_snapshot else []
             case _ as unreachable:

@@ -26,9 +26,9 @@ from replicator.routing.model import (
     HEALTHY,
     ClusterRoute,
     Inputs,
-    Outcome,
     Reason,
     Route,
+    RouteOutcome,
     State,
     Summary,
 )
@@ -228,13 +228,13 @@ class _Evaluation:
 
         return Endpoints(map(routed, endpoints))
 
-    def outcome(self) -> tuple[Outcome, dict[str, Reason]]:
+    def outcome(self) -> tuple[RouteOutcome, dict[str, Reason]]:
         """Return the effect on clients, and the clusters that cause it."""
         inputs, faults = self.inputs, self.faults
         if not self.active:
             causes = dict.fromkeys(self.ranks, Reason.NO_READY_ENDPOINTS)
             causes |= {**inputs.unusable, **faults}
-            return Outcome.NO_ENDPOINTS, dict(sorted(causes.items()))
+            return RouteOutcome.NO_ENDPOINTS, dict(sorted(causes.items()))
         causes = {name: faults[name] for name in (self.wanted | self.active) & faults.keys()}
         for name in causes.keys() - self.active:
             # Traffic would not return even if the cluster recovered.
@@ -251,9 +251,9 @@ class _Evaluation:
             shortage = Reason.BELOW_MIN_READY if some else Reason.NO_READY_ENDPOINTS
             causes.setdefault(inputs.local, shortage)
         purposes = {self._purpose(name) for name in self.active}
-        outcome = Outcome.NORMAL
+        outcome = RouteOutcome.NORMAL
         if self.terminating or not self.active.isdisjoint(faults):
-            outcome = Outcome.LAST_RESORT
+            outcome = RouteOutcome.LAST_RESORT
         elif causes or not purposes.isdisjoint((Reason.FAILOVER, Reason.RECOVERING)):
-            outcome = Outcome.FAILOVER
+            outcome = RouteOutcome.FAILOVER
         return outcome, dict(sorted(causes.items()))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from replicator.routing.model import Outcome, Reason, Summary
+from replicator.routing.model import Reason, RouteOutcome, Summary
 
 _FAULTS = {
     Reason.NO_READY_ENDPOINTS: "has no ready endpoints",
@@ -40,11 +40,11 @@ def describe(summary: Summary) -> str:
     """Say where traffic goes and why."""
     causes = " and ".join(_cause(summary, name) for name in summary.causes)
     goes = f"Traffic goes to {', '.join(summary.active)}"
-    if summary.outcome is Outcome.NO_ENDPOINTS:
+    if summary.outcome is RouteOutcome.NO_ENDPOINTS:
         return f"Clients have no ready endpoint because {causes or 'no cluster has one'}."
-    if summary.outcome is Outcome.LAST_RESORT:
+    if summary.outcome is RouteOutcome.LAST_RESORT:
         return f"{goes} as a last resort: {causes}, and no other cluster can serve it."
-    if summary.outcome is Outcome.NORMAL:
+    if summary.outcome is RouteOutcome.NORMAL:
         return f"{goes}."
     if causes:
         return f"{goes} because {causes}."

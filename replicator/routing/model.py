@@ -74,7 +74,7 @@ class Reason(StrEnum):
 UNREACHABLE_REASONS = frozenset({Reason.UNREACHABLE, Reason.ZONE_UNREACHABLE})
 
 
-class Outcome(StrEnum):
+class RouteOutcome(StrEnum):
     """The effect of a route on clients, from best to worst."""
 
     NORMAL = "normal"
@@ -167,7 +167,7 @@ class Inputs:
 class Summary:
     """A route without its endpoints: the history for the next route, and input to diagnostics."""
 
-    outcome: Outcome = Outcome.NORMAL
+    outcome: RouteOutcome = RouteOutcome.NORMAL
     active: tuple[str, ...] = ()
     """Clusters that receive traffic, sorted."""
     causes: Mapping[str, Reason] = field(default_factory=dict)

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Annotated
 
-from replicator.routing.silence import STATIC_SECONDS, Silence, Standing
+from replicator.routing.heartbeats import STATIC_SECONDS, Heartbeats, Liveness
 from replicator.units import seconds
 
 
@@ -49,7 +49,7 @@ class Staleness:
     def __init__(self, rule: Rule, start: float, stored: Iterable[str] = ()) -> None:
         """``start`` is the agent's monotonic start time; ``stored`` are clusters in the journal."""
         self.rule = rule
-        self.silence = Silence(start, rule.after, stored)
+        self.silence = Heartbeats(start, rule.after, stored)
         self._wait_until = start + STATIC_SECONDS
         self.unconfirmed = self.silence.unheard
         self.silent_since: dict[str, float] = {}
@@ -113,14 +113,14 @@ class Staleness:
     ) -> dict[Policy, bool | None]:
         rule = self.rule
         standing = self.silence.standing(cluster, min(rule.after, rule.withdraw_after), now)
-        if standing is Standing.SILENT and current:
+        if standing is Liveness.SILENT and current:
             self.silent_since.setdefault(cluster, self.silence.began(cluster))
             self._heard_while_stale[cluster] = heard
-        elif standing is Standing.HEARD and heard != self._heard_while_stale.get(cluster):
+        elif standing is Liveness.HEARD and heard != self._heard_while_stale.get(cluster):
             # A pause of this agent restarts the silence, but only a heartbeat ends staleness.
             self._resume(cluster)
         since = self.silent_since.get(cluster)
-        otherwise = None if heard is None or standing is Standing.UNSURE else False
+        otherwise = None if heard is None or standing is Liveness.UNSURE else False
         return {
             policy: (since is not None and now - since >= rule.limit(policy)) or otherwise
             for policy in (Policy.NOT_READY, Policy.WITHDRAW)

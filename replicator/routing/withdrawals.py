@@ -19,7 +19,7 @@ from annotated_types import Interval
 from clusters.model import Endpoint, Manifest, ServiceKey
 from clusters.names import source_cluster_of
 from clusters.slices.observed import recorded_addresses
-from replicator.routing.silence import Silence
+from replicator.routing.heartbeats import Heartbeats
 from replicator.units import seconds
 
 _HALF = 2
@@ -55,7 +55,7 @@ def described(one: Withdrawal) -> dict[str, object]:
 class Withdrawals:
     """Tracks the deferred removals."""
 
-    def __init__(self, guard: Guard, silence: Silence) -> None:
+    def __init__(self, guard: Guard, silence: Heartbeats) -> None:
         self._guard = guard
         self._silence = silence
         self._now = 0.0

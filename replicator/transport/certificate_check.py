@@ -19,7 +19,7 @@ from cryptography import x509
 
 from replicator.errors import PkiError, ProtocolError
 from replicator.protocol.identity import Identity, OperatorIdentity, speaker_of
-from replicator.protocol.refused import fingerprint
+from replicator.protocol.revocation import fingerprint
 from replicator.protocol.signatures import PrivateKey, trusted_path
 from replicator.transport.contexts import client_context, prove, server_context
 from replicator.transport.pem import load_certificates, load_key
@@ -58,7 +58,7 @@ class Finding:
 
 
 @dataclass(frozen=True, slots=True)
-class Report:
+class CertificateReport:
     """The result of checking one certificate or bundle file."""
 
     file: str
@@ -107,7 +107,7 @@ def ends_soon(certificate: x509.Certificate, now: datetime) -> bool:
     return end - now < min(lifetime * _LAST_SHARE, _LAST_HOURS)
 
 
-def check(path: Path, now: datetime, *, key: Path | None, bundle: Path | None) -> Report:
+def check(path: Path, now: datetime, *, key: Path | None, bundle: Path | None) -> CertificateReport:
     """Check the certificate in ``path``, and its key and trust bundle if given.
 
     A file that starts with a CA certificate is checked as a bundle. Raises
@@ -129,21 +129,27 @@ def check(path: Path, now: datetime, *, key: Path | None, bundle: Path | None) -
     if not any(finding.code == "no_cluster_identity" for finding in findings):
         speaker = speaker_of(chain[0])
     ends, named = chain[0].not_valid_after_utc, (_subject(chain[0]), speaker)
-    return Report(str(path), "certificate", *named, ends, tuple(findings), fingerprint(chain[0]))
+    return CertificateReport(
+        str(path), "certificate", *named, ends, tuple(findings), fingerprint(chain[0])
+    )
 
 
-def check_bundle(path: Path, now: datetime) -> Report:
+def check_bundle(path: Path, now: datetime) -> CertificateReport:
     """Check a trust bundle. Raises the same errors as :func:`check`."""
     return _bundle_report(path, load_certificates(path), now)
 
 
-def _bundle_report(path: Path, certificates: Sequence[x509.Certificate], now: datetime) -> Report:
+def _bundle_report(
+    path: Path, certificates: Sequence[x509.Certificate], now: datetime
+) -> CertificateReport:
     # After a rotation, an expired CA is harmless if the bundle also contains its successor.
     last = max(certificates, key=lambda one: (one.not_valid_before_utc <= now, _end_of(one)))
     non_cas = [certificate for certificate in certificates if not is_authority(certificate)]
     findings = [finding for one in non_cas or [last] for finding in check_authority(one, now)]
     subject, key = _subject(certificates[0]), fingerprint(certificates[0])
-    return Report(str(path), "bundle", subject, None, _end_of(last), tuple(findings), key)
+    return CertificateReport(
+        str(path), "bundle", subject, None, _end_of(last), tuple(findings), key
+    )
 
 
 def _end_of(certificate: x509.Certificate) -> datetime:

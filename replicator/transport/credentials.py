@@ -17,7 +17,7 @@ from cryptography import x509
 
 from replicator.errors import PkiError
 from replicator.protocol.identity import PeerIdentity, identity_of
-from replicator.protocol.refused import NOBODY, Refused, can_be_refused
+from replicator.protocol.revocation import NOBODY, Refused, can_be_refused
 from replicator.protocol.signatures import CertificateSigner, PrivateKey, TrustStore, der
 from replicator.transport.certificate_check import Finding, ends_soon, is_authority, judge
 from replicator.transport.pem import parse_certificates, parse_key, read_file

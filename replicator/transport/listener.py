@@ -42,7 +42,8 @@ from replicator.transport.base import (
     Refusal,
     admit_all,
 )
-from replicator.transport.connection_limiter import (
+from replicator.transport.log_limiter import LogRateLimiter
+from replicator.transport.overload.connection_limiter import (
     UNHEARD,
     Caller,
     ConnectionLimiter,
@@ -52,8 +53,9 @@ from replicator.transport.connection_limiter import (
     sender,
     sends_data,
 )
-from replicator.transport.limits import Bounds, LinkLimiter, Load, LogRateLimiter
-from replicator.transport.shedding import HandshakeBudget
+from replicator.transport.overload.handshake_limiter import HandshakeBudget
+from replicator.transport.overload.link_limiter import Bounds, LinkLimiter
+from replicator.transport.overload.load import Load
 from replicator.transport.tls import LiveTls
 from replicator.transport.websocket import (
     CLOSE_SECONDS,

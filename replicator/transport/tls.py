@@ -19,7 +19,7 @@ from clusters.clock import Clock
 from clusters.file_watch import watching
 from replicator.errors import ConfigError, PkiError, ReplicatorError
 from replicator.protocol.identity import PeerIdentity
-from replicator.protocol.refused import Refused
+from replicator.protocol.revocation import Refused
 from replicator.transport.certificate_check import rfc3339
 from replicator.transport.contexts import client_context, server_context
 from replicator.transport.credentials import Contents, Credentials, Tls, load, read

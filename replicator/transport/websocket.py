@@ -25,7 +25,7 @@ from aiohttp import web
 
 from replicator.protocol.identity import PeerIdentity, identity_of, read_certificate, refusing
 from replicator.transport.base import HIGH_WATER, NORMAL, ONLY_BINARY, TOO_BIG, LinkClosed
-from replicator.transport.connection_limiter import cut
+from replicator.transport.overload.connection_limiter import cut
 from replicator.transport.tls import LiveTls
 
 WRITE_SECONDS = 10.0

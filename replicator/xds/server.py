@@ -16,8 +16,8 @@ from replicator.api.address import TcpAddress
 from replicator.config.settings import Xds
 from replicator.errors import ConfigError
 from replicator.routing.source import RouteSource
-from replicator.transport.connection_limiter import affordable
-from replicator.transport.limits import LogRateLimiter
+from replicator.transport.log_limiter import LogRateLimiter
+from replicator.transport.overload.connection_limiter import affordable
 from replicator.xds.cache import Problem, ResourceCache, problem
 from replicator.xds.stream import LimitError, Stream
 from replicator.xds.tls import ServerTls

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from replicator.checkpoint.document import KEY, decode, encode
-from replicator.probing.zones import ZoneState
+from replicator.probing.zone_reachability import ZoneState
 from tests.compat.record import extract
 from tests.replicator.checkpoint.test_document import OWNER, example
 

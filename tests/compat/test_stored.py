@@ -100,7 +100,8 @@ def test_doctor_asks_to_upgrade_an_agent_that_cannot_forward_queries(monkeypatch
             items=lambda _: status["clusters"], status=Mock(return_value=status, side_effect=error)
         )
 
-    monkeypatch.setattr("replicator.cli.everywhere.connect", connect)
+    monkeypatch.setattr("replicator.cli.doctor.connect", connect)
+    monkeypatch.setattr("replicator.cli.all_agents.connect", connect)
     assert main(["doctor"]) == 1
     assert "upgrade all agents" in capsys.readouterr().out
 

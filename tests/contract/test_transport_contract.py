@@ -23,7 +23,7 @@ from replicator.transport.base import (
     Refusal,
     admit_all,
 )
-from replicator.transport.limits import Bounds
+from replicator.transport.overload.link_limiter import Bounds
 from tests.support.network import (
     DIAL_SECONDS,
     FRAME_LIMIT,

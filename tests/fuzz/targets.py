@@ -27,7 +27,7 @@ from replicator.origins.schema import check_entry
 from replicator.protocol import messages as m
 from replicator.protocol.codec import decode, decode_head, encode, encode_head
 from replicator.protocol.signatures import TrustStore, der, key_id_of
-from replicator.transport.authority import create_ca
+from replicator.transport.certificate_authority import create_ca
 
 _NOW = 1_797_500_000_000_000_000
 _ROOT = create_ca("prod", datetime.fromtimestamp(_NOW // 10**9, UTC)).certificate

@@ -15,9 +15,9 @@ from clusters.kubernetes.objects import ENDPOINT_SLICES
 from replicator.errors import JournalError
 from replicator.origins.elements import kind_of
 from replicator.origins.schema import EXPORT
-from replicator.probing.monitor import Result
 from replicator.probing.prober import Scope
-from replicator.transport.authority import create_ca, issue, save_pair
+from replicator.probing.reachability import Result
+from replicator.transport.certificate_authority import create_ca, issue, save_pair
 from tests.integration.takeover_bed import Bed
 
 Fault = Callable[[Bed], Awaitable[None]]

@@ -10,7 +10,7 @@ from typing import Any
 
 from clusters.kubernetes import KubernetesSettings
 from clusters.kubernetes.cluster import KubernetesCluster
-from clusters.kubernetes.route import Route
+from clusters.kubernetes.connection_settings import ConnectionSettings
 from clusters.model import ServiceKey
 from clusters.settings import ExportMode, NamespaceFilter
 from tests.integration.memory_api import MemoryApi
@@ -29,13 +29,13 @@ class PlainConnection:
         self.renewed = 0
         self.surprise: Exception | None = None
 
-    async def route(self) -> Route:
+    async def route(self) -> ConnectionSettings:
         if self.surprise is not None:
             surprise, self.surprise = self.surprise, None
             raise surprise
-        return Route(self.url, headers={"Authorization": f"Bearer {self.tokens[0]}"})
+        return ConnectionSettings(self.url, headers={"Authorization": f"Bearer {self.tokens[0]}"})
 
-    async def renew(self, refused: Route) -> Route:
+    async def renew(self, refused: ConnectionSettings) -> ConnectionSettings:
         self.renewed += 1
         if len(self.tokens) > 1:
             self.tokens.pop(0)

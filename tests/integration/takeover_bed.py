@@ -25,16 +25,16 @@ from clusters.errors import ClusterUnavailableError
 from clusters.lease.steps import REFUSED, Answer
 from clusters.lease.store import Contact
 from replicator.agent.build import Parts, build
+from replicator.agent.leader_takeover import Lifecycle
 from replicator.agent.run import run
-from replicator.agent.standby import Life
 from replicator.api.address import parse_address
 from replicator.api.client import AgentClient
 from replicator.config import parse_config
 from replicator.origins.remote_origin import RemoteOrigin
 from replicator.protocol.identity import PeerIdentity
-from replicator.transport.authority import Issued, create_ca, issue, save_pair
 from replicator.transport.base import Admit
-from replicator.transport.limits import Bounds
+from replicator.transport.certificate_authority import Issued, create_ca, issue, save_pair
+from replicator.transport.overload.link_limiter import Bounds
 from replicator.transport.tls import LiveTls
 from tests.support.memory_lease import MemoryLease
 from tests.support.memory_transport import MemoryLink, MemoryListener, MemoryNetwork
@@ -116,7 +116,7 @@ class Running:
 
     def __init__(self) -> None:
         self.stop = asyncio.Event()
-        self.life: Life | None = None
+        self.life: Lifecycle | None = None
         self.alone: Parts | None = None
         self.listener: _Listener | None = None
         self.task: asyncio.Task[None]
@@ -225,7 +225,9 @@ class Bed:
             running.alone = await build(config, clock, rng, tls, {})
             await run(running.alone, listen(running.alone.agent.links.admit), dialer, running.stop)
             return
-        running.life = Life(config, clock, rng, tls, _Access(self, name), label, self._answer_of)
+        running.life = Lifecycle(
+            config, clock, rng, tls, _Access(self, name), label, self._answer_of
+        )
         await running.life.run(listen, dialer, running.stop, {"POD_NAME": name})
 
     async def _answer_of(self, name: str) -> Answer | None:

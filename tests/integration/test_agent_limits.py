@@ -5,7 +5,7 @@ from __future__ import annotations
 from replicator.agent.build import Parts
 from replicator.api.views import Selection
 from replicator.transport.base import PeerRefusedError
-from replicator.transport.limits import FULL_QUEUES
+from replicator.transport.overload.load import FULL_QUEUES
 from tests.integration.world import CLUSTERS, World
 
 

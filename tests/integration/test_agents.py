@@ -30,7 +30,7 @@ from replicator.origins.decisions import (
 from replicator.origins.elements import kind_of
 from replicator.origins.schema import ENDPOINT
 from replicator.replication.effects import Notice
-from replicator.transport.authority import issue, save_pair
+from replicator.transport.certificate_authority import issue, save_pair
 from tests.integration.world import CLUSTERS, HurriedClock, World
 
 

@@ -8,7 +8,7 @@ import pytest
 import yaml
 from structlog.testing import capture_logs
 
-from replicator.transport.authority import create_ca, issue, issue_operator, save_pair
+from replicator.transport.certificate_authority import create_ca, issue, issue_operator, save_pair
 from tests.integration.world import CLUSTERS, manifest
 from tests.replicator.cli.command import run
 

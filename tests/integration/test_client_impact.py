@@ -10,8 +10,8 @@ import yaml
 from clusters.model import Remark, ServiceKey
 from replicator.api.findings import assess, notices_of
 from replicator.origins.decisions import DRAIN
-from replicator.probing.monitor import Result
-from replicator.routing.model import Outcome, Output, Reason, Summary
+from replicator.probing.reachability import Result
+from replicator.routing.model import Output, Reason, RouteOutcome, Summary
 from tests.integration import faults
 from tests.integration.takeover_bed import bed_of
 from tests.integration.test_on_call import said
@@ -156,7 +156,9 @@ async def test_report_is_bounded_and_keeps_rare_warnings(tmp_path):
         planning = parts.local.imports.planning
         for number in range(3000):
             key = ServiceKey("shop", f"s{number}")
-            summary = Summary(Outcome.FAILOVER, (f"c{number % 30}",), {"mesa": Reason.UNREACHABLE})
+            summary = Summary(
+                RouteOutcome.FAILOVER, (f"c{number % 30}",), {"mesa": Reason.UNREACHABLE}
+            )
             planning.router.summaries[key] = {Output.GLOBAL: summary, Output.IMPORT: summary}
             planning.warnings[key] = [Remark("Common", f"Overlap {number}.")]
         planning.warnings[CART] = [Remark("Rare", "Invalid policy.")]

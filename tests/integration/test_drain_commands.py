@@ -7,10 +7,10 @@ import pytest
 
 from clusters.errors import WriteError
 from clusters.model import ServiceKey
-from replicator.agent.api import drain_views
+from replicator.agent.views import drains as drain_views
 from replicator.errors import UnreachableError
 from replicator.routing.model import Output
-from replicator.transport.authority import issue_operator, save_pair
+from replicator.transport.certificate_authority import issue_operator, save_pair
 from tests.integration.world import manifest
 from tests.replicator.cli.command import run
 

@@ -3,10 +3,10 @@
 import aiohttp
 import pytest
 
-from replicator.agent.api import views
-from replicator.errors import NotGood
-from replicator.probing.monitor import Result
+from replicator.agent.views import views
+from replicator.errors import CheckFailedError
 from replicator.probing.prober import Scope
+from replicator.probing.reachability import Result
 from tests.integration.test_client_impact import two_clusters
 from tests.integration.test_on_call import said
 from tests.replicator.api.test_client import answering, response
@@ -26,7 +26,7 @@ def dialed(monkeypatch):
 
     monkeypatch.setattr(views, "dial_tcp", dial)
     # Virtual time stands still while the CLI runs in its thread.
-    monkeypatch.setattr("replicator.api.probe.PAUSE_SECONDS", 0.0)
+    monkeypatch.setattr("replicator.api.probe_limiter.PAUSE_SECONDS", 0.0)
     return addresses
 
 
@@ -95,6 +95,9 @@ async def test_browsers_peers_and_invalid_bodies_trigger_no_probe(tmp_path, dial
 
 def test_agent_without_the_route_is_reported_as_outdated():
     body = b'{"error": {"code": "not_found", "message": "path not found", "cure": ""}}'
-    with answering(response("404 Not Found", body)) as client, pytest.raises(NotGood) as caught:
+    with (
+        answering(response("404 Not Found", body)) as client,
+        pytest.raises(CheckFailedError) as caught,
+    ):
         client.probe("shop", "cart", None)
     assert caught.value.code == "agent_outdated"

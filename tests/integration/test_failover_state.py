@@ -11,9 +11,9 @@ import yaml
 from clusters.errors import ClusterError
 from replicator.checkpoint.document import KEY, Checkpoint, decode, encode
 from replicator.origins.decisions import Decision, Subject
-from replicator.probing.monitor import Result
+from replicator.probing.reachability import Result
 from replicator.protocol.signatures import CertificateSigner, der
-from replicator.transport.authority import issue_operator
+from replicator.transport.certificate_authority import issue_operator
 from tests.integration.takeover_bed import bed_of
 from tests.support.virtual_loop import in_virtual_time
 

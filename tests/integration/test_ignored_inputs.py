@@ -8,7 +8,7 @@ from structlog.testing import capture_logs
 
 from clusters.model import ServiceKey
 from replicator.api.findings import assess, exit_status
-from replicator.protocol.refused import fingerprint
+from replicator.protocol.revocation import fingerprint
 from tests.integration.world import HurriedClock, manifest
 
 PODS = ["100.64.3.1", "198.19.3.1", "240.10.3.1"]

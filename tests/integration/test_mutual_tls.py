@@ -26,8 +26,8 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from replicator.errors import RefusedError, ReplicatorError, TransportError
 from replicator.protocol.identity import PeerIdentity
-from replicator.transport.authority import Authority, Issued, issue
 from replicator.transport.base import Admit, Link, LinkClosed, PeerRefusedError, Refusal, admit_all
+from replicator.transport.certificate_authority import Authority, Issued, issue
 from replicator.transport.contexts import client_context, server_context
 from replicator.transport.credentials import Credentials
 from replicator.transport.dialer import TlsDialer

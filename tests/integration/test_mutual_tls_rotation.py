@@ -15,9 +15,9 @@ from structlog.testing import capture_logs
 from clusters.clock import SystemClock
 from replicator.errors import PkiError, RefusedError
 from replicator.protocol.identity import PeerIdentity
-from replicator.protocol.refused import fingerprint
-from replicator.transport.authority import Authority, Issued
+from replicator.protocol.revocation import fingerprint
 from replicator.transport.base import Link
+from replicator.transport.certificate_authority import Authority, Issued
 from replicator.transport.certificate_check import rfc3339
 from replicator.transport.credentials import Credentials
 from replicator.transport.dialer import TlsDialer

@@ -8,8 +8,8 @@ from shutil import copytree
 import pytest
 
 from clusters.errors import ClusterUnavailableError
-from replicator.agent import standby
-from replicator.agent.standby import LeaseLostError
+from replicator.agent import leader_takeover as standby
+from replicator.agent.leader_takeover import LeaseLostError
 from replicator.errors import ReplicatorError
 from replicator.origins.decisions import FORGOTTEN, MEMBER, Subject, described
 from tests.integration.takeover_bed import bed_of

@@ -4,10 +4,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from replicator.agent.api.routing_report import RoutingReport
-from replicator.agent.api.service_routes import ServiceRoutes
+from replicator.agent.views.explain_routes import ServiceRoutes
+from replicator.agent.views.routing_report import RoutingReport
 from replicator.api.findings import assess, exit_status
-from replicator.probing.monitor import Result
+from replicator.probing.reachability import Result
 from tests.clusters.makers import CART
 from tests.integration import faults
 from tests.integration.test_client_impact import two_clusters

@@ -30,8 +30,8 @@ from replicator.origins.decisions import (
 )
 from replicator.protocol.identity import PeerIdentity
 from replicator.protocol.signatures import CertificateSigner, der
-from replicator.transport.authority import create_ca, issue, issue_operator, save_pair
 from replicator.transport.base import Dialer, Listener
+from replicator.transport.certificate_authority import create_ca, issue, issue_operator, save_pair
 from replicator.transport.tls import LiveTls
 from tests.support.memory_transport import MemoryNetwork
 

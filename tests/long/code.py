@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 ROOT = Path(__file__).parents[2]
-_ENTRY = "replicator.simulation.run"
+_ENTRY = "replicator.lab.simulation.run"
 _SHAPES = "tests/long/shapes.py"
 
 

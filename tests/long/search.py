@@ -7,8 +7,8 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Any
 
-from replicator.simulation.plan import Plan, Shape, make_plan
-from replicator.simulation.run import Cut, Found, Report, command_of, run, shrunk
+from replicator.lab.simulation.plan import Plan, Shape, make_plan
+from replicator.lab.simulation.run import Cut, Found, SimulationReport, command_of, run, shrunk
 from tests.long.code import Code
 from tests.long.ledger import TOTALS, Run
 from tests.long.shapes import shape_of
@@ -23,7 +23,7 @@ def _replay(seed: int, shape: Shape, found: Found) -> dict[str, Any]:
 def searched(
     seeds: range,
     code: Code,
-    runner: Callable[[Plan], Report] = run,
+    runner: Callable[[Plan], SimulationReport] = run,
     small: Callable[[int, Shape, Found], dict[str, Any]] = _replay,
 ) -> Run:
     """Run one block to completion."""

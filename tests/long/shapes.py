@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from replicator.simulation.plan import Shape
+from replicator.lab.simulation.plan import Shape
 
 SHAPES = (
     Shape(regions=3, seconds=6.0, steps=60, churn=0.0),

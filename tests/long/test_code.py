@@ -9,8 +9,8 @@ from tests.long.code import ROOT, code_of_tree, simulated_files
 
 LOADED = """
 import sys
-from replicator.simulation.plan import make_plan
-from replicator.simulation.run import run
+from replicator.lab.simulation.plan import make_plan
+from replicator.lab.simulation.run import run
 from tests.long.shapes import SHAPES
 for seed, shape in enumerate(SHAPES):
     run(make_plan(seed, shape))
@@ -35,9 +35,9 @@ def test_only_changes_to_simulated_code_reset_the_results(tmp_path):
         for words in (["init"], ["add", "."], [*author, "commit", "--no-gpg-sign", "-m", name]):
             subprocess.run(["git", *words], cwd=tmp_path, check=True, capture_output=True)  # noqa: S607
 
-    for name in ("__init__", "simulation/__init__", "merge"):
+    for name in ("__init__", "lab/__init__", "lab/simulation/__init__", "merge"):
         commit(f"replicator/{name}.py", "")
-    commit("replicator/simulation/run.py", "def run():\n    import replicator.merge\n")
+    commit("replicator/lab/simulation/run.py", "def run():\n    import replicator.merge\n")
     before = code_of_tree(tmp_path).code
 
     commit("replicator/cli.py", "VERBOSE = True\n")

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from replicator.simulation.plan import KINDS, Plan, Shape
-from replicator.simulation.run import Found, Report
+from replicator.lab.simulation.plan import KINDS, Plan, Shape
+from replicator.lab.simulation.run import Found, SimulationReport
 from tests.long.__main__ import LEDGER, search
 from tests.long.__main__ import _arguments as arguments_of
 from tests.long.code import Code
@@ -103,9 +103,9 @@ def test_results_for_other_code_are_replaced_and_never_merged(tmp_path):
 
 
 def test_what_a_block_came_to_is_counted() -> None:
-    def runner(plan: Plan) -> Report:
+    def runner(plan: Plan) -> SimulationReport:
         found = Found("12", "planted", 1.0) if plan.seed == 7 else None
-        return Report(plan, found, None, 6.0, 1, 2, 3, 4, 5, 6, copies=0.0, digest="")
+        return SimulationReport(plan, found, None, 6.0, 1, 2, 3, 4, 5, 6, copies=0.0, digest="")
 
     def small(seed: int, _: Shape, found: Found) -> dict[str, Any]:
         return {"seed": seed, "rule": found.rule, "detail": found.detail, "replay": "again"}

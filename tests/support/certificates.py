@@ -14,7 +14,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA256
 
-from replicator.transport.authority import Authority, Issued, create_ca, issue
+from replicator.transport.certificate_authority import Authority, Issued, create_ca, issue
 from replicator.transport.pem import certificates_pem, key_pem
 
 CLUSTERSET = "prod"

@@ -14,8 +14,8 @@ from clusters.errors import WriteError
 from clusters.model import ChangeOp, ServiceKey
 from clusters.reading.catalog import ServiceCatalog
 from clusters.reading.unmanaged import UnmanagedSlices
-from replicator.agent.api.drain_views import DrainViews
 from replicator.agent.local_cluster import LocalCluster
+from replicator.agent.views.drains import DrainViews
 from replicator.config import parse_config
 from replicator.controllers.remote_view import RemoteView
 from replicator.metrics import Metrics

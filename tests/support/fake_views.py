@@ -11,7 +11,7 @@ from typing import Any, Self
 from clusters.model import ServiceKey
 from replicator.api.address import Address, TcpAddress
 from replicator.api.event_buffer import EventBuffer
-from replicator.api.questions import Questions
+from replicator.api.queries import Queries
 from replicator.api.server import OperatorServer
 from replicator.api.views import Selection
 from replicator.errors import UnreachableError
@@ -221,7 +221,7 @@ class FakeViews:
         """As that cluster would, which has the same views."""
         if cluster in self.unlinked:
             raise UnreachableError(f"there is no link to {cluster}", cure="", code="no_link")
-        return Questions(self).abroad(path)
+        return Queries(self).answer_remote(path)
 
     def impact(self, *_: object) -> Json:
         """No service is affected."""

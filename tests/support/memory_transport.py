@@ -32,8 +32,8 @@ from replicator.transport.base import (
     OnLink,
     admit_all,
 )
-from replicator.transport.limits import Bounds, LinkLimiter
 from replicator.transport.listener import supervise
+from replicator.transport.overload.link_limiter import Bounds, LinkLimiter
 
 
 class _Pipe:

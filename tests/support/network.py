@@ -12,12 +12,12 @@ from typing import Protocol
 from cryptography import x509
 
 from replicator.protocol.identity import PeerIdentity
-from replicator.transport.authority import Authority, Issued
 from replicator.transport.base import Admit, Dialer, Link, Listener, admit_all
+from replicator.transport.certificate_authority import Authority, Issued
 from replicator.transport.credentials import Tls
 from replicator.transport.dialer import TlsDialer
-from replicator.transport.limits import Bounds
 from replicator.transport.listener import TlsListener
+from replicator.transport.overload.link_limiter import Bounds
 from replicator.transport.tls import LiveTls
 from tests.support import certificates
 from tests.support.certificates import CLUSTERSET, now

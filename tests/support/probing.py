@@ -4,7 +4,7 @@ import heapq
 from itertools import count
 
 from clusters.model import Endpoint, Port, ServiceKey
-from replicator.probing.monitor import TICK_SECONDS, PathMonitor, Result
+from replicator.probing.reachability import TICK_SECONDS, PathMonitor, Result
 
 CART, VAULT = ServiceKey("shop", "cart"), ServiceKey("shop", "vault")
 

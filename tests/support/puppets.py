@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from clusters.model import ServiceKey
 from crdt import Head, OriginSet, StampClock
+from replicator.lab.simulation.region import WALL_NS
 from replicator.origins.elements import Projector
 from replicator.origins.own_origin import OwnOrigin
 from replicator.protocol import messages as m
 from replicator.protocol.codec import decode, encode
 from replicator.replication.effects import Effect
-from replicator.simulation.region import WALL_NS
 from testbed.signers import FakeSigner
 from tests.support.replicas import CART, Node, World, local
 

@@ -12,6 +12,14 @@ from typing import Any
 
 from clusters.model import Endpoint, ExportedService, LocalService, Port, ServiceKey
 from crdt import ZERO, Head, OriginSet, Version
+from replicator.lab.simulation.disk import Disk
+from replicator.lab.simulation.event_loop import Stage
+from replicator.lab.simulation.invariants import Monitor
+from replicator.lab.simulation.ledger import ExpectedDecisions, live_mark
+from replicator.lab.simulation.network import Link, Pipe
+from replicator.lab.simulation.plan import Plan
+from replicator.lab.simulation.process import Process
+from replicator.lab.simulation.region import WALL_NS, Site
 from replicator.origins.own_origin import OwnBatch
 from replicator.origins.remote_origin import RemoteOrigin
 from replicator.protocol import messages as m
@@ -19,14 +27,6 @@ from replicator.protocol.codec import decode
 from replicator.replication.effects import Changed, Effect, Notice
 from replicator.replication.replica import Replica
 from replicator.replication.sending import CHUNK_BYTES
-from replicator.simulation.disk import Disk
-from replicator.simulation.ledger import ExpectedDecisions, live_mark
-from replicator.simulation.monitor import Monitor
-from replicator.simulation.network import Link, Pipe
-from replicator.simulation.plan import Plan
-from replicator.simulation.process import Process
-from replicator.simulation.region import WALL_NS, Site
-from replicator.simulation.stage import Stage
 from testbed.signers import FakeSigner, FakeVerifier
 
 CART = ServiceKey("shop", "cart")

@@ -16,7 +16,7 @@ import subprocess
 from collections.abc import AsyncIterator, Iterable, Sequence
 from contextlib import asynccontextmanager
 
-from replicator.errors import InputError, NotGood
+from replicator.errors import CheckFailedError, InputError
 from replicator.lab.chaos.script import Fault, Kind
 
 _STANDARD_ERROR = 2
@@ -37,7 +37,7 @@ def check(faults: Iterable[Fault]) -> None:
 async def by_command(fault: Fault) -> AsyncIterator[None]:
     """Start the ``break`` command. On exit, kill it and run the ``mend`` command.
 
-    Raises :class:`NotGood` if either fails. ``mend`` runs even if ``break`` failed.
+    Raises :class:`CheckFailedError` if either fails. ``mend`` runs even if ``break`` failed.
     """
     breaking = _start(fault.breaks)
     try:
@@ -50,7 +50,9 @@ async def by_command(fault: Fault) -> AsyncIterator[None]:
         # A thread cannot be cancelled, so the repair finishes before the process exits.
         await asyncio.to_thread(_repair, fault)
     if status:
-        raise NotGood(_failed(fault.breaks, status), cure="the fault may not have been injected")
+        raise CheckFailedError(
+            _failed(fault.breaks, status), cure="the fault may not have been injected"
+        )
 
 
 def _start(command: Sequence[str]) -> subprocess.Popen[bytes]:
@@ -67,7 +69,7 @@ def _start(command: Sequence[str]) -> subprocess.Popen[bytes]:
 def _repair(fault: Fault) -> None:
     status = _start(fault.mends).wait()
     if status:
-        raise NotGood(_failed(fault.mends, status), cure=f"manually undo {fault}")
+        raise CheckFailedError(_failed(fault.mends, status), cure=f"manually undo {fault}")
 
 
 def _failed(command: Sequence[str], status: int) -> str:

@@ -19,7 +19,7 @@ from typing import Any
 import aiohttp
 
 from clusters.clock import Clock
-from replicator.errors import InputError, NotGood
+from replicator.errors import CheckFailedError, InputError
 from replicator.lab.chaos.etcd_members import Members, text
 from replicator.lab.chaos.faults import Victims
 from replicator.lab.chaos.folders import replace
@@ -106,7 +106,7 @@ class Etcd(Members, Victims):
             if answer is not None:
                 return answer
             await self.clock.sleep(_RETRY_SECONDS)
-        raise NotGood(f"etcd request {what} for {region} failed on member {other}")
+        raise CheckFailedError(f"etcd request {what} for {region} failed on member {other}")
 
     def state(self, region: str, service: str, addresses: Sequence[str]) -> None:
         self._wanted[region, service] = addresses

@@ -20,9 +20,9 @@ from typing import Any
 
 from replicator.lab.chaos.environment import by_command
 from replicator.lab.chaos.script import Fault, Kind
-from replicator.lab.chaos.set_clock import set_clock
+from replicator.lab.chaos.skewed_clock import set_clock
 from replicator.lab.chaos.world import ChaosWorld
-from replicator.transport.authority import CLUSTER_DAYS
+from replicator.transport.certificate_authority import CLUSTER_DAYS
 
 Injector = Callable[[ChaosWorld, Fault], AbstractAsyncContextManager[None]]
 
@@ -221,7 +221,7 @@ class Victims(ChaosWorld):
     def program(self, region: str) -> Sequence[str]:
         """Return the command for an agent with a simulated clock and pod network."""
         del region
-        return (sys.executable, "-m", "replicator.cli.chaos_agent")
+        return (sys.executable, "-m", "replicator.lab.chaos.agent")
 
     def config(self, region: str, ports: dict[tuple[str, str], int]) -> dict[str, Any]:
         """Enable probes. This is safe only because :meth:`program` opens no probe sockets."""

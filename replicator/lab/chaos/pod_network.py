@@ -9,7 +9,7 @@ from pathlib import Path
 from clusters.clock import Clock
 from replicator.lab.chaos.folders import replace
 from replicator.lab.chaos.ledger import region_number
-from replicator.probing.monitor import Result
+from replicator.probing.reachability import Result
 
 _FILE = "unreachable.json"
 _RTT_SECONDS = 0.05

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from clusters.clock import Clock
-from replicator.errors import NotGood
+from replicator.errors import CheckFailedError
 from replicator.lab.chaos.ledger import Change, Element, Ledger, Tally
 from replicator.lab.chaos.phases import Phase, Result, Timeline, Transition
 from replicator.lab.chaos.script import Fault, Kind, Script, Traffic
@@ -121,7 +121,9 @@ class Run:
         deadline = self._clock.monotonic() + _START_SECONDS
         while troubles := await self._observe():
             if self._clock.monotonic() > deadline:
-                raise NotGood(f"not healthy {_START_SECONDS:g} s after the start: {troubles[0]}")
+                raise CheckFailedError(
+                    f"not healthy {_START_SECONDS:g} s after the start: {troubles[0]}"
+                )
             await self._clock.sleep(_POLL_SECONDS)
 
     async def _observe(self) -> list[str]:
@@ -173,14 +175,14 @@ class Run:
         return Result(fault, began - first, ended, passed, turns, tally, outages, judge.verdict())
 
     async def _baseline(self, fault: Fault) -> dict[str, Routes]:
-        """Read the routes before a fault. Raise :class:`NotGood` if they cannot be judged."""
+        """Read the routes before a fault. Raise :class:`CheckFailedError` if they are unusable."""
         if fault.expected is Traffic.MOVES:
             await self._clock.sleep(_PROBE_WARMUP_SECONDS)
         before = {region: await self._read_routes(region) for region in self._alive}
         known = {name.removesuffix(IMPORTED) for routes in before.values() for name in routes}
         if missing := ", ".join(sorted({*self._script.services} - known)):
             message = f"no cluster has a ready endpoint for {missing}"
-            raise NotGood(message, cure="check `services` in the script")
+            raise CheckFailedError(message, cure="check `services` in the script")
         return before
 
     async def _read_routes(self, region: str) -> Routes:
@@ -189,7 +191,7 @@ class Run:
                 return routes
             await self._clock.sleep(_POLL_SECONDS)
         cure = "check its API server, and your RBAC permissions in the namespaces of `services`"
-        raise NotGood(f"cannot list EndpointSlices in {region}", cure=cure)
+        raise CheckFailedError(f"cannot list EndpointSlices in {region}", cure=cure)
 
     async def _watch_routes(self, region: str, judge: Judge, began: float) -> None:
         """Poll each region separately, so timeouts in the failed one do not inflate the times."""

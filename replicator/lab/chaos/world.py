@@ -21,7 +21,7 @@ from typing import Any
 from clusters.clock import Clock
 from replicator.api.client import AgentClient
 from replicator.api.findings import findings_of
-from replicator.errors import NotGood
+from replicator.errors import CheckFailedError
 from replicator.lab.chaos.folders import Target, manifest, replace
 from replicator.lab.chaos.ledger import SERVICES
 from replicator.lab.chaos.pod_network import set_unreachable
@@ -31,7 +31,7 @@ from replicator.lab.chaos.streams import Streams
 from replicator.lab.chaos.traffic import Routes, routes_of
 from replicator.lab.harness.processes import AGENT, Churn, World
 from replicator.lab.harness.relay import one_way_ms
-from replicator.transport.authority import (
+from replicator.transport.certificate_authority import (
     Authority,
     issue,
     save_pair,
@@ -185,4 +185,6 @@ class ChaosWorld(World):
         )
         _, stderr = await asked.communicate()
         if asked.returncode:
-            raise NotGood(f"{region} could not be forgotten: {stderr.decode(errors='replace')}")
+            raise CheckFailedError(
+                f"{region} could not be forgotten: {stderr.decode(errors='replace')}"
+            )

@@ -20,12 +20,12 @@ from pathlib import Path
 
 from clusters.clock import Clock
 from replicator.console.output import write_file
-from replicator.errors import NotGood
+from replicator.errors import CheckFailedError
 from replicator.lab.demo import picture
 from replicator.lab.demo.screen import RECENT_SECONDS, Screen, View
 from replicator.lab.harness import summary
 from replicator.lab.harness.lag import Delay, Phases, Watchers, by_pair, over_the_delay
-from replicator.lab.harness.processes import AGENT, AgentTrouble, Churn, World
+from replicator.lab.harness.processes import AGENT, AgentFailedError, Churn, World
 from replicator.lab.harness.relay import PLACES, REGIONS, one_way_ms
 from replicator.lab.harness.summary import Reading
 
@@ -90,7 +90,7 @@ class Demo:
         self._cut: str | None = None
 
     async def run(self) -> None:
-        """Run the scenario. Raise :class:`NotGood` unless all regions converge."""
+        """Run the scenario. Raise :class:`CheckFailedError` unless all regions converge."""
         ready = await self._start()
         if self._plan.keep:
             await self._keep()
@@ -138,7 +138,9 @@ class Demo:
         calm = calm_at(ready, self._plan.churn().seconds) - wall_ns() / 1e9
         if calm < _MIN_SECONDS:
             message = "the agents took too long to start, leaving too little time for the demo"
-            raise NotGood(message, cure="increase --seconds or reduce the load on this machine")
+            raise CheckFailedError(
+                message, cure="increase --seconds or reduce the load on this machine"
+            )
         began = wall_ns()
         await self._watch(calm * _CUT)
         victim = self._cut = world.regions[-1]
@@ -195,7 +197,7 @@ class Demo:
         while not summary.reached(await self._observe(), wanted):
             if self._clock.monotonic() > deadline:
                 message = f"not caught up {_CATCH_UP_SECONDS:.0f} s after the partition ended"
-                raise NotGood(message)
+                raise CheckFailedError(message)
             await self._clock.sleep(_FAST_POLL_SECONDS)
 
     async def _converge(self) -> Reading:
@@ -209,7 +211,7 @@ class Demo:
                 return reading
             if self._clock.monotonic() > deadline:
                 message = f"not converged: {len(now[1])} different digests"
-                raise NotGood(f"{message} {_CATCH_UP_SECONDS:.0f} s after the last change")
+                raise CheckFailedError(f"{message} {_CATCH_UP_SECONDS:.0f} s after the last change")
             before = now
             await self._clock.sleep(_POLL_SECONDS)
 
@@ -268,7 +270,7 @@ class Interruption:
 async def run(plan: Plan, clock: Clock) -> int | None:
     """Run the demo and return the signal that interrupted it, if any.
 
-    Raises :class:`NotGood` on failure. Always removes its processes and temporary files.
+    Raises :class:`CheckFailedError` on failure. Always removes its processes and temporary files.
     """
     interruption = Interruption()
     with tempfile.TemporaryDirectory(prefix="replicator-demo-") as folder:
@@ -288,5 +290,5 @@ async def run(plan: Plan, clock: Clock) -> int | None:
         if bad and interruption.number is None:
             region, status = next(iter(bad.items()))
             message = f"the agent of {region} exited with status {status} during shutdown"
-            raise AgentTrouble(message, world.tail(region))
+            raise AgentFailedError(message, world.tail(region))
     return interruption.number

@@ -14,7 +14,7 @@ from typing import Any
 
 from replicator.api.client import AgentClient
 from replicator.api.views import Selection
-from replicator.errors import NotGood, ReplicatorError
+from replicator.errors import CheckFailedError, ReplicatorError
 
 Delay = Callable[[str, str], float]
 """Returns the one-way delay between two regions, in milliseconds."""
@@ -137,10 +137,10 @@ class Watchers:
             self._failed[region] = str(error)
 
     def check(self) -> None:
-        """Raise :class:`NotGood` if a watch has ended."""
+        """Raise :class:`CheckFailedError` if a watch has ended."""
         for region, why in sorted(self._failed.items()):
             message = f"the watch of {region} has ended: {why}"
-            raise NotGood(message)
+            raise CheckFailedError(message)
 
     def samples(self) -> list[Sample]:
         """Return the retained samples: all, or at least the latest 500,000."""

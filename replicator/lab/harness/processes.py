@@ -22,11 +22,11 @@ from typing import Any
 from clusters.clock import Clock
 from replicator.api.address import TcpAddress
 from replicator.api.client import AgentClient
-from replicator.errors import NotGood, ReplicatorError
+from replicator.errors import CheckFailedError, ReplicatorError
 from replicator.lab.harness import summary
 from replicator.lab.harness.relay import RelayMesh
 from replicator.lab.harness.summary import Reading
-from replicator.transport.authority import (
+from replicator.transport.certificate_authority import (
     Authority,
     create_ca,
     issue,
@@ -56,7 +56,7 @@ class Churn:
     """The duration of the churn; 0 is unlimited."""
 
 
-class AgentTrouble(NotGood):
+class AgentFailedError(CheckFailedError):
     """An agent failed. ``log`` holds the last lines of the relevant logs."""
 
     def __init__(self, message: str, log: Sequence[str]) -> None:
@@ -220,7 +220,7 @@ class World:
                 return reading
             if self._clock.monotonic() > deadline:
                 tails = [line for region in self.regions for line in self.tail(region)]
-                raise AgentTrouble(f"the agents were not ready in time: {message}", tails)
+                raise AgentFailedError(f"the agents were not ready in time: {message}", tails)
             await self._clock.sleep(_POLL_SECONDS)
 
     def tail(self, region: str) -> list[str]:
@@ -230,22 +230,22 @@ class World:
         return [f"{region}: {line}" for line in text.splitlines()[-_LOG_LINES:]]
 
     def check_alive(self) -> None:
-        """Raise :class:`AgentTrouble` if an agent exited unexpectedly."""
+        """Raise :class:`AgentFailedError` if an agent exited unexpectedly."""
         for region, process in self._processes.items():
             if process.returncode is not None:
                 message = (
                     f"the agent of {region} exited unexpectedly with status {process.returncode}"
                 )
-                raise AgentTrouble(message, self.tail(region))
+                raise AgentFailedError(message, self.tail(region))
 
     async def everyone(self) -> Reading:
-        """Return every agent's status. Raise :class:`AgentTrouble` if one does not respond."""
+        """Return every agent's status. Raise :class:`AgentFailedError` if one does not respond."""
         self.check_alive()
         reading = await self.statuses()
         for region in self.regions:
             if region not in reading:
                 self.check_alive()
-                raise AgentTrouble(f"the agent of {region} does not respond", self.tail(region))
+                raise AgentFailedError(f"the agent of {region} does not respond", self.tail(region))
         return reading
 
     async def statuses(self) -> dict[str, dict[str, Any]]:

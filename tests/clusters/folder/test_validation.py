@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from clusters.folder.manifest_file import Outcome, read_manifests
+from clusters.folder.manifest_file import ReadOutcome, read_manifests
 from clusters.folder.validation import first_error
 from clusters.model import Manifest
 from clusters.names import reference
@@ -68,7 +68,7 @@ def test_the_line_is_found_in_lists_later_documents_and_json(tmp_path: Path, bef
     text = '{"kind": "Service", "metadata": {"name": "a"},\n  "spec":\n  {"ports": 7}}'
     path.write_text(before + text + end)
     found = read_manifests(path, strict=True)
-    assert found.outcome is Outcome.BROKEN
+    assert found.outcome is ReadOutcome.BROKEN
     assert found.error == f"{path}:6: spec.ports: expected a list, got 7"
 
 
@@ -132,7 +132,7 @@ def test_a_stray_or_missing_field_is_an_error_but_usable_at_startup(tmp_path, ol
     path = tmp_path / "cart.yaml"
     path.write_text(GOOD.replace(old, new))
     found = read_manifests(path, strict=True)
-    assert (found.outcome, len(found.objects)) == (Outcome.BROKEN, 1)
+    assert (found.outcome, len(found.objects)) == (ReadOutcome.BROKEN, 1)
     assert found.error.startswith(f"{path}:{what}")
 
 

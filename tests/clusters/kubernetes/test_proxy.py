@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from clusters.kubernetes.route import is_exempt, proxy_for
+from clusters.kubernetes.connection_settings import is_exempt, proxy_for
 
 PROXY = "http://192.0.2.99:3128"
 LIST = "10.96.0.0/12,.svc,.cluster.local"

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from clusters.model import ChangeOp, Manifest, Standing
+from clusters.model import ChangeOp, ExportValidity, Manifest
 from clusters.multicluster.conditions import Condition, export_change, instant, merge_conditions
 from clusters.multicluster.merge import merge
 from tests.clusters.makers import object_of
@@ -73,7 +73,7 @@ def exported(**fields: Any) -> Manifest:
     return object_of("ServiceExport", "cart", metadata={"generation": 1}, **fields)
 
 
-def told(standing: Standing, exports: dict[str, Any]) -> dict[str, tuple[str, str, str]]:
+def told(standing: ExportValidity, exports: dict[str, Any]) -> dict[str, tuple[str, str, str]]:
     change = export_change(exported(), standing, merge(exports), cluster="fjord", now=NOW)
     assert change is not None
     assert (change.op, change.subresource) == (ChangeOp.UPDATE, "status")
@@ -84,7 +84,7 @@ def told(standing: Standing, exports: dict[str, Any]) -> dict[str, tuple[str, st
 
 
 def test_a_good_export_is_valid_ready_and_without_conflict() -> None:
-    assert told(Standing.VALID, {"fjord": export(1), "mesa": export(2)}) == {
+    assert told(ExportValidity.VALID, {"fjord": export(1), "mesa": export(2)}) == {
         "Valid": ("True", "Valid", ""),
         "Ready": ("True", "Exported", ""),
         "Conflict": ("False", "NoConflicts", ""),
@@ -95,14 +95,14 @@ def test_a_good_export_is_valid_ready_and_without_conflict() -> None:
     ("standing", "why"),
     [
         (
-            Standing.NO_SERVICE,
+            ExportValidity.NO_SERVICE,
             "this namespace has no Service with this name; create the Service",
         ),
-        (Standing.INVALID_TYPE, "a Service of type ExternalName cannot be exported"),
+        (ExportValidity.INVALID_TYPE, "a Service of type ExternalName cannot be exported"),
     ],
 )
 def test_an_export_of_nothing_is_not_valid_whatever_others_export(
-    standing: Standing, why: str
+    standing: ExportValidity, why: str
 ) -> None:
     others = {"mesa": export(1), "tundra": export(2, ports=[GRPC])}
     assert told(standing, others) == {
@@ -114,7 +114,7 @@ def test_an_export_of_nothing_is_not_valid_whatever_others_export(
 
 @pytest.mark.parametrize("exports", [{}, {"mesa": export(1)}])
 def test_an_export_that_is_not_stated_yet_is_pending(exports: dict[str, Any]) -> None:
-    assert told(Standing.VALID, exports)["Ready"] == (
+    assert told(ExportValidity.VALID, exports)["Ready"] == (
         "False",
         "Pending",
         "the Service has not been exported to the clusterset yet",
@@ -124,7 +124,9 @@ def test_an_export_that_is_not_stated_yet_is_pending(exports: dict[str, Any]) ->
 def test_every_constituent_export_tells_of_a_conflict_and_forgets_it_when_solved() -> None:
     both = {"mesa": export(1), "fjord": export(2, ports=[GRPC], sessionAffinity="ClientIP")}
     for cluster in both:
-        change = export_change(exported(), Standing.VALID, merge(both), cluster=cluster, now=NOW)
+        change = export_change(
+            exported(), ExportValidity.VALID, merge(both), cluster=cluster, now=NOW
+        )
         assert change is not None
         conflict = conditions(change.manifest)["Conflict"]
         assert conflict["status"] == "True"
@@ -135,12 +137,12 @@ def test_every_constituent_export_tells_of_a_conflict_and_forgets_it_when_solved
             'using sessionAffinity "None" from cluster mesa, 1/2 clusters disagree'
         )
         again = export_change(
-            change.manifest, Standing.VALID, merge(both), cluster=cluster, now=LATER
+            change.manifest, ExportValidity.VALID, merge(both), cluster=cluster, now=LATER
         )
         assert again is None
         solved = export_change(
             change.manifest,
-            Standing.VALID,
+            ExportValidity.VALID,
             merge({"mesa": export(1), "fjord": export(2)}),
             cluster=cluster,
             now=LATER,
@@ -155,6 +157,8 @@ def test_every_constituent_export_tells_of_a_conflict_and_forgets_it_when_solved
 
 
 def test_a_status_that_is_none_is_written() -> None:
-    change = export_change(exported(status="x"), Standing.VALID, None, cluster="fjord", now=NOW)
+    change = export_change(
+        exported(status="x"), ExportValidity.VALID, None, cluster="fjord", now=NOW
+    )
     assert change is not None
     assert set(conditions(change.manifest)) == {"Valid", "Ready", "Conflict"}

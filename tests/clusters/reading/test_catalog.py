@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 
 from clusters.errors import ManifestError
-from clusters.model import Endpoint, LocalService, Manifest, Port, ServiceKey, Standing
+from clusters.model import Endpoint, ExportValidity, LocalService, Manifest, Port, ServiceKey
 from clusters.names import derived_name
 from clusters.reading.catalog import ServiceCatalog, Touched, merged
 from clusters.settings import ExportMode, NamespaceFilter
@@ -592,13 +592,13 @@ def test_the_status_of_an_export_is_news_to_its_writer_only() -> None:
 
 def test_a_local_service_says_what_an_export_finds() -> None:
     found = multicluster()
-    assert found.local(CART).standing is Standing.NO_SERVICE
+    assert found.local(CART).standing is ExportValidity.NO_SERVICE
     found.upsert(object_of("ServiceExport", "cart"))
-    assert found.local(CART).standing is Standing.NO_SERVICE
+    assert found.local(CART).standing is ExportValidity.NO_SERVICE
     found.upsert(object_of("Service", "cart", spec={"type": "ExternalName"}))
-    assert found.local(CART).standing is Standing.INVALID_TYPE
+    assert found.local(CART).standing is ExportValidity.INVALID_TYPE
     found.upsert(object_of("Service", "cart", spec={"type": "ClusterIP"}))
-    assert found.local(CART).standing is Standing.VALID
+    assert found.local(CART).standing is ExportValidity.VALID
 
 
 @pytest.mark.parametrize("name", ["\ud800", "a\nb", "x" * 254], ids=["half", "two lines", "long"])

@@ -11,16 +11,16 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from clusters.model import ChangeOp, Endpoint, Manifest, Port, PortSet, SliceChange
-from clusters.names import NOWHERE, Belonging
+from clusters.names import NOWHERE, SliceOwner
 from clusters.reading.combining import under_ports
 from clusters.slices.batching import SliceBatches
-from clusters.slices.memory import Memory
 from clusters.slices.observed import observe
 from clusters.slices.plan import Plan, full_plan
+from clusters.slices.plan_cache import PlanCache
 from tests.clusters.makers import CART, edited, endpoint, endpoint_sets
 
 CLUSTERS = st.sampled_from(["mesa", "tundra"])
-OWNED = Belonging(owner={"kind": "ServiceImport", "name": "cart", "uid": "1"}, proxied="derived")
+OWNED = SliceOwner(owner={"kind": "ServiceImport", "name": "cart", "uid": "1"}, proxied="derived")
 
 
 def _lend(item: Manifest, other: Manifest) -> None:
@@ -55,7 +55,7 @@ class World:
             cluster: self.draw(endpoint_sets) for cluster in ("mesa", "tundra")
         }
         self.given: Callable[[list[Endpoint]], Sequence[Endpoint]] = list
-        self.memory = Memory()
+        self.memory = PlanCache()
         self.limit, self.belonging = 3, NOWHERE
 
     def change(self) -> None:
@@ -97,7 +97,7 @@ class World:
         else:
             self.slices[change.name] = copy.deepcopy(change.manifest)
 
-    def plan(self, memory: Memory | None, known: frozenset[str]) -> Plan:
+    def plan(self, memory: PlanCache | None, known: frozenset[str]) -> Plan:
         return full_plan(
             CART,
             {cluster: self.given(those) for cluster, those in self.stated.items()},
@@ -159,7 +159,7 @@ def test_plans_by_turns_lose_nothing_stated_and_leave_nothing_to_do(data: st.Dat
 @pytest.mark.parametrize("refused", [False, True])
 def test_a_restart_has_each_slice_planned_in_its_turn_and_none_made(*, refused: bool) -> None:
     asked, slices = list[None](), dict[str, Manifest]()
-    memory = Memory(batches=SliceBatches(lambda: asked.append(None), at_once=2))
+    memory = PlanCache(batches=SliceBatches(lambda: asked.append(None), at_once=2))
     old, new = (edited(Endpoint(f"10.{net}.0.{n}", None) for n in range(1, 19)) for net in (1, 2))
 
     def planned(stated: Sequence[Endpoint]) -> dict[str, Manifest]:
@@ -178,7 +178,7 @@ def test_a_restart_has_each_slice_planned_in_its_turn_and_none_made(*, refused: 
 def test_endpoints_that_are_made_anew_for_each_plan_ask_for_no_other() -> None:
     """Nine slices with a port that is left out here were planned for ever, and nothing else ran."""
     asked, there = list[None](), list[Manifest]()
-    memory = Memory(batches=SliceBatches(lambda: asked.append(None)))
+    memory = PlanCache(batches=SliceBatches(lambda: asked.append(None)))
     ports = Port("http", 80), Port("metrics", 90)
     stated = edited(Endpoint(f"10.1.0.{n}", ports) for n in range(1, 10))
     for _ in range(3):

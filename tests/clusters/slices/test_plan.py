@@ -9,7 +9,7 @@ from collections.abc import Callable
 import pytest
 
 from clusters.model import ChangeOp, Endpoint, Manifest, Port, ServiceKey
-from clusters.names import Belonging
+from clusters.names import SliceOwner
 from clusters.slices.plan import Plan, Refused, full_plan
 from tests.clusters.makers import CART
 from tests.clusters.slices.slice_server import HTTP, Server, endpoint, no, yes
@@ -417,7 +417,7 @@ def test_c79_nor_an_address_that_shares_its_host_name_with_others() -> None:
 def test_c32_where_kube_proxy_reads_them_each_address_is_an_endpoint() -> None:
     """It takes the first address of an endpoint only."""
     remote = {"mesa": [endpoint(number, hostname="web") for number in (3, 4)]}
-    belonging = Belonging(proxied="derived-cart")
+    belonging = SliceOwner(proxied="derived-cart")
     (change,) = full_plan(CART, remote, [], deletable=yes, belonging=belonging).changes
     found = [(item["addresses"], item["hostname"]) for item in change.manifest["endpoints"]]
     assert found == [(["10.21.0.4"], "web"), (["10.21.0.5"], "web")]

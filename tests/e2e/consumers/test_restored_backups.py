@@ -7,7 +7,7 @@ import pytest
 import yaml
 
 from clusters.model import Endpoint, Port, ServiceKey
-from clusters.names import Belonging
+from clusters.names import SliceOwner
 from clusters.slices.plan import full_plan
 from testbed.objects import NAMESPACE, SERVICES, SLICES
 from tests.e2e.multicluster import called, imports_in, of_service, ours_of
@@ -61,7 +61,7 @@ async def test_slices_of_an_unknown_cluster(pair, fjord, mesa, name):
     await fjord.deploy(name, "10.20.0.1", affinity="none")
     await mesa.export("pay", "10.40.0.1")
     derived = (await pair.expect_import("fjord", "pay", {"mesa"})).derived["metadata"]["name"]
-    joined, imported = Belonging(proxied=name, joined=True), Belonging(proxied=derived)
+    joined, imported = SliceOwner(proxied=name, joined=True), SliceOwner(proxied=derived)
     await fjord.api.create(SLICES, slice_of("atoll", name, "10.60.0.1", joined))
     await fjord.api.create(SLICES, slice_of("atoll", "pay", "10.60.0.2", imported))
     await fjord.doctor("backup", "replicator drain atoll", "replicator forget atoll")

@@ -15,11 +15,11 @@ from clusters.errors import ClusterUnavailableError, WriteError
 from clusters.lease.election import Elector
 from clusters.lease.steps import REFUSED, Answer
 from clusters.lease.store import Contact, LeaseClaim, LeaseRecord
-from replicator.agent.fence import FencedStore, fenced_write
 from replicator.agent.leader_check import ask_leader, own_contact
-from replicator.agent.leadership import Leadership
-from replicator.agent.roles import Roles
-from replicator.agent.standby import StandByViews
+from replicator.agent.leader_election import Leadership
+from replicator.agent.leader_fence import FencedStore, fenced_write
+from replicator.agent.leader_labels import Roles
+from replicator.agent.leader_takeover import StandByViews
 from replicator.api.address import TcpAddress
 from replicator.api.listeners import HealthServer
 from replicator.config import parse_config

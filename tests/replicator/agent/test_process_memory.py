@@ -10,7 +10,7 @@ import pytest
 
 HOLES = """
 import asyncio, pathlib
-from replicator.agent.memory import TRIM_SECONDS, keep_trimmed
+from replicator.agent.heap import TRIM_SECONDS, keep_trimmed
 
 def pages():
     return int(pathlib.Path("/proc/self/statm").read_text().split()[1])

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from crdt import Entry, Origin, OriginSet
 from replicator.agent.recorder import Recorder
 from replicator.errors import JournalError
-from replicator.origins.remote_origin import Outcome, RemoteOrigin
+from replicator.origins.remote_origin import ChunkOutcome, RemoteOrigin
 from replicator.protocol import messages as m
 from replicator.protocol.codec import decode_head, encode_head, encode_record
 from replicator.replication.effects import Drop, Store
@@ -132,7 +132,7 @@ class Stored:
         transfer = self.author.transfer(after, snapshot=not after)
         taken = self.remote.take(transfer, FakeVerifier(), self.author.record)
         head = self.remote.head
-        assert taken.outcome is Outcome.COMMITTED
+        assert taken.outcome is ChunkOutcome.COMMITTED
         assert head is not None
         packed = encode_head(head), encode_record(self.author.record)
         entries = None if taken.replaced else taken.entries
@@ -224,7 +224,7 @@ async def test_after_a_write_that_failed_an_origin_is_stored_whole() -> None:
 
     def taken(chunk: m.Transfer) -> Store:
         found = remote.take(chunk, FakeVerifier(), author.record)
-        assert found.outcome is Outcome.COMMITTED
+        assert found.outcome is ChunkOutcome.COMMITTED
         assert remote.head is not None
         head, record = encode_head(remote.head), encode_record(author.record)
         floor = remote.head.floor

@@ -16,13 +16,13 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from clusters.model import Endpoint, ExportedService, LocalService, Port, ServiceKey
 from crdt import Entry, Head, OriginSet, Version, pack
 from crdt.entries import ADD, NIL, REMOVE
-from replicator.api.snapshot import OriginSnapshot, build
 from replicator.cli.element_sets import parse_json
+from replicator.formats.snapshot import OriginSnapshot, build
 from replicator.origins.elements import ClusterInfo, Projector, cluster_element, endpoint_element
 from replicator.protocol import codec
 from replicator.protocol.messages import Record
 from replicator.protocol.signatures import CertificateSigner, TrustStore, der
-from replicator.transport.authority import Authority, Issued
+from replicator.transport.certificate_authority import Authority, Issued
 from tests.support.certificates import CLUSTERSET, authority, pair
 
 Json = dict[str, Any]

@@ -17,9 +17,9 @@ from replicator.api.client import LONGEST_ANSWER, AgentClient
 from replicator.api.findings import with_findings
 from replicator.api.views import Selection
 from replicator.errors import (
+    CheckFailedError,
     InputError,
     LaggedError,
-    NotGood,
     RefusedError,
     ReplicatorError,
     UnreachableError,
@@ -97,7 +97,7 @@ def test_proxy_variables_are_not_for_this(monkeypatch: pytest.MonkeyPatch) -> No
         ("404 Not Found", InputError),
         ("405 Method Not Allowed", InputError),
         ("401 Unauthorized", RefusedError),
-        ("409 Conflict", NotGood),
+        ("409 Conflict", CheckFailedError),
         ("403 Forbidden", RefusedError),
         ("500 Internal Server Error", UnreachableError),
         ("503 Service Unavailable", UnreachableError),

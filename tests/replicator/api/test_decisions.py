@@ -9,7 +9,13 @@ import aiohttp
 import pytest
 
 from replicator.api.server import OperatorServer
-from replicator.errors import InputError, JournalError, NotGood, RefusedError, ReplicatorError
+from replicator.errors import (
+    CheckFailedError,
+    InputError,
+    JournalError,
+    RefusedError,
+    ReplicatorError,
+)
 from replicator.origins.decisions import FORGOTTEN, MEMBER, Subject, described
 from tests.support.decisions import decision, shown
 from tests.support.fake_views import FakeViews
@@ -115,7 +121,7 @@ async def test_a_body_without_a_length_is_not_read(
 @pytest.mark.parametrize(
     ("failure", "status"),
     [
-        (NotGood("lee was first", cure="look", code="overtaken"), 409),
+        (CheckFailedError("lee was first", cure="look", code="overtaken"), 409),
         (RefusedError("no operator", cure="sign it", code="not_an_operator"), 403),
         (InputError("no cluster mesa", cure="look", code="unknown_cluster"), 400),
         (JournalError("disk full", cure="free some space"), 503),

@@ -7,10 +7,10 @@ from hypothesis import strategies as st
 
 from clusters.model import ServiceKey
 from crdt import OriginSet, Stamp, StampClock
-from replicator.api.items import item_of
 from replicator.api.views import Json
 from replicator.api.watch import Feed
 from replicator.errors import LaggedError
+from replicator.formats.items import item_of
 from replicator.origins.elements import Projector
 from replicator.origins.own_origin import OwnOrigin
 from testbed.signers import FakeSigner

@@ -16,9 +16,9 @@ from replicator.checkpoint.document import (
     encode,
 )
 from replicator.origins.decisions import DECISION_LIMIT, Decision, Subject
-from replicator.probing.catalog import ServicePort
-from replicator.probing.monitor import PathState
-from replicator.probing.zones import ZoneState
+from replicator.probing.reachability import PathState
+from replicator.probing.target_catalog import ServicePort
+from replicator.probing.zone_reachability import ZoneState
 from replicator.routing.model import DataPath, Reachability
 from tests.support.probing import CART
 

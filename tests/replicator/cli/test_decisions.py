@@ -10,10 +10,16 @@ from typing import Any
 import pytest
 
 from replicator.api.client import AgentClient
-from replicator.errors import InputError, JournalError, NotGood, RefusedError, ReplicatorError
+from replicator.errors import (
+    CheckFailedError,
+    InputError,
+    JournalError,
+    RefusedError,
+    ReplicatorError,
+)
 from replicator.origins.decisions import MEMBER, MOST_NUMBER, Setting, Subject
 from replicator.protocol.signatures import CertificateSigner, TrustStore, der
-from replicator.transport.authority import issue_operator, save_operator, save_pair
+from replicator.transport.certificate_authority import issue_operator, save_operator, save_pair
 from tests.replicator.cli.command import Done, run
 from tests.support.certificates import authority, now, pair
 from tests.support.decisions import decision, shown
@@ -192,7 +198,7 @@ def test_without_an_operator_nothing_is_asked_and_the_cure_is_told(
 @pytest.mark.parametrize(
     ("failure", "status"),
     [
-        (NotGood("mesa is forgotten", cure="admit it", code="cluster_forgotten"), 1),
+        (CheckFailedError("mesa is forgotten", cure="admit it", code="cluster_forgotten"), 1),
         (InputError("no cluster mesa", cure="look", code="unknown_cluster"), 2),
         (JournalError("disk full", cure="free some space"), 3),
         (RefusedError("no operator of ours", cure="sign it", code="not_an_operator"), 4),

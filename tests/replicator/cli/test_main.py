@@ -17,10 +17,10 @@ from crdt.errors import CrdtError
 from replicator import __version__
 from replicator.cli import main as command
 from replicator.errors import (
+    CheckFailedError,
     ConfigError,
     InputError,
     JournalError,
-    NotGood,
     PkiError,
     RefusedError,
     ReplicatorError,
@@ -61,7 +61,7 @@ def test_every_command_of_the_help_is_there_and_no_other(capsys: Capture) -> Non
     for name, (module, _) in command.COMMANDS.items():
         assert run(capsys, name, "--help").out.startswith(f"Usage: replicator {name} ")
         app = typer.Typer()
-        import_module(f"replicator.cli.{module}").register(app)
+        import_module(f"replicator.{module}").register(app)
         assert set(get_group(app).commands) <= command.COMMANDS.keys()
 
 
@@ -192,7 +192,7 @@ def test_bad_usage_is_status_2_with_the_usage_on_standard_error(
 @pytest.mark.parametrize(
     ("error", "status"),
     [
-        (NotGood("one peer is stale"), 1),
+        (CheckFailedError("one peer is stale"), 1),
         (InputError("x"), 2),
         (ConfigError("x"), 2),
         (PkiError("x"), 2),

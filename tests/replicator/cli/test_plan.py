@@ -16,9 +16,10 @@ from clusters.folder.manifests import Located
 from clusters.model import Endpoint, Port, ServiceKey
 from clusters.names import derived_name
 from crdt import Stamp
-from replicator.api.items import Item, item_of, parse_item
 from replicator.errors import InputError
-from replicator.offline.plan import plan_objects, read_items
+from replicator.formats.items import Item, item_of, parse_item
+from replicator.formats.plan_input import read_items
+from replicator.offline.plan import plan_objects
 from tests.clusters.makers import (
     CART,
     endpoint,

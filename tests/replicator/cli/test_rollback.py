@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from replicator.cli import rollback
+from replicator.cli import prepare_rollback as rollback
 from tests.clusters.makers import object_of
 from tests.replicator.cli.command import run
 from tests.support.region import Region, annotations

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from replicator.simulation.plan import Plan, Shape, Step, load, make_plan
+from replicator.lab.simulation.plan import Plan, Shape, Step, load, make_plan
 from tests.replicator.cli.command import run
 
 SHORT = ("--regions", "3", "--seconds", "3", "--steps", "30")

@@ -8,8 +8,8 @@ from hypothesis import strategies as st
 
 from clusters.model import Port
 from clusters.reading.objects import order_of
-from replicator.companions.companion_endpoints import SETTLE_SECONDS, NodeEndpoints
-from replicator.companions.companion_nodes import Nodes
+from replicator.companions.node_endpoints import SETTLE_SECONDS, NodeEndpoints
+from replicator.companions.nodes import Nodes
 from tests.support.companions import CONDITIONS, node
 
 PORTS = {("http", "TCP"): Port("http", 30080), ("dns", "UDP"): Port("dns", 30053, "UDP")}

@@ -4,7 +4,7 @@ import pytest
 import pytest_asyncio
 
 from clusters.errors import WriteError
-from replicator.api.impact import DRAIN, WEIGHT, WhatIf
+from replicator.api.schema.impact import DRAIN, WEIGHT, WhatIf
 from replicator.origins import decisions
 from replicator.routing.model import DataPath, Reachability
 from tests.support.companions import fleet_of

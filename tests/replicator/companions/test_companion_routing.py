@@ -5,7 +5,7 @@ import sys
 import pytest
 
 from clusters.model import Port
-from replicator.api.impact import WhatIf
+from replicator.api.schema.impact import WhatIf
 from replicator.origins import decisions
 from replicator.routing.model import Output
 from tests.support.companions import COMPANION, CONDITIONS, fleet_of, node

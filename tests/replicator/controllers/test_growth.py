@@ -20,7 +20,7 @@ from replicator.controllers.exporter import Exporter
 from replicator.controllers.importer import Importer
 from replicator.controllers.remote_view import RemoteView
 from replicator.origins.own_origin import OwnOrigin
-from replicator.origins.remote_origin import Outcome, RemoteOrigin
+from replicator.origins.remote_origin import ChunkOutcome, RemoteOrigin
 from replicator.protocol.messages import Record, Transfer
 from testbed.signers import FakeSigner, FakeVerifier
 from tests.clusters.makers import CART, HTTP, entry, object_of, slice_of
@@ -84,7 +84,7 @@ class Way:
         to = sealed.head.stamp
         chunk = Transfer("fjord", 1, start == 0, start, to, sealed.entries, sealed.head)
         record = Record("fjord", SIGNER.key_id, SIGNER.chain)
-        assert self.remote.take(chunk, FakeVerifier(), record).outcome is Outcome.COMMITTED
+        assert self.remote.take(chunk, FakeVerifier(), record).outcome is ChunkOutcome.COMMITTED
         self.remote.tell()
 
     async def count(self, name: str, work: Callable[[], Awaitable[object] | None]) -> None:

@@ -10,11 +10,11 @@ from clusters.model import (
     ChangeOp,
     Endpoint,
     ExportedService,
+    ExportValidity,
     LocalService,
     Port,
     ServiceKey,
     SliceChange,
-    Standing,
 )
 from clusters.settings import API_SERVER_SERVICE, CLOSED_NAMESPACES, NamespaceFilter
 from tests.clusters.makers import CART, object_of
@@ -57,7 +57,9 @@ class Bed:
 
     def ours(self, **fields: Any) -> None:
         endpoints = (Endpoint("10.1.0.1", WEB),)
-        self.local = LocalService(CART, endpoints, export(2, **fields), standing=Standing.VALID)
+        self.local = LocalService(
+            CART, endpoints, export(2, **fields), standing=ExportValidity.VALID
+        )
 
     def theirs(self, **fields: Any) -> None:
         self.exports["mesa"] = export(1, **fields)
@@ -131,7 +133,7 @@ def test_our_own_endpoints_are_written_beside_those_of_others() -> None:
 def test_what_is_not_exported_here_is_imported_all_the_same_and_nothing_of_ours_with_it() -> None:
     bed = Bed()
     bed.ours()
-    bed.local = LocalService(CART, bed.local.endpoints, None, standing=Standing.VALID)
+    bed.local = LocalService(CART, bed.local.endpoints, None, standing=ExportValidity.VALID)
     bed.theirs()
     bed.settle()
     assert sources(bed) == ["mesa"]

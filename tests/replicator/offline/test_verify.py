@@ -16,13 +16,13 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from clusters.model import Endpoint
 from crdt import Entry, pack
 from crdt.entries import ADD, NIL, REMOVE, entry_bytes
-from replicator.api.snapshot import OriginSnapshot, parse
+from replicator.formats.snapshot import OriginSnapshot, parse
 from replicator.offline.verify import Verdict, verify
 from replicator.origins.elements import endpoint_element, endpoint_value
 from replicator.protocol import codec
 from replicator.protocol.messages import Record
 from replicator.protocol.signatures import Verifier, key_id_of
-from replicator.transport.authority import Issued
+from replicator.transport.certificate_authority import Issued
 from tests.replicator.api.snapshot_bed import (
     CART,
     HTTP,

@@ -5,8 +5,7 @@ import pytest
 from clusters.endpoint_attributes import ATTRIBUTES
 from clusters.model import Endpoint, ServiceKey
 from crdt import Stamp
-from replicator.api.documents import EndpointItem
-from replicator.api.items import item_of, parse_item
+from replicator.formats.items import EndpointItem, item_of, parse_item
 from replicator.origins.elements import endpoint_element, endpoint_of, endpoint_value
 
 

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from replicator.origins.layer import BLOCK, Layer, put_all
+from replicator.origins.copy_on_write import BLOCK, Layer, put_all
 
 keys = st.integers(0, 5)
 steps = st.lists(st.tuples(keys, st.none() | st.integers()), max_size=20)

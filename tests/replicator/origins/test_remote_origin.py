@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from crdt import Base, Change, Entry, Head, OriginSet, Version, pack
 from replicator.errors import ProtocolError
-from replicator.origins.remote_origin import SLICE, Outcome, RemoteOrigin, Taken
+from replicator.origins.remote_origin import SLICE, ChunkOutcome, RemoteOrigin, Taken
 from replicator.protocol import messages as m
 from testbed.signers import FakeVerifier
 from tests.support.puppets import Author
@@ -32,7 +32,7 @@ class Pair:
     def committed(self) -> Taken:
         """Take everything there is."""
         taken = self.take(self.author.transfer())
-        assert taken.outcome is Outcome.COMMITTED
+        assert taken.outcome is ChunkOutcome.COMMITTED
         return taken
 
     def same(self) -> bool:
@@ -81,7 +81,7 @@ def test_a_delta_is_committed_and_tells_the_journal_what_it_put() -> None:
     pair.author.publish("10.20.1.4", ready=False)
     chunk = pair.author.transfer(first.stamp, snapshot=False)
     taken = pair.take(chunk)
-    assert (taken.outcome, taken.replaced) == (Outcome.COMMITTED, False)
+    assert (taken.outcome, taken.replaced) == (ChunkOutcome.COMMITTED, False)
     assert sorted(taken.entries) == sorted(chunk.entries)
     assert [type(change) for change in taken.changes] == [Change, Change]
     assert pair.same()
@@ -93,9 +93,9 @@ def test_nothing_is_visible_before_the_head_is_there() -> None:
     parts = pieces(pair.author.transfer())
     assert len(parts) == 4
     for part in parts[:-1]:
-        assert pair.take(part) == Taken(Outcome.STAGED)
+        assert pair.take(part) == Taken(ChunkOutcome.STAGED)
         assert not pair.remote.known
-    assert pair.take(parts[-1]).outcome is Outcome.COMMITTED
+    assert pair.take(parts[-1]).outcome is ChunkOutcome.COMMITTED
     assert pair.same()
 
 
@@ -128,7 +128,7 @@ def test_a_large_snapshot_is_seen_at_once_and_told_in_slices() -> None:
     pair.author.publish(*many(count))
     for part in pieces(pair.author.transfer(), 500):
         taken = pair.take(part)
-    assert taken.outcome is Outcome.COMMITTED
+    assert taken.outcome is ChunkOutcome.COMMITTED
     assert pair.same()
     assert len(pair.remote.index.visible(CART)) == count
     assert (taken.entries, taken.replaced, taken.services) == (None, True, {CART})
@@ -165,7 +165,11 @@ def test_a_delta_of_several_chunks_tells_the_journal_all_it_put() -> None:
     chunk = pair.author.transfer(first.stamp, snapshot=False)
     for part in pieces(chunk):
         taken = pair.take(part)
-    assert (taken.outcome, taken.replaced, taken.services) == (Outcome.COMMITTED, False, {CART})
+    assert (taken.outcome, taken.replaced, taken.services) == (
+        ChunkOutcome.COMMITTED,
+        False,
+        {CART},
+    )
     assert taken.entries == chunk.entries
     assert [row.address for _, row in pair.remote.index.visible(CART)] == ["10.20.1.5", "10.20.1.6"]
     assert pair.same()
@@ -180,9 +184,9 @@ def test_a_delta_that_repeats_itself_tells_the_journal_each_entry_once() -> None
     *parts, last = pieces(chunk)
     out_of_order = replace(parts[0], entries=(*last.entries, *parts[0].entries))
     for part in [out_of_order, parts[0], *parts[1:]]:
-        assert pair.take(part).outcome is Outcome.STAGED
+        assert pair.take(part).outcome is ChunkOutcome.STAGED
     taken = pair.take(last)
-    assert taken.outcome is Outcome.COMMITTED
+    assert taken.outcome is ChunkOutcome.COMMITTED
     assert sorted(taken.entries or ()) == sorted(chunk.entries)
     assert [row.address for _, row in pair.remote.index.visible(CART)] == ["10.20.1.5", "10.20.1.6"]
     assert pair.same()
@@ -201,7 +205,7 @@ def test_a_snapshot_that_starts_over_forgets_what_it_sent_before() -> None:
     pair.author.publish("10.20.1.5")
     for part in pieces(pair.author.transfer()):
         taken = pair.take(part)
-    assert taken.outcome is Outcome.COMMITTED
+    assert taken.outcome is ChunkOutcome.COMMITTED
     assert pair.same()
 
 
@@ -209,9 +213,9 @@ def test_a_chunk_beyond_a_gap_asks_again() -> None:
     pair = Pair()
     pair.author.publish("10.20.1.4", "10.20.1.5", "10.20.1.6")
     parts = pieces(pair.author.transfer())
-    assert pair.take(parts[1]).outcome is Outcome.AGAIN
-    assert pair.take(parts[0]).outcome is Outcome.STAGED
-    assert pair.take(parts[2]).outcome is Outcome.AGAIN
+    assert pair.take(parts[1]).outcome is ChunkOutcome.AGAIN
+    assert pair.take(parts[0]).outcome is ChunkOutcome.STAGED
+    assert pair.take(parts[2]).outcome is ChunkOutcome.AGAIN
     assert pair.remote.intake.staging is None
     for part in parts:
         pair.take(part)
@@ -224,9 +228,11 @@ def test_old_news_is_ignored() -> None:
     old = pair.author.transfer()
     pair.author.publish("10.20.1.5")
     pair.committed()
-    assert pair.take(replace(old, snapshot=False)).outcome is Outcome.IGNORED
-    assert pair.take(old).outcome is Outcome.IGNORED
-    assert pair.take(pair.author.transfer(first.stamp, snapshot=False)).outcome is Outcome.IGNORED
+    assert pair.take(replace(old, snapshot=False)).outcome is ChunkOutcome.IGNORED
+    assert pair.take(old).outcome is ChunkOutcome.IGNORED
+    assert (
+        pair.take(pair.author.transfer(first.stamp, snapshot=False)).outcome is ChunkOutcome.IGNORED
+    )
     assert pair.same()
 
 
@@ -240,9 +246,9 @@ def test_old_news_does_not_disturb_a_transfer_under_way() -> None:
     pair.author.publish("10.20.1.6", "10.20.1.7")
     parts = pieces(pair.author.transfer(second.stamp, snapshot=False), 2)
     assert len(parts) == 2
-    assert pair.take(parts[0]).outcome is Outcome.STAGED
-    assert pair.take(old).outcome is Outcome.IGNORED
-    assert pair.take(parts[1]).outcome is Outcome.COMMITTED
+    assert pair.take(parts[0]).outcome is ChunkOutcome.STAGED
+    assert pair.take(old).outcome is ChunkOutcome.IGNORED
+    assert pair.take(parts[1]).outcome is ChunkOutcome.COMMITTED
     assert pair.same()
     assert first.version < second.version
 
@@ -257,7 +263,7 @@ def test_a_writer_of_a_former_epoch_is_refused() -> None:
     pair.author.world.now = 500.0
     zombie.publish("10.66.6.6")
     for snapshot in (True, False):
-        assert pair.take(zombie.transfer(snapshot=snapshot)).outcome is Outcome.IGNORED
+        assert pair.take(zombie.transfer(snapshot=snapshot)).outcome is ChunkOutcome.IGNORED
     assert pair.same()
 
 
@@ -269,8 +275,8 @@ def test_a_renewed_head_makes_fresh_and_changes_nothing() -> None:
     head = pair.author.head
     chunk = pair.author.transfer(head.stamp, snapshot=False)
     assert chunk.entries == ()
-    assert pair.take(chunk) == Taken(Outcome.RENEWED)
-    assert pair.take(chunk) == Taken(Outcome.IGNORED)
+    assert pair.take(chunk) == Taken(ChunkOutcome.RENEWED)
+    assert pair.take(chunk) == Taken(ChunkOutcome.IGNORED)
     assert pair.same()
 
 
@@ -297,7 +303,7 @@ def test_a_head_by_a_new_key_is_verified_by_the_record_that_came_with_it() -> No
     with pytest.raises(ProtocolError) as caught:
         pair.take(chunk, old)
     assert caught.value.code == "unknown_key"
-    assert pair.take(chunk).outcome is Outcome.RENEWED
+    assert pair.take(chunk).outcome is ChunkOutcome.RENEWED
     assert pair.remote.record == pair.author.record
 
 
@@ -330,7 +336,7 @@ def test_a_head_with_any_changed_field_is_not_committed(name: str) -> None:
         pair.take(replace(real, head=forged))
     assert not pair.remote.known
     assert pair.remote.intake.staging is None
-    assert pair.committed().outcome is Outcome.COMMITTED
+    assert pair.committed().outcome is ChunkOutcome.COMMITTED
 
 
 def altered(entries: tuple[Entry, ...], how: str) -> tuple[Entry, ...]:
@@ -355,9 +361,9 @@ def test_forged_entries_under_a_good_head_are_never_visible(how: str, *, snapsho
     pair.author.publish("10.20.1.4", "10.20.1.5")
     real = pair.author.transfer(0 if snapshot else first.stamp, snapshot=snapshot)
     forged = replace(real, entries=altered(real.entries, how))
-    assert pair.take(forged) == Taken(Outcome.MISMATCH)
+    assert pair.take(forged) == Taken(ChunkOutcome.MISMATCH)
     assert pair.remote.head == before
-    assert pair.take(real).outcome is Outcome.COMMITTED
+    assert pair.take(real).outcome is ChunkOutcome.COMMITTED
     assert pair.same()
 
 
@@ -366,7 +372,7 @@ def test_entries_of_two_transfers_cannot_be_mixed_unseen() -> None:
     pair.author.publish("10.20.1.4")
     other.author.publish("10.66.6.6")
     mixed = replace(pair.author.transfer(), entries=other.author.transfer().entries)
-    assert pair.take(mixed).outcome is Outcome.MISMATCH
+    assert pair.take(mixed).outcome is ChunkOutcome.MISMATCH
 
 
 def test_what_a_delta_cannot_continue_takes_a_snapshot_and_no_endless_asking() -> None:
@@ -379,14 +385,14 @@ def test_what_a_delta_cannot_continue_takes_a_snapshot_and_no_endless_asking() -
     chunk = pair.author.transfer(first.stamp, snapshot=False)
     assert chunk.head is not None
     high = pair.author.signed(replace(chunk.head, floor=first.stamp + 1))
-    assert pair.take(replace(chunk, head=high)).outcome is Outcome.AGAIN
+    assert pair.take(replace(chunk, head=high)).outcome is ChunkOutcome.AGAIN
     assert pair.remote.needs_snapshot
     pair.remote.needs_snapshot = False
     base = Base(1, first.stamp, b"other root")
     moved = pair.author.signed(replace(chunk.head, epoch=2, base=base))
-    assert pair.take(replace(chunk, epoch=2, head=moved)).outcome is Outcome.AGAIN
+    assert pair.take(replace(chunk, epoch=2, head=moved)).outcome is ChunkOutcome.AGAIN
     assert pair.remote.needs_snapshot
-    assert pair.take(pair.author.transfer()).outcome is Outcome.COMMITTED
+    assert pair.take(pair.author.transfer()).outcome is ChunkOutcome.COMMITTED
     assert not pair.remote.needs_snapshot
 
 
@@ -409,14 +415,14 @@ def test_of_two_states_signed_for_one_version_the_larger_root_wins_by_snapshot()
     pair = Pair()
     smaller, larger = forks(pair)
     pair.take(smaller)
-    assert pair.take(empty(larger)) == Taken(Outcome.EQUIVOCATION)
+    assert pair.take(empty(larger)) == Taken(ChunkOutcome.EQUIVOCATION)
     assert pair.remote.needs_snapshot
     assert pair.remote.head == smaller.head
-    assert pair.take(larger).outcome is Outcome.COMMITTED
+    assert pair.take(larger).outcome is ChunkOutcome.COMMITTED
     assert pair.remote.head == larger.head
     assert not pair.remote.needs_snapshot
     for chunk in (smaller, empty(smaller)):
-        assert pair.take(chunk) == Taken(Outcome.EQUIVOCATION)
+        assert pair.take(chunk) == Taken(ChunkOutcome.EQUIVOCATION)
         assert not pair.remote.needs_snapshot
     assert pair.remote.head == larger.head
 
@@ -452,7 +458,7 @@ def test_a_transfer_is_limited_in_size() -> None:
         chunks.append(chunk)
     *fitting, chunk = chunks
     for part in fitting:
-        assert pair.take(part).outcome is Outcome.STAGED
+        assert pair.take(part).outcome is ChunkOutcome.STAGED
     with pytest.raises(ProtocolError) as caught:
         pair.take(chunk)
     assert caught.value.code == "too_large"
@@ -487,11 +493,11 @@ def test_a_delta_after_half_a_snapshot_is_not_mixed_with_it() -> None:
     author = Author(World(), "fjord")
     first = author.publish("10.20.1.4", "10.20.1.5")
     remote, verifier = RemoteOrigin(author.own.origin), FakeVerifier()
-    assert remote.take(author.transfer(), verifier, author.record).outcome is Outcome.COMMITTED
+    assert remote.take(author.transfer(), verifier, author.record).outcome is ChunkOutcome.COMMITTED
     author.publish("10.20.1.4", "10.20.1.6")
     whole, delta = author.transfer(), author.transfer(first.stamp, snapshot=False)
     half = replace(whole, to=whole.entries[0][1], entries=whole.entries[:1], head=None)
-    assert remote.take(half, verifier, author.record).outcome is Outcome.STAGED
+    assert remote.take(half, verifier, author.record).outcome is ChunkOutcome.STAGED
     taken = remote.take(delta, verifier, author.record)
-    assert (taken.outcome, taken.replaced) == (Outcome.COMMITTED, False)
+    assert (taken.outcome, taken.replaced) == (ChunkOutcome.COMMITTED, False)
     assert remote.head == author.head

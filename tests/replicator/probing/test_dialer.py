@@ -8,7 +8,7 @@ from unittest.mock import patch
 import pytest
 
 from replicator.probing.dialer import dial_tcp
-from replicator.probing.monitor import Result
+from replicator.probing.reachability import Result
 
 
 @pytest.fixture

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from clusters.model import Endpoint, Port, ServiceKey
-from replicator.probing.monitor import NO_ANSWER, NO_TARGETS, Result
+from replicator.probing.reachability import NO_ANSWER, NO_TARGETS, Result
 from tests.support.probing import CART, VAULT, SimulatedPath, pods
 
 seeds = st.integers(0, 2**32)

@@ -6,8 +6,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from clusters.clock import race
-from replicator.probing.monitor import Result
 from replicator.probing.prober import Prober, Scope
+from replicator.probing.reachability import Result
 from tests.support.probing import CART, VAULT, Published, SimulatedPath, pods
 from tests.support.virtual_loop import VirtualClock, in_virtual_time
 

@@ -8,8 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from clusters.model import ServiceKey
-from replicator.probing.monitor import Result
-from replicator.probing.zones import MAX_ZONES
+from replicator.probing.reachability import Result
+from replicator.probing.zone_reachability import MAX_ZONES
 from tests.support.probing import CART, VAULT, SimulatedPath, pods
 
 seeds = st.integers(0, 2**32)

@@ -17,7 +17,7 @@ from replicator.protocol.identity import (
     parse_identity,
     speaker_of,
 )
-from replicator.transport.authority import issue_operator
+from replicator.transport.certificate_authority import issue_operator
 from tests.support.certificates import authority, changed, names, now, pair, uri
 
 LABELS = st.from_regex(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?", fullmatch=True)

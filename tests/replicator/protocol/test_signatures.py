@@ -25,7 +25,7 @@ from replicator.protocol.signatures import (
     der,
     key_id_of,
 )
-from replicator.transport.authority import Authority, Issued, issue_operator
+from replicator.transport.certificate_authority import Authority, Issued, issue_operator
 from tests.support import certificates
 from tests.support.certificates import CLUSTER, CLUSTERSET, names, now, pair, uri
 

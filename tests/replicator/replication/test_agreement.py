@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 
+from replicator.lab.simulation.network import Pipe
+from replicator.lab.simulation.process import Process
 from replicator.protocol import messages as m
 from replicator.protocol.codec import decode, encode
 from replicator.replication.agreement import LATE_SECONDS, Agreement
 from replicator.replication.session import Session
-from replicator.simulation.network import Pipe
-from replicator.simulation.process import Process
 from tests.support.replicas import Node, World
 
 NAMES = ("fjord", "mesa", "tundra")

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from crdt import pack
-from replicator.errors import InputError, NotGood, RefusedError
+from replicator.errors import CheckFailedError, InputError, RefusedError
 from replicator.origins.decisions import (
     ADMITTED,
     DECISION_LIMIT,
@@ -705,7 +705,7 @@ def test_what_is_unknown_here_is_not_decided() -> None:
         assert caught.value.code == code
     bring(fjord, STALE, Subject("", "shop", "cart"), "keep")
     decide(fjord, FORGOTTEN, "mesa")
-    with pytest.raises(NotGood) as refused:
+    with pytest.raises(CheckFailedError) as refused:
         bring(fjord, *MESA, DRAINED)
     assert refused.value.code == "cluster_forgotten"
 
@@ -713,7 +713,7 @@ def test_what_is_unknown_here_is_not_decided() -> None:
 def test_of_two_who_decide_at_the_same_time_the_second_is_told() -> None:
     world = started("fjord", "mesa")
     bring(world["fjord"], *MESA, DRAINED, by="kim")
-    with pytest.raises(NotGood, match="kim changed the same setting") as caught:
+    with pytest.raises(CheckFailedError, match="kim changed the same setting") as caught:
         world["fjord"].replica.decisions.accept(
             decision(*MESA, UNDRAINED, by="lee"), world["fjord"].wall_ns
         )
@@ -726,7 +726,7 @@ def test_of_a_decision_that_none_can_follow_it_is_told_how_to_end_it() -> None:
     fjord = world["fjord"]
     last = decision(*MESA, DRAINED, by="kim", order=MOST_NUMBER)
     fjord.perform(fjord.replica.learn([last], world.now, fjord.wall_ns))
-    with pytest.raises(NotGood, match="kim") as caught:
+    with pytest.raises(CheckFailedError, match="kim") as caught:
         bring(fjord, *MESA, UNDRAINED, by="lee")
     assert "operator/kim to tls.refused" in caught.value.cure
 
@@ -736,7 +736,7 @@ def test_no_member_makes_all_others_swell() -> None:
     fjord = world["fjord"]
     many = [decision(WEIGHT, Subject(f"c{n}"), 5) for n in range(DECISION_LIMIT + 10)]
     fjord.perform(fjord.replica.learn(many, world.now, fjord.wall_ns))
-    with pytest.raises(NotGood) as caught:
+    with pytest.raises(CheckFailedError) as caught:
         bring(fjord, *MESA, DRAINED)
     assert caught.value.code == "too_many_decisions"
     settle(world)

@@ -4,26 +4,26 @@ from __future__ import annotations
 
 import pytest
 
-from replicator.agent.api.cluster_views import State, milliseconds, state_of
+from replicator.agent.views.clusters import Freshness, milliseconds, state_of
 from replicator.origins.commits import Commit, Commits
 
 
 @pytest.mark.parametrize(
     ("age", "direct", "state"),
     [
-        (None, True, State.UNKNOWN),
-        (0.0, True, State.FRESH),
-        (4.9, True, State.FRESH),
-        (5.0, True, State.LAGGING),
-        (24.9, False, State.FRESH),
-        (25.0, False, State.LAGGING),
-        (59.9, True, State.LAGGING),
-        (60.0, True, State.STALE),
-        (60.0, False, State.STALE),
+        (None, True, Freshness.UNKNOWN),
+        (0.0, True, Freshness.FRESH),
+        (4.9, True, Freshness.FRESH),
+        (5.0, True, Freshness.LAGGING),
+        (24.9, False, Freshness.FRESH),
+        (25.0, False, Freshness.LAGGING),
+        (59.9, True, Freshness.LAGGING),
+        (60.0, True, Freshness.STALE),
+        (60.0, False, Freshness.STALE),
     ],
 )
 def test_an_origin_is_fresh_lagging_or_stale_by_its_age(
-    age: float | None, state: State, *, direct: bool
+    age: float | None, state: Freshness, *, direct: bool
 ) -> None:
     assert state_of(age, direct=direct, stale_after=60.0) is state
 

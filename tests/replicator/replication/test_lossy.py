@@ -11,10 +11,10 @@ import random
 
 import pytest
 
+from replicator.lab.simulation.network import Pipe
+from replicator.lab.simulation.process import Process
 from replicator.protocol import messages as m
 from replicator.protocol.codec import decode
-from replicator.simulation.network import Pipe
-from replicator.simulation.process import Process
 from tests.support.replicas import Node, World
 
 NAMES = ("fjord", "mesa", "steppe", "tundra")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from crdt import Origin
-from replicator.origins.remote_origin import SLICE, Outcome, RemoteOrigin
+from replicator.origins.remote_origin import SLICE, ChunkOutcome, RemoteOrigin
 from replicator.replication.effects import Changed
 from replicator.replication.receiving import PendingChanges
 from testbed.signers import FakeVerifier
@@ -25,7 +25,7 @@ class Large:
         """Commit a snapshot of these; returns how many changes were told at once."""
         self.author.publish(*addresses)
         taken = self.remote.take(self.author.transfer(), FakeVerifier(), self.author.record)
-        assert taken.outcome is Outcome.COMMITTED
+        assert taken.outcome is ChunkOutcome.COMMITTED
         self.pending_changes.committed(self.remote)
         return len(taken.changes)
 

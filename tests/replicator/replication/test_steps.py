@@ -15,7 +15,7 @@ from clusters.model import Endpoint, Port, ServiceKey
 from crdt import Head, OriginSet, Version
 from crdt.entries import ADD, NIL, REMOVE
 from replicator.origins.elements import endpoint_element, endpoint_value
-from replicator.origins.remote_origin import SLICE, Outcome, RemoteOrigin
+from replicator.origins.remote_origin import SLICE, ChunkOutcome, RemoteOrigin
 from replicator.protocol.messages import Record, Transfer
 from replicator.replication.receiving import PendingChanges
 from replicator.replication.sending import CHUNK_BYTES
@@ -79,7 +79,7 @@ class Taking:
         head = Head(FJORD, 1, None, *state, SIGNER.key_id)
         return head.signed(SIGNER.sign(head.canonical()))
 
-    def commit(self, chunk: Transfer) -> Outcome:
+    def commit(self, chunk: Transfer) -> ChunkOutcome:
         """Take one chunk."""
         return self.remote.take(chunk, FakeVerifier(), RECORD).outcome
 
@@ -94,7 +94,7 @@ class Taking:
             after = to
         last = Transfer(FJORD, 1, snapshot, after, after, (), self.head())
         outcome = self.step(f"{name}, its commit", lambda: self.commit(last))
-        assert outcome is Outcome.COMMITTED
+        assert outcome is ChunkOutcome.COMMITTED
         self.pending_changes.committed(self.remote)
         while self.pending_changes.has_more:
             self.step("tell", self.pending_changes.more)

@@ -6,10 +6,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from clusters.model import Endpoint, Endpoints, Fallback, Port, ServiceKey
-from clusters.policy import Affinity, Failover, ServicePolicy
+from clusters.policy import Affinity, FailoverOrder, ServicePolicy
 from replicator.routing.decide import FAILBACK_SECONDS, route
 from replicator.routing.describe import describe
-from replicator.routing.model import Condition, Inputs, Outcome, State
+from replicator.routing.model import Condition, Inputs, RouteOutcome, State
 from replicator.routing.selection import rank_of
 
 NAMES = ("east", "north", "south", "west")
@@ -26,7 +26,7 @@ POLICIES = st.builds(
     ServicePolicy,
     st.sampled_from(Affinity),
     st.integers(1, 5),
-    st.builds(Failover, nearest=st.booleans()) | st.builds(Failover, ORDERS),
+    st.builds(FailoverOrder, nearest=st.booleans()) | st.builds(FailoverOrder, ORDERS),
 )
 PORT_SETS = st.sampled_from([(HTTP,), (GRPC,), (GRPC, HTTP), None])
 PODS = st.lists(st.tuples(RARELY, PORT_SETS, RARELY), max_size=4)
@@ -81,7 +81,7 @@ def test_probes_alone_never_leave_a_service_without_endpoints(case):
 def test_states_endpoints_and_both_kinds_of_weight_agree(case):
     result = route(case)
     assert result.active == result.summary.active == route(replace(case, true_weights=True)).active
-    assert (result.summary.outcome is Outcome.NO_ENDPOINTS) == (not result.active)
+    assert (result.summary.outcome is RouteOutcome.NO_ENDPOINTS) == (not result.active)
     assert all(name in describe(result.summary) for name in result.active)
     for name, part in result.clusters.items():
         assert (part.state is State.ACTIVE) == any(one.ready for one in part.endpoints)

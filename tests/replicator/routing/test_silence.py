@@ -5,14 +5,14 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from replicator.routing.silence import STATIC_SECONDS, Silence, Standing
+from replicator.routing.heartbeats import STATIC_SECONDS, Heartbeats, Liveness
 
 START, LIMIT = 1000.0, 60.0
-HEARD, UNSURE, SILENT = Standing.HEARD, Standing.UNSURE, Standing.SILENT
+HEARD, UNSURE, SILENT = Liveness.HEARD, Liveness.UNSURE, Liveness.SILENT
 
 
 def test_a_stored_cluster_counts_as_heard_at_the_second_sign() -> None:
-    silence = Silence(START, LIMIT, ["fjord"])
+    silence = Heartbeats(START, LIMIT, ["fjord"])
     assert silence.standing("fjord", LIMIT, START) is UNSURE
     assert silence.unheard == {"fjord"}
     silence.note({"fjord": START + 1})
@@ -23,14 +23,14 @@ def test_a_stored_cluster_counts_as_heard_at_the_second_sign() -> None:
 
 
 def test_a_cluster_met_in_this_life_is_heard_from_its_first_sign() -> None:
-    silence = Silence(START, LIMIT)
+    silence = Heartbeats(START, LIMIT)
     silence.note({"fjord": START + 500})
     assert silence.standing("fjord", LIMIT, START + 500) is HEARD
     assert silence.steady("fjord", 15.0, START + 500)
 
 
 def test_a_cluster_not_heard_after_a_start_is_silent_when_its_time_is_over() -> None:
-    silence = Silence(START, LIMIT, ["fjord"])
+    silence = Heartbeats(START, LIMIT, ["fjord"])
     assert silence.standing("fjord", LIMIT, START + LIMIT - 0.1) is UNSURE
     assert silence.standing("fjord", LIMIT, START + LIMIT) is SILENT
     assert silence.steady("fjord", 15.0, START + STATIC_SECONDS - 0.1)
@@ -38,7 +38,7 @@ def test_a_cluster_not_heard_after_a_start_is_silent_when_its_time_is_over() -> 
 
 
 def test_one_sign_after_a_silence_may_be_an_old_one_that_a_relay_had_kept() -> None:
-    silence = Silence(START, LIMIT)
+    silence = Heartbeats(START, LIMIT)
     silence.note({"fjord": START})
     silence.note({"fjord": START + 100})
     assert silence.standing("fjord", LIMIT, START + 101) is UNSURE
@@ -47,7 +47,7 @@ def test_one_sign_after_a_silence_may_be_an_old_one_that_a_relay_had_kept() -> N
 
 
 def test_a_cluster_that_is_gone_is_forgotten_with_its_silence() -> None:
-    silence = Silence(START, LIMIT, ["fjord"])
+    silence = Heartbeats(START, LIMIT, ["fjord"])
     silence.note({})
     assert silence.clusters() == []
     assert silence.standing("fjord", LIMIT, START + 100) is HEARD
@@ -62,7 +62,7 @@ def test_a_cluster_that_is_gone_is_forgotten_with_its_silence() -> None:
 def test_silent_after_the_limit_heard_only_after_two_signs(
     steps: list[tuple[float, bool]], limit: float, *, stored: bool
 ) -> None:
-    silence = Silence(START, LIMIT, ["fjord"] if stored else [])
+    silence = Heartbeats(START, LIMIT, ["fjord"] if stored else [])
     now, heard_at, signs = START, None if stored else START, 0 if stored else 2
     silence.note({"fjord": heard_at})
     for seconds, heard in steps:
@@ -78,7 +78,7 @@ def test_silent_after_the_limit_heard_only_after_two_signs(
 
 @given(st.lists(st.floats(0.1, 100), max_size=30))
 def test_steady_means_heard_without_a_silence_for_that_long(gaps: list[float]) -> None:
-    silence, now, since = Silence(START, LIMIT), START, 0.0
+    silence, now, since = Heartbeats(START, LIMIT), START, 0.0
     silence.note({"fjord": now})
     for gap in gaps:
         assert silence.steady("fjord", 15.0, now + gap) is (gap < LIMIT and now - since >= 15.0)

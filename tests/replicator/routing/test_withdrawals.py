@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from clusters.model import Endpoint, Manifest, Port, ServiceKey
 from clusters.names import LABEL_SOURCE_CLUSTER
-from replicator.routing.silence import Silence
+from replicator.routing.heartbeats import Heartbeats
 from replicator.routing.withdrawals import Guard, Withdrawals, described
 
 CART, OTHER = ServiceKey("shop", "cart"), ServiceKey("shop", "other")
@@ -17,7 +17,7 @@ class Guarded(Withdrawals):
     def __init__(
         self, least: int = 5, fresh_for: float = 15.0, stored: tuple[str, ...] = ()
     ) -> None:
-        self.silence = Silence(0.0, 60.0, stored)
+        self.silence = Heartbeats(0.0, 60.0, stored)
         super().__init__(Guard(least, fresh_for), self.silence)
 
     def look(self, fresh_at: dict[str, float | None], now: float) -> list[ServiceKey]:

@@ -18,7 +18,7 @@ from replicator.transport.admission import (
     own_headers,
 )
 from replicator.transport.base import PeerRefusedError, Refusal, admit_all
-from replicator.transport.limits import QUIET_SECONDS, LogRateLimiter
+from replicator.transport.log_limiter import QUIET_SECONDS, LogRateLimiter
 
 MESA, FJORD = PeerIdentity("prod", "mesa"), PeerIdentity("prod", "fjord")
 

@@ -22,7 +22,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from replicator.errors import InputError, PkiError
 from replicator.protocol.identity import PeerIdentity
-from replicator.transport.authority import (
+from replicator.transport.certificate_authority import (
     Authority,
     Issued,
     create_ca,

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from replicator.transport.base import Refusal
-from replicator.transport.connection_limiter import sender
-from replicator.transport.limits import Bounds, LinkLimiter
+from replicator.transport.overload.connection_limiter import sender
+from replicator.transport.overload.link_limiter import Bounds, LinkLimiter
 
 
 def told(refusal: Refusal | None) -> tuple[int, str]:

@@ -4,7 +4,7 @@ import socket
 
 import pytest
 
-from replicator.transport.connection_limiter import listen
+from replicator.transport.overload.connection_limiter import listen
 
 
 @pytest.mark.skipif(not socket.has_dualstack_ipv6(), reason="the kernel has no IPv6")

@@ -10,7 +10,7 @@ import pytest
 from cryptography import x509
 
 from replicator.errors import PkiError
-from replicator.transport.authority import Authority, Issued
+from replicator.transport.certificate_authority import Authority, Issued
 from replicator.transport.contexts import client_context, prove, server_context
 from replicator.transport.credentials import Credentials
 from tests.support.certificates import authority, changed, changed_authority, new_key, now, pair

@@ -10,7 +10,7 @@ from tests.support.fake_views import FakeViews
 
 
 def test_an_agent_does_not_import_grpc_by_default():
-    code = "import sys, replicator.agent.standby; sys.exit('grpc' in sys.modules)"
+    code = "import sys, replicator.agent.leader_takeover; sys.exit('grpc' in sys.modules)"
     subprocess.run([sys.executable, "-c", code], check=True)
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from replicator.errors import InputError, NotGood
+from replicator.errors import CheckFailedError, InputError
 from replicator.lab.chaos.environment import by_command
 from replicator.lab.chaos.script import Fault
 from tests.replicator.cli.command import run
@@ -84,7 +84,7 @@ async def test_a_command_that_fails_ends_the_run_after_all_was_mended(
             (pid,) = await said(tmp_path, 1)
             await ended(pid)
 
-    with pytest.raises(NotGood, match=told):
+    with pytest.raises(CheckFailedError, match=told):
         await broken()
     assert (await said(tmp_path, 2))[1] == "mended"
 

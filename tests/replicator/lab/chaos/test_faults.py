@@ -17,7 +17,7 @@ from replicator.lab.chaos.folders import Target, manifest
 from replicator.lab.chaos.ledger import Element, Ledger
 from replicator.lab.chaos.pod_network import PodNetwork
 from replicator.lab.chaos.script import Fault, Kind, parse
-from replicator.lab.chaos.set_clock import SetClock, set_clock
+from replicator.lab.chaos.skewed_clock import SetClock, set_clock
 
 SCRIPT = b"regions: [us-east-1, eu-west-1]\nfaults: [{fault: kill, region: us-east-1}]"
 HERE = "us-east-1"

@@ -9,7 +9,7 @@ from xml.etree import ElementTree as ET
 
 import pytest
 
-from replicator.lab.chaos.forms import junit, sarif
+from replicator.lab.chaos.ci_reports import junit, sarif
 from replicator.lab.chaos.ledger import Element, Tally
 from replicator.lab.chaos.page import page
 from replicator.lab.chaos.phases import Phase, Result, Transition

@@ -5,7 +5,7 @@ from math import inf
 
 import pytest
 
-from replicator.errors import NotGood
+from replicator.errors import CheckFailedError
 from replicator.lab.chaos.run import Run
 from replicator.lab.chaos.script import parse
 from tests.support.virtual_loop import VirtualClock, in_virtual_time
@@ -80,7 +80,7 @@ async def test_scripts_for_version_1_0_still_pass(fault):
 
 @in_virtual_time
 async def test_routes_that_cannot_be_observed_are_an_error():
-    with pytest.raises(NotGood, match="shop/typo"):
+    with pytest.raises(CheckFailedError, match="shop/typo"):
         await judged(OUTAGE, {}, "shop/typo")
-    with pytest.raises(NotGood, match="cannot list EndpointSlices in a"):
+    with pytest.raises(CheckFailedError, match="cannot list EndpointSlices in a"):
         await judged(OUTAGE, {-inf: None})

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from replicator.errors import NotGood, UnreachableError
+from replicator.errors import CheckFailedError, UnreachableError
 from replicator.lab.demo.screen import Screen
 from replicator.lab.demo.story import Demo, Interruption, Plan, calm_at, delay_of
 from replicator.lab.harness.lag import Watchers
@@ -200,21 +200,21 @@ async def test_the_picture_is_written_when_it_is_asked_for(stages: Make, tmp_pat
 async def test_regions_that_stay_different_are_not_good(stages: Make) -> None:
     stage = stages()
     stage.world.agrees = False
-    with pytest.raises(NotGood, match="not converged: 3 different digests 30 s after"):
+    with pytest.raises(CheckFailedError, match="not converged: 3 different digests 30 s after"):
         await stage.play()
 
 
 async def test_a_region_that_does_not_catch_up_is_not_good(stages: Make) -> None:
     stage = stages()
     stage.world.heal_seconds = 1000.0
-    with pytest.raises(NotGood, match="not caught up 30 s after the partition ended"):
+    with pytest.raises(CheckFailedError, match="not caught up 30 s after the partition ended"):
         await stage.play()
 
 
 async def test_agents_that_start_too_slowly_for_the_story_are_not_good(stages: Make) -> None:
     stage = stages()
     stage.world.start_seconds = CHANGING - 4.0
-    with pytest.raises(NotGood, match="too long to start"):
+    with pytest.raises(CheckFailedError, match="too long to start"):
         await stage.play()
 
 
@@ -227,7 +227,9 @@ async def test_a_watch_that_ends_early_is_not_good(stages: Make) -> None:
         if thread.name.startswith("watch-"):
             thread.join(10.0)
     await stage.clock.run_for(5.0)
-    with pytest.raises(NotGood, match="the watch of eu-west-1 has ended: the stream has ended"):
+    with pytest.raises(
+        CheckFailedError, match="the watch of eu-west-1 has ended: the stream has ended"
+    ):
         await running
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from clusters.clock import SystemClock
 from replicator.config import load_config
-from replicator.lab.harness.processes import AgentTrouble, Churn, World, hold_port
+from replicator.lab.harness.processes import AgentFailedError, Churn, World, hold_port
 from tests.support.certificates import now
 
 CHURN = Churn(services=3, endpoints=4, changes_per_second=2.5, seed=6, seconds=12.5)
@@ -40,12 +40,12 @@ async def started(world: World) -> World:
     return world
 
 
-async def ended(world: World) -> AgentTrouble:
+async def ended(world: World) -> AgentFailedError:
     """Look until an agent is seen to have ended."""
     while True:
         try:
             await world.everyone()
-        except AgentTrouble as trouble:
+        except AgentFailedError as trouble:
             if "does not respond" not in trouble.message:
                 return trouble
 
@@ -90,14 +90,14 @@ async def test_an_agent_that_ends_by_itself_is_told_with_the_end_of_its_log(
 
 async def test_an_agent_that_does_not_answer_is_named(world: World) -> None:
     await started(world)
-    with pytest.raises(AgentTrouble, match="the agent of fjord does not respond"):
+    with pytest.raises(AgentFailedError, match="the agent of fjord does not respond"):
         await world.everyone()
 
 
 async def test_agents_that_are_not_ready_in_time_are_told_with_their_logs(world: World) -> None:
     await started(world)
     told: list[str] = []
-    with pytest.raises(AgentTrouble, match="not ready in time: 0 of 2 agents respond"):
+    with pytest.raises(AgentFailedError, match="not ready in time: 0 of 2 agents respond"):
         await world.wait_ready(SystemClock().monotonic() - 1.0, told.append)
     assert told == ["0 of 2 agents respond, 0 are fully connected, 0 hold every region's services"]
 

@@ -1,0 +1,63 @@
+"""A standby's evidence about the lease's holder, and the rules for a takeover."""
+
+from __future__ import annotations
+
+import math
+
+from clusters.lease.steps import REFUSED, TICK_SECONDS, Answer, AskLeader, LeaseTiming
+
+_ANSWER_SECONDS = 0.1
+"""A question that is open for longer makes the standby read the lease more often."""
+_GONE_SECONDS = 1.0
+"""How long a holder's address must be without its process."""
+
+
+class HolderEvidence:
+    """The renewals and answers of one holder, as times on the standby's monotonic clock."""
+
+    def __init__(self, holder: str, timing: LeaseTiming, now: float) -> None:
+        self.holder = holder
+        self._timing = timing
+        self._renewed_at = now
+        self._doubted_at: float | None = None
+        """The time of the first question since the last yes; None until any agent has answered."""
+        self._latest_at, self._latest = -math.inf, REFUSED
+        """The time of the latest question with a response, and that response."""
+
+    def renewed(self, now: float) -> None:
+        """Record a sign that the holder may be working, and start all waiting periods again."""
+        self._renewed_at = now
+
+    def answered(self, question: AskLeader, answer: Answer) -> None:
+        """Record a response from the holder's address, which another process may have sent."""
+        if self._doubted_at is None:
+            if answer == REFUSED:  # Some network plugins enforce a NetworkPolicy this way.
+                return
+            self._doubted_at = question.began
+        if question.began > self._latest_at:
+            self._latest_at, self._latest = question.began, answer
+        if answer == Answer(self.holder, leading=True):
+            self._doubted_at = max(self._doubted_at, question.began + TICK_SECONDS)
+
+    def discount(self, seconds: float, now: float) -> None:
+        """Exclude time in which the standby was stalled or waited for the lease."""
+        self._renewed_at = min(now, self._renewed_at + seconds)
+        if self._doubted_at is not None and self._doubted_at < now:
+            self._doubted_at = min(now, self._doubted_at + seconds)
+
+    @property
+    def suspect_at(self) -> float:
+        """The time at which the next yes is overdue."""
+        return math.inf if self._doubted_at is None else self._doubted_at + _ANSWER_SECONDS
+
+    def free_at(self, duration: float) -> float:
+        """Return when the lease may be acquired without new evidence, given its ``duration``."""
+        if self._doubted_at is None:
+            return self._renewed_at + duration
+        timing = self._timing
+        if self._latest.instance != self.holder:
+            failed = max(self._renewed_at + timing.takeover_after, self._doubted_at + _GONE_SECONDS)
+        else:
+            wait = timing.silent_for if self._latest.leading else timing.takeover_after
+            failed = max(self._renewed_at, self._doubted_at) + wait
+        return min(failed, self._renewed_at + max(duration, timing.hold_for))

@@ -1,0 +1,66 @@
+"""Maintains the pods' role labels, by which the agent's Services select the leader."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+
+import structlog
+
+from clusters.clock import Clock
+from clusters.errors import ClusterError
+from replicator.agent.leader_election import Leadership
+
+LEADER, STANDBY = "leader", "standby"
+_FIRST_SECONDS, _MAX_SECONDS = 2.0, 60.0
+_log = structlog.get_logger()
+
+LabelPod = Callable[[str, str | None], Awaitable[None]]
+"""Sets a pod's role label, or removes it for None. A pod that does not exist is no error."""
+
+
+class Roles:
+    """Labels this agent's pod and, on the leader, unlabels its predecessor's."""
+
+    def __init__(self, leadership: Leadership, label: LabelPod, clock: Clock) -> None:
+        self._leadership, self._label, self._clock = leadership, label, clock
+        self._failing: set[str] = set()
+
+    async def show(self, role: str) -> None:
+        """Keep the labels for ``role`` until cancelled."""
+        elector = self._leadership.elector
+        pod, former = elector.contact.pod, elector.predecessor.pod
+        async with asyncio.TaskGroup() as group:
+            if pod:
+                group.create_task(self._keep(pod, role))
+            if role == LEADER and former not in {"", pod}:
+                group.create_task(self._remove(former))
+            await asyncio.Event().wait()
+
+    async def _keep(self, pod: str, role: str) -> None:
+        """Set the label repeatedly, because a new leader's removal can arrive at any time."""
+        leadership, delay = self._leadership, _FIRST_SECONDS
+        while True:
+            holder = leadership.holder
+            await self._set(pod, role)
+            changed = await leadership.until(lambda: leadership.holder != holder, delay)  # noqa: B023 - awaited here
+            delay = _FIRST_SECONDS if changed else min(2 * delay, _MAX_SECONDS)
+
+    async def _remove(self, pod: str) -> None:
+        delay = _FIRST_SECONDS
+        while not await self._set(pod, None):
+            await self._clock.sleep(delay)
+            delay = min(2 * delay, _MAX_SECONDS)
+
+    async def _set(self, pod: str, role: str | None) -> bool:
+        if role != STANDBY:
+            await self._leadership.until(lambda: self._leadership.confirmed)
+        try:
+            await self._label(pod, role)
+        except ClusterError as error:
+            if pod not in self._failing:
+                _log.warning("role_not_shown", pod=pod, role=role, why=str(error))
+            self._failing.add(pod)
+            return False
+        self._failing.discard(pod)
+        return True

@@ -1,0 +1,236 @@
+"""The process lifecycle under leader election: standby first, then leader.
+
+A standby runs only the election, with no links, watches or writes. It is ready once a leader
+exists, returns 503 to peers and reports "standby" in ``status``. On acquiring the Lease it builds
+the agent. When the Lease names another holder it exits, and its supervisor restarts it. One health
+listener serves all these phases, so that a leader that is starting does not look dead.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import random
+from collections.abc import Awaitable, Callable, Mapping
+from datetime import UTC, datetime
+from functools import partial
+from typing import Never, cast
+
+import structlog
+
+from clusters.clock import Clock, race
+from clusters.errors import ClusterUnavailableError
+from clusters.lease.election import Elector
+from clusters.lease.store import LeaseStore
+from replicator import __version__
+from replicator.agent.build import Parts, build, new_instance, unless
+from replicator.agent.leader_check import ask_leader, own_contact
+from replicator.agent.leader_election import Ask, Leadership
+from replicator.agent.leader_labels import LEADER, STANDBY, LabelPod, Roles
+from replicator.agent.run import run
+from replicator.agent.servers import serving
+from replicator.agent.views.gauges import set_certificate
+from replicator.agent.views.health import problem
+from replicator.api.address import Address
+from replicator.api.listeners import HealthServer
+from replicator.api.schema.common import ErrorText
+from replicator.api.schema.status import SideRow, Status
+from replicator.config import Config
+from replicator.errors import CheckFailedError, TransportError
+from replicator.metrics import Metrics
+from replicator.transport.admission import STANDING_BY
+from replicator.transport.base import Admit, Dialer, Link, Listener
+from replicator.transport.tls import LiveTls
+
+_RELEASE_SECONDS = 1.0
+_GRACE_SECONDS = 1.0
+_RETRY_SECONDS = 1.0
+_DENIED = frozenset({"api_forbidden", "api_unauthorized"})
+_log = structlog.get_logger()
+
+Listen = Callable[[Admit], Listener]
+"""Creates the peer listener, given the final admission check for inbound peers."""
+
+
+class LeaseLostError(TransportError):
+    """The agent lost leadership and must restart. This is not a defect."""
+
+    code = "lease_lost"
+
+
+class Lifecycle:
+    """Runs a process as a standby and then as the leader."""
+
+    def __init__(
+        self,
+        config: Config,
+        clock: Clock,
+        rng: random.Random,
+        tls: LiveTls,
+        lease: LeaseStore,
+        label: LabelPod,
+        ask: Ask | None = None,
+    ) -> None:
+        """``ask`` replaces the HTTP request with which a standby asks the leader."""
+        self._config = config
+        self._clock = clock
+        self._rng = rng
+        self._tls = tls
+        elector = Elector(new_instance(rng), config.lease.timing)
+        self.leadership = Leadership(lease, elector, clock, ask or partial(ask_leader, elector.me))
+        self._roles = Roles(self.leadership, label, clock)
+        self._views = StandByViews(config, clock, self.leadership, tls)
+        self._health: HealthServer | None = None
+        self.parts: Parts | None = None
+        """The agent's components, once this process leads."""
+
+    async def run(
+        self,
+        listen: Listen,
+        dialer: Dialer,
+        stop: asyncio.Event,
+        environ: Mapping[str, str],
+        reload: Callable[[], Config] | None = None,
+    ) -> None:
+        """Run until ``stop`` is set, then release the Lease.
+
+        Raises :class:`LeaseLostError` if leadership is lost. Errors from
+        :func:`~replicator.agent.build.build` propagate, except those of an API server outage.
+        """
+
+        async def live() -> None:
+            term = await self._stand_by(listen, stop)
+            if term is not None and not stop.is_set():
+                self.parts = await unless(stop, self._build(term, environ, reload))
+            if self.parts is not None:
+                listener = listen(self.parts.agent.links.admit)
+                work = run(self.parts, listener, dialer, stop, self._health)
+                await _first(work, self._roles.show(LEADER))
+
+        async with contextlib.AsyncExitStack() as stack:
+            address: Address | None = self._config.health
+            if address is not None:
+                self._health = HealthServer(self._views, address, self.leadership.answer)
+                await self._health.start()
+                stack.push_async_callback(self._health.stop)
+                address = self._health.address
+            self.leadership.elector.contact = own_contact(address, environ)
+            election = asyncio.create_task(self.leadership.run())
+            try:
+                await _first(live(), asyncio.shield(election))
+            finally:
+                await self.leadership.release(0 if election.done() else _RELEASE_SECONDS)
+                election.cancel()
+                await asyncio.gather(election, return_exceptions=True)
+        if self.leadership.elector.deposed and not stop.is_set():
+            holder = self.leadership.holder or "nobody"
+            message = f"lost the Lease of {self._config.cluster} (last holder: {holder})"
+            raise LeaseLostError(message, cure="restart this agent; it rejoins as a standby")
+
+    async def _stand_by(self, listen: Listen, stop: asyncio.Event) -> int | None:
+        """Wait for leadership and return the term number, or None if stopped first."""
+        async with serving(self._views, self._config, self._health):
+            listener = listen(lambda _: STANDING_BY)
+            await listener.start(_no_link)
+            _log.info("standing_by", instance=self.leadership.me)
+            try:
+                won = asyncio.ensure_future(self.leadership.won())
+                await race(won, stop.wait(), self._roles.show(STANDBY), self._tls.run(self._clock))
+            finally:
+                await listener.stop(_GRACE_SECONDS)
+        return None if won.cancelled() else won.result()
+
+    async def _build(
+        self, term: int, environ: Mapping[str, str], reload: Callable[[], Config] | None
+    ) -> Parts:
+        """Build the agent, and try again for as long as the API server is unavailable."""
+        _log.info("lease_acquired", term=term, predecessor=self.leadership.elector.predecessor.pod)
+        known = self._config, self._clock, self._rng, self._tls, environ
+        while True:
+            try:
+                return await build(*known, (self.leadership, term), reload)
+            except ClusterUnavailableError as error:
+                if error.code in _DENIED and await self.leadership.verify(_RETRY_SECONDS):
+                    raise
+                _log.warning("start_delayed", code=error.code, why=str(error))
+            await self._clock.sleep(_RETRY_SECONDS)
+
+
+async def _first(*works: Awaitable[None]) -> None:
+    """Run ``works`` until one of them ends, and propagate its exception."""
+    tasks = [asyncio.ensure_future(work) for work in works]
+    await race(*tasks)
+    for task in tasks:
+        if not task.cancelled():
+            task.result()
+
+
+async def _no_link(_: Link) -> None:
+    """Do nothing: a standby rejects every peer before a link is established."""
+
+
+def _unknown(kind: str | None) -> SideRow:
+    return {"kind": kind, "synced": None, "resources": [], "counters": {}}
+
+
+class StandByViews:
+    """A standby's API views: they report its status and refer other requests to the leader."""
+
+    def __init__(self, config: Config, clock: Clock, leadership: Leadership, tls: LiveTls) -> None:
+        self._config, self._clock, self._tls = config, clock, tls
+        self._leadership = leadership
+        self._began = datetime.fromtimestamp(clock.wall_ns() * 1e-9, UTC)
+        self._metrics = Metrics(config.cluster, [])
+
+    def status(self) -> Status:
+        config = self._config
+        ready, reasons = self.ready()
+        problems = [*self._tls.problems(), *map(problem, self._leadership.problems())]
+        return {
+            "agent": {
+                "cluster": config.cluster,
+                "clusterset": config.clusterset,
+                "region": config.region,
+                "instance": self._leadership.me,
+                "version": __version__,
+                "role": STANDBY,
+                "lease_holder": self._leadership.holder,
+                "epoch": None,
+                "started_at": f"{self._began:%Y-%m-%dT%H:%M:%SZ}",
+                "ready": ready,
+                "reasons": reasons,
+            },
+            "converged": None,
+            "digest": "",
+            "clusters": [],
+            "peers": [],
+            "forgotten": [],
+            "withdrawals_held": [],
+            "source": _unknown(config.source.kind),
+            "target": _unknown(config.target.mode),
+            "shadow": None,
+            "routing": None,
+            "problems": cast("list[ErrorText]", problems),
+        }
+
+    def ready(self) -> tuple[bool, list[str]]:
+        """Report ready once a leader is known, so a rollout without Lease access stalls."""
+        led = bool(self._leadership.holder)
+        return led, [] if led else ["nobody_leads"]
+
+    def healthy(self) -> tuple[bool, list[str]]:
+        return True, []
+
+    def metrics(self) -> bytes:
+        self._metrics.ready.set(float(self.ready()[0]))
+        set_certificate(self._metrics, self._tls, self._clock)
+        return self._metrics.exposition()
+
+    def _ask_the_leader(self, *_: object, **__: object) -> Never:
+        cure = f"query the leader: instance {self._leadership.holder or 'not elected yet'}"
+        raise CheckFailedError("this agent is a standby", cure=cure, code="standing_by")
+
+    peers = clusters = services = endpoints = impact = drain_progress = snapshot = explain = (
+        shadow
+    ) = routed = changes = ask = _ask_the_leader
+    probe = decide = decisions = history = release = config = news = _ask_the_leader

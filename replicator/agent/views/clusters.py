@@ -1,0 +1,304 @@
+"""Read-only API views of clusters, services and endpoints.
+
+Every response is a new object, so callers may keep it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from enum import StrEnum
+from itertools import chain
+from operator import attrgetter, itemgetter
+from typing import Any
+
+from clusters.clock import Clock
+from clusters.model import Endpoint, ServiceKey
+from crdt import Head, Origin, OriginSet, Stamp
+from crdt.entries import REMOVE
+from replicator.api.eds import priorities
+from replicator.api.schema.common import Page
+from replicator.api.schema.endpoints import Offer, ServiceRow, StatedChange, StatedChanges
+from replicator.api.schema.status import ClusterRow, HeadRow
+from replicator.api.views import Selection
+from replicator.config import Config
+from replicator.controllers.remote_view import RemoteView
+from replicator.errors import NotFoundError, UnreachableError
+from replicator.formats.items import EndpointItem, item_of
+from replicator.formats.snapshot import OriginSnapshot, SnapshotDocument, build
+from replicator.origins.elements import place_of
+from replicator.origins.own_origin import OwnOrigin
+from replicator.origins.remote_origin import RemoteOrigin
+from replicator.origins.schema import ENDPOINT
+from replicator.origins.service_index import ServiceIndex
+from replicator.replication.session import (
+    LAGGING_DIRECT_SECONDS,
+    LAGGING_RELAYED_SECONDS,
+    Session,
+)
+from replicator.routing.model import Output, Reason, Route
+from replicator.routing.ports import first_port
+from replicator.routing.source import RouteSource
+
+Json = dict[str, Any]
+_ITEM_ORDER = itemgetter("address", "tag")
+_MS = 1e-6
+_CHANGES_BYTES = 64 << 10
+_SEE = "run `replicator clusters` to list the known clusters"
+
+
+class Freshness(StrEnum):
+    """The freshness of an origin. It is informational; only the stale policy acts on age."""
+
+    FRESH = "fresh"
+    LAGGING = "lagging"
+    STALE = "stale"
+    UNKNOWN = "unknown"
+
+
+def state_of(age: float | None, *, direct: bool, stale_after: float) -> Freshness:
+    """State of an origin whose freshness last advanced ``age`` seconds ago (None: never)."""
+    if age is None:
+        return Freshness.UNKNOWN
+    if age >= stale_after:
+        return Freshness.STALE
+    limit = LAGGING_DIRECT_SECONDS if direct else LAGGING_RELAYED_SECONDS
+    return Freshness.LAGGING if age >= limit else Freshness.FRESH
+
+
+def milliseconds(nanoseconds: int) -> float:
+    """Convert nanoseconds to milliseconds, rounded to three decimals."""
+    return round(nanoseconds * _MS, 3)
+
+
+_Row = tuple[Endpoint, Stamp]
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterViews:
+    """Views of the local and remote origins."""
+
+    config: Config
+    own: OwnOrigin
+    remotes: Mapping[Origin, RemoteOrigin]
+    sessions: Mapping[int, Session]
+    others: RemoteView
+    clock: Clock
+
+    def _origins(self) -> list[OwnOrigin | RemoteOrigin]:
+        known: list[OwnOrigin | RemoteOrigin] = [self.own, *self.remotes.values()]
+        return sorted(known, key=lambda one: one.origin)
+
+    # ---- clusters ------------------------------------------------------------------------------
+
+    def clusters(self, within: float | None = None) -> list[ClusterRow]:
+        """Return one row per known or expected cluster, sorted by name."""
+        since = 0 if within is None else self.clock.wall_ns() - int(within * 1e9)
+        rows = [self._remote(remote, since) for remote in self.remotes.values()]
+        rows.append(self._row(self.own.origin, self.own.elements, self.own.index, self.own.head))
+        known = {row["cluster"] for row in rows}
+        missing = self.others.expected() - known
+        rows += [self._row(cluster, OriginSet(), None, None) for cluster in missing]
+        return sorted(rows, key=itemgetter("cluster"))
+
+    def _row(
+        self,
+        origin: Origin,
+        elements: OriginSet,
+        index: ServiceIndex | None,
+        head: Head | None,
+        offset_ns: int = 0,
+    ) -> ClusterRow:
+        """Return an origin's common fields. ``offset_ns`` is how far its clock is ahead."""
+        is_self = origin == self.own.origin
+        info = None if index is None else index.cluster()
+        return {
+            "cluster": origin,
+            "shard": 0,
+            "region": None if info is None else info.region,
+            "self": is_self,
+            "state": (Freshness.FRESH if is_self else Freshness.UNKNOWN).value,
+            "elements": elements.live_count,
+            "tombstones": elements.tombstone_count,
+            "services": 0 if index is None else index.offered,
+            "addresses_hidden": 0 if index is None else index.hidden,
+            "head": None if head is None else _head(head),
+            "head_age_seconds": None if head is None else self._age(head, offset_ns),
+            "policy": None if is_self else self.config.stale.policy.value,
+            "staleness_seconds": 0.0 if is_self else None,
+            "via": None,
+            "changes_committed": None,
+            "convergence_ms": None,
+            "clock_offset_ms": None,
+        }
+
+    def _remote(self, remote: RemoteOrigin, since: int) -> ClusterRow:
+        origin = remote.origin
+        source = self.sessions.get(remote.source or 0)
+        direct = source is not None and source.cluster == origin
+        offset_ns = source.offset_ns if source is not None and direct else 0
+        age = self.others.staleness(origin)
+        state = state_of(age, direct=direct, stale_after=self.config.stale.after)
+        if state is Freshness.FRESH and remote.fresh_at is None:
+            state = Freshness.LAGGING  # restored from the journal, not confirmed yet
+        return self._row(origin, remote.elements, remote.index, remote.head, offset_ns) | {
+            "state": state.value,
+            "staleness_seconds": None if age is None else round(age, 3),
+            "via": None if source is None else source.cluster,
+            "changes_committed": remote.changes,
+            "convergence_ms": remote.commits.summary(since),
+            "clock_offset_ms": milliseconds(offset_ns) if direct else None,
+        }
+
+    def _age(self, head: Head, offset_ns: int) -> float:
+        return round(max(0, self.clock.wall_ns() + offset_ns - head.issued_at) * 1e-9, 3)
+
+    # ---- services and endpoints ----------------------------------------------------------------
+
+    def services(
+        self, search: str = "", first: int = 0, most: int | None = None
+    ) -> Page[ServiceRow]:
+        """Return a page of the services whose names contain every word of ``search``.
+
+        Endpoints are counted only for the returned page.
+        """
+        origins, words = self._origins(), search.lower().split()
+        known = set[ServiceKey]().union(*(one.index.all_services() for one in origins))
+        found = [key for key in known if not words or all(word in str(key) for word in words)]
+        found.sort(key=attrgetter("namespace", "name"))
+        page = found[first : None if most is None else first + most]
+        items: list[ServiceRow] = [
+            {
+                "namespace": key.namespace,
+                "service": key.name,
+                "clusters": [_offer(one, key) for one in origins if one.index.has(key)],
+            }
+            for key in page
+        ]
+        return {"items": items, "total": len(found)}
+
+    def endpoints(self, chosen: Selection) -> Iterator[EndpointItem]:
+        """Yield the selected visible endpoints."""
+        for key, by_cluster in self._visible(chosen):
+            yield from _sorted_items(key, chain.from_iterable(by_cluster.values()))
+
+    def routed(self, chosen: Selection, routes: RouteSource) -> Iterator[EndpointItem]:
+        """Like :meth:`endpoints`, with routed conditions.
+
+        An endpoint that is known only from our own slices has timestamp 0.
+        """
+        if not routes.current:
+            raise UnreachableError(
+                "routes are not available yet: the agent is still loading endpoints",
+                cure="retry shortly; if this lasts over 30 s, run `replicator doctor`",
+                code="routes_not_current",
+            )
+        for key in _selected(chosen, routes.services):
+            route = routes.route(key, Output.DISCOVERY)
+            items: list[EndpointItem] = []
+            for name, part in route.clusters.items():
+                if chosen.cluster in {None, name} and part.reason is not Reason.WITHDRAWN:
+                    items += self._routed_items(route, name)
+            yield from sorted(items, key=_ITEM_ORDER)
+
+    def _routed_items(self, route: Route, cluster: str) -> Iterator[EndpointItem]:
+        origin = self.own if cluster == self.own.origin else self.remotes.get(cluster)
+        visible = () if origin is None else origin.index.visible(route.key)
+        stamps = {endpoint.identity: at for at, endpoint in visible}
+        endpoints, default_port = route.clusters[cluster].endpoints, first_port(route)
+        for one, priority in zip(endpoints, priorities(route, cluster), strict=True):
+            item = item_of(route.key, one, Stamp(stamps.get(one.identity, 0), cluster))
+            yield item | {"cluster": cluster, "priority": priority, "default_port": default_port}
+
+    def _visible(self, chosen: Selection) -> Iterator[tuple[ServiceKey, dict[Origin, list[_Row]]]]:
+        """Yield the selected services in order, reading each one's endpoints lazily."""
+        origins = [one for one in self._origins() if chosen.cluster in {None, one.origin}]
+        for key in _selected(chosen, lambda: {k for one in origins for k in one.index.services()}):
+            found = {one.origin: one.index.visible(key) for one in origins}
+            yield (
+                key,
+                {
+                    origin: [(endpoint, Stamp(at, origin)) for at, endpoint in rows]
+                    for origin, rows in found.items()
+                    if rows
+                },
+            )
+
+    def changes(self, cluster: str, after: int) -> StatedChanges:
+        """Return a cluster's locally committed changes after timestamp ``after``."""
+        one = self.own if cluster == self.own.origin else self.remotes.get(cluster)
+        if one is None:
+            raise NotFoundError(f"unknown cluster {cluster[:80]!r}", cure=_SEE)
+        chunk = one.elements.since(after, _CHANGES_BYTES)
+        rows = [_change(cluster, element, stamp, op) for element, stamp, op, _ in chunk.entries]
+        items = [row for row in rows if row is not None]
+        return {"items": items, "to": str(chunk.to), "complete": chunk.complete}
+
+    # ---- snapshot ------------------------------------------------------------------------------
+
+    def snapshot(self) -> SnapshotDocument:
+        """Return all committed state as a document that can be verified offline."""
+        origins = [
+            OriginSnapshot(one.head, one.record, tuple(one.elements.entries()))
+            for one in self._origins()
+            if one.head is not None and one.record is not None
+        ]
+        return build(
+            clusterset=self.config.clusterset,
+            trust_domain=self.config.domain,
+            cluster=self.config.cluster,
+            taken_at=self.clock.wall_ns(),
+            origins=origins,
+        )
+
+
+def _selected(chosen: Selection, services: Callable[[], Iterable[ServiceKey]]) -> list[ServiceKey]:
+    if chosen.namespace is not None and chosen.service is not None:
+        return [ServiceKey(chosen.namespace, chosen.service)]
+    return sorted(
+        key
+        for key in services()
+        if chosen.namespace in {None, key.namespace} and chosen.service in {None, key.name}
+    )
+
+
+def _sorted_items(key: ServiceKey, rows: Iterable[_Row]) -> list[EndpointItem]:
+    """Return a service's endpoint items, sorted by address and tag."""
+    items = [item_of(key, one, stamp) | {"cluster": stamp.cluster} for one, stamp in rows]
+    return sorted(items, key=_ITEM_ORDER)
+
+
+def _change(cluster: str, element: bytes, stamp: int, op: int) -> StatedChange | None:
+    """Describe an entry, or return None if it is neither an endpoint nor an export."""
+    kind, key, address = place_of(element)
+    if key is None:
+        return None
+    return {
+        "op": "remove" if op == REMOVE else "add",
+        "tag": str(Stamp(stamp, cluster)),
+        "kind": "endpoint" if kind == ENDPOINT else "export",
+        "namespace": key.namespace,
+        "service": key.name,
+        "address": address if kind == ENDPOINT else None,
+    }
+
+
+def _head(head: Head) -> HeadRow:
+    return {
+        "epoch": str(head.epoch),
+        "stamp": str(Stamp(head.stamp, head.origin)),
+        "floor": str(head.floor),
+        "count": head.count,
+        "root": head.root.hex(),
+        "issued_at": str(head.issued_at),
+    }
+
+
+def _offer(one: OwnOrigin | RemoteOrigin, key: ServiceKey) -> Offer:
+    endpoints, ready = one.index.count(key)
+    return {
+        "cluster": one.origin,
+        "exported": one.index.export(key) is not None,
+        "endpoints": endpoints,
+        "ready": ready,
+    }

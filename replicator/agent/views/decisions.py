@@ -1,0 +1,254 @@
+"""Applies the clusterset-wide decisions that operators submit to this agent.
+
+A decision is on disk before the response is sent. The response reports its effect and the clusters
+that have confirmed it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, replace
+from typing import cast
+
+from clusters.clock import Clock
+from clusters.model import ServiceKey
+from clusters.policy import IMPORT_DEFAULT
+from replicator.agent.leader_election import Leadership
+from replicator.agent.links import Links
+from replicator.agent.publisher import Publisher
+from replicator.api.schema.decisions import (
+    DecisionImpact,
+    DecisionRow,
+    FormerDecision,
+    SignedDecision,
+    TakenDecision,
+)
+from replicator.controllers.remote_view import RemoteView
+from replicator.controllers.router import Router
+from replicator.errors import CheckFailedError, ReplicatorError
+from replicator.origins.decisions import (
+    ADMITTED,
+    DRAIN,
+    EVACUATE,
+    FORGOTTEN,
+    MEMBER,
+    UNTOUCHED,
+    Decision,
+    described,
+)
+from replicator.replication.replica import Replica
+from replicator.routing.decide import route
+from replicator.routing.model import Output
+from replicator.units import plural
+
+_STORED_SECONDS = 10.0
+_CONFIRM_SECONDS = 2.0
+_POLL_SECONDS = 0.01
+_LATER = "it will replicate once a direct or relayed connection is available"
+
+
+@dataclass(slots=True)
+class Operations:
+    """Lists and applies operator decisions."""
+
+    replica: Replica
+    others: RemoteView
+    links: Links
+    publisher: Publisher
+    learn: Callable[[list[Decision]], None]
+    """Applies decisions to the replica."""
+    checkpoint: Callable[[Decision], Awaitable[str]]
+    """Saves a decision outside the pod; returns why that failed, or an empty string."""
+    clock: Clock
+    router: Router
+    stored_seconds: float = _STORED_SECONDS
+    """Timeout for writing a decision to the journal."""
+    leadership: Leadership | None = None
+
+    def decisions(self) -> list[DecisionRow]:
+        """Return the current decisions with their validity and expiry."""
+        # The CLI of version 1.0 cannot parse evacuations, so only the history lists them.
+        known = self.replica.decisions.table
+        return [self._described(known[topic]) for topic in sorted(known) if topic[0] != EVACUATE]
+
+    def _described(self, decision: Decision) -> DecisionRow:
+        end = self.replica.decisions.ends(decision) if decision.chain else 0
+        holding = self.replica.decisions.holding
+        holds = decision.holds(self.clock.wall_ns()) and decision.topic in holding
+        drains = decision.kind == DRAIN and holding.get(decision.topic) == decision
+        return {
+            **cast("SignedDecision", described(decision)),
+            "holds": holds,
+            "evacuated": drains and (EVACUATE, decision.subject) in holding,
+            "in_force": holds and decision.has_effect,
+            "ends": str(end) if end else None,
+        }
+
+    def history(self) -> list[FormerDecision]:
+        """Return current and recently replaced decisions, newest last."""
+        replaced = map(self._described, self.replica.decisions.replaced)
+        unsigned = map(self._described, self.replica.decisions.unsigned.values())
+        current = (*map(self._described, self.replica.decisions.table.values()), *unsigned)
+        rows: list[FormerDecision] = [{**row, "replaced": False} for row in current]
+        rows += [{**row, "holds": False, "in_force": False, "replaced": True} for row in replaced]
+        return sorted(rows, key=lambda row: (int(row["at"]), int(row["order"])))
+
+    async def decide(self, decision: Decision) -> TakenDecision:
+        """Apply a decision, persist it, and wait briefly for reachable clusters to confirm it.
+
+        Raises the errors of :meth:`~replicator.replication.decisions.Decisions.accept`, and
+        ``decision_not_stored`` or ``decision_unconfirmed``.
+        """
+        register = self.replica.decisions
+        register.accept(decision, self.clock.wall_ns())
+        about, notes = self._membership(decision)
+        impact = self._impact(decision)
+        self.learn([decision])
+        await self._wait_until_stored()
+        not_durable = await self.checkpoint(decision)
+        await self._until(lambda: not self._awaited(decision), _CONFIRM_SECONDS)
+        if register.table.get(decision.topic) != decision:
+            message = "a concurrent decision by another operator took precedence"
+            raise CheckFailedError(message, cure="see replicator history", code="overtaken")
+        if decision.kind != MEMBER:
+            about, notes, impact["kept"] = self._traffic(decision)
+        unaware = self._unconfirmed(decision)
+        confirmed = sorted(self.others.expected() - set(unaware))
+        if not confirmed:
+            await self._require_lease()
+        pending = [cluster for cluster in unaware if cluster != decision.subject.cluster]
+        late = [cluster for cluster in pending if self.links.connected(cluster)]
+        if pending and (confirmed or not late):
+            notes.append(f"not confirmed yet by {', '.join(pending)}: {_LATER}")
+        if decision.has_effect and register.is_cut_short(decision, self.clock.wall_ns()):
+            notes.append(
+                f"it expires with the certificate of {decision.by}; repeat it with a newer one"
+            )
+        return {
+            **self._described(decision),
+            **impact,
+            "about": about,
+            "notes": notes,
+            "told": confirmed,
+            "untold": pending,
+            "late": late,
+            "durable": not not_durable,
+            "checkpoint_error": not_durable or None,
+        }
+
+    async def _require_lease(self) -> None:
+        """Fail unless this agent still leads. If it does not, the decision may end with it."""
+        if self.leadership is None or await self.leadership.verify(_CONFIRM_SECONDS):
+            return
+        raise CheckFailedError(
+            "the decision is not confirmed: this agent cannot read its Lease, and no other cluster "
+            "has received the decision; it may still take effect later",
+            cure="repeat the command in another cluster, or when the API server responds again",
+            code="decision_unconfirmed",
+        )
+
+    def _impact(self, decision: Decision) -> DecisionImpact:
+        """Count the Services and elements that a decision affects, before it is applied."""
+        decisions = self.replica.decisions
+        previous = decisions.holding.get(decision.topic)
+        remote = self.replica.remotes.get(decision.subject.cluster)
+        removed = remote if decision.setting == FORGOTTEN else None
+        return {
+            "changed": previous is None or previous.setting != decision.setting,
+            "services": len(decisions.services_of(decision.subject)),
+            "elements": 0 if removed is None else removed.elements.live_count,
+            "kept": 0,
+            "policy": decision.kind,
+            "decision": {FORGOTTEN: "forget", ADMITTED: "admit"}.get(str(decision.setting)),
+        }
+
+    def _membership(self, decision: Decision) -> tuple[str, list[str]]:
+        """Return the local effect of a membership decision, and notes for the operator."""
+        replica, cluster = self.replica, decision.subject.cluster
+        if decision.setting == ADMITTED:
+            return "if it was forgotten, it rejoins once it has opened a new epoch", []
+        if decision.setting != FORGOTTEN:
+            return "", []
+        if cluster == replica.me.cluster:
+            return "all other clusters remove and reject it", ["this agent belongs to that cluster"]
+        remote = replica.remotes.get(cluster)
+        elements = 0 if remote is None else remote.elements.live_count
+        services = 0 if remote is None else len(remote.index.services())
+        age = replica.decisions.alive(cluster, self.clock.monotonic())
+        notes = []
+        if age is not None:
+            notes = [f"{cluster} was last seen {age:.0f} s ago; its agent is now rejected"]
+        return f"{plural(elements, 'element')} of {plural(services, 'service')} removed here", notes
+
+    def _traffic(self, decision: Decision) -> tuple[str, list[str], int]:
+        subject = decision.subject
+        keys = self.replica.decisions.services_of(subject)
+        scope = "all of its services" if subject.cluster else "all services"
+        about = f"applies to {scope} (currently {len(keys)})"
+        if subject.key is not None:
+            about = str(subject.key)
+        kept = sorted(key for key in keys if self._is_kept(subject.cluster, key))
+        if not kept:
+            return about, [], 0
+        which = f"{kept[0]} and {len(kept) - 1} more" if kept[1:] else str(kept[0])
+        why = "no other ready endpoint is left; drain --last overrides this"
+        return about, [f"still ready in {which}: {why}"], len(kept)
+
+    def _is_kept(self, cluster: str, key: ServiceKey) -> bool:
+        """Return whether another cluster still uses these endpoints as a last resort.
+
+        Only clusters without ready local endpoints need them, and all such clusters have the same
+        view.
+        """
+        traffic_of, me = self.replica.decisions.rules.traffic, self.replica.me.cluster
+        traffic = traffic_of(cluster, key) if cluster else UNTOUCHED
+        if not traffic.drained and traffic.weight:
+            return False
+        indexes = {name: remote.index for name, remote in self.replica.remotes.items()}
+        indexes[me] = self.replica.own.index
+        serving = {name for name in indexes.keys() - {cluster} if indexes[name].count(key)[1]}
+        if serving >= {me, *self.others.expected()} - {cluster}:
+            return False
+        inputs, _ = self.router.inputs.of(self.router.read(key), Output.DISCOVERY)
+        return cluster in route(replace(inputs, policy=IMPORT_DEFAULT)).active
+
+    async def _until(self, condition: Callable[[], bool], seconds: float) -> bool:
+        clock = self.clock
+        until = clock.monotonic() + seconds
+        while not condition():
+            if clock.monotonic() >= until:
+                return False
+            await clock.sleep(_POLL_SECONDS)
+        return True
+
+    async def _wait_until_stored(self) -> None:
+        """Wait until the local origin's current state is on disk."""
+        own = self.replica.own
+        stamp = own.clean_stop()
+
+        def durable() -> bool:
+            head = own.published_head
+            return head is not None and (head.stamp >= stamp or not (own.dirty or own.sealing))
+
+        if not await self._until(durable, self.stored_seconds):
+            why = self.publisher.failing or "this agent has not published yet"
+            message = f"the decision was applied locally but is not stored or replicated yet: {why}"
+            raise ReplicatorError(message, cure="see replicator status", code="decision_not_stored")
+
+    def _unconfirmed(self, decision: Decision) -> list[str]:
+        """Return the clusters whose origins do not contain ``decision`` yet.
+
+        Every cluster republishes the decisions it learns, so confirmations also arrive through
+        relays. If the local cluster is forgotten, a peer's rejection counts as confirmation.
+        """
+        replica, topic = self.replica, decision.topic
+        remotes = replica.remotes.items()
+        known = {name for name, one in remotes if one.index.decisions.get(topic) == decision}
+        if replica.decisions.forgotten(replica.me.cluster):
+            known |= replica.refused_by
+        return sorted(self.others.expected() - known)
+
+    def _awaited(self, decision: Decision) -> list[str]:
+        """Return the unconfirmed clusters that were seen recently and are worth waiting for."""
+        alive, now = self.replica.decisions.alive, self.clock.monotonic()
+        return [name for name in self._unconfirmed(decision) if alive(name, now) is not None]

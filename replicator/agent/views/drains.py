@@ -1,0 +1,196 @@
+"""Predicts the effect of an outage or drain on local clients, and reports a drain's progress."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from heapq import nsmallest
+
+from clusters.model import Endpoints, ServiceKey
+from replicator.agent.imports import Imports
+from replicator.agent.views.drain_obstacles import is_shadowed, obstacle
+from replicator.api.schema.impact import (
+    EVACUATE,
+    OUTAGE,
+    WEIGHT,
+    DrainProgress,
+    Impact,
+    ImpactRow,
+    WhatIf,
+)
+from replicator.companions.health_services import NO_TAKER
+from replicator.controllers.route_inputs import moves_local_clients
+from replicator.controllers.service_view import ServiceView
+from replicator.errors import UnreachableError
+from replicator.origins import decisions
+from replicator.origins.decisions import FULL_WEIGHT, subject_of
+from replicator.replication.decisions import Decisions
+from replicator.routing.decide import route
+from replicator.routing.impact import Effect, effect_of, effect_of_weight, without
+from replicator.routing.model import Inputs, Output, Reachability
+
+PAGE = 100
+"""Services evaluated per request, which bounds the event-loop step and the response size."""
+_SELECTOR = "they use the Service's own selector; see replicator.dev/backend"
+_SHADOW = "the agent is in shadow mode and writes nothing"
+_HEADLESS = "probes do not apply to a headless ServiceImport; drain the cluster to move them"
+
+
+@dataclass(frozen=True, slots=True)
+class DrainViews:
+    """Read-only views; a prediction does not change any route."""
+
+    imports: Imports
+    decisions: Decisions
+
+    def impact(self, what: WhatIf, after: str) -> Impact:
+        """Return the affected services among the next :data:`PAGE` that sort after ``after``."""
+        router = self.imports.router
+        subject = subject_of(decisions.DRAIN, what.cluster, what.service or None)
+        if what.cluster not in router.remote_clusters():
+            self.decisions.check_known(what.cluster)
+        if not router.current:
+            message = "the agent is still loading the state of other clusters"
+            raise UnreachableError(message, cure="retry in 30 s", code="starting")
+        self.decisions.check_service(subject)
+        start = tuple(after.split("/"))
+        keys = nsmallest(PAGE, (key for key in self.decisions.services_of(subject) if key > start))
+        local = what.cluster == self.imports.inventory.settings.cluster
+        if local and what.scenario == OUTAGE:
+            keys = []  # the clients go down with their cluster
+        path = router.paths.get(what.cluster)
+        return {
+            "items": [row for key in keys for row in self._rows(what, key)],
+            "next": str(keys[-1]) if len(keys) == PAGE else None,
+            "automatic": path is not None and path.state is not Reachability.UNVERIFIED,
+        }
+
+    def _rows(self, what: WhatIf, key: ServiceKey) -> Iterator[ImpactRow]:
+        imports = self.imports
+        router, inventory = imports.router, imports.inventory
+        view = router.read(key)
+        outputs = dict.fromkeys((*view.outputs, *router.summaries.get(key, ())))
+        if inventory.target is None:
+            outputs = outputs or {Output.DISCOVERY: None}
+        elif inventory.settings.mcs and view.local.joined and what.cluster == view.cluster:
+            outputs[Output.GLOBAL] = None  # even if another controller manages its endpoints
+        if imports.importer is not None and key in imports.importer.waiting:
+            outputs = {one: None for one in outputs if one not in view.outputs}  # no namespace
+        for output in outputs:
+            if (row := self._row(what, view, output)) is not None:
+                yield row
+        if what.cluster == view.cluster:
+            yield from self._health_rows(what, key)
+
+    def _health_rows(self, what: WhatIf, key: ServiceKey) -> Iterator[ImpactRow]:
+        """Predict where the clients go that follow this cluster's health Service."""
+        companions = self.imports.companions
+        if companions is None or not companions.has_check(key) or not companions.health.exists(key):
+            return
+        traffic = companions.health.traffic(key)
+        if what.scenario != WEIGHT:
+            traffic = traffic._replace(drained=True, last=what.last)
+        switch = companions.health.switch(key, {what.cluster: traffic})
+        if not switch.set_aside:
+            return
+        effect = Effect.MOVED if switch.others else Effect.LOST
+        row: ImpactRow = {
+            "namespace": key.namespace,
+            "service": key.name,
+            "output": "health-service",
+            "effect": effect.value,
+            "before": [what.cluster],
+            "after": list(switch.others),
+            "ready": sum(switch.others.values()),
+            "min_ready": 1,
+        }
+        if not switch.failing:
+            row["effect"], row["after"] = Effect.STRANDED.value, [what.cluster]
+            row["ready"] = Endpoints.of(self.imports.inventory.source.local(key).endpoints).ready
+            row["cause"] = f"the health Service keeps passing, because {NO_TAKER}"
+        yield row
+
+    def _row(self, what: WhatIf, view: ServiceView, output: Output) -> ImpactRow | None:
+        cluster = what.cluster
+        if cluster == view.cluster and what.scenario != EVACUATE:
+            weighted = output is Output.XDS and what.scenario == WEIGHT
+            if output is not Output.DISCOVERY and not weighted:
+                return None  # These local clients are not meant to move.
+        inputs, changed = self._inputs(what, view, output)
+        weight = (
+            changed.conditions[cluster].weight if cluster in changed.conditions else FULL_WEIGHT
+        )
+        if what.scenario == WEIGHT and weight == FULL_WEIGHT:
+            return None
+        before, after = route(inputs), route(changed)
+        classify = effect_of_weight if what.scenario == WEIGHT and weight else effect_of
+        effect = classify(cluster, inputs, before, after)
+        cause = self._cause(what, view, output, effect)
+        if cause is not None and effect is not Effect.LOST:
+            effect = Effect.IMMOVABLE
+        if effect is None:
+            return None
+        active = () if effect is Effect.LOST else after.active
+        row: ImpactRow = {
+            "namespace": view.key.namespace,
+            "service": view.key.name,
+            "output": output.value,
+            "effect": effect.value,
+            "before": list(before.active),
+            "after": list(active),
+            "ready": sum(after.clusters[name].endpoints.ready for name in active),
+            "min_ready": inputs.policy.min_ready,
+        }
+        if effect is Effect.IMMOVABLE:
+            row["before"] = row["after"] = sorted({cluster, *before.active})
+            row["ready"] = sum(part.endpoints.ready for part in before.clusters.values())
+            row["cause"] = cause or _SELECTOR
+        return row
+
+    def _inputs(self, what: WhatIf, view: ServiceView, output: Output) -> tuple[Inputs, Inputs]:
+        """Return the routing inputs before and after the change."""
+        of, cluster = self.imports.router.inputs.of, what.cluster
+        now, _ = of(view, output)
+        traffic = self.imports.inventory.others.rules.traffic(cluster, view.key)
+        if what.scenario == OUTAGE:
+            return now, without(now, cluster)
+        if what.scenario == WEIGHT:
+            return of(view, output, {cluster: traffic._replace(weight=FULL_WEIGHT)})[0], now
+        if is_shadowed(self.imports, view.key, output):  # A drain in force has moved nobody.
+            undrained = traffic._replace(drained=False, last=False, evacuated=False)
+            now, _ = of(view, output, {cluster: undrained})
+        drain = traffic._replace(drained=True, last=what.last, evacuated=what.scenario == EVACUATE)
+        return now, of(view, output, {cluster: drain})[0]
+
+    def _cause(
+        self, what: WhatIf, view: ServiceView, output: Output, effect: Effect | None
+    ) -> str | None:
+        """Return why the clients would not follow the route, or None if they would."""
+        if effect is not None and is_shadowed(self.imports, view.key, output):
+            return _SHADOW
+        headless = output is Output.IMPORT and view.imported is not None and view.imported.headless
+        if effect is not None and what.scenario == OUTAGE and headless:
+            return _HEADLESS
+        if what.cluster == view.cluster and not moves_local_clients(view, output):
+            return None if effect is None else _SELECTOR
+        return obstacle(self.imports, view, output, what.cluster)
+
+    def progress(self, cluster: str, service: str, order: int) -> DrainProgress:
+        """Return how far this agent is with the drain that has this ``order``."""
+        subject, imports = subject_of(decisions.DRAIN, cluster, service or None), self.imports
+        drain = self.decisions.table.get((decisions.DRAIN, subject))
+        started = imports.started and imports.inventory.listed and imports.inventory.others.current
+        services, shadow = self.decisions.services_of(subject), imports.shadow
+        pending = imports.planning.rerouting & services
+        shadowed = 0 if shadow is None else sum(not shadow.writes(key) for key in services)
+        failing = {} if imports.importer is None else imports.importer.failing
+        if imports.companions is not None and cluster == imports.inventory.settings.cluster:
+            checks = imports.companions.pending(services)
+            pending |= checks.keys()
+            failing = failing | {key: str(error) for key, error in checks.items() if error}
+        failed = min(pending & failing.keys(), default=None)
+        error = None if failed is None else f"{failed}: {failing[failed]}"
+        received = started and drain is not None and drain.order >= order
+        if received and drain is not None and not drain.has_effect:
+            received, error = False, f"{drain.by} has ended the drain"
+        return {"received": received, "pending": len(pending), "shadowed": shadowed, "error": error}

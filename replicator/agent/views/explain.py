@@ -1,0 +1,436 @@
+"""Builds the response of ``replicator explain``: a service's routes and each endpoint's history.
+
+Written state is read from the target's objects, and the reasons for it from the routes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass
+from itertools import groupby, islice
+from operator import itemgetter
+from typing import NamedTuple
+
+from clusters.clock import Clock
+from clusters.model import Endpoint, ExportValidity, ServiceKey
+from clusters.names import source_cluster_of
+from clusters.slices.plan import MOST_PORT_SETS
+from crdt import Stamp, Version
+from replicator.agent.local_cluster import LocalCluster
+from replicator.agent.views.explain_routes import ServiceRoutes
+from replicator.agent.views.routing_report import RoutingReport
+from replicator.api.schema.explain import ExplainedEndpoint, Explanation
+from replicator.api.watch import Feed, Removed
+from replicator.config import Config
+from replicator.formats.items import item_of
+from replicator.origins.elements import (
+    address_of,
+    elements_at,
+    endpoint_of,
+)
+from replicator.origins.own_origin import OwnOrigin
+from replicator.origins.remote_origin import RemoteOrigin
+from replicator.origins.service_index import MOST_SHOWN
+from replicator.protocol.signatures import signing_key
+from replicator.replication.replica import Replica
+from replicator.units import moment, spoken
+
+_MAX_ENDPOINTS = 100
+"""Per cluster and response."""
+_MAX_ADDRESSES = 10
+"""Per sentence."""
+_PENDING = "the write is pending"
+_Origin = OwnOrigin | RemoteOrigin
+
+
+class Written(NamedTuple):
+    """An EndpointSlice that contains an address."""
+
+    object: str
+    version: str
+    ready: bool
+    serving: bool
+
+
+_Places = dict[tuple[str, str], list[Written]]
+"""By cluster and address."""
+
+
+@dataclass(frozen=True, slots=True)
+class Explanations:
+    """Explains services and endpoints as one agent sees them."""
+
+    config: Config
+    replica: Replica
+    local: LocalCluster
+    clock: Clock
+    feed: Feed
+
+    @property
+    def routing(self) -> RoutingReport:
+        """The client impact across all services."""
+        return RoutingReport(self.local.imports.planning, self.replica.decisions, self.clock)
+
+    def explain(self, key: ServiceKey, address: str | None) -> Explanation:
+        """Explain a service, or one of its addresses."""
+        places, found, notes = self._places(key), [], list(self._notes(key))
+        if self.local.imports.companions is not None:
+            notes += self.local.imports.companions.notes(key)
+        routes = ServiceRoutes(self.routing, key)
+        for one in self._origins():
+            elements = sorted(islice(of_service(one, key, address), _MAX_ENDPOINTS))
+            found += [self._endpoint(one, routes, element, places) for element in elements]
+            if address is None and (size := one.index.stated(key)) > _MAX_ENDPOINTS:
+                shown = f"showing {_MAX_ENDPOINTS} of the {size} endpoints of {one.origin}"
+                notes.append(f"{shown}; name an address to see another")
+        last_known = self._last_known(places, address)
+        for cluster, addresses in last_known.items():
+            notes.append(
+                f"last known addresses of {cluster}: {_abbreviate(addresses, _MAX_ADDRESSES)}"
+            )
+        if not found and not last_known:
+            removed = {} if address is None else self.feed.removed()
+            notes = [*self._missing(key, address, removed), *notes]
+        return {
+            "cluster": self.config.cluster,
+            "namespace": key.namespace,
+            "service": key.name,
+            "service_exists": self.local.source.local(key).standing
+            is not ExportValidity.NO_SERVICE,
+            "address": address,
+            "endpoints": found,
+            "told": [*_summarize(found, shadowed=self._is_shadowed(key))],
+            "notes": notes,
+            "routes": routes.documents(),
+            "warnings": list(routes.warnings()),
+            "last_known": {cluster: some[:_MAX_ENDPOINTS] for cluster, some in last_known.items()},
+        }
+
+    def _last_known(self, places: _Places, address: str | None) -> dict[str, list[str]]:
+        """Return the written addresses of clusters for which the replica has no state."""
+        known = {self.config.cluster, *self.local.imports.inventory.others.heard_at()}
+        found: dict[str, list[str]] = {}
+        for cluster, written in places:
+            if cluster not in known and address in {None, written}:
+                found.setdefault(cluster, []).append(written)
+        return found
+
+    def absences(
+        self, key: ServiceKey, addresses: Collection[str], removed: Removed
+    ) -> dict[str, str]:
+        """Say why each address is not written as ready, or would not be in shadow mode."""
+        routes = ServiceRoutes(self.routing, key)
+        places, found = self._places(key), dict[str, str]()
+        for one in self._origins():
+            for element in of_service(one, key, None):
+                address = address_of(element)
+                if address in addresses and address not in found:
+                    endpoint, _ = self._published(one, element)
+                    why = self._why(one, routes, element, endpoint, places)
+                    if why is None and not endpoint.ready:
+                        why = f"{one.origin} reports it as not ready"
+                    found |= {} if why is None else {address: why}
+        for address in addresses:
+            if address not in found:
+                found[address] = next(self._missing(key, address, removed))
+        return found
+
+    def _origins(self) -> list[_Origin]:
+        """Return all origins, the local one first."""
+        remotes = self.replica.remotes
+        return [self.replica.own, *(remotes[origin] for origin in sorted(remotes))]
+
+    # ---- one endpoint --------------------------------------------------------------------------
+
+    def _endpoint(
+        self,
+        one: _Origin,
+        routes: ServiceRoutes,
+        element: bytes,
+        places: _Places,
+    ) -> ExplainedEndpoint:
+        key = routes.key
+        endpoint, stamp = self._published(one, element)
+        written = places.get((one.origin, endpoint.address), [])
+        why = self._why(one, routes, element, endpoint, places)
+        still_ready = (
+            self._still_ready(one.origin, routes) if any(p.ready for p in written) else None
+        )
+        committed, delivery = self._delivery(one, stamp, routes.silence(one.origin))
+        version = Version(one.elements.version.epoch, stamp)
+        regions = self._committed_in(one.origin, version)
+        head, record = one.head, one.record
+        return {
+            "item": item_of(key, endpoint, Stamp(stamp, one.origin)),
+            "cluster": one.origin,
+            "epoch": str(version.epoch),
+            "head": None if head is None else str(Stamp(head.stamp, one.origin)),
+            "signed_by": None if record is None else signing_key(record),
+            "committed_at": committed,
+            "committed_in": regions,
+            "written": [
+                {"object": place.object, "version": place.version, "ready": place.ready}
+                for place in written
+            ],
+            "why": why or still_ready,
+            "told": [
+                f"{endpoint.address} belongs to {one.origin}; last reported: {_state(endpoint)}.",
+                f"It was published {self._at(stamp)}{_signature(one)}.",
+                delivery,
+                *_commit_status(regions),
+                *self._write_status(written, endpoint, why, shadowed=self._is_shadowed(key)),
+                *([] if still_ready is None else [f"It is {still_ready}."]),
+            ],
+        }
+
+    @staticmethod
+    def _published(one: _Origin, element: bytes) -> tuple[Endpoint, int]:
+        """Return an element's endpoint and timestamp."""
+        entry = one.elements.get(element)
+        assert entry is not None  # noqa: S101 - the set and its index change together
+        return endpoint_of(element, entry[1]), entry[0]
+
+    def _at(self, stamp: int) -> str:
+        seconds = max(0, self.clock.wall_ns() - stamp) * 1e-9
+        return f"at {moment(stamp)}, {spoken(seconds)} ago"
+
+    def _delivery(self, one: _Origin, stamp: int, silence: str) -> tuple[str | None, str]:
+        """Return the local commit time and a sentence about the replication path."""
+        if isinstance(one, OwnOrigin):
+            return None, "This agent read it from the local cluster."
+        session = self.replica.sessions.get(one.source or 0)
+        if silence:
+            path = f"Cluster {one.origin} {silence}"
+        elif session is None:
+            path = f"No peer currently delivers updates from {one.origin}"
+        elif session.cluster == one.origin:
+            path = f"Updates from {one.origin} arrive directly"
+        else:
+            path = f"Updates from {one.origin} arrive through {session.cluster}"
+        commit = one.commits.of(stamp)
+        if commit is None:
+            return None, f"{path}; this endpoint is older than the agent's commit history."
+        after = (
+            "" if commit.seconds is None else f", {1e3 * commit.seconds:.0f} ms after the change"
+        )
+        return str(commit.at), f"{path}; this one was committed here at {moment(commit.at)}{after}."
+
+    def _committed_in(self, origin: str, version: Version) -> dict[str, bool | None]:
+        """Return whether each remote cluster has committed a version; None if not connected."""
+        found: dict[str, bool | None] = dict.fromkeys(self.replica.remotes)
+        for session in self.replica.sessions.values():
+            advert = session.adverts.get(origin)
+            if session.peer is not None and session.cluster != self.config.cluster:
+                found[session.cluster] = advert is not None and advert.version >= version
+        if origin in found:
+            found[origin] = True
+        return dict(sorted(found.items()))
+
+    # ---- written objects -----------------------------------------------------------------------
+
+    def _places(self, key: ServiceKey) -> _Places:
+        """Index the written slices, or in shadow mode the planned ones, by cluster and address."""
+        found = _Places()
+        for manifest in self.local.imports.inventory.owned(key):
+            origin, metadata = source_cluster_of(manifest), manifest["metadata"]
+            if manifest["kind"] != "EndpointSlice" or origin is None:
+                continue
+            name = f"EndpointSlice {metadata['namespace']}/{metadata['name']}"
+            for entry in manifest.get("endpoints") or ():
+                conditions = entry.get("conditions") or {}
+                ready, serving = conditions.get("ready") is not False, conditions.get("serving")
+                version = str(metadata.get("resourceVersion", ""))
+                place = Written(name, version, ready, ready or serving is True)
+                for address in entry["addresses"]:
+                    found.setdefault((origin, address), []).append(place)
+        return found
+
+    def _is_shadowed(self, key: ServiceKey) -> bool:
+        shadow = self.local.imports.shadow
+        return shadow is not None and not shadow.writes(key)
+
+    @staticmethod
+    def _write_status(
+        written: list[Written], endpoint: Endpoint, why: str | None, *, shadowed: bool
+    ) -> Iterator[str]:
+        is_written = "would be" if shadowed else "is"
+        for place in written:
+            version = f" (version {place.version})" if place.version else ""
+            ready = "ready" if place.ready else "not ready"
+            if endpoint.ready and place.serving and not place.ready:
+                ready = "a fallback (serving and terminating, but not ready)"
+            yield f"Here it {is_written} written as {ready} in {place.object}{version}."
+        if why is not None:
+            prefix = "Not ready here because" if written and endpoint.ready else "Not written here:"
+            yield f"{prefix} {why}."
+
+    def _why(
+        self,
+        one: _Origin,
+        routes: ServiceRoutes,
+        element: bytes,
+        endpoint: Endpoint,
+        places: _Places,
+    ) -> str | None:
+        """Return the first reason why an endpoint is not written as published; None if it is."""
+        written = places.get((one.origin, endpoint.address))
+        if not written:
+            return next(self._unwritten(one, routes, element))
+        if endpoint.ready and not all(place.ready for place in written):
+            reason = routes.turned_off(one.origin, endpoint.zone)
+            return reason or self._pending(one.origin, routes.key)
+        return None
+
+    def _unwritten(self, one: _Origin, routes: ServiceRoutes, element: bytes) -> Iterator[str]:
+        origin, key = one.origin, routes.key
+        if self.local.target is None:
+            yield "this agent writes nothing (target.mode is none)"
+        if origin == self.config.cluster:
+            yield "local clients reach it through the Service itself"
+        hidden = one.index.hidden_by(element)
+        if hidden is not None:
+            yield f"it is excluded by {hidden}"
+        if not self.config.target.namespaces.admits_service(key):
+            yield f"target.namespaces excludes {key.namespace}"
+        if overlap := routes.view.overlaps.get(address_of(element)):
+            yield f"the local pod {overlap[1]} has the same address"
+        yield from self._write_blockers(origin, key)
+        if routes.withdrawn(origin):
+            yield f"{origin} is stale, and the stale policy of {key} is withdraw"
+        if not routes.view.outputs:
+            missing = f"there is no Service {key} with the annotation replicator.dev/global"
+            yield f"{missing}, and no ServiceImport"
+        reasons = [_PENDING, "the local Service has none of its ports"]
+        if one.index.stated(key) > MOST_PORT_SETS:
+            reasons.append(f"{origin} exceeds {MOST_SHOWN} endpoints or {MOST_PORT_SETS} port sets")
+        yield ", or ".join(reasons)
+
+    def _write_blockers(self, origin: str, key: ServiceKey) -> Iterator[str]:
+        importer, planning = self.local.imports.importer, self.local.imports.planning
+        if importer is None:
+            return
+        if key in importer.waiting:
+            yield f"the namespace {key.namespace} cannot be written ({importer.waiting[key]})"
+        if key in importer.failing:
+            yield f"the last write failed: {importer.failing[key]}"
+        if origin in planning.inventory.staleness.unconfirmed:
+            yield f"no update from {origin} has arrived since this agent started"
+
+    def _pending(self, origin: str, key: ServiceKey) -> str:
+        return next(self._write_blockers(origin, key), _PENDING)
+
+    def _still_ready(self, origin: str, routes: ServiceRoutes) -> str | None:
+        """Say why an endpoint of an excluded cluster is written as ready."""
+        if any(origin in routes.routes[output].active for output in routes.view.outputs):
+            return routes.last_resort(origin)
+        reason = routes.turned_off(origin)
+        return reason and f"still ready although {reason}: {self._pending(origin, routes.key)}"
+
+    # ---- the whole service ---------------------------------------------------------------------
+
+    def _notes(self, key: ServiceKey) -> Iterator[str]:
+        planning, target = self.local.imports.planning, self.local.target
+        if self._is_shadowed(key):
+            yield f"this agent does not write {key} (target.mode is shadow)"
+        for blocker in self._write_blockers(self.config.cluster, key):
+            yield f"the route may not be in effect, because {blocker}"
+        for held in planning.withdrawals.held:
+            if held.key == key:
+                yield (
+                    f"{held.cluster} was stale and then removed {held.removed} of {held.written} "
+                    "addresses; they stay until guard.fresh_for has passed or you run "
+                    f"`replicator release {held.cluster}`"
+                )
+        for manifest in () if target is None else target.owned(key):
+            if manifest["kind"] == "ServiceExport":
+                for one in manifest.get("status", {}).get("conditions") or ():
+                    if one["type"] == "Conflict" and one["status"] == "True":
+                        yield f"the exports conflict: {one['message']}"
+        for origin, error in self.replica.receiving.kept_out().items():
+            yield f"updates from {origin} are rejected: {error.message}"
+
+    def _missing(self, key: ServiceKey, address: str | None, removed: Removed) -> Iterator[str]:
+        """Say why no endpoint is known: it was removed, never exported, or not received yet."""
+        subject = str(key) if address is None else f"{address} of {key}"
+        for origin, stamp in removed.get((key, str(address)), {}).items():
+            yield f"{origin} removed {subject} {self._at(stamp)}"
+        exporters = [one.origin for one in self._origins() if one.index.export(key) is not None]
+        if address is None and exporters:
+            yield f"{subject} is exported by {', '.join(exporters)} but has no endpoints"
+        else:
+            yield f"no cluster exports {subject}, as far as {self.config.cluster} knows"
+        for skipped in self.local.source.local(key).skipped:
+            if address in {None, skipped.address}:
+                why = skipped.detail or skipped.reason
+                yield f"{skipped.object} is not exported from this cluster: {why}"
+        for cluster, remote in sorted(self.replica.remotes.items()):
+            if not remote.known:
+                yield f"nothing has been received from {cluster} yet"
+
+
+def of_service(one: _Origin, key: ServiceKey, address: str | None) -> Iterator[bytes]:
+    """Return an origin's endpoint elements for a service, optionally for one address only."""
+    prefix = b"" if address is None else elements_at(one.origin, key, address)
+    return one.index.beginning(key, prefix)
+
+
+def _summarize(found: list[ExplainedEndpoint], *, shadowed: bool) -> Iterator[str]:
+    """Return one sentence per cluster and endpoint state, largest group first.
+
+    Addresses are listed for every group except the cluster's healthiest.
+    """
+    for cluster, rows in groupby(found, key=itemgetter("cluster")):
+        groups: dict[tuple[str, str, str | None], list[ExplainedEndpoint]] = {}
+        for row in rows:
+            item, written = row["item"], row["written"]
+            state = "ready" if item["ready"] else "not ready"
+            state = "terminating" if item["terminating"] else state
+            written_as = "ready" if all(place["ready"] for place in written) else "not ready"
+            groups.setdefault((state, written_as if written else "", row["why"]), []).append(row)
+        best = min(groups, key=lambda group: (group[0] != "ready", group[1] != "ready"))
+        for group, same in sorted(groups.items(), key=lambda one: -len(one[1])):
+            state, written_as, why = group
+            objects = sorted({place["object"] for row in same for place in row["written"]})
+            is_written = "would be written here" if shadowed else "written here"
+            where = (
+                f"{is_written} as {written_as} in {_abbreviate(objects, 1)}"
+                if written_as
+                else "not written here"
+            )
+            reason = "" if why is None else f": {why}"
+            addresses = list(dict.fromkeys(row["item"]["address"] for row in same))
+            named = (
+                "" if group == best else f" Addresses: {_abbreviate(addresses, _MAX_ADDRESSES)}."
+            )
+            yield f"{cluster}: {len(same)} {state} there, {where}{reason}.{named}"
+
+
+def _abbreviate(names: list[str], limit: int) -> str:
+    more = f" and {len(names) - limit} more" if len(names) > limit else ""
+    return ", ".join(names[:limit]) + more
+
+
+def _state(endpoint: Endpoint) -> str:
+    state = "ready" if endpoint.ready else "not ready"
+    if endpoint.terminating:
+        state = "terminating"
+    place = [f"pod {endpoint.pod}"] if endpoint.pod else []
+    place += [f"zone {endpoint.zone}"] if endpoint.zone else []
+    return ", ".join([state, *place])
+
+
+def _signature(one: _Origin) -> str:
+    if one.record is None:
+        return ""
+    return f", signed with key {signing_key(one.record)}"
+
+
+def _commit_status(regions: dict[str, bool | None]) -> Iterator[str]:
+    for state, words in (
+        (True, "Also committed in"),
+        (False, "Not committed yet in"),
+        (None, "Commit status is unknown (no direct connection) for"),
+    ):
+        names = [cluster for cluster, has in regions.items() if has is state]
+        if names:
+            yield f"{words} {', '.join(names)}."

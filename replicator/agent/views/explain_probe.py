@@ -1,0 +1,163 @@
+"""Connects once to a sample of a service's imported endpoints, for ``explain --probe``.
+
+The results go only to the caller. They never reach the path monitors or the router.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator, Sequence
+from itertools import count
+
+from clusters.model import Endpoint, ServiceKey
+from clusters.policy import PROBE
+from replicator.api.schema.explain_probe import ProbeReport, ProbeResult, ProbeSkip
+from replicator.controllers.router import Router
+from replicator.controllers.service_view import ServiceView
+from replicator.probing.dialer import Dial
+from replicator.probing.ports import probed_numbers
+from replicator.probing.prober import Scope
+from replicator.probing.reachability import Result
+from replicator.probing.target_catalog import first_of_each, zone_of
+from replicator.routing.model import Output
+
+MOST_PER_CLUSTER = 16
+MOST_CONCURRENT = 128
+TIMEOUT_SECONDS = 2.5
+"""Long enough for one retransmitted SYN on an intercontinental path."""
+_NAMED_PORTS = 5
+_Target = tuple[Endpoint, int]
+
+
+async def probe_service(
+    router: Router, scope: Scope, dial: Dial, key: ServiceKey, address: str | None = None
+) -> ProbeReport:
+    """Probe each remote cluster's endpoints, or only those at ``address``."""
+    plan = _Plan(router, scope, key, address)
+    slots = asyncio.Semaphore(MOST_CONCURRENT)
+
+    async def connect(cluster: str, endpoint: Endpoint, port: int) -> ProbeResult:
+        async with slots:
+            result, rtt = await dial(endpoint.address, port, TIMEOUT_SECONDS)
+        return {
+            "cluster": cluster,
+            "zone": zone_of(endpoint),
+            "node": endpoint.node,
+            "address": endpoint.address,
+            "port": port,
+            "result": result.value,
+            "rtt_ms": round(rtt * 1000, 3) if result is Result.ACCEPTED else None,
+        }
+
+    results = await asyncio.gather(
+        *(connect(cluster, *one) for cluster, targets in plan.targets.items() for one in targets)
+    )
+    results.sort(key=lambda one: (one["cluster"], one["zone"] or "", one["address"], one["port"]))
+    ok = {one["result"] for one in results} == {Result.ACCEPTED.value}
+    return {"ok": ok, "results": results, "skipped": plan.skipped}
+
+
+class _Plan:
+    """The targets in each cluster, and the reasons for what is left out."""
+
+    def __init__(self, router: Router, scope: Scope, key: ServiceKey, address: str | None) -> None:
+        self._router, self._address = router, address
+        self.targets: dict[str, list[_Target]] = {}
+        self.skipped: list[ProbeSkip] = []
+        view, others = router.inventory.read(key), router.inventory.others
+        self._rejecting = others.rejecting(key)
+        clusters = {*self._rejecting, *view.remote, *(one.cluster for one in view.slices)}
+        for cluster in sorted(clusters - {view.cluster}):
+            if why := scope.why_not(cluster):
+                self._skip(cluster, "disabled", f"all endpoints: {why}")
+            else:
+                self.targets[cluster] = self._choose(cluster, self._allowed(view, cluster))
+
+    def _skip(self, cluster: str, reason: str, message: str) -> None:
+        self.skipped.append({"cluster": cluster, "reason": reason, "message": message})
+
+    def _allowed(self, view: ServiceView, cluster: str) -> list[Endpoint]:
+        """Return what the periodic probes may connect to as well, and account for the rest."""
+        router = self._router
+        allowed = [one for one in router.probeable(cluster, view.key) if self._wanted(one.address)]
+        output = (*view.outputs, Output.DISCOVERY)[0]
+        inputs, _ = router.inputs.of(view, output)
+        imported = [one for one in inputs.endpoints.get(cluster, ()) if self._wanted(one.address)]
+        if cluster in self._rejecting and self._address is None:
+            self._skip(cluster, "networks", "addresses outside the ranges that `networks` allows")
+        published = (one.address for one in view.remote.get(cluster, ()))
+        if any(address in view.overlaps and self._wanted(address) for address in published):
+            self._skip(cluster, "overlap", "addresses that local pods have too")
+        if (left := len(imported) - len(allowed)) <= 0:
+            return allowed
+        if router.opts_out_of_probes(view, cluster):
+            self._skip(cluster, "opted_out", f"all endpoints: {PROBE} is false")
+        elif not inputs.policy.failover.permits(cluster):
+            self._skip(cluster, "not_listed", "all endpoints: it is not in the failover list")
+        elif not allowed and not view.outputs and router.inventory.target is not None:
+            self._skip(cluster, "not_imported", "all endpoints: this cluster does not import them")
+        else:
+            why = "in an address family that the Service lacks, or inside a local podCIDR"
+            self._skip(cluster, "unusable", f"{left} of {len(imported)} endpoints: {why}")
+        return allowed
+
+    def _wanted(self, address: str) -> bool:
+        return self._address in {None, address}
+
+    def _choose(self, cluster: str, endpoints: Sequence[Endpoint]) -> list[_Target]:
+        ready = [one for one in endpoints if one.ready and not one.terminating]
+        if idle := len(endpoints) - len(ready):
+            self._skip(cluster, "not_ready", f"{idle} of {len(endpoints)} endpoints: not ready")
+        for reason, message in _skipped_ports(ready):
+            self._skip(cluster, reason, message)
+        usable = [one for one in ready if probed_numbers(one.ports)]
+        targets = sample(usable)
+        total = len({(one.address, port) for one in usable for port in probed_numbers(one.ports)})
+        if total > len(targets):
+            why = f"the limit is {MOST_PER_CLUSTER} connections per cluster"
+            self._skip(cluster, "limit", f"{total - len(targets)} of {total} targets: {why}")
+        return targets
+
+
+def _skipped_ports(endpoints: Sequence[Endpoint]) -> Iterator[tuple[str, str]]:
+    other, spared = set[str](), set[str]()
+    for ports in {one.ports for one in endpoints}:
+        if not ports or not all(port.port for port in ports):
+            other.add("without a number")
+        for port in ports or ():
+            if port.port and port.protocol != "TCP":
+                other.add(f"{port.port}/{port.protocol}")
+            elif port.port and port.port not in probed_numbers(ports):
+                spared.add(str(port.port))
+    for reason, names, why in (
+        ("not_tcp", other, "only numbered TCP ports can be probed"),
+        ("spared_port", spared, "MySQL and SSH servers block clients that send nothing"),
+    ):
+        if names:
+            more = " and more" if len(names) > _NAMED_PORTS else ""
+            yield reason, f"ports {', '.join(sorted(names)[:_NAMED_PORTS])}{more}: {why}"
+
+
+def sample(endpoints: Sequence[Endpoint]) -> list[_Target]:
+    """Choose distinct targets: zones take turns, then address families and port sets, then nodes.
+
+    Ports rotate, and an endpoint gets a second port only after every endpoint has one.
+    """
+    tree: dict[object, dict[object, dict[object, list[Endpoint]]]] = {}
+    for one in endpoints:
+        nodes = tree.setdefault(zone_of(one), {}).setdefault((one.family, one.ports), {})
+        nodes.setdefault(one.node or one.address, []).append(one)
+    most = MOST_PER_CLUSTER
+    zones = (
+        first_of_each([first_of_each(nodes.values(), most) for nodes in kinds.values()], most)
+        for kinds in tree.values()
+    )
+    turns: dict[object, Iterator[int]] = {}
+    rows = []
+    for one in first_of_each(zones, most):
+        numbers = probed_numbers(one.ports)
+        # Counting per zone keeps a port from being tried in only one zone.
+        start = next(turns.setdefault((zone_of(one), one.ports), count(len(turns)))) % len(numbers)
+        rows.append([(one, port) for port in numbers[start:] + numbers[:start]])
+    unique = {(one.address, port): (one, port) for one, port in first_of_each(rows, most)}
+    return list(unique.values())

@@ -1,0 +1,216 @@
+"""Renders the routes of one service for ``replicator explain``."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import takewhile
+
+from clusters.model import ServiceKey
+from replicator.agent.views.routing_report import DECISION_KINDS, RoutingReport
+from replicator.api.schema.explain import ExplainedRoute, RoutedCluster
+from replicator.origins.decisions import FULL_WEIGHT, WEIGHT
+from replicator.replication.session import LAGGING_RELAYED_SECONDS
+from replicator.routing.decide import route
+from replicator.routing.describe import unreachable_zones
+from replicator.routing.model import ClusterRoute, Output, Reachability, Reason, Route, State
+from replicator.routing.selection import tiers_of
+from replicator.units import moment, spoken
+
+_TITLES = {
+    Output.GLOBAL: "Global Service",
+    Output.IMPORT: "ServiceImport",
+    Output.SLICES: "EndpointSlices",
+    Output.XDS: "xDS",
+    Output.DISCOVERY: "HTTP discovery",
+}
+_REASONS = {
+    Reason.LOCAL: "is the local cluster",
+    Reason.BALANCED: "shares the traffic",
+    Reason.FAILOVER: "takes over from the preferred clusters",
+    Reason.RECOVERING: "stays active until the failback delay ends",
+    Reason.NOT_NEEDED: "is not needed while the preferred clusters have enough ready endpoints",
+    Reason.NO_READY_ENDPOINTS: "has no ready endpoints",
+    Reason.BELOW_MIN_READY: "has fewer ready endpoints than min-ready",
+    Reason.NOT_LISTED: "is not in the failover list",
+    Reason.ZERO_WEIGHT: "has weight 0",
+    Reason.DRAINED: "is drained",
+    Reason.STALE: "is stale",
+    Reason.WITHDRAWN: "is stale, and the stale policy is withdraw",
+    Reason.UNREACHABLE: "is unreachable",
+    Reason.ZONE_UNREACHABLE: "has ready endpoints only in unreachable zones",
+    Reason.ADDRESS_OVERLAP: "has ready endpoints only at addresses that local pods have too",
+    Reason.ADDRESS_REJECTED: "has no ready endpoint in the ranges that `networks` allows",
+    Reason.TERMINATING: "has only terminating endpoints, which serve until they stop",
+}
+_INVALID = "fallback: the annotation is invalid"
+_FALLBACKS = {
+    "UnknownAffinity": ("affinity", _INVALID),
+    "InvalidMinReady": ("min-ready", _INVALID),
+    "InvalidFailover": ("failover", _INVALID),
+    "AffinityNeedsBackend": ("affinity", "fallback: remote needs a backend"),
+}
+"""By warning reason: the setting that does not follow its annotation, and why."""
+
+
+class ServiceRoutes:
+    """The current route of each output of a service."""
+
+    def __init__(self, report: RoutingReport, key: ServiceKey) -> None:
+        self._report, self.key = report, key
+        router, now = report.planning.router, report.clock.monotonic()
+        self.view = router.inventory.read(key)
+        self.routes: dict[Output, Route] = {}
+        self._tiers: dict[Output, list[list[str]]] = {}
+        self._reasons: dict[Output, list[str]] = {}
+        """The reasons of the warnings about each output's policy."""
+        self._warnings = list(report.planning.warnings.get(key, ()))
+        previous = router.summaries.get(key, {})
+        for output in dict.fromkeys((*self.view.outputs, *previous)) or (Output.DISCOVERY,):
+            # Router.evaluate would record the result, and a query must not change any state.
+            inputs, warnings = router.inputs.of(self.view, output)
+            self.routes[output] = route(inputs, previous.get(output), now)
+            self._tiers[output] = tiers_of(inputs)
+            self._reasons[output] = [one.reason for one in warnings]
+            self._warnings += warnings
+
+    def documents(self) -> list[ExplainedRoute]:
+        """Return the routes; none for a service that does not exist."""
+        writes = self._report.planning.planner.writes(self.key)
+        shadowed = () if writes else self.view.outputs
+        return [
+            {
+                **self._report.summary(self.key, one.summary),
+                "output": output.value,
+                "title": _TITLES[output] + (" (shadow, not applied)" if output in shadowed else ""),
+                "policy": self._policy(output),
+                "clusters": [self._cluster(output, *part) for part in one.clusters.items()],
+            }
+            for output, one in self.routes.items()
+            if one.clusters or output in {Output.GLOBAL, Output.IMPORT}
+        ]
+
+    def warnings(self) -> Iterator[str]:
+        """Report silent clusters and the service's Warning Events."""
+        for name in sorted({name for one in self.routes.values() for name in one.clusters}):
+            if silence := self.silence(name):
+                text = f"Cluster {name} {silence}."
+                if any(name in one.active for one in self.routes.values()):
+                    text += f" Clients are still sent there. If it is down: replicator drain {name}"
+                yield text
+        yield from dict.fromkeys(one.message for one in self._warnings)
+
+    def silence(self, cluster: str) -> str:
+        """Say why a cluster's endpoints may be outdated; empty if they are current."""
+        if cluster == self.view.cluster:
+            return ""
+        age = self._report.planning.inventory.others.staleness(cluster)
+        if age is None:
+            return "is known only from EndpointSlices written here earlier"
+        if age < LAGGING_RELAYED_SECONDS:
+            return ""
+        return f"has been silent for {spoken(age)}, so its endpoints may be outdated"
+
+    def turned_off(self, cluster: str, zone: str | None = None) -> str | None:
+        """Say why routing turns off ready endpoints in a cluster's slices, if it does."""
+        for _, part in self._written(cluster):
+            if zone is not None and zone in part.unreachable_zones:
+                return unreachable_zones(cluster, [zone])
+            if part.state is not State.ACTIVE:
+                return self._reason(cluster, part.reason)
+            if part.weight < FULL_WEIGHT:
+                return self._weight(cluster, part.weight)
+            if part.endpoints.ready < part.published.ready and not part.unreachable_zones:
+                return f"{cluster} is needed only for other ports or address families"
+        return None
+
+    def withdrawn(self, cluster: str) -> bool:
+        """Whether the stale policy deletes a cluster's slices."""
+        return any(part.reason is Reason.WITHDRAWN for _, part in self._written(cluster))
+
+    def last_resort(self, cluster: str) -> str | None:
+        """Say why a cluster receives traffic despite a reason to exclude it, if it does."""
+        for one, part in self._written(cluster):
+            if part.state is State.ACTIVE and one.summary.causes.get(cluster) is part.reason:
+                reason = self._reason(cluster, part.reason)
+                hint = "; drain --last overrides this" if part.reason in DECISION_KINDS else ""
+                return f"still ready although {reason}: no other ready endpoint is left{hint}"
+        return None
+
+    def _written(self, cluster: str) -> list[tuple[Route, ClusterRoute]]:
+        routes = (self.routes[output] for output in self.view.outputs)
+        return [(one, one.clusters[cluster]) for one in routes if cluster in one.clusters]
+
+    def _policy(self, output: Output) -> str:
+        """Describe the policy in effect, marking values that replace those of the annotations."""
+        policy, reasons = self.routes[output].policy, self._reasons[output]
+        marks = dict(_FALLBACKS[reason] for reason in reasons if reason in _FALLBACKS)
+        headless = self.view.imported is not None and self.view.imported.headless
+        if output is Output.IMPORT and headless and "PolicyHasNoEffect" in reasons:
+            marks["affinity"] = "a headless ServiceImport has no affinity"
+        values = {
+            "affinity": policy.affinity,
+            "min-ready": policy.min_ready,
+            "failover": policy.failover,
+        }
+        return ", ".join(
+            f"{name} {value}" + (f" ({marks[name]})" if name in marks else "")
+            for name, value in values.items()
+        )
+
+    def _supplement(self, output: Output, cluster: str) -> str | None:
+        """Say why a failover cluster serves together with preferred ones; None if none serves."""
+        one = self.routes[output]
+        earlier = takewhile(lambda tier: cluster not in tier, self._tiers[output])
+        preferred = sorted(name for tier in earlier for name in tier if name in one.active)
+        if not preferred:
+            return None
+        ready = sum(one.clusters[name].published.ready for name in preferred)
+        why = "for some ports or address families"
+        if ready < one.policy.min_ready:
+            why = f"to reach min-ready {one.policy.min_ready}"
+        return f"{cluster} serves alongside {', '.join(preferred)} {why}"
+
+    def _cluster(self, output: Output, name: str, part: ClusterRoute) -> RoutedCluster:
+        message = self._reason(name, part.reason)
+        if part.reason is Reason.FAILOVER:
+            message = self._supplement(output, name) or message
+        if (part.state is State.ACTIVE or part.fallback) and part.weight < FULL_WEIGHT:
+            message += f"; {self._weight(name, part.weight)}"
+        if part.unreachable_zones:
+            message += f"; {unreachable_zones(name, part.unreachable_zones)}"
+        if part.fallback:
+            message += f"; kube-proxy falls back to {part.fallback} of its endpoints"
+        path: Reachability | None = None
+        if name != self.view.cluster:
+            path = self._report.path(name).state
+        return {
+            "cluster": name,
+            "state": part.state.value,
+            "reason": part.reason.value,
+            "path": None if path is None else path.value,
+            "endpoints": len(part.published),
+            "ready": part.published.ready,
+            "in_use": part.endpoints.ready,
+            "fallback": part.fallback,
+            "unreachable_zones": list(part.unreachable_zones),
+            "weight": part.weight,
+            "message": message,
+        }
+
+    def _reason(self, cluster: str, reason: Reason) -> str:
+        text = f"{cluster} {_REASONS[reason]}"
+        if reason is Reason.UNREACHABLE and (detail := self._report.path(cluster).detail):
+            return f"{text} ({detail})"
+        return text + self._author(DECISION_KINDS.get(reason, ""), cluster)
+
+    def _weight(self, cluster: str, weight: int) -> str:
+        return f"{cluster} has weight {weight}{self._author(WEIGHT, cluster)}"
+
+    def _author(self, kind: str, cluster: str) -> str:
+        decision = self._report.decision(kind, cluster, self.key)
+        if decision is None:
+            return ""
+        verb = ", set" if kind == WEIGHT else ""
+        reason = f" ({decision.reason})" if decision.reason else ""
+        until = f" until {moment(decision.until)}" if decision.until else ""
+        return f"{verb} by {decision.by} since {moment(decision.at)}{until}{reason}"

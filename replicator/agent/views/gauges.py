@@ -1,0 +1,166 @@
+"""Copies the current state and running totals of an agent into its metrics on each scrape."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+
+from clusters.clock import Clock
+from replicator.agent.links import Links
+from replicator.agent.local_cluster import LocalCluster
+from replicator.agent.views.health import Health
+from replicator.agent.views.routing_report import RoutingReport
+from replicator.api.schema.status import ClusterRow
+from replicator.controllers.remote_view import RemoteView
+from replicator.metrics import Metrics
+from replicator.replication.replica import Replica
+from replicator.replication.session import clock_offsets
+from replicator.routing.model import RouteOutcome
+from replicator.transport.tls import LiveTls
+
+_NS = 1e-9
+
+
+def set_certificate(metrics: Metrics, tls: LiveTls, clock: Clock) -> None:
+    """Set the certificate expiry gauges, which standby agents also expose."""
+    expires = tls.credentials.expires_at.timestamp()
+    metrics.cert_expiry_seconds.set(expires - clock.wall_ns() * _NS)
+    metrics.cert_ends_soon.set(float(tls.ends_soon))
+
+
+@dataclass(slots=True)
+class Gauges:
+    """Collects the metrics of a leading agent."""
+
+    metrics: Metrics
+    clusters: Callable[[], list[ClusterRow]]
+    replica: Replica
+    others: RemoteView
+    links: Links
+    local: LocalCluster
+    health: Health
+    tls: LiveTls
+    clock: Clock
+    _session_bytes: dict[int, tuple[int, int]] = field(default_factory=dict)
+    """Bytes sent and received as of the last scrape, per open session."""
+    _removed: set[str] = field(default_factory=set)
+    """Forgotten clusters whose series were removed."""
+    _skip_reasons: set[str] = field(default_factory=set)
+    """Every skip reason seen so far, so that its gauge can return to 0."""
+
+    def exposition(self) -> bytes:
+        """Update all metrics and render them in the Prometheus text format."""
+        self._routing()
+        self._origins()
+        self._peers()
+        self._process()
+        self._local()
+        self.health.failover.update_metrics()
+        forgotten = set(self.replica.decisions.all_forgotten())
+        for cluster in forgotten - self._removed:
+            self.metrics.forget(cluster)
+        self._removed = forgotten
+        return self.metrics.exposition()
+
+    def _routing(self) -> None:
+        metrics, planning = self.metrics, self.local.imports.planning
+        counts = RoutingReport(planning, self.replica.decisions, self.clock).counts()
+        for outcome in RouteOutcome:
+            metrics.routed_services.labels(outcome.value, "true").set(counts[outcome, True])
+            metrics.routed_services.labels(outcome.value, "false").set(counts[outcome, False])
+        metrics.services_with_warnings.set(len(planning.warnings))
+
+    def _origins(self) -> None:
+        metrics = self.metrics
+        for row in self.clusters():
+            cluster = row["cluster"]
+            metrics.expect_origin(cluster)
+            metrics.tombstones.labels(origin=cluster).set(row["tombstones"])
+            metrics.addresses_hidden.labels(origin=cluster).set(row["addresses_hidden"])
+            metrics.origin_staleness_seconds.labels(origin=cluster).set(
+                row["staleness_seconds"] or 0
+            )
+            metrics.head_age_seconds.labels(origin=cluster).set(row["head_age_seconds"] or 0)
+            metrics.elements.labels(origin=cluster).set(row["elements"])
+        for origin, remote in sorted(self.replica.remotes.items()):
+            metrics.set_total(metrics.equivocations.labels(origin), remote.equivocations)
+
+    def _peers(self) -> None:
+        metrics = self.metrics
+        before, self._session_bytes = self._session_bytes, {}
+        connected = set()
+        for session in self.replica.sessions.values():
+            if session.peer is None or session.cluster == self.replica.me.cluster:
+                continue
+            connected.add(session.cluster)
+            metrics.expect_peer(session.cluster)
+            metrics.peer_rtt_seconds.labels(peer=session.cluster).set(session.rtt_ns * _NS)
+            self._bytes(session.number, session.cluster, before)
+        for cluster, seconds in self.links.shares.waited.items():
+            metrics.peer_held_back_seconds.labels(peer=cluster).set(seconds)
+        offsets = clock_offsets(self.replica.sessions.values(), self.replica.me.cluster)
+        for cluster, measured in offsets.items():
+            metrics.clock_offset_seconds.labels(cluster=cluster).set(measured.offset_ns * _NS)
+            metrics.clock_skew_seconds.labels(cluster=cluster).set(measured.offset_ns * _NS)
+        for peer in connected | self.others.expected():
+            metrics.peer_connected.labels(peer=peer).set(float(peer in connected))
+
+    def _bytes(self, number: int, cluster: str, before: Mapping[int, tuple[int, int]]) -> None:
+        link = self.links.link_of(number)
+        if link is None:
+            return
+        sent, received = before.get(number, (0, 0))
+        self._session_bytes[number] = (link.bytes_sent, link.bytes_received)
+        self.metrics.session_bytes.labels(cluster, "sent").inc(link.bytes_sent - sent)
+        self.metrics.session_bytes.labels(cluster, "received").inc(link.bytes_received - received)
+
+    def _process(self) -> None:
+        metrics = self.metrics
+        metrics.tasks.set(len(asyncio.all_tasks()))
+        metrics.load_score.set(self.links.load.score)
+        metrics.set_total(metrics.connections_shed, self.links.load.connections_shed)
+        metrics.ready.set(float(self.health.ready()[0]))
+        metrics.leading.set(1.0)
+        metrics.epoch.set(float(self.replica.own.epoch))
+        set_certificate(metrics, self.tls, self.clock)
+        ending = self.replica.decisions.ending(self.clock.wall_ns())
+        metrics.decisions_ending.set(len(ending))
+        metrics.set_total(metrics.tls_reload_errors, self.tls.reload_errors)
+        metrics.set_total(metrics.digest_mismatch, self.replica.receiving.mismatches)
+
+    def _local(self) -> None:
+        metrics, local = self.metrics, self.local
+        metrics.queue_depth.labels(queue="export").set(len(local.exports))
+        metrics.queue_depth.labels(queue="import").set(len(local.imports.queue))
+        skipped = local.exporter.skipped_by_reason()
+        self._skip_reasons |= skipped.keys()
+        for reason in self._skip_reasons:
+            metrics.skipped.labels(reason=reason).set(skipped.get(reason, 0))
+        source = local.source.health()
+        totals = [source.totals]
+        for one in source.resources:
+            metrics.watch_outdated_seconds.labels(resource=one.name).set(one.outdated_seconds or 0)
+            if one.last_event_age is not None:
+                metrics.watch_last_event_age_seconds.labels(resource=one.name).set(
+                    one.last_event_age
+                )
+        if local.target is not None and local.target is not local.source:
+            totals.append(local.target.health().totals)
+        metrics.set_cluster_totals(*totals)
+        importer, shadow = local.imports.importer, local.imports.shadow
+        metrics.withdrawals_held.set(len(local.imports.planning.withdrawals.held))
+        if importer is not None:
+            metrics.imports_waiting.labels(reason="namespace").set(len(importer.waiting))
+            writes, errors, conflicts = importer.counters()
+            for operation, total in writes.items():
+                metrics.set_total(metrics.materialize_writes.labels(operation), total)
+            for reason, total in errors.items():
+                metrics.set_total(metrics.materialize_errors.labels(reason), total)
+            metrics.set_total(metrics.materialize_conflicts, conflicts)
+            metrics.set_total(metrics.materialize_fight, conflicts)
+            metrics.set_total(metrics.watchdog, errors.get("timeout", 0))
+        if shadow is not None:
+            services, agree = shadow.counts
+            metrics.shadow_services.labels(verdict="agree").set(agree)
+            metrics.shadow_services.labels(verdict="differ").set(services - agree)

@@ -1,0 +1,154 @@
+"""An agent's readiness, liveness and reported problems."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
+
+from clusters.base import ClusterHealth
+from clusters.clock import Clock
+from clusters.errors import ClusterError
+from replicator.agent.failover import Failover
+from replicator.agent.ignored_inputs import IgnoredInputs
+from replicator.agent.leader_election import Leadership
+from replicator.agent.links import Links
+from replicator.agent.local_cluster import LocalCluster
+from replicator.agent.publisher import Publisher
+from replicator.agent.recorder import Recorder
+from replicator.errors import ReplicatorError
+from replicator.origins.quota import OVER_QUOTA
+from replicator.replication.clocks import clock_problems
+from replicator.replication.receiving import mismatch_problems
+from replicator.replication.replica import Replica
+from replicator.replication.session import clock_offsets
+from replicator.transport.tls import LiveTls
+from replicator.units import spoken
+
+Problem = dict[str, str]
+
+_SHEDDING = "the agent is overloaded and rejects new clusters that are not configured as peers"
+_SHEDDING_CURE = "give the agent more CPU, or find the churn with `replicator watch`"
+_MAX_PER_CODE = 20
+"""Maximum problems listed per code; a cluster can cause one for each service it exports."""
+
+
+def problem(error: ReplicatorError | ClusterError) -> Problem:
+    """Convert an error to a ``status`` problem."""
+    return {"code": error.code, "message": error.message, "cure": error.cure}
+
+
+def readable(found: Iterable[Problem]) -> list[Problem]:
+    """Keep the first problems of each code and summarize the rest as a count."""
+    shown, count = list[Problem](), Counter[str]()
+    for one in found:
+        count[one["code"]] += 1
+        if count[one["code"]] <= _MAX_PER_CODE:
+            shown.append(one)
+    for code, number in count.items():
+        if number > _MAX_PER_CODE:
+            message = f"{number - _MAX_PER_CODE} more of this kind ({code})"
+            shown.append({"code": code, "message": message, "cure": ""})
+    return shown
+
+
+def outdated_view(source: ClusterHealth) -> list[Problem]:
+    """Report the impact of failing watches, with the error of the one that is furthest behind."""
+    behind = [one for one in source.resources if one.outdated_seconds is not None]
+    if not behind:
+        return []
+    worst = max(behind, key=lambda one: one.outdated_seconds or 0.0)
+    message = (
+        f"the agent's view of this cluster may be outdated by {spoken(worst.outdated_seconds or 0)}"
+        f" ({', '.join(one.name for one in behind)}), so local changes may not be replicated or"
+        " cause a failover"
+    )
+    return [{"code": "view_outdated", "message": message, "cure": worst.error or ""}]
+
+
+@dataclass(frozen=True, slots=True)
+class Health:
+    """Collects health information from an agent's components."""
+
+    local: LocalCluster
+    replica: Replica
+    publisher: Publisher
+    recorder: Recorder
+    links: Links
+    leadership: Leadership | None
+    tls: LiveTls
+    clock: Clock
+    failover: Failover
+    ignored: IgnoredInputs
+    reporters: list[Callable[[], Iterable[Problem]]] = field(default_factory=list)
+    """Sources of problems that start later than the agent, such as the xDS server."""
+
+    def ready(self) -> tuple[bool, list[str]]:
+        """Return whether the agent is ready, and the reasons if not.
+
+        Readiness ignores peers. Otherwise new clusters would deadlock, because their Services route
+        only to ready agents. It also ignores an API server outage, in which xDS clients and
+        operators must still reach the leader.
+        """
+        checks = {
+            "draining": self.links.draining,
+            "source_not_listed": not self.local.source.health().synced,
+            "nothing_published": self.replica.own.head is None,
+            "journal_failing": self.publisher.failing is not None,
+        }
+        reasons = [reason for reason, holds in checks.items() if holds]
+        return not reasons, reasons
+
+    def healthy(self) -> tuple[bool, list[str]]:
+        """Return whether the process is healthy, and the reasons if not."""
+        failed = getattr(self.local.source, "failed_tasks", None)
+        names = [] if failed is None else [f"watch_task_failed: {name}" for name in failed()]
+        return not names, names
+
+    def problems(self) -> list[Problem]:
+        """Return the problems that need an operator's attention, each with a hint."""
+        found = [
+            {**problem(failing), "code": "journal_failing"}
+            for failing in (self.publisher.failing, self.recorder.failing)
+            if failing is not None
+        ]
+        if self.leadership is not None:
+            found += map(problem, self.leadership.problems())
+        found += outdated_view(self.local.source.health())
+        sessions, me = self.replica.sessions.values(), self.replica.me.cluster
+        found += self.tls.problems()
+        found += self.ignored.problems()
+        found += clock_problems(clock_offsets(sessions, me))
+        found += self.replica.writers.problems(self.clock.monotonic())
+        found += mismatch_problems(self.replica.remotes)
+        found += self.replica.receiving.problems()
+        found += self._quotas()
+        found += self.failover.problems()
+        found += self.replica.decisions.problems(self.clock.wall_ns())
+        found += self.links.shares.problems(self.clock.monotonic())
+        if self.links.load.shedding:
+            found.append({"code": "shedding", "message": _SHEDDING, "cure": _SHEDDING_CURE})
+        me, decisions = self.replica.me.cluster, self.replica.decisions
+        if decisions.forgotten(me):
+            found.append(problem(decisions.refusal(me)))
+        imports = self.local.imports
+        for part in (imports.planning, imports.importer, imports.shadow):
+            found += [] if part is None else part.problems()
+        found += [one for report in self.reporters for one in report()]
+        return readable(found)
+
+    def _quotas(self) -> list[Problem]:
+        """Report clusters near their quota, and local services that are not fully exported."""
+        own, quota = self.replica.own, self.replica.own.quota
+        found = quota.problem(own.origin, own.index.use)
+        for origin, remote in sorted(self.replica.remotes.items()):
+            found += quota.problem(origin, remote.index.use)
+        if own.left_out:
+            message = f"quota exceeded; Services not fully exported: {len(own.left_out)}"
+            cure = "export fewer endpoints, or raise limits.quota in every agent"
+            found.append({"code": OVER_QUOTA, "message": message, "cure": cure})
+        for group in sorted(map(str, own.unfit)):
+            message = f"{group} is not fully exported: other clusters would reject part of it"
+            cure = "export fewer or shorter labels and annotations in its ServiceExport"
+            found.append({"code": "unfit_export", "message": message, "cure": cure})
+        return found

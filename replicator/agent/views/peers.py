@@ -1,0 +1,124 @@
+"""Read-only API views of peer connections and their convergence.
+
+Every response is a new object, so callers may keep it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import cast
+
+from clusters.clock import Clock
+from replicator.agent.links import Links
+from replicator.agent.views.clusters import milliseconds
+from replicator.agent.views.health import problem
+from replicator.api.schema.common import ErrorText
+from replicator.api.schema.status import LinkRow, PeerRow
+from replicator.controllers.remote_view import RemoteView
+from replicator.replication.agreement import Agreement
+from replicator.replication.session import Session
+
+_UNLINKED: LinkRow = {
+    "dialled": None,
+    "instance": None,
+    "software": None,
+    "connected_seconds": None,
+    "rtt_ms": None,
+    "clock_offset_ms": None,
+    "last_beat_age_seconds": None,
+    "digest_equal": None,
+    "in_transit": None,
+    "bytes_sent": 0,
+    "bytes_received": 0,
+}
+
+
+@dataclass(frozen=True, slots=True)
+class PeerViews:
+    """Views of all peers that are configured or connected."""
+
+    me: str
+    """Name of the local cluster."""
+    links: Links
+    sessions: Mapping[int, Session]
+    agreement: Agreement
+    others: RemoteView
+    clock: Clock
+
+    def peers(self) -> list[PeerRow]:
+        """Return one row per peer, sorted by cluster."""
+        now = self.clock.monotonic()
+        self.agreement.look(now)
+        sessions: dict[str, Session] = {}
+        for session in self.sessions.values():
+            if session.peer is not None:
+                sessions.setdefault(session.cluster, session)
+        configured = self.others.expected() | ({self.me} & self.links.peers.keys())
+        return [
+            self._peer(cluster, sessions.get(cluster), now)
+            for cluster in sorted(configured | sessions.keys())
+        ]
+
+    def _peer(self, cluster: str, session: Session | None, now: float) -> PeerRow:
+        status = self.links.peers.get(cluster)
+        row: PeerRow = {
+            "cluster": cluster,
+            "url": None if status is None else status.peer.url,
+            "state": "never_connected" if status is None else status.state,
+            "last_error": None,
+            "unreachable_seconds": None,
+            **self._link(session, now),
+        }
+        if session is not None:
+            row["state"] = "connected"
+            return row
+        closing = (one for one in self.sessions.values() if one.cluster == cluster)
+        heard = [one.heard_at for one in closing if one.beat_heard_at is not None]
+        if heard:
+            row["state"], row["unreachable_seconds"] = "connecting", round(now - max(heard), 3)
+            return row
+        if status is not None and status.state in {"connecting", "unreachable"}:
+            row["unreachable_seconds"] = round(now - status.redial.since, 3)
+        if status is not None and status.error is not None:
+            row["last_error"] = cast("ErrorText", problem(status.error))
+        return row
+
+    def _link(self, session: Session | None, now: float) -> LinkRow:
+        if session is None:
+            return _UNLINKED
+        link = self.links.link_of(session.number)
+        heard = session.beat_heard_at
+        best = session.clock.best()
+        peer = session.peer
+        differing = self.agreement.differing(session)
+        moving = self.agreement.in_transit(session, now)
+        return {
+            "dialled": session.dialled,
+            "instance": None if peer is None else peer.instance,
+            "software": None if peer is None else peer.software,
+            "connected_seconds": round(now - session.opened_at, 3),
+            "rtt_ms": None if best is None else milliseconds(best.rtt_ns),
+            "clock_offset_ms": None if best is None else milliseconds(best.offset_ns),
+            "last_beat_age_seconds": None if heard is None else round(now - heard, 3),
+            "digest_equal": None if differing is None else not differing,
+            "in_transit": None
+            if moving is None
+            else {
+                "cluster": moving.origin,
+                "seconds": round(moving.seconds, 3),
+                "late": moving.late,
+            },
+            "bytes_sent": 0 if link is None else link.bytes_sent,
+            "bytes_received": 0 if link is None else link.bytes_received,
+        }
+
+
+def converged(peers: list[PeerRow]) -> bool | None:
+    """Return whether connected peers have the local state, apart from changes in transit."""
+    linked = [peer for peer in peers if peer["state"] == "connected"]
+    if any(peer["digest_equal"] is False for peer in linked):
+        return False
+    if any(peer["in_transit"] and peer["in_transit"]["late"] for peer in linked):
+        return False
+    return True if linked and all(peer["digest_equal"] for peer in linked) else None

@@ -1,0 +1,254 @@
+"""Summarizes the router's recorded routes for status and metrics, without routing again."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass, field
+from heapq import nsmallest
+
+from clusters.clock import Clock
+from clusters.model import ServiceKey
+from clusters.policy import GLOBAL_DEFAULT, Affinity, read_policy
+from replicator.api.schema.routing import (
+    PathRow,
+    Restriction,
+    RouteSummary,
+    RoutingStatus,
+    ServiceSample,
+    ServiceWarning,
+)
+from replicator.controllers.planning import Planning
+from replicator.controllers.route_inputs import allows_fallback
+from replicator.origins.decisions import DRAIN, EVACUATE, WEIGHT, Decision, Subject
+from replicator.probing.reachability import NO_ANSWER
+from replicator.replication.decisions import Decisions
+from replicator.routing.describe import describe
+from replicator.routing.model import (
+    UNREACHABLE_REASONS,
+    DataPath,
+    Output,
+    Reason,
+    RouteOutcome,
+    Summary,
+)
+
+MAX_NAMES = 5
+MAX_GROUPS = 10
+DECISION_KINDS = {Reason.DRAINED: DRAIN, Reason.ZERO_WEIGHT: WEIGHT}
+_FAULTS = UNREACHABLE_REASONS | {Reason.STALE, Reason.WITHDRAWN}
+_UNUSABLE = frozenset({Reason.ADDRESS_OVERLAP, Reason.ADDRESS_REJECTED})
+_SEVERITY = {outcome: rank for rank, outcome in enumerate(RouteOutcome)}
+_NOT_PROBED = DataPath(detail="it has not been probed yet")
+
+
+@dataclass(slots=True)
+class _Group:
+    """Services with the same outcome, active clusters and causes."""
+
+    summary: Summary
+    """The oldest of their summaries."""
+    keys: set[ServiceKey] = field(default_factory=set)
+    outputs: set[Output] = field(default_factory=set)
+
+
+@dataclass(frozen=True, slots=True)
+class RoutingReport:
+    """Reports client impact. The size of a report does not grow with the number of services."""
+
+    planning: Planning
+    decisions: Decisions
+    clock: Clock
+
+    def status(self) -> RoutingStatus:
+        """Return the ``routing`` part of the status document."""
+        groups = self._groups()
+        counts = _count(groups)
+        abnormal = [one for one in groups if one.summary.outcome is not RouteOutcome.NORMAL]
+        shown, rest = abnormal[:MAX_GROUPS], abnormal[MAX_GROUPS:]
+        omitted = {key for one in rest for key in one.keys}.difference(*(g.keys for g in shown))
+        clusters = self.planning.router.remote_clusters()
+        restrictions = self._restrictions()
+        return {
+            "outcomes": {one.value: counts[one, True] + counts[one, False] for one in RouteOutcome},
+            "affected": [
+                {
+                    **self.summary(min(one.keys), one.summary),
+                    "outputs": sorted(output.value for output in one.outputs),
+                    "services": _sample(one.keys),
+                }
+                for one in shown
+            ],
+            "affected_omitted": len(omitted),
+            "paths": [self._path_row(cluster, groups) for cluster in clusters],
+            "warnings": list(self._warnings()),
+            "restrictions": [self._restriction(one) for one in restrictions[:MAX_GROUPS]],
+            "restrictions_omitted": len(restrictions[MAX_GROUPS:]),
+            "fallback_candidate": self._fallback_candidate(groups),
+        }
+
+    def counts(self) -> Counter[tuple[RouteOutcome, bool]]:
+        """Count services by their worst outcome and by whether a fault causes it."""
+        return _count(self._groups())
+
+    def summary(self, key: ServiceKey, summary: Summary) -> RouteSummary:
+        """Render a route summary, dated by its causes where possible: they outlive restarts."""
+        times = [self._cause_time(key, summary, cluster) for cluster in summary.causes]
+        observed = self.clock.wall_ns() - int((self.clock.monotonic() - summary.since) * 1e9)
+        return {
+            "outcome": summary.outcome.value,
+            "active": list(summary.active),
+            "causes": {cluster: reason.value for cluster, reason in summary.causes.items()},
+            "fault": _has_fault(summary),
+            "since": str(max(times) if times and all(times) else observed),
+            "message": describe(summary),
+        }
+
+    def path(self, cluster: str) -> DataPath:
+        """Return the probe verdict on a remote cluster."""
+        path = self.planning.router.paths.get(cluster, _NOT_PROBED)
+        return _NOT_PROBED if path == DataPath() else path
+
+    def decision(self, kind: str, cluster: str, key: ServiceKey) -> Decision | None:
+        """Return the most specific decision of this kind about a cluster's service."""
+        holding = self.decisions.holding
+        specific = holding.get((kind, Subject(cluster, key.namespace, key.name)))
+        if specific is not None and specific.setting != "undrained":
+            return specific
+        return holding.get((kind, Subject(cluster)))
+
+    def _restrictions(self) -> list[Decision]:
+        """Return the drains and weights in force: cluster-wide ones first, then drains first.
+
+        Those of a forgotten cluster are left out, because they have no effect and cannot be ended.
+        """
+        found = (
+            one
+            for one in self.decisions.holding.values()
+            if one.kind in {DRAIN, WEIGHT}
+            and one.has_effect
+            and not self.decisions.forgotten(one.subject.cluster)
+        )
+        return sorted(found, key=lambda one: (bool(one.subject.service), one.topic))
+
+    def _restriction(self, decision: Decision) -> Restriction:
+        subject, decisions = decision.subject, self.decisions
+        evacuated = decision.kind == DRAIN and (EVACUATE, subject) in decisions.holding
+        ends = decisions.ends(decision) if decision.chain else 0
+        return {
+            "kind": EVACUATE if evacuated else decision.kind,
+            "cluster": subject.cluster,
+            "service": None if subject.key is None else str(subject.key),
+            "setting": decision.setting,
+            "by": decision.by,
+            "at": str(decision.at),
+            "ends": str(ends) if ends else None,
+            "reason": decision.reason,
+        }
+
+    def _fallback_candidate(self, groups: list[_Group]) -> str | None:
+        inventory = self.planning.inventory
+        if inventory.settings.fallback is not None:
+            return None
+        keys = {key for one in groups if Output.GLOBAL in one.outputs for key in one.keys}
+        for key in sorted(keys):
+            local = inventory.source.local(key)
+            if local.joined is not None and allows_fallback(local, Output.GLOBAL):
+                policy, _ = read_policy(local.joined.annotations, GLOBAL_DEFAULT)
+                if policy.affinity is not Affinity.NONE:
+                    return str(key)
+        return None
+
+    def _cause_time(self, key: ServiceKey, summary: Summary, cluster: str) -> int:
+        reason = summary.causes[cluster]
+        if reason is Reason.ZONE_UNREACHABLE:
+            since = self.path(cluster).unreachable_zones
+            return max((since.get(zone, 0) for zone in summary.zones.get(cluster, ())), default=0)
+        if reason is Reason.UNREACHABLE:
+            return self.path(cluster).since_ns
+        if reason in _FAULTS:
+            inventory = self.planning.inventory
+            heard = self.planning.router.stale_since().get(cluster, 0)
+            limit = inventory.settings.stale.limit(inventory.stale_policy(key))
+            return heard and min(heard + int(limit * 1e9), self.clock.wall_ns())
+        decision = self.decision(DECISION_KINDS.get(reason, ""), cluster, key)
+        return 0 if decision is None else decision.at
+
+    def _groups(self) -> list[_Group]:
+        """Group all routes, worst first. Slices that shadow mode does not write have no clients."""
+        groups: dict[object, _Group] = {}
+        writes = self.planning.planner.writes
+        for key, summaries in self.planning.router.summaries.items():
+            for output, summary in summaries.items():
+                if not writes(key) and output not in {Output.XDS, Output.DISCOVERY}:
+                    continue
+                causes = *summary.causes.items(), *summary.zones.items()
+                shape = summary.outcome, summary.active, *causes
+                group = groups.get(shape) or groups.setdefault(shape, _Group(summary))
+                group.keys.add(key)
+                group.outputs.add(output)
+                if summary.since < group.summary.since:
+                    group.summary = summary
+        return sorted(groups.values(), key=_worst_first)
+
+    def _path_row(self, cluster: str, groups: list[_Group]) -> PathRow:
+        path, serves, at_risk = self.path(cluster), set[ServiceKey](), set[ServiceKey]()
+        for group in groups:
+            if _serves(group.summary, cluster):
+                serves |= group.keys
+                if all(self.path(name).detail == NO_ANSWER for name in group.summary.active):
+                    at_risk |= group.keys
+        return {
+            "cluster": cluster,
+            "state": path.state.value,
+            "since": str(path.since_ns) if path.since_ns else None,
+            "detail": path.detail,
+            "blocked": path.detail == NO_ANSWER,
+            "recovering": path.recovering,
+            "serves": _sample(serves),
+            "at_risk": _sample(at_risk),
+            "unreachable_zones": [
+                {"zone": zone, "since": str(since)}
+                for zone, since in sorted(path.unreachable_zones.items())
+            ],
+        }
+
+    def _warnings(self) -> Iterator[ServiceWarning]:
+        """List a few messages per reason, so that one common warning cannot hide another."""
+        reasons = defaultdict[str, dict[str, set[ServiceKey]]](dict)
+        for key, warnings in self.planning.warnings.items():
+            for one in warnings:
+                reasons[one.reason].setdefault(one.message, set()).add(key)
+        for reason, messages in sorted(reasons.items()):
+            for text in nsmallest(MAX_NAMES, messages):
+                yield {"reason": reason, "message": text, "services": _sample(messages.pop(text))}
+            if rest := set[ServiceKey]().union(*messages.values()):
+                text = f"More {reason} warnings. Run `replicator explain` on each service."
+                yield {"reason": reason, "message": text, "services": _sample(rest)}
+
+
+def _serves(summary: Summary, cluster: str) -> bool:
+    """Whether clients go to a cluster, or to its reachable zones, other than as a last resort."""
+    partly = cluster in summary.zones and summary.outcome is not RouteOutcome.LAST_RESORT
+    return cluster in summary.active and (partly or cluster not in summary.causes)
+
+
+def _has_fault(summary: Summary) -> bool:
+    return not (_FAULTS | _UNUSABLE).isdisjoint(summary.causes.values())
+
+
+def _worst_first(group: _Group) -> tuple[bool, int, int, str]:
+    summary = group.summary
+    return not _has_fault(summary), -_SEVERITY[summary.outcome], -len(group.keys), describe(summary)
+
+
+def _count(groups: list[_Group]) -> Counter[tuple[RouteOutcome, bool]]:
+    counts, seen = Counter[tuple[RouteOutcome, bool]](), set[ServiceKey]()
+    for group in sorted(groups, key=lambda one: -_SEVERITY[one.summary.outcome]):
+        counts[group.summary.outcome, _has_fault(group.summary)] += len(group.keys - seen)
+        seen |= group.keys
+    return counts
+
+
+def _sample(keys: Collection[ServiceKey]) -> ServiceSample:
+    return {"count": len(keys), "names": [str(key) for key in nsmallest(MAX_NAMES, keys)]}

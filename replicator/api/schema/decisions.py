@@ -1,0 +1,82 @@
+"""The JSON of operator decisions and of released withdrawals."""
+
+from __future__ import annotations
+
+from typing_extensions import TypedDict
+
+
+class Withdrawn(TypedDict):
+    """A deferred or released removal of one cluster's addresses from a service."""
+
+    service: str
+    cluster: str
+    removed: int
+    written: int
+
+
+class SignedDecision(TypedDict):
+    """A signed operator decision. Null means all clusters, all services or no expiry."""
+
+    kind: str
+    cluster: str | None
+    service: str | None
+    setting: str | int
+    order: str
+    epoch: str
+    by: str
+    at: str
+    reason: str
+    until: str | None
+    signature: str
+    chain: list[str]
+
+
+class DecisionRow(SignedDecision):
+    """A decision and whether it currently applies."""
+
+    holds: bool
+    in_force: bool
+    evacuated: bool
+    ends: str | None
+
+
+class FormerDecision(DecisionRow):
+    """A decision and whether a later one replaced it."""
+
+    replaced: bool
+
+
+class DecisionImpact(TypedDict):
+    """The local effect of a decision; ``policy`` and ``decision`` are deprecated."""
+
+    changed: bool
+    services: int
+    elements: int
+    kept: int
+    policy: str
+    decision: str | None
+
+
+class TakenDecision(DecisionRow, DecisionImpact):
+    """An accepted decision, its effect, and the clusters that confirmed it (``told``)."""
+
+    about: str
+    notes: list[str]
+    told: list[str]
+    untold: list[str]
+    late: list[str]
+    durable: bool
+    checkpoint_error: str | None
+
+
+class ReleaseOrder(TypedDict):
+    """Selects deferred withdrawals to release. Null means all clusters or all services."""
+
+    cluster: str | None
+    service: str | None
+
+
+class Released(TypedDict):
+    """The deferred withdrawals that were released."""
+
+    released: list[Withdrawn]

@@ -1,0 +1,78 @@
+"""The JSON of ``explain``, which :mod:`replicator.agent.views.explain` builds."""
+
+from __future__ import annotations
+
+from typing_extensions import TypedDict
+
+from replicator.api.schema.routing import RouteSummary
+from replicator.formats.items import EndpointItem
+
+
+class RoutedCluster(TypedDict):
+    """One cluster's part of a route. ``ready`` is as published, ``in_use`` is after routing.
+
+    ``fallback`` counts the endpoints that kube-proxy uses by itself if no local one is ready.
+    """
+
+    cluster: str
+    state: str
+    reason: str
+    path: str | None
+    endpoints: int
+    ready: int
+    in_use: int
+    fallback: int
+    unreachable_zones: list[str]
+    weight: int
+    message: str
+
+
+class ExplainedRoute(RouteSummary):
+    """The route of one output of a service."""
+
+    output: str
+    title: str
+    policy: str
+    clusters: list[RoutedCluster]
+
+
+class Place(TypedDict):
+    """An EndpointSlice that contains an address."""
+
+    object: str
+    version: str
+    ready: bool
+
+
+class ExplainedEndpoint(TypedDict):
+    """An endpoint's origin, replication status and local write status."""
+
+    item: EndpointItem
+    cluster: str
+    epoch: str
+    head: str | None
+    signed_by: str | None
+    committed_at: str | None
+    committed_in: dict[str, bool | None]
+    written: list[Place]
+    why: str | None
+    told: list[str]
+
+
+class Explanation(TypedDict):
+    """An explanation of which endpoints of a service local clients get, and why.
+
+    ``service_exists`` means that this cluster has a Service of that name, exported or not.
+    """
+
+    cluster: str
+    namespace: str
+    service: str
+    service_exists: bool
+    address: str | None
+    endpoints: list[ExplainedEndpoint]
+    told: list[str]
+    notes: list[str]
+    routes: list[ExplainedRoute]
+    warnings: list[str]
+    last_known: dict[str, list[str]]

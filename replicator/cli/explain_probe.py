@@ -1,0 +1,85 @@
+"""The output and exit status of ``replicator explain --probe``."""
+
+from __future__ import annotations
+
+from collections import Counter
+from itertools import groupby
+from operator import itemgetter
+
+from replicator.api.address import TcpAddress
+from replicator.api.views import Json
+from replicator.console import tables as c
+from replicator.console.output import Format, say, show_rows
+from replicator.errors import CheckFailedError
+
+_ACCEPTED = "accepted"
+_ZONES = (
+    c.field("CLUSTER", "cluster"),
+    c.field("ZONE", "zone"),
+    c.field("CONNECTED", "connected", right=True),
+    c.field("SLOWEST", "slowest", c.milliseconds, right=True),
+    c.field("FAILURES", "failures"),
+)
+_CAUSES = {
+    "timeout": "timed out",
+    "refused": "connection refused",
+    "no_route": "no route to host",
+    "local_error": "the agent could not open a socket",
+}
+
+
+def _cause(result: Json) -> str:
+    return _CAUSES.get(result["result"], str(result["result"]))
+
+
+def _zone_rows(results: list[Json]) -> list[Json]:
+    rows = []
+    for (cluster, zone), group in groupby(results, key=itemgetter("cluster", "zone")):
+        found = list(group)
+        rtts = [one["rtt_ms"] for one in found if one["result"] == _ACCEPTED]
+        failures = Counter(_cause(one) for one in found if one["result"] != _ACCEPTED)
+        rows.append(
+            {
+                "cluster": cluster,
+                "zone": zone,
+                "connected": f"{len(rtts)}/{len(found)}",
+                "slowest": max(rtts, default=None),
+                "failures": ", ".join(f"{cause} ({n})" for cause, n in failures.items()),
+            }
+        )
+    return rows
+
+
+def show_probes(report: Json, output: Format) -> None:
+    """Print the results by zone, each failure, and what was skipped."""
+    say("")
+    if report["results"]:
+        say("TCP connections from the agent:")
+        show_rows(_ZONES, _zone_rows(report["results"]), output)
+    for one in report["results"]:
+        if one["result"] != _ACCEPTED:
+            target = TcpAddress(one["address"], one["port"])
+            node = f" on node {one['node']}" if one["node"] else ""
+            say(f"Failed in {one['cluster']}: {target}{node}: {_cause(one)}.")
+    for one in report["skipped"]:
+        say(f"Skipped in {one['cluster']}: {one['message']}.")
+
+
+def check_probes(report: Json, subject: str) -> None:
+    """Raise :class:`CheckFailedError` if a connection failed or none was attempted."""
+    results = report["results"]
+    if not results:
+        cure = "see the skipped endpoints in the output"
+        if not report["skipped"]:
+            cure = "only remote endpoints are probed; export the service from another cluster"
+        raise CheckFailedError(
+            f"nothing was probed for {subject}", cure=cure, code="nothing_probed"
+        )
+    if failed := [one for one in results if one["result"] != _ACCEPTED]:
+        clusters = ", ".join(sorted({one["cluster"] for one in failed}))
+        message = f"{len(failed)} of {len(results)} connections failed, in {clusters}"
+        cure = (
+            "check routes, firewalls and NetworkPolicies, which must also admit the agent; if the "
+            "pod networks are not connected, set source.advertise to nodes in the remote cluster"
+        )
+        raise CheckFailedError(message, cure=cure, code="probe_failed")

@@ -1,0 +1,350 @@
+"""Connects the companions to the cluster's watches, the exporter and the importer.
+
+Companions share the importer's queue, write path and error reporting. Each has a queue key of its
+own, such as ``shop/cart/nodes``, so a refused companion never delays the service's imports.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator
+from math import inf
+
+from clusters.base import Cluster
+from clusters.clock import Clock, give_way
+from clusters.companion_marks import Companion, Purpose, companion_of
+from clusters.errors import ClusterError, ClusterUnavailableError, NamespaceUnavailableError
+from clusters.model import (
+    ChangeOp,
+    LocalService,
+    Manifest,
+    Priority,
+    Remark,
+    ServiceKey,
+    SliceChange,
+)
+from clusters.names import Reference, text_of
+from clusters.policy import HEALTH_SERVICE
+from clusters.work_queue import WorkQueue
+from replicator.companions.health_services import HEALTH_PROPERTY, HealthServices
+from replicator.companions.node_endpoints import SETTLE_SECONDS
+from replicator.companions.node_ports import NodePorts
+from replicator.companions.nodes import name_of_node
+from replicator.companions.sources import CompanionPlan, Sources, with_property
+from replicator.config import Config
+from replicator.controllers.events import Events, ServiceReport
+from replicator.controllers.exporter import Exporter
+from replicator.controllers.planning import Planning
+from replicator.replication.replica import Replica
+
+_STALLED_SECONDS = 20.0
+"""The first publication stops waiting for companions after this long without progress."""
+_POLL_SECONDS, _RECHECK_SECONDS = 0.25, 60.0
+_STEP = 200
+_TRANSIENT = frozenset({"conflict", "api_unreachable"})
+
+
+def queue_key(companion: Companion) -> ServiceKey:
+    """Return the key of a companion in the importer's queue."""
+    key = companion.service
+    return ServiceKey(key.namespace, f"{key.name}/{companion.purpose}")
+
+
+def companion_in(key: ServiceKey) -> Companion | None:
+    """Reverse :func:`queue_key`; return None for the key of a service."""
+    name, _, purpose = key.name.partition("/")
+    if purpose not in ("nodes", "health"):
+        return None
+    return Companion(ServiceKey(key.namespace, name), Purpose(purpose))
+
+
+class Companions:
+    """Keeps the companions of one cluster up to date. It observes the cluster's objects."""
+
+    def __init__(
+        self,
+        config: Config,
+        cluster: Cluster,
+        replica: Replica,
+        planning: Planning,
+        queue: WorkQueue[ServiceKey],
+        clock: Clock,
+    ) -> None:
+        """``queue`` is the importer's. Call :meth:`connect` before the watches start."""
+        self._cluster = cluster
+        self._queue = queue
+        self._clock = clock
+        self._shadow = config.target.mode == "shadow"
+        self.failed_writes = 0
+        self._planning, self._inventory, router = planning, planning.inventory, planning.router
+        self._sources = Sources(config, cluster.local)
+        self._index = self._sources.index
+        self._exporter: Exporter | None = None
+        self.node_ports = NodePorts(config.source, self._sources, replica, clock, self._republish)
+        self.health = HealthServices(self._sources, router)
+        self._events = {purpose: Events(clock, f".{purpose}") for purpose in Purpose}
+        self._warned: set[Companion] = set()
+        self._errors: dict[Companion, ClusterError] = {}
+        self._exports: set[ServiceKey] = set()
+        self._started = False
+        self._health_inputs: object = None
+        self._cidrs_checked: tuple[object, float] = None, -inf
+        router.subscribe(self._routes_changed)
+
+    def connect(self, exporter: Exporter) -> None:
+        """Make the exporter publish node endpoints and the health property."""
+        self._exporter = exporter
+        exporter.published, exporter.prepared = self.published, self.prepared
+
+    def _republish(self, key: ServiceKey) -> None:
+        if self._exporter is not None:
+            self._exporter.queue.add(key)
+
+    # ---- observing the cluster -----------------------------------------------------------------
+
+    def object_changed(self, ref: Reference, manifest: Manifest | None) -> None:
+        """See :class:`clusters.base.Observer`."""
+        if ref.kind == "EndpointSlice":
+            if self.node_ports.enabled:
+                self.node_ports.slice_changed(ServiceKey(ref.namespace, ref.name), manifest)
+        elif ref.kind == "Service":
+            self._service_changed(ServiceKey(ref.namespace, ref.name), manifest)
+        elif ref.kind == "ServiceExport":
+            self._export_changed(ServiceKey(ref.namespace, ref.name), manifest)
+
+    def node_changed(self, manifest: Manifest, *, deleted: bool) -> None:
+        """See :class:`clusters.base.Observer`."""
+        refused, name = self.node_ports.refuses_ports, name_of_node(manifest)
+        changed = self.node_ports.nodes.update(name, None if deleted else manifest)
+        self._nodes_changed(changed, refused=refused)
+
+    def nodes_listed(self, manifests: Iterable[Manifest]) -> bool:
+        """See :class:`clusters.base.Observer`."""
+        refused = self.node_ports.refuses_ports
+        changed = self.node_ports.nodes.replace_all(manifests)
+        self._nodes_changed(changed, refused=refused)
+        return bool(changed)
+
+    def _nodes_changed(self, names: Collection[str], *, refused: bool) -> None:
+        if names:
+            self.node_ports.nodes_changed(names)
+        if refused and not self.node_ports.refuses_ports:
+            for companion in sorted(self._warned):
+                self._enqueue(companion)
+
+    def _service_changed(self, key: ServiceKey, manifest: Manifest | None) -> None:
+        changed, companions = self._index.update(key, manifest)
+        for companion in companions:
+            self._republish(companion.service)
+            if companion.purpose is Purpose.NODES:
+                self.node_ports.companion_changed(companion.service)
+            if manifest is None:
+                self._enqueue(companion, Priority.RESTORE)
+            elif self._started:
+                self._queue.notice(queue_key(companion))
+        if changed or companions:
+            for companion in sorted(self._sources.pop_dependents(key)):
+                self._republish(companion.service)
+                self._enqueue(companion)
+        if changed:
+            self._offer_changed(key)
+
+    def _export_changed(self, key: ServiceKey, manifest: Manifest | None) -> None:
+        annotated = bool(manifest and text_of(manifest, "annotations", HEALTH_SERVICE) is not None)
+        misplaced = self.health.on_exports
+        if (key in self._exports, key in misplaced) != (manifest is not None, annotated):
+            (self._exports.discard if manifest is None else self._exports.add)(key)
+            (misplaced.add if annotated else misplaced.discard)(key)
+            self._offer_changed(key)
+
+    def _offer_changed(self, key: ServiceKey) -> None:
+        if self.node_ports.enabled:
+            self._republish(key)
+        for companion in self._companions_of(key):
+            self._enqueue(companion)
+
+    def _companions_of(self, key: ServiceKey) -> Iterator[Companion]:
+        """Yield the companions that a service has or may need."""
+        asked = self.health.name(key) is not None or key in self.health.on_exports
+        for purpose, wanted in (Purpose.NODES, self.node_ports.enabled), (Purpose.HEALTH, asked):
+            one = Companion(key, purpose)
+            if wanted or self._index.existing(one) or one in self._warned or one in self._errors:
+                yield one
+
+    def _routes_changed(self, keys: Collection[ServiceKey]) -> None:
+        for key in filter(self.health.exists, keys) if self._index.owners else ():
+            traffic, companion = self.health.traffic(key), Companion(key, Purpose.HEALTH)
+            if traffic.drained or not traffic.weight or self.health.is_failing(key):
+                self._enqueue(companion, Priority.REROUTE)
+
+    def _enqueue(self, companion: Companion, priority: Priority = Priority.LIVE) -> None:
+        if self._started:
+            self._queue.add(queue_key(companion), priority=priority)
+
+    # ---- running -------------------------------------------------------------------------------
+
+    async def run(self) -> None:
+        """Queue every companion, and then store the node ports. The cluster must be listed."""
+        ports = self.node_ports.known_ports
+        await ports.load()
+        self._started = True
+        keys = {*self._index.shapes, *self.health.on_exports, *ports.keys()}
+        keys.update(companion.service for companion in self._index.owners.values())
+        for number, key in enumerate(sorted(keys), 1):
+            awaited = self.node_ports.enabled and self.node_ports.is_awaited(key)
+            for companion in self._companions_of(key):
+                self._enqueue(companion, Priority.LIVE if awaited else Priority.BULK)
+            if number % _STEP == 0:
+                await give_way()
+        await ports.save()
+
+    async def prepared(self) -> None:
+        """Wait until the node companions work, so that the first state lacks no service."""
+        if not self.node_ports.enabled:
+            return
+        awaited, progress_at = sorted(self._index.shapes), self._clock.monotonic()
+        waited = False
+        while self._clock.monotonic() - progress_at < _STALLED_SECONDS:
+            remaining = []
+            for number, key in enumerate(awaited, 1):
+                refused = self._refusal(Companion(key, Purpose.NODES)) is not None
+                if not refused and self.node_ports.is_awaited(key):
+                    remaining.append(key)
+                if number % _STEP == 0:
+                    await give_way()
+            if not remaining:
+                await self._clock.sleep(SETTLE_SECONDS if waited else 0.0)
+                return
+            if len(remaining) < len(awaited):
+                progress_at = self._clock.monotonic()
+            awaited, waited = remaining, True
+            await self._clock.sleep(_POLL_SECONDS)
+
+    def review(self) -> None:
+        """Apply the changes that time causes; called on every tick."""
+        node_ports, now = self.node_ports, self._clock.monotonic()
+        node_ports.review()
+        self._review_pod_cidrs(now)
+        if self._exporter is not None and self._exporter.synced.is_set():
+            for _ in range(min(len(node_ports.unneeded), _STEP)):
+                self._exporter.reconcile(key := node_ports.unneeded.pop())
+                node_ports.retirement.begin(key, now)
+        for key in node_ports.retirement.review(now):
+            self._enqueue(Companion(key, Purpose.NODES), Priority.BULK)
+        # Under the stale policy `keep`, a silent cluster changes no route.
+        if (inputs := (self.health.current, self.health.silent())) != self._health_inputs:
+            self._health_inputs = inputs
+            for key in sorted(filter(self.health.name, self._index.shapes)):
+                self._enqueue(Companion(key, Purpose.HEALTH), Priority.REROUTE)
+
+    def _review_pod_cidrs(self, now: float) -> None:
+        """Pass the pod CIDRs to routing, and refresh its warnings now and then as Nodes change."""
+        inventory = self._inventory
+        inventory.in_pod_cidr = self.node_ports.nodes.in_pod_cidr
+        checked, at = self._cidrs_checked
+        if inventory.in_pod_cidr is not checked and now >= at + _RECHECK_SECONDS:
+            self._cidrs_checked = inventory.in_pod_cidr, now
+            written = set[ServiceKey]().union(*inventory.written_clusters().values())
+            self._queue.add_all(sorted(written), priority=Priority.BULK)
+
+    def published(self, local: LocalService) -> LocalService:
+        """Return a service as other clusters should see it."""
+        if local.export is None:
+            return local
+        if self.health.exists(local.key):
+            local = with_property(local, HEALTH_PROPERTY, value=True)
+        if not self.node_ports.enabled:
+            return local
+        first = self._exporter is not None and not self._exporter.synced.is_set()
+        return self.node_ports.published(local, first=first)
+
+    # ---- writing -------------------------------------------------------------------------------
+
+    def plan(self, companion: Companion) -> list[SliceChange]:
+        """Return the writes and Events for one companion."""
+        (key, purpose), refusal = companion, self._refusal(companion)
+        if purpose is Purpose.NODES:
+            plan = self.node_ports.plan(key, self._errors.get(companion))
+        elif self.has_check(key):
+            plan = self.health.plan(key)
+        else:
+            return []
+        gave_up_ports = refusal is None and self._refusal(companion) is not None
+        if not plan.changes or gave_up_ports:
+            self._errors.pop(companion, None)
+        warnings = [*plan.warnings, *_refusal_warning(purpose, plan, refusal)]
+        (self._warned.add if warnings else self._warned.discard)(companion)
+        self._planning.warn(key, purpose, warnings)
+        shape = self._index.shapes.get(key)
+        reports = (
+            [ServiceReport("v1", "Service", shape.uid, warnings, None)]
+            if shape and warnings
+            else []
+        )
+        return [*plan.changes, *self._events[purpose].plan(key, reports, moved=False)]
+
+    def has_check(self, key: ServiceKey) -> bool:
+        """Whether this agent manages health companions for a service; shadow mode does not."""
+        return not self._shadow or self._planning.planner.writes(key)
+
+    def _refusal(self, companion: Companion) -> ClusterError | None:
+        """Return the error of the last write, unless a retry is expected to succeed."""
+        error = self._errors.get(companion)
+        throttled = isinstance(error, ClusterUnavailableError) and error.retry_after > 0
+        if error is None or error.code in _TRANSIENT or throttled:
+            return None
+        return None if self.node_ports.is_reclaiming(companion, error) else error
+
+    async def apply(
+        self, others: Callable[[SliceChange], Awaitable[None]], change: SliceChange
+    ) -> None:
+        """Write a companion or an Event to the source, and pass any other change to ``others``."""
+        companion = companion_of(change.manifest) if change.kind == "Service" else None
+        if companion is None:
+            await (self._cluster.apply if change.kind == "Event" else others)(change)
+            return
+        try:
+            await self._cluster.apply(change)
+        except ClusterError as error:
+            self._errors[companion] = error
+            self.failed_writes += not isinstance(error, NamespaceUnavailableError)
+            raise
+        self._errors.pop(companion, None)
+
+    # ---- reporting -----------------------------------------------------------------------------
+
+    def notes(self, key: ServiceKey) -> Iterator[str]:
+        """Describe a service's companions for ``explain``."""
+        yield from self.node_ports.notes(key)
+        if self.has_check(key):
+            yield from self.health.notes(key)
+        elif self.health.name(key) is not None:
+            yield f"{HEALTH_SERVICE} has no effect while target.mode is shadow"
+
+    def pending(self, services: Collection[ServiceKey]) -> dict[ServiceKey, ClusterError | None]:
+        """Return the services whose health check has yet to be failed, each with its last error."""
+        health = self.health
+        checks = (key for key in services if health.exists(key) and self.has_check(key))
+        return {
+            key: self._errors.get(Companion(key, Purpose.HEALTH))
+            for key in checks
+            if not health.is_failing(key)
+            and (switch := health.switch(key)).set_aside
+            and (switch.failing or not health.current)
+        }
+
+    def problems(self) -> list[dict[str, str]]:
+        """Report problems of the whole cluster. The importer reports refused writes."""
+        found = self.node_ports.problems()
+        return [{"code": code, "message": message, "cure": cure} for code, message, cure in found]
+
+
+def _refusal_warning(
+    purpose: Purpose, plan: CompanionPlan, error: ClusterError | None
+) -> Iterator[Remark]:
+    if error is None or isinstance(error, NamespaceUnavailableError) or not plan.changes:
+        return
+    change = plan.changes[0]
+    effect = f"Service {change.name} cannot be {change.op.value}d"
+    if purpose is Purpose.NODES and change.op is ChangeOp.CREATE:
+        effect += ", so other clusters get no endpoints of this Service"
+    yield Remark("CompanionRefused", f"{effect}: {error}.")

@@ -1,0 +1,187 @@
+"""Plans the health companions (``replicator.dev/health-service``) and switches their checks.
+
+A check fails while this cluster is drained or weighted 0 and another cluster can take its clients.
+The switch is stored in the companion's selector, so it stays in place while no agent runs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from clusters.companion_marks import Companion, Purpose
+from clusters.model import ChangeOp, LocalService, Priority, Remark, ServiceKey, SliceChange
+from clusters.policy import BACKEND, HEALTH_SERVICE
+from replicator.companions.planner import (
+    Template,
+    health_change,
+    health_name_warnings,
+    is_failing,
+    template_of,
+)
+from replicator.companions.sources import CompanionPlan, Sources
+from replicator.controllers.router import Router
+from replicator.origins.decisions import Traffic
+from replicator.routing.model import Output
+
+HEALTH_PROPERTY = "healthService"
+"""Exported as True by a service that has a health companion."""
+_NO_EFFECT = f"Annotation {HEALTH_SERVICE} has no effect"
+
+
+class Switch(NamedTuple):
+    """Whether a health check should fail, and why."""
+
+    set_aside: bool
+    """This cluster is drained, evacuated or weighted 0 for the service."""
+    failing: bool
+    others: dict[str, int]
+    """The ready endpoints of each cluster that can take the clients."""
+
+
+class HealthServices:
+    """Plans the health companions from the same inputs as the routes."""
+
+    def __init__(self, sources: Sources, router: Router) -> None:
+        self._sources, self._index = sources, sources.index
+        self._router, self._inventory = router, router.inventory
+        self.on_exports: set[ServiceKey] = set()
+        """Services whose ServiceExport has the annotation, where it has no effect."""
+
+    def name(self, key: ServiceKey) -> str | None:
+        """Return the value of a Service's annotation."""
+        shape = self._index.shapes.get(key)
+        return None if shape is None else dict(shape.annotations).get(HEALTH_SERVICE)
+
+    def exists(self, key: ServiceKey) -> bool:
+        """Return whether a service has a health companion."""
+        return bool(self._index.existing(Companion(key, Purpose.HEALTH)))
+
+    def is_failing(self, key: ServiceKey) -> bool:
+        """Return whether the written companion fails its check."""
+        return any(map(is_failing, self._index.existing(Companion(key, Purpose.HEALTH)).values()))
+
+    @property
+    def current(self) -> bool:
+        """Whether this agent knows enough to move a switch."""
+        return self._router.current and self._inventory.others.current
+
+    def silent(self) -> frozenset[str]:
+        """Return the clusters whose published state may be outdated."""
+        staleness = self._inventory.staleness
+        return staleness.unheard.union(staleness.silent_since)
+
+    def traffic(self, key: ServiceKey) -> Traffic:
+        """Return the decisions about this cluster's share of a service."""
+        return self._inventory.others.rules.traffic(self._inventory.settings.cluster, key)
+
+    def switch(self, key: ServiceKey, assumed: dict[str, Traffic] | None = None) -> Switch:
+        """Decide a check. ``assumed`` replaces the decisions about some clusters."""
+        traffic = (assumed or {}).get(self._inventory.settings.cluster, self.traffic(key))
+        if (not traffic.drained and traffic.weight) or self._sources.local(key).export is None:
+            return Switch(set_aside=False, failing=False, others={})
+        view, others = self._router.read(key), dict[str, int]()
+        inputs, _ = self._router.inputs.of(view, Output.DISCOVERY, assumed)
+        exports, silent = self._inventory.others.exports(key), self.silent()
+        for name in sorted(exports.keys() & inputs.endpoints.keys() - silent):
+            one = inputs.conditions[name]
+            if (
+                (HEALTH_PROPERTY, True) in exports[name].properties
+                and inputs.policy.failover.permits(name)
+                and one.weight
+                and not (one.drained or one.unreachable)
+            ):
+                zones = one.unreachable_zones
+                if ready := sum(e.ready and e.zone not in zones for e in inputs.endpoints[name]):
+                    others[name] = ready
+        failing = bool(others) or (traffic.drained and traffic.last)
+        return Switch(set_aside=True, failing=failing, others=others)
+
+    def plan(self, key: ServiceKey) -> CompanionPlan:
+        """Plan the health companion of a service."""
+        companion, name = Companion(key, Purpose.HEALTH), self.name(key)
+        existing = self._index.existing(companion)
+        if name is None:
+            message = f"{_NO_EFFECT} on a ServiceExport. Move it to the Service."
+            warnings = [Remark("InvalidHealthService", message)] * (key in self.on_exports)
+            unneeded = filter(self._sources.may_delete, existing.values())
+            return CompanionPlan([SliceChange(ChangeOp.DELETE, one) for one in unneeded], warnings)
+        local = self._sources.local(key)
+        template = self._sources.template(local, Purpose.HEALTH)
+        if self._index.shapes[key].deleting:
+            return CompanionPlan()
+        warnings = list(self._warnings(local, name, template))
+        if warnings or template is None:
+            # Deleting a check by mistake would move all traffic, so existing ones stay.
+            wanted = list(existing)
+            if template is None or not template.pods.selector or not template.pods.ports:
+                service, writer = self._index.shapes[key], self._sources.writer
+                template = next((template_of(x, service, writer) for x in existing.values()), None)
+        else:
+            wanted = [name]
+        if template is None or not wanted:
+            return CompanionPlan((), warnings)
+        return CompanionPlan(list(self._changes(companion, wanted, template)), warnings)
+
+    def _changes(
+        self, companion: Companion, wanted: list[str], template: Template
+    ) -> Iterator[SliceChange]:
+        key, existing = companion.service, self._index.existing(companion)
+        failing = self.switch(key).failing if self.current else self.is_failing(key)
+        if not self.current and not existing and self.switch(key).set_aside:
+            return  # A passing check would attract traffic to a drained cluster.
+        for name in wanted:
+            change = health_change(companion, name, template, existing.get(name), failing=failing)
+            if change is not None:
+                moves = failing != self.is_failing(key)
+                yield change.with_priority(Priority.REROUTE) if moves else change
+        if existing.keys() >= set(wanted):
+            for name, one in existing.items():
+                if name not in wanted and self._sources.may_delete(one):
+                    yield SliceChange(ChangeOp.DELETE, one)
+
+    def _warnings(
+        self, local: LocalService, name: str, template: Template | None
+    ) -> Iterator[Remark]:
+        key = local.key
+        if invalid := list(health_name_warnings(key.name, name)):
+            yield from invalid
+        elif local.export is None:
+            message = (
+                f"{_NO_EFFECT} on a Service that is not exported. Export it or make it global."
+            )
+            yield Remark("InvalidHealthService", message)
+        elif template is not None and not (template.pods.selector and template.pods.ports):
+            message = f"{_NO_EFFECT} without a selector and ports. Add them to this Service or to "
+            yield Remark("InvalidHealthService", f"{message}the one that {BACKEND} names.")
+        elif self._sources.is_taken(Companion(key, Purpose.HEALTH), name):
+            message = (
+                f"Health Service {name} is not created, because another Service has that name."
+            )
+            yield Remark("CompanionNameTaken", f"{message} Change {HEALTH_SERVICE}.")
+
+    def notes(self, key: ServiceKey) -> Iterator[str]:
+        """Describe a service's health check for ``explain``."""
+        names = ", ".join(sorted(self._index.existing(Companion(key, Purpose.HEALTH))))
+        if not names:
+            return
+        switch, failing = self.switch(key), self.is_failing(key)
+        state = "fails its check" if failing else "selects the local pods"
+        cause = "this cluster " + ("is drained" if self.traffic(key).drained else "has weight 0")
+        if not self.current:
+            why = "; it stays that way until this agent has heard from the other clusters"
+        elif switch.failing != failing:
+            why = "; the write that changes this is pending"
+        elif switch.others:
+            why = f", because {cause} and {', '.join(switch.others)} can take the clients"
+        elif failing:
+            why = ", because this cluster is drained with --last"
+        elif switch.set_aside:
+            why = f" although {cause}, because {NO_TAKER}"
+        else:
+            why = "" if any(e.ready for e in self._sources.local(key).endpoints) else _NO_PODS
+        yield f"health Service {names} {state}{why}"
+
+
+NO_TAKER = "no other permitted cluster is available with a ready endpoint and a health Service"
+_NO_PODS = ", but none is ready, so the check fails"

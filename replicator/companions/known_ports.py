@@ -1,0 +1,94 @@
+"""Remembers the ports of the node companions, so that a deleted one gets its node ports back.
+
+A ConfigMap carries them across agents. It is only a hint: without it, a companion that was deleted
+while no agent ran gets new node ports, which are then published.
+"""
+
+from __future__ import annotations
+
+import asyncio
+
+import orjson
+import structlog
+
+from clusters.clock import Clock
+from clusters.errors import ClusterError
+from clusters.model import ServiceKey
+from replicator.checkpoint.keeper import Store
+from replicator.companions.index import ServicePort
+
+_ENTRY = "node-ports.v1.json"
+_SAVE_SECONDS, _RETRY_SECONDS = 1.0, 10.0
+_log = structlog.get_logger()
+
+
+class KnownPorts:
+    """The last known node ports of each service."""
+
+    def __init__(self, clock: Clock) -> None:
+        self.store: Store | None = None
+        self._clock = clock
+        self._ports: dict[ServiceKey, tuple[ServicePort, ...]] = {}
+        self._changed = asyncio.Event()
+        self.error: ClusterError | None = None
+        """Why the ConfigMap could not be read or written."""
+
+    def keys(self) -> list[ServiceKey]:
+        """Return the services that have known ports."""
+        return list(self._ports)
+
+    def get(self, key: ServiceKey) -> tuple[ServicePort, ...]:
+        """Return the ports of a service, without target ports and application protocols."""
+        return self._ports.get(key, ())
+
+    def set(self, key: ServiceKey, ports: tuple[ServicePort, ...]) -> None:
+        """Replace the ports of a service. An empty tuple forgets the service."""
+        kept = tuple(one._replace(target=0, app_protocol=None) for one in ports if one.node_port)
+        if kept != self._ports.pop(key, ()):
+            self._changed.set()
+        if kept:
+            self._ports[key] = kept
+
+    async def load(self) -> None:
+        """Add the stored ports of services that have none yet. This is tried once."""
+        try:
+            entries = {} if self.store is None else await self.store.read()
+        except ClusterError as error:
+            self.error = error
+            self._changed.set()
+            return
+        try:
+            self._ports = _decoded(entries.get(_ENTRY, b"[]")) | self._ports
+        except (ValueError, TypeError) as error:
+            _log.warning("node_ports_unreadable", detail=str(error)[:200])
+
+    async def save(self) -> None:
+        """Store every change until cancelled."""
+        while (store := self.store) is not None:
+            await self._changed.wait()
+            self._changed.clear()
+            rows = [
+                [*key, one.name, one.protocol, one.port, one.node_port]
+                for key in sorted(self._ports)
+                for one in self._ports[key]
+            ]
+            try:
+                data = orjson.dumps(rows)
+                if (await store.read()).get(_ENTRY) != data and not await store.write(
+                    {_ENTRY: data}
+                ):
+                    self._changed.set()
+                self.error = None
+            except ClusterError as error:
+                self.error = error
+                self._changed.set()
+            await self._clock.sleep(_SAVE_SECONDS if self.error is None else _RETRY_SECONDS)
+
+
+def _decoded(data: bytes) -> dict[ServiceKey, tuple[ServicePort, ...]]:
+    found: dict[ServiceKey, tuple[ServicePort, ...]] = {}
+    for namespace, service, name, protocol, port, node_port, *_ in orjson.loads(data):
+        key = ServiceKey(str(namespace), str(service))
+        one = ServicePort(str(name), str(protocol), int(port), 0, None, int(node_port))
+        found[key] = (*found.get(key, ()), one)
+    return found

@@ -1,0 +1,210 @@
+"""Turns the slices of a node companion into one endpoint per node, incrementally. No I/O.
+
+The companion's own slices are the input, because kube-proxy programs the node ports from them and
+they can lag behind those of the exported Service. kube-proxy lags too, so a node that starts to
+serve is published only after :data:`SETTLE_SECONDS`. A node that stops is published at once.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections import Counter
+from collections.abc import Collection, Iterable, Mapping
+from math import inf
+from typing import NamedTuple
+
+from clusters.model import Edit, Endpoint, Endpoints, Manifest, Port
+from clusters.reading.objects import SortKey, Unusable, order_of, read_conditions, read_ports
+from replicator.companions.nodes import Node
+
+SETTLE_SECONDS = 1.5
+"""kube-proxy's default ``minSyncPeriod`` is 1 s."""
+
+NodePorts = Mapping[tuple[str, str], Port]
+"""The ports to publish, by name and protocol."""
+_Place = tuple[str, str]
+"""A node's name and an IP family."""
+
+
+class _State(NamedTuple):
+    """A pod's conditions, ordered from worst to best."""
+
+    ready: bool
+    serving: bool
+    staying: bool
+
+
+_Pods = Counter[tuple[tuple[Port, ...], _State]]
+
+
+def _forwards(endpoint: Endpoint) -> bool:
+    """Whether kube-proxy forwards connections to the best pod of this node."""
+    return endpoint.ready or (endpoint.serving and endpoint.terminating)
+
+
+def _pods_of(manifest: Manifest) -> dict[_Place, _Pods]:
+    ports, family = read_ports(manifest.get("ports"), "", []), str(manifest.get("addressType"))
+    counted = Counter[tuple[str, tuple[bool, bool, bool]]]()
+    for entry in (manifest.get("endpoints") or ()) if ports else ():
+        if isinstance(entry, dict) and isinstance(node := entry.get("nodeName"), str):
+            try:
+                counted[node, read_conditions(entry.get("conditions"))] += 1
+            except Unusable:
+                continue
+    found: dict[_Place, _Pods] = {}
+    for (node, (ready, serving, terminating)), count in counted.items():
+        state = _State(ready, serving, not terminating)
+        found.setdefault((node, family), Counter())[ports or (), state] = count
+    return found
+
+
+class NodeEndpoints:
+    """The endpoints of one node companion. The work for a changed slice is bounded by its size."""
+
+    def __init__(self, nodes: Mapping[str, Node]) -> None:
+        """``nodes`` is a live view; report its changes to :meth:`nodes_changed`."""
+        self._nodes = nodes
+        self._slices: dict[str, dict[_Place, _Pods]] = {}
+        self._pods: dict[_Place, _Pods] = {}
+        self.pod_ports = Counter[tuple[Port, ...]]()
+        """The port sets of the pods, as keys."""
+        self._address_of: dict[_Place, str] = {}
+        self._places: dict[str, set[_Place]] = {}
+        """By address. A new Node can have the address of one that is not yet deleted."""
+        self.unplaced: set[_Place] = set()
+        """The nodes that have pods of an IP family, but no address of that family."""
+        self._ports: NodePorts = {}
+        self._dirty: set[str] = set()
+        self._settling: dict[str, float] = {}
+        self._published: dict[str, list[Endpoint]] = {}
+        self._order: list[SortKey] = []
+        self._endpoints = Endpoints()
+        self._ready: dict[bool, set[str]] = {False: set(), True: set()}
+        """The addresses that are published as ready, by whether they are IPv6."""
+
+    @property
+    def has_slices(self) -> bool:
+        """Whether Kubernetes has written any slice for the companion."""
+        return bool(self._slices)
+
+    @property
+    def due(self) -> float:
+        """When :meth:`endpoints` changes without new input."""
+        return min(self._settling.values(), default=inf)
+
+    def slice_changed(self, name: str, manifest: Manifest | None) -> bool:
+        """Store a slice, or remove it if ``manifest`` is None. Return whether a node changed."""
+        before, after = self._slices.pop(name, {}), {}
+        if manifest is not None:
+            after = self._slices[name] = _pods_of(manifest)
+        changed = False
+        for place in before.keys() | after.keys():
+            old, new = before.get(place) or Counter(), after.get(place) or Counter()
+            if old.items() == new.items():
+                continue
+            former = self._pods.pop(place, None) or Counter()
+            if pods := former + new - old:
+                self._pods[place] = pods
+            if pods.keys() != former.keys():
+                self.pod_ports += Counter(ports for ports, _ in pods)
+                self.pod_ports -= Counter(ports for ports, _ in former)
+                self._locate(place)
+                changed = True
+        return changed
+
+    def nodes_changed(self, names: Collection[str]) -> bool:
+        """Note that these Nodes changed. Return whether any of them has a pod."""
+        places = [place for place in self._pods if place[0] in names]
+        for place in places:
+            self._locate(place)
+        return bool(places)
+
+    def _locate(self, place: _Place) -> None:
+        self.unplaced.discard(place)
+        if (former := self._address_of.pop(place, None)) is not None:
+            self._dirty.add(former)
+            self._places[former].remove(place)
+            if not self._places[former]:
+                del self._places[former]
+        if place not in self._pods or (node := self._nodes.get(place[0])) is None:
+            return
+        if (address := node.addresses.get(place[1])) is None:
+            self.unplaced.add(place)
+            return
+        self._address_of[place] = address
+        self._places.setdefault(address, set()).add(place)
+        self._dirty.add(address)
+
+    def endpoints(self, ports: NodePorts, now: float, settle: float = SETTLE_SECONDS) -> Endpoints:
+        """Return the endpoints to publish, as an edit of the previous result."""
+        if ports != self._ports:
+            self._ports = ports
+            self._dirty.update(self._places)
+        due = (address for address, at in self._settling.items() if at <= now)
+        wanted = {address: self._wanted(address) for address in sorted({*self._dirty, *due})}
+        self._dirty, edits = set(), list[Edit]()
+        # Gains come first, because they decide whether a terminating node is still needed.
+        for address in sorted(wanted, key=lambda one: not any(e.ready for e in wanted[one])):
+            if self._is_settling(address, wanted[address], now, settle):
+                continue
+            if self._stands_in(address, wanted[address]):
+                self._dirty.add(address)
+            else:
+                edits += self._publish(address, wanted[address])
+        self._endpoints = self._endpoints.edited(edits)
+        return self._endpoints
+
+    def _wanted(self, address: str) -> list[Endpoint]:
+        """Give each port the conditions of its best pod. Pods can lack a named target port."""
+        best: dict[Port, tuple[_State, str]] = {}
+        for place in self._places.get(address, ()):
+            for ports, state in self._pods[place]:
+                for port in filter(None, (self._ports.get((p.name, p.protocol)) for p in ports)):
+                    best[port] = max((state, place[0]), best.get(port, (state, place[0])))
+        groups: dict[tuple[_State, str], list[Port]] = {}
+        for port in sorted(best, key=Port.sort_key):
+            groups.setdefault(best[port], []).append(port)
+        return [
+            Endpoint(address, tuple(ports), *state[:2], not state.staying, None, zone, node)
+            for (state, node), ports in groups.items()
+            for zone in [self._nodes[node].zone]
+        ]
+
+    def _is_settling(self, address: str, wanted: list[Endpoint], now: float, settle: float) -> bool:
+        served = any(map(_forwards, self._published.get(address, ())))
+        starts = not served and any(map(_forwards, wanted))
+        if starts and now < self._settling.setdefault(address, now + settle):
+            return True
+        self._settling.pop(address, None)
+        return False
+
+    def _stands_in(self, address: str, wanted: list[Endpoint]) -> bool:
+        """Whether the last ready node stays ready, because its successor is still settling.
+
+        Otherwise, moving a single replica to another node would look like an outage.
+        """
+        ipv6 = ":" in address
+        return (
+            self._ready[ipv6] == {address}
+            and any(map(_forwards, wanted))
+            and not any(one.ready for one in wanted)
+            and any((":" in other) == ipv6 for other in self._settling)
+        )
+
+    def _publish(self, address: str, wanted: list[Endpoint]) -> Iterable[Edit]:
+        published, edits = self._published.get(address, []), list[Edit]()
+        if wanted == published:
+            return edits
+        for one in self._published.pop(address, ()):
+            index = bisect_left(self._order, order_of(one))
+            del self._order[index]
+            edits.append((index, None))
+        for one in wanted:
+            index = bisect_left(self._order, order := order_of(one))
+            self._order.insert(index, order)
+            edits.append((index, one))
+        if wanted:
+            self._published[address] = wanted
+        ready = self._ready[":" in address]
+        (ready.add if any(one.ready for one in wanted) else ready.discard)(address)
+        return edits

@@ -1,0 +1,295 @@
+"""Publishes node addresses and node ports in place of pod addresses (``source.advertise``)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator
+from dataclasses import replace
+from math import inf
+
+from clusters.clock import Clock
+from clusters.companion_marks import (
+    Companion,
+    Purpose,
+    is_node_companion_name,
+    node_companion_name,
+)
+from clusters.errors import ClusterError
+from clusters.model import ChangeOp, LocalService, Manifest, Port, Remark, ServiceKey, SliceChange
+from clusters.names import LABEL_PROXIED, text_of
+from clusters.reading.exports import PROBE_PROPERTY
+from replicator.companions.index import ServicePort, ports_of
+from replicator.companions.known_ports import KnownPorts
+from replicator.companions.node_endpoints import SETTLE_SECONDS, NodeEndpoints
+from replicator.companions.nodes import ADDRESS, Nodes
+from replicator.companions.planner import (
+    Template,
+    node_change,
+    node_ports,
+    with_node_ports,
+)
+from replicator.companions.retirement import Retirement
+from replicator.companions.sources import CompanionPlan, Sources, some, with_property
+from replicator.config.settings import Source
+from replicator.probing.ports import may_probe
+from replicator.replication.replica import Replica
+
+PORT_UNAVAILABLE = "node_port_unavailable"
+_RECLAIM_SECONDS = 2.0
+"""The API server frees a deleted Service's node ports only after it has announced the deletion."""
+PUBLIC_CURE = (
+    "block the node port range from the internet, then set source.public_nodes to firewalled"
+)
+_HEADLESS = Remark(
+    "HeadlessNotExported",
+    "Other clusters get no endpoints of this Service: it is headless, and its pods cannot be "
+    "addressed through node ports. Give it a cluster IP, or set source.advertise to pods.",
+)
+_NO_PORTS = Remark(
+    "BackendWithoutPorts",
+    "Other clusters get no endpoints of this Service: its backend has no ports, so it cannot have "
+    "node ports. List the ports in the backend.",
+)
+
+
+class NodePorts:
+    """Plans the node companions and derives the endpoints that are published for them."""
+
+    def __init__(
+        self,
+        settings: Source,
+        sources: Sources,
+        replica: Replica,
+        clock: Clock,
+        republish: Callable[[ServiceKey], None],
+    ) -> None:
+        """``republish`` receives a service whose published state may have changed."""
+        self.enabled = settings.advertise != "pods"
+        self._firewalled = settings.public_nodes == "firewalled"
+        self._sources, self._index = sources, sources.index
+        self._clock = clock
+        self._republish = republish
+        self.nodes = Nodes(external=settings.advertise == "nodes-external")
+        self.known_ports = KnownPorts(clock)
+        self.retirement = Retirement(replica)
+        self.unneeded: set[ServiceKey] = set()
+        """Services whose companions should retire but have not started to."""
+        self._tracked: dict[ServiceKey, NodeEndpoints] = {}
+        """By the companion's own name, because its slices can be listed first."""
+        self._companion_of_slice: dict[ServiceKey, ServiceKey] = {}
+        self._due: dict[ServiceKey, float] = {}
+        self._reclaiming: dict[ServiceKey, float] = {}
+
+    @property
+    def refuses_ports(self) -> bool:
+        """Whether a public Node forbids opening more node ports."""
+        return bool(self.nodes.public) and not self._firewalled
+
+    def _observed(self, key: ServiceKey) -> Manifest | None:
+        return next(iter(self._index.existing(Companion(key, Purpose.NODES)).values()), None)
+
+    def _tracker(self, key: ServiceKey) -> NodeEndpoints | None:
+        return self._tracked.get(ServiceKey(key.namespace, node_companion_name(key.name)))
+
+    # ---- inputs --------------------------------------------------------------------------------
+
+    def slice_changed(self, named: ServiceKey, manifest: Manifest | None) -> None:
+        """Follow an EndpointSlice of the cluster; None means that it was deleted."""
+        service = None if manifest is None else text_of(manifest, "labels", LABEL_PROXIED)
+        owner = None
+        if service is not None and is_node_companion_name(service):
+            owner = ServiceKey(named.namespace, service)
+        if (former := self._companion_of_slice.pop(named, None)) not in {None, owner} and former:
+            self._track(former, named.name, None)
+        if owner is not None:
+            self._companion_of_slice[named] = owner
+            self._track(owner, named.name, manifest)
+
+    def _track(self, companion: ServiceKey, name: str, manifest: Manifest | None) -> None:
+        tracker = self._tracked.get(companion)
+        if tracker is None:
+            tracker = self._tracked[companion] = NodeEndpoints(self.nodes.by_name)
+        if tracker.slice_changed(name, manifest):
+            self._touch(companion)
+        if not tracker.has_slices:
+            del self._tracked[companion]
+
+    def nodes_changed(self, names: Collection[str]) -> None:
+        """Republish the services that have pods on these Nodes."""
+        for companion, tracker in self._tracked.items():
+            if tracker.nodes_changed(names):
+                self._touch(companion)
+
+    def _touch(self, companion: ServiceKey) -> None:
+        if (owner := self._index.owners.get(companion)) is not None:
+            self._republish(owner.service)
+
+    def companion_changed(self, key: ServiceKey) -> None:
+        """Remember a companion's node ports before anyone can delete it."""
+        if self.enabled and node_ports(observed := self._observed(key)):
+            self.known_ports.set(key, ports_of(observed or {}))
+            self._reclaiming.pop(key, None)
+
+    def review(self) -> None:
+        """Republish the services whose new nodes have settled."""
+        now = self._clock.monotonic()
+        for key in [key for key, at in self._due.items() if at <= now]:
+            del self._due[key]
+            self._republish(key)
+
+    # ---- publishing ----------------------------------------------------------------------------
+
+    def published(self, local: LocalService, *, first: bool) -> LocalService:
+        """Return an exported service with node endpoints. In the ``first`` state none settle."""
+        key, template = local.key, self._sources.template(local, Purpose.NODES)
+        if template is not None and not template.pods.selector:
+            return local
+        tracker = self._tracker(key)
+        if template is None or template.service.headless:
+            return replace(local, endpoints=())
+        pod_ports = [
+            Port(one.name, one.target, one.protocol, one.app_protocol)
+            for one in template.pods.ports
+            if isinstance(one.target, int)
+        ]
+        pod_ports += [one for ports in (tracker.pod_ports if tracker else ()) for one in ports]
+        # Importers cannot apply the rule, because they do not see the pod's port number.
+        if any(one.protocol == "TCP" and not may_probe(one) for one in pod_ports):
+            local = with_property(local, PROBE_PROPERTY, value=False)
+        if tracker is None:
+            return replace(local, endpoints=())
+        ports, now = node_ports(self._observed(key)), self._clock.monotonic()
+        endpoints = tracker.endpoints(ports, now, 0.0 if first else SETTLE_SECONDS)
+        if tracker.due < inf:
+            self._due[key] = tracker.due
+        return replace(local, endpoints=endpoints)
+
+    def is_awaited(self, key: ServiceKey) -> bool:
+        """Whether a service has pods, and its companion is yet to be created or to get slices."""
+        local = self._sources.local(key)
+        if not local.endpoints or local.export is None:
+            return False
+        if self._observed(key) is not None:
+            return self._tracker(key) is None and self._is_wanted(local)
+        return bool(self.plan(key, None).changes)
+
+    # ---- planning ------------------------------------------------------------------------------
+
+    def _is_wanted(self, local: LocalService) -> bool:
+        if not self.enabled or local.export is None or local.key not in self._index.shapes:
+            return False
+        template = self._sources.template(local, Purpose.NODES)
+        # A backend that is being recreated must not cost the service its node ports.
+        return template is None or bool(template.pods.selector and not template.service.headless)
+
+    def plan(self, key: ServiceKey, error: ClusterError | None) -> CompanionPlan:
+        """Plan the node companion of a service. ``error`` is why its last write failed."""
+        local, observed = self._sources.local(key), self._observed(key)
+        template = self._sources.template(local, Purpose.NODES)
+        self.unneeded.discard(key)
+        if not self._is_wanted(local):
+            exported = self.enabled and local.export is not None
+            headless = (
+                exported and template and template.service.headless and template.pods.selector
+            )
+            return CompanionPlan(self._retire(key, observed), [_HEADLESS] if headless else [])
+        self.retirement.cancel(key)
+        if template is None or template.service.deleting:
+            return CompanionPlan()
+        if not template.pods.ports:
+            return CompanionPlan((), [_NO_PORTS])
+        companion, name = Companion(key, Purpose.NODES), node_companion_name(key.name)
+        if self._sources.is_taken(companion, name):
+            message = f"Other clusters get no endpoints of this Service: Service {name}, which "
+            message += "Replicator does not manage, has the name of its companion. Delete it."
+            return CompanionPlan((), [Remark("CompanionNameTaken", message)])
+        ports, warnings = self._ports(key, template, observed, error)
+        change = node_change(companion, name, template, ports, observed) if ports else None
+        if change is not None and change.op is ChangeOp.DELETE and self.refuses_ports:
+            change = None  # It could not be created again.
+        return CompanionPlan([change] if change else [], warnings)
+
+    def _retire(self, key: ServiceKey, observed: Manifest | None) -> list[SliceChange]:
+        self._reclaiming.pop(key, None)
+        if observed is None or not self._sources.may_delete(observed):
+            self.retirement.cancel(key)
+            self.known_ports.set(key, ())
+        elif not self.retirement.is_released(key):
+            self.unneeded.add(key)
+        else:
+            return [SliceChange(ChangeOp.DELETE, observed)]
+        return []
+
+    def _ports(
+        self,
+        key: ServiceKey,
+        template: Template,
+        observed: Manifest | None,
+        error: ClusterError | None,
+    ) -> tuple[list[ServicePort], list[Remark]]:
+        now = self._clock.monotonic()
+        taken = error is not None and error.code == PORT_UNAVAILABLE
+        if taken and now - self._reclaiming.setdefault(key, now) >= _RECLAIM_SECONDS:
+            self.known_ports.set(key, ports_of(observed or {}))
+        is_open = self.refuses_ports or node_ports(observed)
+        known = ports_of(observed or {}) if is_open else self.known_ports.get(key)
+        ports = with_node_ports(template.pods.ports, known)
+        if not self.refuses_ports or all(one.node_port for one in ports):
+            return ports, []
+        message = (
+            "Node ports are not opened for this Service, because Nodes have public addresses: "
+        )
+        message += f"{self._public_nodes()}. To continue, {PUBLIC_CURE}."
+        return [one for one in ports if one.node_port], [Remark("PublicNodes", message)]
+
+    def is_reclaiming(self, companion: Companion, error: ClusterError) -> bool:
+        """Whether ``error`` only says that the former node ports are taken; others will do."""
+        key = companion.service
+        lost = not node_ports(self._observed(key)) and self.known_ports.get(key)
+        return error.code == PORT_UNAVAILABLE and bool(lost)
+
+    def _public_nodes(self) -> str:
+        return some([f"{name} ({address})" for name, address in sorted(self.nodes.public.items())])
+
+    # ---- reporting -----------------------------------------------------------------------------
+
+    def notes(self, key: ServiceKey) -> Iterator[str]:
+        """Describe a service's node companion for ``explain``."""
+        if (observed := self._observed(key)) is None:
+            return
+        name = observed["metadata"]["name"]
+        ports = [f"{p.name} {p.port}/{p.protocol}".strip() for p in node_ports(observed).values()]
+        if self._is_wanted(self._sources.local(key)):
+            yield f"other clusters reach it through the node ports of Service {name}: {some(ports)}"
+        else:
+            yield f"Service {name} is deleted once all clusters have stopped using its node ports"
+
+    def problems(self) -> Iterator[tuple[str, str, str]]:
+        """Yield the code, message and fix of each problem that concerns the whole cluster."""
+        if self.refuses_ports:
+            message = f"Nodes have public addresses: {self._public_nodes()}; no node port is "
+            message += "opened, and existing ones may be reachable from the internet"
+            yield "public_nodes", message, PUBLIC_CURE
+        for name, family in sorted(set().union(*(t.unplaced for t in self._tracked.values()))):
+            fault = self.nodes.by_name[name].fault
+            fault = fault or f"it has no {family} address; add one to its annotation {ADDRESS}"
+            why, _, cure = fault.rpartition("; ")
+            yield (
+                "node_without_address",
+                f"the {family} pods of Node {name} are not exported: {why}",
+                cure,
+            )
+        services, clusters = self.retirement.overdue(self._clock.monotonic())
+        if services:
+            message = f"the unused node ports of {some([*map(str, services)])} stay open until "
+            message += f"{some(clusters) or 'every cluster'} has acknowledged the change"
+            yield (
+                "companions_retained",
+                message,
+                "reconnect that cluster, or `replicator forget` it",
+            )
+        if (error := self.known_ports.error) is not None:
+            yield (
+                "node_ports_not_saved",
+                f"cannot store the node ports: {error.message}",
+                error.cure,
+            )

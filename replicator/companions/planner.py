@@ -1,0 +1,179 @@
+"""Plans the writes for one companion Service. No I/O.
+
+The agent manages a companion's spec, its own label and annotation, and the owner reference. It
+preserves allocated addresses and ports, and the metadata that others add.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from clusters.companion_marks import (
+    ANNOTATION_COMPANION,
+    ANNOTATION_WRITER,
+    LABEL_COMPANION,
+    Companion,
+    Purpose,
+    is_node_companion_name,
+    is_service_owner,
+)
+from clusters.model import ChangeOp, Manifest, Port, Remark, SliceChange
+from clusters.names import owners, texts
+from clusters.policy import HEALTH_SERVICE
+from replicator.companions.index import ServicePort, Shape, mapping, ports_of, shape_of
+
+FAILING = "replicator.dev/health-check", "failing"
+"""The selector label that fails a health companion's check, because no pod has it."""
+_SERVICE_NAME = re.compile(r"[a-z]([-a-z0-9]{0,61}[a-z0-9])?", re.ASCII)
+_NEVER_WRITTEN = ("externalIPs", "externalName")
+
+
+class Template(NamedTuple):
+    """The Services that a companion is made from."""
+
+    service: Shape
+    pods: Shape
+    """The Service that selects the pods: the backend, or else ``service`` itself."""
+    writer: str
+    """The value of :data:`ANNOTATION_WRITER`."""
+
+
+def node_ports(observed: Manifest | None) -> dict[tuple[str, str], Port]:
+    """Return the ports to publish for a node companion, by name and protocol."""
+    return {
+        (one.name, one.protocol): Port(one.name, one.node_port, one.protocol, one.app_protocol)
+        for one in ports_of(observed or {})
+        if one.node_port
+    }
+
+
+def with_node_ports(
+    wanted: Sequence[ServicePort], known: Sequence[ServicePort]
+) -> list[ServicePort]:
+    """Give each port the node port of the known port with its name, or else with its number."""
+    found, free = list(wanted), [one for one in known if one.node_port]
+    for field in ("name", "port"):
+        for index, port in enumerate(found):
+            key = port.protocol, getattr(port, field)
+            match = next((one for one in free if (one.protocol, getattr(one, field)) == key), None)
+            if match is not None and not port.node_port:
+                free.remove(match)
+                found[index] = port._replace(node_port=match.node_port)
+    return found
+
+
+def node_change(
+    companion: Companion,
+    name: str,
+    template: Template,
+    ports: Sequence[ServicePort],
+    observed: Manifest | None,
+) -> SliceChange | None:
+    """Return the write for a node companion with these ``ports``; None if it is up to date."""
+    spec = _spec(template.pods, ports) | {"type": "NodePort", "externalTrafficPolicy": "Local"}
+    if template.pods.publishes_not_ready:
+        spec["publishNotReadyAddresses"] = True
+    if (seconds := template.service.affinity_seconds) is not None:
+        spec["sessionAffinity"] = "ClientIP"
+        spec["sessionAffinityConfig"] = {"clientIP": {"timeoutSeconds": seconds}}
+    return _change(companion, name, template, spec, observed)
+
+
+def health_change(
+    companion: Companion,
+    name: str,
+    template: Template,
+    observed: Manifest | None,
+    *,
+    failing: bool,
+) -> SliceChange | None:
+    """Return the write for a health companion; None if it is up to date."""
+    spec = _spec(template.pods, template.pods.ports) | {"type": "ClusterIP"}
+    if failing:
+        spec["selector"][FAILING[0]] = FAILING[1]
+    return _change(companion, name, template, spec, observed)
+
+
+def is_failing(observed: Manifest) -> bool:
+    """Return whether a health companion is switched to fail its check."""
+    return FAILING in shape_of(observed).selector
+
+
+def template_of(observed: Manifest, service: Shape, writer: str) -> Template:
+    """Recover the template of a health companion whose backend is missing."""
+    shape = shape_of(observed)
+    selector = tuple(item for item in shape.selector if item != FAILING)
+    return Template(service, shape._replace(selector=selector), writer)
+
+
+def health_name_warnings(service: str, name: str) -> Iterator[Remark]:
+    """Warn if ``name`` cannot be the name of a health companion of ``service``."""
+    if name == service or not _SERVICE_NAME.fullmatch(name) or is_node_companion_name(name):
+        yield Remark(
+            "InvalidHealthService",
+            f"Annotation {HEALTH_SERVICE} has the invalid value {name[:80]!r}; set it to an unused "
+            f"Service name, such as {service[:56]}-health. An existing health Service is kept.",
+        )
+
+
+def _spec(pods: Shape, ports: Sequence[ServicePort]) -> Manifest:
+    spec: Manifest = {"selector": dict(pods.selector), "ports": [*map(_port, ports)]}
+    if pods.families:
+        policy = "RequireDualStack" if len(pods.families) > 1 else "SingleStack"
+        spec |= {"ipFamilies": list(pods.families), "ipFamilyPolicy": policy}
+    return spec
+
+
+def _port(port: ServicePort) -> Manifest:
+    names = "name", "protocol", "port", "targetPort", "appProtocol", "nodePort"
+    return {name: value for name, value in zip(names, port, strict=True) if value}
+
+
+def _change(
+    companion: Companion, name: str, template: Template, spec: Manifest, observed: Manifest | None
+) -> SliceChange | None:
+    key, before = companion.service, observed or {"metadata": {}}
+    owner = {"apiVersion": "v1", "kind": "Service", "name": key.name, "uid": template.service.uid}
+    others = [one for one in owners(before) if not is_service_owner(one)]
+    marks = {ANNOTATION_COMPANION: f"{key.name}/{name}", ANNOTATION_WRITER: template.writer}
+    metadata = before["metadata"] | {
+        "namespace": key.namespace,
+        "name": name,
+        "labels": texts(before, "labels") | {LABEL_COMPANION: companion.purpose.value},
+        "annotations": texts(before, "annotations") | marks,
+        "ownerReferences": owners(before) if owner in owners(before) else [*others, owner],
+    }
+    manifest = {"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}
+    if observed is None:
+        return SliceChange(ChangeOp.CREATE, manifest)
+    if metadata.get("deletionTimestamp") is not None:
+        return None
+    if _needs_replacement(observed, spec, companion.purpose):
+        return SliceChange(ChangeOp.DELETE, observed)
+    if metadata == observed["metadata"] and _managed(manifest) == _managed(observed):
+        return None
+    if addresses := mapping(observed.get("spec")).get("clusterIPs"):
+        kept = addresses[: len(spec.get("ipFamilies") or addresses)]
+        spec |= {"clusterIP": kept[0], "clusterIPs": kept}
+    return SliceChange(ChangeOp.UPDATE, manifest)
+
+
+def _needs_replacement(observed: Manifest, spec: Manifest, purpose: Purpose) -> bool:
+    """Whether an immutable field differs: the primary IP family, or the lack of a cluster IP."""
+    shape = shape_of(observed)
+    families = zip(shape.families[:1], spec.get("ipFamilies", ()), strict=False)
+    return any(old != new for old, new in families) or (shape.headless and purpose is Purpose.NODES)
+
+
+def _managed(manifest: Manifest) -> tuple[object, ...]:
+    """Return the fields of the spec that the agent controls, with defaults applied."""
+    spec: Mapping[str, object] = mapping(manifest.get("spec"))
+    shape = shape_of(manifest)
+    return (
+        *(shape.selector, ports_of(manifest), shape.families, shape.affinity_seconds),
+        *(shape.publishes_not_ready, spec.get("type"), spec.get("externalTrafficPolicy")),
+        spec.get("internalTrafficPolicy") or "Cluster",
+        *(spec.get(name) or None for name in _NEVER_WRITTEN),
+    )

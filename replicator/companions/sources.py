@@ -1,0 +1,81 @@
+"""Finds the Services that a companion is made from, and tracks which companions depend on them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+from clusters.companion_marks import ANNOTATION_WRITER, Companion, Purpose
+from clusters.model import LocalService, Manifest, Remark, ServiceKey, SliceChange
+from clusters.names import text_of
+from replicator.companions.index import CompanionIndex
+from replicator.companions.planner import Template
+from replicator.config import Config
+
+_NAMED = 5
+
+
+class CompanionPlan(NamedTuple):
+    """The writes for one companion, and the warnings for the owner of its Service."""
+
+    changes: Sequence[SliceChange] = ()
+    warnings: Sequence[Remark] = ()
+
+
+class Sources:
+    """Reads Services for the planners."""
+
+    def __init__(self, config: Config, local: Callable[[ServiceKey], LocalService]) -> None:
+        self.writer = f"{config.clusterset}/{config.cluster}"
+        self._adopts = config.target.mode == "mcs"
+        self.local = local
+        self.index = CompanionIndex()
+        self._dependents: dict[ServiceKey, set[Companion]] = {}
+
+    def template(self, local: LocalService, purpose: Purpose) -> Template | None:
+        """Return a service's template; None if the Service or its backend does not exist."""
+        key, backend = local.key, local.joined and local.joined.backend
+        service = pods = self.index.shapes.get(key)
+        if backend:
+            source = ServiceKey(key.namespace, backend)
+            self._dependents.setdefault(source, set()).add(Companion(key, purpose))
+            pods = self.index.shapes.get(source)
+        return None if service is None or pods is None else Template(service, pods, self.writer)
+
+    def may_delete(self, observed: Manifest) -> bool:
+        """Whether to delete an unneeded companion.
+
+        One of another writer is normally from a backup. But an agent that does not import into the
+        cluster may be on trial beside the real one.
+        """
+        if observed["metadata"].get("deletionTimestamp") is not None:
+            return False
+        return self._adopts or text_of(observed, "annotations", ANNOTATION_WRITER) == self.writer
+
+    def is_taken(self, companion: Companion, name: str) -> bool:
+        """Return whether another Service has the name that ``companion`` needs."""
+        key = ServiceKey(companion.service.namespace, name)
+        if taken := self.index.is_taken(key, companion):
+            self._dependents.setdefault(key, set()).add(companion)
+        return taken
+
+    def pop_dependents(self, key: ServiceKey) -> set[Companion]:
+        """Return the companions that have read this Service since it last changed."""
+        return self._dependents.pop(key, set())
+
+
+def with_property(local: LocalService, name: str, *, value: bool) -> LocalService:
+    """Return an exported service with one more export property."""
+    if local.export is None:
+        return local
+    properties = dict(local.export.properties) | {name: value}
+    return replace(
+        local, export=replace(local.export, properties=tuple(sorted(properties.items())))
+    )
+
+
+def some(items: Sequence[str]) -> str:
+    """Join the first few items."""
+    more = f" and {len(items) - _NAMED} more" if len(items) > _NAMED else ""
+    return ", ".join(items[:_NAMED]) + more

@@ -1,0 +1,139 @@
+"""``replicator chaos``: inject faults into real agents and check the results."""
+
+from __future__ import annotations
+
+import asyncio
+import tempfile
+from collections.abc import Callable, Iterator
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+
+from clusters.clock import SystemClock
+from replicator.console.cluster_access import NAMESPACE
+from replicator.console.output import SummaryFormat, emit, render, say, shown_name, table, warn
+from replicator.errors import CheckFailedError, InputError
+from replicator.lab.chaos.ci_reports import junit, sarif
+from replicator.lab.chaos.environment import check
+from replicator.lab.chaos.page import page
+from replicator.lab.chaos.phases import Result
+from replicator.lab.chaos.report import TITLES, document, failover, outages, rows
+from replicator.lab.chaos.run import Run
+from replicator.lab.chaos.script import Script
+from replicator.lab.chaos.systems_under_test import DEFAULT, Choice, Make, installed, started_here
+from replicator.lab.demo.story import Interruption
+
+_SIGNALLED = 128
+
+
+async def _results(
+    script: Script, make: Make, tell: Callable[[str], None], report: Path | None
+) -> list[Result]:
+    """Run a script and clean up, keeping only the agents' logs in ``report``.
+
+    Raises :class:`typer.Exit` if a signal interrupts the run.
+    """
+    clock, interruption = SystemClock(), Interruption()
+    with tempfile.TemporaryDirectory(prefix="replicator-chaos-") as folder:
+        world = make(Path(folder), script, clock)
+        with interruption.watching(world.kill):
+            try:
+                await world.start(datetime.now(UTC))
+                return await Run(script, world, clock, tell).all()
+            except asyncio.CancelledError:
+                if not interruption.taken():
+                    raise
+            finally:
+                await world.stop()
+                for region in script.regions if report else ():
+                    world.save_log(region, Path(f"{report}/{region}.log"))
+    raise typer.Exit(_SIGNALLED + (interruption.number or 0))
+
+
+def _make_directory(path: Path) -> None:
+    try:
+        path.mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        message = f"cannot create directory {path} ({error.strerror})"
+        raise InputError(message, cure="pass a writable directory to --report") from error
+
+
+def _files(report: dict[str, Any]) -> Iterator[tuple[str, str]]:
+    """Yield the file extension and content of each report format."""
+    yield "html", page(report)
+    yield "json", render(report, "json")
+    yield "xml", junit(report)
+    yield "sarif", render(sarif(report), "json")
+
+
+def chaos(
+    script: Annotated[
+        str | None,
+        typer.Argument(metavar="SCRIPT", help="YAML fault script. Default: the built-in script."),
+    ] = None,
+    victim: Annotated[
+        Choice, typer.Option(help="System to start and test locally.")
+    ] = Choice.AGENTS,
+    context: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="NAME", help="Test installed agents. Repeat for each kubectl context."
+        ),
+    ] = None,
+    namespace: Annotated[
+        str, typer.Option("--namespace", "-n", metavar="NAME", help="Namespace of the agent pods.")
+    ] = NAMESPACE,
+    output: Annotated[
+        SummaryFormat, typer.Option("--output", "-o", help="Output format.")
+    ] = SummaryFormat.TABLE,
+    report: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="DIR", help="Directory for HTML, JSON, JUnit and SARIF reports and logs."
+        ),
+    ] = None,
+) -> None:
+    """Inject the faults in SCRIPT and check replication and routing.
+
+    Starts one local agent per region, or with --context uses agents installed in clusters.
+
+    Exits with 0 if all limits are met, otherwise 1. Progress goes to standard error.
+    """
+    if context and victim is not Choice.AGENTS:
+        raise InputError("--victim cannot be combined with --context", cure="remove one of them")
+    if context:
+        (wanted, make), about = installed(script, context, namespace), "installation"
+    else:
+        (wanted, make), about = started_here(script, victim), victim.value
+    check(wanted.faults)
+    if report is not None:
+        _make_directory(report)  # Fail before the long run starts.
+    results = asyncio.run(_results(wanted, make, warn, report))
+    name = DEFAULT.name if script is None else shown_name(script)
+    found = document(wanted, name, results, datetime.now(UTC), about)
+    if report is not None:
+        for ending, text in _files(found):
+            (report / f"chaos.{ending}").write_text(text, encoding="utf-8")
+    _show(found, output)
+
+
+def _show(found: dict[str, Any], output: SummaryFormat) -> None:
+    """Print the report. Raise :class:`CheckFailedError` if a limit was exceeded."""
+    if output is SummaryFormat.JSON:
+        emit(found)
+    else:
+        table(TITLES, rows(found), right=range(1, 6))
+        for row in found["faults"]:
+            for line in filter(None, (failover(row), outages(row), *row["broken"])):
+                say(f"{row['fault']}: {line}")
+    if not found["passed"]:
+        failed = sum(not row["passed"] for row in found["faults"])
+        left = len(found["not_begun"])
+        message = f"{failed} of {len(found['faults']) + left} faults exceeded a limit"
+        raise CheckFailedError(f"{message}, {left} did not run" if left else message)
+
+
+def register(app: typer.Typer) -> None:
+    app.command("chaos")(chaos)

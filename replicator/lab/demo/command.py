@@ -1,0 +1,63 @@
+"""``replicator demo``: run local agents through a network partition."""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from replicator.console.output import warn, write_file
+from replicator.errors import InputError
+
+_SIGNALLED = 128
+
+
+def demo(
+    *,
+    seconds: Annotated[
+        float, typer.Option(min=10, max=3600, help="Approximate duration after startup.")
+    ] = 40.0,
+    regions: Annotated[int, typer.Option(min=2, max=5, help="Number of regions.")] = 5,
+    seed: Annotated[
+        int, typer.Option(min=0, max=2**32 - 1, help="Random seed of the endpoint changes.")
+    ] = 1,
+    no_wan: Annotated[
+        bool, typer.Option("--no-wan", help="Add no latency between regions.")
+    ] = False,
+    keep: Annotated[
+        bool, typer.Option("--keep", help="Skip the partition and run until Ctrl-C.")
+    ] = False,
+    picture: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="Save the convergence chart as SVG.")
+    ] = None,
+) -> None:
+    """Run local agents through a network partition and show how they converge.
+
+    The agents are real processes linked by mutual TLS. Exits with 0 if all regions converge,
+    otherwise 1. All processes and temporary files are removed at exit.
+    """
+    # Imported lazily to keep other commands fast.
+    from clusters.clock import SystemClock  # noqa: PLC0415
+    from replicator.lab.demo.story import Plan, run  # noqa: PLC0415
+    from replicator.lab.harness.processes import AgentFailedError  # noqa: PLC0415
+
+    if picture is not None:
+        if keep:
+            raise InputError("--picture cannot be combined with --keep", cure="remove one of them")
+        write_file(picture, "")  # Report an unwritable path before the demo starts.
+    plan = Plan(seconds, regions, seed, wan=not no_wan, keep=keep, picture=picture)
+    try:
+        number = asyncio.run(run(plan, SystemClock()))
+    except AgentFailedError as trouble:
+        for line in trouble.log:
+            warn(line)
+        raise
+    if number is not None and not (keep and number == signal.SIGINT):
+        raise typer.Exit(_SIGNALLED + number)
+
+
+def register(app: typer.Typer) -> None:
+    app.command("demo")(demo)

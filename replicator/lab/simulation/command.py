@@ -1,0 +1,210 @@
+"""``replicator simulate``: run seeded schedules of faults in virtual time."""
+
+from __future__ import annotations
+
+import time
+from collections import Counter
+from collections.abc import Iterable
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Annotated, Any, TextIO
+
+import typer
+
+from replicator.console.output import SummaryFormat, emit, read_file, say, table, write_file
+from replicator.errors import CheckFailedError, InputError
+from replicator.lab.simulation.plan import Plan, Shape, faults_of, load, make_plan, numbers_of
+from replicator.lab.simulation.run import Cut, SimulationReport, command_of, run, shrunk
+
+_SUMS = ("events", "checks", "frames", "bytes", "commits", "agent_starts", "simulated_seconds")
+
+
+def _seeds(text: str | None, seed: int) -> range:
+    if text is None:
+        return range(seed, seed + 1)
+    first, dots, last = text.partition("..")
+    try:
+        found = range(int(first), int(last if dots else first) + 1)
+    except ValueError as error:
+        message = f"{text!r} is not a range of seeds"
+        raise InputError(message, cure="write it as 1..100") from error
+    if not found:
+        message = f"{text!r} is an empty range of seeds"
+        raise InputError(message, cure="write the smaller number first")
+    return found
+
+
+def _traced(plan: Plan, path: Path | None) -> SimulationReport:
+    if path is None:
+        return run(plan)
+    with ExitStack() as stack:
+        try:
+            file: TextIO = stack.enter_context(path.open("w", encoding="utf-8", newline="\n"))
+        except OSError as error:
+            message = f"{path} cannot be written ({error.strerror})"
+            raise InputError(message, cure="choose a writable path") from error
+        return run(plan, lambda line: print(line, file=file))
+
+
+class _Search:
+    """Runs seeds and accumulates their results."""
+
+    def __init__(self, shape: Shape, cut: Cut, *, shrink: bool) -> None:
+        self._shape, self._cut, self._shrink = shape, cut, shrink
+        self.sums: Counter[str] = Counter()
+        self.runs = 0
+        self.failed: list[dict[str, Any]] = []
+        self.last: dict[str, Any] = {}
+        self.plan: Plan | None = None
+        """The last failing plan, after shrinking."""
+
+    def count(self, report: SimulationReport) -> dict[str, Any]:
+        """Add a report to the totals and return its JSON document."""
+        document: dict[str, Any] = report.document()
+        self.runs += 1
+        self.sums.update({name: document[name] for name in _SUMS})
+        self.last = document
+        if report.found is not None:
+            self.failed.append(document)
+            self.plan = report.plan
+        return document
+
+    def seed(self, seed: int, trace: Path | None) -> None:
+        """Run one seed, and shrink its plan if it fails."""
+        report = _traced(self._cut.apply(make_plan(seed, self._shape)), trace)
+        document = self.count(report)
+        if report.found is None:
+            return
+        cut = self._cut
+        if self._shrink:
+            cut, found = shrunk(seed, self._shape, cut, report.found)
+            document["shrunk"] = {"rule": found.rule, "detail": found.detail}
+        self.plan = cut.apply(make_plan(seed, self._shape))
+        document["steps_left"] = [str(step) for step in self.plan.steps]
+        document["replay"] = command_of(seed, self._shape, cut)
+
+    def document(self) -> dict[str, Any]:
+        shown = [self.last] if self.runs == 1 else self.failed
+        totals = {name: round(self.sums[name], 3) for name in _SUMS}
+        return {
+            "runs": self.runs,
+            "failed": len(self.failed),
+            "totals": totals,
+            "reports": shown,
+        }
+
+    def show(self, spent: float) -> None:
+        """Print the results. ``spent`` is the CPU time in seconds."""
+        for document in self.failed:
+            found = document["violation"]
+            say(f"seed {document['seed']}: property {found['rule']}: {found['detail']}")
+            for line in document.get("steps_left", []):
+                say(f"  {line}")
+            if "replay" in document:
+                say(f"  replay: {document['replay']}")
+        rows = [[name.replace("_", " "), f"{self.sums[name]:,.0f}"] for name in _SUMS]
+        speed = self.sums["simulated_seconds"] / spent if spent else 0.0
+        if self.runs == 1:
+            rows.append(["copies per receiver", f"{self.last['copies_per_receiver']:.3f}"])
+        rows.append(["CPU seconds", f"{spent:.2f}"])
+        rows.append(["simulated seconds per CPU second", f"{speed:.1f}"])
+        table(["runs", str(self.runs)], rows, right=(1,))
+        say(f"{len(self.failed)} of {self.runs} runs violated a property")
+
+
+def _plans(search: _Search, seeds: Iterable[int], plan: Path | None, trace: Path | None) -> None:
+    if plan is not None:
+        search.count(_traced(load(read_file(str(plan)).decode("utf-8", "replace")), trace))
+        return
+    for seed in seeds:
+        search.seed(seed, trace)
+
+
+def _only(only: str | None, drop: str | None, plan: Plan) -> tuple[int, ...] | None:
+    if only is None and drop is None:
+        return None
+    there = range(len(plan.steps))
+    kept = list(there) if only is None else numbers_of("" if only == "none" else only)
+    dropped = set(numbers_of(drop or ""))
+    return tuple(number for number in kept if number not in dropped and number in there)
+
+
+def simulate(  # noqa: PLR0913 - one argument per option
+    *,
+    seed: Annotated[int, typer.Option(min=0, help="Random seed of the schedule.")] = 1,
+    seeds: Annotated[
+        str | None, typer.Option(metavar="A..B", help="Run an inclusive range of seeds.")
+    ] = None,
+    regions: Annotated[int, typer.Option(min=2, max=500, help="Number of regions.")] = 5,
+    seconds: Annotated[
+        float, typer.Option(min=0.1, max=1e6, help="Virtual seconds until all faults are repaired.")
+    ] = 60.0,
+    steps: Annotated[
+        int | None,
+        typer.Option(min=0, max=100_000, help="Number of changes and faults. Disables churn."),
+    ] = None,
+    churn: Annotated[
+        float, typer.Option(min=0, max=1000, help="Changes per second in each region.")
+    ] = Shape().churn,
+    faults: Annotated[
+        str, typer.Option(metavar="LIST", help="Faults: all, none, or a list such as crash,oneway.")
+    ] = "all",
+    only: Annotated[str | None, typer.Option(metavar="N,N-N", help="Run only these steps.")] = None,
+    drop: Annotated[str | None, typer.Option(metavar="N,N-N", help="Skip these steps.")] = None,
+    without: Annotated[str, typer.Option(metavar="REGION,...", help="Remove these regions.")] = "",
+    until: Annotated[
+        float | None,
+        typer.Option(min=0, help="Repair faults at this time, keeping the same steps."),
+    ] = None,
+    jitter: Annotated[
+        float | None, typer.Option(min=0, max=60, help="Maximum extra link delay in seconds.")
+    ] = None,
+    same_version: Annotated[
+        bool, typer.Option("--same-version", help="Start all regions on the current version.")
+    ] = False,
+    plan: Annotated[Path | None, typer.Option(metavar="FILE", help="Run a saved plan.")] = None,
+    save: Annotated[
+        Path | None,
+        typer.Option(metavar="FILE", help="Save the plan, after shrinking if it fails."),
+    ] = None,
+    trace: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="Write every event of the run.")
+    ] = None,
+    shrink: Annotated[bool, typer.Option(help="Minimize failing plans.")] = True,
+    output: Annotated[
+        SummaryFormat, typer.Option("--output", "-o", help="Output format.")
+    ] = SummaryFormat.TABLE,
+) -> None:
+    """Simulate faults in virtual time and check replication and routing.
+
+    Exits with 0 if all properties hold. On a violation, shrinks the schedule, prints a command that
+    replays it, and exits with 1.
+    """
+    chosen = _seeds(seeds, seed)
+    if trace is not None and (len(chosen) > 1 and plan is None):
+        raise InputError("--trace requires a single run", cure="use --seed instead of --seeds")
+    shape = Shape(regions, seconds, steps, churn, faults_of(faults))
+    first = make_plan(chosen[0], shape)
+    cut = Cut(
+        only=_only(only, drop, first),
+        without=tuple(filter(None, without.split(","))),
+        until=until,
+        jitter=jitter,
+        same_version=same_version,
+    )
+    search = _Search(shape, cut, shrink=shrink)
+    began = time.process_time()
+    _plans(search, chosen, plan, trace)
+    if save is not None:
+        write_file(save, (search.plan or cut.apply(first)).dump())
+    if output is SummaryFormat.JSON:
+        emit(search.document())
+    else:
+        search.show(time.process_time() - began)
+    if search.failed:
+        message = f"{len(search.failed)} of {search.runs} runs violated a property"
+        raise CheckFailedError(message if output is SummaryFormat.JSON else "")
+
+
+def register(app: typer.Typer) -> None:
+    app.command("simulate")(simulate)

@@ -1,0 +1,1 @@
+"""Overload control: limits on connections, handshakes, links and CPU time."""

@@ -1,0 +1,144 @@
+"""Predictions name the clients that would not follow a route, and the cause."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from clusters.names import derived_name
+from replicator.agent.views.drains import DrainViews
+from replicator.api.schema.impact import WhatIf
+from replicator.origins.decisions import Subject
+from tests.clusters.makers import CART, entry, object_of, slice_of
+from tests.clusters.multicluster.bed import export
+from tests.support.region import Region
+
+
+@pytest.fixture
+def east():
+    region = Region()
+    region.blocked, region.waiting, region.shadow = None, {}, None
+    return region
+
+
+def predict(east, cluster, scenario):
+    east.settle(31)
+    inventory = east.planning.inventory
+    inventory.target = SimpleNamespace(unmanaged=east.catalog.unmanaged.of)
+    importer = SimpleNamespace(waiting=east.waiting, blocked=lambda _: east.blocked)
+    imports = SimpleNamespace(
+        router=east.router, inventory=inventory, importer=importer, shadow=east.shadow
+    )
+    imports.companions = None
+    decisions = SimpleNamespace(check_known=str, check_service=str, services_of=lambda _: {CART})
+    rows = DrainViews(imports, decisions).impact(WhatIf(cluster, scenario), "")["items"]
+    inventory.target = east.catalog
+    return [": ".join(filter(None, (row["effect"], row.get("cause")))) for row in rows]
+
+
+def with_backend(east):
+    east.service({"selector": None}, backend="cart-local")
+    east.catalog.upsert(object_of("Service", "cart-local", spec={"selector": {"app": "cart"}}))
+    east.pods(1, service="cart-local")
+
+
+def attach(east, address, service="cart", **labels):
+    manifest = slice_of("theirs", entry(address), service=service)
+    manifest["metadata"]["labels"] |= labels
+    east.catalog.upsert(manifest)
+    return manifest
+
+
+IMPORTED = {"multicluster.kubernetes.io/source-cluster": "elsewhere"}
+
+
+def test_leftovers_of_a_selector_keep_local_clients(east):
+    with_backend(east)
+    assert predict(east, "east", "evacuate") == ["moved"]
+    east.pods(1)
+    (row,) = predict(east, "east", "evacuate")
+    assert row.startswith("immovable: Kubernetes stopped updating EndpointSlice/shop/cart-abc")
+    assert predict(east, "east", "drain") == [], "a plain drain does not concern local clients"
+
+
+def test_a_leftover_endpoints_object_keeps_local_clients(east):
+    with_backend(east)
+    subsets = [{"addresses": [{"ip": "10.1.0.1"}], "ports": [{"name": "http", "port": 8080}]}]
+    east.catalog.upsert(object_of("Endpoints", "cart", subsets=subsets))
+    assert predict(east, "east", "evacuate")[0].startswith("immovable")
+
+
+@pytest.mark.parametrize("backend", [True, False])
+def test_slices_of_another_controller_keep_local_clients(east, backend):
+    east.service({"selector": None})
+    if backend:
+        with_backend(east)
+    attach(east, "10.1.0.1")
+    (row,) = predict(east, "east", "evacuate")
+    assert row.startswith("immovable: This Service has no selector and another controller")
+
+
+@pytest.mark.parametrize("scenario", ["drain", "outage"])
+@pytest.mark.parametrize("labels", [{}, IMPORTED], ids=["manual", "imported"])
+def test_an_unmanaged_slice_with_a_remote_pod_keeps_clients_on_its_cluster(east, scenario, labels):
+    east.service(affinity="none")
+    theirs = attach(east, "10.2.0.1", **labels)
+    assert predict(east, "west", scenario) == [
+        "immovable: EndpointSlices that Replicator does not manage list its pods: theirs"
+    ]
+    assert predict(east, "north", scenario) == ["moved"]
+    east.catalog.delete(theirs)
+    assert predict(east, "west", scenario) == ["moved"]
+
+
+def test_an_unmanaged_slice_of_a_derived_service_keeps_the_clients_of_the_import(east):
+    east.exports = {"west": export(1), "north": export(2)}
+    attach(east, "10.2.0.1", derived_name(CART), **IMPORTED)
+    assert predict(east, "west", "drain")[0].startswith("immovable")
+
+
+def test_a_failing_write_matters_only_while_the_slices_use_the_cluster(east):
+    east.service(affinity="none")
+    east.blocked = "denied by policy"
+    assert predict(east, "west", "drain") == [
+        "immovable: the EndpointSlices cannot be written: denied by policy"
+    ]
+    east.decide(("drain", Subject("west"), "drained"))
+    assert predict(east, "west", "drain") == []
+
+
+def test_shadow_mode_moves_nobody_even_after_the_drain(east):
+    east.service(affinity="none")
+    east.shadow = SimpleNamespace(writes=lambda _: False)
+    east.decide(("drain", Subject("west"), "drained"))
+    assert predict(east, "west", "drain")[0].startswith("immovable: the agent is in shadow mode")
+
+
+def test_an_import_without_a_namespace_has_no_clients(east):
+    east.exports = {"west": export()}
+    assert predict(east, "west", "drain") == ["stranded"]
+    east.waiting[CART] = "no_namespace"
+    assert predict(east, "west", "drain") == []
+
+
+def test_a_headless_import_follows_a_drain_but_not_an_outage(east):
+    east.exports = {name: export(type="Headless") for name in ("west", "north")}
+    assert predict(east, "west", "drain") == ["moved"]
+    assert predict(east, "west", "outage")[0].startswith("immovable: probes do not apply")
+
+
+@pytest.mark.parametrize(
+    ("percent", "north", "expected"),
+    [
+        (50, 2, ["moved"]),
+        (0, 2, ["moved"]),
+        (75, 2, ["rounded"]),
+        (50, 0, ["stranded"]),
+        (0, 0, ["stranded"]),
+        (100, 2, []),
+    ],
+)
+def test_a_weight_reports_whether_it_moves_traffic(east, percent, north, expected):
+    east.service(affinity="none")
+    east.publish(north=north)
+    east.decide(("weight", Subject("west"), percent))
+    assert predict(east, "west", "weight") == expected

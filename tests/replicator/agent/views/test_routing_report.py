@@ -1,0 +1,60 @@
+"""The routing part of the status document, and the notices derived from it."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from replicator.agent.views.routing_report import RoutingReport
+from replicator.api.findings import assess, notices_of, with_findings
+from replicator.cli.status import summary
+from tests.support.region import Region
+
+
+def status_of(region):
+    region.settle()
+    report = RoutingReport(region.planning, SimpleNamespace(holding={}), region.clock)
+    return with_findings({"routing": report.status()})
+
+
+@pytest.mark.parametrize(
+    ("fallback", "service", "suggested"),
+    [
+        (None, {}, True),
+        (True, {}, False),
+        (False, {}, False),
+        (None, {"affinity": "none"}, False),
+        (None, {"spec": {"selector": None}}, False),
+        (None, {"spec": {"clusterIP": "None"}}, False),
+    ],
+)
+def test_fallback_is_suggested_while_it_is_unset_and_a_service_could_use_it(
+    fallback, service, suggested
+):
+    region = Region(fallback=fallback)
+    region.service(**service)
+    region.pods(1)
+    status = status_of(region)
+    notes = [str(one) for one in notices_of(status) if one.code == "fallback_unset"]
+    assert [("shop/cart" in one, "target.fallback" in one) for one in notes] == [
+        (True, True)
+    ] * suggested
+    assert "fallback_unset" not in {one.code for one in assess(status)}
+    assert "while an agent is running" not in str(summary(status))
+
+
+def test_service_whose_zones_are_all_unreachable_is_told_to_start_pods_elsewhere():
+    region = Region()
+    region.service()
+    region.publish(north=0)
+    region.publish_zones("west", "a", "b")
+    region.dark_zones(west=["a", "b"])
+    status = status_of(region)
+    impact, *zones = assess(status)
+    assert "as a last resort" in impact.message
+    assert impact.cure.endswith(
+        "unreachable zone of west, or start pods in another zone or cluster"
+    )
+    assert [one.key for one in zones] == [
+        f"zone_unreachable cluster west: zone {zone} unreachable" for zone in "ab"
+    ]
+    assert [path["serves"]["count"] for path in status["routing"]["paths"]] == [0, 0]

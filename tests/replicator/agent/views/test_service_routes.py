@@ -1,0 +1,49 @@
+"""The wording of routes and policies in ``explain``."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from replicator.agent.views.explain_routes import ServiceRoutes
+from replicator.agent.views.routing_report import RoutingReport
+from tests.clusters.makers import CART
+from tests.support.region import Region
+
+
+def explained(pods, **annotations):
+    region = Region()
+    region.service(**annotations)
+    region.pods(pods)
+    region.settle()
+    report = RoutingReport(region.planning, SimpleNamespace(holding={}), region.clock)
+    (route,) = ServiceRoutes(report, CART).documents()
+    return route
+
+
+@pytest.mark.parametrize(
+    ("pods", "west", "north"),
+    [
+        (1, "serves alongside east to reach min-ready 3", "is not needed"),
+        (0, "takes over from the preferred clusters", "serves alongside west to reach min-ready 3"),
+    ],
+)
+def test_a_cluster_takes_over_only_if_no_preferred_one_serves(pods, west, north):
+    route = explained(pods, min_ready="3", failover="west,north")
+    messages = {one["cluster"]: one["message"] for one in route["clusters"]}
+    assert messages["west"] == f"west {west}"
+    assert messages["north"].startswith(f"north {north}")
+
+
+@pytest.mark.parametrize(
+    ("annotation", "marked"),
+    [
+        ({"affinity": "lcoal"}, "affinity local (fallback: the annotation is invalid),"),
+        ({"min_ready": "two"}, "min-ready 1 (fallback: the annotation is invalid),"),
+        ({"failover": "West"}, "failover no remote cluster (fallback: the annotation is invalid)"),
+        ({"affinity": "remote"}, "affinity local (fallback: remote needs a backend),"),
+    ],
+)
+def test_the_policy_marks_the_value_that_replaces_an_annotation(annotation, marked):
+    policy = explained(1, **annotation)["policy"]
+    assert marked in policy
+    assert policy.count("fallback") == 1

@@ -1,0 +1,54 @@
+"""Under load, handshakes from unknown addresses are limited and known peers still connect."""
+
+import pytest
+
+from replicator.errors import TransportError
+from replicator.transport.base import NORMAL
+from replicator.transport.overload import handshake_limiter as shedding
+from replicator.transport.overload.handshake_limiter import HandshakeBudget
+from tests.support.network import TlsWire, echo, url_of
+
+
+def allowed(budget, address, score=100, now=0):
+    return sum(budget.take(address, score, now) for _ in range(100))
+
+
+def test_the_limit_applies_per_address_and_second_and_only_under_load():
+    budget = HandshakeBudget()
+    assert allowed(budget, "a", score=49) == 100
+    assert [allowed(budget, "a"), allowed(budget, "a"), allowed(budget, "b")] == [4, 0, 4]
+    assert allowed(budget, "a", now=1) == 4
+
+
+def test_a_peer_is_exempt_after_other_addresses_exhaust_the_budget():
+    budget = HandshakeBudget()
+    budget.authenticated("mesa", "peer")
+    assert sum(allowed(budget, str(n)) for n in range(50)) == shedding.PER_SECOND
+    assert allowed(budget, "peer") == 100
+
+
+def test_a_cluster_displaces_only_its_own_oldest_addresses():
+    budget = HandshakeBudget()
+    budget.authenticated("mesa", "peer")
+    for n in range(20):
+        budget.authenticated("fjord", "steady")
+        budget.authenticated("fjord", str(n))
+    assert [allowed(budget, one) for one in ("peer", "steady", "0")] == [100, 100, 4]
+
+
+async def test_the_listener_sheds_before_tls_until_the_address_is_known(tmp_path, monkeypatch):
+    monkeypatch.setattr(shedding, "PER_SECOND", 0)
+    wire = TlsWire(tmp_path)
+    listener, dialer = wire.listener("mesa"), wire.dialer("fjord")
+    await listener.start(echo)
+    try:
+        listener.load.score = 100
+        with pytest.raises(TransportError):
+            await dialer.dial(url_of(listener), "mesa", 10)
+        for score in (0, 100):
+            listener.load.score = score
+            link = await dialer.dial(url_of(listener), "mesa", 10)
+            await link.close(NORMAL, "")
+        assert (listener.load.connections_shed, listener.handshake_errors) == (1, 0)
+    finally:
+        await listener.stop(1)

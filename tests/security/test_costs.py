@@ -1,0 +1,365 @@
+"""T5, work is bounded by bytes received: nothing that a member says costs more than its share.
+
+Costs are counted in what is allocated and copied, which no other load on the machine changes.
+"""
+
+from __future__ import annotations
+
+import random
+import sys
+import time
+import tracemalloc
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from dataclasses import replace
+from itertools import repeat
+from types import FrameType, SimpleNamespace
+from typing import Any
+
+import pytest
+from cryptography import x509
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from clusters.model import (
+    MANAGED_BY,
+    Endpoint,
+    ExportedService,
+    Manifest,
+    Port,
+    ServiceKey,
+    SliceChange,
+)
+from clusters.names import LABEL_MANAGED_BY, LABEL_SOURCE_CLUSTER
+from clusters.slices.plan import MOST_PORT_SETS, plan
+from crdt import Change, Head, OriginSet, Version, pack
+from crdt.entries import ADD, REMOVE
+from replicator.agent.views.explain import of_service
+from replicator.agent.views.gauges import Gauges
+from replicator.agent.views.remote_query import RemoteQueries
+from replicator.api.queries import Queries
+from replicator.api.watch import Feed
+from replicator.errors import LaggedError, ProtocolError
+from replicator.metrics import Metrics
+from replicator.origins.copy_on_write import BLOCK, Blocks, put, taken
+from replicator.origins.elements import (
+    address_of,
+    endpoint_element,
+    endpoint_value,
+    export_entry,
+)
+from replicator.origins.remote_origin import ChunkOutcome, RemoteOrigin
+from replicator.origins.schema import check_entry
+from replicator.origins.service_index import MOST_SHOWN, Read, ServiceIndex
+from replicator.protocol.codec import ANSWER_LIMIT
+from replicator.protocol.messages import Question, Record
+from replicator.protocol.signatures import CertificateSigner, TrustStore, der
+from replicator.replication.effects import Spoken
+from replicator.replication.session import Session
+from replicator.routing.heartbeats import Heartbeats
+from replicator.routing.withdrawals import Guard, Withdrawals
+from replicator.transport.certificate_authority import Issued
+from replicator.transport.overload.cpu_shares import CpuShares
+from testbed.signers import FakeVerifier
+from tests.support.certificates import CLUSTERSET, authority, changed, new_key, pair
+from tests.support.clock import FakeClock
+from tests.support.fake_views import FakeViews
+from tests.support.puppets import Author, Puppet
+from tests.support.replicas import World
+
+CART = ServiceKey("shop", "cart")
+
+
+def endpoint(number: int) -> tuple[bytes, bytes]:
+    address = f"10.{number >> 16}.{number >> 8 & 255}.{number & 255}"
+    stated = Endpoint(address, (Port("http", 80, "TCP", None),))
+    return endpoint_element("mesa", CART, stated), endpoint_value(stated)
+
+
+def allocated(work: Callable[[], object]) -> tuple[int, int]:
+    """Bytes that are held after ``work``, and at the worst moment in it."""
+    work()  # what is made once, by us or by what counts the lines
+    tracemalloc.start()
+    try:
+        kept = work()
+        held, peak = tracemalloc.get_traced_memory()
+        del kept
+    finally:
+        tracemalloc.stop()
+    return held, peak
+
+
+@given(st.sampled_from([b"\x90", b"\x80", b"\x01", b"\xa0", b"\x91\x01"]), st.integers(1, 60))
+@settings(max_examples=60, deadline=None)
+def test_p58_no_value_becomes_much_larger_than_it_came(item: bytes, thousands: int) -> None:
+    row = b"\xdc" + (1000).to_bytes(2, "big") + item * 1000
+    value = b"\xdc" + thousands.to_bytes(2, "big") + row * thousands
+    element = pack([99, "mesa"])
+
+    def check() -> None:
+        with suppress(ProtocolError):
+            check_entry("mesa", element, ADD, value)
+
+    held, peak = allocated(check)
+    assert held < 8192
+    assert peak < 32 * len(value) + (1 << 19)
+
+
+def test_p58_of_a_certificate_that_comes_with_others_only_that_one_is_kept() -> None:
+    """A member may send its own with each head, every time in company of others."""
+    root = authority()
+    issued = pair(root, "mesa")
+    own, key = der(issued.certificate), new_key()
+    signer = CertificateSigner(issued.key, [own])
+    head = Head("mesa", 1, None, 1, 0, 0, bytes(32), 1, 1, signer.key_id)
+    head = head.signed(signer.sign(head.canonical()))
+    padding = x509.UnrecognizedExtension(x509.ObjectIdentifier("1.2.3"), bytes(15_000)), False
+    padded = changed(Issued(issued.certificate, key), root, instead=[padding])
+    company = [der(padded.certificate)] * 5
+    others = [der(changed(padded, root).certificate) for _ in range(20)]
+    store = TrustStore([root.certificate], CLUSTERSET, time.time_ns)
+    store.verify(head, Record("mesa", signer.key_id, (own,)))
+
+    def flood() -> None:
+        for other in others:
+            chain = (own, other, *(bytes(bytearray(one)) for one in company))
+            store.verify(head, Record("mesa", signer.key_id, chain))
+
+    tracemalloc.start()
+    try:
+        flood()
+        held, _ = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert held < len(others) * 8192
+
+
+def test_p58_a_change_costs_the_same_in_an_origin_of_any_size() -> None:
+    """A transfer of two chunks prepares its index beside the one that is shown."""
+    elements = OriginSet()
+    rows = [(*endpoint(number), number) for number in range(20_000)]
+    entries = [(element, number + 1, ADD, value) for element, value, number in rows]
+    elements.advance(entries, version=Version(1, len(entries)), floor=0)
+    index = ServiceIndex(elements)
+    element, value = endpoint(30_000)
+
+    def change() -> ServiceIndex:
+        prepared = index.fork()
+        prepared.apply([Change(element, None, value, 30_000)])
+        prepared.settle()
+        return prepared
+
+    _, peak = allocated(change)
+    assert peak < 65536
+    assert element in set(index.elements(CART))
+
+
+class Counted(ServiceKey):
+    """A service that counts how often any is compared with another."""
+
+    compared = 0
+
+    def __eq__(self, other: object) -> bool:
+        Counted.compared += 1
+        return super().__eq__(other)
+
+    __hash__ = ServiceKey.__hash__
+
+
+def test_p58_a_withdrawal_that_is_held_back_costs_the_same_among_any_number() -> None:
+    """A member that was silent and takes thousands of services away keeps no agent from others."""
+    silence = Heartbeats(0.0, 60.0, ["mesa"])
+    silence.note({"mesa": 100.0})
+    withdrawals = Withdrawals(Guard(), silence)
+    withdrawals.review(100.0)
+    written = {
+        "kind": "EndpointSlice",
+        "metadata": {"labels": {LABEL_SOURCE_CLUSTER: "mesa"}},
+        "endpoints": [{"addresses": ["10.40.1.4"]}],
+    }
+    for number in range(1000):
+        kept = withdrawals.kept(Counted("shop", f"s{number}"), {}, [written], ())
+        assert kept == {"mesa"}
+    assert len(withdrawals.held) == 1000
+    Counted.compared = 0
+    withdrawals.kept(Counted("shop", "s500"), {}, [written], ())
+    assert Counted.compared < 20
+
+
+def test_p58_a_change_that_comes_out_of_order_costs_no_more_than_it_brings() -> None:
+    """A member may begin a transfer with what is later than the head that it then sends."""
+    world = World("fjord")
+    mesa, remote, verifier = Author(world, "mesa"), RemoteOrigin("mesa"), FakeVerifier()
+    addresses = [f"10.0.{number >> 8}.{number & 255}" for number in range(3000)]
+    first = mesa.publish(*addresses)
+    assert remote.take(mesa.transfer(), verifier, mesa.record).outcome is ChunkOutcome.COMMITTED
+    last = mesa.publish(*addresses, "10.1.0.1")
+    news = mesa.transfer(first.stamp, snapshot=False)
+    element, value = endpoint(70_000)
+    late = last.stamp + 9
+    ahead = (element, late, ADD, value)
+    begins = replace(news, to=late, entries=(ahead,), head=None)
+    assert remote.take(begins, verifier, None).outcome is ChunkOutcome.STAGED
+    taken = []
+    assert calls(lambda: taken.append(remote.take(news, verifier, None))) < 2000
+    assert taken[0].outcome is ChunkOutcome.COMMITTED
+    assert taken[0].services == {CART}
+    seen = [one.address for _, one in remote.index.visible(CART)]
+    assert sorted(seen) == sorted([*addresses, "10.1.0.1"])
+
+
+def test_p60_the_latest_changes_are_kept_as_long_as_there_is_room() -> None:
+    """A member may change the largest elements there are, again and again."""
+    feed = Feed(FakeClock())
+    element = pack([99, "mesa"])
+    place = feed.place
+
+    def flood() -> None:
+        for number in range(2000):
+            change = Change(element, None, number.to_bytes(2, "big") * 30_000, number)
+            feed.tell("mesa", (change,), None)
+
+    held, _ = allocated(flood)
+    assert held < 40 << 20
+    with pytest.raises(LaggedError):
+        feed.after(place)
+    now = feed.place
+    feed.tell("mesa", (Change(*endpoint(1)[:1], None, endpoint(1)[1], 5),), None)
+    assert [told["op"] for _, told in feed.after(now) if told] == ["add"]
+
+
+def test_p60_of_sessions_that_are_over_no_numbers_are_kept() -> None:
+    """A member may link anew without end."""
+    sessions: dict[int, Any] = {}
+    link = SimpleNamespace(bytes_sent=5, bytes_received=7)
+    links = SimpleNamespace(link_of=lambda _: link, shares=CpuShares())
+    replica = SimpleNamespace(sessions=sessions, me=SimpleNamespace(cluster="fjord"))
+    others = SimpleNamespace(expected=frozenset)
+    parts: Any = (replica, others, links, None, None, None, None)
+    gauges = Gauges(Metrics("fjord"), list, *parts)
+    for number in range(50):
+        sessions.clear()
+        sessions[number] = Session(number, "mesa", dialled=False, now=0.0)
+        sessions[number].peer = object()
+        gauges._peers()
+        gauges._peers()
+    assert len(gauges._session_bytes) == 1
+    told = gauges.metrics.exposition().decode()
+    assert 'session_bytes_total{direction="received",peer="mesa"} 350.0' in told
+
+
+def calls(work: Callable[[], object]) -> int:
+    """How many functions ``work`` calls, those of compiled code included."""
+    count = 0
+
+    def note(_: FrameType, event: str, __: object) -> None:
+        nonlocal count
+        count += event in {"call", "c_call"}
+
+    sys.setprofile(note)
+    try:
+        work()
+    finally:
+        sys.setprofile(None)
+    return count
+
+
+def test_p58_of_one_service_others_plan_no_more_than_takes_half_a_second() -> None:
+    """A member may put all that its quota allows into one; who comes first in order is shown."""
+    elements, last = OriginSet(), Read()
+    rows = [(*endpoint(number), number + 1) for number in range(MOST_SHOWN + 2)]
+    export = export_entry("mesa", CART, ExportedService())
+    entries = [(element, stamp, ADD, value) for element, value, stamp in rows]
+    entries.append((export[0], len(rows) + 1, ADD, export[1]))
+    elements.advance(entries, version=Version(1, len(entries)), floor=0)
+    index = ServiceIndex(elements)
+    shown = {one.address for one in index.recall(CART, last)}
+    assert len(shown) == index.count(CART)[0] == MOST_SHOWN
+    first = min(element for element, _, _ in rows)
+    gone = (first, len(entries) + 1, REMOVE, pack(None))
+    elements.advance([gone], version=Version(1, len(entries) + 1), floor=0)
+    index.apply([Change(first, rows[0][1], None, gone[1])])
+    after = {one.address for one in index.recall(CART, last)}
+    assert shown - after == {address_of(first)}
+    assert len(after) == MOST_SHOWN
+
+
+def test_p58_to_explain_an_address_looks_at_no_others() -> None:
+    """Any member may ask for one, of a service that it has made as large as can be."""
+    elements = OriginSet()
+    rows = [(*endpoint(number), number + 1) for number in range(6000)]
+    entries = [(element, stamp, ADD, value) for element, value, stamp in rows]
+    elements.advance(entries, version=Version(1, len(entries)), floor=0)
+    origin = RemoteOrigin("mesa")
+    origin.index = ServiceIndex(elements)
+    for address in ("10.0.0.1", "10.0.1.25", "10.0.9.111", "10.0.99.1", "9.9.9.9", "99.0.0.1"):
+        expected = [one for one, _, _ in rows if address_of(one) == address]
+        assert list(of_service(origin, CART, address)) == expected
+        assert calls(lambda which=address: list(of_service(origin, CART, which))) < 100
+
+
+def test_p58_to_index_an_endpoint_copies_one_block_however_many_there_are() -> None:
+    """So 200,000 endpoints of one service take about ten times as long as 20,000."""
+    items = [endpoint(number)[0] for number in range(6000)]
+    random.Random(1).shuffle(items)
+    blocks: Blocks = ()
+    for item in items:
+        former, blocks = blocks, put(blocks, item)
+        assert len({*map(id, blocks)} - {*map(id, former)}) <= 2
+    assert max(map(len, blocks)) <= BLOCK
+    assert [item for block in blocks for item in block] == sorted(items)
+    for item in items:
+        blocks = taken(blocks, item)
+    assert blocks == ()
+
+
+def test_p58_of_a_list_no_more_is_made_for_others_than_a_link_carries() -> None:
+    class Differing(FakeViews):
+        def shadow(self) -> Iterator[dict[str, Any]]:
+            row = {"namespace": "a", "service": "b", "name": "b.a.svc", "address": "10.0.0.1"}
+            return repeat(row | {"port": "80", "side": "ours", "seconds": 0.0, "reason": ""})
+
+    status, body = Queries(Differing()).answer_remote("shadow")
+    assert status == 200
+    assert ANSWER_LIMIT < len(body) < 2 * ANSWER_LIMIT
+
+
+def test_p58_questions_whose_answers_nobody_reads_fill_no_memory() -> None:
+    world = World("fjord")
+    asker = Puppet(world["fjord"], "mesa")
+    asker.hello()
+    replica = world["fjord"].replica
+    talks = RemoteQueries(replica.sessions, lambda _: None)
+    talks.answering = lambda _: (200, bytes(ANSWER_LIMIT))
+    for number in range(1000):
+        talks.heard(Spoken(asker.number, Question(number, "status")))
+    session = replica.sessions[asker.number]
+    assert session.overdue(world.now) == "does not read"
+    assert sum(map(len, session.take_outbox())) < 5 << 20
+
+
+def test_p58_a_slice_that_only_looks_like_ours_costs_no_more_than_one_of_ours() -> None:
+    """Beside 1,000 sets of ports an agent looked for its place for a minute, at every change."""
+    stated = [Endpoint("10.0.0.1", (Port("http", number),)) for number in range(1, 201)]
+    labels = {LABEL_MANAGED_BY: MANAGED_BY, LABEL_SOURCE_CLUSTER: "mesa"}
+    stray = {"kind": "EndpointSlice", "metadata": {"name": "x", "labels": labels}}
+
+    def planned(*observed: Manifest) -> list[SliceChange]:
+        return plan(CART, {"mesa": stated}, observed, deletable=lambda _: True)
+
+    ours = [change.manifest for change in planned()]
+    _, usual = allocated(lambda: planned(*ours))
+    _, peak = allocated(lambda: planned(*ours, stray))
+    assert peak < 1.5 * usual
+
+
+def test_p58_of_one_service_few_sets_of_ports_are_planned_and_always_the_same() -> None:
+    """A slice each: 20,000 of them took five seconds of the event loop."""
+    stated = [Endpoint(f"10.0.{n >> 8}.{n & 255}", (Port("http", 9000 - n),)) for n in range(400)]
+    written = [
+        change.manifest for change in plan(CART, {"mesa": stated}, [], deletable=lambda _: True)
+    ]
+    assert len(written) == MOST_PORT_SETS
+    assert plan(CART, {"mesa": stated[::-1]}, written, deletable=lambda _: True) == []
+    fewer = stated[MOST_PORT_SETS:]
+    assert plan(CART, {"mesa": fewer}, written, deletable=lambda _: True) == []

@@ -1,0 +1,276 @@
+"""T7, keys succeed each other: what signed once, and does not count now, changes no view."""
+
+from __future__ import annotations
+
+import time
+from dataclasses import replace
+from functools import partial
+from itertools import combinations
+
+import pytest
+from cryptography.hazmat.primitives.asymmetric.utils import (
+    decode_dss_signature,
+    encode_dss_signature,
+)
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from crdt import Head, Version
+from replicator.errors import ProtocolError, RefusedError
+from replicator.origins.decisions import DRAIN, DRAINED, UNDRAINED, WEIGHT, Subject
+from replicator.protocol import messages as m
+from replicator.protocol.revocation import Refused, fingerprint
+from replicator.protocol.signatures import CertificateSigner, Span, TrustStore, der, key_id_of
+from testbed.signers import FakeVerifier
+from tests.support.certificates import authority, changed, pair, soon
+from tests.support.decisions import bring, decision
+from tests.support.puppets import Author, Puppet
+from tests.support.replicas import World
+
+TOP = 2**63 - 1
+ORDER_OF_P256 = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
+DRAINED_MESA = (DRAIN, Subject("mesa"))
+
+
+def known(old: str = "1", new: str = "2") -> tuple[World, Author]:
+    """What mesa signed with its old key and then its new one is known to fjord; mesa is down."""
+    world = World("fjord")
+    world["fjord"].publish()
+    mesa, author = Puppet(world["fjord"], "mesa"), Author(world, "mesa", key=old)
+    mesa.hello()
+    author.publish("10.40.1.4")
+    mesa.serve(author)
+    author.signer = author.own.signer = type(author.signer)("mesa", new)
+    author.own.reissue(author.wall_ns)
+    mesa.serve(author)
+    assert world["fjord"].sees("mesa") == ["10.40.1.4"]
+    mesa.gone()
+    return world, author
+
+
+def test_who_still_signs_with_the_former_key_is_told_the_cure() -> None:
+    world, _ = known()
+    late, mesa = Author(world, "mesa", epoch=2), Puppet(world["fjord"], "mesa")
+    late.publish("10.40.1.5")
+    mesa.hello()
+    mesa.serve(late)
+    (refusal,) = [one for one in mesa.heard() if isinstance(one, m.Reject)]
+    assert refusal.code == "key_succeeded"
+    assert "; give all agents of that cluster the same" in refusal.detail
+
+
+@settings(max_examples=40, deadline=None)
+@given(
+    st.sampled_from(["key_succeeded", "certificate_ended", "key_refused"]),
+    st.integers(1, TOP),
+    st.integers(0, TOP),
+    st.sets(st.sampled_from(["restarted", "relayed"])),
+)
+def test_p56_a_key_that_does_not_count_changes_no_view_whatever_it_states(
+    why: str, epoch: int, issued_at: int, how: set[str]
+) -> None:
+    world, _ = known() if why == "key_succeeded" else known("1", "1")
+    if why != "key_succeeded":
+        world["fjord"].verifier.outlived["mesa/1"] = why
+    if "restarted" in how:
+        world["fjord"].save()
+        world.crash("fjord")
+    thief = Author(world, "mesa", epoch=epoch)
+    thief.publish("10.66.6.6")
+    forged = thief.signed(replace(thief.head, issued_at=issued_at))
+    liar = Puppet(world["fjord"], "tundra" if "relayed" in how else "mesa")
+    liar.hello()
+    liar.say(m.Heads((thief.advert,)), thief.record, replace(thief.transfer(), head=forged))
+    assert world["fjord"].sees("mesa") == ["10.40.1.4"]
+
+
+def test_who_holds_nothing_of_a_cluster_whose_certificate_ended_takes_nothing_and_says_so() -> None:
+    world = World("fjord")
+    world["fjord"].publish()
+    relay, author = Puppet(world["fjord"], "tundra"), Author(world, "mesa")
+    author.publish("10.40.1.4")
+    verifier = world["fjord"].verifier
+    verifier.outlived["mesa/1"] = "certificate_ended"
+    relay.hello()
+    relay.say(m.Heads((author.advert,)), author.record, author.transfer())
+    receiving = world["fjord"].replica.receiving
+    assert world["fjord"].replica.remotes == {}
+    assert [problem["code"] for problem in receiving.problems()] == ["certificate_ended"]
+    author.signer = author.own.signer = type(author.signer)("mesa", "2")
+    author.own.reissue(author.wall_ns)
+    owner = Puppet(world["fjord"], "mesa")
+    owner.hello()
+    owner.serve(author)
+    assert world["fjord"].sees("mesa") == ["10.40.1.4"]
+    assert receiving.problems() == []
+
+
+def test_an_owner_goes_above_what_its_stolen_key_signed_while_that_counted() -> None:
+    world = World("fjord", "mesa")
+    thief = Author(world, "mesa", epoch=7)
+    thief.publish("10.66.6.6")
+    liar = Puppet(world["fjord"], "mesa")
+    liar.hello()
+    liar.serve(thief)
+    assert world["fjord"].sees("mesa") == ["10.66.6.6"]
+    liar.gone()
+    for node in world.nodes.values():
+        node.verifier.outlived["mesa/1"] = "key_refused"
+    mesa = world["mesa"]
+    mesa.signer = mesa.replica.own.signer = type(thief.signer)("mesa", "2")
+    mesa.publish("10.40.1.4")
+    world.connect("fjord", "mesa")
+    world.run(1.0)
+    mesa.publish("10.40.1.4")
+    world.run(5.0)
+    assert world["fjord"].sees("mesa") == ["10.40.1.4"]
+    assert world["fjord"].remote("mesa").version > Version(7, TOP)
+
+
+def test_an_operators_key_that_ended_decides_nothing_whatever_time_it_states() -> None:
+    world = World("fjord", "mesa")
+    for node in world.nodes.values():
+        node.publish("10.20.1.4")
+        node.verifier.spans["lee"] = Span(0, node.wall_ns - 1)
+    world.connect("fjord", "mesa")
+    world.run(1.0)
+    made = bring(world["fjord"], *DRAINED_MESA, DRAINED)
+    world["fjord"].publish("10.20.1.4")
+    backdated = decision(*DRAINED_MESA, UNDRAINED, order=1000, by="lee", at=1)
+    with pytest.raises(RefusedError):
+        world["fjord"].replica.decisions.accept(backdated, world["fjord"].wall_ns)
+    liar = Puppet(world["mesa"], "tundra")
+    liar.hello()
+    liar.say(m.Decided(backdated.element("tundra"), backdated.value))
+    stating = Author(world, "tundra")
+    stating.own.state("decisions", {backdated.element("tundra"): backdated.value}, stating.wall_ns)
+    stating.publish("10.60.1.4")
+    liar.serve(stating)
+    world.run(5.0)
+    for node in world.nodes.values():
+        assert node.replica.decisions.table == {made.topic: made}
+
+
+def test_a_decision_ends_everywhere_with_the_certificate_of_its_operator() -> None:
+    world = World("fjord", "mesa")
+    for node in world.nodes.values():
+        node.publish("10.20.1.4")
+        node.verifier.spans["kim"] = Span(0, node.wall_ns + 60 * 10**9)
+    world.connect("fjord", "mesa")
+    world.run(1.0)
+    bring(world["fjord"], *DRAINED_MESA, DRAINED)
+    world["fjord"].publish("10.20.1.4")
+    world.run(30.0)
+    assert all(DRAINED_MESA in node.replica.decisions.holding for node in world.nodes.values())
+    world.run(40.0)
+    assert all(node.replica.decisions.table == {} for node in world.nodes.values())
+
+
+def test_it_is_told_a_month_before_which_decisions_end_with_their_operators_certificate() -> None:
+    world, day = World("fjord", "mesa"), 86400 * 10**9
+    world.connect("fjord", "mesa")
+    world.run(1.0)
+    node = world["fjord"]
+    now, known = node.wall_ns, node.replica.decisions
+    node.verifier.spans |= {"kim": Span(0, now + 40 * day), "lee": Span(0, now + 90 * day)}
+    drained = bring(node, *DRAINED_MESA, DRAINED)
+    short = bring(node, WEIGHT, Subject("mesa"), 50, until=now + 3 * day)
+    without = bring(node, WEIGHT, Subject("fjord"), 100)
+    other = bring(node, DRAIN, Subject("fjord"), DRAINED, by="lee", until=now + 99 * day)
+    made = (drained, short, without, other)
+    assert [(known.ends(one) - now) // day for one in made] == [40, 3, 40, 90]
+    assert [known.is_cut_short(one, now) for one in made] == [False, False, False, True]
+    assert known.problems(now) == []
+    (problem,) = known.problems(now + 12 * day)
+    assert problem["code"] == "decisions_end"
+    assert "decisions by kim (1 in force)" in problem["message"]
+    assert "in 28 days" in problem["message"]
+
+
+def test_it_is_told_too_when_what_was_taken_back_would_outlive_who_took_it_back() -> None:
+    world, day = World("fjord"), 86400 * 10**9
+    node = world["fjord"]
+    now, known = node.wall_ns, node.replica.decisions
+    node.verifier.spans |= {"kim": Span(0, now + 900 * day), "lee": Span(0, now + 20 * day)}
+    about = (DRAIN, Subject("fjord"))
+    bring(node, *about, DRAINED)
+    bring(node, *about, UNDRAINED, by="lee")
+    (problem,) = known.problems(now)
+    assert "decisions by lee (1 in force)" in problem["message"]
+    bring(node, *about, UNDRAINED)
+    assert known.problems(now) == []
+
+
+@pytest.mark.parametrize("first", ["tundra", "mesa"])
+def test_an_authority_above_a_cluster_may_be_renewed_whoever_gave_its_chain_first(
+    first: str,
+) -> None:
+    """The key stays, and with it the leaf; only what stands above it is another certificate."""
+
+    class Dated(FakeVerifier):
+        def __init__(self) -> None:
+            super().__init__()
+            self.ended = b""
+
+        def verify(self, head: Head, record: m.Record) -> None:
+            super().verify(head, record)
+            if self.ended in record.chain:
+                raise ProtocolError("an authority has ended", code="certificate_ended")
+
+    world, verifier = World("fjord"), Dated()
+    node, author = world["fjord"], Author(world, "mesa")
+    node.verifier = node.replica.verifier = verifier
+    former, present = (
+        replace(author.record, chain=(*author.record.chain, above)) for above in (b"old", b"new")
+    )
+    author.publish("10.40.1.4")
+    giver = Puppet(node, first)
+    giver.hello()
+    giver.say(m.Heads((author.advert,)), former, author.transfer())
+    assert node.sees("mesa") == ["10.40.1.4"]
+    giver.gone()
+    verifier.ended = b"old"
+    author.publish("10.40.1.5")
+    owner = Puppet(node, "mesa")
+    owner.hello()
+    owner.say(m.Heads((author.advert,)), present, author.transfer())
+    assert node.sees("mesa") == ["10.40.1.5"]
+
+
+def test_a_refused_key_stays_refused_under_a_certificate_written_in_another_way() -> None:
+    """Of an ECDSA signature (r, s) anybody can make (r, n - s), which is as good."""
+    root = authority()
+    stolen = pair(root, "mesa")
+    raw, signature = der(stolen.certificate), stolen.certificate.signature
+    r, s = decode_dss_signature(signature)
+    twin = encode_dss_signature(r, ORDER_OF_P256 - s)
+    grown = len(twin) - len(signature)
+    bits = b"\x03" + bytes((len(signature) + 1, 0)) + signature
+    body = raw[4:].replace(bits, b"\x03" + bytes((len(twin) + 1, 0)) + twin)
+    other = b"\x30\x82" + (len(raw) - 4 + grown).to_bytes(2, "big") + body
+    for refused in (fingerprint(stolen.certificate), "mesa"):
+        store = partial(TrustStore, [root.certificate], root.trust_domain, time.time_ns)
+        for leaf in (raw, other):
+            signer = CertificateSigner(stolen.key, [leaf])
+            head = Head("mesa", 1, None, 1, 0, 0, b"", 1, 1, signer.key_id)
+            head = head.signed(signer.sign(head.canonical()))
+            record = m.Record("mesa", signer.key_id, signer.chain)
+            store().verify(head, record)
+            with pytest.raises(ProtocolError) as caught:
+                store(refused=Refused([refused])).verify(head, record)
+            assert caught.value.code == "key_refused"
+
+
+def test_of_two_certificates_the_later_succeeds_the_earlier_and_never_the_other_way_round() -> None:
+    root = authority()
+    store = TrustStore([root.certificate], root.trust_domain, time.time_ns)
+    first = pair(root, "mesa")
+    later = changed(first, root, start=soon(1))
+    twins = [changed(first, root, start=soon(0)) for _ in range(2)]
+    records = [
+        m.Record("mesa", key_id_of(der(one.certificate)), (der(one.certificate),))
+        for one in (first, later, *twins)
+    ]
+    assert store.succeeds(records[1], records[0])
+    for one, other in combinations(records, 2):
+        assert store.succeeds(one, other) != store.succeeds(other, one)
