@@ -1,7 +1,7 @@
-"""What one changed endpoint costs in a small service and in a large one, counted in calls.
+"""The cost of one changed endpoint, from source slice to written slice, by service size.
 
-From the changed slice in one cluster to the written slice in another, through the real parts.  A
-call is what the interpreter reports to a profiler: the same number on every machine, however busy.
+Cost is the number of function calls that the profiler reports, so it does not depend on the machine
+or its load.
 """
 
 from __future__ import annotations
@@ -31,27 +31,29 @@ from tests.support.routing import planning_of
 SMALL, LARGE = 200, 800
 """Endpoints of the service."""
 PER_SLICE = 50
-MOST = {"read": 1.1, "state": 1.2, "replicate": 1.1, "write": 1.2}
-"""How many times the calls of the small service each part may take in the large one.
+MAX_GROWTH = {"read": 1.1, "state": 1.2, "replicate": 1.1, "write": 1.2}
+"""Maximum ratio of calls in the large service to calls in the small one, by stage.
 
-Stating and writing take a few calls for each slice, and none for an endpoint of the others.
+Exporting and writing take a few calls per slice, and none per unchanged endpoint.
 """
 GLOBAL = {"annotations": {"replicator.dev/global": "true"}}
 SERVICE = object_of("Service", "cart", metadata=GLOBAL, spec={"ports": [HTTP]})
 SIGNER = FakeSigner("fjord")
 
 
-def empty(name: str, clock: FakeClock) -> SimulatedCluster:
-    """A cluster without services."""
+def empty_cluster(name: str, clock: FakeClock) -> SimulatedCluster:
     return SimulatedCluster(cluster=name, seed=1, services=0, endpoints=0, churn=0.0, clock=clock)
 
 
-class Way:
-    """From fjord, which has one large service, to mesa, where its slices are written."""
+class Pipeline:
+    """Exports one service from fjord, replicates it to mesa and writes its slices there."""
 
     def __init__(self, size: int, mode: str) -> None:
         self.size, self.clock = size, FakeClock()
-        self.fjord, self.mesa = empty("fjord", self.clock), empty("mesa", self.clock)
+        self.fjord, self.mesa = (
+            empty_cluster("fjord", self.clock),
+            empty_cluster("mesa", self.clock),
+        )
         self.own = OwnOrigin("fjord", SIGNER, epoch=1, clock=StampClock(), elements=OriginSet())
         self.remote = RemoteOrigin("fjord")
         replica = World("mesa")["mesa"].replica
@@ -71,13 +73,13 @@ class Way:
         self.calls: Counter[str] = Counter()
 
     def put(self, number: int, *, ready: bool) -> None:
-        """A slice of the service, whose first endpoint is ready or not."""
+        """Store slice ``number``; ``ready`` applies to its first endpoint."""
         addresses = [f"10.0.{number}.{at}" for at in range(1, PER_SLICE + 1)]
         entries = [entry(one, ready=ready or at > 0) for at, one in enumerate(addresses)]
         self.fjord.put(slice_of(f"cart-{number}", *entries))
 
     def replicate(self) -> None:
-        """What fjord states, sealed and committed at mesa."""
+        """Seal fjord's pending changes and commit them in mesa."""
         start = self.own.elements.version.stamp
         sealed = self.own.seal(self.clock.wall_ns())
         self.own.published()
@@ -88,7 +90,7 @@ class Way:
         self.remote.tell()
 
     async def count(self, name: str, work: Callable[[], Awaitable[object] | None]) -> None:
-        """Do a part of the way, and count its calls."""
+        """Run one stage and record its number of calls."""
         profile = Profile()
         profile.enable()
         waiting = work()
@@ -98,15 +100,15 @@ class Way:
         self.calls[name] = sum(found.callcount for found in profile.getstats())
 
     async def change(self, *, ready: bool) -> None:
-        """One endpoint changes, and mesa's slice follows."""
+        """Change one endpoint and run every stage."""
         self.clock.advance(1.0)
         await self.count("read", lambda: self.put(1, ready=ready))
         await self.count("state", lambda: self.exporter.reconcile(CART))
         await self.count("replicate", self.replicate)
         await self.count("write", lambda: self.importer.reconcile(CART))
 
-    async def live(self) -> None:
-        """Everything is there, and one endpoint has changed several times."""
+    async def warm_up(self) -> None:
+        """Replicate the whole service, then change one endpoint three times."""
         for number in range(self.size // PER_SLICE):
             self.put(number, ready=True)
         self.exporter.reconcile(CART)
@@ -116,16 +118,16 @@ class Way:
             await self.change(ready=ready)
 
     def written(self) -> list[bool]:
-        """Whether each endpoint that mesa shows is ready."""
+        """Return the readiness of each endpoint written in mesa."""
         found = [one for item in self.mesa.owned(CART) for one in item["endpoints"]]
         return [one["conditions"]["ready"] for one in found]
 
 
 @pytest.mark.parametrize("mode", ["slices", "global"])
-async def test_one_changed_endpoint_costs_hardly_more_in_a_larger_service(mode: str) -> None:
-    small, large = Way(SMALL, mode), Way(LARGE, mode)
-    for way in (small, large):
-        await way.live()
-        assert sorted(way.written()) == [False, *[True] * (way.size - 1)]
+async def test_the_cost_of_one_changed_endpoint_barely_grows_with_service_size(mode: str) -> None:
+    small, large = Pipeline(SMALL, mode), Pipeline(LARGE, mode)
+    for pipeline in (small, large):
+        await pipeline.warm_up()
+        assert sorted(pipeline.written()) == [False, *[True] * (pipeline.size - 1)]
     growth = {name: calls / small.calls[name] for name, calls in large.calls.items()}
-    assert {name: ratio for name, ratio in growth.items() if ratio > MOST[name]} == {}
+    assert {name: ratio for name, ratio in growth.items() if ratio > MAX_GROWTH[name]} == {}

@@ -1,4 +1,4 @@
-"""The exporter: complete before the first word, level-based after it."""
+"""The exporter publishes the complete initial list, then reconciles each changed service."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ from replicator.origins.quota import Quota
 from testbed.signers import FakeSigner
 from tests.support.clock import FakeClock
 
-ABOUT = cluster_element("fjord", ClusterInfo("north", "uid", "1.0"))
+CLUSTER_INFO = cluster_element("fjord", ClusterInfo("north", "uid", "1.0"))
 
 
-class Stubborn(SimulatedCluster):
-    """A simulated cluster some of whose answers are scripted."""
+class ScriptedCluster(SimulatedCluster):
+    """A simulated cluster whose result for a service can be overridden."""
 
     answers: dict[ServiceKey, LocalService | ManifestError]
 
@@ -36,12 +36,12 @@ class Stubborn(SimulatedCluster):
         return super().local(key) if answer is None else answer
 
 
-class Bed:
+class ExporterHarness:
     """An exporter over a simulated cluster."""
 
     def __init__(self) -> None:
         self.clock = FakeClock()
-        self.cluster = Stubborn(
+        self.cluster = ScriptedCluster(
             cluster="fjord", seed=1, services=3, endpoints=4, churn=0.0, clock=self.clock
         )
         self.cluster.answers = {}
@@ -55,7 +55,7 @@ class Bed:
         self.queue: WorkQueue[ServiceKey] = WorkQueue(self.clock)
         self.calls = 0
         self.exporter = Exporter(
-            self.cluster, self.own, self.queue, self.clock, self._changed, dict([ABOUT])
+            self.cluster, self.own, self.queue, self.clock, self._changed, dict([CLUSTER_INFO])
         )
 
     def _changed(self) -> None:
@@ -63,8 +63,8 @@ class Bed:
 
 
 @pytest.fixture
-async def bed() -> AsyncIterator[Bed]:
-    made = Bed()
+async def harness() -> AsyncIterator[ExporterHarness]:
+    made = ExporterHarness()
     task = asyncio.create_task(made.exporter.run())
     await made.exporter.synced.wait()
     yield made
@@ -72,62 +72,64 @@ async def bed() -> AsyncIterator[Bed]:
     await asyncio.gather(task, return_exceptions=True)
 
 
-async def test_everything_is_stated_before_synced(bed: Bed) -> None:
-    assert bed.own.stated_services == bed.cluster.services()
-    assert bed.exporter.changes == 3 * (4 + 1)
-
-
-async def test_a_touched_service_is_stated_anew_and_an_unchanged_one_costs_nothing(
-    bed: Bed,
+async def test_all_services_are_exported_before_the_exporter_reports_synced(
+    harness: ExporterHarness,
 ) -> None:
-    calls = bed.calls
-    key = bed.cluster.step()
-    bed.queue.add(key)
-    await bed.clock.settle()
-    assert bed.calls == calls + 1
-    bed.queue.add(key)
-    await bed.clock.settle()
-    assert bed.calls == calls + 1
-    assert bed.queue.idle
+    assert harness.own.stated_services == harness.cluster.services()
+    assert harness.exporter.changes == 3 * (4 + 1)
 
 
-async def test_a_service_that_cannot_be_read_keeps_what_it_had(bed: Bed) -> None:
-    key = min(bed.cluster.services())
-    bed.cluster.answers[key] = ManifestError("broken")
-    changes = bed.exporter.changes
-    bed.queue.add(key)
-    await bed.clock.settle()
-    assert bed.exporter.changes == changes
-    assert key in bed.own.stated_services
+async def test_reconciling_signals_a_change_only_if_the_service_changed(
+    harness: ExporterHarness,
+) -> None:
+    calls = harness.calls
+    key = harness.cluster.step()
+    harness.queue.add(key)
+    await harness.clock.settle()
+    assert harness.calls == calls + 1
+    harness.queue.add(key)
+    await harness.clock.settle()
+    assert harness.calls == calls + 1
+    assert harness.queue.idle
 
 
-async def test_what_is_left_out_is_counted_by_reason(bed: Bed) -> None:
-    key = min(bed.cluster.services())
+async def test_an_unreadable_service_keeps_its_exported_endpoints(harness: ExporterHarness) -> None:
+    key = min(harness.cluster.services())
+    harness.cluster.answers[key] = ManifestError("broken")
+    changes = harness.exporter.changes
+    harness.queue.add(key)
+    await harness.clock.settle()
+    assert harness.exporter.changes == changes
+    assert key in harness.own.stated_services
+
+
+async def test_skipped_objects_are_counted_by_reason(harness: ExporterHarness) -> None:
+    key = min(harness.cluster.services())
     skipped = (Skipped("fqdn", "EndpointSlice/shop/a"), Skipped("fqdn", "EndpointSlice/shop/b"))
-    bed.cluster.answers[key] = LocalService(key, skipped=skipped)
-    bed.queue.add(key)
-    await bed.clock.settle()
-    assert bed.exporter.skipped_by_reason() == {"fqdn": 2}
-    del bed.cluster.answers[key]
-    bed.queue.add(key)
-    await bed.clock.settle()
-    assert bed.exporter.skipped_by_reason() == {}
+    harness.cluster.answers[key] = LocalService(key, skipped=skipped)
+    harness.queue.add(key)
+    await harness.clock.settle()
+    assert harness.exporter.skipped_by_reason() == {"fqdn": 2}
+    del harness.cluster.answers[key]
+    harness.queue.add(key)
+    await harness.clock.settle()
+    assert harness.exporter.skipped_by_reason() == {}
 
 
-async def test_a_service_that_vanished_while_we_were_away_is_removed_at_the_start() -> None:
-    bed = Bed()
+async def test_a_service_deleted_during_downtime_is_unexported_at_startup() -> None:
+    harness = ExporterHarness()
     stated = {b"\x94\x02\xa5fjord\xa4shop\xa4gone": b"\x92\xc0\x80"}
-    bed.own.state(ServiceKey("shop", "gone"), stated, 5)
-    task = asyncio.create_task(bed.exporter.run())
-    await bed.exporter.synced.wait()
-    assert ServiceKey("shop", "gone") not in bed.own.stated_services
+    harness.own.state(ServiceKey("shop", "gone"), stated, 5)
+    task = asyncio.create_task(harness.exporter.run())
+    await harness.exporter.synced.wait()
+    assert ServiceKey("shop", "gone") not in harness.own.stated_services
     task.cancel()
     await asyncio.gather(task, return_exceptions=True)
 
 
-async def test_what_the_cluster_is_itself_is_stated_with_its_services(bed: Bed) -> None:
-    batch = bed.own.seal(bed.clock.wall_ns())
-    assert ABOUT[0] in [entry[0] for entry in batch.entries]
+async def test_cluster_info_is_published_in_the_first_batch(harness: ExporterHarness) -> None:
+    batch = harness.own.seal(harness.clock.wall_ns())
+    assert CLUSTER_INFO[0] in [entry[0] for entry in batch.entries]
 
 
 ROWS = [
@@ -144,27 +146,32 @@ SERVICES = st.builds(
 
 
 @given(st.lists(st.tuples(SERVICES, st.sampled_from([1000, 6])), max_size=8))
-def test_to_state_what_moved_is_to_state_all(history: list[tuple[LocalService, int]]) -> None:
-    quick, plain = Bed().own, Bed().own
-    statements = Statements(quick)
-    for local, room in history:
-        quick.quota = plain.quota = Quota(elements=room)
+def test_incremental_export_equals_full_export(history: list[tuple[LocalService, int]]) -> None:
+    incremental, full = ExporterHarness().own, ExporterHarness().own
+    statements = Statements(incremental)
+    for local, quota in history:
+        incremental.quota = full.quota = Quota(elements=quota)
         stated = Projector("fjord").elements_of(local)
-        assert statements.state(local, 1) == plain.state(local.key, stated, 1)
-        assert (quick.unfit, quick.left_out) == (plain.unfit, plain.left_out)
-        assert quick.seal(1).entries == plain.seal(1).entries
+        assert statements.state(local, 1) == full.state(local.key, stated, 1)
+        assert (incremental.unfit, incremental.left_out) == (full.unfit, full.left_out)
+        assert incremental.seal(1).entries == full.seal(1).entries
 
 
 async def test_the_initial_list_is_reconciled_once():
-    bed, reconciled = Bed(), []
-    bed.queue.add_all(sorted(bed.cluster.services()))
+    harness, reconciled = ExporterHarness(), []
+    harness.queue.add_all(sorted(harness.cluster.services()))
     exporter = Exporter(
-        bed.cluster, bed.own, bed.queue, bed.clock, lambda: None, timed=reconciled.append
+        harness.cluster,
+        harness.own,
+        harness.queue,
+        harness.clock,
+        lambda: None,
+        timed=reconciled.append,
     )
     task = asyncio.create_task(exporter.run())
     await exporter.synced.wait()
-    await bed.clock.settle()
+    await harness.clock.settle()
     task.cancel()
     await asyncio.gather(task, return_exceptions=True)
-    assert len(reconciled) == len(bed.own.stated_services) == 3
-    assert bed.queue.idle
+    assert len(reconciled) == len(harness.own.stated_services) == 3
+    assert harness.queue.idle

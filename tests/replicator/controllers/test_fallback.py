@@ -86,14 +86,14 @@ def test_a_weight_limits_the_fallback_to_the_endpoints_that_a_failover_uses(east
     assert east.proxied() == fallback
 
 
-def test_the_fallback_never_fails_open(east):
+def test_drained_and_unreachable_clusters_are_never_a_fallback(east):
     east.decide(DRAIN_WEST)
     assert without_local_pods(east) == NORTH
     east.dark("north")
     assert without_local_pods(east) == set()
 
 
-def test_an_unreachable_zone_and_unready_endpoints_are_no_fallback(east):
+def test_the_fallback_excludes_unreachable_zones_and_unready_endpoints(east):
     east.publish_zones("west", "a", "b")
     east.dark_zones(west=["b"])
     east.remote["north"] = [

@@ -1,7 +1,6 @@
-"""One changed endpoint costs by what changed, not by how large its service is: counted in calls.
+"""The cost of exporting or planning one changed endpoint does not grow with service size.
 
-Only calls of functions in Python count.  A pass in C over all endpoints of a service is allowed: it
-takes a tenth of a millisecond for ten thousand of them.
+Cost is the number of Python function calls. A pass over all endpoints in C is not counted.
 """
 
 from __future__ import annotations
@@ -36,12 +35,12 @@ from tests.support.clock import FakeClock
 from tests.support.routing import Remotes, StaticCluster, planning_of
 
 SMALL, LARGE, SLICE = 1_000, 10_000, 100
-MORE = 2.0
-"""What a change may take in the large service, as a multiple of what it takes in the small one."""
+MAX_GROWTH = 2.0
+"""Maximum ratio of calls in the large service to calls in the small one."""
 
 
-def calls(work: Callable[[], object]) -> int:
-    """How many functions written in Python ``work`` calls."""
+def count_calls(work: Callable[[], object]) -> int:
+    """Return the number of Python function calls that ``work`` makes."""
     profile = Profile()
     profile.runcall(work)
     return sum(one.callcount for one in profile.getstats() if isinstance(one.code, CodeType))
@@ -51,8 +50,8 @@ def address(number: int) -> str:
     return f"10.{number // 62_500}.{number // 250 % 250}.{number % 250 + 1}"
 
 
-class Owner:
-    """A cluster with one service, and the origin that states it."""
+class ExportingCluster:
+    """A cluster with one service, and the origin that publishes it."""
 
     def __init__(self, count: int) -> None:
         filters = NamespaceFilter()
@@ -73,13 +72,13 @@ class Owner:
         return self.statements.state(self.catalog.local(CART), 1)
 
     def follow(self, manifest: Manifest) -> None:
-        """A slice of the cluster is another one now."""
+        """Update one slice and export the service."""
         self.catalog.upsert(manifest)
         self.changed = self.state()
 
 
-class Writer:
-    """Another cluster, where the endpoints are joined to a global Service."""
+class ImportingCluster:
+    """A cluster that attaches the remote endpoints to a global Service."""
 
     def __init__(self, count: int, own: tuple[Endpoint, ...] = ()) -> None:
         here = LocalService(CART, own, joined=GlobalService("uid", (Port("http", 80),)))
@@ -91,14 +90,14 @@ class Writer:
         self.last = Read()
         self.rows = [Endpoint(address(n), (Port("http", 8080),)) for n in range(count)]
         element, value = export_entry("mesa", CART, ExportedService())
-        stated = [self.said(row, at + 2) for at, row in enumerate(self.rows)]
+        stated = [self.add_entry(row, at + 2) for at, row in enumerate(self.rows)]
         self.commit([(element, 1, ADD, value), *stated])
         self.written: list[Manifest] = []
         self.changes = self.plan()
         self.written = [change.manifest for change in self.changes]
 
     @staticmethod
-    def said(row: Endpoint, stamp: int) -> Entry:
+    def add_entry(row: Endpoint, stamp: int) -> Entry:
         return endpoint_element("mesa", CART, row), stamp, ADD, endpoint_value(row)
 
     def commit(self, entries: list[Entry]) -> None:
@@ -116,47 +115,47 @@ class Writer:
         self.changes = self.plan()
 
 
-def reading(count: int) -> int:
-    owner = Owner(count)
+def export_calls(count: int) -> int:
+    owner = ExportingCluster(count)
     manifest = owner.slice(3, unready=3 * SLICE + 7)
-    found = calls(lambda: owner.follow(manifest))
+    found = count_calls(lambda: owner.follow(manifest))
     assert owner.changed == 1
     return found
 
 
-def writing(count: int) -> int:
-    writer = Writer(count)
+def update_calls(count: int) -> int:
+    writer = ImportingCluster(count)
     writer.follow()
     assert writer.changes == []
     row = replace(writer.rows[307], ready=False)
-    writer.commit([writer.said(row, writer.elements.version.stamp + 1)])
-    found = calls(writer.follow)
+    writer.commit([writer.add_entry(row, writer.elements.version.stamp + 1)])
+    found = count_calls(writer.follow)
     assert len(writer.changes) == 1
     return found
 
 
-def test_one_changed_endpoint_is_read_at_the_same_cost_in_a_larger_service() -> None:
-    assert reading(LARGE) < MORE * reading(SMALL)
+def test_export_cost_of_one_change_does_not_grow_with_service_size() -> None:
+    assert export_calls(LARGE) < MAX_GROWTH * export_calls(SMALL)
 
 
-def test_one_changed_endpoint_is_written_at_the_same_cost_in_a_larger_service() -> None:
-    assert writing(LARGE) < MORE * writing(SMALL)
+def test_planning_cost_of_one_change_does_not_grow_with_service_size() -> None:
+    assert update_calls(LARGE) < MAX_GROWTH * update_calls(SMALL)
 
 
-def replacing(count: int, own: tuple[Endpoint, ...]) -> int:
-    writer = Writer(count, own)
+def replacement_calls(count: int, own: tuple[Endpoint, ...]) -> int:
+    writer = ImportingCluster(count, own)
     writer.follow()
     old, stamp = writer.rows[307], writer.elements.version.stamp
     gone = endpoint_element("mesa", CART, old), stamp + 1, REMOVE, NIL
-    writer.commit([gone, writer.said(replace(old, address=address(count)), stamp + 2)])
-    found = calls(writer.follow)
+    writer.commit([gone, writer.add_entry(replace(old, address=address(count)), stamp + 2)])
+    found = count_calls(writer.follow)
     assert len(writer.changes) == 1
     return found
 
 
 @pytest.mark.parametrize("own", [(), (Endpoint("10.9.0.1", None),)], ids=["on", "off"])
-def test_a_replaced_endpoint_is_written_without_a_look_at_the_other_endpoints(
+def test_planning_a_replaced_endpoint_does_not_visit_the_other_endpoints(
     own: tuple[Endpoint, ...],
 ) -> None:
     more_slices = (LARGE - SMALL) // SLICE
-    assert replacing(LARGE, own) - replacing(SMALL, own) < 10 * more_slices
+    assert replacement_calls(LARGE, own) - replacement_calls(SMALL, own) < 10 * more_slices

@@ -1,4 +1,4 @@
-"""What mode mcs plans from the view of others and from our own cluster."""
+"""The writes that mcs mode plans from remote exports and local objects."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ from tests.support.routing import Remotes, StaticCluster, planning_of
 WEB = (Port("http", 8080),)
 
 
-class Bed:
-    """A planner of cluster ``fjord`` and an API server that its writes go to."""
+class PlannerHarness:
+    """A planner in cluster ``fjord`` and a fake API server that receives its writes."""
 
     def __init__(self) -> None:
         self.server = Server()
@@ -55,131 +55,135 @@ class Bed:
                 self.server.apply(change)
         assert self.plan() == []
 
-    def ours(self, **fields: Any) -> None:
+    def export_locally(self, **fields: Any) -> None:
         endpoints = (Endpoint("10.1.0.1", WEB),)
         self.local = LocalService(
             CART, endpoints, export(2, **fields), standing=ExportValidity.VALID
         )
 
-    def theirs(self, **fields: Any) -> None:
+    def export_remotely(self, **fields: Any) -> None:
         self.exports["mesa"] = export(1, **fields)
         self.view["mesa"] = [Endpoint("10.2.0.1", WEB)]
 
 
-def test_an_export_that_is_not_confirmed_makes_no_import_and_takes_none_away() -> None:
-    bed = Bed()
-    bed.theirs()
+def test_an_unconfirmed_export_neither_creates_nor_deletes_an_import() -> None:
+    harness = PlannerHarness()
+    harness.export_remotely()
 
     def unconfirmed() -> list[SliceChange]:
-        return bed.plan(stored=["mesa"])
+        return harness.plan(stored=["mesa"])
 
     assert unconfirmed() == []
-    bed.server.objects["ServiceExport", "cart"] = object_of(
+    harness.server.objects["ServiceExport", "cart"] = object_of(
         "ServiceExport", "cart", metadata={"uid": "u", "resourceVersion": "1", "generation": 1}
     )
-    bed.ours()
-    bed.settle()
-    assert sources(bed) == ["fjord", "mesa"]
+    harness.export_locally()
+    harness.settle()
+    assert sources(harness) == ["fjord", "mesa"]
     assert unconfirmed() == []
-    bed.local = LocalService(CART)
+    harness.local = LocalService(CART)
     assert [change.name for change in unconfirmed() if "mesa" in change.name] == []
 
 
-def test_c69_where_nothing_may_be_written_what_was_written_goes() -> None:
-    bed = Bed()
-    bed.ours()
-    bed.theirs()
-    bed.server.objects["ServiceExport", "cart"] = object_of(
+@pytest.mark.covers("C69")
+def test_imported_objects_are_deleted_from_an_excluded_namespace() -> None:
+    harness = PlannerHarness()
+    harness.export_locally()
+    harness.export_remotely()
+    harness.server.objects["ServiceExport", "cart"] = object_of(
         "ServiceExport", "cart", metadata={"uid": "u", "resourceVersion": "1", "generation": 1}
     )
-    bed.settle()
+    harness.settle()
     for namespaces in (NamespaceFilter(exclude=("sh*",)), NamespaceFilter(include=("bank",))):
-        changes = bed.plan(stored=["mesa"], namespaces=namespaces)
+        changes = harness.plan(stored=["mesa"], namespaces=namespaces)
         assert {change.op for change in changes} == {ChangeOp.DELETE}
         kinds = sorted(change.kind for change in changes)
         assert kinds == ["EndpointSlice", "EndpointSlice", "Service", "ServiceImport"]
-    assert bed.plan(namespaces=NamespaceFilter(("shop",), ("kube-*",))) == []
+    assert harness.plan(namespaces=NamespaceFilter(("shop",), ("kube-*",))) == []
 
 
+@pytest.mark.covers("P62")
 @pytest.mark.parametrize(
     "key", [API_SERVER_SERVICE, *(ServiceKey(one, "dns") for one in sorted(CLOSED_NAMESPACES))]
 )
-def test_p62_nothing_of_others_is_written_where_nothing_is_offered(key: ServiceKey) -> None:
-    bed = Bed()
-    bed.theirs()
+def test_nothing_is_imported_into_system_namespaces_or_the_kubernetes_service(
+    key: ServiceKey,
+) -> None:
+    harness = PlannerHarness()
+    harness.export_remotely()
 
     def planned(namespaces: NamespaceFilter, key: ServiceKey) -> int:
-        return len(bed.plan(key, namespaces=namespaces))
+        return len(harness.plan(key, namespaces=namespaces))
 
     assert planned(NamespaceFilter(), CART) > 0
     assert planned(NamespaceFilter(), key) == planned(NamespaceFilter(("kube-*", "*")), key) == 0
 
 
-def sources(bed: Bed) -> list[str]:
+def sources(harness: PlannerHarness) -> list[str]:
     label = "multicluster.kubernetes.io/source-cluster"
-    return sorted(item["metadata"]["labels"][label] for item in bed.server.slices())
+    return sorted(item["metadata"]["labels"][label] for item in harness.server.slices())
 
 
-def test_our_own_endpoints_are_written_beside_those_of_others() -> None:
-    bed = Bed()
-    bed.ours()
-    bed.theirs()
-    bed.settle()
-    assert sources(bed) == ["fjord", "mesa"]
-    clusters = bed.server.of("ServiceImport")["status"]["clusters"]
+def test_an_import_has_slices_of_local_and_remote_exports() -> None:
+    harness = PlannerHarness()
+    harness.export_locally()
+    harness.export_remotely()
+    harness.settle()
+    assert sources(harness) == ["fjord", "mesa"]
+    clusters = harness.server.of("ServiceImport")["status"]["clusters"]
     assert clusters == [{"cluster": "fjord"}, {"cluster": "mesa"}]
 
 
-def test_what_is_not_exported_here_is_imported_all_the_same_and_nothing_of_ours_with_it() -> None:
-    bed = Bed()
-    bed.ours()
-    bed.local = LocalService(CART, bed.local.endpoints, None, standing=ExportValidity.VALID)
-    bed.theirs()
-    bed.settle()
-    assert sources(bed) == ["mesa"]
+def test_an_import_omits_local_endpoints_that_are_not_exported() -> None:
+    harness = PlannerHarness()
+    harness.export_locally()
+    harness.local = LocalService(CART, harness.local.endpoints, None, standing=ExportValidity.VALID)
+    harness.export_remotely()
+    harness.settle()
+    assert sources(harness) == ["mesa"]
 
 
-def test_our_service_export_is_told_how_it_fares() -> None:
-    bed = Bed()
-    bed.server.objects["ServiceExport", "cart"] = object_of(
+def test_a_service_export_gets_valid_ready_and_conflict_conditions() -> None:
+    harness = PlannerHarness()
+    harness.server.objects["ServiceExport", "cart"] = object_of(
         "ServiceExport", "cart", metadata={"uid": "u", "resourceVersion": "1", "generation": 1}
     )
-    bed.settle()
-    assert conditions(bed.server.of("ServiceExport"))["Valid"]["reason"] == "NoService"
-    bed.ours(ports=[GRPC])
-    bed.theirs()
-    bed.settle()
-    told = conditions(bed.server.of("ServiceExport"))
-    assert told["Valid"]["status"] == told["Ready"]["status"] == "True"
-    assert told["Conflict"]["reason"] == "PortConflict"
+    harness.settle()
+    assert conditions(harness.server.of("ServiceExport"))["Valid"]["reason"] == "NoService"
+    harness.export_locally(ports=[GRPC])
+    harness.export_remotely()
+    harness.settle()
+    found = conditions(harness.server.of("ServiceExport"))
+    assert found["Valid"]["status"] == found["Ready"]["status"] == "True"
+    assert found["Conflict"]["reason"] == "PortConflict"
 
 
-def test_our_unexport_needs_no_complete_state_but_that_of_others_does() -> None:
-    bed = Bed()
-    bed.ours()
-    bed.theirs()
-    bed.settle()
-    bed.local = LocalService(CART)
-    bed.settle()
-    assert sources(bed) == ["mesa"]
-    bed.exports, bed.view, bed.known = {}, {}, set()
-    assert bed.plan() == []
-    bed.known = {"mesa"}
-    bed.settle()
-    assert bed.server.objects == {}
+def test_only_removing_a_remote_export_waits_for_its_complete_state() -> None:
+    harness = PlannerHarness()
+    harness.export_locally()
+    harness.export_remotely()
+    harness.settle()
+    harness.local = LocalService(CART)
+    harness.settle()
+    assert sources(harness) == ["mesa"]
+    harness.exports, harness.view, harness.known = {}, {}, set()
+    assert harness.plan() == []
+    harness.known = {"mesa"}
+    harness.settle()
+    assert harness.server.objects == {}
 
 
-def test_a_status_that_names_a_stranger_is_put_right() -> None:
-    bed = Bed()
-    bed.theirs()
-    bed.settle()
-    bed.server.of("ServiceImport")["status"]["clusters"] = [{"cluster": "moon"}]
-    bed.settle()
-    assert sources(bed) == ["mesa"]
-    assert bed.server.of("ServiceImport")["status"]["clusters"] == [{"cluster": "mesa"}]
+def test_an_unknown_cluster_is_removed_from_the_service_import_status() -> None:
+    harness = PlannerHarness()
+    harness.export_remotely()
+    harness.settle()
+    harness.server.of("ServiceImport")["status"]["clusters"] = [{"cluster": "moon"}]
+    harness.settle()
+    assert sources(harness) == ["mesa"]
+    assert harness.server.of("ServiceImport")["status"]["clusters"] == [{"cluster": "mesa"}]
 
 
-class Read(dict[str, Any]):
+class ReadCountingManifest(dict[str, Any]):
     """An object that counts how often its endpoints are read."""
 
     times = 0
@@ -189,31 +193,34 @@ class Read(dict[str, Any]):
         return super().get(name, default)
 
 
-def written(planning, view: list[Endpoint], held: list[Read]) -> list[SliceChange]:
+def plan_writes(
+    planning, view: list[Endpoint], existing: list[ReadCountingManifest]
+) -> list[SliceChange]:
     planning.inventory.others.view = lambda _: {"mesa": view}
-    planning.inventory.owned = lambda _: held
+    planning.inventory.owned = lambda _: existing
     return list(planning.plan(CART))
 
 
 def test_a_change_in_a_big_service_reads_only_the_slices_that_changed() -> None:
     planner = planning_of(StaticCluster(), Remotes(), FakeClock())
     view = [Endpoint(f"10.2.{number // 250}.{number % 250}", WEB) for number in range(300)]
-    held = [Read(change.manifest) for change in written(planner, view, [])]
-    assert len(held) == 3
-    assert written(planner, view, held) == []
-    assert [one.times for one in held] == [1, 1, 1]
+    existing = [ReadCountingManifest(change.manifest) for change in plan_writes(planner, view, [])]
+    assert len(existing) == 3
+    assert plan_writes(planner, view, existing) == []
+    assert [one.times for one in existing] == [1, 1, 1]
 
     view[7] = Endpoint(view[7].address, WEB, ready=False)
-    (change,) = written(planner, view, held)
+    (change,) = plan_writes(planner, view, existing)
     assert change.op is ChangeOp.UPDATE
-    held = [
-        Read(change.manifest) if one["metadata"]["name"] == change.name else one for one in held
+    existing = [
+        ReadCountingManifest(change.manifest) if one["metadata"]["name"] == change.name else one
+        for one in existing
     ]
-    assert written(planner, view, held) == []
-    assert sorted(one.times for one in held) == [1, 1, 1]
+    assert plan_writes(planner, view, existing) == []
+    assert sorted(one.times for one in existing) == [1, 1, 1]
 
-    emptied = Read({**held[1], "endpoints": []})
-    (repair,) = written(planner, view, [held[0], emptied, held[2]])
+    emptied = ReadCountingManifest({**existing[1], "endpoints": []})
+    (repair,) = plan_writes(planner, view, [existing[0], emptied, existing[2]])
     assert repair.name == emptied["metadata"]["name"]
-    assert len(written(planner, [], held)) == 3
-    assert written(planner, [], []) == []
+    assert len(plan_writes(planner, [], existing)) == 3
+    assert plan_writes(planner, [], []) == []

@@ -1,4 +1,4 @@
-"""What an agent knows of the others: who may be one, whose things may go, how long silent."""
+"""``RemoteView``: membership, staleness, and whose objects may be deleted."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ MESA = "mesa"
 
 
 def restarted() -> tuple[World, RemoteView]:
-    """A fjord in its second life, which has stored what mesa stated and is linked with nobody."""
+    """Return a restarted, disconnected fjord that has mesa's state in its journal."""
     world = World("fjord", "mesa")
     for node in world.nodes.values():
         node.publish("10.0.0.1")
@@ -21,12 +21,12 @@ def restarted() -> tuple[World, RemoteView]:
     return world, RemoteView(world["fjord"].replica, ["mesa"], lambda: world.now)
 
 
-def test_nothing_is_deletable_before_its_cluster_was_heard_in_this_life() -> None:
+def test_a_cluster_is_not_deletable_after_a_restart_until_it_reconnects() -> None:
     world, others = restarted()
     assert world["fjord"].remote("mesa").known
     assert not others.deletable("mesa")
     world.run(3.0)
-    assert others.staleness(MESA) == 3.0, "nobody knows for how long; since the start at least"
+    assert others.staleness(MESA) == 3.0, "staleness counts from startup"
     world.connect("fjord", "mesa")
     world.run(2.0)
     assert others.deletable("mesa")
@@ -35,13 +35,13 @@ def test_nothing_is_deletable_before_its_cluster_was_heard_in_this_life() -> Non
     assert silent < 2.0
 
 
-def test_of_a_cluster_never_heard_of_nothing_is_deletable() -> None:
+def test_an_unknown_cluster_is_not_deletable_and_has_no_staleness() -> None:
     _, others = restarted()
     assert not others.deletable("tundra")
     assert others.staleness("tundra") is None
 
 
-def test_whoever_is_named_may_be_a_member_until_the_view_is_current() -> None:
+def test_any_cluster_counts_as_a_member_until_the_view_is_current() -> None:
     world = World("fjord", "mesa", "dune")
     world.connect("fjord", "mesa")
     world["mesa"].publish("10.2.0.1")

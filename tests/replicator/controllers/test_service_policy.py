@@ -19,7 +19,7 @@ def east():
     return Region()
 
 
-def test_a_shortage_spills_to_the_nearest_cluster_moves_on_and_returns(east):
+def test_a_shortage_fails_over_to_the_nearest_reachable_cluster_and_back(east):
     east.service(min_ready="4", failover="nearest")
     east.dark()
     east.pods(6)
@@ -53,7 +53,9 @@ def test_a_shortage_spills_to_the_nearest_cluster_moves_on_and_returns(east):
         ("east", set(), set()),
     ],
 )
-def test_a_list_orders_clusters_and_is_strict_without_a_star(east, failover, first, north_dark):
+def test_a_failover_list_orders_clusters_and_is_strict_without_a_star(
+    east, failover, first, north_dark
+):
     east.service(failover=failover)
     assert east.on() == first
     east.dark("north")
@@ -258,7 +260,7 @@ def test_nearest_uses_the_agents_links_until_probes_have_measured(east):
     assert (east.on(), east.on(10)) == (BOTH, {"west"})
 
 
-def test_reading_a_route_does_not_swallow_its_failback(east):
+def test_reading_a_route_does_not_suppress_its_failback_notification(east):
     east.service()
     east.settle()
     east.pods(1)
@@ -318,7 +320,7 @@ def served(east, output):
 
 
 @pytest.mark.parametrize("output", [Output.XDS, Output.DISCOVERY])
-def test_clients_that_get_one_list_do_not_fail_over_by_family(east, output):
+def test_xds_and_discovery_clients_do_not_fail_over_by_ip_family(east, output):
     east.publish(west=1, north=1)
     east.remote["west"].append(Endpoint("fd00::1", WEB))
     east.dark("west")

@@ -1,4 +1,4 @@
-"""Shadow mode: what is compared, what is said of it, and when a canary ends."""
+"""Shadow mode: comparison with another controller's slices, and canary namespaces."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ WEB = (Port("http", 8080),)
 CLUSTER_SET = "multicluster.kubernetes.io/"
 
 
-def theirs(*endpoints: Manifest, joined: bool = False, **fields: Any) -> Manifest:
+def foreign_slice(*endpoints: Manifest, joined: bool = False, **fields: Any) -> Manifest:
     """A slice that another product wrote for the service."""
     one = slice_of("other-1", *endpoints, service="cart" if joined else "derived-x", **fields)
     one["metadata"]["labels"][f"{CLUSTER_SET}source-cluster"] = "mesa"
@@ -40,8 +40,8 @@ def theirs(*endpoints: Manifest, joined: bool = False, **fields: Any) -> Manifes
     return one
 
 
-class Bed:
-    """A shadow of mode mcs in cluster ``fjord``, where ``mesa`` offers the service."""
+class ShadowHarness:
+    """A shadowing agent in cluster ``fjord``; ``mesa`` exports the service."""
 
     def __init__(self) -> None:
         self.clock = FakeClock()
@@ -63,91 +63,96 @@ class Bed:
         )
         self.planning.planner, self.planning.inventory.owned = self.shadow, self.shadow.owned
 
-    def look(
-        self, stated: Sequence[str], *written: Manifest, key: ServiceKey = CART
+    def compare(
+        self, exported: Sequence[str], *written: Manifest, key: ServiceKey = CART
     ) -> list[tuple[str, ...]]:
         """Side, name, address, port and reason of each difference."""
-        self.others.view = lambda _: {"mesa": [Endpoint(address, WEB) for address in stated]}
+        self.others.view = lambda _: {"mesa": [Endpoint(address, WEB) for address in exported]}
         self.written = written
         assert self.planning.plan(key) == ()
         found = self.shadow.differences()
         return [(one.side, *one.way, one.elsewhere) for one in found]
 
 
-def test_slices_of_another_product_agree_when_clients_reach_the_same() -> None:
-    bed = Bed()
-    assert bed.look(["10.2.0.1", "10.2.0.2"], theirs(entry("10.2.0.2"), entry("10.2.0.1"))) == []
-    assert bed.shadow.counts == (1, 1)
+def test_foreign_slices_with_the_same_endpoints_agree_in_any_order() -> None:
+    harness = ShadowHarness()
+    assert (
+        harness.compare(
+            ["10.2.0.1", "10.2.0.2"], foreign_slice(entry("10.2.0.2"), entry("10.2.0.1"))
+        )
+        == []
+    )
+    assert harness.shadow.counts == (1, 1)
 
 
-def test_each_address_that_only_one_side_has_is_named_with_what_the_other_says() -> None:
-    bed = Bed()
+def test_each_differing_address_is_reported_with_the_other_sides_state() -> None:
+    harness = ShadowHarness()
     name = "cart.shop.svc.clusterset.local"
-    written = theirs(entry("10.2.0.2", ready=False), entry("10.2.0.9"))
+    written = foreign_slice(entry("10.2.0.2", ready=False), entry("10.2.0.9"))
 
-    assert bed.look(["10.2.0.1", "10.2.0.2"], written) == [
+    assert harness.compare(["10.2.0.1", "10.2.0.2"], written) == [
         (OURS, name, "10.2.0.1", "http 8080/TCP", ""),
         (OURS, name, "10.2.0.2", "http 8080/TCP", "as not ready"),
         (THEIRS, name, "10.2.0.9", "http 8080/TCP", ""),
     ]
-    assert bed.shadow.counts == (1, 0)
-    other = theirs(entry("10.2.0.1"), ports=[{"name": "http", "port": 80}])
-    assert bed.look(["10.2.0.1"], other) == [
+    assert harness.shadow.counts == (1, 0)
+    other = foreign_slice(entry("10.2.0.1"), ports=[{"name": "http", "port": 80}])
+    assert harness.compare(["10.2.0.1"], other) == [
         (THEIRS, name, "10.2.0.1", "http 80/TCP", "with http 8080/TCP"),
         (OURS, name, "10.2.0.1", "http 8080/TCP", "with http 80/TCP"),
     ]
 
 
-def test_what_is_settled_while_somebody_reads_the_differences_is_left_out() -> None:
-    bed, other = Bed(), ServiceKey("shop", "pay")
-    bed.look([], theirs(entry("10.2.0.1")))
-    bed.look([], theirs(entry("10.2.0.1")), key=other)
-    reading = bed.shadow.differences()
+def test_a_difference_resolved_during_iteration_is_omitted() -> None:
+    harness, other = ShadowHarness(), ServiceKey("shop", "pay")
+    harness.compare([], foreign_slice(entry("10.2.0.1")))
+    harness.compare([], foreign_slice(entry("10.2.0.1")), key=other)
+    reading = harness.shadow.differences()
     assert next(reading).key == CART
-    bed.look([], key=other)
+    harness.compare([], key=other)
     assert list(reading) == []
 
 
 def test_a_global_service_is_compared_under_the_name_that_its_clients_use() -> None:
-    bed = Bed()
-    bed.exports = {}
-    bed.local = LocalService(CART, joined=GlobalService("u", WEB))
+    harness = ShadowHarness()
+    harness.exports = {}
+    harness.local = LocalService(CART, joined=GlobalService("u", WEB))
 
-    assert bed.look(["10.2.0.1"], theirs(entry("10.2.0.1"), joined=True)) == []
+    assert harness.compare(["10.2.0.1"], foreign_slice(entry("10.2.0.1"), joined=True)) == []
     here, everywhere = "cart.shop.svc", "cart.shop.svc.clusterset.local"
-    assert bed.look(["10.2.0.1"], theirs(entry("10.2.0.1"))) == [
+    assert harness.compare(["10.2.0.1"], foreign_slice(entry("10.2.0.1"))) == [
         (OURS, here, "10.2.0.1", "http 8080/TCP", f"under {everywhere}"),
         (THEIRS, everywhere, "10.2.0.1", "http 8080/TCP", f"under {here}"),
     ]
 
 
-def test_the_side_that_shows_a_change_later_is_told_by_how_much() -> None:
-    bed = Bed()
-    before, after = theirs(entry("10.2.0.1")), theirs(entry("10.2.0.2"))
-    bed.look([], before)
-    bed.clock.advance(9.0)
-    bed.look(["10.2.0.1"], before)
-    assert bed.timed == [], "what was there at the start is nobody's delay"
+def test_the_slower_side_of_a_change_is_charged_the_delay() -> None:
+    harness = ShadowHarness()
+    before, after = foreign_slice(entry("10.2.0.1")), foreign_slice(entry("10.2.0.2"))
+    harness.compare([], before)
+    harness.clock.advance(9.0)
+    harness.compare(["10.2.0.1"], before)
+    assert harness.timed == [], "the initial state is not timed"
 
-    bed.look(["10.2.0.2"], before)
-    bed.clock.advance(0.5)
-    bed.look(["10.2.0.2"], after)
-    bed.look(["10.2.0.2"], before)
-    bed.clock.advance(0.25)
-    bed.look(["10.2.0.1"], before)
+    harness.compare(["10.2.0.2"], before)
+    harness.clock.advance(0.5)
+    harness.compare(["10.2.0.2"], after)
+    harness.compare(["10.2.0.2"], before)
+    harness.clock.advance(0.25)
+    harness.compare(["10.2.0.1"], before)
 
-    assert bed.timed == [(OURS, 0.0), (THEIRS, 0.5), (OURS, 0.25), (THEIRS, 0.0)]
-
-
-def test_a_service_that_nobody_gives_any_more_is_not_counted() -> None:
-    bed = Bed()
-    bed.look(["10.2.0.1"], theirs(entry("10.2.0.1")))
-    bed.exports = {}
-    bed.look([])
-    assert bed.shadow.counts == (0, 0)
+    assert harness.timed == [(OURS, 0.0), (THEIRS, 0.5), (OURS, 0.25), (THEIRS, 0.0)]
 
 
-# ---- the canary ----------------------------------------------------------------------------------
+def test_a_service_that_neither_side_has_is_not_counted() -> None:
+    harness = ShadowHarness()
+    harness.compare(["10.2.0.1"], foreign_slice(entry("10.2.0.1")))
+    harness.exports = {}
+    harness.compare([])
+    assert harness.shadow.counts == (0, 0)
+
+
+# ---- Canary namespaces ---------------------------------------------------------------------------
 
 
 class Canary:
@@ -168,7 +173,7 @@ class Canary:
         self.importer = Importer(self.cluster, queue, self.planning.plan, self.clock)
 
     async def write(self, namespace: str, count: int) -> None:
-        """Have that many services of a namespace written, if they are to be."""
+        """Reconcile ``count`` services in a namespace."""
         for number in range(count):
             await self.importer.reconcile(ServiceKey(namespace, f"ledger-{number}"))
 
@@ -181,52 +186,52 @@ class Canary:
 
 
 @pytest.mark.asyncio
-async def test_only_the_canary_is_written() -> None:
-    bed = Canary()
-    await bed.write("bank", 2)
-    await bed.write("shop", 2)
-    assert bed.written == {"bank"}
-    assert bed.importer.tally == (2, 0)
-    assert bed.shadow.counts == (2, 0)
+async def test_only_canary_namespaces_are_written() -> None:
+    harness = Canary()
+    await harness.write("bank", 2)
+    await harness.write("shop", 2)
+    assert harness.written == {"bank"}
+    assert harness.importer.tally == (2, 0)
+    assert harness.shadow.counts == (2, 0)
 
 
 @pytest.mark.asyncio
-async def test_a_canary_whose_writes_fail_too_often_is_shadowed_and_says_so() -> None:
-    bed = Canary()
-    await bed.write("bank", 10)
-    bed.cluster.refuse = lambda _: WriteError("no", retryable=True)
-    await bed.write("bar", 2)
-    assert not bed.judge(), "two of twelve are no pattern"
-    await bed.write("bark", 3)
-    assert bed.judge()
+async def test_a_canary_with_too_many_failed_writes_reverts_to_shadow_mode() -> None:
+    harness = Canary()
+    await harness.write("bank", 10)
+    harness.cluster.refuse = lambda _: WriteError("no", retryable=True)
+    await harness.write("bar", 2)
+    assert not harness.judge(), "two failures in twelve writes are tolerated"
+    await harness.write("bark", 3)
+    assert harness.judge()
 
-    (problem,) = bed.shadow.problems()
+    (problem,) = harness.shadow.problems()
     assert "5 of 15 writes failed" in problem["message"]
     assert "restart the agent" in problem["cure"]
-    tried = bed.importer.tally
-    await bed.write("bark", 3)
-    assert bed.importer.tally == tried
-    assert bed.written == {"bank"}, "what was written stays"
-    assert not bed.judge()
+    tried = harness.importer.tally
+    await harness.write("bark", 3)
+    assert harness.importer.tally == tried
+    assert harness.written == {"bank"}, "what was written stays"
+    assert not harness.judge()
 
 
 @pytest.mark.asyncio
-async def test_failures_that_are_long_over_do_not_end_a_canary() -> None:
-    bed = Canary()
-    bed.cluster.refuse = lambda _: WriteError("no", retryable=True)
-    await bed.write("bank", 4)
-    bed.clock.advance(601.0)
-    assert not bed.judge()
-    await bed.write("bar", 4)
-    assert not bed.judge()
+async def test_old_write_failures_do_not_abort_a_canary() -> None:
+    harness = Canary()
+    harness.cluster.refuse = lambda _: WriteError("no", retryable=True)
+    await harness.write("bank", 4)
+    harness.clock.advance(601.0)
+    assert not harness.judge()
+    await harness.write("bar", 4)
+    assert not harness.judge()
 
 
 def test_a_deleted_service_leaves_no_route_behind():
-    bed = Bed()
-    bed.look(["10.2.0.1"])
-    bed.exports, bed.others.view = {}, lambda _: {}
+    harness = ShadowHarness()
+    harness.compare(["10.2.0.1"])
+    harness.exports, harness.others.view = {}, lambda _: {}
     queue = [CART]
     while queue:
-        bed.planning.plan(queue.pop(), "", lambda: queue.append(CART))
-    assert bed.planning.router.summaries == {}
-    assert bed.planning.inventory.written_clusters() == {}
+        harness.planning.plan(queue.pop(), "", lambda: queue.append(CART))
+    assert harness.planning.router.summaries == {}
+    assert harness.planning.inventory.written_clusters() == {}

@@ -1,4 +1,4 @@
-"""Planning: stale policies, drains, weights and held withdrawals."""
+"""Stale policies, restarts, deferred withdrawals, drains and weights in written slices."""
 
 from __future__ import annotations
 
@@ -13,183 +13,187 @@ from tests.support.importing import CART, Bed, at_work
 
 
 @pytest.fixture
-async def bed() -> AsyncIterator[Bed]:
+async def harness() -> AsyncIterator[Bed]:
     async with at_work(Bed()) as made:
         yield made
 
 
-async def test_nothing_of_a_cluster_is_deleted_before_its_state_is_known(bed: Bed) -> None:
-    bed.offer("10.20.1.4")
-    await bed.settle()
-    bed.view.clear()
-    bed.known.clear()
-    await bed.settle()
-    assert bed.written == ["10.20.1.4"]
-    bed.known.add("fjord")
-    await bed.settle()
-    assert bed.written == []
+async def test_a_clusters_slices_are_not_deleted_until_its_state_is_known(harness: Bed) -> None:
+    harness.offer("10.20.1.4")
+    await harness.settle()
+    harness.view.clear()
+    harness.known.clear()
+    await harness.settle()
+    assert harness.written == ["10.20.1.4"]
+    harness.known.add("fjord")
+    await harness.settle()
+    assert harness.written == []
 
 
-# ---- clusters that fell silent -------------------------------------------------------------------
+# ---- Stale clusters ------------------------------------------------------------------------------
 
 UP = {("10.20.1.4", True, True, False), ("10.20.1.5", True, True, False)}
 DOWN = {(address, False, False, terminating) for address, _, _, terminating in UP}
 
 
-async def heard(bed: Bed, *, ready_here: bool = True) -> None:
-    """Let fjord offer two endpoints and be heard."""
-    bed.offer("10.20.1.4", "10.20.1.5")
-    bed.ready_here = ready_here
-    await bed.hear("fjord")
-    await bed.settle()
-    await bed.hear("fjord")
-    assert bed.conditions == UP
+async def import_from_fjord(harness: Bed, *, ready_here: bool = True) -> None:
+    """Import two endpoints from fjord and receive its heartbeats."""
+    harness.offer("10.20.1.4", "10.20.1.5")
+    harness.ready_here = ready_here
+    await harness.hear("fjord")
+    await harness.settle()
+    await harness.hear("fjord")
+    assert harness.conditions == UP
 
 
-async def test_c49_kept_by_default_however_long_the_silence(bed: Bed) -> None:
-    await heard(bed)
-    await bed.pass_by(86_400.0)
-    await bed.settle()
-    assert bed.conditions == UP
-    await bed.hear("fjord")
-    assert bed.counters() == {"create": 1}
+@pytest.mark.covers("C49")
+async def test_the_default_stale_policy_keeps_endpoints_ready_indefinitely(harness: Bed) -> None:
+    await import_from_fjord(harness)
+    await harness.pass_by(86_400.0)
+    await harness.settle()
+    assert harness.conditions == UP
+    await harness.hear("fjord")
+    assert harness.counters() == {"create": 1}
 
 
-async def test_c49_not_ready_after_a_while_and_back_exactly_as_it_was() -> None:
-    async with at_work(Bed(Policy.NOT_READY)) as bed:
-        await heard(bed)
-        before = bed.cluster.owned(CART)
-        await bed.pass_by(59.0)
-        assert bed.conditions == UP
-        await bed.pass_by(1.0)
-        assert bed.conditions == DOWN
-        await bed.pass_by(86_400.0)
-        await bed.settle()
-        assert bed.counters() == {"create": 1, "update": 1}
-        await bed.hear("fjord")
-        assert bed.conditions == DOWN, "one sign may be an old one"
-        await bed.hear("fjord")
-        after = bed.cluster.owned(CART)
+@pytest.mark.covers("C49")
+async def test_the_not_ready_policy_turns_stale_endpoints_off_and_restores_them() -> None:
+    async with at_work(Bed(Policy.NOT_READY)) as harness:
+        await import_from_fjord(harness)
+        before = harness.cluster.owned(CART)
+        await harness.pass_by(59.0)
+        assert harness.conditions == UP
+        await harness.pass_by(1.0)
+        assert harness.conditions == DOWN
+        await harness.pass_by(86_400.0)
+        await harness.settle()
+        assert harness.counters() == {"create": 1, "update": 1}
+        await harness.hear("fjord")
+        assert harness.conditions == DOWN, "a single heartbeat may be a delayed one"
+        await harness.hear("fjord")
+        after = harness.cluster.owned(CART)
         strip = ("resourceVersion", "generation")
         for manifest in (*before, *after):
             for name in strip:
                 manifest["metadata"].pop(name, None)
         assert after == before
-        await bed.pass_by(300.0, "fjord")
-        await bed.settle()
-        assert bed.counters() == {"create": 1, "update": 2}
+        await harness.pass_by(300.0, "fjord")
+        await harness.settle()
+        assert harness.counters() == {"create": 1, "update": 2}
 
 
-async def test_terminating_is_told_also_of_a_silent_cluster() -> None:
-    async with at_work(Bed(Policy.NOT_READY)) as bed:
-        bed.ready_here = True
+async def test_the_not_ready_policy_preserves_the_terminating_condition() -> None:
+    async with at_work(Bed(Policy.NOT_READY)) as harness:
+        harness.ready_here = True
         ports = (Port("http", 8080),)
-        bed.view["fjord"] = [
+        harness.view["fjord"] = [
             Endpoint("10.20.1.4", ports, ready=False, serving=True, terminating=True)
         ]
-        await bed.hear("fjord")
-        await bed.settle()
-        await bed.pass_by(60.0)
-        assert bed.conditions == {("10.20.1.4", False, False, True)}
+        await harness.hear("fjord")
+        await harness.settle()
+        await harness.pass_by(60.0)
+        assert harness.conditions == {("10.20.1.4", False, False, True)}
 
 
-async def test_c49_withdrawn_once_the_time_is_over_and_written_again_when_heard() -> None:
-    async with at_work(Bed(Policy.WITHDRAW)) as bed:
-        bed.known.add("tundra")
-        bed.offer("10.40.1.4", cluster="tundra")
-        await heard_both(bed)
-        await bed.pass_by(599.0, "tundra")
-        assert bed.written == ["10.20.1.4", "10.20.1.5", "10.40.1.4"]
-        await bed.pass_by(1.0, "tundra")
-        assert bed.written == ["10.40.1.4"]
-        await bed.hear("fjord", "tundra")
-        await bed.hear("fjord", "tundra")
-        assert bed.written == ["10.20.1.4", "10.20.1.5", "10.40.1.4"]
-        assert bed.counters() == {"create": 3, "delete": 1}
+@pytest.mark.covers("C49")
+async def test_the_withdraw_policy_deletes_stale_endpoints_and_restores_them() -> None:
+    async with at_work(Bed(Policy.WITHDRAW)) as harness:
+        harness.known.add("tundra")
+        harness.offer("10.40.1.4", cluster="tundra")
+        await import_from_both(harness)
+        await harness.pass_by(599.0, "tundra")
+        assert harness.written == ["10.20.1.4", "10.20.1.5", "10.40.1.4"]
+        await harness.pass_by(1.0, "tundra")
+        assert harness.written == ["10.40.1.4"]
+        await harness.hear("fjord", "tundra")
+        await harness.hear("fjord", "tundra")
+        assert harness.written == ["10.20.1.4", "10.20.1.5", "10.40.1.4"]
+        assert harness.counters() == {"create": 3, "delete": 1}
 
 
-async def heard_both(bed: Bed) -> None:
-    """Let fjord offer too, and both be heard."""
-    bed.offer("10.20.1.4", "10.20.1.5")
+async def import_from_both(harness: Bed) -> None:
+    """Import two endpoints from fjord and receive heartbeats from fjord and tundra."""
+    harness.offer("10.20.1.4", "10.20.1.5")
     for _ in range(2):
-        await bed.hear("fjord", "tundra")
-    await bed.settle()
+        await harness.hear("fjord", "tundra")
+    await harness.settle()
 
 
 @pytest.mark.parametrize("policy", [Policy.NOT_READY, Policy.WITHDRAW])
 async def test_the_last_endpoints_of_a_service_are_not_withdrawn(policy) -> None:
-    async with at_work(Bed(policy)) as bed:
-        await heard(bed, ready_here=False)
-        await bed.pass_by(86_400.0)
-        assert bed.conditions == UP
-        assert bed.counters() == {"create": 1}
+    async with at_work(Bed(policy)) as harness:
+        await import_from_fjord(harness, ready_here=False)
+        await harness.pass_by(86_400.0)
+        assert harness.conditions == UP
+        assert harness.counters() == {"create": 1}
 
 
-async def test_the_last_endpoints_go_when_that_is_wanted() -> None:
-    async with at_work(Bed(Policy.WITHDRAW, withdraw_last=True)) as bed:
-        await heard(bed)
-        await bed.pass_by(600.0)
-        assert bed.written == []
+async def test_withdraw_last_removes_the_last_endpoints_of_a_service() -> None:
+    async with at_work(Bed(Policy.WITHDRAW, withdraw_last=True)) as harness:
+        await import_from_fjord(harness)
+        await harness.pass_by(600.0)
+        assert harness.written == []
 
 
-async def test_withdrawn_endpoints_are_back_when_nothing_else_is_left() -> None:
-    async with at_work(Bed(Policy.WITHDRAW)) as bed:
-        bed.known.add("tundra")
-        bed.offer("10.40.1.4", cluster="tundra")
-        await heard_both(bed)
-        await bed.pass_by(600.0, "tundra")
-        assert bed.written == ["10.40.1.4"]
-        del bed.view["tundra"]
-        await bed.settle()
-        assert bed.written == ["10.20.1.4", "10.20.1.5"]
+async def test_withdrawn_endpoints_return_when_no_others_remain() -> None:
+    async with at_work(Bed(Policy.WITHDRAW)) as harness:
+        harness.known.add("tundra")
+        harness.offer("10.40.1.4", cluster="tundra")
+        await import_from_both(harness)
+        await harness.pass_by(600.0, "tundra")
+        assert harness.written == ["10.40.1.4"]
+        del harness.view["tundra"]
+        await harness.settle()
+        assert harness.written == ["10.20.1.4", "10.20.1.5"]
 
 
-async def test_c79_a_restart_neither_brings_a_silent_cluster_back_nor_turns_another_down() -> None:
-    async with at_work(Bed(Policy.NOT_READY)) as bed:
-        bed.known.add("tundra")
-        await heard(bed)
-        await bed.pass_by(60.0)
-        bed.offer("10.40.1.4", cluster="tundra")
-        await bed.settle()
-        before = bed.counters()
-        down = bed.conditions
+@pytest.mark.covers("C79")
+async def test_a_restart_preserves_the_readiness_of_stale_and_fresh_clusters() -> None:
+    async with at_work(Bed(Policy.NOT_READY)) as harness:
+        harness.known.add("tundra")
+        await import_from_fjord(harness)
+        await harness.pass_by(60.0)
+        harness.offer("10.40.1.4", cluster="tundra")
+        await harness.settle()
+        before = harness.counters()
+        down = harness.conditions
         assert down == DOWN | {("10.40.1.4", True, True, False)}
 
-        again = Bed(Policy.NOT_READY, cluster=bed.cluster)
-        again.view, again.known, again.current = bed.view, bed.known, False
-        again.fresh_at = {"fjord": None, "tundra": None}
-        async with at_work(again):
-            await again.review()
-            await again.settle()
-            await again.pass_by(100.0)
-            assert bed.conditions == down
-            again.current = True
-            await again.hear("tundra")
-            await again.hear("tundra")
-            assert again.counters() == {}
-            assert bed.conditions == down
-            again.offer("10.40.1.5", cluster="tundra")
-            await again.settle()
-            assert ("10.40.1.5", True, True, False) in bed.conditions
-            assert bed.conditions >= DOWN
-        assert bed.counters() == before
+        successor = Bed(Policy.NOT_READY, cluster=harness.cluster)
+        successor.view, successor.known, successor.current = harness.view, harness.known, False
+        successor.fresh_at = {"fjord": None, "tundra": None}
+        async with at_work(successor):
+            await successor.review()
+            await successor.settle()
+            await successor.pass_by(100.0)
+            assert harness.conditions == down
+            successor.current = True
+            await successor.hear("tundra")
+            await successor.hear("tundra")
+            assert successor.counters() == {}
+            assert harness.conditions == down
+            successor.offer("10.40.1.5", cluster="tundra")
+            await successor.settle()
+            assert ("10.40.1.5", True, True, False) in harness.conditions
+            assert harness.conditions >= DOWN
+        assert harness.counters() == before
 
 
-async def test_nothing_is_deleted_of_a_cluster_of_which_nothing_is_sure() -> None:
-    async with at_work(Bed(Policy.NOT_READY)) as bed:
-        await heard(bed)
-        again = Bed(Policy.NOT_READY, cluster=bed.cluster)
-        again.fresh_at = {"fjord": None}
-        async with at_work(again):
-            await again.review()
-            await again.settle()
-            assert again.conditions == UP
-            await again.hear("fjord")
-            await again.hear("fjord")
-            assert again.written == [], "its service is found by what is written of it"
+async def test_a_restarted_agent_deletes_orphaned_slices_only_after_a_heartbeat() -> None:
+    async with at_work(Bed(Policy.NOT_READY)) as harness:
+        await import_from_fjord(harness)
+        successor = Bed(Policy.NOT_READY, cluster=harness.cluster)
+        successor.fresh_at = {"fjord": None}
+        async with at_work(successor):
+            await successor.review()
+            await successor.settle()
+            assert successor.conditions == UP
+            await successor.hear("fjord")
+            await successor.hear("fjord")
+            assert successor.written == [], "the service is found through its slices"
 
 
-async def test_only_the_services_of_the_cluster_are_looked_at() -> None:
+async def test_a_stale_cluster_requeues_only_its_own_services() -> None:
     made = Bed(Policy.NOT_READY)
     touched: list[ServiceKey] = []
     made.planning.router.subscribe(touched.extend)
@@ -197,8 +201,8 @@ async def test_only_the_services_of_the_cluster_are_looked_at() -> None:
     services = {"fjord": {CART}, "tundra": {other}}
     made.others.services_of = services.__getitem__
     now = made.clock.monotonic()
-    for heard in (None, now, now + 1):
-        made.fresh_at.update({"fjord": heard, "tundra": heard})
+    for import_from_fjord in (None, now, now + 1):
+        made.fresh_at.update({"fjord": import_from_fjord, "tundra": import_from_fjord})
         made.planning.review()
     assert set(touched) == {CART, other}
     touched.clear()
@@ -211,190 +215,197 @@ async def test_only_the_services_of_the_cluster_are_looked_at() -> None:
     assert touched == [CART]
 
 
-async def restarted(bed: Bed) -> Bed:
-    """Another life over what ``bed`` wrote, in which fjord is stored and not heard yet."""
-    again = Bed(cluster=bed.cluster, stored=("fjord",))
-    again.known.clear()
-    again.fresh_at = {"fjord": None}
-    return again
+async def restarted(harness: Bed) -> Bed:
+    """Return a restarted agent that has fjord in its journal but no heartbeat from it."""
+    successor = Bed(cluster=harness.cluster, stored=("fjord",))
+    successor.known.clear()
+    successor.fresh_at = {"fjord": None}
+    return successor
 
 
-async def test_p22_what_is_stored_is_not_written_anew_before_its_cluster_is_heard(bed: Bed) -> None:
-    bed.offer("10.20.1.4", "10.20.1.5")
-    bed.offer("10.20.1.4")
-    await bed.settle()
-    again = await restarted(bed)
-    again.offer("10.20.1.4", "10.20.1.5")
-    async with at_work(again):
-        await again.settle()
-        await again.pass_by(9.0)
-        assert bed.written == ["10.20.1.4"]
-        assert again.planning.problems() == []
-        again.known.add("fjord")
-        again.offer("10.20.1.6")
-        await again.hear("fjord")
-        assert bed.written == ["10.20.1.6"]
+@pytest.mark.covers("P22")
+async def test_journaled_endpoints_do_not_overwrite_slices_before_a_heartbeat(harness: Bed) -> None:
+    harness.offer("10.20.1.4", "10.20.1.5")
+    harness.offer("10.20.1.4")
+    await harness.settle()
+    successor = await restarted(harness)
+    successor.offer("10.20.1.4", "10.20.1.5")
+    async with at_work(successor):
+        await successor.settle()
+        await successor.pass_by(9.0)
+        assert harness.written == ["10.20.1.4"]
+        assert successor.planning.problems() == []
+        successor.known.add("fjord")
+        successor.offer("10.20.1.6")
+        await successor.hear("fjord")
+        assert harness.written == ["10.20.1.6"]
 
 
-async def test_nothing_that_was_not_heard_is_taken_away_whatever_may_be_deleted(bed: Bed) -> None:
-    bed.offer("10.20.1.4", "10.20.1.5")
-    await bed.settle()
-    again = await restarted(bed)
-    again.known.add("fjord")
-    again.offer("10.20.1.4")
-    async with at_work(again):
-        await again.pass_by(9.0)
-        await again.settle()
-        assert bed.written == ["10.20.1.4", "10.20.1.5"]
-        await again.hear("fjord")
-        assert bed.written == ["10.20.1.4"]
+async def test_journaled_state_removes_no_endpoint_before_a_heartbeat(harness: Bed) -> None:
+    harness.offer("10.20.1.4", "10.20.1.5")
+    await harness.settle()
+    successor = await restarted(harness)
+    successor.known.add("fjord")
+    successor.offer("10.20.1.4")
+    async with at_work(successor):
+        await successor.pass_by(9.0)
+        await successor.settle()
+        assert harness.written == ["10.20.1.4", "10.20.1.5"]
+        await successor.hear("fjord")
+        assert harness.written == ["10.20.1.4"]
 
 
 @pytest.mark.parametrize("written", [[], ["10.20.1.4"]])
-async def test_the_journal_of_an_unheard_cluster_is_used_only_without_slices(bed, written):
+async def test_the_journal_of_an_unheard_cluster_is_used_only_without_slices(harness, written):
     """A former leader's journal can be much older than the slices."""
-    bed.offer(*written)
-    await bed.settle()
-    again = await restarted(bed)
-    again.offer("10.20.1.5")
-    async with at_work(again):
-        await again.pass_by(10.0)
-        assert bed.written == (written or ["10.20.1.5"])
-        (problem,) = again.planning.problems()
+    harness.offer(*written)
+    await harness.settle()
+    successor = await restarted(harness)
+    successor.offer("10.20.1.5")
+    async with at_work(successor):
+        await successor.pass_by(10.0)
+        assert harness.written == (written or ["10.20.1.5"])
+        (problem,) = successor.planning.problems()
         assert problem["code"] == "view_unconfirmed"
-        again.known.add("fjord")
-        again.offer("10.20.1.4", "10.20.1.5")
-        await again.hear("fjord")
-        assert sorted(bed.written) == ["10.20.1.4", "10.20.1.5"]
-        assert again.planning.problems() == []
+        successor.known.add("fjord")
+        successor.offer("10.20.1.4", "10.20.1.5")
+        await successor.hear("fjord")
+        assert sorted(harness.written) == ["10.20.1.4", "10.20.1.5"]
+        assert successor.planning.problems() == []
 
 
-async def test_a_policy_withdraws_what_was_not_heard_in_this_life() -> None:
-    async with at_work(Bed(Policy.WITHDRAW, withdraw_last=True)) as bed:
-        await heard(bed)
-        again = Bed(Policy.WITHDRAW, withdraw_last=True, cluster=bed.cluster, stored=("fjord",))
-        again.known.clear()
-        again.view = bed.view
-        again.fresh_at = {"fjord": None}
-        async with at_work(again):
-            await again.pass_by(599.0)
-            assert bed.conditions == UP
-            await again.pass_by(1.0)
-            assert bed.written == []
+async def test_the_withdraw_policy_applies_to_a_cluster_silent_since_startup() -> None:
+    async with at_work(Bed(Policy.WITHDRAW, withdraw_last=True)) as harness:
+        await import_from_fjord(harness)
+        successor = Bed(
+            Policy.WITHDRAW, withdraw_last=True, cluster=harness.cluster, stored=("fjord",)
+        )
+        successor.known.clear()
+        successor.view = harness.view
+        successor.fresh_at = {"fjord": None}
+        async with at_work(successor):
+            await successor.pass_by(599.0)
+            assert harness.conditions == UP
+            await successor.pass_by(1.0)
+            assert harness.written == []
 
 
-# ---- mass withdrawals ----------------------------------------------------------------------------
+# ---- Mass withdrawals ----------------------------------------------------------------------------
 
 
-async def back_after_a_silence(bed: Bed, *addresses: str) -> None:
-    """Fjord offers eight addresses, falls silent, and comes back with these."""
-    bed.offer(*(f"10.20.1.{n}" for n in range(1, 9)))
-    await bed.hear("fjord")
-    await bed.settle()
-    await bed.pass_by(60.0)
-    bed.offer(*addresses)
-    await bed.hear("fjord")
-    await bed.settle()
+async def return_from_stale(harness: Bed, *addresses: str) -> None:
+    """Let fjord export eight addresses, go stale, and return with ``addresses``."""
+    harness.offer(*(f"10.20.1.{n}" for n in range(1, 9)))
+    await harness.hear("fjord")
+    await harness.settle()
+    await harness.pass_by(60.0)
+    harness.offer(*addresses)
+    await harness.hear("fjord")
+    await harness.settle()
 
 
-async def test_a_mass_withdrawal_after_a_silence_is_held_back_until_its_cluster_was_heard_a_while(
-    bed: Bed,
+async def test_a_mass_withdrawal_after_staleness_waits_for_steady_heartbeats(
+    harness: Bed,
 ) -> None:
-    await back_after_a_silence(bed, "10.20.1.1", "10.20.1.2", "10.20.1.9")
-    assert len(bed.written) == 9, "what is new is written, nothing is taken away"
-    (problem,) = bed.planning.problems()
+    await return_from_stale(harness, "10.20.1.1", "10.20.1.2", "10.20.1.9")
+    assert len(harness.written) == 9, "additions are written, removals are deferred"
+    (problem,) = harness.planning.problems()
     assert problem["code"] == "withdrawal_held"
     assert "6 of 9 of shop/cart" in problem["message"]
-    await bed.pass_by(14.9, "fjord")
-    assert len(bed.written) == 9
-    await bed.pass_by(0.1, "fjord")
-    assert sorted(bed.written) == ["10.20.1.1", "10.20.1.2", "10.20.1.9"]
-    assert bed.planning.problems() == []
+    await harness.pass_by(14.9, "fjord")
+    assert len(harness.written) == 9
+    await harness.pass_by(0.1, "fjord")
+    assert sorted(harness.written) == ["10.20.1.1", "10.20.1.2", "10.20.1.9"]
+    assert harness.planning.problems() == []
 
 
-async def test_probing_another_cluster_does_not_change_a_deferred_withdrawal(bed):
-    await back_after_a_silence(bed, "10.20.1.1")
-    (held,) = bed.planning.withdrawals.held
-    bed.planning.router.probeable("tundra", CART)
-    assert bed.planning.withdrawals.held == [held]
+async def test_probing_another_cluster_does_not_change_a_deferred_withdrawal(harness):
+    await return_from_stale(harness, "10.20.1.1")
+    (held,) = harness.planning.withdrawals.held
+    harness.planning.router.probeable("tundra", CART)
+    assert harness.planning.withdrawals.held == [held]
 
 
-async def test_an_operator_lets_a_mass_withdrawal_go(bed: Bed) -> None:
-    await back_after_a_silence(bed)
-    assert len(bed.written) == 8
-    assert bed.planning.release("tundra", None) == []
-    told = {"service": "shop/cart", "cluster": "fjord", "removed": 8, "written": 8}
-    assert bed.planning.release("fjord", CART) == [told]
-    await bed.quiet()
-    assert bed.written == []
-    assert bed.planning.withdrawals.held == []
+async def test_release_applies_a_deferred_withdrawal(harness: Bed) -> None:
+    await return_from_stale(harness)
+    assert len(harness.written) == 8
+    assert harness.planning.release("tundra", None) == []
+    expected = {"service": "shop/cart", "cluster": "fjord", "removed": 8, "written": 8}
+    assert harness.planning.release("fjord", CART) == [expected]
+    await harness.quiet()
+    assert harness.written == []
+    assert harness.planning.withdrawals.held == []
 
 
-async def test_few_of_many_go_at_once_after_a_silence_and_all_do_without_one(bed: Bed) -> None:
-    await back_after_a_silence(bed, *(f"10.20.1.{n}" for n in range(1, 5)))
-    assert len(bed.written) == 4
-    await bed.pass_by(90.0, "fjord")
-    bed.view.clear()
-    await bed.settle()
-    assert bed.written == []
+async def test_a_withdrawal_is_not_deferred_if_it_is_small_or_the_cluster_is_fresh(
+    harness: Bed,
+) -> None:
+    await return_from_stale(harness, *(f"10.20.1.{n}" for n in range(1, 5)))
+    assert len(harness.written) == 4
+    await harness.pass_by(90.0, "fjord")
+    harness.view.clear()
+    await harness.settle()
+    assert harness.written == []
 
 
-# ---- drains, weights, stale policies that were decided -----------------------------------------
+# ---- Drains, weights and stale policy decisions --------------------------------------------------
 
 
-def ready(bed: Bed) -> list[str]:
-    return sorted(address for address, is_ready, _, _ in bed.conditions if is_ready)
+def ready(harness: Bed) -> list[str]:
+    return sorted(address for address, is_ready, _, _ in harness.conditions if is_ready)
 
 
 async def test_a_drained_cluster_is_written_as_neither_ready_nor_serving_until_undrained() -> None:
-    async with at_work(Bed()) as bed:
-        bed.known.add("tundra")
-        bed.offer("10.20.1.4", "10.20.1.5")
-        bed.offer("10.40.1.4", cluster="tundra")
-        await bed.settle()
-        await bed.decide(("drain", Subject("fjord"), "drained"))
-        assert ready(bed) == ["10.40.1.4"]
-        assert ("10.20.1.4", False, False, False) in bed.conditions
-        before = bed.counters()
-        await bed.settle()
-        assert bed.counters() == before, "a second pass writes nothing"
-        await bed.decide(("drain", Subject("fjord"), "undrained"))
-        assert ready(bed) == ["10.20.1.4", "10.20.1.5", "10.40.1.4"]
+    async with at_work(Bed()) as harness:
+        harness.known.add("tundra")
+        harness.offer("10.20.1.4", "10.20.1.5")
+        harness.offer("10.40.1.4", cluster="tundra")
+        await harness.settle()
+        await harness.decide(("drain", Subject("fjord"), "drained"))
+        assert ready(harness) == ["10.40.1.4"]
+        assert ("10.20.1.4", False, False, False) in harness.conditions
+        before = harness.counters()
+        await harness.settle()
+        assert harness.counters() == before, "a second pass writes nothing"
+        await harness.decide(("drain", Subject("fjord"), "undrained"))
+        assert ready(harness) == ["10.20.1.4", "10.20.1.5", "10.40.1.4"]
 
 
-async def test_the_last_ready_endpoints_are_drained_only_when_that_is_wanted() -> None:
-    async with at_work(Bed()) as bed:
-        bed.offer("10.20.1.4", "10.20.1.5")
-        await bed.settle()
-        await bed.decide(("drain", Subject("fjord"), "drained"))
-        assert ready(bed) == ["10.20.1.4", "10.20.1.5"]
-        bed.ready_here = True
-        await bed.settle()
-        assert ready(bed) == [], "our own are ready, so these are not the last"
-        bed.ready_here = False
-        await bed.settle()
-        assert ready(bed) == ["10.20.1.4", "10.20.1.5"]
-        await bed.decide(("drain", Subject("fjord", "shop", "cart"), "drained-last"))
-        assert ready(bed) == []
-        assert len(bed.written) == 2
+async def test_the_last_ready_endpoints_are_drained_only_by_drain_last() -> None:
+    async with at_work(Bed()) as harness:
+        harness.offer("10.20.1.4", "10.20.1.5")
+        await harness.settle()
+        await harness.decide(("drain", Subject("fjord"), "drained"))
+        assert ready(harness) == ["10.20.1.4", "10.20.1.5"]
+        harness.ready_here = True
+        await harness.settle()
+        assert ready(harness) == [], "local endpoints are ready, so these are not the last"
+        harness.ready_here = False
+        await harness.settle()
+        assert ready(harness) == ["10.20.1.4", "10.20.1.5"]
+        await harness.decide(("drain", Subject("fjord", "shop", "cart"), "drained-last"))
+        assert ready(harness) == []
+        assert len(harness.written) == 2
 
 
-async def test_a_weight_leaves_its_share_ready_and_a_drain_goes_before_it() -> None:
-    async with at_work(Bed()) as bed:
-        bed.known.add("tundra")
-        bed.offer(*(f"10.20.1.{n}" for n in range(1, 11)))
-        bed.offer("10.40.1.4", cluster="tundra")
-        await bed.decide(("weight", Subject("fjord"), 30))
-        assert len(ready(bed)) == 4
-        await bed.decide(("weight", Subject("fjord"), 30), ("drain", Subject("fjord"), "drained"))
-        assert ready(bed) == ["10.40.1.4"]
+async def test_a_weight_keeps_its_share_ready_and_a_drain_overrides_it() -> None:
+    async with at_work(Bed()) as harness:
+        harness.known.add("tundra")
+        harness.offer(*(f"10.20.1.{n}" for n in range(1, 11)))
+        harness.offer("10.40.1.4", cluster="tundra")
+        await harness.decide(("weight", Subject("fjord"), 30))
+        assert len(ready(harness)) == 4
+        await harness.decide(
+            ("weight", Subject("fjord"), 30), ("drain", Subject("fjord"), "drained")
+        )
+        assert ready(harness) == ["10.40.1.4"]
 
 
-async def test_a_stale_policy_that_was_decided_goes_before_the_configured_one() -> None:
-    async with at_work(Bed(Policy.KEEP)) as bed:
-        await bed.decide(("stale", Subject("", "shop", "cart"), "not-ready"))
-        await heard(bed)
-        await bed.pass_by(60.0)
-        assert bed.conditions == DOWN
-        await bed.decide(("stale", Subject("", "shop", "cart"), "keep"))
-        assert bed.conditions == UP
+async def test_a_stale_policy_decision_overrides_the_configured_policy() -> None:
+    async with at_work(Bed(Policy.KEEP)) as harness:
+        await harness.decide(("stale", Subject("", "shop", "cart"), "not-ready"))
+        await import_from_fjord(harness)
+        await harness.pass_by(60.0)
+        assert harness.conditions == DOWN
+        await harness.decide(("stale", Subject("", "shop", "cart"), "keep"))
+        assert harness.conditions == UP

@@ -36,7 +36,7 @@ def test_traffic_leaves_an_unreachable_zone_urgently_and_returns_with_it(east):
     assert proxied(east) == ZONE_A | ZONE_B
 
 
-def test_an_event_names_the_zone(east):
+def test_the_failover_event_names_the_unreachable_zone(east):
     east.pods(1)
     east.service(affinity="none")
     east.settle(60)
@@ -59,7 +59,7 @@ def test_a_zone_of_the_same_name_in_another_cluster_stays_in_use(east):
     assert proxied(east) == ZONE_A | NORTH
 
 
-def test_a_cluster_with_endpoints_only_in_that_zone_is_the_last_resort(east):
+def test_a_cluster_with_pods_only_in_an_unreachable_zone_is_the_last_resort(east):
     east.publish_zones("west", "b")
     east.dark_zones(west=["b"])
     assert proxied(east) == NORTH
@@ -71,7 +71,7 @@ def test_a_cluster_with_endpoints_only_in_that_zone_is_the_last_resort(east):
     assert "zone b of west is unreachable" in east.events[-1][1]
 
 
-def test_xds_clients_leave_the_zone(east):
+def test_xds_clients_leave_an_unreachable_zone(east):
     east.dark_zones(west=["b"])
     part = east.router.route(CART, Output.XDS).clusters["west"]
     assert {one.address for one in part.endpoints if one.ready} == ZONE_A
