@@ -1,4 +1,4 @@
-"""What an agent does about the memory of its process, each in a process of its own."""
+"""Heap trimming, measured in a subprocess."""
 
 from __future__ import annotations
 
@@ -35,6 +35,6 @@ def printed(program: str) -> list[str]:
     return subprocess.check_output([sys.executable, "-c", program], text=True).split()
 
 
-@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="only glibc has to be asked")
-def test_holes_in_the_heap_are_given_back_again_and_again() -> None:
+@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="only glibc needs trimming")
+def test_freed_heap_memory_is_periodically_returned_to_the_os() -> None:
     assert [float(left) < 0.25 for left in printed(HOLES)] == [True, True]

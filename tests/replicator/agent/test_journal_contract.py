@@ -1,4 +1,4 @@
-"""What every journal answers, on files and in memory."""
+"""The contract shared by the SQLite journal and the in-memory test journal."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def commit(
 
 @pytest.fixture(params=["sqlite", "memory"])
 async def reopen(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Open]:
-    """Closes the journal that is open and opens it again on the same disk."""
+    """Return a function that closes the current journal and reopens the same storage."""
     disk = Disk()
     current: list[Journal] = []
 
@@ -56,20 +56,20 @@ async def reopen(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterato
     await current[0].close()
 
 
-async def test_a_new_journal_knows_nothing(reopen: Open) -> None:
+async def test_a_new_journal_is_empty(reopen: Open) -> None:
     journal = await reopen()
     assert await journal.load() == (None, [])
     assert await journal.recall("uid") is None
 
 
-async def test_own_state_survives_a_restart_with_numbers_and_bytes_exact(reopen: Open) -> None:
+async def test_own_state_survives_a_restart_exactly(reopen: Open) -> None:
     entries = ((b"\x00\xff", 1, ADD, b""), (b"e" * 65_536, LARGEST, ADD, bytes(range(256))))
     await (await reopen()).persist_own(OwnBatch(LARGEST, LARGEST, LARGEST, b"", entries, 0))
     state = OwnState(LARGEST, LARGEST, LARGEST, b"", list(entries))
     assert await (await reopen()).load() == (state, [])
 
 
-async def test_entries_come_back_in_the_order_of_stamps(reopen: Open) -> None:
+async def test_entries_are_loaded_in_stamp_order(reopen: Open) -> None:
     journal = await reopen()
     await journal.persist_own(
         batch((b"a", 3, ADD, b"x"), (b"c", 1, ADD, b"x"), (b"b", 2, ADD, b"x"))
@@ -79,7 +79,7 @@ async def test_entries_come_back_in_the_order_of_stamps(reopen: Open) -> None:
     assert [entry[1] for entry in own.entries] == [1, 2, 3]
 
 
-async def test_a_later_entry_takes_the_place_of_an_earlier_one(reopen: Open) -> None:
+async def test_a_later_entry_replaces_an_earlier_one(reopen: Open) -> None:
     journal = await reopen()
     await journal.persist_own(batch((b"a", 1, ADD, b"x"), (b"b", 2, ADD, b"x")))
     await journal.persist_own(batch((b"a", 3, REMOVE, b"\xc0"), stamp=3, head=b"later"))
@@ -101,9 +101,7 @@ async def test_a_batch_without_a_head_keeps_the_stored_one(reopen: Open) -> None
 
 
 @pytest.mark.parametrize("floor", [1, 2, 3])
-async def test_the_floor_drops_tombstones_up_to_it_and_no_live_entry(
-    reopen: Open, floor: int
-) -> None:
+async def test_the_floor_collects_tombstones_but_no_live_entries(reopen: Open, floor: int) -> None:
     journal = await reopen()
     live = (b"live", 1, ADD, b"x")
     dead = (b"dead", 2, REMOVE, b"\xc0")
@@ -118,7 +116,7 @@ async def test_the_floor_drops_tombstones_up_to_it_and_no_live_entry(
     assert remotes[0].entries == kept
 
 
-async def test_a_tombstone_of_the_same_batch_as_its_floor_is_not_kept(reopen: Open) -> None:
+async def test_a_tombstone_at_the_floor_of_its_own_batch_is_not_stored(reopen: Open) -> None:
     journal = await reopen()
     dead = (b"dead", 2, REMOVE, b"\xc0")
     await journal.persist_own(batch(dead, floor=2))
@@ -139,7 +137,7 @@ async def test_a_remote_delta_adds_and_a_snapshot_replaces(reopen: Open) -> None
     assert await (await reopen()).load() == (None, [snapshot])
 
 
-async def test_origins_are_kept_apart_and_listed_in_order(reopen: Open) -> None:
+async def test_origins_are_stored_separately_and_loaded_in_name_order(reopen: Open) -> None:
     journal = await reopen()
     entry = (b"same", 1, ADD, b"x")
     await journal.persist_remote([commit(entry, cluster="mesa"), commit(entry, cluster="fjord")])
@@ -149,14 +147,14 @@ async def test_origins_are_kept_apart_and_listed_in_order(reopen: Open) -> None:
     assert found == [("fjord", [entry]), ("mesa", [])]
 
 
-async def test_commits_of_one_call_apply_in_their_order(reopen: Open) -> None:
+async def test_commits_in_one_call_are_applied_in_order(reopen: Open) -> None:
     journal = await reopen()
     first, second = (b"a", 1, ADD, b"x"), (b"b", 2, ADD, b"y")
     await journal.persist_remote([commit(first), commit(second, replace=True), commit(first)])
     assert (await journal.load())[1][0].entries == [first, second]
 
 
-async def test_a_draft_takes_the_place_of_an_origin_when_it_is_finished(reopen: Open) -> None:
+async def test_a_draft_replaces_its_origin_only_when_finished(reopen: Open) -> None:
     journal = await reopen()
     old, new, last = (b"old", 1, ADD, b"x"), (b"new", 2, ADD, b"y"), (b"last", 4, ADD, b"z")
     gone = (b"gone", 3, REMOVE, b"\xc0")
@@ -179,7 +177,7 @@ async def test_a_draft_takes_the_place_of_an_origin_when_it_is_finished(reopen: 
     assert remotes[0].entries == remotes[2].entries == [old]
 
 
-async def test_a_draft_that_was_not_finished_is_lost(reopen: Open) -> None:
+async def test_an_unfinished_draft_is_discarded_on_restart(reopen: Open) -> None:
     journal = await reopen()
     old = (b"old", 1, ADD, b"x")
     await journal.persist_remote([commit(old)])
@@ -194,7 +192,7 @@ async def test_a_draft_that_was_not_finished_is_lost(reopen: Open) -> None:
     assert found == [("fjord", [(b"a", 3, ADD, b"x")]), ("mesa", [old]), ("tundra", [])]
 
 
-async def test_a_dropped_origin_leaves_nothing_and_the_others_alone(reopen: Open) -> None:
+async def test_dropping_an_origin_deletes_only_its_data(reopen: Open) -> None:
     journal = await reopen()
     kept = commit((b"b", 3, ADD, b"2"), cluster="tundra")
     await journal.persist_remote([commit((b"a", 3, ADD, b"1")), kept])
@@ -202,13 +200,13 @@ async def test_a_dropped_origin_leaves_nothing_and_the_others_alone(reopen: Open
     journal = await reopen()
     _, remotes = await journal.load()
     assert [state.cluster for state in remotes] == ["tundra"]
-    # What comes of it later begins anew.
+    # A later commit for the dropped origin starts from an empty state.
     await journal.persist_remote([commit((b"c", 5, ADD, b"3"))])
     _, remotes = await (await reopen()).load()
     assert remotes[0] == RemoteState("mesa", b"h", b"record", [(b"c", 5, ADD, b"3")])
 
 
-async def test_facts_survive_and_are_replaced(reopen: Open) -> None:
+async def test_remembered_values_can_be_overwritten_and_survive_a_restart(reopen: Open) -> None:
     journal = await reopen()
     await journal.remember("uid/mesa", b"\x00one")
     await journal.remember("uid/fjord", b"")
@@ -219,7 +217,7 @@ async def test_facts_survive_and_are_replaced(reopen: Open) -> None:
     assert await journal.load() == (None, [])
 
 
-async def test_calls_after_close_are_refused_and_close_may_be_repeated(reopen: Open) -> None:
+async def test_a_closed_journal_rejects_calls_and_close_is_idempotent(reopen: Open) -> None:
     journal = await reopen()
     await journal.close()
     await journal.close()
@@ -234,7 +232,7 @@ async def test_calls_after_close_are_refused_and_close_may_be_repeated(reopen: O
             await call
 
 
-async def test_one_state_has_one_journal_at_a_time(reopen: Open, tmp_path: Path) -> None:
+async def test_a_state_directory_cannot_be_opened_twice(reopen: Open, tmp_path: Path) -> None:
     journal = await reopen()
     with pytest.raises(JournalError, match="in use") as caught:
         await _second(journal, tmp_path / "state")
@@ -249,7 +247,7 @@ async def _second(journal: Journal, folder: Path) -> Journal:
     return await Journal.open(folder)
 
 
-async def test_calls_made_at_once_are_carried_out_in_their_order(reopen: Open) -> None:
+async def test_concurrent_writes_are_applied_in_call_order(reopen: Open) -> None:
     journal = await reopen()
     calls = [journal.persist_own(batch((b"a", n, ADD, b"%d" % n), stamp=n)) for n in range(1, 20)]
     seconds = await asyncio.gather(*calls)
@@ -286,7 +284,7 @@ _STEP = st.one_of(
 
 @settings(max_examples=40, deadline=None)
 @given(steps=st.lists(_STEP, max_size=8))
-async def test_files_and_memory_hold_the_same_after_any_steps(
+async def test_sqlite_and_memory_journals_agree_after_any_writes(
     tmp_path_factory: pytest.TempPathFactory, steps: list[OwnBatch | Store]
 ) -> None:
     folder = tmp_path_factory.mktemp("state")
@@ -312,7 +310,7 @@ def _comparable(loaded: tuple[OwnState | None, list[RemoteState]]) -> object:
     return version, entries, [(r.cluster, r.head, sorted(r.entries)) for r in remotes]
 
 
-async def test_the_memory_journal_fails_as_often_as_asked_and_changes_nothing_then() -> None:
+async def test_injected_failures_leave_the_memory_journal_unchanged() -> None:
     journal = MemoryJournal()
     journal.fail(JournalError("no space", code="journal_full"), times=2)
     with pytest.raises(JournalError, match="no space"):

@@ -1,4 +1,4 @@
-"""Kill -9 at random instants: what was acknowledged is there, and nothing is there in part."""
+"""SIGKILL at random times: acknowledged batches survive, and no batch is stored in part."""
 
 from __future__ import annotations
 
@@ -62,19 +62,19 @@ async def _check(folder: Path, acknowledged: int) -> int:
     return number
 
 
-async def test_a_kill_at_any_instant_loses_nothing_acknowledged_and_leaves_no_part(
+async def test_sigkill_loses_no_acknowledged_batch_and_leaves_no_partial_one(
     tmp_path: Path,
 ) -> None:
-    dice = random.Random(3)
+    rng = random.Random(3)
     reached = 0
     for _ in range(8):
         with _writer(tmp_path) as writer:
             assert writer.stdout is not None
             assert writer.stdout.readline() == "start\n"
-            for _ in range(dice.randrange(12)):
+            for _ in range(rng.randrange(12)):
                 reached = int(writer.stdout.readline())
-            # The writer is somewhere in its next batch; where, the scheduler decides.
-            for _ in range(dice.randrange(2000)):
+            # The scheduler decides how far the writer gets into its next batch.
+            for _ in range(rng.randrange(2000)):
                 pass
             writer.kill()
             rest = writer.stdout.read().split()

@@ -1,4 +1,4 @@
-"""Damaged, foreign, full, read-only and shared state folders: one error with its cure, no reset."""
+"""A corrupt, full, read-only or locked state directory gives a clear error and is never reset."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def remote(first: int, count: int = 400) -> Store:
     return Store("mesa", b"head", b"record", entries, 0, replace=False)
 
 
-async def filled(folder: Path) -> None:
+async def populate(folder: Path) -> None:
     journal = await Journal.open(folder)
     await journal.persist_own(batch(1))
     await journal.persist_remote([remote(1)])
@@ -40,7 +40,7 @@ async def filled(folder: Path) -> None:
     await journal.close()
 
 
-async def refusal(folder: Path) -> JournalError:
+async def load_error(folder: Path) -> JournalError:
     """The error of opening or loading ``folder``."""
     with pytest.raises(JournalError) as caught:
         await read_all(folder)
@@ -62,13 +62,13 @@ def contents(folder: Path) -> dict[str, bytes]:
 
 @pytest.mark.parametrize("name", ["own.db", "remote.db"])
 @pytest.mark.parametrize("size", [0, 1, 100, 4096, 8192, 20_000])
-async def test_a_truncated_file_is_refused_and_left_alone(
+async def test_a_truncated_journal_is_rejected_and_not_modified(
     tmp_path: Path, name: str, size: int
 ) -> None:
-    await filled(tmp_path)
+    await populate(tmp_path)
     os.truncate(tmp_path / name, size)
     before = contents(tmp_path)
-    error = await refusal(tmp_path)
+    error = await load_error(tmp_path)
     assert error.code == "journal_corrupt"
     assert name in error.message
     assert "move the whole state directory aside" in error.cure
@@ -76,9 +76,9 @@ async def test_a_truncated_file_is_refused_and_left_alone(
 
 
 @pytest.mark.parametrize("name", ["own.db", "remote.db"])
-async def test_a_flipped_bit_anywhere_is_found_or_harmless(tmp_path: Path, name: str) -> None:
-    """Every 397th byte: either the error, or exactly what was written (free space was hit)."""
-    await filled(tmp_path)
+async def test_a_flipped_bit_is_detected_or_harmless(tmp_path: Path, name: str) -> None:
+    """Flip a bit in every 397th byte. A flip in free space changes nothing."""
+    await populate(tmp_path)
     path = tmp_path / name
     good, expected = path.read_bytes(), await read_all(tmp_path)
     found = 0
@@ -99,52 +99,51 @@ async def _detected(folder: Path, expected: object) -> bool:
     return False
 
 
-async def test_a_text_file_in_place_of_the_journal_is_refused(tmp_path: Path) -> None:
+async def test_a_text_file_in_place_of_the_journal_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "own.db").write_bytes(b"not a database at all" * 400)
-    assert (await refusal(tmp_path)).code == "journal_corrupt"
+    assert (await load_error(tmp_path)).code == "journal_corrupt"
 
 
-async def test_a_database_of_another_program_is_refused(tmp_path: Path) -> None:
+async def test_a_database_of_another_program_is_rejected(tmp_path: Path) -> None:
     with closing(sqlite3.connect(tmp_path / "own.db")) as other:
         other.execute("CREATE TABLE theirs (a)")
         other.commit()
-    assert "no schema" in (await refusal(tmp_path)).message
+    assert "no schema" in (await load_error(tmp_path)).message
 
 
-async def test_a_lost_schema_row_is_refused(tmp_path: Path) -> None:
-    await filled(tmp_path)
+async def test_a_journal_without_its_schema_row_is_rejected(tmp_path: Path) -> None:
+    await populate(tmp_path)
     with closing(sqlite3.connect(tmp_path / "own.db")) as other:
         other.execute("DELETE FROM meta")
         other.commit()
-    assert "schema row is missing" in (await refusal(tmp_path)).message
+    assert "schema row is missing" in (await load_error(tmp_path)).message
 
 
-async def test_a_newer_schema_is_refused_with_both_numbers(tmp_path: Path) -> None:
-    await filled(tmp_path)
+async def test_a_newer_schema_is_rejected_with_both_version_numbers(tmp_path: Path) -> None:
+    await populate(tmp_path)
     with closing(sqlite3.connect(tmp_path / "remote.db")) as other:
         other.execute("UPDATE meta SET value = 7")
         other.commit()
-    error = await refusal(tmp_path)
+    error = await load_error(tmp_path)
     assert error.code == "journal_newer"
     assert "has schema 7, but this release supports up to 1" in error.message
 
 
-async def test_a_log_without_its_file_is_refused_not_replayed(tmp_path: Path) -> None:
-    await filled(tmp_path)
+async def test_a_wal_without_its_database_is_rejected(tmp_path: Path) -> None:
+    await populate(tmp_path)
     (tmp_path / "own.db").rename(tmp_path / "own.db-wal")
-    error = await refusal(tmp_path)
+    error = await load_error(tmp_path)
     assert error.code == "journal_corrupt"
     assert not (tmp_path / "own.db").exists()
 
 
-async def test_a_draft_left_by_a_crash_during_creation_is_made_anew(tmp_path: Path) -> None:
+async def test_a_temporary_file_left_by_a_crash_does_not_prevent_creation(tmp_path: Path) -> None:
     (tmp_path / "own.db.new").write_bytes(b"half")
     assert await read_all(tmp_path) == ((None, []), None)
 
 
 @pytest.mark.parametrize("tail", [0, 1, 31, 33, 4000, 4152])
-async def test_a_torn_log_yields_a_whole_prefix(tmp_path: Path, tail: int) -> None:
-    """Bytes cut from the end of the log take whole batches with them, never parts of one."""
+async def test_a_truncated_wal_loses_only_whole_batches(tmp_path: Path, tail: int) -> None:
     journal = await Journal.open(tmp_path / "live")
     for number in range(5):
         await journal.persist_own(batch(number * 10 + 1, count=10))
@@ -163,16 +162,16 @@ async def test_a_torn_log_yields_a_whole_prefix(tmp_path: Path, tail: int) -> No
     assert own.last_stamp == (51 if tail == 0 else 41)
 
 
-async def test_a_file_as_state_folder_is_refused(tmp_path: Path) -> None:
+async def test_a_file_in_place_of_the_state_directory_is_rejected(tmp_path: Path) -> None:
     path = tmp_path / "file"
     path.touch()
-    assert (await refusal(path)).code == "journal_not_a_folder"
-    assert (await refusal(path / "below")).code == "journal_not_a_folder"
+    assert (await load_error(path)).code == "journal_not_a_folder"
+    assert (await load_error(path / "below")).code == "journal_not_a_folder"
 
 
 @contextmanager
 def unprivileged() -> Iterator[Path]:
-    """A folder that anybody may look into, seen without root's rights."""
+    """Yield a world-readable directory while running without root privileges."""
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         folder.chmod(0o755)
@@ -187,33 +186,35 @@ def unprivileged() -> Iterator[Path]:
                 path.chmod(0o755)
 
 
-async def test_a_folder_that_cannot_be_written_is_refused() -> None:
+async def test_a_read_only_state_directory_is_rejected() -> None:
     with unprivileged() as folder:
         os.seteuid(os.getuid())
         (folder / "state").mkdir(mode=0o555)
         if os.getuid() == 0:
             os.seteuid(NOBODY)
-        error = await refusal(folder / "state")
-        missing = await refusal(folder / "state" / "below")
+        error = await load_error(folder / "state")
+        missing = await load_error(folder / "state" / "below")
     assert error.code == missing.code == "journal_read_only"
     assert "writable" in error.cure
 
 
-async def test_files_that_cannot_be_written_are_refused_at_the_start() -> None:
+async def test_read_only_journal_files_are_rejected_at_startup() -> None:
     with unprivileged() as folder:
         os.seteuid(os.getuid())
         state = folder / "state"
-        await filled(state)
+        await populate(state)
         for path in [state, *state.iterdir()]:
             path.chmod(0o777 if path == state else 0o444)
         if os.getuid() == 0:
             os.seteuid(NOBODY)
-        error = await refusal(state)
+        error = await load_error(state)
     assert error.code == "journal_read_only"
 
 
-async def test_a_failing_disk_loses_the_batch_whole_and_the_journal_goes_on(tmp_path: Path) -> None:
-    """A file size limit stands for the disk: writes beyond it fail as on a broken one."""
+async def test_a_disk_error_rolls_back_the_batch_and_the_journal_stays_usable(
+    tmp_path: Path,
+) -> None:
+    """A file size limit simulates the failing disk."""
     journal = await Journal.open(tmp_path)
     await journal.persist_own(batch(1, count=10))
     limits = resource.getrlimit(resource.RLIMIT_FSIZE)
@@ -260,7 +261,7 @@ def _misspell(connection: sqlite3.Connection) -> None:
         (_misspell, "journal_failed"),
     ],
 )
-def test_each_error_of_the_store_is_explained_with_its_cure(
+def test_each_sqlite_error_maps_to_a_code_and_a_fix(
     work: Callable[[sqlite3.Connection], None], code: str
 ) -> None:
     with closing(sqlite3.connect(":memory:")) as connection:
@@ -272,12 +273,12 @@ def test_each_error_of_the_store_is_explained_with_its_cure(
     assert error.cure
 
 
-async def test_a_file_held_by_another_program_is_named(tmp_path: Path) -> None:
-    await filled(tmp_path)
+async def test_a_database_locked_by_another_program_is_named_in_the_error(tmp_path: Path) -> None:
+    await populate(tmp_path)
     with closing(sqlite3.connect(tmp_path / "own.db", isolation_level=None)) as other:
         other.execute("PRAGMA locking_mode = EXCLUSIVE")
         other.execute("BEGIN EXCLUSIVE")
-        error = await refusal(tmp_path)
+        error = await load_error(tmp_path)
     assert error.code == "journal_locked"
     assert "own.db" in error.message
 
@@ -303,20 +304,20 @@ def _holder(folder: Path) -> subprocess.Popen[str]:
     )
 
 
-async def test_a_second_agent_is_refused_with_the_pid_of_the_first(tmp_path: Path) -> None:
+async def test_a_second_agent_is_rejected_with_the_pid_of_the_first(tmp_path: Path) -> None:
     with _holder(tmp_path) as other:
         assert other.stdout is not None
         assert other.stdout.readline() == "open\n"
-        error = await refusal(tmp_path)
+        error = await load_error(tmp_path)
         assert error.code == "journal_locked"
         assert f"process {other.pid}" in error.message
         (tmp_path / "agent.pid").write_text("?")
-        assert "another agent" in (await refusal(tmp_path)).message
+        assert "another agent" in (await load_error(tmp_path)).message
         other.kill()
     assert await read_all(tmp_path) == ((None, []), None)
 
 
-async def test_the_log_stays_bounded(tmp_path: Path) -> None:
+async def test_the_wal_size_stays_bounded(tmp_path: Path) -> None:
     journal = await Journal.open(tmp_path)
     for _ in range(60):
         await journal.persist_remote([remote(1, count=3000)])
@@ -326,7 +327,7 @@ async def test_the_log_stays_bounded(tmp_path: Path) -> None:
     assert not (tmp_path / "remote.db-wal").exists()
 
 
-async def test_a_version_and_its_entries_are_one_transaction(tmp_path: Path) -> None:
+async def test_a_head_and_its_entries_are_written_in_one_transaction(tmp_path: Path) -> None:
     journal = await Journal.open(tmp_path)
     good = Store("mesa", b"head 1", b"record", ((b"e", 1, 0, b"v"),), 0, replace=False)
     bad = Store("mesa", b"head 2", b"record", ((b"e", 2, 0, b"w"),), 0, replace=False)

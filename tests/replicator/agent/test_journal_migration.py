@@ -1,4 +1,4 @@
-"""A file of the journal that an older schema made."""
+"""Migration of a journal file from an older schema."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def names(folder: Path) -> list[str]:
 
 
 async def pods(path: Path, *schema: str) -> list[tuple[object, ...]]:
-    """What a program with that schema reads."""
+    """Open the database with ``schema`` and return its rows."""
     database = Database(path, *schema, synchronous="FULL")
     try:
         await database.open()
@@ -28,7 +28,7 @@ async def pods(path: Path, *schema: str) -> list[tuple[object, ...]]:
         await database.close()
 
 
-async def test_each_step_is_taken_once_and_the_former_program_reads_the_backup(
+async def test_migration_runs_once_and_leaves_a_backup_for_the_older_release(
     tmp_path: Path,
 ) -> None:
     path, backup = tmp_path / "own.db", tmp_path / "own.db.schema-1"
@@ -41,19 +41,19 @@ async def test_each_step_is_taken_once_and_the_former_program_reads_the_backup(
     assert await pods(backup.replace(path), FIRST) == [("cart",)]
 
 
-async def test_a_new_file_takes_all_steps_and_has_no_backup(tmp_path: Path) -> None:
+async def test_a_new_database_gets_the_latest_schema_and_no_backup(tmp_path: Path) -> None:
     assert await pods(tmp_path / "own.db", FIRST, SECOND, THIRD) == [("cart", 1)]
     assert names(tmp_path) == ["own.db"]
 
 
-async def test_a_migration_that_fails_changes_nothing(tmp_path: Path) -> None:
+async def test_a_failed_migration_changes_nothing(tmp_path: Path) -> None:
     await pods(tmp_path / "own.db", FIRST)
     with pytest.raises(JournalError, match="no such table"):
         await pods(tmp_path / "own.db", FIRST, SECOND, "DROP TABLE nodes;")
     assert await pods(tmp_path / "own.db", FIRST) == [("cart",)]
 
 
-async def test_without_a_backup_nothing_is_migrated(tmp_path: Path) -> None:
+async def test_migration_is_aborted_if_the_backup_cannot_be_written(tmp_path: Path) -> None:
     await pods(tmp_path / "own.db", FIRST)
     (tmp_path / "own.db.schema-1").mkdir()
     with pytest.raises(JournalError, match="cannot be written"):

@@ -1,4 +1,4 @@
-"""The election's driver, the write fence, role labels and the question to the leader."""
+"""The election loop, write fencing, role labels and the standby's query to the leader."""
 
 from __future__ import annotations
 
@@ -29,22 +29,22 @@ from tests.support.memory_lease import MemoryLease
 from tests.support.network import live_tls
 
 
-class Store(MemoryLease):
-    """A lease that may hang, fail, or be broken."""
+class FaultyLease(MemoryLease):
+    """A lease whose reads and writes can hang or fail."""
 
     def __init__(self) -> None:
         super().__init__()
-        self.trouble: Callable[[], Coroutine[Any, Any, None]] | None = None
+        self.fault: Callable[[], Coroutine[Any, Any, None]] | None = None
         self.before_write = None
 
     async def read(self) -> LeaseRecord | None:
-        if self.trouble is not None:
-            await self.trouble()
+        if self.fault is not None:
+            await self.fault()
         return await super().read()
 
     async def write(self, claim: LeaseClaim, after: LeaseRecord | None) -> LeaseRecord:
-        if self.trouble is not None:
-            await self.trouble()
+        if self.fault is not None:
+            await self.fault()
         if self.before_write is not None:
             await self.before_write()
         return await super().write(claim, after)
@@ -58,7 +58,7 @@ async def fail() -> None:
     raise ClusterUnavailableError("no API server", code="api_unreachable")
 
 
-async def break_down() -> None:
+async def raise_unexpected() -> None:
     raise ZeroDivisionError
 
 
@@ -66,70 +66,76 @@ async def no_answer(_):
     return None
 
 
-class Bed:
-    """One agent's leadership."""
+class Candidate:
+    """One agent that takes part in the election."""
 
     def __init__(self) -> None:
         self.clock = FakeClock()
-        self.store = Store()
+        self.store = FaultyLease()
         self.leadership = Leadership(self.store, Elector("one"), self.clock, no_answer)
         self.task = asyncio.create_task(self.leadership.run())
 
 
 @pytest.fixture
-async def bed() -> AsyncIterator[Bed]:
-    made = Bed()
+async def candidate() -> AsyncIterator[Candidate]:
+    made = Candidate()
     yield made
     made.task.cancel()
     await asyncio.gather(made.task, return_exceptions=True)
 
 
-def codes(bed):
-    return [error.code for error in bed.leadership.problems()]
+def codes(candidate):
+    return [error.code for error in candidate.leadership.problems()]
 
 
-async def test_a_lone_agent_leads_at_once_and_keeps_leading(bed: Bed) -> None:
-    assert await bed.leadership.won() == 1
-    await bed.clock.run_for(60)
-    assert (bed.leadership.confirmed, bed.leadership.holder, codes(bed)) == (True, "one", [])
+async def test_a_single_agent_acquires_the_lease_at_once_and_keeps_it(candidate: Candidate) -> None:
+    assert await candidate.leadership.won() == 1
+    await candidate.clock.run_for(60)
+    assert (candidate.leadership.confirmed, candidate.leadership.holder, codes(candidate)) == (
+        True,
+        "one",
+        [],
+    )
 
 
-@pytest.mark.parametrize("trouble", [hang, fail])
-async def test_a_leader_reports_an_outage_and_recovers_from_it(bed, trouble):
+@pytest.mark.parametrize("fault", [hang, fail])
+async def test_a_leader_reports_an_outage_and_recovers_from_it(candidate, fault):
     reconnects = []
-    bed.leadership.on_reconnect = lambda: reconnects.append(1)
-    await bed.clock.run_for(5)
-    bed.store.trouble = trouble
+    candidate.leadership.on_reconnect = lambda: reconnects.append(1)
+    await candidate.clock.run_for(5)
+    candidate.store.fault = fault
     for seconds in (5, 60):
-        await bed.clock.run_for(seconds)
-        assert (bed.leadership.leads, codes(bed)) == (True, ["leader_cut_off"])
-        assert not bed.leadership.vouches(1)
-    bed.store.trouble = None
-    await bed.clock.run_for(1.1)
-    assert (bed.leadership.confirmed, reconnects) == (True, [1])
-    await bed.clock.run_for(35)
-    assert codes(bed) == []
+        await candidate.clock.run_for(seconds)
+        assert (candidate.leadership.leads, codes(candidate)) == (True, ["leader_cut_off"])
+        assert not candidate.leadership.vouches(1)
+    candidate.store.fault = None
+    await candidate.clock.run_for(1.1)
+    assert (candidate.leadership.confirmed, reconnects) == (True, [1])
+    await candidate.clock.run_for(35)
+    assert codes(candidate) == []
 
 
 @pytest.mark.parametrize("code", ["lease_slow", "api_unreachable"])
-async def test_slow_or_failing_writes_are_reported_and_do_not_suspend_the_leader(bed, code):
-    await bed.clock.run_for(5)
-    bed.store.before_write = (lambda: bed.clock.sleep(3)) if code == "lease_slow" else fail
-    await bed.clock.run_for(20)
-    assert (bed.leadership.confirmed, codes(bed)) == (True, [code])
-    bed.store.before_write = None
-    await bed.clock.run_for(6)
-    assert codes(bed) == []
+async def test_slow_or_failing_writes_are_reported_and_do_not_suspend_the_leader(candidate, code):
+    await candidate.clock.run_for(5)
+    candidate.store.before_write = (
+        (lambda: candidate.clock.sleep(3)) if code == "lease_slow" else fail
+    )
+    await candidate.clock.run_for(20)
+    assert (candidate.leadership.confirmed, codes(candidate)) == (True, [code])
+    candidate.store.before_write = None
+    await candidate.clock.run_for(6)
+    assert codes(candidate) == []
 
 
-async def test_a_standby_reports_failed_acquisitions_until_another_agent_leads(bed):
-    bed.store.before_write = fail
-    bed.store.swap(LeaseClaim("dead", 1, 15), bed.store.look())
-    await bed.clock.run_for(41)
-    assert codes(bed) == ["api_unreachable"]
-    bed.store.swap(LeaseClaim("two", 2, 15), bed.store.look())
-    await bed.clock.run_for(13)
-    assert codes(bed) == []
+async def test_a_standby_reports_failed_acquisitions_until_another_agent_leads(candidate):
+    candidate.store.before_write = fail
+    candidate.store.swap(LeaseClaim("dead", 1, 15), candidate.store.look())
+    await candidate.clock.run_for(41)
+    assert codes(candidate) == ["api_unreachable"]
+    candidate.store.swap(LeaseClaim("two", 2, 15), candidate.store.look())
+    await candidate.clock.run_for(13)
+    assert codes(candidate) == []
 
 
 class Target:
@@ -151,23 +157,23 @@ class Target:
 
 @pytest.mark.parametrize("kind", ["slice", "checkpoint"])
 @pytest.mark.parametrize("deposed", [False, True])
-async def test_a_write_after_a_conflict_needs_a_read_of_the_lease(bed, kind, deposed):
-    await bed.clock.run_for(2.5)
+async def test_a_write_after_a_conflict_needs_a_read_of_the_lease(candidate, kind, deposed):
+    await candidate.clock.run_for(2.5)
     target = Target()
-    write = FencedStore(target, bed.leadership).write
+    write = FencedStore(target, candidate.leadership).write
     if kind == "slice":
-        write = partial(fenced_write, bed.leadership, target.apply)
+        write = partial(fenced_write, candidate.leadership, target.apply)
     if deposed:
-        bed.store.swap(LeaseClaim("two", 2, 15), bed.store.look())
+        candidate.store.swap(LeaseClaim("two", 2, 15), candidate.store.look())
     with suppress(WriteError):
         await write({})
     again = asyncio.create_task(write({}))
-    await bed.clock.run_for(1.1 if deposed else 0.01)
+    await candidate.clock.run_for(1.1 if deposed else 0.01)
     assert isinstance(again.exception(), ClusterUnavailableError) == deposed
     assert target.writes == (1 if deposed else 2)
 
 
-async def test_a_leader_retries_removing_the_former_label_and_restores_its_own(bed):
+async def test_a_leader_retries_removing_the_former_label_and_restores_its_own(candidate):
     labels, failures = {"old": "leader"}, [ClusterUnavailableError("busy")] * 3
 
     async def label(pod, role):
@@ -175,13 +181,15 @@ async def test_a_leader_retries_removing_the_former_label_and_restores_its_own(b
             raise failures.pop()
         labels[pod] = role
 
-    elector = bed.leadership.elector
+    elector = candidate.leadership.elector
     elector.contact, elector.predecessor = Contact("new"), Contact("old")
-    showing = asyncio.create_task(Roles(bed.leadership, label, bed.clock).show("leader"))
-    await bed.clock.run_for(10)
+    showing = asyncio.create_task(
+        Roles(candidate.leadership, label, candidate.clock).show("leader")
+    )
+    await candidate.clock.run_for(10)
     assert labels == {"old": None, "new": "leader"}
     labels["new"] = None
-    await bed.clock.run_for(10)
+    await candidate.clock.run_for(10)
     assert labels["new"] == "leader"
     showing.cancel()
 
@@ -215,53 +223,55 @@ async def test_a_standby_reads_the_answer_from_the_health_listener(answer):
     assert await ask_leader("two", address) == REFUSED
 
 
-async def test_what_no_store_may_raise_ends_the_agent_rather_than_be_hidden(bed: Bed) -> None:
-    bed.store.trouble = break_down
-    await bed.clock.run_for(5)
+async def test_an_unexpected_lease_store_exception_propagates(candidate: Candidate) -> None:
+    candidate.store.fault = raise_unexpected
+    await candidate.clock.run_for(5)
     with pytest.raises(ZeroDivisionError):
-        await bed.task
+        await candidate.task
 
 
-async def test_a_stop_gives_the_lease_back_and_ends(bed: Bed) -> None:
-    await bed.clock.run_for(3)
-    await bed.leadership.release(1.0)
-    await bed.task
-    record = bed.store.look()
+async def test_stopping_releases_the_lease(candidate: Candidate) -> None:
+    await candidate.clock.run_for(3)
+    await candidate.leadership.release(1.0)
+    await candidate.task
+    record = candidate.store.look()
     assert record is not None
     assert record.holder == ""
-    assert not bed.leadership.leads
-    await bed.leadership.release(1.0)
+    assert not candidate.leadership.leads
+    await candidate.leadership.release(1.0)
 
 
-async def test_a_stop_does_not_wait_for_a_lease_that_hangs(bed: Bed) -> None:
-    await bed.clock.run_for(3)
-    bed.store.trouble = hang
-    stopping = asyncio.create_task(bed.leadership.release(1.0))
-    await bed.clock.run_for(1.1)
+async def test_stopping_does_not_wait_for_a_hanging_lease_store(candidate: Candidate) -> None:
+    await candidate.clock.run_for(3)
+    candidate.store.fault = hang
+    stopping = asyncio.create_task(candidate.leadership.release(1.0))
+    await candidate.clock.run_for(1.1)
     await asyncio.wait_for(stopping, 1)
-    assert not bed.leadership.leads
+    assert not candidate.leadership.leads
 
 
-async def test_an_epoch_that_was_opened_is_counted_by_the_lease(bed: Bed) -> None:
-    await bed.clock.run_for(3)
-    bed.leadership.exceed(6)
-    await bed.clock.run_for(1)
-    assert await bed.leadership.won() == 7
-    record = bed.store.look()
+async def test_a_new_epoch_raises_the_lease_transition_count(candidate: Candidate) -> None:
+    await candidate.clock.run_for(3)
+    candidate.leadership.exceed(6)
+    await candidate.clock.run_for(1)
+    assert await candidate.leadership.won() == 7
+    record = candidate.store.look()
     assert record is not None
     assert record.transitions == 7
 
 
-async def test_a_stand_by_that_cannot_ask_who_leads_is_not_ready(bed: Bed, tmp_path: Path) -> None:
+async def test_a_standby_is_not_ready_until_it_first_reaches_the_lease(
+    candidate: Candidate, tmp_path: Path
+) -> None:
     config = parse_config(b"{clusterset: prod, cluster: east}", Path("agent.yaml"), {})
     tls = live_tls(tmp_path, authority(), "east")
-    views = StandByViews(config, bed.clock, bed.leadership, tls)
-    bed.store.trouble = fail
-    await bed.clock.run_for(60)
+    views = StandByViews(config, candidate.clock, candidate.leadership, tls)
+    candidate.store.fault = fail
+    await candidate.clock.run_for(60)
     assert views.ready() == (False, ["nobody_leads"])
-    bed.store.trouble = None
-    await bed.clock.run_for(60)
+    candidate.store.fault = None
+    await candidate.clock.run_for(60)
     assert views.ready() == (True, [])
-    bed.store.trouble = fail
-    await bed.clock.run_for(60)
+    candidate.store.fault = fail
+    await candidate.clock.run_for(60)
     assert views.ready() == (True, [])

@@ -1,4 +1,4 @@
-"""Two agents' links in virtual time: certificates that end, refusals."""
+"""The link between two agents in virtual time: certificate expiry, rejections and logging."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ from tests.support.memory_transport import MemoryListener, MemoryNetwork
 from tests.support.parties import Party
 
 
-class Bed:
-    """Two parties, a network, and time."""
+class TwoAgents:
+    """Two agents on an in-memory network, with a fake clock."""
 
     def __init__(self) -> None:
         self.clock = FakeClock()
@@ -29,7 +29,7 @@ class Bed:
         self.listeners: dict[str, MemoryListener] = {}
 
     async def start(self, *dials: tuple[str, str]) -> None:
-        """Have fjord and mesa up; ``dials`` says who dials whom."""
+        """Start fjord and mesa. Each of ``dials`` is a (dialer, listener) pair."""
         names = ("fjord", "mesa")
         for name in names:
             peers = tuple(other for other in names if other != name)
@@ -49,15 +49,15 @@ class Bed:
         return self.parties[name]
 
     def links(self, name: str) -> dict[int, float]:
-        """Age of each open session of a party."""
+        """Return the age of each open session of an agent."""
         now = self.clock.monotonic()
         sessions = self[name].replica.sessions.items()
         return {number: now - session.opened_at for number, session in sessions}
 
-    async def live(
+    async def run_for(
         self, seconds: float, each: Callable[[], None] = lambda: None, step: float = 1.0
     ) -> None:
-        """Let time pass; ``each`` is called after every step."""
+        """Advance the clock, calling ``each`` after every step."""
         for _ in range(round(seconds / step)):
             for party in self.parties.values():
                 party.tick()
@@ -68,8 +68,8 @@ class Bed:
 
 
 @pytest.fixture
-async def bed() -> AsyncIterator[Bed]:
-    made = Bed()
+async def agents() -> AsyncIterator[TwoAgents]:
+    made = TwoAgents()
     yield made
     for task in made.tasks:
         task.cancel()
@@ -78,104 +78,108 @@ async def bed() -> AsyncIterator[Bed]:
         await listener.stop(0.1)
 
 
-async def test_p39_a_link_ends_within_a_minute_of_its_certificates_end_and_is_dialled_again(
-    bed: Bed,
+@pytest.mark.covers("P39")
+async def test_a_link_is_reopened_within_a_minute_of_certificate_expiry(
+    agents: TwoAgents,
 ) -> None:
-    end = bed.clock.wall_ns() + 1200 * 10**9
-    bed.network.expiries["mesa"] = end
-    await bed.start(("fjord", "mesa"))
-    await bed.live(1190)
-    (first,) = bed.links("fjord")
-    bed.network.expiries["mesa"] = end + 30 * 86400 * 10**9
-    await bed.live(10 + 60 + 2)
-    (second,) = bed.links("fjord")
+    end = agents.clock.wall_ns() + 1200 * 10**9
+    agents.network.expiries["mesa"] = end
+    await agents.start(("fjord", "mesa"))
+    await agents.run_for(1190)
+    (first,) = agents.links("fjord")
+    agents.network.expiries["mesa"] = end + 30 * 86400 * 10**9
+    await agents.run_for(10 + 60 + 2)
+    (second,) = agents.links("fjord")
     assert second != first
-    bed["mesa"].publish("10.0.0.2")
-    await bed.live(2)
-    assert bed["fjord"].sees("mesa") == ["10.0.0.2"]
-    assert bed["fjord"].notices == bed["mesa"].notices == []
+    agents["mesa"].publish("10.0.0.2")
+    await agents.run_for(2)
+    assert agents["fjord"].sees("mesa") == ["10.0.0.2"]
+    assert agents["fjord"].notices == agents["mesa"].notices == []
 
 
-async def test_who_rejects_us_is_dialled_ever_more_seldom(bed: Bed) -> None:
-    """A link that comes up and is rejected counts as refused, not as one that was lost."""
-    await bed.start(("fjord", "mesa"))
-    bed["mesa"].replica.uids["fjord"] = "another"
-    await bed.live(1)
-    await bed.live(600, step=0.25)
-    assert 12 <= bed.network.dials["fjord", "mesa"] <= 80
-    bed["mesa"].replica.uids["fjord"] = ""
-    await bed.live(70, step=0.25)
-    assert bed["fjord"].linked
+async def test_a_peer_that_rejects_the_hello_is_redialed_with_backoff(agents: TwoAgents) -> None:
+    """A link that opens and is then rejected counts as refused, not as lost."""
+    await agents.start(("fjord", "mesa"))
+    agents["mesa"].replica.uids["fjord"] = "another"
+    await agents.run_for(1)
+    await agents.run_for(600, step=0.25)
+    assert 12 <= agents.network.dials["fjord", "mesa"] <= 80
+    agents["mesa"].replica.uids["fjord"] = ""
+    await agents.run_for(70, step=0.25)
+    assert agents["fjord"].linked
 
 
-async def test_a_peer_that_asks_for_time_is_left_alone_for_it(bed: Bed) -> None:
-    await bed.start(("fjord", "mesa"))
-    await bed.live(3)
-    bed["mesa"].refusal = Refusal(429, "busy", "later", retry_after=90.0)
-    bed.network.sever("fjord", "mesa")
-    await bed.live(5)
-    before = bed.network.dials["fjord", "mesa"]
-    await bed.live(84)
-    assert bed.network.dials["fjord", "mesa"] == before
-    bed["mesa"].refusal = None
-    await bed.live(100)
-    assert bed.network.dials["fjord", "mesa"] == before + 1
-    assert bed["fjord"].linked
+async def test_redialing_honours_the_peers_retry_after(agents: TwoAgents) -> None:
+    await agents.start(("fjord", "mesa"))
+    await agents.run_for(3)
+    agents["mesa"].refusal = Refusal(429, "busy", "later", retry_after=90.0)
+    agents.network.sever("fjord", "mesa")
+    await agents.run_for(5)
+    before = agents.network.dials["fjord", "mesa"]
+    await agents.run_for(84)
+    assert agents.network.dials["fjord", "mesa"] == before
+    agents["mesa"].refusal = None
+    await agents.run_for(100)
+    assert agents.network.dials["fjord", "mesa"] == before + 1
+    assert agents["fjord"].linked
 
 
-async def test_c54_a_peer_that_was_cut_off_for_an_hour_is_linked_again_at_once(bed: Bed) -> None:
-    await bed.start(("fjord", "mesa"))
-    await bed.live(3)
-    bed.network.cut("fjord", "mesa")
-    await bed.live(3600, step=5.0)
-    assert not bed["fjord"].linked
-    bed["mesa"].publish("10.0.0.2")
-    bed.network.heal("fjord", "mesa")
-    await bed.live(5)
-    assert bed["fjord"].sees("mesa") == ["10.0.0.2"]
+@pytest.mark.covers("C54")
+async def test_a_link_recovers_promptly_after_an_hour_long_partition(agents: TwoAgents) -> None:
+    await agents.start(("fjord", "mesa"))
+    await agents.run_for(3)
+    agents.network.cut("fjord", "mesa")
+    await agents.run_for(3600, step=5.0)
+    assert not agents["fjord"].linked
+    agents["mesa"].publish("10.0.0.2")
+    agents.network.heal("fjord", "mesa")
+    await agents.run_for(5)
+    assert agents["fjord"].sees("mesa") == ["10.0.0.2"]
 
 
-async def test_c51_a_refusal_that_stays_the_same_is_logged_once(bed: Bed) -> None:
-    await bed.start(("fjord", "mesa"))
-    bed["mesa"].refusal = Refusal(409, "clusterset_mismatch", "another clusterset")
+@pytest.mark.covers("C51")
+async def test_a_repeated_rejection_is_logged_once(agents: TwoAgents) -> None:
+    await agents.start(("fjord", "mesa"))
+    agents["mesa"].refusal = Refusal(409, "clusterset_mismatch", "another clusterset")
     with structlog.testing.capture_logs() as logs:
-        await bed.live(600)
-    assert bed.network.dials["fjord", "mesa"] > 10
+        await agents.run_for(600)
+    assert agents.network.dials["fjord", "mesa"] > 10
     assert [one["event"] for one in logs] == ["peer_unreachable"]
 
 
-async def test_the_last_word_of_the_log_on_a_peer_is_how_it_is(bed: Bed) -> None:
-    """Both dial: one of the two links is closed as one too many, which is no news."""
+async def test_the_last_log_line_about_a_peer_matches_its_link_state(agents: TwoAgents) -> None:
+    """Both agents dial. Closing the duplicate link is not logged."""
 
     def last(logs: list[EventDict], peer: str) -> EventDict:
         return [one for one in logs if one["peer"] == peer][-1]
 
     with structlog.testing.capture_logs() as logs:
-        await bed.start(("fjord", "mesa"), ("mesa", "fjord"))
-        await bed.live(10)
+        await agents.start(("fjord", "mesa"), ("mesa", "fjord"))
+        await agents.run_for(10)
         for peer in ("fjord", "mesa"):
-            told = {"event": "link_opened", "log_level": "info", "dialled_by": "fjord"}
-            assert last(logs, peer) == told | {"peer": peer}
-        bed.network.cut("fjord", "mesa")
-        await bed.live(60)
+            logged = {"event": "link_opened", "log_level": "info", "dialled_by": "fjord"}
+            assert last(logs, peer) == logged | {"peer": peer}
+        agents.network.cut("fjord", "mesa")
+        await agents.run_for(60)
         for peer in ("fjord", "mesa"):
             assert last(logs, peer)["event"] in {"link_closed", "peer_unreachable"}
-        bed.network.heal("fjord", "mesa")
-        await bed.live(60)
+        agents.network.heal("fjord", "mesa")
+        await agents.run_for(60)
         for peer in ("fjord", "mesa"):
             assert last(logs, peer)["event"] == "link_opened"
 
 
-async def test_p61_a_peer_that_comes_and_goes_without_end_does_not_fill_the_log(bed: Bed) -> None:
+@pytest.mark.covers("P61")
+async def test_log_lines_about_a_flapping_peer_are_rate_limited(agents: TwoAgents) -> None:
     with structlog.testing.capture_logs() as logs:
-        await bed.start(("fjord", "mesa"))
+        await agents.start(("fjord", "mesa"))
         for _ in range(2 * MOST_TOLD):
-            await bed.live(5)
-            bed.network.sever("fjord", "mesa")
-        told = [one for one in logs if one["peer"] == "fjord"]
-        assert len(told) == MOST_TOLD
-        assert "replicator peers" in told[-1]["more"]
-        await bed.live(600)
-        bed.network.sever("fjord", "mesa")
-        await bed.live(5)
+            await agents.run_for(5)
+            agents.network.sever("fjord", "mesa")
+        logged = [one for one in logs if one["peer"] == "fjord"]
+        assert len(logged) == MOST_TOLD
+        assert "replicator peers" in logged[-1]["more"]
+        await agents.run_for(600)
+        agents.network.sever("fjord", "mesa")
+        await agents.run_for(5)
         assert [one for one in logs if one["peer"] == "fjord"][-1]["event"] == "link_opened"

@@ -1,4 +1,4 @@
-"""Whom an agent dials when there are more clusters than a full mesh is for."""
+"""Peer selection beyond the size of a full mesh, and the resource use of a link."""
 
 from __future__ import annotations
 
@@ -34,8 +34,8 @@ PEERS = [Peer(f"c{number}", f"https://c{number}") for number in range(40)]
 NAMES = [peer.cluster for peer in PEERS]
 
 
-class Silent:
-    """A link on which nothing is ever said."""
+class IdleLink:
+    """A link that carries no messages."""
 
     dialled = True
     bytes_sent = bytes_received = 0
@@ -45,10 +45,10 @@ class Silent:
         self.closed = asyncio.get_running_loop().create_future()
 
     def distrust(self, wall_ns: int) -> None:
-        """Its certificate never ends."""
+        """The certificate never expires."""
 
     async def send(self, *frames: bytes) -> None:
-        """Say nothing to anybody."""
+        """Discard the frames."""
 
     async def receive(self) -> bytes:
         await asyncio.shield(self.closed)
@@ -59,25 +59,25 @@ class Silent:
             self.closed.set_result((code, reason))
 
 
-class Dials:
-    """A dialer that reaches all but some, and remembers whom it dialled."""
+class RecordingDialer:
+    """Records each dial, and fails for the clusters in ``unreachable``."""
 
     def __init__(self, unreachable: set[str]) -> None:
         self.unreachable = unreachable
         self.dialled: set[str] = set()
-        self.links: dict[str, Silent] = {}
+        self.links: dict[str, IdleLink] = {}
 
     async def dial(self, url: str, cluster: str, timeout: float) -> Link:  # noqa: ASYNC109
         self.dialled.add(cluster)
         if cluster in self.unreachable:
             message = f"no answer from {cluster}"
             raise TransportError(message, code="timeout")
-        link = self.links[cluster] = Silent(cluster)
+        link = self.links[cluster] = IdleLink(cluster)
         return cast("Link", link)
 
 
-class Bed:
-    """The links of one agent and time for them."""
+class LinksHarness:
+    """The links of one agent, with a fake clock."""
 
     def __init__(self) -> None:
         self.clock = FakeClock()
@@ -88,7 +88,7 @@ class Bed:
         self.links = Links(
             self.replica, recorder, self.clock, random.Random(1), self.perform, NAMES
         )
-        self.dialer = Dials(set())
+        self.dialer = RecordingDialer(set())
         self.tasks: list[asyncio.Task[None]] = []
 
     def perform(self, effects: list[Effect]) -> None:
@@ -97,18 +97,18 @@ class Bed:
             self.links.wake(effect.number)
 
     def publish(self) -> None:
-        """Have a first head, which the choice waits for."""
+        """Publish the first head, which peer selection waits for."""
         self.replica.own.seal(self.clock.wall_ns())
         self.replica.own.published()
 
     def greet(self) -> None:
-        """All peers have said hello and are measured: the higher the number, the nearer."""
+        """Complete every handshake. A peer with a higher number has a lower latency."""
         for session in self.replica.sessions.values():
             instance = f"i-{session.cluster}"
             session.peer = m.Hello(0, "set", session.cluster, instance, "", "", 0)
             session.clock.add(Exchange(10_000 - NAMES.index(session.cluster), 0))
 
-    async def live(self, seconds: int) -> None:
+    async def run_for(self, seconds: int) -> None:
         for peer in PEERS * (not self.tasks):
             self.tasks.append(asyncio.create_task(self.links.keep_dialled(peer, self.dialer)))
         for _ in range(10 * seconds):
@@ -124,66 +124,74 @@ class Bed:
 
 
 @pytest.fixture
-async def bed() -> AsyncIterator[Bed]:
-    made = Bed()
+async def harness() -> AsyncIterator[LinksHarness]:
+    made = LinksHarness()
     yield made
     for task in made.tasks:
         task.cancel()
     await asyncio.gather(*made.tasks, return_exceptions=True)
 
 
-async def test_only_the_chosen_are_dialled_and_the_nearest_are_found_in_time(bed: Bed) -> None:
-    await bed.live(1)
-    assert bed.connected == bed.dialer.dialled == bed.links.overlay.chosen
-    first = bed.connected
-    assert len(first) <= 12
-    states = {bed.links.peers[name].state for name in {*NAMES} - first}
-    assert states == {"not_chosen"}
-    await bed.live(4)
-    assert bed.connected == first, "before the first head nobody is let go"
-    bed.publish()
-    await bed.live(120)
-    assert bed.dialer.dialled == {*NAMES}
-    assert bed.connected == bed.links.overlay.chosen >= {*NAMES[-8:]}
-    assert len(bed.connected) <= 11
-    (gone, *_) = sorted(bed.dialer.dialled - bed.connected)
-    assert bed.dialer.links[gone].closed.result() == (1000, "not needed")
-    assert bed.links.peers[gone].state == "not_chosen"
-
-
-async def test_for_those_that_do_not_answer_others_are_dialled(bed: Bed) -> None:
-    bed.publish()
-    bed.dialer.unreachable = set(bed.links.overlay.chosen)
-    await bed.live(60)
-    assert bed.dialer.unreachable & bed.links.overlay.chosen
-    assert len(bed.connected) >= 8
-    bed.dialer.unreachable = set()
-    await bed.live(60)
-    assert len(bed.connected) <= 11
-    assert {bed.links.peers[name].state for name in {*NAMES} - bed.connected} == {"not_chosen"}
-
-
-async def test_a_peer_that_was_linked_until_it_was_rejected_is_not_called_never_connected(
-    bed: Bed,
+async def test_only_selected_peers_are_dialed_and_selection_converges_on_the_nearest(
+    harness: LinksHarness,
 ) -> None:
-    await bed.live(3)
-    name = min(bed.connected)
-    (session,) = (one for one in bed.replica.sessions.values() if one.cluster == name)
-    session.beat_heard_at = session.heard_at = bed.clock.monotonic()
+    await harness.run_for(1)
+    assert harness.connected == harness.dialer.dialled == harness.links.overlay.chosen
+    first = harness.connected
+    assert len(first) <= 12
+    states = {harness.links.peers[name].state for name in {*NAMES} - first}
+    assert states == {"not_chosen"}
+    await harness.run_for(4)
+    assert harness.connected == first, "no peer is dropped before the first head"
+    harness.publish()
+    await harness.run_for(120)
+    assert harness.dialer.dialled == {*NAMES}
+    assert harness.connected == harness.links.overlay.chosen >= {*NAMES[-8:]}
+    assert len(harness.connected) <= 11
+    (gone, *_) = sorted(harness.dialer.dialled - harness.connected)
+    assert harness.dialer.links[gone].closed.result() == (1000, "not needed")
+    assert harness.links.peers[gone].state == "not_chosen"
+
+
+async def test_other_peers_are_dialed_while_selected_ones_are_unreachable(
+    harness: LinksHarness,
+) -> None:
+    harness.publish()
+    harness.dialer.unreachable = set(harness.links.overlay.chosen)
+    await harness.run_for(60)
+    assert harness.dialer.unreachable & harness.links.overlay.chosen
+    assert len(harness.connected) >= 8
+    harness.dialer.unreachable = set()
+    await harness.run_for(60)
+    assert len(harness.connected) <= 11
+    assert {harness.links.peers[name].state for name in {*NAMES} - harness.connected} == {
+        "not_chosen"
+    }
+
+
+async def test_a_once_connected_peer_is_reported_unreachable_not_never_connected(
+    harness: LinksHarness,
+) -> None:
+    await harness.run_for(3)
+    name = min(harness.connected)
+    (session,) = (one for one in harness.replica.sessions.values() if one.cluster == name)
+    session.beat_heard_at = session.heard_at = harness.clock.monotonic()
     session.rejected = ProtocolError("of another clusterset")
-    bed.dialer.unreachable.add(name)
-    await bed.dialer.links[name].close()
-    await bed.live(9)
-    status = bed.links.peers[name]
+    harness.dialer.unreachable.add(name)
+    await harness.dialer.links[name].close()
+    await harness.run_for(9)
+    status = harness.links.peers[name]
     assert (status.state, status.redial.since) == ("unreachable", session.heard_at)
 
 
-async def test_a_link_that_ended_leaves_nothing_in_memory(bed: Bed) -> None:
-    link = Silent("c1")
-    serving = asyncio.create_task(bed.links.serve(cast("Link", link)))
-    while not bed.replica.sessions:  # noqa: ASYNC110 - nothing tells
+async def test_a_closed_link_frees_its_session_without_garbage_collection(
+    harness: LinksHarness,
+) -> None:
+    link = IdleLink("c1")
+    serving = asyncio.create_task(harness.links.serve(cast("Link", link)))
+    while not harness.replica.sessions:  # noqa: ASYNC110 - there is no event to wait for
         await asyncio.sleep(0)
-    session = weakref.ref(next(iter(bed.replica.sessions.values())))
+    session = weakref.ref(next(iter(harness.replica.sessions.values())))
     gc.disable()
     try:
         await link.close()
@@ -199,7 +207,7 @@ async def test_a_link_that_ended_leaves_nothing_in_memory(bed: Bed) -> None:
 async def test_a_link_reads_many_live_changes_per_turn_but_only_one_snapshot_chunk(
     size, per_turn, monkeypatch
 ):
-    bed, link = Bed(), Silent("c1")
+    harness, link = LinksHarness(), IdleLink("c1")
     iteration, read_at = 0, []
 
     async def receive():
@@ -208,8 +216,8 @@ async def test_a_link_reads_many_live_changes_per_turn_but_only_one_snapshot_chu
         return bytes(size)
 
     monkeypatch.setattr(link, "receive", receive)
-    monkeypatch.setattr(bed.replica, "receive", lambda *_: read_at.append(iteration) or [])
-    serving = asyncio.create_task(bed.links.serve(link))
+    monkeypatch.setattr(harness.replica, "receive", lambda *_: read_at.append(iteration) or [])
+    serving = asyncio.create_task(harness.links.serve(link))
     while not serving.done():
         iteration += 1
         await asyncio.sleep(0)

@@ -21,7 +21,7 @@ POD = {"KUBERNETES_SERVICE_HOST": "127.0.0.1"}
         ("", POD | {"REPLICATOR_PROBES_ENABLED": "false"}, False),
     ],
 )
-def test_enabled(tmp_path, text, environ, enabled):
+def test_probes_default_to_on_only_inside_the_source_cluster(tmp_path, text, environ, enabled):
     config = parse_config((BASE + text).encode(), tmp_path / "agent.yaml", environ)
     assert (not ProbeSettings(config, environ, None).scope().disabled) == enabled
 

@@ -1,4 +1,4 @@
-"""The publisher of an agent that may not lead all the time."""
+"""The publisher sends a batch only while it leads and after the journal has stored it."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ from tests.support.hosts import FakeHost
 from tests.support.journal_memory import MemoryJournal
 
 
-class Bed:
-    """A publisher over an own origin with something to say."""
+class PublisherHarness:
+    """A publisher with an in-memory journal and a switch for leadership."""
 
     def __init__(self) -> None:
         self.clock = FakeClock()
@@ -48,60 +48,64 @@ class Bed:
         )
         self.task = asyncio.create_task(self.publisher.run())
 
-    def say(self, region: str) -> None:
+    def change_region(self, region: str) -> None:
         about = dict([cluster_element("fjord", ClusterInfo(region, "uid", "1.0"))])
         self.own.state(None, about, self.clock.wall_ns())
         self.publisher.wake()
 
 
 @pytest.fixture
-async def bed() -> AsyncIterator[Bed]:
-    made = Bed()
+async def harness() -> AsyncIterator[PublisherHarness]:
+    made = PublisherHarness()
     yield made
     made.task.cancel()
     await asyncio.gather(made.task, return_exceptions=True)
 
 
-async def test_nothing_is_published_before_it_is_allowed(bed: Bed) -> None:
-    bed.say("north")
-    await bed.clock.run_for(5)
-    assert not bed.publisher.due
-    assert bed.own.published_head is None
-    bed.allowed = True
-    bed.publisher.wake()
-    await bed.clock.run_for(0.1)
-    assert bed.own.published_head is not None
-    assert bed.publisher.heads == len(bed.announced) == 1
+async def test_nothing_is_published_without_leadership(harness: PublisherHarness) -> None:
+    harness.change_region("north")
+    await harness.clock.run_for(5)
+    assert not harness.publisher.due
+    assert harness.own.published_head is None
+    harness.allowed = True
+    harness.publisher.wake()
+    await harness.clock.run_for(0.1)
+    assert harness.own.published_head is not None
+    assert harness.publisher.heads == len(harness.announced) == 1
 
 
-async def test_a_batch_whose_term_ended_while_it_was_stored_is_not_sent(bed: Bed) -> None:
-    bed.allowed = True
-    bed.say("north")
-    await bed.clock.run_for(0.1)
-    former = bed.own.published_head
-    bed.journal.fail(JournalError("no room", code="journal_full"))
-    bed.say("south")
-    await bed.clock.settle()
-    assert bed.publisher.failing is not None
-    bed.allowed = False
-    woken = len(bed.host.woken)
-    await bed.clock.run_for(5)
-    assert bed.publisher.failing is None
-    assert bed.publisher.heads == len(bed.announced) == 1
-    assert len(bed.host.woken) == woken
-    assert bed.own.published_head == former
+async def test_a_batch_is_not_sent_if_leadership_ends_while_it_is_being_stored(
+    harness: PublisherHarness,
+) -> None:
+    harness.allowed = True
+    harness.change_region("north")
+    await harness.clock.run_for(0.1)
+    former = harness.own.published_head
+    harness.journal.fail(JournalError("no room", code="journal_full"))
+    harness.change_region("south")
+    await harness.clock.settle()
+    assert harness.publisher.failing is not None
+    harness.allowed = False
+    woken = len(harness.host.woken)
+    await harness.clock.run_for(5)
+    assert harness.publisher.failing is None
+    assert harness.publisher.heads == len(harness.announced) == 1
+    assert len(harness.host.woken) == woken
+    assert harness.own.published_head == former
 
 
-async def test_nothing_is_sent_before_the_journal_has_it(bed: Bed) -> None:
-    number, _ = bed.replica.open_session("mesa", dialled=True, now=0.0)
+async def test_a_batch_is_not_sent_until_the_journal_has_stored_it(
+    harness: PublisherHarness,
+) -> None:
+    number, _ = harness.replica.open_session("mesa", dialled=True, now=0.0)
     hello = m.Hello(0, "set", "mesa", "i", "uid", "test", 1 << 20)
-    bed.replica.sessions[number].peer = hello
-    bed.allowed = True
-    bed.journal.fail(JournalError("no room", code="journal_full"))
-    bed.say("north")
-    await bed.clock.settle()
-    assert bed.publisher.failing is not None
-    assert bed.own.served() is None
-    assert bed.host.woken == []
-    await bed.clock.run_for(5)
-    assert bed.own.served() is not None
+    harness.replica.sessions[number].peer = hello
+    harness.allowed = True
+    harness.journal.fail(JournalError("no room", code="journal_full"))
+    harness.change_region("north")
+    await harness.clock.settle()
+    assert harness.publisher.failing is not None
+    assert harness.own.served() is None
+    assert harness.host.woken == []
+    await harness.clock.run_for(5)
+    assert harness.own.served() is not None

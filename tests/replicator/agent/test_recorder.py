@@ -1,4 +1,4 @@
-"""What is written behind the replica, in which order, and what a full disk changes."""
+"""The recorder writes remote origins to the journal in the background and retries failures."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ FJORD = "fjord"
 FULL = JournalError("no room", code="journal_full")
 
 
-async def test_a_dropped_origin_is_not_written_and_may_begin_anew() -> None:
+async def test_a_dropped_origin_is_deleted_and_can_be_stored_again() -> None:
     journal = MemoryJournal(Disk())
     recorder = Recorder(journal, {}, FakeClock())
     mesa, tundra = "mesa", "tundra"
@@ -43,7 +43,7 @@ async def test_a_dropped_origin_is_not_written_and_may_begin_anew() -> None:
     assert journal.disk.contents.remotes[tundra].entries.keys() == {b"3"}
 
 
-async def test_a_drop_that_was_refused_is_done_later() -> None:
+async def test_a_failed_drop_is_retried() -> None:
     journal = MemoryJournal(Disk())
     world = World("fjord")
     node, author = world["fjord"], Author(world, "mesa")
@@ -56,7 +56,7 @@ async def test_a_drop_that_was_refused_is_done_later() -> None:
     (store,) = node.disk.unsynced
     recorder.store(store)
     assert await recorder.flush()
-    # A commit is lost to a full disk, the origin dropped meanwhile, and that is refused as well.
+    # A commit fails on a full disk, the origin is dropped, and the drop fails too.
     journal.fail(FULL, times=2)
     recorder.store(store)
     assert not await recorder.flush()
@@ -70,7 +70,7 @@ async def test_a_drop_that_was_refused_is_done_later() -> None:
     assert recorder.failing is None
 
 
-async def test_a_torn_origin_that_is_gone_or_begins_anew_is_not_stored() -> None:
+async def test_a_failed_commit_is_retried_only_if_its_origin_still_exists() -> None:
     journal = MemoryJournal(Disk())
     world = World("fjord")
     author = Author(world, "mesa")
@@ -95,8 +95,8 @@ async def test_a_torn_origin_that_is_gone_or_begins_anew_is_not_stored() -> None
     assert journal.disk.contents.remotes.keys() == {"mesa"}
 
 
-class Watched(MemoryJournal):
-    """Notes how many entries each write has, and lets something happen before one."""
+class InstrumentedJournal(MemoryJournal):
+    """Records the size of each write, and can run a hook before one."""
 
     def __init__(self) -> None:
         super().__init__(Disk())
@@ -116,18 +116,18 @@ class Watched(MemoryJournal):
         await super().finish_remote(number, commit)
 
 
-class Stored:
-    """A large origin as it is kept behind a replica."""
+class LargeOrigin:
+    """A large remote origin and the recorder that stores it."""
 
     def __init__(self) -> None:
         self.author = Author(World(), "mesa")
         self.remote = RemoteOrigin(self.author.own.origin)
-        self.journal = Watched()
+        self.journal = InstrumentedJournal()
         remotes = {self.remote.origin: self.remote}
         self.recorder = Recorder(self.journal, remotes, FakeClock(), slice_bytes=5000)
 
     def take(self, *addresses: str, after: int = 0) -> None:
-        """Commit these, and have it stored."""
+        """Commit ``addresses`` and queue them for storage."""
         self.author.publish(*addresses)
         transfer = self.author.transfer(after, snapshot=not after)
         taken = self.remote.take(transfer, FakeVerifier(), self.author.record)
@@ -138,8 +138,8 @@ class Stored:
         entries = None if taken.replaced else taken.entries
         self.recorder.keep(Store(head.origin, *packed, entries, head.floor, replace=not after))
 
-    def whole(self) -> bool:
-        """Whether what is stored adds up to the head stored with it, and that is the last one."""
+    def is_complete(self) -> bool:
+        """Return whether the stored entries match the stored head and the latest root."""
         (kept,) = self.journal.disk.contents.remotes.values()
         head = decode_head(kept.head)
         elements = OriginSet.restored(head.version, head.floor, kept.entries.values())
@@ -147,37 +147,36 @@ class Stored:
 
 
 def addresses(count: int) -> list[str]:
-    """So many."""
     return [f"10.20.{at >> 8}.{at & 255}" for at in range(count)]
 
 
-async def test_a_large_origin_is_stored_in_slices() -> None:
-    stored = Stored()
+async def test_a_large_origin_is_stored_in_chunks() -> None:
+    stored = LargeOrigin()
     stored.take(*addresses(200))
     assert await stored.recorder.flush()
-    assert stored.whole()
+    assert stored.is_complete()
     assert sum(stored.journal.sizes) == 201
     assert len(stored.journal.sizes) == 3
     assert max(stored.journal.sizes) < 80
 
 
-async def test_what_is_committed_while_an_origin_is_stored_in_slices_is_stored_too() -> None:
+async def test_a_commit_during_a_chunked_write_is_also_stored() -> None:
     for when in (1, 2, 3):
-        stored = Stored()
+        stored = LargeOrigin()
         stored.take(*addresses(200))
 
-        def later(stored: Stored = stored) -> None:
+        def later(stored: LargeOrigin = stored) -> None:
             stored.take(*addresses(190), "10.99.0.1", after=stored.author.head.stamp)
 
         stored.journal.before[when] = later
         assert await stored.recorder.flush()
         assert not stored.journal.before
         assert await stored.recorder.flush()
-        assert stored.whole()
+        assert stored.is_complete()
 
 
-async def test_a_snapshot_or_a_floor_that_comes_between_begins_anew() -> None:
-    stored = Stored()
+async def test_a_snapshot_during_a_chunked_write_restarts_it() -> None:
+    stored = LargeOrigin()
     stored.take(*addresses(200))
 
     def later() -> None:
@@ -187,23 +186,23 @@ async def test_a_snapshot_or_a_floor_that_comes_between_begins_anew() -> None:
 
     stored.journal.before[1] = later
     assert await stored.recorder.flush()
-    assert stored.whole()
+    assert stored.is_complete()
     assert sum(stored.journal.sizes[1:]) == len(stored.remote.elements)
 
 
-async def test_a_large_origin_that_was_refused_is_stored_later() -> None:
-    stored = Stored()
+async def test_a_failed_chunked_write_is_retried() -> None:
+    stored = LargeOrigin()
     stored.take(*addresses(200))
     stored.journal.fail(FULL)
     assert not await stored.recorder.flush()
     stored.journal.before[len(stored.journal.sizes) + 3] = lambda: stored.journal.fail(FULL)
     assert not await stored.recorder.flush()
     assert await stored.recorder.flush()
-    assert stored.whole()
+    assert stored.is_complete()
 
 
-async def test_an_origin_that_is_dropped_while_it_is_stored_is_not_stored() -> None:
-    stored = Stored()
+async def test_an_origin_dropped_during_a_chunked_write_is_not_stored() -> None:
+    stored = LargeOrigin()
     stored.take(*addresses(200))
 
     def later() -> None:
@@ -215,7 +214,7 @@ async def test_an_origin_that_is_dropped_while_it_is_stored_is_not_stored() -> N
     assert stored.journal.disk.contents.remotes == {}
 
 
-async def test_after_a_write_that_failed_an_origin_is_stored_whole() -> None:
+async def test_the_whole_origin_is_rewritten_after_a_failed_write() -> None:
     world = World()
     author = Author(world, "fjord")
     remote = RemoteOrigin(FJORD)

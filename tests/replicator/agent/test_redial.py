@@ -1,4 +1,4 @@
-"""When a peer is dialled again."""
+"""Dial timeouts, backoff and jitter."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ AGENTS = 50
 @pytest.mark.parametrize(
     ("seconds", "timeout"), [(0, 1.0), (300, 3.0), (600, 5.0), (86400, 5.0), (-5, 1.0)]
 )
-def test_a_connection_may_take_longer_the_longer_there_is_none(
+def test_the_dial_timeout_grows_with_the_length_of_the_outage(
     seconds: float, timeout: float
 ) -> None:
     assert Redial(100.0).timeout(100.0 + seconds) == timeout
 
 
-def test_a_link_makes_it_all_begin_anew() -> None:
+def test_a_successful_link_resets_the_timeout_and_the_backoff() -> None:
     redial = Redial(0.0)
     for _ in range(3):
         redial.refused(0.5, None)
@@ -30,20 +30,20 @@ def test_a_link_makes_it_all_begin_anew() -> None:
     assert redial.refused(0.999, None) < 2.0
 
 
-def test_without_an_answer_every_second_give_or_take_half() -> None:
+def test_an_unanswered_dial_is_retried_every_second_with_jitter() -> None:
     assert (Redial.unanswered(0.0), Redial.unanswered(0.5)) == (0.5, 1.0)
     assert Redial.unanswered(0.999) < 1.5
     assert 0 <= Redial.lost(0.0) <= Redial.lost(0.999) < 0.25
 
 
-def test_refusals_are_answered_by_a_random_time_up_to_a_bound_that_doubles_to_a_minute() -> None:
+def test_backoff_after_rejections_doubles_up_to_a_minute() -> None:
     redial = Redial(0.0)
     bounds = [redial.refused(1.0, None) for _ in range(8)]
     assert bounds == [2.0, 4.0, 8.0, 16.0, 32.0, 60.0, 60.0, 60.0]
     assert redial.refused(0.0, None) == 1.0
 
 
-def test_what_the_peer_asked_for_is_the_least_and_nobody_is_believed_to_want_for_ever() -> None:
+def test_retry_after_is_a_minimum_delay_capped_at_five_minutes() -> None:
     redial = Redial(0.0)
     assert redial.refused(0.0, 10.0) == 10.0
     assert redial.refused(0.5, 10.0) == 15.0
@@ -51,29 +51,30 @@ def test_what_the_peer_asked_for_is_the_least_and_nobody_is_believed_to_want_for
     assert redial.refused(0.0, 1e9) == 300.0
 
 
+@pytest.mark.covers("P42")
 @pytest.mark.parametrize(("refused", "asked"), [(False, None), (True, None), (True, 10.0)])
-def test_p42_many_agents_do_not_try_again_in_step_after_a_heal(
+def test_agents_do_not_redial_in_lockstep_after_a_partition(
     asked: float | None,
     refused: bool,  # noqa: FBT001 - a parameter of the test
 ) -> None:
-    """All fifty lose the same peer at one instant; it heals ten minutes later."""
+    """Fifty agents lose the same peer at once; it returns ten minutes later."""
     heal = 600.0
     firsts: list[float] = []
     tries: list[float] = []
     for number in range(AGENTS):
-        dice, redial, at = random.Random(number), Redial(0.0), 0.0
-        at += redial.lost(dice.random())
+        rng, redial, at = random.Random(number), Redial(0.0), 0.0
+        at += redial.lost(rng.random())
         while at < heal:
             tries.append(at)
-            share = dice.random()
+            share = rng.random()
             at += redial.refused(share, asked) if refused else redial.unanswered(share)
         firsts.append(at - heal)
     spread = 60.0 if refused else 1.5
     assert max(firsts) <= spread
     tenths = Counter(int(first / spread * 10) for first in firsts)
-    assert max(tenths.values()) <= 15, "no tenth of the wait holds a third of all"
+    assert max(tenths.values()) <= 15, "first retries are spread over the wait"
     assert len(tenths) >= 6
     per_agent = len(tries) / AGENTS
     assert per_agent < (40 if refused else 620), "the rate is bounded"
-    volley = Counter(int(at * 20) for at in tries if at >= 0.5)
-    assert max(volley.values()) <= 15, "nor do they fall into step meanwhile"
+    bursts = Counter(int(at * 20) for at in tries if at >= 0.5)
+    assert max(bursts.values()) <= 15, "retries do not synchronize during the outage"

@@ -1,4 +1,4 @@
-"""What a start makes of the store of other clusters' states."""
+"""Startup: restoring remote origins from the journal, and an unavailable API server."""
 
 from __future__ import annotations
 
@@ -18,23 +18,23 @@ from tests.support.puppets import Author
 from tests.support.replicas import World
 
 
-def test_a_stored_state_that_is_not_what_its_head_signed_is_fetched_anew() -> None:
+def test_a_stored_origin_that_does_not_match_its_head_is_discarded() -> None:
     author = Author(World("mesa"), "fjord")
     author.publish("10.20.1.4")
     head, record = encode_head(author.head), encode_record(author.record)
     entries = list(author.transfer().entries)
     element, stamp, op, value = entries[-1]
-    rotten = [*entries[:-1], (element, stamp, op, value + b"\xc0")]
+    corrupt = [*entries[:-1], (element, stamp, op, value + b"\xc0")]
     good, bad = (
         restore_remotes([RemoteState("fjord", head, record, rows)], RemoteOrigin)[0]
-        for rows in (entries, rotten)
+        for rows in (entries, corrupt)
     )
     assert (good.head, good.version) == (author.head, author.head.version)
     assert (bad.head, bad.version, len(bad.elements)) == (None, ZERO, 0)
 
 
 class Source:
-    """A cluster that says who it is, or is away."""
+    """A source that returns its cluster UID, or is unavailable."""
 
     def __init__(self) -> None:
         self.known: str | None = None
@@ -45,7 +45,9 @@ class Source:
         return self.known
 
 
-async def test_an_agent_knows_its_cluster_while_the_api_server_is_away(tmp_path: Path) -> None:
+async def test_the_cluster_uid_comes_from_the_journal_while_the_api_server_is_down(
+    tmp_path: Path,
+) -> None:
     source, journal = Source(), await Journal.open(tmp_path)
     try:
         with pytest.raises(ClusterUnavailableError):
@@ -59,7 +61,7 @@ async def test_an_agent_knows_its_cluster_while_the_api_server_is_away(tmp_path:
         await journal.close()
 
 
-async def test_an_agent_whose_api_server_does_not_answer_can_be_stopped() -> None:
+async def test_a_stop_signal_cancels_a_hanging_startup() -> None:
     stop, cancelled = asyncio.Event(), asyncio.Event()
 
     async def build() -> Parts:

@@ -106,7 +106,7 @@ def test_a_failing_write_matters_only_while_the_slices_use_the_cluster(east):
     assert predict(east, "west", "drain") == []
 
 
-def test_shadow_mode_moves_nobody_even_after_the_drain(east):
+def test_shadow_mode_predicts_that_a_drain_moves_no_traffic(east):
     east.service(affinity="none")
     east.shadow = SimpleNamespace(writes=lambda _: False)
     east.decide(("drain", Subject("west"), "drained"))

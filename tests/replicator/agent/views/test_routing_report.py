@@ -42,7 +42,7 @@ def test_fallback_is_suggested_while_it_is_unset_and_a_service_could_use_it(
     assert "while an agent is running" not in str(summary(status))
 
 
-def test_service_whose_zones_are_all_unreachable_is_told_to_start_pods_elsewhere():
+def test_a_service_with_only_unreachable_zones_gets_advice_to_start_pods_elsewhere():
     region = Region()
     region.service()
     region.publish(north=0)
