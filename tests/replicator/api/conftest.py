@@ -1,4 +1,4 @@
-"""Servers on addresses of this machine, each with scripted views."""
+"""API servers on loopback, backed by fake views."""
 
 from __future__ import annotations
 

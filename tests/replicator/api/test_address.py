@@ -1,4 +1,4 @@
-"""Operator addresses: what is one, and what counts as this machine."""
+"""Parsing of API addresses, and loopback detection."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from replicator.errors import InputError
         ("unix:relative dir/op.sock", UnixAddress("relative dir/op.sock")),
     ],
 )
-def test_an_address_reads_back_as_it_is_written(
+def test_a_parsed_address_formats_back_to_its_text(
     text: str, address: TcpAddress | UnixAddress
 ) -> None:
     assert parse_address(text) == address
@@ -39,35 +39,35 @@ def test_an_address_reads_back_as_it_is_written(
         *("http://localhost:7480", "a b:7480", "user@host:7480"),
     ],
 )
-def test_anything_else_is_one_error_that_says_how_to_write_it(text: str) -> None:
+def test_an_invalid_address_is_rejected_with_the_expected_format(text: str) -> None:
     with pytest.raises(InputError) as caught:
         parse_address(text)
     assert caught.value.code == "bad_address"
     assert "unix:/path" in caught.value.cure
 
 
-def test_of_a_url_it_says_what_to_leave_out() -> None:
+def test_a_url_is_rejected_with_a_hint_to_omit_the_scheme() -> None:
     with pytest.raises(InputError, match="omit http:// and anything after the port"):
         parse_address("http://127.0.0.1:7480/")
 
 
 @pytest.mark.parametrize("host", ["localhost", "LOCALHOST.", "127.0.0.1", "127.9.8.7", "::1"])
-def test_loopback_names_and_addresses_are_this_machine(host: str) -> None:
+def test_localhost_and_loopback_ips_are_loopback(host: str) -> None:
     assert is_loopback(host)
 
 
 @pytest.mark.parametrize("host", ["0.0.0.0", "::", "10.0.0.1", "localhost.evil.example", ""])
-def test_others_are_not_this_machine(host: str) -> None:
+def test_other_hosts_are_not_loopback(host: str) -> None:
     assert not is_loopback(host)
 
 
 @pytest.mark.parametrize("header", ["localhost", "localhost:7480", "127.0.0.1:1", "[::1]:7480"])
-def test_a_host_header_of_this_machine_passes(header: str) -> None:
+def test_a_loopback_host_header_is_accepted(header: str) -> None:
     assert host_header_is_loopback(header)
 
 
 @pytest.mark.parametrize(
     "header", [None, "", "evil.example", "evil.example:7480", "localhost:x", "127.0.0.1.evil:80"]
 )
-def test_any_other_host_header_does_not(header: str | None) -> None:
+def test_a_missing_or_foreign_host_header_is_rejected(header: str | None) -> None:
     assert not host_header_is_loopback(header)

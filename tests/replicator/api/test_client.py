@@ -1,4 +1,4 @@
-"""The command's HTTP client: every way of not getting an answer is one typed error."""
+"""The CLI's HTTP client turns every failure into a typed error."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from tests.support.fake_views import FakeViews, ServedViews, change, item
 
 @contextmanager
 def answering(answer: bytes, *, then_wait: bool = False) -> Iterator[AgentClient]:
-    """A client of something that takes one request, sends ``answer`` and hangs up (or does not)."""
+    """Yield a client of a server that sends ``answer``, then closes or (``then_wait``) hangs."""
     over = threading.Event()
     with socket.create_server(("127.0.0.1", 0)) as listener:
 
@@ -55,7 +55,7 @@ def response(status: str, body: bytes) -> bytes:
     return head.encode() + b"\r\n\r\n" + body
 
 
-def test_views_arrive_as_they_were_given() -> None:
+def test_the_client_returns_the_agents_documents_unchanged() -> None:
     with ServedViews(FakeViews()) as served:
         served.views.items = [item()]
         served.views.snapshot_document = {"format": "x"}
@@ -69,13 +69,13 @@ def test_views_arrive_as_they_were_given() -> None:
         assert client.snapshot() == {"format": "x"}
 
 
-def test_an_answer_without_end_does_not_fill_the_memory() -> None:
-    told = b"HTTP/1.1 200 OK\r\n\r\n" + b" " * LONGEST_ANSWER
-    with answering(told) as client, pytest.raises(UnreachableError, match="too large"):
+def test_an_oversized_response_is_rejected() -> None:
+    payload = b"HTTP/1.1 200 OK\r\n\r\n" + b" " * LONGEST_ANSWER
+    with answering(payload) as client, pytest.raises(UnreachableError, match="too large"):
         client.status()
 
 
-def test_a_watch_sees_everything_published_once_it_stands() -> None:
+def test_an_open_watch_receives_every_published_change() -> None:
     with ServedViews(FakeViews()) as served:
         host, _, port = served.address.rpartition(":")
         served.publish_when_watched(change(), change("remove"))
@@ -84,7 +84,7 @@ def test_a_watch_sees_everything_published_once_it_stands() -> None:
         changes.close()
 
 
-def test_proxy_variables_are_not_for_this(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_client_ignores_proxy_environment_variables(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("http_proxy", "http://127.0.0.1:1")
     with answering(response("200 OK", b'{"a": 1}')) as client:
         assert client.status() == {"a": 1}
@@ -103,7 +103,7 @@ def test_proxy_variables_are_not_for_this(monkeypatch: pytest.MonkeyPatch) -> No
         ("503 Service Unavailable", UnreachableError),
     ],
 )
-def test_an_error_of_the_agent_keeps_code_message_and_cure(
+def test_an_http_error_maps_to_its_type_and_keeps_code_message_and_fix(
     status: str, kind: type[ReplicatorError]
 ) -> None:
     body = b'{"error": {"code": "a_code", "message": "what", "cure": "do this"}}'
@@ -116,7 +116,7 @@ def test_an_error_of_the_agent_keeps_code_message_and_cure(
 
 
 @pytest.mark.parametrize("status", ["200 OK", "500 Internal Server Error"])
-def test_the_socket_goes_with_the_question_though_the_answer_has_no_end(status: str) -> None:
+def test_the_client_closes_its_socket_after_an_invalid_response(status: str) -> None:
     gone = []
     with socket.create_server(("127.0.0.1", 0)) as listener:
 
@@ -152,19 +152,19 @@ def test_the_socket_goes_with_the_question_though_the_answer_has_no_end(status: 
         b"HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\n{",
     ],
 )
-def test_what_is_no_agent_is_said_to_be_none(answer: bytes) -> None:
+def test_a_response_from_a_non_agent_raises_unreachable(answer: bytes) -> None:
     with answering(answer) as client, pytest.raises(UnreachableError):
         client.status()
 
 
 @pytest.mark.parametrize("body", [b"{}", b'{"items": 5}', b'{"items": [5]}'])
-def test_rows_that_are_none_are_said_to_be_none(body: bytes) -> None:
+def test_a_malformed_item_list_is_reported_as_not_an_agent(body: bytes) -> None:
     with answering(response("200 OK", body)) as client, pytest.raises(UnreachableError) as caught:
         client.items("peers")
     assert "not a replicator agent" in caught.value.message
 
 
-def test_an_agent_that_hangs_is_unreachable_in_time() -> None:
+def test_a_request_to_a_hanging_agent_times_out() -> None:
     with (
         answering(b"", then_wait=True) as client,
         pytest.raises(UnreachableError, match="timed out"),
@@ -172,7 +172,7 @@ def test_an_agent_that_hangs_is_unreachable_in_time() -> None:
         client.status()
 
 
-def test_a_watch_without_heartbeats_is_unreachable_in_time() -> None:
+def test_a_watch_without_heartbeats_times_out() -> None:
     stream = b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\nretry: 1000\n\n"
     with (
         answering(stream, then_wait=True) as client,
@@ -181,7 +181,7 @@ def test_a_watch_without_heartbeats_is_unreachable_in_time() -> None:
         next(client.watch(Selection()))
 
 
-def test_a_watch_that_ends_says_so() -> None:
+def test_a_watch_closed_by_the_agent_raises_unreachable() -> None:
     stream = b'HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n: beat\n\ndata: {"op": "add"}\n\n'
     with answering(stream) as client:
         changes = client.watch(Selection())
@@ -190,14 +190,16 @@ def test_a_watch_that_ends_says_so() -> None:
             next(changes)
 
 
-def test_a_watch_that_dropped_us_says_so() -> None:
-    told = b'event: dropped\ndata: {"code": "lagged", "message": "too slow", "cure": "again"}\n\n'
-    stream = b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n" + told
+def test_a_dropped_event_raises_lagged() -> None:
+    payload = (
+        b'event: dropped\ndata: {"code": "lagged", "message": "too slow", "cure": "again"}\n\n'
+    )
+    stream = b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n" + payload
     with answering(stream) as client, pytest.raises(LaggedError, match="too slow"):
         next(client.watch(Selection()))
 
 
-def test_nobody_there_is_unreachable(tmp_path: Path) -> None:
+def test_an_address_without_a_listener_raises_unreachable(tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
         port = listener.getsockname()[1]
     gone = tmp_path / "gone.sock"
@@ -214,7 +216,7 @@ def test_nobody_there_is_unreachable(tmp_path: Path) -> None:
             AgentClient(address).status()
 
 
-def test_a_long_list_is_read_while_it_is_made() -> None:
+def test_the_endpoint_list_is_streamed() -> None:
     made = count()
     views = FakeViews()
     views.endpoints = lambda _: (item(f"10.0.0.{next(made) % 250}") for _ in range(10**9))  # type: ignore[method-assign]
@@ -225,7 +227,7 @@ def test_a_long_list_is_read_while_it_is_made() -> None:
     assert next(made) < 10**6
 
 
-def test_a_list_that_ends_early_is_no_list() -> None:
+def test_a_truncated_endpoint_list_raises_unreachable() -> None:
     def failing(_: Selection) -> Iterator[dict[str, Any]]:
         yield from (item() for _ in range(2000))
         raise RuntimeError

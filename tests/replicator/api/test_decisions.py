@@ -1,4 +1,4 @@
-"""Operators' decisions over real HTTP: what is passed on, and who is turned away."""
+"""Decisions and releases over HTTP: valid requests, validation and cross-site protection."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.support.decisions import decision, shown
 from tests.support.fake_views import FakeViews
 
 FORGET = decision(MEMBER, Subject("mesa"), FORGOTTEN)
-GOOD = json.dumps(described(FORGET))
+VALID_BODY = json.dumps(described(FORGET))
 JSON = {"Content-Type": "application/json"}
 
 
@@ -29,25 +29,25 @@ async def post(
     http: aiohttp.ClientSession,
     server: OperatorServer,
     path: str = "decisions",
-    data: Any = GOOD,
+    data: Any = VALID_BODY,
     headers: dict[str, str] = JSON,
 ) -> tuple[int, Any]:
-    """(status, document)."""
+    """POST to the API and return the status and the JSON body."""
     url = f"http://{server.address}/v1/{path}"
     async with http.post(url, data=data, headers=headers) as answer:
         assert answer.content_type == "application/json"
         return answer.status, await answer.json()
 
 
-async def test_a_decision_is_passed_on_and_answered(
+async def test_a_posted_decision_is_applied_and_returned(
     operator: OperatorServer, http: aiohttp.ClientSession, views: FakeViews
 ) -> None:
-    status, told = await post(http, operator)
-    assert (status, told["setting"], told["holds"]) == (200, FORGOTTEN, True)
+    status, document = await post(http, operator)
+    assert (status, document["setting"], document["holds"]) == (200, FORGOTTEN, True)
     assert views.decided == [FORGET]
 
 
-async def test_decisions_are_listed_at_the_same_path(
+async def test_get_decisions_lists_the_decisions(
     operator: OperatorServer, http: aiohttp.ClientSession, views: FakeViews
 ) -> None:
     views.decision_rows = [shown(FORGET)]
@@ -66,7 +66,7 @@ async def test_decisions_are_listed_at_the_same_path(
         (JSON | {"Host": "evil.example"}, 403, "bad_host"),
     ],
 )
-async def test_a_page_of_another_site_decides_nothing(
+async def test_a_cross_site_post_is_rejected_and_applies_no_decision(
     operator: OperatorServer,
     http: aiohttp.ClientSession,
     views: FakeViews,
@@ -80,8 +80,8 @@ async def test_a_page_of_another_site_decides_nothing(
     assert views.decided == []
 
 
-async def _in_pieces() -> Any:
-    yield GOOD.encode()
+async def _chunked_body() -> Any:
+    yield VALID_BODY.encode()
 
 
 @pytest.mark.parametrize(
@@ -102,7 +102,7 @@ async def _in_pieces() -> Any:
     ],
     ids=lambda data: repr(data)[:30],
 )
-async def test_a_wrong_body_is_400(
+async def test_an_invalid_decision_body_returns_400(
     operator: OperatorServer, http: aiohttp.ClientSession, views: FakeViews, data: Any
 ) -> None:
     status, document = await post(http, operator, data=data)
@@ -110,10 +110,10 @@ async def test_a_wrong_body_is_400(
     assert views.decided == []
 
 
-async def test_a_body_without_a_length_is_not_read(
+async def test_a_decision_without_content_length_returns_400(
     operator: OperatorServer, http: aiohttp.ClientSession, views: FakeViews
 ) -> None:
-    status, document = await post(http, operator, data=_in_pieces())
+    status, document = await post(http, operator, data=_chunked_body())
     assert (status, document["error"]["code"]) == (400, "bad_body")
     assert views.decided == []
 
@@ -127,7 +127,7 @@ async def test_a_body_without_a_length_is_not_read(
         (JournalError("disk full", cure="free some space"), 503),
     ],
 )
-async def test_what_may_not_be_keeps_its_code_message_and_cure(
+async def test_a_rejected_decision_returns_its_status_code_message_and_fix(
     operator: OperatorServer,
     http: aiohttp.ClientSession,
     views: FakeViews,
@@ -140,7 +140,7 @@ async def test_what_may_not_be_keeps_its_code_message_and_cure(
     assert (answered, document) == (status, {"error": error})
 
 
-async def test_reading_a_release_is_405_and_says_how(
+async def test_get_release_returns_405_and_suggests_post(
     operator: OperatorServer, http: aiohttp.ClientSession
 ) -> None:
     async with http.get(f"http://{operator.address}/v1/release") as answer:
@@ -148,7 +148,7 @@ async def test_reading_a_release_is_405_and_says_how(
         assert (await answer.json())["error"]["cure"] == "use POST"
 
 
-async def test_a_release_is_passed_on_and_answered(
+async def test_a_posted_release_is_applied_and_returned(
     operator: OperatorServer, http: aiohttp.ClientSession, views: FakeViews
 ) -> None:
     body = json.dumps({"cluster": "mesa", "service": None})
@@ -158,7 +158,7 @@ async def test_a_release_is_passed_on_and_answered(
 
 
 @pytest.mark.parametrize("wrong", [{"cluster": 1, "service": None}, {"cluster": "mesa"}])
-async def test_a_bad_release_is_refused(
+async def test_an_invalid_release_body_returns_400(
     operator: OperatorServer, http: aiohttp.ClientSession, views: FakeViews, wrong: dict[str, Any]
 ) -> None:
     status, document = await post(http, operator, "release", json.dumps(wrong))

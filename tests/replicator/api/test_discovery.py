@@ -1,4 +1,4 @@
-"""What Prometheus and Envoy are told."""
+"""Service discovery for Prometheus and Envoy's REST API."""
 
 from __future__ import annotations
 
@@ -39,16 +39,16 @@ def test_prometheus_gets_a_target_for_each_tcp_port_with_its_labels() -> None:
     assert second["labels"]["__meta_replicator_port_name"] == "admin"
 
 
-def test_envoy_prefers_endpoints_of_its_own_cluster_and_sees_which_are_ready() -> None:
+def test_envoy_assignment_prefers_the_local_cluster_and_reports_health() -> None:
     items = [
         item("10.20.1.4", ports=PORTS),
         item("10.20.1.5", ports=PORTS, ready=False),
         item("10.40.1.4", ports=PORTS, tag="mesa:5", ready=False, terminating=True),
     ]
-    told = rest_assignment("shop/cart/admin", routed_hosts(items, "fjord"))
-    places = [(one["locality"]["region"], one["priority"]) for one in told["endpoints"]]
+    document = rest_assignment("shop/cart/admin", routed_hosts(items, "fjord"))
+    places = [(one["locality"]["region"], one["priority"]) for one in document["endpoints"]]
     assert places == [("fjord", 0), ("mesa", 1)]
-    rows = [row for one in told["endpoints"] for row in one["lb_endpoints"]]
+    rows = [row for one in document["endpoints"] for row in one["lb_endpoints"]]
     assert [row["health_status"] for row in rows] == ["HEALTHY", "UNHEALTHY", "DRAINING"]
     ports = {row["endpoint"]["address"]["socket_address"]["port_value"] for row in rows}
     assert ports == {9000}
@@ -56,19 +56,19 @@ def test_envoy_prefers_endpoints_of_its_own_cluster_and_sees_which_are_ready() -
     assert elsewhere["endpoints"][0]["priority"] == 0
 
 
-async def test_envoy_is_told_again_only_when_something_changed(
+async def test_an_envoy_poll_returns_304_if_unchanged_and_400_if_invalid(
     discovery: DiscoveryServer, http: aiohttp.ClientSession, views: FakeViews
 ) -> None:
     views.items = [item()]
     url = f"http://{discovery.address}/v3/discovery:endpoints"
-    asked: dict[str, object] = {"resource_names": ["shop/cart"]}
-    async with http.post(url, json=asked) as answer:
-        told = await answer.json()
-    asked["version_info"] = told["version_info"]
-    async with http.post(url, json=asked) as answer:
+    request: dict[str, object] = {"resource_names": ["shop/cart"]}
+    async with http.post(url, json=request) as answer:
+        document = await answer.json()
+    request["version_info"] = document["version_info"]
+    async with http.post(url, json=request) as answer:
         assert answer.status == 304
     views.items = []
-    async with http.post(url, json=asked) as answer:
+    async with http.post(url, json=request) as answer:
         assert (await answer.json())["resources"][0]["endpoints"] == []
     for wrong in (b"[]", b'{"resource_names": ["\\ud800"]}', b"x" * (1 << 20)):
         async with http.post(url, data=wrong) as answer:
@@ -76,7 +76,7 @@ async def test_envoy_is_told_again_only_when_something_changed(
 
 
 class CountingViews(FakeViews):
-    """Has endpoints without end, as far as anybody counts them."""
+    """Generates many endpoints and counts how many were read."""
 
     taken = 0
 
@@ -86,10 +86,10 @@ class CountingViews(FakeViews):
             yield item(f"10.20.{number >> 8}.{number & 255}")
 
 
-async def test_the_agent_has_its_turn_however_much_is_asked_by_however_many(
+async def test_large_concurrent_requests_yield_to_the_event_loop(
     http: aiohttp.ClientSession,
 ) -> None:
-    """A thousand resources, some of them named twice, and lists for six, all at once."""
+    """One request names 1,000 resources with duplicates; six more list all endpoints."""
     views, steps = CountingViews(), list[int]()
     server = DiscoveryServer(views, LOOPBACK, "fjord")
     await server.start()
@@ -104,36 +104,37 @@ async def test_the_agent_has_its_turn_however_much_is_asked_by_however_many(
         async with http.post(url, json={"resource_names": names}) as answer:
             return len((await answer.json())["resources"])
 
-    asked = asyncio.gather(envoy_asks(), *(prometheus_asks() for _ in range(6)))
-    while not asked.done():
+    request = asyncio.gather(envoy_asks(), *(prometheus_asks() for _ in range(6)))
+    while not request.done():
         before = views.taken
         await asyncio.sleep(0)
         steps.append(views.taken - before)
     await server.stop()
-    assert asked.result() == [100, *[3000] * 6]
+    assert request.result() == [100, *[3000] * 6]
     assert views.taken == 100 * 100 + 6 * 3000
     assert max(steps) <= 500
 
 
-async def test_p58_a_service_is_looked_at_once_whatever_ports_of_it_are_asked_for(
+@pytest.mark.covers("P58")
+async def test_a_service_is_read_once_however_many_of_its_ports_are_requested(
     http: aiohttp.ClientSession,
 ) -> None:
-    """A stranger's request of a mebibyte kept the agent busy for hours."""
     views = CountingViews()
     server = DiscoveryServer(views, LOOPBACK, "fjord")
     await server.start()
     names = ["shop/cart", "shop/pay", *(f"shop/cart/{number}" for number in range(1000))]
     url = f"http://{server.address}/v3/discovery:endpoints"
     async with http.post(url, json={"resource_names": names}) as answer:
-        told = (await answer.json())["resources"]
+        document = (await answer.json())["resources"]
     await server.stop()
-    assert [one["cluster_name"] for one in told] == names
-    assert [bool(one["endpoints"]) for one in told] == [True, True, *[False] * 1000]
+    assert [one["cluster_name"] for one in document] == names
+    assert [bool(one["endpoints"]) for one in document] == [True, True, *[False] * 1000]
     assert views.taken == 200
 
 
+@pytest.mark.covers("P58")
 @in_virtual_time
-async def test_p58_whoever_asks_leaves_half_of_the_time_to_the_agent() -> None:
+async def test_discovery_requests_use_at_most_half_of_the_event_loop_time() -> None:
     loop, rows = cast("VirtualLoop", asyncio.get_running_loop()), Rows(1.0)
     began = loop.time()
     for _ in range(10):
@@ -142,7 +143,7 @@ async def test_p58_whoever_asks_leaves_half_of_the_time_to_the_agent() -> None:
     assert loop.time() - began == pytest.approx(2.0)
 
 
-async def test_a_wrong_path_is_told_what_there_is(
+async def test_an_unknown_discovery_path_returns_404_with_the_valid_paths(
     discovery: DiscoveryServer, http: aiohttp.ClientSession
 ) -> None:
     async with http.get(f"http://{discovery.address}/metrics") as answer:
@@ -160,13 +161,13 @@ async def test_a_port_that_only_a_remote_cluster_has_is_not_the_default(discover
 
 async def test_envoy_sees_a_host_fail_for_one_poll_before_it_is_removed(discovery, http, views):
     url = f"http://{discovery.address}/v3/discovery:endpoints"
-    asked = {"resource_names": ["shop/cart"], "node": {"user_agent_name": "envoy"}}
+    request = {"resource_names": ["shop/cart"], "node": {"user_agent_name": "envoy"}}
 
     async def poll():
-        async with http.post(url, json=asked) as answer:
-            told = await answer.json()
-        asked["version_info"] = told["version_info"]
-        localities = told["resources"][0]["endpoints"]
+        async with http.post(url, json=request) as answer:
+            document = await answer.json()
+        request["version_info"] = document["version_info"]
+        localities = document["resources"][0]["endpoints"]
         return [(one["priority"], one["lb_endpoints"][0]["health_status"]) for one in localities]
 
     views.items = [item()]

@@ -1,4 +1,4 @@
-"""``/v1/watch``: live changes, heartbeats, and an end for readers that are too slow."""
+"""``/v1/watch``: live changes, heartbeats, resumption and slow readers."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from tests.support.fake_views import FakeViews, change
 
 
 async def line_of(answer: aiohttp.ClientResponse, start: bytes) -> bytes:
-    """The next line that begins with ``start``, without it and its end."""
+    """Return the rest of the next line that begins with ``start``."""
     while line := await answer.content.readline():
         if line.startswith(start):
             return line[len(start) :].rstrip(b"\n")
     raise EOFError
 
 
-async def test_a_stream_begins_with_how_to_retry_and_then_carries_changes(
+async def test_a_watch_sends_the_retry_interval_and_then_changes(
     operator: OperatorServer, http: aiohttp.ClientSession, views: FakeViews
 ) -> None:
     async with http.get(f"http://{operator.address}/v1/watch") as answer:
@@ -36,7 +36,7 @@ async def test_a_stream_begins_with_how_to_retry_and_then_carries_changes(
         assert addresses == ["10.0.0.0", "10.0.0.1", "10.0.0.2"]
 
 
-async def test_silence_is_filled_with_heartbeats(
+async def test_an_idle_watch_sends_heartbeats(
     operator: OperatorServer, http: aiohttp.ClientSession, views: FakeViews
 ) -> None:
     async with http.get(f"http://{operator.address}/v1/watch") as answer:
@@ -46,7 +46,7 @@ async def test_silence_is_filled_with_heartbeats(
         assert json.loads(await line_of(answer, b"data: ")) == change()
 
 
-async def test_only_what_was_chosen_is_sent(
+async def test_a_watch_sends_only_changes_that_match_its_query(
     operator: OperatorServer, http: aiohttp.ClientSession, views: FakeViews
 ) -> None:
     path = "/v1/watch?namespace=shop&service=cart&cluster=mesa"
@@ -59,21 +59,21 @@ async def test_only_what_was_chosen_is_sent(
         assert json.loads(await line_of(answer, b"data: ")) == wanted
 
 
-async def test_a_reader_that_missed_something_is_told_and_dropped(
+async def test_a_lagging_reader_gets_a_dropped_event_and_is_disconnected(
     operator: OperatorServer, http: aiohttp.ClientSession, views: FakeViews
 ) -> None:
     async with http.get(f"http://{operator.address}/v1/watch") as answer:
         await answer.content.readline()
-        for _ in range(200):  # In one step of the loop: no reader can keep up.
+        for _ in range(200):  # All in one loop iteration, so no reader can keep up.
             views.publish(change())
         assert await line_of(answer, b"event: ") == b"dropped"
-        told = json.loads(await line_of(answer, b"data: "))
-        assert told["code"] == "lagged"
-        assert told["cure"]
+        error = json.loads(await line_of(answer, b"data: "))
+        assert error["code"] == "lagged"
+        assert error["cure"]
         assert await answer.content.read() == b"id: 1-200\n\n"
 
 
-async def test_a_reader_that_takes_nothing_cannot_hold_memory() -> None:
+async def test_a_reader_that_stops_reading_is_disconnected() -> None:
     views = FakeViews(watch_limit=50)
     server = OperatorServer(views, TcpAddress("127.0.0.1", 0), write_seconds=0.05)
     await server.start()
@@ -88,7 +88,7 @@ async def test_a_reader_that_takes_nothing_cannot_hold_memory() -> None:
         large = change(hostname="h" * 100_000)
 
         async def change_on() -> None:
-            while True:  # the agent's reset is what a write meets in the end
+            while True:  # until a write hits the agent's connection reset
                 views.publish(large)
                 await asyncio.sleep(0)
                 await loop.sock_sendall(stuck, b"\r\n")
@@ -99,7 +99,7 @@ async def test_a_reader_that_takes_nothing_cannot_hold_memory() -> None:
     await server.stop()
 
 
-async def test_who_comes_back_with_the_last_id_misses_nothing(
+async def test_resuming_with_last_event_id_misses_no_change(
     operator: OperatorServer, http: aiohttp.ClientSession, views: FakeViews
 ) -> None:
     url = f"http://{operator.address}/v1/watch"
@@ -113,7 +113,7 @@ async def test_who_comes_back_with_the_last_id_misses_nothing(
             assert json.loads(await line_of(answer, b"data: "))["item"]["address"] == address
 
 
-async def test_the_list_tells_from_where_to_watch_on(
+async def test_the_endpoint_list_returns_the_event_id_to_watch_from(
     operator: OperatorServer, http: aiohttp.ClientSession, views: FakeViews
 ) -> None:
     views.publish(change())
@@ -125,7 +125,7 @@ async def test_the_list_tells_from_where_to_watch_on(
         assert json.loads(await line_of(answer, b"data: "))["item"]["address"] == "10.0.0.2"
 
 
-async def test_a_quiet_reader_keeps_its_place_by_heartbeats(
+async def test_heartbeats_advance_the_event_id_of_a_filtered_watch(
     operator: OperatorServer, http: aiohttp.ClientSession, views: FakeViews
 ) -> None:
     async with http.get(f"http://{operator.address}/v1/watch?cluster=mesa") as answer:
@@ -134,7 +134,7 @@ async def test_a_quiet_reader_keeps_its_place_by_heartbeats(
             pass
 
 
-async def test_who_chose_little_hears_heartbeats_while_much_else_changes(
+async def test_a_filtered_watch_gets_heartbeats_during_unrelated_changes(
     operator: OperatorServer, http: aiohttp.ClientSession, views: FakeViews
 ) -> None:
     async def change_on() -> None:
@@ -148,7 +148,7 @@ async def test_who_chose_little_hears_heartbeats_while_much_else_changes(
     others.cancel()
 
 
-async def test_who_was_away_too_long_is_told_and_goes_on_from_the_id_it_is_told(
+async def test_an_expired_event_id_gets_a_dropped_event_with_an_id_to_resume_from(
     operator: OperatorServer, http: aiohttp.ClientSession, views: FakeViews
 ) -> None:
     url = f"http://{operator.address}/v1/watch"

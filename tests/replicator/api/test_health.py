@@ -1,4 +1,4 @@
-"""The health listener: three read-only paths, reasons in words."""
+"""The health listener: ``/healthz``, ``/readyz`` and ``/metrics``."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from replicator.api.listeners import HealthServer
 from tests.support.fake_views import FakeViews
 
 
-async def test_a_good_agent_is_healthy_and_ready(
+async def test_a_healthy_agent_returns_200_on_healthz_and_readyz(
     health: HealthServer, http: aiohttp.ClientSession
 ) -> None:
     for path in ("/healthz", "/readyz"):
@@ -17,7 +17,7 @@ async def test_a_good_agent_is_healthy_and_ready(
             assert (answer.status, await answer.text()) == (200, "ok\n")
 
 
-async def test_not_ready_is_503_and_names_every_reason(
+async def test_readyz_returns_503_with_every_reason(
     health: HealthServer, http: aiohttp.ClientSession, views: FakeViews
 ) -> None:
     views.reasons_not_ready = ["endpointslices: not listed yet", "peer fjord: never connected"]
@@ -28,7 +28,7 @@ async def test_not_ready_is_503_and_names_every_reason(
         assert answer.status == 200
 
 
-async def test_not_healthy_is_500_and_names_the_task(
+async def test_healthz_returns_500_with_the_failed_task(
     health: HealthServer, http: aiohttp.ClientSession, views: FakeViews
 ) -> None:
     views.reasons_not_healthy = ["task watch-endpointslices died 3 times in 5 min"]
@@ -37,7 +37,7 @@ async def test_not_healthy_is_500_and_names_the_task(
         assert "watch-endpointslices" in await answer.text()
 
 
-async def test_metrics_come_in_the_text_format(
+async def test_metrics_use_the_prometheus_text_format(
     health: HealthServer, http: aiohttp.ClientSession, views: FakeViews
 ) -> None:
     views.numbers.digest_mismatch.inc()
@@ -48,7 +48,7 @@ async def test_metrics_come_in_the_text_format(
 
 @pytest.mark.parametrize("method", ["POST", "PUT", "DELETE", "PATCH", "OPTIONS"])
 @pytest.mark.parametrize("path", ["/healthz", "/metrics", "/v1/status"])
-async def test_anything_but_reading_is_405(
+async def test_the_health_listener_returns_405_except_for_get_and_head(
     health: HealthServer, http: aiohttp.ClientSession, method: str, path: str
 ) -> None:
     async with http.request(method, f"http://{health.address}{path}") as answer:
@@ -56,7 +56,7 @@ async def test_anything_but_reading_is_405(
         assert answer.headers["Allow"] == "GET,HEAD"
 
 
-async def test_other_paths_are_404_so_nothing_else_leaks(
+async def test_the_health_listener_does_not_serve_the_operator_api(
     health: HealthServer, http: aiohttp.ClientSession
 ) -> None:
     async with http.get(f"http://{health.address}/v1/status") as answer:

@@ -1,4 +1,4 @@
-"""A list, and the changes since, read in parts by whoever comes back, are the list later."""
+"""Property: a list plus the watched changes equals a later list, across reconnections."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ Listed = dict[str, Json]
 
 
 def name(item: Json) -> str:
-    """What an endpoint is told from others by."""
+    """Return the key that identifies an endpoint."""
     return " ".join(str(item[field]) for field in ("namespace", "service", "address", "ports"))
 
 
-class Owner:
-    """A cluster that changes, with the feed of its agent."""
+class ChangingCluster:
+    """A cluster and its agent's change feed."""
 
     def __init__(self) -> None:
         self.clock = FakeClock()
@@ -37,7 +37,7 @@ class Owner:
         self._projector = Projector("fjord")
 
     def state(self, key: ServiceKey, octets: set[int], ready: bool) -> None:  # noqa: FBT001
-        """One reconcile, published."""
+        """Reconcile one service and publish the result."""
         service = local(*(f"10.0.0.{octet}" for octet in octets), key=key, ready=ready)
         self.own.state(key, self._projector.elements_of(service), self.clock.wall_ns())
         batch = self.own.seal(self.clock.wall_ns())
@@ -45,7 +45,7 @@ class Owner:
         self.feed.tell("fjord", batch.changes, 0.0)
 
     def listed(self) -> Listed:
-        """The list of now."""
+        """Return the current endpoint list."""
         items = [
             item_of(key, endpoint, Stamp(at, "fjord")) | {"cluster": "fjord"}
             for key in KEYS
@@ -55,9 +55,9 @@ class Owner:
 
 
 class Reader:
-    """Lists once, then reads changes, and lists again only when it is told to."""
+    """Lists once, then watches, and relists only after a lagged error."""
 
-    def __init__(self, owner: Owner) -> None:
+    def __init__(self, owner: ChangingCluster) -> None:
         self._owner = owner
         self._begin()
 
@@ -65,7 +65,7 @@ class Reader:
         self.known, self._place = self._owner.listed(), self._owner.feed.place
 
     def read(self, most: int) -> int:
-        """Take up to ``most`` changes, then lose the connection; how many there were."""
+        """Apply up to ``most`` changes, then disconnect. Return their number."""
         try:
             found = self._owner.feed.after(self._place)[:most]
         except LaggedError:
@@ -83,10 +83,10 @@ STATES = st.tuples(st.sampled_from(KEYS), st.sets(st.integers(1, 4)), st.boolean
 
 
 @given(st.lists(STATES | st.integers(0, 4), max_size=30))
-def test_a_list_and_the_changes_since_are_the_list_later(
+def test_a_list_plus_watched_changes_equals_the_current_list(
     steps: list[tuple[ServiceKey, set[int], bool] | int],
 ) -> None:
-    owner = Owner()
+    owner = ChangingCluster()
     reader = Reader(owner)
     for step in steps:
         if isinstance(step, int):

@@ -1,4 +1,4 @@
-"""Listening: socket files keep strangers out and are never taken from a living process."""
+"""Listening on Unix sockets and TCP ports, and graceful shutdown."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ async def status_over(path: Path) -> int:
         return answer.status
 
 
-async def test_a_socket_file_is_for_its_owner_and_goes_with_the_server(tmp_path: Path) -> None:
+async def test_a_unix_socket_has_mode_0600_and_is_removed_on_stop(tmp_path: Path) -> None:
     path = tmp_path / "op.sock"
     server = OperatorServer(FakeViews(), UnixAddress(str(path)))
     await server.start()
@@ -38,7 +38,7 @@ async def test_a_socket_file_is_for_its_owner_and_goes_with_the_server(tmp_path:
     assert not path.exists()
 
 
-async def test_what_a_dead_process_left_is_replaced(tmp_path: Path) -> None:
+async def test_a_stale_unix_socket_is_replaced(tmp_path: Path) -> None:
     path = tmp_path / "op.sock"
     with socket.socket(socket.AF_UNIX) as dead:
         dead.bind(str(path))
@@ -48,7 +48,7 @@ async def test_what_a_dead_process_left_is_replaced(tmp_path: Path) -> None:
     await server.stop()
 
 
-async def test_a_living_socket_is_not_taken(tmp_path: Path) -> None:
+async def test_a_unix_socket_in_use_is_not_replaced(tmp_path: Path) -> None:
     address = UnixAddress(str(tmp_path / "op.sock"))
     first, second = OperatorServer(FakeViews(), address), OperatorServer(FakeViews(), address)
     await first.start()
@@ -59,7 +59,7 @@ async def test_a_living_socket_is_not_taken(tmp_path: Path) -> None:
     await first.stop()
 
 
-async def test_a_socket_whose_queue_is_full_counts_as_living(tmp_path: Path) -> None:
+async def test_a_unix_socket_with_a_full_backlog_counts_as_in_use(tmp_path: Path) -> None:
     path = tmp_path / "op.sock"
     with socket.socket(socket.AF_UNIX) as busy, socket.socket(socket.AF_UNIX) as waiting:
         busy.bind(str(path))
@@ -71,7 +71,7 @@ async def test_a_socket_whose_queue_is_full_counts_as_living(tmp_path: Path) -> 
         assert path.is_socket()
 
 
-async def test_a_file_that_is_no_socket_is_never_removed(tmp_path: Path) -> None:
+async def test_a_regular_file_at_the_socket_path_is_not_removed(tmp_path: Path) -> None:
     path = tmp_path / "notes.txt"
     path.write_text("keep me")
     with pytest.raises(ConfigError, match="not a socket"):
@@ -79,7 +79,7 @@ async def test_a_file_that_is_no_socket_is_never_removed(tmp_path: Path) -> None
     assert path.read_text() == "keep me"
 
 
-async def test_a_file_that_is_no_longer_ours_is_left_on_stop(tmp_path: Path) -> None:
+async def test_stop_keeps_a_file_that_replaced_the_socket(tmp_path: Path) -> None:
     path = tmp_path / "op.sock"
     server = OperatorServer(FakeViews(), UnixAddress(str(path)))
     await server.start()
@@ -91,13 +91,13 @@ async def test_a_file_that_is_no_longer_ours_is_left_on_stop(tmp_path: Path) -> 
     await server.stop()
 
 
-async def test_a_path_that_cannot_be_bound_is_a_setting_to_correct(tmp_path: Path) -> None:
+async def test_an_unbindable_socket_path_is_a_config_error(tmp_path: Path) -> None:
     for path in (tmp_path / "missing" / "op.sock", tmp_path / ("x" * 200)):
         with pytest.raises(ConfigError, match="cannot listen on unix:"):
             await OperatorServer(FakeViews(), UnixAddress(str(path))).start()
 
 
-async def test_a_port_in_use_is_a_setting_to_correct() -> None:
+async def test_a_port_in_use_is_a_config_error() -> None:
     first = OperatorServer(FakeViews(), TcpAddress("127.0.0.1", 0))
     await first.start()
     assert isinstance(first.address, TcpAddress)
@@ -108,18 +108,19 @@ async def test_a_port_in_use_is_a_setting_to_correct() -> None:
 
 
 @pytest.mark.parametrize("host", ["0.0.0.0", "10.0.0.1", "::"])
-def test_an_address_that_others_reach_is_refused(host: str) -> None:
+def test_the_api_rejects_a_non_loopback_listen_address(host: str) -> None:
     with pytest.raises(ConfigError, match="no authentication"):
         OperatorServer(FakeViews(), TcpAddress(host, 7480))
 
 
-async def ask_for_ever(session: aiohttp.ClientSession) -> None:
+async def request_forever(session: aiohttp.ClientSession) -> None:
     while True:
         async with session.get("/quick") as answer:
             await answer.read()
 
 
-async def test_c56_a_stop_lets_a_running_request_end_and_waits_for_no_idle_connection() -> None:
+@pytest.mark.covers("C56")
+async def test_stop_waits_for_running_requests_but_not_idle_connections() -> None:
     asked, answered = asyncio.Event(), asyncio.Event()
 
     async def slow(_: web.Request) -> web.Response:
@@ -142,7 +143,7 @@ async def test_c56_a_stop_lets_a_running_request_end_and_waits_for_no_idle_conne
             await idle.read()
         stopping = asyncio.create_task(site.stop())
         with pytest.raises(aiohttp.ClientConnectionError):
-            await ask_for_ever(session)
+            await request_forever(session)
         assert not stopping.done()
         answered.set()
         async with await request as answer:

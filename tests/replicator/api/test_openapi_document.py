@@ -1,4 +1,4 @@
-"""``/openapi.json`` is a valid OpenAPI 3.1 document of all that is served."""
+"""``/openapi.json`` is a valid OpenAPI 3.1 description of the API."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ async def document(operator: OperatorServer, http: aiohttp.ClientSession) -> Any
         return await answer.json()
 
 
-async def test_it_keeps_to_the_meta_schema(document: Any) -> None:
+async def test_the_document_is_valid_openapi_3_1(document: Any) -> None:
     assert document["openapi"] == "3.1.0"
     OpenAPIV31SpecValidator(document).validate()
 
 
-async def test_every_path_is_served_as_described(
+async def test_every_documented_path_allows_exactly_its_documented_methods(
     document: Any, operator: OperatorServer, http: aiohttp.ClientSession
 ) -> None:
     for path, methods in document["paths"].items():
@@ -36,7 +36,7 @@ async def test_every_path_is_served_as_described(
             assert allowed == {method.upper() for method in methods}, path
 
 
-async def test_a_parameter_and_an_answer_are_told_by_their_types(document: Any) -> None:
+async def test_the_document_describes_query_parameters_and_response_schemas(document: Any) -> None:
     asked = document["paths"]["/v1/endpoints"]["get"]
     assert [one["name"] for one in asked["parameters"]] == ["namespace", "service", "cluster"]
     item = document["components"]["schemas"]["EndpointItem"]

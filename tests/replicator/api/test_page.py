@@ -1,4 +1,4 @@
-"""The agent's page as it is served: what a browser may do with it, and that it is installed."""
+"""The web page: security headers, assets and packaging."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ POLICY = {
 
 
 class Markup(HTMLParser):
-    """What a page loads, and what of it would need a weaker policy."""
+    """Collects the resources that a page loads, and its inline scripts and styles."""
 
     def __init__(self, text: str) -> None:
         super().__init__()
@@ -49,7 +49,7 @@ class Markup(HTMLParser):
             self.inline.append(data)
 
 
-async def test_the_page_runs_its_own_script_and_asks_its_own_agent_only(
+async def test_the_page_has_a_strict_csp_and_loads_only_its_own_assets(
     operator: OperatorServer, http: aiohttp.ClientSession
 ) -> None:
     async with http.get(f"http://{operator.address}/") as answer:
@@ -67,7 +67,7 @@ async def test_the_page_runs_its_own_script_and_asks_its_own_agent_only(
     assert types == {"/page.css": "text/css", **scripts}
 
 
-async def test_a_page_of_another_name_does_not_get_it(
+async def test_the_page_returns_403_for_a_foreign_host_header(
     operator: OperatorServer, http: aiohttp.ClientSession
 ) -> None:
     async with http.get(f"http://{operator.address}/", headers={"Host": "evil.example"}) as answer:

@@ -1,4 +1,4 @@
-"""The operator API over real HTTP: paths, shapes, errors, and who may ask."""
+"""The HTTP API: routes, query validation, errors and cross-site protection."""
 
 from __future__ import annotations
 
@@ -17,16 +17,16 @@ from replicator.errors import JournalError
 from tests.support.fake_views import FakeViews, item
 
 
-async def ask(
+async def get_json(
     http: aiohttp.ClientSession, server: OperatorServer, path: str, **more: Any
 ) -> tuple[int, Any]:
-    """(status, document) of a GET."""
+    """Return the status and the JSON body."""
     async with http.get(f"http://{server.address}{path}", **more) as answer:
         assert answer.content_type == "application/json"
         return answer.status, await answer.json()
 
 
-async def test_documents_are_carried_as_the_views_give_them(
+async def test_each_route_returns_its_view_unchanged(
     operator: OperatorServer, http: aiohttp.ClientSession, views: FakeViews
 ) -> None:
     views.service_rows = [{"namespace": "shop", "service": "cart", "clusters": []}]
@@ -41,10 +41,10 @@ async def test_documents_are_carried_as_the_views_give_them(
         "/v1/config": views.config_document,
     }
     for path, document in expected.items():
-        assert await ask(http, operator, path) == (200, document), path
+        assert await get_json(http, operator, path) == (200, document), path
 
 
-async def test_services_are_told_in_parts(
+async def test_services_can_be_searched_and_paginated(
     operator: OperatorServer, http: aiohttp.ClientSession, views: FakeViews
 ) -> None:
     views.service_rows = [
@@ -52,15 +52,15 @@ async def test_services_are_told_in_parts(
     ]
     path = "/v1/services?search=shop/car&first=1&most=1"
     expected = {"items": views.service_rows[1:2], "total": 2}
-    assert await ask(http, operator, path) == (200, expected)
+    assert await get_json(http, operator, path) == (200, expected)
 
 
-async def test_endpoints_are_chosen_by_the_query(
+async def test_endpoints_are_filtered_by_the_query(
     operator: OperatorServer, http: aiohttp.ClientSession, views: FakeViews
 ) -> None:
     views.items = [item(), item("10.40.1.1", service="pay", tag="mesa:5")]
     path = "/v1/endpoints?namespace=shop&service=cart&cluster=fjord"
-    assert await ask(http, operator, path) == (200, {"items": [item()]})
+    assert await get_json(http, operator, path) == (200, {"items": [item()]})
     assert views.asked == [Selection("shop", "cart", "fjord")]
 
 
@@ -79,25 +79,25 @@ async def test_endpoints_are_chosen_by_the_query(
         ("/v1/status?verbose=1", "verbose"),
     ],
 )
-async def test_a_wrong_query_is_400_and_named(
+async def test_an_invalid_query_returns_400_and_names_the_parameter(
     operator: OperatorServer, http: aiohttp.ClientSession, path: str, named: str
 ) -> None:
-    status, document = await ask(http, operator, path)
+    status, document = await get_json(http, operator, path)
     assert status == 400
     assert document["error"]["code"] == "bad_parameter"
     assert named in document["error"]["message"]
     assert document["error"]["cure"]
 
 
-async def test_an_unknown_path_is_404_in_json(
+async def test_an_unknown_path_returns_a_json_404(
     operator: OperatorServer, http: aiohttp.ClientSession
 ) -> None:
-    status, document = await ask(http, operator, "/v2/status")
+    status, document = await get_json(http, operator, "/v2/status")
     assert (status, document["error"]["code"]) == (404, "not_found")
     assert "/v2/status" in document["error"]["message"]
 
 
-async def test_writing_is_405_in_json(
+async def test_a_post_to_a_read_only_route_returns_a_json_405(
     operator: OperatorServer, http: aiohttp.ClientSession
 ) -> None:
     async with http.post(f"http://{operator.address}/v1/status", json={}) as answer:
@@ -107,21 +107,23 @@ async def test_writing_is_405_in_json(
 
 
 @pytest.mark.parametrize("host", ["evil.example", "evil.example:7480", "10.0.0.1"])
-async def test_a_page_that_made_its_name_resolve_here_gets_nothing(
+async def test_a_foreign_host_header_returns_403(
     operator: OperatorServer, http: aiohttp.ClientSession, host: str
 ) -> None:
+    """This prevents DNS rebinding."""
     for path in ("/v1/status", "/v1/watch", "/nothing"):
-        status, document = await ask(http, operator, path, headers={"Host": host})
+        status, document = await get_json(http, operator, path, headers={"Host": host})
         assert (status, document["error"]["code"]) == (403, "bad_host")
 
 
+@pytest.mark.covers("P58")
 @pytest.mark.parametrize("site", ["cross-site", "same-site"])
-async def test_p58_a_page_of_another_site_has_no_answer_made(
+async def test_a_cross_site_api_request_returns_403(
     operator: OperatorServer, http: aiohttp.ClientSession, site: str
 ) -> None:
-    """It cannot read one, but a snapshot that is asked for all the time keeps the agent busy."""
+    """The site could not read the response, but building it would still load the agent."""
     for path in ("/v1/snapshot", "/v1/watch", "/v1/at/mesa/status", "/nothing"):
-        status, document = await ask(http, operator, path, headers={"Sec-Fetch-Site": site})
+        status, document = await get_json(http, operator, path, headers={"Sec-Fetch-Site": site})
         assert (status, document["error"]["code"]) == (403, "cross_site")
     for path, from_where in (("/", site), ("/page.js", "same-origin"), ("/v1/status", "none")):
         url = f"http://{operator.address}{path}"
@@ -129,37 +131,37 @@ async def test_p58_a_page_of_another_site_has_no_answer_made(
             assert answer.status == 200
 
 
-async def test_localhost_is_as_good_as_the_address(
+async def test_localhost_is_accepted_as_the_host_header(
     operator: OperatorServer, http: aiohttp.ClientSession
 ) -> None:
-    status, _ = await ask(http, operator, "/v1/status", headers={"Host": "localhost:7480"})
+    status, _ = await get_json(http, operator, "/v1/status", headers={"Host": "localhost:7480"})
     assert status == 200
 
 
-async def test_a_failure_of_ours_is_503_with_its_cure(
+async def test_a_journal_error_returns_503_with_its_fix(
     operator: OperatorServer, http: aiohttp.ClientSession, views: FakeViews
 ) -> None:
     views.failure = JournalError("disk full", cure="free some space")
-    status, document = await ask(http, operator, "/v1/status")
+    status, document = await get_json(http, operator, "/v1/status")
     assert status == 503
     assert document == {
         "error": {"code": "journal_failed", "cure": "free some space", "message": "disk full"}
     }
 
 
-async def test_a_defect_is_500_and_shows_nothing_of_itself(
+async def test_an_unexpected_exception_returns_500_without_details(
     operator: OperatorServer, http: aiohttp.ClientSession, views: FakeViews
 ) -> None:
     views.failure = RuntimeError("secret inner detail")
     with capture_logs() as logs:
         for _ in range(10):
-            status, document = await ask(http, operator, "/v1/status")
+            status, document = await get_json(http, operator, "/v1/status")
             assert (status, document["error"]["code"]) == (500, "internal")
             assert "secret" not in str(document)
-    assert [one["event"] for one in logs] == ["request_failed"], "the same once in ten minutes"
+    assert [one["event"] for one in logs] == ["request_failed"], "a repeated error is logged once"
 
 
-async def test_a_body_that_cannot_be_read_is_400_and_logged_nowhere(
+async def test_an_undecodable_body_returns_400_and_is_not_logged(
     operator: OperatorServer, http: aiohttp.ClientSession
 ) -> None:
     head = {"Content-Type": "application/json", "Content-Encoding": "gzip"}
@@ -171,7 +173,7 @@ async def test_a_body_that_cannot_be_read_is_400_and_logged_nowhere(
     assert logs == []
 
 
-async def test_one_connection_serves_many_questions(operator: OperatorServer) -> None:
+async def test_a_connection_is_kept_alive_across_requests(operator: OperatorServer) -> None:
     assert isinstance(operator.address, TcpAddress)
     reader, writer = await asyncio.open_connection(operator.address.host, operator.address.port)
     for path, status in (("/v1/peers", b"200"), ("/nothing", b"404"), ("/v1/peers", b"200")):
