@@ -1,4 +1,4 @@
-"""Running the whole command in this process, as the installed one runs."""
+"""Runs the CLI in the test process."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from replicator.cli.main import main
 
 @dataclass(frozen=True, slots=True)
 class Done:
-    """What a command left behind."""
+    """The exit status and output of a command."""
 
     status: int
     out: str

@@ -1,4 +1,4 @@
-"""What ends an agent that runs in the foreground."""
+"""Signal handling of ``replicator agent``."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def signals() -> Iterator[None]:
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT, signal.SIGHUP])
-async def test_an_agent_is_stopped_in_order_by_whatever_asks_it_to_end(number: int) -> None:
+async def test_sigterm_sigint_and_sighup_request_a_graceful_stop(number: int) -> None:
     signal.signal(signal.SIGHUP, signal.SIG_DFL)  # these tests themselves may run under nohup
     stop = asyncio.Event()
     stop_on_signals(stop)
@@ -30,7 +30,7 @@ async def test_an_agent_is_stopped_in_order_by_whatever_asks_it_to_end(number: i
     await asyncio.wait_for(stop.wait(), 10)
 
 
-async def test_under_nohup_an_agent_outlives_its_terminal() -> None:
+async def test_sighup_stays_ignored_under_nohup() -> None:
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
     stop_on_signals(asyncio.Event())
     assert signal.getsignal(signal.SIGHUP) is signal.SIG_IGN

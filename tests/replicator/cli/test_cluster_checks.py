@@ -39,7 +39,7 @@ def coredns(corefile=COREFILE, tag="v1.12.2"):
         ({"deployment/coredns": None}, ["setup_unchecked"]),
     ],
 )
-def test_findings(monkeypatch, changes, codes):
+def test_crd_and_coredns_problems_yield_their_findings(monkeypatch, changes, codes):
     healthy = {"customresourcedefinitions": CRDS, IMPORTS: "cart", "--filename=-": "true"}
     answers = healthy | coredns() | changes
 

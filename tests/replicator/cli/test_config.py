@@ -1,4 +1,4 @@
-"""``config check``: whether an agent could start, certificate and environment included."""
+"""``replicator config check``, ``schema`` and ``show``."""
 
 from __future__ import annotations
 
@@ -19,7 +19,6 @@ Capture = pytest.CaptureFixture[str]
 
 @pytest.fixture(autouse=True)
 def _clean_environment(monkeypatch: pytest.MonkeyPatch) -> None:
-    """No variable of ours from outside."""
     monkeypatch.delenv("REPLICATOR_AGENT", raising=False)
 
 
@@ -32,19 +31,19 @@ def file(capsys: Capture, tmp_path: Path) -> Path:
 
 
 def edit(file: Path, old: str, new: str) -> None:
-    """Change one line of a configuration."""
+    """Replace text in a configuration file."""
     text = file.read_text(encoding="utf-8")
     assert old in text
     file.write_text(text.replace(old, new), encoding="utf-8")
 
 
-def test_what_init_writes_is_good(capsys: Capture, file: Path) -> None:
+def test_check_accepts_the_configuration_that_init_writes(capsys: Capture, file: Path) -> None:
     done = run(capsys, "config", "check", file)
     assert (done.status, done.err) == (0, "")
     assert "fjord in clusterset prod, peers: mesa" in done.out
 
 
-def test_the_document_shows_the_configuration_and_the_certificate(
+def test_check_output_includes_the_configuration_and_the_certificate(
     capsys: Capture, file: Path
 ) -> None:
     document = run(capsys, "config", "check", file, "-o", "json").document
@@ -54,21 +53,21 @@ def test_the_document_shows_the_configuration_and_the_certificate(
     assert yaml.safe_load(as_yaml)["config"] == document["config"]
 
 
-def test_no_key_is_ever_shown(capsys: Capture, file: Path) -> None:
+def test_check_never_prints_the_private_key(capsys: Capture, file: Path) -> None:
     secret = file.with_name("tls.key").read_text(encoding="utf-8").splitlines()[1]
     for form in ("table", "json", "yaml"):
         done = run(capsys, "config", "check", file, "-o", form)
         assert secret not in done.out + done.err
 
 
-def test_a_misspelt_key_is_told_with_the_nearest(capsys: Capture, file: Path) -> None:
+def test_check_suggests_the_closest_key_for_a_misspelled_one(capsys: Capture, file: Path) -> None:
     edit(file, "region:", "regoin:")
     done = run(capsys, "config", "check", file)
     assert (done.status, done.out) == (2, "")
     assert f"{file}:4: regoin: unknown key; did you mean region?" in done.error
 
 
-def test_each_file_of_the_source_folder_that_an_agent_would_not_take_is_told(
+def test_check_reports_each_invalid_file_in_the_source_directory(
     capsys: Capture, file: Path
 ) -> None:
     folder = file.with_name("source")
@@ -80,13 +79,13 @@ def test_each_file_of_the_source_folder_that_an_agent_would_not_take_is_told(
     (folder / "d.yaml").write_text(service.replace("name:", "nam:"), encoding="utf-8")
     done = run(capsys, "config", "check", file)
     assert (done.status, done.out) == (2, "")
-    broken, slip, twice = done.err.splitlines()
-    assert f"{folder / 'a.yaml'} and {folder / 'b.yaml'}; the first is used" in twice
+    broken, misspelled, duplicate = done.err.splitlines()
+    assert f"{folder / 'a.yaml'} and {folder / 'b.yaml'}; the first is used" in duplicate
     assert f"{file}:14: source.path: {folder / 'c.yaml'}:2: invalid YAML" in broken
-    assert f"{folder / 'd.yaml'}:1: Service: metadata.name" in slip
+    assert f"{folder / 'd.yaml'}:1: Service: metadata.name" in misspelled
 
 
-def test_a_source_folder_that_is_not_there_is_told_with_the_line(
+def test_check_reports_a_missing_source_directory_with_its_line(
     capsys: Capture, file: Path
 ) -> None:
     edit(file, "path: source", "path: sorce")
@@ -99,7 +98,7 @@ def test_a_source_folder_that_is_not_there_is_told_with_the_line(
     assert f"{missing} is not a directory; {cure}" in run(capsys, "config", "check", file).error
 
 
-def test_the_environment_is_checked_too(
+def test_check_validates_environment_variables(
     capsys: Capture, file: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("REPLICATOR_STALE_AFTER", "soon")
@@ -111,7 +110,7 @@ def test_the_environment_is_checked_too(
 @pytest.mark.parametrize(
     ("old", "new"), [('cluster: "fjord"', "cluster: reef"), ('"prod"', '"dev"')]
 )
-def test_a_certificate_of_another_cluster_or_clusterset_is_refused(
+def test_check_rejects_a_certificate_of_another_cluster_or_clusterset(
     capsys: Capture, file: Path, old: str, new: str
 ) -> None:
     edit(file, old, new)
@@ -121,59 +120,58 @@ def test_a_certificate_of_another_cluster_or_clusterset_is_refused(
 
 
 def no_extension(folder: Path) -> None:
-    """A certificate that strict peers refuse."""
+    """Write a certificate without an Authority Key Identifier."""
     issuer = authority()
     bad = changed(pair(issuer), issuer, without=[x509.AuthorityKeyIdentifier])
     write(folder, bad, [issuer.certificate])
 
 
 def leaf_in_bundle(folder: Path) -> None:
-    """A trust bundle that holds the cluster's own certificate instead of the authority's."""
+    """Replace the trust bundle with the cluster's own certificate."""
     (folder / "ca.crt").write_bytes((folder / "tls.crt").read_bytes())
 
 
-def expired_root(folder: Path) -> None:
-    """A bundle with an authority that is over, beside the right one."""
+def expired_leaf_in_bundle(folder: Path) -> None:
+    """Append an expired leaf certificate to the trust bundle."""
     old = changed(pair(authority()), authority(), end=soon(-1)).certificate
     bundle = folder / "ca.crt"
     bundle.write_bytes(bundle.read_bytes() + certificates_pem([old]))
 
 
-def authority_as_certificate(folder: Path) -> None:
-    """The authority's certificate in the place of the cluster's."""
+def ca_as_certificate(folder: Path) -> None:
     (folder / "tls.crt").write_bytes((folder / "ca.crt").read_bytes())
 
 
-def chain_upside_down(folder: Path) -> None:
-    """The authority's certificate before the cluster's."""
+def reversed_chain(folder: Path) -> None:
+    """Put the CA certificate before the cluster's."""
     certificate = folder / "tls.crt"
     certificate.write_bytes((folder / "ca.crt").read_bytes() + certificate.read_bytes())
 
 
 @pytest.mark.parametrize(
-    ("harm", "what"),
+    ("damage", "what"),
     [
         (no_extension, "lacks the extension"),
         (leaf_in_bundle, "is not a CA"),
-        (expired_root, "is not a CA"),
-        (authority_as_certificate, "begins with a CA certificate"),
-        (chain_upside_down, "put the cluster's certificate first"),
+        (expired_leaf_in_bundle, "is not a CA"),
+        (ca_as_certificate, "begins with a CA certificate"),
+        (reversed_chain, "put the cluster's certificate first"),
         (lambda folder: (folder / "tls.key").write_bytes(key_pem(new_key())), "key does not match"),
         (lambda folder: (folder / "tls.key").unlink(), "cannot read"),
         (lambda folder: (folder / "tls.crt").unlink(), "cannot read"),
         (lambda folder: (folder / "ca.crt").write_bytes(b""), "no certificate"),
     ],
 )
-def test_a_certificate_that_would_not_do_is_one_line_and_status_2(
-    capsys: Capture, file: Path, harm: Callable[[Path], object], what: str
+def test_check_exits_2_for_unusable_tls_files(
+    capsys: Capture, file: Path, damage: Callable[[Path], object], what: str
 ) -> None:
-    harm(file.parent)
+    damage(file.parent)
     done = run(capsys, "config", "check", file)
     assert (done.status, done.out) == (2, "")
     assert what in done.error
 
 
-def test_a_certificate_that_ends_soon_is_a_warning(capsys: Capture, file: Path) -> None:
+def test_check_warns_about_a_certificate_that_expires_soon(capsys: Capture, file: Path) -> None:
     issuer = authority()
     lasting = changed(pair(issuer), issuer, start=soon(-200), end=soon(10))
     write(file.parent, lasting, [issuer.certificate])
@@ -183,20 +181,20 @@ def test_a_certificate_that_ends_soon_is_a_warning(capsys: Capture, file: Path) 
     assert "in 9 h " in done.err
 
 
-def test_a_file_that_is_not_there_is_bad_input(capsys: Capture, tmp_path: Path) -> None:
+def test_check_exits_2_for_a_missing_configuration_file(capsys: Capture, tmp_path: Path) -> None:
     done = run(capsys, "config", "check", tmp_path / "agent.yaml")
     assert (done.status, done.out) == (2, "")
     assert "cannot read" in done.error
 
 
-def test_all_mistakes_are_told_each_in_a_line(capsys: Capture, file: Path) -> None:
+def test_check_reports_every_error_on_its_own_line(capsys: Capture, file: Path) -> None:
     edit(file, "region:", "regoin:")
     edit(file, "60s", "60")
     done = run(capsys, "config", "check", file)
     assert (done.status, done.out, done.err.count("\n")) == (2, "", 2)
 
 
-def test_an_unknown_variable_is_a_warning(
+def test_check_warns_about_an_unknown_environment_variable(
     capsys: Capture, file: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("REPLICATOR_REGOIN", "north")
@@ -205,14 +203,14 @@ def test_an_unknown_variable_is_a_warning(
     assert "REPLICATOR_REGOIN matches no setting; did you mean REPLICATOR_REGION?" in done.err
 
 
-def test_editors_get_a_schema_that_knows_every_section(capsys: Capture) -> None:
+def test_schema_prints_a_strict_json_schema_with_the_main_sections(capsys: Capture) -> None:
     schema = run(capsys, "config", "schema").document
     assert schema["required"] == ["clusterset", "cluster"]
     assert schema["additionalProperties"] is False
     assert {"tls", "source", "target", "peers"} <= schema["properties"].keys()
 
 
-def test_what_is_in_force_is_asked_of_the_agent(capsys: Capture) -> None:
+def test_show_prints_the_configuration_of_the_running_agent(capsys: Capture) -> None:
     with ServedViews(FakeViews()) as agent:
         shown = run(capsys, "config", "show", "--agent", agent.address, "-o", "json").document
     assert shown == FakeViews().config()

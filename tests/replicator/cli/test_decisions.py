@@ -31,15 +31,15 @@ KIM = issue_operator(CA, "kim", now())
 CART = ("shop", "cart")
 
 
-def stated(kind: str, cluster: str, setting: str, **more: int) -> dict[str, Any]:
-    """What an agent shows of a decision that kim signed."""
+def signed_row(kind: str, cluster: str, setting: str, **more: int) -> dict[str, Any]:
+    """Return the API row of a decision signed by kim."""
     made = decision(kind, Subject(cluster), setting, **more)
     return shown(made.signed(CertificateSigner(KIM.key, [der(KIM.certificate)])))
 
 
 @pytest.fixture
 def served(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[ServedViews]:
-    """An agent, and an operator whose folder the environment names."""
+    """A fake agent, with operator credentials in ``REPLICATOR_OPERATOR``."""
     save_operator(KIM, CA, tmp_path / "kim")
     monkeypatch.setenv("REPLICATOR_OPERATOR", str(tmp_path / "kim"))
     with ServedViews(FakeViews()) as agent:
@@ -71,7 +71,7 @@ def ask(capsys: Capture, served: ServedViews, *arguments: str) -> Done:
         (("stale", "keep", "--service", "shop/cart"), "stale", Subject("", *CART), "keep"),
     ],
 )
-def test_what_is_decided_is_signed_by_the_operator_and_is_one_document(
+def test_each_command_sends_one_decision_signed_by_the_operator(
     capsys: Capture,
     served: ServedViews,
     command: tuple[str, ...],
@@ -91,7 +91,9 @@ def test_what_is_decided_is_signed_by_the_operator_and_is_one_document(
 
 
 @pytest.mark.parametrize(("until", "explained"), [(None, True), ("9", True), ("7", False)])
-def test_an_end_that_was_not_requested_is_explained(capsys, served, monkeypatch, until, explained):
+def test_an_expiry_imposed_by_the_operator_certificate_is_explained(
+    capsys, served, monkeypatch, until, explained
+):
     decide = AgentClient.decide
     times = {"ends": "7", "until": until}
     monkeypatch.setattr(AgentClient, "decide", lambda *arguments: decide(*arguments) | times)
@@ -100,17 +102,20 @@ def test_an_end_that_was_not_requested_is_explained(capsys, served, monkeypatch,
     assert ("(when the operator's certificate expires)" in done.out) == explained
 
 
-def test_it_outdoes_what_the_agent_knows(capsys: Capture, served: ServedViews) -> None:
-    served.views.decision_rows = [stated(MEMBER, "mesa", "forgotten", order=6, epoch=5)]
+def test_a_new_decision_supersedes_the_order_of_the_previous_one(
+    capsys: Capture, served: ServedViews
+) -> None:
+    served.views.decision_rows = [signed_row(MEMBER, "mesa", "forgotten", order=6, epoch=5)]
     ask(capsys, served, "admit", "mesa")
     (made,) = served.views.decided
     assert (made.order, made.epoch) == (7, 5)
 
 
-def test_p54_no_agent_has_an_operator_sign_what_nobody_can_outdo(
+@pytest.mark.covers("P54")
+def test_an_unverifiable_previous_decision_exits_4_without_signing(
     capsys: Capture, served: ServedViews
 ) -> None:
-    """The number of a decision follows that of the last one, which the asked agent names."""
+    """Otherwise an agent could get an operator to sign an order that none can exceed."""
     last = decision("drain", Subject("mesa"), "drained", order=MOST_NUMBER - 1)
     served.views.decision_rows = [shown(last)]
     done = ask(capsys, served, "undrain", "mesa")
@@ -118,7 +123,9 @@ def test_p54_no_agent_has_an_operator_sign_what_nobody_can_outdo(
     assert "cannot verify the previous decision" in done.error
 
 
-def test_people_are_told_what_holds_and_what_to_know(capsys: Capture, served: ServedViews) -> None:
+def test_drain_and_weight_print_the_result_and_the_agents_notes(
+    capsys: Capture, served: ServedViews
+) -> None:
     done = ask(capsys, served, "drain", "mesa")
     assert (done.status, done.out) == (0, "mesa is drained: shop/cart\n")
     assert done.error == "hm"
@@ -130,7 +137,7 @@ def test_undrain_says_whether_anything_was_drained_and_what_still_is(
     capsys: Capture, served: ServedViews
 ) -> None:
     assert ask(capsys, served, "undrain", "mesa").out == "mesa was not drained\n"
-    served.views.decision_rows = [stated("drain", "mesa", "drained")]
+    served.views.decision_rows = [signed_row("drain", "mesa", "drained")]
     done = ask(capsys, served, "undrain", "mesa")
     assert (done.out, done.error) == ("mesa is no longer drained\n", "hm")
     done = ask(capsys, served, "undrain", "mesa", "--service", "shop/cart")
@@ -141,13 +148,13 @@ def test_undrain_says_whether_anything_was_drained_and_what_still_is(
 @pytest.mark.parametrize(
     "command", [("undrain", "mesa"), ("weight", "mesa", "100"), ("admit", "mesa")]
 )
-def test_what_ends_a_decision_is_not_said_to_end(
+def test_undrain_full_weight_and_admit_print_no_expiry(
     capsys: Capture, served: ServedViews, command: tuple[str, ...]
 ) -> None:
     assert "until" not in ask(capsys, served, *command, "--for", "1h").out
 
 
-def test_what_no_other_cluster_confirmed_yet_is_no_success_if_any_could(
+def test_an_unconfirmed_decision_exits_1_only_if_a_peer_is_late(
     capsys: Capture, served: ServedViews
 ) -> None:
     served.views.told, served.views.untold = [], ["fjord", "tundra"]
@@ -169,7 +176,7 @@ def test_what_no_other_cluster_confirmed_yet_is_no_success_if_any_could(
         ("stale", "panic"),
     ],
 )
-def test_what_makes_no_sense_is_2_and_nobody_is_asked(
+def test_invalid_arguments_exit_2_and_send_no_decision(
     capsys: Capture, served: ServedViews, command: tuple[str, ...]
 ) -> None:
     done = ask(capsys, served, *command)
@@ -177,7 +184,7 @@ def test_what_makes_no_sense_is_2_and_nobody_is_asked(
     assert served.views.decided == []
 
 
-def test_without_an_operator_nothing_is_asked_and_the_cure_is_told(
+def test_missing_or_invalid_operator_credentials_send_no_decision(
     capsys: Capture, served: ServedViews, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.delenv("REPLICATOR_OPERATOR")
@@ -204,7 +211,7 @@ def test_without_an_operator_nothing_is_asked_and_the_cure_is_told(
         (RefusedError("no operator of ours", cure="sign it", code="not_an_operator"), 4),
     ],
 )
-def test_what_may_not_be_is_said_in_a_line(
+def test_an_agent_error_sets_the_exit_status_and_prints_its_fix(
     capsys: Capture, served: ServedViews, failure: ReplicatorError, status: int
 ) -> None:
     served.views.failure = failure
@@ -213,7 +220,7 @@ def test_what_may_not_be_is_said_in_a_line(
     assert f"{failure.message}; {failure.cure}" in done.error
 
 
-def test_what_was_decided_is_listed_without_an_operator(
+def test_history_lists_decisions_without_operator_credentials(
     capsys: Capture, served: ServedViews, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.delenv("REPLICATOR_OPERATOR")
@@ -233,7 +240,7 @@ def test_what_was_decided_is_listed_without_an_operator(
     assert "shop/cart" in done.out
 
 
-def test_history_says_which_decisions_were_replaced_and_that_some_are_not_known(
+def test_history_marks_replaced_decisions_and_warns_about_gaps(
     capsys: Capture, served: ServedViews
 ) -> None:
     made = [
@@ -249,7 +256,7 @@ def test_history_says_which_decisions_were_replaced_and_that_some_are_not_known(
     assert "some earlier ones are missing" in done.error
 
 
-def test_admit_says_what_still_holds_about_the_cluster(
+def test_admit_lists_the_decisions_still_in_force_for_the_cluster(
     capsys: Capture, served: ServedViews
 ) -> None:
     drains = [decision("drain", Subject(name), "drained") for name in ("mesa", "fjord")]

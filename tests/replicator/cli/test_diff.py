@@ -15,35 +15,35 @@ from tests.replicator.cli.command import Done, run
 Capture = pytest.CaptureFixture[str]
 
 
-def compared(capsys: Capture, folder: Path, one: object, other: object) -> Done:
-    """What is said of two documents."""
+def run_diff(capsys: Capture, folder: Path, one: object, other: object) -> Done:
+    """Write two snapshot documents and compare them."""
     files = folder / "one.json", folder / "other.json"
     for file, document in zip(files, (one, other), strict=True):
         file.write_text(json.dumps(document))
     return run(capsys, "diff", *files)
 
 
-def test_what_a_file_says_of_its_bytes_in_words_plays_no_part(
+def test_diff_compares_signed_bytes_and_ignores_descriptive_fields(
     capsys: Capture, tmp_path: Path
 ) -> None:
-    true = Bed().document()
-    false = copy.deepcopy(true)
-    for row in false["origins"]:
+    original = Bed().document()
+    edited = copy.deepcopy(original)
+    for row in edited["origins"]:
         row |= {"epoch": "9", "root": "ab", "stamp": None}
-    for row in false["entries"]:
+    for row in edited["entries"]:
         row |= {"tag": "mesa:1", "element": 5, "op": []}
-    done = compared(capsys, tmp_path, true, false)
+    done = run_diff(capsys, tmp_path, original, edited)
     assert (done.status, done.err) == (0, "")
     assert done.out.endswith("have the same state.\n")
 
 
 @pytest.mark.parametrize("place", ["entries", "origins"])
-def test_a_damaged_file_is_named_with_what_tells_more(
+def test_diff_names_a_damaged_file_and_suggests_snapshot_verify(
     capsys: Capture, tmp_path: Path, place: str
 ) -> None:
     document: dict[str, Any] = Bed().document()
     document[place][0] |= {"raw": "kQE=", "head": "kQE="}
-    done = compared(capsys, tmp_path, Bed().document(), document)
+    done = run_diff(capsys, tmp_path, Bed().document(), document)
     assert done.status == 2
     assert "other.json is damaged: " in done.error
     assert "snapshot verify" in done.error

@@ -1,4 +1,4 @@
-"""What ``doctor`` makes of the answers of several agents."""
+"""How ``doctor`` combines the responses of several agents."""
 
 from __future__ import annotations
 
@@ -16,52 +16,52 @@ from tests.support.fake_views import FakeViews, ServedViews, good_status, peer
 NO_LINK = UnreachableError("there is no link to mesa", cure="ask it itself")
 
 
-def said_by(name: str, **changes: Any) -> Diagnosis:
-    """What the agent of a cluster says."""
+def diagnosis_from(name: str, **changes: Any) -> Diagnosis:
     status = good_status() | changes
     return diagnosis_of(with_findings(status | {"agent": status["agent"] | {"cluster": name}}))
 
 
-def test_a_dead_cluster_is_one_fault_with_all_who_see_it() -> None:
+def test_a_dead_cluster_is_one_finding_that_lists_its_observers() -> None:
     gone = peer("mesa", state="unreachable", unreachable_seconds=9.0)
     silent = peer("mesa", last_beat_age_seconds=2.6)
     found = examine(
         {
-            "fjord": said_by("fjord", peers=[silent]),
-            "tundra": said_by("tundra", peers=[gone]),
+            "fjord": diagnosis_from("fjord", peers=[silent]),
+            "tundra": diagnosis_from("tundra", peers=[gone]),
             "mesa": NO_LINK,
         }
     )
     ((finding, seen),) = found.items()
     assert (finding.code, seen) == ("silent", ["fjord", "tundra"])
-    assert finding.exit_status == 1, "the gravest that anybody sees"
+    assert finding.exit_status == 1, "the highest severity among the observers"
 
 
-def test_a_cluster_that_cannot_be_asked_is_a_fault_of_its_own_if_nobody_says_why() -> None:
+def test_an_agent_that_cannot_be_queried_is_a_finding_if_no_peer_explains_it() -> None:
     statuses: dict[str, Diagnosis | ReplicatorError] = {
-        "fjord": said_by("fjord"),
+        "fjord": diagnosis_from("fjord"),
         "mesa": NO_LINK,
     }
     ((finding, seen),) = examine(statuses).items()
     assert (finding.message, seen) == ("no answer: there is no link to mesa", ["mesa"])
 
 
-class OneLies(FakeViews):
-    """The agent of mesa; whoever has the key of tundra answers what it likes."""
+class InvalidTundraViews(FakeViews):
+    """An agent that relays an arbitrary response from tundra."""
 
-    def __init__(self, lie: bytes) -> None:
+    def __init__(self, body: bytes) -> None:
         super().__init__()
-        self.lie = lie
+        self.body = body
 
     async def ask(self, cluster: str, path: str) -> tuple[int, bytes]:
-        return (200, self.lie) if cluster == "tundra" else await super().ask(cluster, path)
+        return (200, self.body) if cluster == "tundra" else await super().ask(cluster, path)
 
 
 CLUSTER = {"cluster": "fjord", "self": False, "state": "fresh", "staleness_seconds": 1}
 
 
+@pytest.mark.covers("P51")
 @pytest.mark.parametrize(
-    "lie",
+    "body",
     [
         b"{}",
         b'{"items":' + b"[" * 9000 + b"]" * 9000 + b"}",
@@ -74,10 +74,10 @@ CLUSTER = {"cluster": "fjord", "self": False, "state": "fresh", "staleness_secon
     ],
 )
 @pytest.mark.parametrize("form", ["table", "json"])
-def test_p51_one_cluster_that_answers_nonsense_hides_no_other(
-    lie: bytes, form: str, capsys: pytest.CaptureFixture[str]
+def test_an_invalid_response_from_one_cluster_does_not_break_doctor_or_lag(
+    body: bytes, form: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    with ServedViews(OneLies(lie)) as served:
+    with ServedViews(InvalidTundraViews(body)) as served:
         doctor = run(capsys, "doctor", "--agent", served.address, "-o", form)
         assert doctor.status == 1
         assert "no answer: invalid response" in doctor.out
@@ -87,7 +87,7 @@ def test_p51_one_cluster_that_answers_nonsense_hides_no_other(
         assert "fjord" in lag.out
 
 
-def test_findings_of_a_newer_agent_that_says_more_are_read() -> None:
+def test_unknown_fields_in_findings_of_a_newer_agent_are_ignored() -> None:
     status = with_findings(good_status() | {"converged": False})
     newer = status | {"findings": [row | {"since": 5} for row in status["findings"]]}
     assert diagnosis_of(newer) == diagnosis_of(status)

@@ -1,4 +1,4 @@
-"""``replicator encode``: files and streams in, the fixed document out, case by case."""
+"""``replicator encode`` on manifest files and watch streams."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ CASES: list[dict[str, Any]] = load_case("encode")["cases"]
 STREAMS: list[dict[str, Any]] = load_case("streams")["cases"]
 
 
-def named(case: dict[str, Any]) -> str:
+def case_id(case: dict[str, Any]) -> str:
     return f"{case['case']}-{case['title']}".replace(" ", "-")
 
 
 def row(item: dict[str, Any]) -> list[Any]:
-    """An ITEM as the case files write it."""
+    """Convert an item to the row format of the case files."""
     defaults = {
         "ready": True,
         "serving": True,
@@ -44,8 +44,8 @@ def write(folder: Path, name: str, text: str) -> str:
     return str(path)
 
 
-@pytest.mark.parametrize("case", CASES, ids=named)
-def test_objects_become_the_elements_of_the_case(
+@pytest.mark.parametrize("case", CASES, ids=case_id)
+def test_manifests_encode_to_the_expected_items_in_every_input_format(
     case: dict[str, Any], tmp_path: Path, capsys: Capture
 ) -> None:
     objects = case["objects"]
@@ -67,7 +67,7 @@ def test_objects_become_the_elements_of_the_case(
 
 
 def skipped_row(item: dict[str, Any]) -> list[str]:
-    """An entry of ``skipped`` as the case files write it."""
+    """Convert an entry of ``skipped`` to the row format of the case files."""
     assert set(item) <= {"reason", "object", "address"}
     return [item["reason"], item["object"], *([item["address"]] if "address" in item else [])]
 
@@ -102,8 +102,8 @@ def stream(case: dict[str, Any]) -> list[dict[str, Any]]:
     return events
 
 
-@pytest.mark.parametrize("case", STREAMS, ids=named)
-def test_lines_become_the_changes_of_the_case(
+@pytest.mark.parametrize("case", STREAMS, ids=case_id)
+def test_watch_events_encode_to_the_expected_changes(
     case: dict[str, Any], tmp_path: Path, capsys: Capture
 ) -> None:
     text = "\n".join(map(json.dumps, stream(case)))
@@ -123,7 +123,7 @@ def test_lines_become_the_changes_of_the_case(
     ]
 
 
-def test_the_document_is_exactly_of_the_fixed_shape(tmp_path: Path, capsys: Capture) -> None:
+def test_output_has_exactly_the_documented_fields(tmp_path: Path, capsys: Capture) -> None:
     path = write(tmp_path, "a.yaml", yaml.safe_dump(slice_of("a", entry("10.20.1.4"))))
     text = run(capsys, "encode", path, "--cluster", "fjord", "--at", str(AT), "-o", "json")
     assert json.loads(text) == {
@@ -180,7 +180,7 @@ def test_output_is_ordered_by_namespace_service_family_address_and_ports(
     assert [item["tag"] for item in found["items"]] == [f"fjord:{n}" for n in range(5, 13)]
 
 
-def test_several_files_and_standard_input_are_one_state(
+def test_several_files_and_stdin_are_combined(
     tmp_path: Path, capsys: Capture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     one = write(tmp_path, "a.yaml", yaml.safe_dump(slice_of("a", entry("10.20.1.4"))))
@@ -191,7 +191,7 @@ def test_several_files_and_standard_input_are_one_state(
 
 
 @pytest.mark.parametrize("events", [False, True])
-def test_a_dump_that_was_edited_by_hand_counts(
+def test_an_edited_object_with_an_unchanged_resource_version_is_applied(
     tmp_path: Path, capsys: Capture, *, events: bool
 ) -> None:
     dumped, edited = slice_of("a", entry("10.20.1.4")), slice_of("a", entry("10.20.1.5"))
@@ -212,13 +212,13 @@ def test_an_empty_file_has_no_items(tmp_path: Path, capsys: Capture) -> None:
     assert streamed == {**expected, "changes": []}
 
 
-def test_without_at_stamps_are_of_now(tmp_path: Path, capsys: Capture) -> None:
+def test_stamps_default_to_the_current_time(tmp_path: Path, capsys: Capture) -> None:
     path = write(tmp_path, "a.yaml", yaml.safe_dump(slice_of("a", entry("10.20.1.4"))))
     found = run_json(capsys, "encode", path, "--cluster", "fjord")
     assert int(found["items"][0]["tag"].removeprefix("fjord:")) > AT
 
 
-def test_system_services_can_be_asked_for(tmp_path: Path, capsys: Capture) -> None:
+def test_the_system_option_includes_system_services(tmp_path: Path, capsys: Capture) -> None:
     objects = [
         slice_of("dns", entry("10.20.1.4"), service="dns", namespace="kube-system"),
         slice_of("kubernetes", entry("192.168.2.1"), service="kubernetes", namespace="default"),
@@ -231,6 +231,7 @@ def test_system_services_can_be_asked_for(tmp_path: Path, capsys: Capture) -> No
 STATUS = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure"}
 
 
+@pytest.mark.covers("C02", "C04")
 @pytest.mark.parametrize(
     ("event", "reason"),
     [
@@ -249,7 +250,7 @@ STATUS = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failu
         ({"type": "DELETED", "object": {"kind": "Service", "metadata": 5}}, "bad_object"),
     ],
 )
-def test_c02_c04_what_is_no_object_is_reported_with_its_line_and_changes_nothing(
+def test_an_error_or_malformed_event_is_skipped_with_its_line_number(
     event: dict[str, Any], reason: str, tmp_path: Path, capsys: Capture
 ) -> None:
     good = {"type": "ADDED", "object": slice_of("a", entry("10.20.1.4"))}
@@ -262,7 +263,8 @@ def test_c02_c04_what_is_no_object_is_reported_with_its_line_and_changes_nothing
     assert len(found["items"]) == 2
 
 
-def test_c11_bookmarks_change_nothing(tmp_path: Path, capsys: Capture) -> None:
+@pytest.mark.covers("C11")
+def test_bookmarks_change_nothing(tmp_path: Path, capsys: Capture) -> None:
     shell = {"kind": "EndpointSlice", "metadata": {"resourceVersion": "9"}, "endpoints": None}
     events = [
         {"type": "ADDED", "object": slice_of("a", entry("10.20.1.4"))},
@@ -275,7 +277,8 @@ def test_c11_bookmarks_change_nothing(tmp_path: Path, capsys: Capture) -> None:
     assert found["skipped"] == []
 
 
-def test_c05_long_lines_are_read_and_one_beyond_the_limit_is_named(
+@pytest.mark.covers("C05")
+def test_long_lines_are_read_and_one_over_the_limit_is_skipped(
     tmp_path: Path, capsys: Capture
 ) -> None:
     events = []
@@ -290,7 +293,7 @@ def test_c05_long_lines_are_read_and_one_beyond_the_limit_is_named(
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_a_stream_is_read_as_a_shell_of_windows_saves_it(
+def test_a_stream_with_a_byte_order_mark_and_crlf_is_read(
     encoding: str, tmp_path: Path, capsys: Capture
 ) -> None:
     events = [{"type": "ADDED", "object": slice_of(name, entry("10.20.1.4"))} for name in "ab"]
@@ -300,10 +303,11 @@ def test_a_stream_is_read_as_a_shell_of_windows_saves_it(
     assert [change["line"] for change in found["changes"]] == [1]
 
 
+@pytest.mark.covers("C07")
 @pytest.mark.parametrize(
     "end", ['{"type":"MODIFIED","object":{"metadata":{"name":"a","res', '{"type":"ADDED","obj', "{"]
 )
-def test_c07_a_cut_last_line_is_dropped(end: str, tmp_path: Path, capsys: Capture) -> None:
+def test_a_truncated_last_line_is_skipped(end: str, tmp_path: Path, capsys: Capture) -> None:
     good = json.dumps({"type": "ADDED", "object": slice_of("a", entry("10.20.1.4"))})
     path = write(tmp_path, "s.jsonl", f"{good}\n{end}")
     found = run_json(capsys, "encode", path, "--cluster", "fjord", "--events")
@@ -311,7 +315,7 @@ def test_c07_a_cut_last_line_is_dropped(end: str, tmp_path: Path, capsys: Captur
     assert len(found["items"]) == 1
 
 
-def test_lines_are_counted_through_all_files(tmp_path: Path, capsys: Capture) -> None:
+def test_line_numbers_continue_across_files(tmp_path: Path, capsys: Capture) -> None:
     one = json.dumps({"type": "ADDED", "object": slice_of("a", entry("10.20.1.4"))})
     two = json.dumps({"type": "ADDED", "object": slice_of("b", entry("10.20.1.5"))})
     first, second = write(tmp_path, "1", one + "\n\n"), write(tmp_path, "2", two)
@@ -333,7 +337,7 @@ def test_lines_are_counted_through_all_files(tmp_path: Path, capsys: Capture) ->
         ('{\n  "type": "ADDED",\n  "object": {}\n}\n', 1),
     ],
 )
-def test_a_stream_that_is_none_is_an_error_with_its_line(
+def test_a_stream_that_is_not_json_lines_is_rejected_with_its_line(
     text: str, line: int, tmp_path: Path, capsys: Capture
 ) -> None:
     path = write(tmp_path, "s.jsonl", text)
@@ -343,7 +347,7 @@ def test_a_stream_that_is_none_is_an_error_with_its_line(
     assert "jq -c" in caught.value.cure
 
 
-def test_a_stream_in_another_encoding_is_an_error(tmp_path: Path, capsys: Capture) -> None:
+def test_a_stream_with_invalid_utf_8_is_rejected(tmp_path: Path, capsys: Capture) -> None:
     path = tmp_path / "s.jsonl"
     path.write_bytes(b'{"type": "\xff"}\n')
     with pytest.raises(InputError, match="utf8"):
@@ -361,7 +365,7 @@ def test_a_stream_in_another_encoding_is_an_error(tmp_path: Path, capsys: Captur
         ("- 5", "expected an object, got int"),
     ],
 )
-def test_a_file_that_cannot_be_read_is_an_error_with_file_line_and_cure(
+def test_an_invalid_manifest_is_rejected_with_its_location_and_a_fix(
     text: str, part: str, tmp_path: Path, capsys: Capture
 ) -> None:
     path = write(tmp_path, "a.yaml", text)
@@ -373,7 +377,7 @@ def test_a_file_that_cannot_be_read_is_an_error_with_file_line_and_cure(
 
 
 @pytest.mark.parametrize("name", ["missing.yaml", ".", "nul\0"])
-def test_a_file_that_is_not_there_is_named(name: str, tmp_path: Path, capsys: Capture) -> None:
+def test_an_unreadable_path_is_an_input_error(name: str, tmp_path: Path, capsys: Capture) -> None:
     with pytest.raises(InputError, match="cannot read"):
         run(capsys, "encode", str(tmp_path / name), "--cluster", "fjord")
 
@@ -385,19 +389,21 @@ def test_a_cluster_id_must_be_a_dns_label(cluster: str, tmp_path: Path, capsys: 
         run(capsys, "encode", path, "--cluster", cluster)
 
 
+@pytest.mark.covers("C36")
 @pytest.mark.parametrize(
     "at", ["+5", "017", "1_764", "١٧٦٤", "1.5", " 17", "9223372036854775808", "now", "-1"]
 )
-def test_c36_a_time_that_is_no_nanotime_is_refused(
-    at: str, tmp_path: Path, capsys: Capture
-) -> None:
+def test_an_invalid_at_timestamp_is_rejected(at: str, tmp_path: Path, capsys: Capture) -> None:
     path = write(tmp_path, "a.yaml", "")
     with pytest.raises(InputError, match="--at") as caught:
         run(capsys, "encode", path, "--cluster", "fjord", f"--at={at}")
     assert caught.value.code == "bad_tag"
 
 
-def test_c36_the_last_nanosecond_has_one_stamp(tmp_path: Path, capsys: Capture) -> None:
+@pytest.mark.covers("C36")
+def test_the_maximum_at_timestamp_leaves_room_for_only_one_item(
+    tmp_path: Path, capsys: Capture
+) -> None:
     end = str(2**63 - 1)
     one = write(tmp_path, "a.yaml", yaml.safe_dump(slice_of("a", entry("10.20.1.4"))))
     found = run_json(capsys, "encode", one, "--cluster", "fjord", "--at", end)

@@ -1,4 +1,4 @@
-"""``init``: a clusterset that runs without editing, and that a second run only adds to."""
+"""``replicator init`` creates a runnable clusterset; later runs only add to it."""
 
 from __future__ import annotations
 
@@ -40,11 +40,11 @@ def content(folder: Path) -> dict[str, bytes]:
 
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
-    """A folder that is not there yet, with a space in its name."""
+    """A directory that does not exist yet and has a space in its name."""
     return tmp_path / "my mesh"
 
 
-def test_each_cluster_gets_the_four_files_and_the_authority_its_own(
+def test_init_creates_ca_operator_and_cluster_directories_with_private_keys(
     capsys: Capture, folder: Path
 ) -> None:
     done = init(capsys, folder, "fjord=fjord.example:7443", "mesa=mesa.example:7443")
@@ -64,10 +64,11 @@ def test_each_cluster_gets_the_four_files_and_the_authority_its_own(
     assert stat.S_IMODE((folder / "ca" / "ca.key").stat().st_mode) == 0o600
 
 
-def test_p62_nobody_else_may_write_beside_the_keys_whatever_the_umask(
+@pytest.mark.covers("P62")
+def test_directories_are_writable_only_by_their_owner_whatever_the_umask(
     capsys: Capture, folder: Path
 ) -> None:
-    """Whoever may write into the folder above could put an authority of his own in its place."""
+    """Anyone who can write to a parent directory could replace the CA."""
     former = os.umask(0)
     try:
         init(capsys, folder / "mesh", "fjord=fjord.example:7443")
@@ -77,7 +78,7 @@ def test_p62_nobody_else_may_write_beside_the_keys_whatever_the_umask(
         assert not path.stat().st_mode & 0o022, path
 
 
-def test_certificates_may_be_of_a_trust_domain_with_another_name(
+def test_the_trust_domain_can_differ_from_the_clusterset_name(
     capsys: Capture, folder: Path
 ) -> None:
     options = ["--clusterset=prod", "--cluster=fjord=fjord.example:7443"]
@@ -87,7 +88,7 @@ def test_certificates_may_be_of_a_trust_domain_with_another_name(
     assert run(capsys, "config", "check", folder / "fjord" / "agent.yaml").status == 0
 
 
-def test_the_configurations_name_each_other_and_run_without_editing(
+def test_generated_configurations_list_their_peers_and_need_no_editing(
     capsys: Capture, folder: Path
 ) -> None:
     init(capsys, folder, "fjord=fjord.example:7443", "mesa=10.0.0.2:7000", "dune=[fd00::3]:7443")
@@ -108,7 +109,9 @@ def test_the_configurations_name_each_other_and_run_without_editing(
     assert fjord.state == inner / "state"
 
 
-def test_the_certificates_are_good_and_shake_hands(capsys: Capture, folder: Path) -> None:
+def test_generated_certificates_pass_check_and_complete_a_handshake(
+    capsys: Capture, folder: Path
+) -> None:
     init(capsys, folder, "fjord=fjord.example:7443", "mesa=[::1]:7443")
     for cluster in ("fjord", "mesa"):
         tls = config_of(folder, cluster).tls
@@ -136,15 +139,15 @@ def test_clusters_on_one_machine_share_no_port(capsys: Capture, folder: Path) ->
     assert str(config_of(folder, "a").operator) == "127.0.0.1:7480"
 
 
-def test_clusters_on_different_machines_have_the_same_ports(capsys: Capture, folder: Path) -> None:
+def test_api_ports_start_at_the_default_on_each_host_and_skip_used_ones(
+    capsys: Capture, folder: Path
+) -> None:
     init(capsys, folder, "a=one:7443", "b=two:7443", "c=two:7480")
     operators = [str(config_of(folder, name).operator) for name in ("a", "b", "c")]
     assert operators == ["127.0.0.1:7480", "127.0.0.1:7482", "127.0.0.1:7484"]
 
 
-def test_names_that_yaml_might_take_for_something_else_stay_texts(
-    capsys: Capture, folder: Path
-) -> None:
+def test_names_that_look_like_yaml_scalars_stay_strings(capsys: Capture, folder: Path) -> None:
     init(capsys, folder, "no=n:1", "1=one:1", "0x1f=x:1", "null=nil:1", clusterset="on")
     for name in ("no", "1", "0x1f", "null"):
         text = (folder / name / "agent.yaml").read_text(encoding="utf-8")
@@ -152,7 +155,9 @@ def test_names_that_yaml_might_take_for_something_else_stay_texts(
         assert config_of(folder, name).clusterset == "on"
 
 
-def test_the_output_says_how_to_start_and_ask_each_agent(capsys: Capture, folder: Path) -> None:
+def test_init_prints_the_commands_to_start_query_and_join_each_agent(
+    capsys: Capture, folder: Path
+) -> None:
     done = init(capsys, folder, "fjord=127.0.0.1:7443", "mesa=127.0.0.1:7444")
     assert f"replicator agent --config '{folder / 'fjord' / 'agent.yaml'}'" in done.out
     assert "replicator status --agent 127.0.0.1:7482" in done.out
@@ -170,7 +175,7 @@ def test_a_second_run_changes_nothing(capsys: Capture, folder: Path) -> None:
     assert "add it to the peers" not in done.out
 
 
-def test_a_second_run_adds_a_cluster_and_says_what_the_others_lack(
+def test_a_second_run_adds_a_cluster_and_prints_the_missing_peer_entry(
     capsys: Capture, folder: Path
 ) -> None:
     init(capsys, folder, "fjord=127.0.0.1:7443", "mesa=127.0.0.1:7444")
@@ -189,7 +194,7 @@ def test_a_second_run_adds_a_cluster_and_says_what_the_others_lack(
     assert len(ports) == 3
 
 
-def test_the_lines_that_are_said_to_be_lacking_are_right(capsys: Capture, folder: Path) -> None:
+def test_the_printed_peer_entry_is_valid_configuration(capsys: Capture, folder: Path) -> None:
     init(capsys, folder, "fjord=127.0.0.1:7443")
     done = init(capsys, folder, "reef=127.0.0.1:7445")
     line = next(line for line in done.out.splitlines() if line.startswith("  - "))
@@ -201,14 +206,16 @@ def test_the_lines_that_are_said_to_be_lacking_are_right(capsys: Capture, folder
     assert "add it to the peers" not in again.out
 
 
-def test_what_is_lacking_is_said_again_until_it_is_added(capsys: Capture, folder: Path) -> None:
+def test_a_missing_peer_entry_is_reported_again_on_the_next_run(
+    capsys: Capture, folder: Path
+) -> None:
     init(capsys, folder, "fjord=127.0.0.1:7443")
     init(capsys, folder, "reef=127.0.0.1:7445")
     done = init(capsys, folder, "fjord=127.0.0.1:7443")
     assert "add it to the peers of fjord:" in done.out
 
 
-def test_a_cluster_that_was_moved_to_its_machine_is_still_told_about_a_new_one(
+def test_a_cluster_whose_directory_was_moved_away_remains_a_peer(
     capsys: Capture, folder: Path, tmp_path: Path
 ) -> None:
     init(capsys, folder, "fjord=fjord:7443", "mesa=mesa:7443")
@@ -220,7 +227,7 @@ def test_a_cluster_that_was_moved_to_its_machine_is_still_told_about_a_new_one(
 
 
 @pytest.mark.parametrize("name", sorted(FILES - {"values.yaml"}))  # init recreates that one
-def test_a_cluster_of_which_a_file_is_missing_is_not_touched(
+def test_an_incomplete_cluster_directory_exits_2_and_changes_nothing(
     capsys: Capture, folder: Path, name: str
 ) -> None:
     init(capsys, folder, "fjord=fjord:7443")
@@ -233,7 +240,7 @@ def test_a_cluster_of_which_a_file_is_missing_is_not_touched(
 
 
 @pytest.mark.parametrize("names", [["ca.key"], ["ca.crt"], ["ca.key", "ca.crt"]])
-def test_without_its_authority_nothing_is_added(
+def test_a_missing_ca_file_exits_2_and_changes_nothing(
     capsys: Capture, folder: Path, names: list[str]
 ) -> None:
     init(capsys, folder, "fjord=fjord:7443")
@@ -246,14 +253,14 @@ def test_without_its_authority_nothing_is_added(
     assert content(folder) == before
 
 
-def test_an_authority_made_before_is_used(capsys: Capture, folder: Path) -> None:
+def test_an_existing_ca_is_reused(capsys: Capture, folder: Path) -> None:
     run(capsys, "pki", "init", folder / "ca", "--clusterset", "prod")
     before = (folder / "ca" / "ca.crt").read_bytes()
     assert init(capsys, folder, "fjord=fjord:7443").status == 0
     assert (folder / "fjord" / "ca.crt").read_bytes() == before
 
 
-def test_another_clusterset_needs_another_folder(capsys: Capture, folder: Path) -> None:
+def test_a_directory_of_another_clusterset_is_rejected(capsys: Capture, folder: Path) -> None:
     init(capsys, folder, "fjord=fjord:7443")
     done = init(capsys, folder, "mesa=mesa:7443", clusterset="dev")
     assert done.status == 2
@@ -284,7 +291,7 @@ def test_another_clusterset_needs_another_folder(capsys: Capture, folder: Path) 
         (["fjord=a:1", "mesa=a:1"], "the same address"),
     ],
 )
-def test_bad_members_are_refused_before_anything_is_written(
+def test_invalid_cluster_options_are_rejected_before_anything_is_written(
     capsys: Capture, folder: Path, members: list[str], what: str
 ) -> None:
     done = init(capsys, folder, "good=good:1", *members)
@@ -294,7 +301,7 @@ def test_bad_members_are_refused_before_anything_is_written(
 
 
 @pytest.mark.parametrize("name", ["", "Prod", "a.b", "a" * 64])
-def test_a_bad_clusterset_is_refused(capsys: Capture, folder: Path, name: str) -> None:
+def test_an_invalid_clusterset_name_is_rejected(capsys: Capture, folder: Path, name: str) -> None:
     done = init(capsys, folder, "fjord=a:1", clusterset=name)
     assert done.status == 2
     assert "not a DNS label" in done.error
@@ -308,7 +315,7 @@ def test_a_bad_clusterset_is_refused(capsys: Capture, folder: Path, name: str) -
         ("mesa=fjord:7443", "the same address"),
     ],
 )
-def test_a_second_run_must_agree_with_the_first(
+def test_a_second_run_with_a_conflicting_address_is_rejected(
     capsys: Capture, folder: Path, member: str, what: str
 ) -> None:
     init(capsys, folder, "fjord=fjord:7443")
@@ -331,7 +338,7 @@ def test_a_second_run_must_agree_with_the_first(
         "fjord: {address: 'x:1', operator_port: 1, health_port: null}\n",
     ],
 )
-def test_a_damaged_list_of_clusters_is_one_error(capsys: Capture, folder: Path, text: str) -> None:
+def test_a_corrupt_clusters_yaml_exits_2(capsys: Capture, folder: Path, text: str) -> None:
     init(capsys, folder, "fjord=fjord:7443")
     (folder / "ca" / "clusters.yaml").write_text(text, encoding="utf-8")
     done = init(capsys, folder, "mesa=mesa:7443")
@@ -339,14 +346,14 @@ def test_a_damaged_list_of_clusters_is_one_error(capsys: Capture, folder: Path, 
     assert "clusters.yaml" in done.error
 
 
-def test_a_folder_that_cannot_be_made_is_one_error(capsys: Capture, tmp_path: Path) -> None:
+def test_a_directory_that_cannot_be_created_exits_2(capsys: Capture, tmp_path: Path) -> None:
     (tmp_path / "file").write_text("", encoding="utf-8")
     done = init(capsys, tmp_path / "file" / "mesh", "fjord=fjord:7443")
     assert done.status == 2
     assert "cannot create the directory" in done.error
 
 
-def test_a_list_that_cannot_be_written_is_one_error(capsys: Capture, folder: Path) -> None:
+def test_an_unwritable_clusters_yaml_exits_2(capsys: Capture, folder: Path) -> None:
     run(capsys, "pki", "init", folder / "ca", "--clusterset", "prod")
     (folder / "ca" / "clusters.new").mkdir()
     done = init(capsys, folder, "fjord=fjord:7443")

@@ -1,4 +1,4 @@
-"""``--context``, ``kubectl replicator`` and ``join``, with a kubectl that is a script."""
+"""``--context``, ``kubectl replicator`` and ``join``, against a fake kubectl."""
 
 from __future__ import annotations
 
@@ -44,12 +44,12 @@ elif "port-forward" in sys.argv:
 
 @pytest.fixture
 def tools(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
-    """A folder with kubectl in it, which leads to a served agent."""
+    """A directory on PATH with a fake kubectl that forwards to a fake agent."""
     folder = tmp_path / "bin"
     folder.mkdir()
     program = folder / "kubectl"
     (folder / "kubectl.py").write_text(_KUBECTL)
-    # The paths may have spaces, which a line of "#!" cannot.
+    # A shebang line cannot hold a path with spaces.
     program.write_text(f"#!/bin/sh\nexec '{sys.executable}' '{folder}/kubectl.py' \"$@\"\n")
     program.chmod(0o755)
     (folder / "pods").write_text("False pod/replicator-0\nTrue pod/replicator-1\n")
@@ -61,12 +61,12 @@ def tools(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
 
 
 def calls(tools: Path) -> list[tuple[list[str], str]]:
-    """What kubectl was asked, and given."""
+    """Return the arguments and standard input of each kubectl call."""
     return [tuple(json.loads(line)) for line in (tools / "log").read_text().splitlines()]
 
 
-def test_an_agent_in_a_cluster_is_asked_through_its_context(capsys: Capture, tools: Path) -> None:
-    """Not the one that led before: it is not ready, but still has the label."""
+def test_context_port_forwards_to_the_ready_leader_pod(capsys: Capture, tools: Path) -> None:
+    """A former leader may still have the label, but it is not ready."""
     done = run(capsys, "--context", "east", "-n", "mesh", "services", "-o", "json")
     assert (done.status, done.document) == (0, {"items": []})
     first, second = (arguments for arguments, _ in calls(tools))
@@ -74,7 +74,7 @@ def test_an_agent_in_a_cluster_is_asked_through_its_context(capsys: Capture, too
     assert second[2:] == ["port-forward", "--namespace", "mesh", "pod/replicator-1", ":7480"]
 
 
-def test_the_plugin_of_kubectl_takes_the_present_context(tools: Path) -> None:
+def test_the_kubectl_plugin_uses_the_current_context(tools: Path) -> None:
     script = "import sys; sys.argv[0] = 'kubectl-replicator'\n"
     script += "from replicator.cli.main import run; run()"
     done = subprocess.run(
@@ -92,7 +92,7 @@ def test_a_global_option_after_the_command_gets_a_hint(capsys: Capture) -> None:
     assert "before the command" not in run(capsys, "init", "--context", "east").err
 
 
-def test_no_pod_and_no_context_are_one_line_each(capsys: Capture, tools: Path) -> None:
+def test_a_missing_leader_pod_or_context_is_a_one_line_error(capsys: Capture, tools: Path) -> None:
     (tools / "pods").write_text("")
     assert (
         "no leader agent pod found in namespace replicator-system"
@@ -102,7 +102,7 @@ def test_no_pod_and_no_context_are_one_line_each(capsys: Capture, tools: Path) -
     assert (done.status, 'context "nowhere" does not exist' in done.error) == (3, True)
 
 
-def test_who_may_read_the_operators_secret_decides_without_a_folder(
+def test_a_decision_is_signed_with_the_operator_secret_of_the_cluster(
     capsys: Capture, tools: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("REPLICATOR_OPERATOR", "")
@@ -119,7 +119,7 @@ def test_who_may_read_the_operators_secret_decides_without_a_folder(
     assert (done.document["by"], done.document["reason"]) == ("admin", "test")
 
 
-def test_join_puts_certificates_into_clusters_and_says_how_to_install(
+def test_join_applies_tls_secrets_and_prints_the_install_command(
     capsys: Capture, tools: Path, tmp_path: Path
 ) -> None:
     mesh = tmp_path / "mesh"

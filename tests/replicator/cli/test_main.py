@@ -1,4 +1,4 @@
-"""The command as a whole: exit statuses, errors in one line, pipes and signals (case C81)."""
+"""The CLI entry point: help, completion, exit statuses, error format, pipes and signals."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ ENVIRONMENT = {**os.environ, "PYTHONPATH": str(ROOT)}
 
 
 def start(*arguments: str, **options: object) -> subprocess.Popen[bytes]:
-    """The command as a process of its own."""
+    """Start the CLI in a subprocess."""
     return subprocess.Popen(
         [sys.executable, "-m", "replicator", *arguments],
         env=ENVIRONMENT,
@@ -46,7 +46,7 @@ def start(*arguments: str, **options: object) -> subprocess.Popen[bytes]:
     )
 
 
-def test_the_version_is_told(capsys: Capture) -> None:
+def test_the_version_option_prints_the_version(capsys: Capture) -> None:
     assert run(capsys, "--version").out == f"replicator {__version__}\n"
 
 
@@ -57,7 +57,7 @@ def test_help_is_on_standard_output_and_names_the_commands(capsys: Capture) -> N
         assert f"\n  {word} " in done.out
 
 
-def test_every_command_of_the_help_is_there_and_no_other(capsys: Capture) -> None:
+def test_the_command_table_matches_the_registered_commands(capsys: Capture) -> None:
     for name, (module, _) in command.COMMANDS.items():
         assert run(capsys, name, "--help").out.startswith(f"Usage: replicator {name} ")
         app = typer.Typer()
@@ -99,7 +99,7 @@ SLOW = frozenset(
     ],
     ids=" ".join,
 )
-def test_a_question_imports_nothing_slow(arguments: list[str], tmp_path: Path) -> None:
+def test_query_commands_import_no_slow_modules(arguments: list[str], tmp_path: Path) -> None:
     script = "import sys; from replicator.cli.main import main\n"
     script += "main(sys.argv[1:]); print(*sys.modules, file=sys.stderr)"
     done = subprocess.run(
@@ -124,19 +124,19 @@ def test_a_question_imports_nothing_slow(arguments: list[str], tmp_path: Path) -
         *((shell, "replicator drain fj", "fjord") for shell in ("bash", "zsh", "fish")),
     ],
 )
-def test_shells_complete_commands_options_and_what_an_agent_knows(
+def test_shell_completion_offers_commands_options_and_cluster_names(
     shell: str, typed: str, offered: str
 ) -> None:
     with ServedViews(FakeViews()) as agent:
         assert offered in completed(shell, typed, agent.address)
 
 
-def test_without_an_agent_a_shell_offers_no_cluster(tmp_path: Path) -> None:
+def test_shell_completion_offers_no_cluster_without_an_agent(tmp_path: Path) -> None:
     assert completed("bash", "replicator drain fj", f"unix:{tmp_path}/none").strip() == ""
 
 
 def completed(shell: str, typed: str, agent: str) -> str:
-    """What a shell is offered for what was typed."""
+    """Return the completions for a partial command line."""
     asked = {
         "REPLICATOR_AGENT": agent,
         "_REPLICATOR_COMPLETE": f"complete_{shell}",
@@ -159,7 +159,7 @@ def completed(shell: str, typed: str, agent: str) -> str:
 
 
 @pytest.mark.parametrize("group", [[], ["pki"], ["config"]])
-def test_a_group_alone_shows_its_commands_and_does_nothing(
+def test_a_command_group_without_a_subcommand_prints_usage_and_exits_2(
     capsys: Capture, group: list[str]
 ) -> None:
     done = run(capsys, *group)
@@ -180,7 +180,7 @@ def test_a_group_alone_shows_its_commands_and_does_nothing(
         ["config", "check", "a", "b"],
     ],
 )
-def test_bad_usage_is_status_2_with_the_usage_on_standard_error(
+def test_invalid_usage_exits_2_with_the_usage_on_stderr(
     capsys: Capture, arguments: list[str]
 ) -> None:
     done = run(capsys, *arguments)
@@ -207,36 +207,36 @@ def test_bad_usage_is_status_2_with_the_usage_on_standard_error(
         (RefusedError("x"), 4),
     ],
 )
-def test_each_kind_of_error_has_its_status_and_one_line(
+def test_each_error_type_has_its_exit_status_and_a_one_line_message(
     capsys: Capture, error: Exception, status: int
 ) -> None:
-    assert told(error) == status
+    assert exit_status_for(error) == status
     assert capsys.readouterr().err == f"replicator: {error}\n"
 
 
-def told(error: BaseException) -> int:
+def exit_status_for(error: BaseException) -> int:
     """Exit status of a command that raises ``error``."""
     app = typer.Typer(pretty_exceptions_enable=False, rich_markup_mode=None)
 
     @app.command()
-    def deed() -> None:
+    def failing_command() -> None:
         raise error
 
     return command.run_app(app, [], "replicator")
 
 
-def test_an_error_is_one_line_whatever_is_in_it(capsys: Capture) -> None:
-    told(InputError("a\nb\x1b[31m\u202e", cure="c\r"))
+def test_control_characters_in_an_error_are_escaped(capsys: Capture) -> None:
+    exit_status_for(InputError("a\nb\x1b[31m\u202e", cure="c\r"))
     assert capsys.readouterr().err == "replicator: a\\x0ab\\x1b[31m\\u202e; c\\x0d\n"
 
 
-def test_the_cure_follows_the_message(capsys: Capture) -> None:
-    told(InputError("x is wrong", cure="write y"))
+def test_the_suggested_fix_follows_the_error_message(capsys: Capture) -> None:
+    exit_status_for(InputError("x is wrong", cure="write y"))
     assert capsys.readouterr().err == "replicator: x is wrong; write y\n"
 
 
-def test_an_error_that_has_a_code_of_its_own_ends_with_it(capsys: Capture) -> None:
-    told(InputError("x is wrong", cure="write y", code="bad_tag"))
+def test_a_specific_error_code_is_appended_to_the_message(capsys: Capture) -> None:
+    exit_status_for(InputError("x is wrong", cure="write y", code="bad_tag"))
     assert capsys.readouterr().err == "replicator: x is wrong; write y (bad_tag)\n"
 
 
@@ -247,7 +247,7 @@ def test_an_error_that_has_a_code_of_its_own_ends_with_it(capsys: Capture) -> No
         ("<&- >&-", 0, b""),
     ],
 )
-def test_streams_that_are_full_or_closed_leave_no_traceback(
+def test_full_or_closed_standard_streams_cause_no_traceback(
     streams: str, status: int, error: bytes
 ) -> None:
     line = f'"{sys.executable}" -m replicator snapshot merge --help {streams}'
@@ -257,26 +257,26 @@ def test_streams_that_are_full_or_closed_leave_no_traceback(
     assert (done.returncode, done.stderr.removeprefix(b"replicator: ")) == (status, error)
 
 
-def test_what_can_be_no_cluster_is_a_file_to_diff(capsys: Capture) -> None:
+def test_diff_treats_an_argument_that_is_not_a_cluster_name_as_a_file(capsys: Capture) -> None:
     assert command.main(["snapshot", "diff", "./a.json", "b.json"]) == 2
     assert "cannot read ./a.json: No such file" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(("code", "status"), [(0, 0), (1, 1), (4, 4)])
-def test_a_command_may_choose_its_status(code: int, status: int) -> None:
-    assert told(typer.Exit(code)) == status
+def test_an_explicit_exit_status_is_passed_through(code: int, status: int) -> None:
+    assert exit_status_for(typer.Exit(code)) == status
 
 
-def test_ctrl_c_is_status_130() -> None:
-    assert told(KeyboardInterrupt()) == 130
+def test_ctrl_c_exits_130() -> None:
+    assert exit_status_for(KeyboardInterrupt()) == 130
 
 
-def test_a_defect_is_not_hidden() -> None:
+def test_an_unexpected_exception_propagates() -> None:
     with pytest.raises(ZeroDivisionError):
-        told(ZeroDivisionError())
+        exit_status_for(ZeroDivisionError())
 
 
-def test_a_reader_that_goes_away_leaves_no_traceback() -> None:
+def test_a_broken_pipe_exits_141_without_a_traceback() -> None:
     process = start("--help")
     assert process.stdout is not None
     assert process.stderr is not None
@@ -287,13 +287,13 @@ def test_a_reader_that_goes_away_leaves_no_traceback() -> None:
     assert error == b""
 
 
-def test_python_m_is_the_command() -> None:
+def test_python_m_replicator_runs_the_cli() -> None:
     with start("--version") as process:
         out, error = process.communicate()
     assert (process.returncode, out, error) == (0, f"replicator {__version__}\n".encode(), b"")
 
 
-def test_the_installed_command_takes_its_arguments_from_the_process() -> None:
+def test_the_entry_point_takes_its_name_and_arguments_from_argv() -> None:
     script = "import sys; sys.argv[0] = 'kubectl-replicator'\n"
     script += "from replicator.cli.main import run; run()"
     done = subprocess.run(

@@ -1,4 +1,4 @@
-"""``replicator snapshot merge``: whatever the order, the grouping and the repeats, one state."""
+"""``replicator snapshot merge``."""
 
 from __future__ import annotations
 
@@ -31,9 +31,8 @@ def write(path: Path, *entries: dict[str, Any], encoding: str = "utf-8") -> str:
     return str(path)
 
 
-def test_c38_every_order_grouping_and_repeat_gives_one_state(
-    tmp_path: Path, capsys: Capture
-) -> None:
+@pytest.mark.covers("C38")
+def test_merge_is_commutative_associative_and_idempotent(tmp_path: Path, capsys: Capture) -> None:
     for order in permutations(OPS):
         first, *rest = (statement(*op) for op in order)
         one = write(tmp_path / "one.json", first)
@@ -44,11 +43,12 @@ def test_c38_every_order_grouping_and_repeat_gives_one_state(
         }
 
 
+@pytest.mark.covers("C36")
 @pytest.mark.parametrize(
     ("tag", "code"),
     [(6, "tag_not_string"), ("mesa:06", "bad_tag"), ("Mesa:6", "bad_tag"), ("mesa:6.0", "bad_tag")],
 )
-def test_c36_a_tag_in_another_spelling_is_refused_with_its_place(
+def test_a_malformed_tag_is_rejected_with_its_entry_number(
     tag: object, code: str, tmp_path: Path, capsys: Capture
 ) -> None:
     path = write(tmp_path / "a.json", statement("add", "mesa:6"), statement("add", tag))

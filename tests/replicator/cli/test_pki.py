@@ -1,4 +1,4 @@
-"""``pki init|issue|check`` as a user meets them (cases C61, C62)."""
+"""``replicator pki init``, ``issue`` and ``check``."""
 
 from __future__ import annotations
 
@@ -29,13 +29,15 @@ Capture = pytest.CaptureFixture[str]
 
 @pytest.fixture
 def ca(capsys: Capture, tmp_path: Path) -> Path:
-    """A folder with an authority made by the command."""
+    """A CA directory created by ``pki init``."""
     folder = tmp_path / "ca"
     assert run(capsys, "pki", "init", folder, "--clusterset", "prod").status == 0
     return folder
 
 
-def test_what_is_issued_is_good_and_shakes_hands(capsys: Capture, tmp_path: Path, ca: Path) -> None:
+def test_issued_certificates_pass_check_and_complete_a_handshake(
+    capsys: Capture, tmp_path: Path, ca: Path
+) -> None:
     for cluster in ("fjord", "mesa"):
         done = run(
             capsys,
@@ -50,7 +52,9 @@ def test_what_is_issued_is_good_and_shakes_hands(capsys: Capture, tmp_path: Path
     assert handshake(tmp_path / "fjord", tmp_path / "mesa") is None
 
 
-def test_an_operators_certificate_is_good(capsys: Capture, tmp_path: Path, ca: Path) -> None:
+def test_an_issued_operator_certificate_passes_check(
+    capsys: Capture, tmp_path: Path, ca: Path
+) -> None:
     folder = tmp_path / "kim"
     done = run(capsys, "pki", "issue", folder, "--ca", ca, "--operator", "kim")
     assert (done.status, done.err) == (0, "")
@@ -60,7 +64,7 @@ def test_an_operators_certificate_is_good(capsys: Capture, tmp_path: Path, ca: P
     assert "spiffe://prod/operator/kim" in checked.out
 
 
-def test_a_pair_or_an_authority_is_never_overwritten(
+def test_an_existing_key_pair_or_ca_is_never_overwritten(
     capsys: Capture, tmp_path: Path, ca: Path
 ) -> None:
     issue = ("pki", "issue", tmp_path / "f", "--ca", ca, "--cluster", "f", "--host", "h")
@@ -73,7 +77,7 @@ def test_a_pair_or_an_authority_is_never_overwritten(
     assert {path: path.read_bytes() for path in tmp_path.rglob("*.*")} == before
 
 
-def test_a_pair_is_renewed_beside_the_authority_that_is_there(
+def test_renewing_a_certificate_keeps_the_existing_trust_bundle(
     capsys: Capture, tmp_path: Path, ca: Path
 ) -> None:
     folder = tmp_path / "f"
@@ -103,7 +107,7 @@ def test_a_pair_is_renewed_beside_the_authority_that_is_there(
         (["--cluster", "f", "--host", "h", "--ca", "nowhere"], "cannot read nowhere"),
     ],
 )
-def test_bad_input_of_issue_is_one_line_and_writes_nothing(
+def test_issue_with_invalid_options_exits_2_and_writes_nothing(
     capsys: Capture, tmp_path: Path, ca: Path, options: list[str], what: str
 ) -> None:
     done = run(capsys, "pki", "issue", tmp_path / "f", "--ca", ca, *options)
@@ -112,9 +116,7 @@ def test_bad_input_of_issue_is_one_line_and_writes_nothing(
     assert not (tmp_path / "f").exists()
 
 
-def test_what_peers_refuse_is_told_with_its_cure_and_the_status_is_1(
-    capsys: Capture, tmp_path: Path
-) -> None:
+def test_check_exits_1_with_a_fix_for_a_missing_extension(capsys: Capture, tmp_path: Path) -> None:
     issuer = authority()
     bad = changed(pair(issuer), issuer, without=[x509.AuthorityKeyIdentifier])
     done = run(capsys, "pki", "check", write(tmp_path, bad, [issuer.certificate]))
@@ -124,7 +126,7 @@ def test_what_peers_refuse_is_told_with_its_cure_and_the_status_is_1(
     assert done.error.endswith("1 problem found")
 
 
-def test_a_certificate_that_ends_within_72_hours_has_status_1_and_its_days_in_json(
+def test_check_exits_1_for_a_certificate_that_expires_within_72_hours(
     capsys: Capture, tmp_path: Path
 ) -> None:
     issuer, end = authority(), soon(71)
@@ -141,7 +143,7 @@ def test_a_certificate_that_ends_within_72_hours_has_status_1_and_its_days_in_js
     assert not document["good"]
 
 
-def test_documents_are_the_same_as_json_and_yaml(capsys: Capture, tmp_path: Path) -> None:
+def test_check_reports_the_same_identity_in_json_and_yaml(capsys: Capture, tmp_path: Path) -> None:
     issuer = authority()
     path = write(tmp_path, pair(issuer), [issuer.certificate])
     as_json = run(capsys, "pki", "check", path, "-o", "json")
@@ -151,7 +153,7 @@ def test_documents_are_the_same_as_json_and_yaml(capsys: Capture, tmp_path: Path
     assert as_json.out == json.dumps(as_json.document, indent=2, sort_keys=True) + "\n"
 
 
-def test_the_key_and_the_bundle_beside_the_certificate_are_checked(
+def test_check_verifies_the_key_and_bundle_beside_the_certificate(
     capsys: Capture, tmp_path: Path
 ) -> None:
     issuer = authority()
@@ -163,7 +165,7 @@ def test_the_key_and_the_bundle_beside_the_certificate_are_checked(
     assert "does not lead to a trusted CA" in done.out
 
 
-def test_other_files_can_be_named(capsys: Capture, tmp_path: Path) -> None:
+def test_check_uses_the_files_given_by_ca_and_key_options(capsys: Capture, tmp_path: Path) -> None:
     issuer = authority()
     path = write(tmp_path / "a", pair(issuer), [authority().certificate])
     other = write(tmp_path / "b", pair(issuer), [issuer.certificate])
@@ -173,7 +175,9 @@ def test_other_files_can_be_named(capsys: Capture, tmp_path: Path) -> None:
     assert done.status == 1
 
 
-def test_what_was_not_checked_is_said(capsys: Capture, tmp_path: Path) -> None:
+def test_check_warns_if_the_key_or_chain_could_not_be_checked(
+    capsys: Capture, tmp_path: Path
+) -> None:
     issuer = authority()
     path = write(tmp_path, pair(issuer), [issuer.certificate])
     path.with_suffix(".key").unlink()
@@ -186,7 +190,7 @@ def test_what_was_not_checked_is_said(capsys: Capture, tmp_path: Path) -> None:
     ]
 
 
-def test_of_a_bundle_the_last_authority_is_checked(capsys: Capture, tmp_path: Path) -> None:
+def test_check_of_a_bundle_examines_its_last_ca(capsys: Capture, tmp_path: Path) -> None:
     old, new = changed_authority(authority(), end=soon(-0.1)), authority()
     path = write(tmp_path, pair(new), [old.certificate]).with_name("ca.crt")
     done = run(capsys, "pki", "check", path)
@@ -199,7 +203,7 @@ def test_of_a_bundle_the_last_authority_is_checked(capsys: Capture, tmp_path: Pa
 
 
 @pytest.mark.parametrize("data", [None, b"", b"not a certificate"])
-def test_a_file_that_is_no_certificate_is_bad_input(
+def test_check_exits_2_for_a_file_without_a_certificate(
     capsys: Capture, tmp_path: Path, data: bytes | None
 ) -> None:
     path = tmp_path / "tls.crt"
@@ -210,7 +214,7 @@ def test_a_file_that_is_no_certificate_is_bad_input(
     assert "tls.crt" in done.error
 
 
-def test_how_long_it_is_valid_can_be_chosen(capsys: Capture, tmp_path: Path) -> None:
+def test_init_days_sets_the_ca_lifetime_and_rejects_zero(capsys: Capture, tmp_path: Path) -> None:
     run(capsys, "pki", "init", tmp_path, "--clusterset", "prod", "--days", "7")
     end = load_certificates(tmp_path / "ca.crt")[0].not_valid_after_utc
     assert (end - now()).days in {6, 7}

@@ -1,4 +1,4 @@
-"""``replicator plan``: elements in, the objects or writes of a cluster out."""
+"""``replicator plan``: the objects and writes that are planned from encoded elements."""
 
 from __future__ import annotations
 
@@ -50,7 +50,8 @@ def document(*items: dict[str, Any]) -> dict[str, Any]:
     return {"cluster": "mesa", "items": list(items), "skipped": []}
 
 
-def test_c78_c24_what_encode_wrote_in_one_cluster_is_what_another_would_hold(
+@pytest.mark.covers("C78", "C24")
+def test_plan_turns_encode_output_into_slices_without_local_fields(
     tmp_path: Path, capsys: Capture
 ) -> None:
     source = slice_of(
@@ -86,7 +87,8 @@ def test_c78_c24_what_encode_wrote_in_one_cluster_is_what_another_would_hold(
     assert run_json(capsys, "plan", again, "--cluster", "fjord") == found
 
 
-def test_c70_what_was_planned_is_not_encoded_again_however_stripped(
+@pytest.mark.covers("C70")
+def test_encode_skips_planned_slices_even_without_their_labels(
     tmp_path: Path, capsys: Capture
 ) -> None:
     elements = write(tmp_path, "e.json", document(item()))
@@ -102,9 +104,8 @@ def test_c70_what_was_planned_is_not_encoded_again_however_stripped(
         assert [row["reason"] for row in found["skipped"]] == ["own_output"]
 
 
-def test_c68_with_existing_the_writes_are_shown_and_a_second_pass_has_none(
-    tmp_path: Path, capsys: Capture
-) -> None:
+@pytest.mark.covers("C68")
+def test_plan_with_existing_lists_only_the_needed_writes(tmp_path: Path, capsys: Capture) -> None:
     elements = write(tmp_path, "e.json", document(item(4), item(5)))
     nothing = write(tmp_path, "none.yaml", "")
     first = run_json(capsys, "plan", elements, "--cluster", "fjord", "--existing", nothing)
@@ -122,7 +123,8 @@ def test_c68_with_existing_the_writes_are_shown_and_a_second_pass_has_none(
     assert last["deletes"] == first["creates"]
 
 
-def test_c79_of_clusters_that_the_file_says_nothing_of_nothing_is_taken_away(
+@pytest.mark.covers("C79")
+def test_slices_of_clusters_absent_from_the_input_are_not_deleted(
     tmp_path: Path, capsys: Capture
 ) -> None:
     entries = {"items": [item(), item(cluster="tundra")]}
@@ -137,9 +139,8 @@ def test_c79_of_clusters_that_the_file_says_nothing_of_nothing_is_taken_away(
             assert ".mesa-" in gone["metadata"]["name"]
 
 
-def test_m7_a_service_that_no_cluster_can_have_is_left_out_with_a_warning(
-    tmp_path: Path, capsys: Capture
-) -> None:
+@pytest.mark.covers("M7")
+def test_an_invalid_service_name_is_skipped_with_a_warning(tmp_path: Path, capsys: Capture) -> None:
     for name in ("Bad_Name", "\ud800"):
         element = ["export", "mesa", "shop", name]
         stated = {"element": element, "op": "add", "tag": "mesa:1", "value": {"created_at": None}}
@@ -149,16 +150,16 @@ def test_m7_a_service_that_no_cluster_can_have_is_left_out_with_a_warning(
         assert "bad_service_name" in told
 
 
-def test_existing_objects_of_others_are_left_alone(tmp_path: Path, capsys: Capture) -> None:
+def test_existing_objects_of_other_controllers_are_not_changed(
+    tmp_path: Path, capsys: Capture
+) -> None:
     elements = write(tmp_path, "e.json", document())
     existing = write(tmp_path, "have.yaml", yaml.safe_dump(slice_of("a", entry("10.20.1.4"))))
     found = run_json(capsys, "plan", elements, "--cluster", "fjord", "--existing", existing)
     assert found == {"creates": [], "updates": [], "deletes": []}
 
 
-def test_slices_alone_are_planned_unless_another_mode_is_named(
-    tmp_path: Path, capsys: Capture
-) -> None:
+def test_the_default_mode_plans_only_slices(tmp_path: Path, capsys: Capture) -> None:
     path = write(tmp_path, "e.json", document(item()))
     arguments = ("plan", path, "--cluster", "fjord")
     found = run_json(capsys, *arguments)
@@ -175,9 +176,7 @@ def test_own_endpoints_are_not_written_in_their_own_cluster(
     assert [row["endpoints"][0]["addresses"] for row in found["items"]] == [["10.40.1.4"]]
 
 
-def test_several_files_are_read_together_and_the_newest_statement_counts(
-    tmp_path: Path, capsys: Capture
-) -> None:
+def test_the_newest_stamp_wins_across_input_files(tmp_path: Path, capsys: Capture) -> None:
     old = write(tmp_path, "1.json", document(item(4, at=9, ready=False)))
     new = write(tmp_path, "2.json", document(item(4, at=10), item(5, "tundra")))
     for order in ((old, new), (new, old)):
@@ -186,7 +185,7 @@ def test_several_files_are_read_together_and_the_newest_statement_counts(
         assert states == [True, True]
 
 
-def test_what_cannot_be_written_is_told_on_stderr(tmp_path: Path, capsys: Capture) -> None:
+def test_unwritable_endpoints_are_reported_on_stderr(tmp_path: Path, capsys: Capture) -> None:
     twice = item(6)
     twice["ports"] = [{"port": 53, "protocol": "TCP"}, {"port": 53, "protocol": "UDP"}]
     hidden = {**item(7), "address": "127.0.0.1"}
@@ -240,7 +239,7 @@ def test_mcs_mode_of_elements_writes_slices_of_all_clusters_without_an_owner(
 
 
 @pytest.mark.parametrize(("kind", "proxied"), [("ClusterSetIP", True), ("Headless", False)])
-def test_mcs_mode_of_elements_takes_the_import_that_exists_for_owner(
+def test_mcs_mode_makes_an_existing_service_import_the_slice_owner(
     tmp_path: Path, capsys: Capture, kind: str, *, proxied: bool
 ) -> None:
     path = write(tmp_path, "e.json", document(item(4)))
@@ -273,7 +272,7 @@ def test_mcs_mode_of_a_snapshot_plans_the_whole_import(tmp_path: Path, capsys: C
     assert [len(gone[name]) for name in ("creates", "updates", "deletes")] == [0, 0, 4]
 
 
-def test_mcs_mode_leaves_an_import_of_others_alone_and_says_so(
+def test_mcs_mode_warns_about_and_keeps_a_foreign_service_import(
     tmp_path: Path, capsys: Capture
 ) -> None:
     path = write(tmp_path, "s.json", snapshot_entries(mesa=DECLARED))
@@ -287,7 +286,9 @@ def test_mcs_mode_leaves_an_import_of_others_alone_and_says_so(
     assert err == "warning: shop/cart: another controller manages the existing ServiceImport\n"
 
 
-def test_kubernetes_objects_are_not_taken_for_elements(tmp_path: Path, capsys: Capture) -> None:
+def test_kubernetes_objects_are_rejected_with_a_hint_to_run_encode(
+    tmp_path: Path, capsys: Capture
+) -> None:
     raw = {"apiVersion": "v1", "kind": "List", "items": [slice_of("cart-1", entry("10.40.1.4"))]}
     for mode in ([], ["--mode", "mcs"]):
         with pytest.raises(InputError, match=r"items\[0\] is a Kubernetes object") as caught:
@@ -296,7 +297,7 @@ def test_kubernetes_objects_are_not_taken_for_elements(tmp_path: Path, capsys: C
 
 
 @pytest.mark.parametrize("value", [{"properties": 5}, {"properties": {}, "created_at": 5}])
-def test_mcs_mode_names_an_export_state_that_is_none(
+def test_mcs_mode_rejects_an_invalid_export_entry(
     tmp_path: Path, capsys: Capture, value: Any
 ) -> None:
     row = {"element": ["export", "mesa", "shop", "cart"], "op": "add", "tag": "mesa:1"}
@@ -305,6 +306,7 @@ def test_mcs_mode_names_an_export_state_that_is_none(
         mcs(capsys, path)
 
 
+@pytest.mark.covers("C36")
 @pytest.mark.parametrize(
     ("tag", "code"),
     [
@@ -326,7 +328,7 @@ def test_mcs_mode_names_an_export_state_that_is_none(
         (":5", "bad_tag"),
     ],
 )
-def test_c36_a_tag_that_is_no_string_of_digits_is_refused(
+def test_a_malformed_tag_is_rejected_with_its_item_index(
     tag: object, code: str, tmp_path: Path, capsys: Capture
 ) -> None:
     path = write(tmp_path, "e.json", document({**item(), "tag": tag}))
@@ -336,7 +338,8 @@ def test_c36_a_tag_that_is_no_string_of_digits_is_refused(
     assert "items[0]" in str(caught.value)
 
 
-def test_c36_a_tag_keeps_every_digit() -> None:
+@pytest.mark.covers("C36")
+def test_a_tag_is_parsed_without_loss_of_precision() -> None:
     text = "mesa:1764655200123456789"
     assert str(parse_item({**item(), "tag": text}, "x").stamp) == text
 
@@ -360,7 +363,7 @@ def test_c36_a_tag_keeps_every_digit() -> None:
         ({**item(), "ports": [{"name": 5}]}, "name"),
     ],
 )
-def test_an_item_that_is_none_is_named(
+def test_an_invalid_item_is_rejected_with_its_index_and_field(
     wrong: object, what: str, tmp_path: Path, capsys: Capture
 ) -> None:
     path = write(tmp_path, "e.json", {"items": [item(), wrong]})
@@ -386,7 +389,7 @@ def test_an_item_that_is_none_is_named(
         ('{"entries": [{"element": ["endpoint"], "op": "add", "tag": 5}]}', "must be a string"),
     ],
 )
-def test_a_file_that_holds_no_elements_is_named(
+def test_an_input_file_without_elements_is_rejected(
     text: str, part: str, tmp_path: Path, capsys: Capture
 ) -> None:
     path = write(tmp_path, "e.json", text)
@@ -395,7 +398,9 @@ def test_a_file_that_holds_no_elements_is_named(
     assert part in caught.value.message
 
 
-def test_wrong_arguments_and_existing_files_are_named(tmp_path: Path, capsys: Capture) -> None:
+def test_an_invalid_cluster_name_or_existing_file_is_rejected(
+    tmp_path: Path, capsys: Capture
+) -> None:
     path = write(tmp_path, "e.json", document())
     with pytest.raises(InputError, match="--cluster"):
         run(capsys, "plan", path, "--cluster", "Fjord")
@@ -405,7 +410,7 @@ def test_wrong_arguments_and_existing_files_are_named(tmp_path: Path, capsys: Ca
             run(capsys, "plan", path, "--cluster", "fjord", "--existing", broken)
 
 
-def test_items_of_kinds_of_the_future_are_passed_over() -> None:
+def test_items_of_an_unknown_kind_are_ignored() -> None:
     assert read_items({"items": [{"kind": "weight"}, item()]}, "f")[0].key == CART
 
 
@@ -433,14 +438,16 @@ def test_entries_of_a_snapshot_are_visible_if_added_and_exported() -> None:
 
 
 @given(endpoint)
-def test_an_item_read_back_is_the_endpoint(found: Endpoint) -> None:
+def test_an_endpoint_round_trips_through_its_json_item(found: Endpoint) -> None:
     shown = item_of(CART, found, Stamp(7, "mesa"))
     read = parse_item(json.loads(json.dumps(shown)), "x")
     assert read == Item(CART, found, Stamp(7, "mesa"))
 
 
 @given(st.dictionaries(st.sampled_from(list(item())), json_values))
-def test_any_json_is_an_item_or_one_typed_error(fields: dict[str, Any]) -> None:
+def test_parsing_arbitrary_json_returns_an_item_or_raises_input_error(
+    fields: dict[str, Any],
+) -> None:
     try:
         found = parse_item({**item(), **fields}, "x")
     except InputError:
@@ -450,9 +457,7 @@ def test_any_json_is_an_item_or_one_typed_error(fields: dict[str, Any]) -> None:
 
 @settings(deadline=None)
 @given(endpoint_sets, endpoint_sets)
-def test_what_was_planned_needs_no_second_pass(
-    mesa: list[Endpoint], tundra: list[Endpoint]
-) -> None:
+def test_planning_is_idempotent(mesa: list[Endpoint], tundra: list[Endpoint]) -> None:
     items = [Item(CART, found, Stamp(1, "mesa")) for found in mesa]
     items += [Item(ServiceKey("shop", "till"), found, Stamp(1, "tundra")) for found in tundra]
     planned = plan_objects("fjord", items)

@@ -1,4 +1,4 @@
-"""``replicator peers``, ``clusters``, ``services`` and ``endpoints``."""
+"""``replicator peers``, ``clusters``, ``services``, ``shadow``, ``endpoints`` and ``explain``."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def ask(capsys: Capture, served: ServedViews, *arguments: str) -> Done:
 
 
 @pytest.mark.parametrize("command", ["peers", "clusters", "services", "shadow", "endpoints"])
-def test_nothing_is_an_empty_list_in_json(
+def test_an_empty_result_is_an_empty_item_list_in_json_and_yaml(
     capsys: Capture, served: ServedViews, command: str
 ) -> None:
     served.views.status_document |= {"peers": [], "clusters": [], "shadow": SHADOW}
@@ -39,7 +39,7 @@ def test_nothing_is_an_empty_list_in_json(
 
 
 @pytest.mark.parametrize("command", ["peers", "clusters", "services", "shadow", "endpoints"])
-def test_no_agent_is_3_with_nothing_on_stdout(
+def test_an_unreachable_agent_exits_3_with_empty_stdout(
     capsys: Capture, served: ServedViews, command: str
 ) -> None:
     served.stop()
@@ -58,7 +58,7 @@ def test_shadow_names_each_difference_with_its_reason(capsys: Capture, served: S
 
 
 @pytest.mark.parametrize("form", ["table", "json"])
-def test_an_agent_that_does_not_shadow_is_no_agent_without_differences(
+def test_shadow_exits_1_if_the_agent_is_not_in_shadow_mode(
     capsys: Capture, served: ServedViews, form: str
 ) -> None:
     served.views.status_document["shadow"] = None
@@ -68,7 +68,7 @@ def test_an_agent_that_does_not_shadow_is_no_agent_without_differences(
     assert "set target.mode to shadow" in done.error
 
 
-def test_peers_show_link_and_error(capsys: Capture, served: ServedViews) -> None:
+def test_peers_shows_link_state_and_last_error(capsys: Capture, served: ServedViews) -> None:
     error = {"code": "unreachable", "message": "connection refused", "cure": ""}
     served.views.status_document["peers"] = [
         peer("fjord"),
@@ -93,7 +93,9 @@ def test_peers_show_link_and_error(capsys: Capture, served: ServedViews) -> None
     assert "https://fjord.mesh.example:7443" in wide
 
 
-def test_clusters_show_how_far_behind_each_is(capsys: Capture, served: ServedViews) -> None:
+def test_clusters_shows_the_state_and_staleness_of_each_cluster(
+    capsys: Capture, served: ServedViews
+) -> None:
     served.views.status_document["clusters"] = [
         cluster("fjord"),
         cluster("mesa", self=True),
@@ -106,7 +108,7 @@ def test_clusters_show_how_far_behind_each_is(capsys: Capture, served: ServedVie
     assert "abababababab" in ask(capsys, served, "clusters", "-o", "wide").out
 
 
-def test_services_are_one_row_per_cluster(capsys: Capture, served: ServedViews) -> None:
+def test_services_shows_one_row_per_cluster(capsys: Capture, served: ServedViews) -> None:
     served.views.service_rows = [
         {
             "namespace": "shop",
@@ -139,15 +141,13 @@ def test_endpoints_in_json_have_exactly_the_fields_of_item(
     }
 
 
-def test_endpoints_of_one_service_and_cluster(capsys: Capture, served: ServedViews) -> None:
+def test_endpoints_filters_by_service_and_cluster(capsys: Capture, served: ServedViews) -> None:
     served.views.items = [item(), item("10.9.9.9", service="pay"), item("10.4.0.1", tag="mesa:7")]
     done = ask(capsys, served, "endpoints", "shop/cart", "--cluster", "mesa", "-o", "json")
     assert [row["address"] for row in done.document["items"]] == ["10.4.0.1"]
 
 
-def test_endpoints_of_a_drained_cluster_are_told_to_be(
-    capsys: Capture, served: ServedViews
-) -> None:
+def test_endpoints_warns_about_a_drained_cluster(capsys: Capture, served: ServedViews) -> None:
     served.views.items = [item()]
     served.views.decision_rows = [
         shown(decision("drain", subject, "drained"))
@@ -157,7 +157,9 @@ def test_endpoints_of_a_drained_cluster_are_told_to_be(
     assert "fjord drained by" in line
 
 
-def test_endpoints_as_a_table(capsys: Capture, served: ServedViews) -> None:
+def test_the_endpoints_table_shows_ports_and_conditions(
+    capsys: Capture, served: ServedViews
+) -> None:
     served.views.items = [
         item(),
         item("10.20.1.5", ports=None, ready=False, terminating=True, tag="mesa:7"),
@@ -178,7 +180,7 @@ def test_endpoints_as_a_table(capsys: Capture, served: ServedViews) -> None:
 
 
 @pytest.mark.parametrize("command", ["endpoints", "explain"])
-def test_a_service_nobody_offers_is_1_and_the_one_that_was_meant_is_named(
+def test_an_unknown_service_exits_1_and_suggests_a_similar_name(
     capsys: Capture, served: ServedViews, command: str
 ) -> None:
     done = ask(capsys, served, command, "shop/carts", "-o", "json")
@@ -192,7 +194,9 @@ def test_a_service_nobody_offers_is_1_and_the_one_that_was_meant_is_named(
 
 
 @pytest.mark.parametrize("name", ["cart", "shop/", "/cart", "shop/cart/x", "Shop/cart", "a/b c"])
-def test_what_is_no_service_name_is_2(capsys: Capture, served: ServedViews, name: str) -> None:
+def test_an_invalid_service_or_cluster_name_exits_2(
+    capsys: Capture, served: ServedViews, name: str
+) -> None:
     done = ask(capsys, served, "endpoints", name)
     assert (done.status, done.out) == (2, "")
     assert "is not NAMESPACE/SERVICE" in done.error
@@ -210,14 +214,16 @@ def test_watching_endpoints_shows_their_changes(capsys: Capture, served: ServedV
     assert lines == [change(address="10.20.1.9"), change("remove")]
 
 
-def test_watching_rows_repeats_them(capsys: Capture, served: ServedViews) -> None:
+def test_watching_peers_or_clusters_prints_them_once_per_poll(
+    capsys: Capture, served: ServedViews
+) -> None:
     more = ("--watch", "--count", "2", "--interval", "0.01")
     assert ask(capsys, served, "peers", *more).out.count("PEER") == 2
     lines = ask(capsys, served, "clusters", *more, "-o", "json").out.splitlines()
     assert [len(json.loads(line)["items"]) for line in lines] == [3, 3]
 
 
-def test_explain_tells_in_sentences_what_the_agent_knows(
+def test_explain_describes_an_endpoint_or_a_whole_service(
     capsys: Capture, served: ServedViews
 ) -> None:
     served.views.items = [item("10.20.1.4"), item("10.20.1.5")]
@@ -231,7 +237,7 @@ def test_explain_tells_in_sentences_what_the_agent_knows(
     assert [one["item"]["address"] for one in document["endpoints"]] == ["10.20.1.4", "10.20.1.5"]
 
 
-def test_explain_of_what_nobody_offers_is_1_and_of_what_is_no_address_2(
+def test_explain_exits_1_for_an_unknown_address_and_2_for_invalid_input(
     capsys: Capture, served: ServedViews
 ) -> None:
     done = ask(capsys, served, "explain", "shop/cart/10.20.1.9")
@@ -241,11 +247,9 @@ def test_explain_of_what_nobody_offers_is_1_and_of_what_is_no_address_2(
     assert (done.status, done.error.count("'cart' is not NAMESPACE/SERVICE")) == (2, 1)
 
 
-def test_endpoints_are_exported_as_prometheus_and_envoy_read_them(
-    capsys: Capture, served: ServedViews
-) -> None:
+def test_export_prints_prometheus_and_envoy_documents(capsys: Capture, served: ServedViews) -> None:
     served.views.items = [item("10.20.1.4")]
     (target,) = ask(capsys, served, "export", "prometheus").document
     assert target["targets"] == ["10.20.1.4:8080"]
-    told = ask(capsys, served, "export", "envoy", "shop/cart").document
-    assert [one["cluster_name"] for one in told["resources"]] == ["shop/cart"]
+    document = ask(capsys, served, "export", "envoy", "shop/cart").document
+    assert [one["cluster_name"] for one in document["resources"]] == ["shop/cart"]

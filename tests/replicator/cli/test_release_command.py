@@ -19,7 +19,9 @@ def served() -> Iterator[ServedViews]:
         yield agent
 
 
-def test_people_are_told_what_goes(capsys: Capture, served: ServedViews) -> None:
+def test_release_prints_the_withdrawals_that_it_applies(
+    capsys: Capture, served: ServedViews
+) -> None:
     done = run(capsys, "release", "--agent", served.address)
     assert done.out == "shop/cart from mesa: removing 6 of 8 addresses\n"
     done = run(capsys, "release", "tundra", "--agent", served.address)
@@ -27,7 +29,7 @@ def test_people_are_told_what_goes(capsys: Capture, served: ServedViews) -> None
     assert served.views.releases == [(None, None), ("tundra", None)]
 
 
-def test_one_document_in_json(capsys: Capture, served: ServedViews) -> None:
+def test_release_prints_one_json_document(capsys: Capture, served: ServedViews) -> None:
     chosen = ("fjord", "--service", "shop/mail", "-o", "json")
     done = run(capsys, "release", *chosen, "--agent", served.address)
     row = {"service": "shop/mail", "cluster": "fjord", "removed": 6, "written": 8}
@@ -36,7 +38,7 @@ def test_one_document_in_json(capsys: Capture, served: ServedViews) -> None:
 
 
 @pytest.mark.parametrize("wrong", [("No_Cluster",), ("--service", "cart")])
-def test_what_is_no_name_is_refused(
+def test_release_rejects_an_invalid_cluster_or_service_name(
     capsys: Capture, served: ServedViews, wrong: tuple[str, ...]
 ) -> None:
     done = run(capsys, "release", *wrong, "--agent", served.address)

@@ -1,4 +1,4 @@
-"""``replicator simulate``: what it prints, writes, refuses and replays."""
+"""``replicator simulate``: output, saved plans, traces and invalid options."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ SHORT = ("--regions", "3", "--seconds", "3", "--steps", "30")
 Capture = pytest.CaptureFixture[str]
 
 
-def failing(folder: Path) -> Path:
-    """A plan with a clock beyond what a stamp can hold: the core raises, which is a finding."""
+def failing_plan(folder: Path) -> Path:
+    """Write a plan that overflows a stamp, which the simulator reports as a violation."""
     steps = (
         Step(0.2, "clock", "r1", amount=10**19),
         Step(0.3, "change", "r1", "cart", amount=127),
@@ -25,7 +25,7 @@ def failing(folder: Path) -> Path:
     return path
 
 
-def test_a_clean_run_is_a_document(capsys: Capture) -> None:
+def test_a_passing_run_prints_a_json_report(capsys: Capture) -> None:
     done = run(capsys, "simulate", "--seed", 7, *SHORT, "-o", "json")
     assert done.status == 0
     assert done.err == ""
@@ -39,7 +39,7 @@ def test_a_clean_run_is_a_document(capsys: Capture) -> None:
     assert len(report["digest"]) == 16
 
 
-def test_many_seeds_are_summed_up(capsys: Capture) -> None:
+def test_a_seed_range_prints_a_summary(capsys: Capture) -> None:
     done = run(capsys, "simulate", "--seeds", "3..5", *SHORT)
     assert done.status == 0
     assert done.out.startswith("runs")
@@ -49,7 +49,7 @@ def test_many_seeds_are_summed_up(capsys: Capture) -> None:
     assert document["totals"]["frames"] > 100
 
 
-def test_a_plan_is_written_and_read(capsys: Capture, tmp_path: Path) -> None:
+def test_a_saved_plan_replays_to_the_same_report(capsys: Capture, tmp_path: Path) -> None:
     path = tmp_path / "plan.json"
     first = run(capsys, "simulate", "--seed", 7, *SHORT, "-o", "json", "--save", path)
     again = run(capsys, "simulate", "--plan", path, "-o", "json")
@@ -58,7 +58,7 @@ def test_a_plan_is_written_and_read(capsys: Capture, tmp_path: Path) -> None:
     assert load(path.read_text(encoding="utf-8")) == plan
 
 
-def test_steps_regions_and_times_can_be_left_out(capsys: Capture, tmp_path: Path) -> None:
+def test_options_remove_steps_regions_and_time_from_a_plan(capsys: Capture, tmp_path: Path) -> None:
     path = tmp_path / "plan.json"
     cuts = ("--only", "0-9", "--drop", "3,5", "--without", "r3", "--until", "2", "--jitter", "0")
     arguments = ("--seed", 7, *SHORT, *cuts, "--same-version", "--save", path)
@@ -69,7 +69,7 @@ def test_steps_regions_and_times_can_be_left_out(capsys: Capture, tmp_path: Path
     assert (plan.seconds, plan.jitter, plan.newer) == (2.0, 0.0, ())
 
 
-def test_a_trace_tells_every_event(capsys: Capture, tmp_path: Path) -> None:
+def test_a_trace_lists_events_in_time_order(capsys: Capture, tmp_path: Path) -> None:
     path = tmp_path / "trace"
     assert run(capsys, "simulate", "--seed", 7, *SHORT, "--trace", path).status == 0
     lines = path.read_text(encoding="utf-8").splitlines()
@@ -79,19 +79,19 @@ def test_a_trace_tells_every_event(capsys: Capture, tmp_path: Path) -> None:
     assert times == sorted(times)
 
 
-def test_a_violation_is_told_and_the_status_is_one(capsys: Capture, tmp_path: Path) -> None:
-    done = run(capsys, "simulate", "--plan", failing(tmp_path))
+def test_a_violation_is_reported_and_exits_1(capsys: Capture, tmp_path: Path) -> None:
+    done = run(capsys, "simulate", "--plan", failing_plan(tmp_path))
     assert done.status == 1
     assert "property error: StampError" in done.out
     assert done.err == ""
-    done = run(capsys, "simulate", "--plan", failing(tmp_path), "-o", "json")
+    done = run(capsys, "simulate", "--plan", failing_plan(tmp_path), "-o", "json")
     assert done.status == 1
     assert done.error == "1 of 1 runs violated a property"
     assert done.document["reports"][0]["violation"]["rule"] == "error"
 
 
 @pytest.mark.parametrize(
-    ("arguments", "told"),
+    ("arguments", "message"),
     [
         (("--seeds", "x"), "range of seeds"),
         (("--seeds", "5..4"), "is an empty range of seeds"),
@@ -103,20 +103,20 @@ def test_a_violation_is_told_and_the_status_is_one(capsys: Capture, tmp_path: Pa
         ((*SHORT, "--save", "missing/plan"), "cannot be written"),
     ],
 )
-def test_what_makes_no_sense_is_refused(
+def test_invalid_options_exit_2(
     capsys: Capture,
     monkeypatch: pytest.MonkeyPatch,
     tmp_path: Path,
     arguments: tuple[str, ...],
-    told: str,
+    message: str,
 ) -> None:
     monkeypatch.chdir(tmp_path)
     done = run(capsys, "simulate", *arguments)
     assert done.status == 2
-    assert told in done.error
+    assert message in done.error
 
 
-def test_the_words_of_a_replay_are_understood(capsys: Capture) -> None:
+def test_only_none_runs_no_steps(capsys: Capture) -> None:
     words = shlex.split("simulate --seed 7 --regions 3 --seconds 3 --steps 30 --only none")
     document = run(capsys, *words, "-o", "json").document
     assert document["reports"][0]["steps"] == 0

@@ -1,4 +1,4 @@
-"""``replicator status``: what is said, and how it exits (cases C81, C49, C01)."""
+"""``replicator status``: exit statuses, output and ``--watch``."""
 
 from __future__ import annotations
 
@@ -41,20 +41,19 @@ def status(capsys: Capture, served: ServedViews, *more: str) -> Done:
     return run(capsys, "status", "--agent", served.address, *more)
 
 
-def moving(seconds: float, *, late: bool = False) -> dict[str, Any]:
-    """What a peer shows while a change is on its way."""
+def in_transit(seconds: float, *, late: bool = False) -> dict[str, Any]:
     return {"cluster": "tundra", "seconds": seconds, "late": late}
 
 
-# ---- how it exits --------------------------------------------------------------------------------
+# ---- Exit status ---------------------------------------------------------------------------------
 
 
-def test_all_peers_fresh_is_0_and_nothing_on_stderr(capsys: Capture, served: ServedViews) -> None:
+def test_fresh_peers_exit_0_with_empty_stderr(capsys: Capture, served: ServedViews) -> None:
     done = status(capsys, served)
     assert (done.status, done.err) == (0, "")
 
 
-def test_one_peer_stale_is_1_and_named(capsys: Capture, served: ServedViews) -> None:
+def test_a_stale_cluster_is_named_and_exits_1(capsys: Capture, served: ServedViews) -> None:
     stale = cluster("fjord", state="stale", staleness_seconds=61.2)
     served.views.status_document["clusters"][0] = stale
     done = status(capsys, served)
@@ -62,7 +61,7 @@ def test_one_peer_stale_is_1_and_named(capsys: Capture, served: ServedViews) -> 
     assert "cluster fjord: stale, no heartbeat for 61 s" in done.error
 
 
-def test_a_lagging_cluster_and_a_link_that_is_dialled_again_are_shown_but_good(
+def test_a_lagging_cluster_and_a_reconnecting_link_are_shown_and_exit_0(
     capsys: Capture, served: ServedViews
 ) -> None:
     document = served.views.status_document
@@ -75,7 +74,7 @@ def test_a_lagging_cluster_and_a_link_that_is_dialled_again_are_shown_but_good(
     assert "connecting" in row
 
 
-def test_a_peer_that_cannot_be_reached_for_seconds_is_1_also_while_a_relay_tells_of_it(
+def test_a_peer_unreachable_for_three_seconds_exits_1_despite_a_relay(
     capsys: Capture, served: ServedViews
 ) -> None:
     document = served.views.status_document
@@ -90,7 +89,7 @@ def test_a_peer_that_cannot_be_reached_for_seconds_is_1_also_while_a_relay_tells
 
 
 @pytest.mark.parametrize("form", ["table", "json", "wide", "yaml"])
-def test_links_never_connected_yet_are_1_and_said_so(
+def test_a_never_connected_peer_is_named_and_exits_1(
     capsys: Capture, served: ServedViews, form: str
 ) -> None:
     document = served.views.status_document
@@ -102,7 +101,9 @@ def test_links_never_connected_yet_are_1_and_said_so(
     assert "tundra" in done.out
 
 
-def test_no_agent_is_3_with_nothing_on_stdout(capsys: Capture, served: ServedViews) -> None:
+def test_an_unreachable_agent_exits_3_with_empty_stdout(
+    capsys: Capture, served: ServedViews
+) -> None:
     address = served.address
     served.stop()
     for form in ("table", "json"):
@@ -121,7 +122,7 @@ def test_no_agent_at_the_default_address_suggests_a_context(capsys, tmp_path, mo
     assert "for Kubernetes, run `replicator --context NAME COMMAND`" in done.error
 
 
-def test_our_certificate_refused_by_a_peer_is_4(capsys: Capture, served: ServedViews) -> None:
+def test_a_certificate_rejected_by_a_peer_exits_4(capsys: Capture, served: ServedViews) -> None:
     error = {
         "code": "certificate_expired",
         "message": "own certificate expired",
@@ -137,7 +138,7 @@ def test_our_certificate_refused_by_a_peer_is_4(capsys: Capture, served: ServedV
     )
 
 
-def test_a_socket_that_may_not_be_opened_is_4(capsys: Capture, tmp_path: Path) -> None:
+def test_permission_denied_on_the_socket_exits_4(capsys: Capture, tmp_path: Path) -> None:
     if os.geteuid() == 0:
         pytest.skip("root may open everything")
     path = tmp_path / "op.sock"
@@ -146,20 +147,20 @@ def test_a_socket_that_may_not_be_opened_is_4(capsys: Capture, tmp_path: Path) -
         assert run(capsys, "status", "--agent", f"unix:{path}").status == 4
 
 
-def test_an_unknown_option_is_2_and_shows_the_usage(capsys: Capture) -> None:
+def test_an_unknown_option_exits_2_with_the_usage(capsys: Capture) -> None:
     done = run(capsys, "status", "--bogus")
     assert (done.status, done.out) == (2, "")
     assert "Usage" in done.err
 
 
 @pytest.mark.parametrize("address", ["nowhere", "127.0.0.1:99999", "unix:"])
-def test_an_address_that_is_none_is_2(capsys: Capture, address: str) -> None:
+def test_an_invalid_agent_address_exits_2(capsys: Capture, address: str) -> None:
     done = run(capsys, "status", "--agent", address)
     assert (done.status, done.out) == (2, "")
     assert "is not an address" in done.error
 
 
-def test_the_agent_is_found_by_the_environment_and_over_a_socket_file(
+def test_the_agent_address_can_be_a_unix_socket_from_the_environment(
     capsys: Capture, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with ServedViews(FakeViews(), UnixAddress(str(tmp_path / "op.sock"))) as agent:
@@ -169,25 +170,27 @@ def test_the_agent_is_found_by_the_environment_and_over_a_socket_file(
     assert done.document["agent"]["cluster"] == "mesa"
 
 
-# ---- what it shows -------------------------------------------------------------------------------
+# ---- Output --------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
-    ("role", "holder", "said"),
+    ("role", "holder", "expected"),
     [
         ("leader", "3f2a", "leader, the lease is held by this agent"),
         ("standby", "77aa", "standby, the lease is held by instance 77aa"),
         ("standby", "", "standby, nobody holds the lease"),
     ],
 )
-def test_of_agents_that_share_a_cluster_it_tells_who_writes(
-    capsys: Capture, served: ServedViews, role: str, holder: str, said: str
+def test_the_role_line_names_the_lease_holder(
+    capsys: Capture, served: ServedViews, role: str, holder: str, expected: str
 ) -> None:
     served.views.status_document["agent"] |= {"role": role, "lease_holder": holder}
-    assert f"ROLE       {said}" in status(capsys, served).out.splitlines()
+    assert f"ROLE       {expected}" in status(capsys, served).out.splitlines()
 
 
-def test_the_table_answers_what_somebody_on_call_asks(capsys: Capture, served: ServedViews) -> None:
+def test_the_table_shows_the_summary_and_one_row_per_cluster(
+    capsys: Capture, served: ServedViews
+) -> None:
     lines = status(capsys, served).out.splitlines()
     assert lines[:7] == [
         "CLUSTER    mesa (clusterset prod, region us-east-1)",
@@ -210,7 +213,7 @@ def test_the_table_answers_what_somebody_on_call_asks(capsys: Capture, served: S
     assert mesa.split()[:2] == ["mesa", "self"]
 
 
-def test_the_table_tells_which_decisions_change_anything_now(
+def test_the_table_lists_only_decisions_that_are_in_effect(
     capsys: Capture, served: ServedViews
 ) -> None:
     until = 1_764_655_200_000_000_000
@@ -235,7 +238,9 @@ def test_the_table_tells_which_decisions_change_anything_now(
     assert "DECIDED    3 more, see replicator history" in status(capsys, served).out
 
 
-def test_the_table_says_what_is_not_good(capsys: Capture, served: ServedViews) -> None:
+def test_the_table_shows_unready_diverged_and_unsynced_states(
+    capsys: Capture, served: ServedViews
+) -> None:
     served.views.status_document |= {"converged": False, "target": side("none", synced=False)}
     served.views.status_document["agent"] |= {"ready": False, "reasons": ["draining"]}
     served.views.status_document["target"]["resources"] = []
@@ -247,16 +252,16 @@ def test_the_table_says_what_is_not_good(capsys: Capture, served: ServedViews) -
     assert "never connected" in next(row for row in done.out.splitlines() if row[:3] == "new")
 
 
-def test_what_is_on_its_way_is_told_with_its_age_and_is_good(
+def test_changes_in_transit_are_shown_with_their_age_and_exit_0(
     capsys: Capture, served: ServedViews
 ) -> None:
-    served.views.status_document["peers"][0]["in_transit"] = moving(0.4)
+    served.views.status_document["peers"][0]["in_transit"] = in_transit(0.4)
     done = status(capsys, served)
     assert (done.status, done.err) == (0, "")
     assert "CONVERGED  yes, changes in transit for 400 ms" in done.out
 
 
-def test_before_the_first_comparison_nothing_is_claimed(
+def test_convergence_is_unknown_before_the_first_digest_comparison(
     capsys: Capture, served: ServedViews
 ) -> None:
     served.views.status_document |= {"converged": None, "digest": ""}
@@ -278,7 +283,7 @@ def test_json_is_the_agents_document_with_sorted_keys(capsys: Capture, served: S
     assert done.out == json.dumps(done.document, indent=2, sort_keys=True) + "\n"
 
 
-def test_text_from_elsewhere_cannot_drive_the_terminal(
+def test_terminal_escapes_from_remote_clusters_are_escaped(
     capsys: Capture, served: ServedViews
 ) -> None:
     error = {"code": "x", "message": "\x1b[2Jevil\u202e\n", "cure": "c"}
@@ -290,10 +295,10 @@ def test_text_from_elsewhere_cannot_drive_the_terminal(
     assert "\\x1b[2Jevil" in done.error
 
 
-# ---- again and again -----------------------------------------------------------------------------
+# ---- Watching, signals and pipes -----------------------------------------------------------------
 
 
-def test_watching_in_json_is_one_line_a_look_and_exits_as_the_last(
+def test_watch_in_json_prints_one_line_per_poll_and_exits_as_the_last_poll(
     capsys: Capture, served: ServedViews
 ) -> None:
     served.views.status_document["converged"] = False
@@ -304,7 +309,7 @@ def test_watching_in_json_is_one_line_a_look_and_exits_as_the_last(
     assert done.err.count("digests differ") == 3
 
 
-def test_watching_as_a_table_repeats_it(capsys: Capture, served: ServedViews) -> None:
+def test_watch_prints_the_table_once_per_poll(capsys: Capture, served: ServedViews) -> None:
     done = status(capsys, served, "--watch", "--count", "2", "--interval", "0.01")
     assert done.status == 0
     assert done.out.count("CONVERGED") == 2
@@ -312,7 +317,7 @@ def test_watching_as_a_table_repeats_it(capsys: Capture, served: ServedViews) ->
 
 
 def start(*arguments: str) -> subprocess.Popen[bytes]:
-    """The command as a process of its own."""
+    """Start the CLI in a subprocess."""
     return subprocess.Popen(
         [sys.executable, "-m", "replicator", *arguments],
         env={**os.environ, "PYTHONPATH": str(ROOT)},
@@ -321,7 +326,7 @@ def start(*arguments: str) -> subprocess.Popen[bytes]:
     )
 
 
-def test_ctrl_c_is_130_without_a_traceback(served: ServedViews) -> None:
+def test_ctrl_c_exits_130_without_a_traceback(served: ServedViews) -> None:
     with start("status", "--agent", served.address, "--watch", "-o", "json") as process:
         assert process.stdout is not None
         process.stdout.readline()
@@ -331,7 +336,7 @@ def test_ctrl_c_is_130_without_a_traceback(served: ServedViews) -> None:
     assert b"Traceback" not in err
 
 
-def test_a_reader_that_closes_early_leaves_no_traceback(served: ServedViews) -> None:
+def test_a_broken_pipe_causes_no_traceback(served: ServedViews) -> None:
     served.views.status_document["clusters"] = [cluster(f"c{n}") for n in range(3000)]
     with start("status", "--agent", served.address) as process:
         assert process.stdout is not None
@@ -345,11 +350,11 @@ def test_a_reader_that_closes_early_leaves_no_traceback(served: ServedViews) -> 
     assert b"BrokenPipe" not in err
 
 
-def test_a_shadow_is_one_line(capsys: Capture, served: ServedViews) -> None:
+def test_shadow_mode_is_summarized_in_one_line(capsys: Capture, served: ServedViews) -> None:
     assert "SHADOW" not in status(capsys, served).out
     delay = {"ours": {"p50": 0.0}, "theirs": {"p50": 420.0}}
-    told = {"services": 415, "agree": 412, "canary": ["dev-*"], "delay_ms": delay}
-    served.views.status_document["shadow"] = told
+    shadow = {"services": 415, "agree": 412, "canary": ["dev-*"], "delay_ms": delay}
+    served.views.status_document["shadow"] = shadow
     done = status(capsys, served)
     (line,) = [one for one in done.out.splitlines() if one.startswith("SHADOW")]
     assert line.split(maxsplit=1)[1] == (

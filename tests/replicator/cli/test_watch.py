@@ -1,4 +1,4 @@
-"""``replicator watch``: live changes, and no quiet end."""
+"""``replicator watch``: output formats, filters and exit statuses."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def watch(capsys: Capture, served: ServedViews, *more: str) -> Done:
     return run(capsys, "watch", "--agent", served.address, *more)
 
 
-def test_json_is_one_change_a_line_with_the_fixed_fields(
+def test_json_output_is_one_change_per_line_with_fixed_fields(
     capsys: Capture, served: ServedViews
 ) -> None:
     changes = [change(), change("remove", origin="tundra")]
@@ -46,13 +46,13 @@ def test_json_is_one_change_a_line_with_the_fixed_fields(
     }
 
 
-def test_yaml_is_one_document_a_change(capsys: Capture, served: ServedViews) -> None:
+def test_yaml_output_is_one_document_per_change(capsys: Capture, served: ServedViews) -> None:
     served.publish_when_watched(change(), change("remove"))
     done = watch(capsys, served, "-o", "yaml", "--count", "2")
     assert list(yaml.safe_load_all(done.out)) == [change(), change("remove")]
 
 
-def test_a_line_for_people_says_what_happened_and_how_late(
+def test_table_output_shows_each_change_with_its_latency(
     capsys: Capture, served: ServedViews
 ) -> None:
     late = change("remove") | {"committed_at": "1764655200120000000", "convergence_ms": None}
@@ -70,34 +70,34 @@ def test_wide_lines_add_zone_and_tag(capsys: Capture, served: ServedViews) -> No
     assert line.endswith("  fjord-a  fjord:1764655200000000000\n")
 
 
-def test_only_one_service_of_one_cluster(capsys: Capture, served: ServedViews) -> None:
+def test_watch_filters_by_service_and_cluster(capsys: Capture, served: ServedViews) -> None:
     wanted = change(origin="tundra", address="10.1.1.1")
     served.publish_when_watched(change(), change(origin="tundra", service="pay"), wanted)
     done = watch(capsys, served, "shop/cart", "--cluster", "tundra", "-o", "json", "--count", "1")
     assert json.loads(done.out) == wanted
 
 
-def test_an_agent_that_ends_is_3_not_a_quiet_end(capsys: Capture, served: ServedViews) -> None:
+def test_watch_exits_3_when_the_agent_stops(capsys: Capture, served: ServedViews) -> None:
     served.when_watched(served.close_soon)
     done = watch(capsys, served, "-o", "json")
     assert (done.status, done.out) == (3, "")
     assert "ended the stream" in done.error
 
 
-def test_a_reader_too_slow_is_1_and_told(capsys: Capture, served: ServedViews) -> None:
+def test_watch_exits_1_when_it_falls_behind(capsys: Capture, served: ServedViews) -> None:
     served.publish_when_watched(*(change() for _ in range(200)))
     done = watch(capsys, served, "-o", "json")
     assert done.status == 1
     assert "changes behind" in done.error
 
 
-def test_no_agent_is_3(capsys: Capture, served: ServedViews) -> None:
+def test_an_unreachable_agent_exits_3(capsys: Capture, served: ServedViews) -> None:
     served.stop()
     done = watch(capsys, served)
     assert (done.status, done.out) == (3, "")
 
 
-def test_ctrl_c_is_130_after_what_was_shown(served: ServedViews) -> None:
+def test_ctrl_c_exits_130_without_a_traceback(served: ServedViews) -> None:
     command = [sys.executable, "-m", "replicator", "watch", "--agent", served.address, "-o", "json"]
     served.publish_when_watched(change())
     with subprocess.Popen(
