@@ -248,7 +248,7 @@ def _of_zones(path: Json) -> Iterator[Finding]:
         subject = f"cluster {name}: zone {row['zone']} unreachable"
         message = f"{subject} since {moment(int(row['since']))}: "
         message += "its pods failed probes that the same ports accepted in another zone"
-        cure = "check that zone's nodes, and the routes and firewalls to their pod CIDRs; "
+        cure = "check that zone's nodes, and the routes and firewalls to its endpoints; "
         cure += "traffic returns automatically after at least 10 s of successful probes"
         yield Finding("zone_unreachable", message, cure, about=name, key=subject)
 
@@ -287,7 +287,7 @@ def _of_paths(routing: Json, silent: set[str | None]) -> Iterator[Finding]:
         if state == "unreachable":
             since = f" since {moment(int(path['since']))}" if path["since"] else ""
             message = f"cluster {name}: pods unreachable{since}: {path['detail']}"
-            cure = f"check the nodes of {name}, and the routes and firewalls to its pod CIDR"
+            cure = f"check the nodes of {name}, and the routes and firewalls to its endpoints"
             if path.get("recovering"):
                 cure = "no action is needed; repeated outages lengthen this delay"
             yield Finding("cluster_unreachable", message, cure, about=name)
