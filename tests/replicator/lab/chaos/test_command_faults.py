@@ -1,4 +1,4 @@
-"""Commands of the operator's: the one that mends is run whatever happened."""
+"""``command`` faults: the ``mend`` command always runs."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.replicator.cli.command import run
 
 
 def fault(folder: Path, breaks: str, mends: str = "true") -> Fault:
-    """Both say in the file ``log`` that they ran."""
+    """Return a fault whose commands both append to the file ``log``."""
     log = folder / "log"
     return Fault.model_validate(
         {
@@ -27,7 +27,7 @@ def fault(folder: Path, breaks: str, mends: str = "true") -> Fault:
     )
 
 
-async def said(folder: Path, lines: int) -> list[str]:
+async def wait_for_log(folder: Path, lines: int) -> list[str]:
     async with asyncio.timeout(10):
         while True:
             found = (folder / "log").read_text().split() if (folder / "log").exists() else []
@@ -40,56 +40,58 @@ def state(pid: str) -> str:
     return (Path("/proc") / pid / "stat").read_text().rpartition(") ")[2][0]
 
 
-async def ended(pid: str) -> None:
-    """Wait until a process has ended, and nobody asked how."""
+async def wait_for_exit(pid: str) -> None:
+    """Wait until a process has exited but has not been reaped."""
     async with asyncio.timeout(10):
-        while state(pid) != "Z":  # noqa: ASYNC110 - the system tells nobody
+        while state(pid) != "Z":  # noqa: ASYNC110 - there is no event to wait for
             await asyncio.sleep(0.001)
 
 
-async def test_what_breaks_runs_until_the_end_and_then_what_mends(tmp_path: Path) -> None:
+async def test_the_break_command_runs_until_the_fault_ends_and_then_mend_runs(
+    tmp_path: Path,
+) -> None:
     async with by_command(fault(tmp_path, "exec sleep 60")):
-        (pid,) = await said(tmp_path, 1)
+        (pid,) = await wait_for_log(tmp_path, 1)
         os.kill(int(pid), 0)
-    assert await said(tmp_path, 2) == [pid, "mended"]
+    assert await wait_for_log(tmp_path, 2) == [pid, "mended"]
     with pytest.raises(ProcessLookupError):
         os.kill(int(pid), 0)
 
 
-async def test_what_was_broken_is_mended_when_the_run_is_interrupted(tmp_path: Path) -> None:
+async def test_the_mend_command_runs_when_the_run_is_cancelled(tmp_path: Path) -> None:
     async def broken() -> None:
         async with by_command(fault(tmp_path, "true")):
             await asyncio.Event().wait()
 
     interrupted = asyncio.create_task(broken())
-    await said(tmp_path, 1)
+    await wait_for_log(tmp_path, 1)
     interrupted.cancel()
     with pytest.raises(asyncio.CancelledError):
         await interrupted
-    assert (await said(tmp_path, 2))[1] == "mended"
+    assert (await wait_for_log(tmp_path, 2))[1] == "mended"
 
 
 @pytest.mark.parametrize(
-    ("breaks", "mends", "told"),
+    ("breaks", "mends", "message"),
     [
         ("exit 3", "true", "exited with status 3"),
         ("true", "exit 4", "exited with status 4; manually undo"),
     ],
 )
-async def test_a_command_that_fails_ends_the_run_after_all_was_mended(
-    tmp_path: Path, breaks: str, mends: str, told: str
+async def test_a_failing_command_aborts_the_run_after_mend_has_run(
+    tmp_path: Path, breaks: str, mends: str, message: str
 ) -> None:
     async def broken() -> None:
         async with by_command(fault(tmp_path, breaks, mends)):
-            (pid,) = await said(tmp_path, 1)
-            await ended(pid)
+            (pid,) = await wait_for_log(tmp_path, 1)
+            await wait_for_exit(pid)
 
-    with pytest.raises(CheckFailedError, match=told):
+    with pytest.raises(CheckFailedError, match=message):
         await broken()
-    assert (await said(tmp_path, 2))[1] == "mended"
+    assert (await wait_for_log(tmp_path, 2))[1] == "mended"
 
 
-async def test_a_file_that_is_no_program_is_told(tmp_path: Path) -> None:
+async def test_a_file_with_an_invalid_executable_format_is_an_input_error(tmp_path: Path) -> None:
     text = tmp_path / "text"
     text.touch(mode=0o755)
     about = {"fault": "command", "region": "us-east-1", "mend": ["true"], "break": [str(text)]}
@@ -98,7 +100,7 @@ async def test_a_file_that_is_no_program_is_told(tmp_path: Path) -> None:
             pass
 
 
-def test_a_program_that_is_missing_is_told_before_anything_is_started(
+def test_a_missing_program_is_reported_before_the_run_starts(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     script = tmp_path / "script.yaml"

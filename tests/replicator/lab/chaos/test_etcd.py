@@ -1,6 +1,6 @@
-"""etcd as a victim, with one store behind the JSON gateways of processes that only sleep.
+"""Chaos runs against etcd, with fake JSON gateways in front of one shared store.
 
-That real members do what these tests believe of them is tried in ``tests/e2e/test_etcd.py``.
+``tests/e2e/test_etcd.py`` checks the same behavior on real members.
 """
 
 from __future__ import annotations
@@ -27,8 +27,8 @@ SCRIPT = b"regions: [us-east-1, eu-west-1]\nfaults: [{fault: kill, region: us-ea
 HERE, THERE = "us-east-1", "eu-west-1"
 
 
-class Cluster(Etcd):
-    """All members share a store, and a region in ``silent`` refuses everything."""
+class FakeEtcd(Etcd):
+    """All members share one store. A region in ``silent`` answers every request with 503."""
 
     def __init__(self, folder: Path) -> None:
         super().__init__(folder, parse(SCRIPT, "test"), SystemClock())
@@ -85,39 +85,39 @@ class Cluster(Etcd):
 
 
 @pytest.fixture
-async def etcd(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Cluster]:
+async def etcd(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[FakeEtcd]:
     (tmp_path / "bin").mkdir()
     (tmp_path / "bin" / "etcd").touch(mode=0o755)
     monkeypatch.setenv("PATH", str(tmp_path / "bin"), prepend=":")
-    made = Cluster(tmp_path / "world")
+    made = FakeEtcd(tmp_path / "world")
     await made.serve()
     await made.start(made.now())
     yield made
     await made.end()
 
 
-async def seen(etcd: Cluster, region: str, holds: Callable[[View], bool]) -> View:
+async def wait_for_view(etcd: FakeEtcd, region: str, holds: Callable[[View], bool]) -> View:
     async with asyncio.timeout(10):
-        while not holds(view := (await etcd.look())[region]):  # noqa: ASYNC110 - it tells nobody
+        while not holds(view := (await etcd.look())[region]):  # noqa: ASYNC110 - no event to wait for
             await asyncio.sleep(0.001)
     return view
 
 
-async def test_clients_of_each_region_read_what_the_sources_of_the_others_say(
-    etcd: Cluster,
+async def test_each_region_reads_the_endpoints_written_by_the_others(
+    etcd: FakeEtcd,
 ) -> None:
     etcd.state(HERE, "shop-1", ["10.1.0.1", "10.1.0.2"])
     both = tuple(Element(HERE, "shop-1", f"10.1.0.{number}") for number in (1, 2))
-    await seen(etcd, THERE, lambda view: view.shown == both)
+    await wait_for_view(etcd, THERE, lambda view: view.shown == both)
     etcd.state(HERE, "shop-1", ["10.1.0.2"])
-    await seen(etcd, THERE, lambda view: view.shown == both[1:])
+    await wait_for_view(etcd, THERE, lambda view: view.shown == both[1:])
     assert (await etcd.look())[HERE].shown == ()
 
 
-async def test_a_member_that_refuses_has_outages_until_it_answers_again(etcd: Cluster) -> None:
+async def test_an_unavailable_member_reports_outages_until_it_recovers(etcd: FakeEtcd) -> None:
     etcd.silent.add(THERE)
     began = etcd.clock.monotonic()
-    view = await seen(etcd, THERE, lambda view: len(view.outages) == 3)
+    view = await wait_for_view(etcd, THERE, lambda view: len(view.outages) == 3)
     assert view.shown is None
     assert view.troubles == (
         "eu-west-1: reads are unavailable",
@@ -126,11 +126,11 @@ async def test_a_member_that_refuses_has_outages_until_it_answers_again(etcd: Cl
     )
     assert all(began <= since <= etcd.clock.monotonic() for since in view.outages.values())
     etcd.silent.clear()
-    await seen(etcd, THERE, lambda view: view == View((), ()))
+    await wait_for_view(etcd, THERE, lambda view: view == View((), ()))
 
 
-async def test_a_member_that_lost_its_data_comes_back_as_a_new_one(
-    etcd: Cluster, tmp_path: Path
+async def test_a_member_that_lost_its_data_rejoins_as_a_new_member(
+    etcd: FakeEtcd, tmp_path: Path
 ) -> None:
     (tmp_path / "world" / HERE / "state").mkdir()
     async with etcd.broken(Fault(fault=Kind.STATE_LOST, region=HERE)):
@@ -140,18 +140,18 @@ async def test_a_member_that_lost_its_data_comes_back_as_a_new_one(
     assert document["initial-cluster-state"] == "existing"
 
 
-async def test_a_region_that_is_lost_for_good_takes_its_member_and_its_keys_along(
-    etcd: Cluster,
+async def test_a_lost_region_has_its_member_and_keys_removed(
+    etcd: FakeEtcd,
 ) -> None:
     etcd.state(HERE, "shop-1", ["10.1.0.1"])
-    await seen(etcd, THERE, lambda view: bool(view.shown))
+    await wait_for_view(etcd, THERE, lambda view: bool(view.shown))
     etcd._writers[0].cancel()
     async with etcd.broken(Fault(fault=Kind.REGION_LOST, region=HERE)):
         pass
     assert (set(etcd.members), etcd.keys, set(await etcd.look())) == ({"1"}, set(), {THERE})
 
 
-async def test_members_reach_each_other_through_the_relay_between_them(etcd: Cluster) -> None:
+async def test_members_reach_each_other_through_the_relay_between_them(etcd: FakeEtcd) -> None:
     async def greet(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(b"member")
         writer.close()
@@ -168,7 +168,7 @@ async def test_members_reach_each_other_through_the_relay_between_them(etcd: Clu
     server.close()
 
 
-def test_a_script_of_which_nothing_makes_sense_for_etcd_is_refused_with_the_reason(
+def test_a_script_with_only_unsupported_faults_exits_2_with_the_reason(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     script = tmp_path / "clock.yaml"
@@ -178,7 +178,7 @@ def test_a_script_of_which_nothing_makes_sense_for_etcd_is_refused_with_the_reas
     assert "skipped: clock-step us-east-1 by 1h for 10s; etcd's clock cannot be skewed" in done.err
 
 
-def test_without_etcd_on_the_path_the_command_says_what_to_install(
+def test_a_missing_etcd_binary_exits_2_with_an_install_hint(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))

@@ -1,6 +1,6 @@
-"""An installation as a victim, with clusters in memory, or behind a kubectl that is a script.
+"""Chaos runs against an installation, with in-memory clusters or a fake kubectl.
 
-That real clusters do what these tests believe of them is tried in ``tests/install/test_chaos.py``.
+``tests/install/test_chaos.py`` checks the same behavior on real clusters.
 """
 
 from __future__ import annotations
@@ -43,10 +43,10 @@ esac
 Objects = dict[str, dict[str, Any]]
 
 
-class Stored(Cluster):
-    """Has a store in place of an API server, and an agent that joins at once."""
+class MemoryCluster(Cluster):
+    """An in-memory API server with an agent that replicates instantly."""
 
-    def __init__(self, name: str, others: Sequence[Stored]) -> None:
+    def __init__(self, name: str, others: Sequence[MemoryCluster]) -> None:
         self.name, self.others = name, others
         self.slices: Objects = {}
         self.there = False
@@ -99,36 +99,38 @@ class Stored(Cluster):
 
 
 @pytest.fixture
-def stored() -> dict[str, Stored]:
-    east, west = Stored("east", []), Stored("west", [])
+def memory_clusters() -> dict[str, MemoryCluster]:
+    east, west = MemoryCluster("east", []), MemoryCluster("west", [])
     east.others, west.others = [west], [east]
     return {"east": east, "west": west}
 
 
 @pytest.fixture
-async def installation(stored: dict[str, Stored], tmp_path: Path) -> AsyncIterator[Installation]:
-    made = Installation(tmp_path, stored, parse(SCRIPT, "test", NAMES), SystemClock())
+async def installation(
+    memory_clusters: dict[str, MemoryCluster], tmp_path: Path
+) -> AsyncIterator[Installation]:
+    made = Installation(tmp_path, memory_clusters, parse(SCRIPT, "test", NAMES), SystemClock())
     await made.start(NOW)
     yield made
     await made.stop()
 
 
-async def seen(victim: Installation, region: str, holds: Callable[[View], bool]) -> View:
+async def wait_for_view(victim: Installation, region: str, holds: Callable[[View], bool]) -> View:
     async with asyncio.timeout(10):
-        while not holds(view := (await victim.look())[region]):  # noqa: ASYNC110 - it tells nobody
+        while not holds(view := (await victim.look())[region]):  # noqa: ASYNC110 - no event to wait for
             await asyncio.sleep(0.001)
     return view
 
 
-async def test_clients_of_each_cluster_get_what_the_sources_of_the_others_say(
+async def test_each_cluster_sees_the_endpoints_written_by_the_others(
     installation: Installation,
 ) -> None:
     installation.state("east", "shop-1", ["10.1.0.1", "10.1.0.2"])
     both = tuple(Element("east", "shop-1", f"10.1.0.{number}") for number in (1, 2))
-    await seen(installation, "west", lambda view: view == View((), both))
+    await wait_for_view(installation, "west", lambda view: view == View((), both))
     assert (await installation.look())["east"] == View((), ())
     installation.state("east", "shop-1", ["10.1.0.2"])
-    await seen(installation, "west", lambda view: view.shown == both[1:])
+    await wait_for_view(installation, "west", lambda view: view.shown == both[1:])
 
 
 def test_agents_do_not_probe_the_invented_addresses():
@@ -136,7 +138,7 @@ def test_agents_do_not_probe_the_invented_addresses():
     assert {one["metadata"]["annotations"]["replicator.dev/probe"] for one in services} == {"false"}
 
 
-async def test_routes_come_from_the_slices_of_the_named_services(stored, tmp_path):
+async def test_routes_come_from_the_slices_of_the_named_services(memory_clusters, tmp_path):
     def item(labels, **conditions):
         metadata = {"namespace": "shop", "labels": labels}
         return {"metadata": metadata, "endpoints": [{"conditions": conditions}]}
@@ -152,53 +154,53 @@ async def test_routes_come_from_the_slices_of_the_named_services(stored, tmp_pat
         ]
         return {"items": items}
 
-    stored["east"].ask, stored["west"].answers = ask, False
+    memory_clusters["east"].ask, memory_clusters["west"].answers = ask, False
     script = parse(b"services: [shop/cart]\n" + SCRIPT, "test", NAMES)
-    made = Installation(tmp_path, stored, script, SystemClock())
+    made = Installation(tmp_path, memory_clusters, script, SystemClock())
     assert await made.routes("east") == {"shop/cart": {"east"}, "shop/cart (imported)": {"west"}}
     assert await made.routes("west") is None
 
 
-async def test_while_an_api_server_is_down_nobody_can_tell_and_its_source_tries_again(
-    installation: Installation, stored: dict[str, Stored]
+async def test_an_api_server_outage_hides_its_view_and_its_writes_are_retried(
+    installation: Installation, memory_clusters: dict[str, MemoryCluster]
 ) -> None:
-    stored["east"].answers = False
+    memory_clusters["east"].answers = False
     installation.state("east", "shop-1", ["10.1.0.1"])
     east = (await installation.look())["east"]
     assert east.shown is None
     assert east.troubles == ("east: its API server does not respond", "east does not respond")
     assert (await installation.look())["west"].shown == ()
-    stored["east"].answers = True
-    await seen(installation, "west", lambda view: bool(view.shown))
+    memory_clusters["east"].answers = True
+    await wait_for_view(installation, "west", lambda view: bool(view.shown))
 
 
-async def test_the_leader_is_killed_and_with_the_state_all_agents_of_the_cluster(
-    installation: Installation, stored: dict[str, Stored]
+async def test_kill_targets_the_leader_and_state_lost_targets_all_agents(
+    installation: Installation, memory_clusters: dict[str, MemoryCluster]
 ) -> None:
     for kind in (Kind.KILL, Kind.STATE_LOST):
         async with installation.broken(Fault(fault=kind, region="west")):
             pass
-    assert (stored["west"].killed, stored["east"].killed) == ([False, True], [])
+    assert (memory_clusters["west"].killed, memory_clusters["east"].killed) == ([False, True], [])
 
 
-async def test_nothing_is_left_but_what_is_told(
-    stored: dict[str, Stored], tmp_path: Path, capsys: pytest.CaptureFixture[str]
+async def test_stop_deletes_the_namespaces_and_reports_those_it_cannot(
+    memory_clusters: dict[str, MemoryCluster], tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    made = Installation(tmp_path, stored, parse(SCRIPT, "test", NAMES), SystemClock())
+    made = Installation(tmp_path, memory_clusters, parse(SCRIPT, "test", NAMES), SystemClock())
     await made.start(NOW)
-    stored["east"].answers = False
+    memory_clusters["east"].answers = False
     await made.stop()
-    assert not stored["west"].there
-    told = "namespace replicator-chaos could not be deleted in east: nobody answers\n"
-    assert capsys.readouterr().err == told
+    assert not memory_clusters["west"].there
+    expected = "namespace replicator-chaos could not be deleted in east: nobody answers\n"
+    assert capsys.readouterr().err == expected
 
 
-# ---- behind kubectl ------------------------------------------------------------------------------
+# ---- With a fake kubectl -------------------------------------------------------------------------
 
 
 @pytest.fixture
 def agents(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[dict[str, ServedViews]]:
-    """Two of them, and a kubectl that leads to both."""
+    """Two fake agents and a kubectl that forwards to them."""
     folder = tmp_path / "bin"
     folder.mkdir()
     (folder / "kubectl").write_text(KUBECTL)
@@ -213,7 +215,7 @@ def agents(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[dict[str
         yield found
 
 
-def test_a_script_that_names_a_cluster_without_a_context_is_told_so(
+def test_a_cluster_with_a_missing_or_duplicate_context_is_rejected(
     agents: dict[str, ServedViews], tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     script = tmp_path / "script.yaml"
@@ -228,7 +230,7 @@ def test_a_script_that_names_a_cluster_without_a_context_is_told_so(
     assert done.error == "two contexts refer to the same cluster; pass one --context per cluster"
 
 
-def test_what_kubectl_cannot_do_is_left_out_with_the_reason(
+def test_faults_that_kubectl_cannot_inject_are_skipped_with_the_reason(
     agents: dict[str, ServedViews], tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     (tmp_path / "bin" / "claims").write_text("state-of-west")
@@ -244,7 +246,7 @@ def test_what_kubectl_cannot_do_is_left_out_with_the_reason(
     ]
 
 
-async def test_the_agent_that_leads_next_is_found(
+async def test_status_reconnects_to_the_next_leader(
     agents: dict[str, ServedViews], tmp_path: Path
 ) -> None:
     cluster = Cluster("west", "replicator-system")
@@ -253,13 +255,13 @@ async def test_the_agent_that_leads_next_is_found(
     (tmp_path / "bin" / "west").write_text(agents["east"].address.rpartition(":")[2])
     assert await cluster.status() is None
     async with asyncio.timeout(10):
-        while (found := await cluster.status()) is None:  # noqa: ASYNC110 - it tells nobody
+        while (found := await cluster.status()) is None:  # noqa: ASYNC110 - no event to wait for
             await asyncio.sleep(0.001)
     assert found["agent"]["cluster"] == "east"
     await cluster.close()
 
 
-async def test_an_api_server_answers_through_a_socket_or_counts_as_silent(
+async def test_an_api_request_returns_none_on_an_error_or_a_closed_socket(
     agents: dict[str, ServedViews], tmp_path: Path
 ) -> None:
     async def answer(request: web.Request) -> web.Response:

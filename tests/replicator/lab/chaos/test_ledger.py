@@ -1,3 +1,5 @@
+"""The ledger that counts lost and resurrected endpoints during a chaos run."""
+
 from __future__ import annotations
 
 from replicator.lab.chaos.ledger import ENDPOINTS, SERVICES, Change, Element, Ledger, Tally
@@ -6,52 +8,54 @@ from replicator.lab.chaos.streams import change_of
 HERE, THERE = "us-east-1", "eu-west-1"
 
 
-def books() -> tuple[Ledger, Element, Element]:
-    """Books in which one endpoint of ``THERE`` went and another came at second 5."""
-    made = Ledger((HERE, THERE))
-    before = made.source(THERE)
-    service = made.change(THERE, 5.0)
+def ledger_with_change() -> tuple[Ledger, Element, Element]:
+    """Return a ledger in which ``THERE`` replaced one endpoint at second 5."""
+    ledger = Ledger((HERE, THERE))
+    before = ledger.source(THERE)
+    service = ledger.change(THERE, 5.0)
     old = Element(THERE, service, before[service][0])
-    new = Element(THERE, service, made.source(THERE)[service][-1])
-    return made, old, new
+    new = Element(THERE, service, ledger.source(THERE)[service][-1])
+    return ledger, old, new
 
 
-def test_a_change_replaces_one_address_by_one_that_never_was() -> None:
-    made, old, new = books()
-    addresses = [one for stated in made.source(THERE).values() for one in stated]
+def test_a_change_replaces_one_address_with_a_new_one() -> None:
+    ledger, old, new = ledger_with_change()
+    addresses = [one for stated in ledger.source(THERE).values() for one in stated]
     assert len(set(addresses)) == SERVICES * ENDPOINTS
     assert old.address not in addresses
     assert new.address in addresses
 
 
-def test_what_was_committed_and_taken_back_between_two_looks_is_counted() -> None:
-    made, old, new = books()
+def test_a_change_reverted_between_two_polls_is_counted() -> None:
+    ledger, old, new = ledger_with_change()
     went, came = Change(old, gone=True), Change(new, gone=False)
-    made.hear(HERE, [came, went])
-    assert made.take(Tally()) == Tally()
-    made.hear(HERE, [Change(old, gone=False), went, Change(new, gone=True), came])
-    assert made.take(Tally()) == Tally(lost={(HERE, new)}, resurrected={(HERE, old)})
+    ledger.hear(HERE, [came, went])
+    assert ledger.take(Tally()) == Tally()
+    ledger.hear(HERE, [Change(old, gone=False), went, Change(new, gone=True), came])
+    assert ledger.take(Tally()) == Tally(lost={(HERE, new)}, resurrected={(HERE, old)})
 
 
-def test_only_what_is_older_than_the_patience_is_late() -> None:
-    made, old, new = books()
-    shown = [Element(THERE, name, one) for name, all_ in made.source(THERE).items() for one in all_]
-    made.look(HERE, [old, *(one for one in shown if one != new)])
-    assert made.behind(4.9) == Tally()
-    assert made.behind(5.0) == Tally(lost={(HERE, new)}, resurrected={(HERE, old)})
+def test_only_changes_older_than_the_cutoff_count_as_late() -> None:
+    ledger, old, new = ledger_with_change()
+    shown = [
+        Element(THERE, name, one) for name, all_ in ledger.source(THERE).items() for one in all_
+    ]
+    ledger.look(HERE, [old, *(one for one in shown if one != new)])
+    assert ledger.behind(4.9) == Tally()
+    assert ledger.behind(5.0) == Tally(lost={(HERE, new)}, resurrected={(HERE, old)})
 
 
-def test_a_region_that_is_forgotten_states_nothing_and_shows_nothing() -> None:
-    made, _, new = books()
-    made.look(HERE, [new])
-    made.look(THERE, [])
-    made.forget(THERE, 9.0)
-    assert made.source(THERE) == {}
-    assert made.behind(8.9).lost == set()
-    assert made.behind(9.0).resurrected == {(HERE, new)}
+def test_endpoints_of_a_forgotten_region_count_as_resurrected() -> None:
+    ledger, _, new = ledger_with_change()
+    ledger.look(HERE, [new])
+    ledger.look(THERE, [])
+    ledger.forget(THERE, 9.0)
+    assert ledger.source(THERE) == {}
+    assert ledger.behind(8.9).lost == set()
+    assert ledger.behind(9.0).resurrected == {(HERE, new)}
 
 
-def test_an_event_of_the_watch_is_a_change() -> None:
+def test_a_watch_event_is_parsed_into_a_change() -> None:
     item = {"service": "shop-1", "address": "10.1.0.1", "namespace": "chaos"}
-    told = {"op": "remove", "item": item, "origin": HERE}
-    assert change_of(told) == Change(Element(HERE, "shop-1", "10.1.0.1"), gone=True)
+    event = {"op": "remove", "item": item, "origin": HERE}
+    assert change_of(event) == Change(Element(HERE, "shop-1", "10.1.0.1"), gone=True)

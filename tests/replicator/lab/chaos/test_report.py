@@ -1,4 +1,4 @@
-"""The forms of a report: one fault that passed, one that did not, one that was not begun."""
+"""Report formats, for a run with one passed, one failed and one skipped fault."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def report() -> dict[str, Any]:
     return document(script, "my script.yaml", [good, bad], now)
 
 
-def test_the_document_says_what_held_what_did_not_and_what_was_not_begun(
+def test_the_report_lists_passed_failed_and_skipped_faults(
     report: dict[str, Any],
 ) -> None:
     good, bad = report["faults"]
@@ -56,11 +56,11 @@ def test_the_document_says_what_held_what_did_not_and_what_was_not_begun(
     assert {len(row) for row in table} == {len(TITLES)}
 
 
-def test_the_page_says_what_clients_could_not_do(report: dict[str, Any]) -> None:
+def test_the_html_report_shows_client_outages(report: dict[str, Any]) -> None:
     assert "<p>eu-west-1 had no writes for 4.2 s</p>" in page(report)
 
 
-def test_junit_has_a_case_a_fault_with_what_did_not_hold(report: dict[str, Any]) -> None:
+def test_junit_has_one_case_per_fault_with_its_failures(report: dict[str, Any]) -> None:
     (suite,) = ET.fromstring(junit(report))  # noqa: S314 - our own text
     assert (suite.get("tests"), suite.get("failures"), suite.get("skipped")) == ("3", "1", "1")
     good, bad, left = suite
@@ -69,7 +69,7 @@ def test_junit_has_a_case_a_fault_with_what_did_not_hold(report: dict[str, Any])
     assert left.find("skipped") is not None
 
 
-def test_sarif_has_a_result_for_each_bound_that_did_not_hold_at_the_line_of_the_fault(
+def test_sarif_has_a_result_per_violated_bound_at_the_faults_line(
     report: dict[str, Any],
 ) -> None:
     found = sarif(report)
@@ -82,15 +82,15 @@ def test_sarif_has_a_result_for_each_bound_that_did_not_hold_at_the_line_of_the_
     assert rules == {result["ruleId"] for result in run["results"]}
     places = [one["locations"][0]["physicalLocation"] for one in run["results"]]
     assert {place["artifactLocation"]["uri"] for place in places} == {"my%20script.yaml"}
-    told = [
+    results = [
         (one["kind"], one["level"], place["region"]["startLine"])
         for one, place in zip(run["results"], places, strict=True)
     ]
-    assert told == [("pass", "none", 3), *[("fail", "error", 4)] * 3]
+    assert results == [("pass", "none", 3), *[("fail", "error", 4)] * 3]
 
 
 class Page(HTMLParser):
-    """What a browser would make of it."""
+    """Collects the tags, attribute names and text of a page."""
 
     def __init__(self, text: str) -> None:
         super().__init__()
@@ -116,7 +116,7 @@ class Page(HTMLParser):
         self.text += data
 
 
-def test_the_page_is_whole_loads_nothing_and_shows_text_as_text(report: dict[str, Any]) -> None:
+def test_the_html_report_is_well_formed_self_contained_and_escaped(report: dict[str, Any]) -> None:
     found = Page(page(report))
     assert found.open == []
     assert not found.tags & {"script", "link", "img", "iframe"}

@@ -1,4 +1,4 @@
-"""The run and its verdicts, against a world whose defects are known."""
+"""The verdicts of a chaos run, against fake systems with known defects."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ from tests.support.virtual_loop import VirtualClock, in_virtual_time
 REGIONS = ("us-east-1", "eu-west-1", "sa-east-1")
 
 
-class Fake:
-    """Everybody sees everything at once, but for what is broken."""
+class FakeSystem:
+    """Replicates instantly, except to a region with a fault."""
 
     def __init__(self) -> None:
         self.sources: dict[tuple[str, str], tuple[str, ...]] = {}
@@ -62,15 +62,15 @@ class Fake:
             self.regions.remove(fault.region)
 
 
-class Forgetful(Fake):
-    """Shows nothing at all while something is broken."""
+class LosingSystem(FakeSystem):
+    """Shows no endpoints in a region during its fault."""
 
     def begin(self, fault: Fault) -> None:
         self.frozen[fault.region] = ()
 
 
-class Haunted(Fake):
-    """Shows, once more, what it showed when the fault began."""
+class ResurrectingSystem(FakeSystem):
+    """Briefly shows the endpoints from the start of the fault again."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -82,13 +82,13 @@ class Haunted(Fake):
     async def look(self) -> Mapping[str, View]:
         found = await super().look()
         now = self.shown(REGIONS[0])
-        if len(set(self.old) - set(now)) == 10:  # two a second go
+        if len(set(self.old) - set(now)) == 10:  # two are removed per second
             return {**found, REGIONS[0]: View((), (*now, *self.old))}
         return found
 
 
-class Late(Fake):
-    """Shows what was true almost three seconds ago, which is not late yet."""
+class LaggingSystem(FakeSystem):
+    """Lags by 2.9 seconds, which is within the limit."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -99,7 +99,10 @@ class Late(Fake):
 
     async def look(self) -> Mapping[str, View]:
         until = VirtualClock().monotonic() - 2.9
-        now, self.sources = self.sources, [told for at, told in self.former if at <= until][-1]
+        now, self.sources = (
+            self.sources,
+            [messages for at, messages in self.former if at <= until][-1],
+        )
         try:
             return await super().look()
         finally:
@@ -111,8 +114,8 @@ class Late(Fake):
         self.former.append((at, dict(self.sources)))
 
 
-class Majority(Fake):
-    """Whoever is cut off can write nothing, since a second before anybody looked."""
+class QuorumSystem(FakeSystem):
+    """A partitioned region cannot write, starting one second before the first poll."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -126,7 +129,7 @@ class Majority(Fake):
         return found
 
 
-class Unwritable(Fake):
+class UnwritableSystem(FakeSystem):
     """Its sources cannot be changed."""
 
     def state(self, region: str, service: str, addresses: Sequence[str]) -> None:
@@ -135,12 +138,12 @@ class Unwritable(Fake):
         super().state(region, service, addresses)
 
 
-async def results(world: Fake, *faults: str, changes: int = 1) -> list[Result]:
+async def results(system: FakeSystem, *faults: str, changes: int = 1) -> list[Result]:
     text = f"regions: [{', '.join(REGIONS)}]\nchanges: {changes}\nfaults:\n"
     text += "".join(f"- {{{fault}}}\n" for fault in faults)
-    told: list[str] = []
-    found = await Run(parse(text.encode(), "test"), world, VirtualClock(), told.append).all()
-    assert len(told) >= len(found)
+    messages: list[str] = []
+    found = await Run(parse(text.encode(), "test"), system, VirtualClock(), messages.append).all()
+    assert len(messages) >= len(found)
     return found
 
 
@@ -149,7 +152,7 @@ CUT = "fault: cut, region: us-east-1, for: 10s, degraded: 1s, healthy: 5s"
 
 @in_virtual_time
 async def test_a_fault_that_heals_is_seen_in_four_phases_and_passes() -> None:
-    (found,) = await results(Fake(), CUT)
+    (found,) = await results(FakeSystem(), CUT)
     phases = [turn.phase for turn in found.turns]
     assert phases == [Phase.HEALTHY, Phase.DEGRADED, Phase.RECOVERING, Phase.HEALTHY]
     assert found.ended == found.turns[2].at == 10.0
@@ -157,74 +160,74 @@ async def test_a_fault_that_heals_is_seen_in_four_phases_and_passes() -> None:
 
 
 @in_virtual_time
-async def test_what_does_not_heal_fails_and_nothing_is_begun_after_it() -> None:
-    world = Fake()
-    world.heals = False
-    (found,) = await results(world, CUT, CUT)
+async def test_a_fault_that_does_not_heal_fails_and_skips_the_remaining_faults() -> None:
+    system = FakeSystem()
+    system.heals = False
+    (found,) = await results(system, CUT, CUT)
     assert found.recovery is None
     assert found.broken[0] == "not healthy 5 s after the fault ended: a link is down"
     assert "lost (limit 0)" in found.broken[1]
 
 
 @in_virtual_time
-async def test_changes_that_are_late_count_as_degraded_whatever_the_agents_say() -> None:
-    world = Fake()
-    world.blind = True
-    (found,) = await results(world, CUT)
+async def test_late_changes_count_as_degraded_even_if_agents_report_healthy() -> None:
+    system = FakeSystem()
+    system.blind = True
+    (found,) = await results(system, CUT)
     assert found.turns[1].why.startswith("us-east-1 lacks 10.2.0.")
     assert found.degraded_at is not None
     assert found.broken == (f"detected after {found.degraded_at:.1f} s; the limit is 1 s",)
 
 
 @in_virtual_time
-async def test_what_was_not_late_at_the_last_look_is_not_counted_for_the_time_since() -> None:
-    (found,) = await results(Late(), "fault: cut, region: us-east-1, for: 1s", changes=20)
+async def test_lag_is_judged_at_the_time_of_the_last_poll() -> None:
+    (found,) = await results(LaggingSystem(), "fault: cut, region: us-east-1, for: 1s", changes=20)
     assert (found.broken, found.tally) == ((), Tally())
 
 
 @in_virtual_time
-async def test_endpoints_that_vanish_while_their_source_has_them_are_lost_even_if_they_return() -> (
-    None
-):
-    (found,) = await results(Forgetful(), CUT)
+async def test_endpoints_that_vanish_temporarily_count_as_lost() -> None:
+    (found,) = await results(LosingSystem(), CUT)
     assert len(found.tally.lost) == 48
     assert found.broken[0].startswith("48 lost (limit 0); the first is 10.2.0.")
-    (allowed,) = await results(Forgetful(), f"{CUT}, lost: 48")
+    (allowed,) = await results(LosingSystem(), f"{CUT}, lost: 48")
     assert allowed.passed
 
 
 @in_virtual_time
-async def test_what_comes_back_from_the_dead_and_what_is_there_twice_is_counted() -> None:
-    (found,) = await results(Haunted(), "fault: cut, region: us-east-1")
-    # Ten went, the last two in this very moment: these were never seen to be away.
+async def test_resurrected_and_duplicated_endpoints_are_counted() -> None:
+    (found,) = await results(ResurrectingSystem(), "fault: cut, region: us-east-1")
+    # Ten were removed, but the last two were never observed to be absent.
     assert (len(found.tally.resurrected), len(found.tally.doubled)) == (8, 38)
     assert not found.passed
 
 
 @in_virtual_time
-async def test_how_long_clients_could_not_do_something_is_counted_from_when_it_began() -> None:
-    cut, delay = await results(Majority(), CUT, "fault: delay, region: us-east-1, by: 1s, for: 1s")
+async def test_an_outage_is_measured_from_its_reported_start() -> None:
+    cut, delay = await results(
+        QuorumSystem(), CUT, "fault: delay, region: us-east-1, by: 1s, for: 1s"
+    )
     assert cut.outages == {("us-east-1", "writes"): pytest.approx(10.75)}
     assert set(delay.outages) == {("us-east-1", "writes")}
 
 
 @in_virtual_time
-async def test_a_region_that_is_lost_for_good_is_missed_by_nobody_once_it_is_forgotten() -> None:
-    (found,) = await results(Fake(), "fault: region-lost, region: us-east-1")
+async def test_losing_a_region_passes_once_it_is_forgotten() -> None:
+    (found,) = await results(FakeSystem(), "fault: region-lost, region: us-east-1")
     assert found.passed
 
 
 @in_virtual_time
-async def test_a_run_in_which_nothing_could_change_proves_nothing_and_fails() -> None:
+async def test_a_failure_to_change_the_sources_aborts_the_run() -> None:
     with pytest.raises(PermissionError):
-        await results(Unwritable(), CUT)
+        await results(UnwritableSystem(), CUT)
 
 
 @in_virtual_time
 async def test_a_startup_warning_does_not_count_as_detecting_the_first_fault():
     started = VirtualClock().monotonic()
 
-    class Starting(Fake):
+    class Starting(FakeSystem):
         async def look(self):
             starting = 0 < VirtualClock().monotonic() - started < 4
             return {REGIONS[0]: View(("not probed yet",) if starting else (), None)}

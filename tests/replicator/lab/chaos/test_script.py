@@ -1,3 +1,5 @@
+"""Parsing and validation of chaos scripts."""
+
 from __future__ import annotations
 
 import re
@@ -12,22 +14,22 @@ ROOT = Path(__file__).parents[4]
 HEAD = "regions: [us-east-1, eu-west-1, sa-east-1]\nfaults:\n"
 
 
-def mistakes(*faults: str, head: str = HEAD) -> list[str]:
+def parse_errors(*faults: str, head: str = HEAD) -> list[str]:
     text = head + "".join(f"  - {{{fault}}}\n" for fault in faults)
     with pytest.raises(ConfigError) as caught:
         parse(text.encode(), "my.yaml")
     return str(caught.value).splitlines()
 
 
-def test_a_fault_needs_a_kind_and_a_region_and_allows_no_loss() -> None:
+def test_a_minimal_fault_lasts_10_seconds_and_allows_no_loss() -> None:
     script = parse(b"faults: [{fault: cut, region: us-east-1}]", "my.yaml")
     (fault,) = script.faults
     assert (fault.fault, fault.lasts, fault.lost, fault.resurrected) == (Kind.CUT, 10.0, 0, 0)
     assert str(fault) == "cut us-east-1 for 10s"
 
 
-def test_all_mistakes_are_told_at_once_each_with_its_line_and_its_cure() -> None:
-    found = mistakes(
+def test_all_script_errors_are_reported_with_their_line_and_fix() -> None:
+    found = parse_errors(
         "fault: cut, region: eu-west-1, fro: 3s",
         "fault: cut, region: eu-west-1, for: 3",
         "fault: flood, region: eu-west-1",
@@ -41,7 +43,7 @@ def test_all_mistakes_are_told_at_once_each_with_its_line_and_its_cure() -> None
 
 
 @pytest.mark.parametrize(
-    ("fault", "told"),
+    ("fault", "message"),
     [
         (
             "fault: cut, region: mars",
@@ -58,10 +60,10 @@ def test_all_mistakes_are_told_at_once_each_with_its_line_and_its_cure() -> None
         ("fault: command, region: eu-west-1, break: ls", "break: must be a list"),
     ],
 )
-def test_what_does_not_fit_a_fault_is_told(fault: str, told: str) -> None:
-    (found,) = mistakes(fault)
+def test_an_invalid_fault_field_is_reported_with_its_location(fault: str, message: str) -> None:
+    (found,) = parse_errors(fault)
     assert found.startswith("my.yaml:3: faults.0.")
-    assert told in found
+    assert message in found
 
 
 @pytest.mark.parametrize(
@@ -78,27 +80,27 @@ def test_services_are_validated(services, clusters, error):
         parse(text.encode(), "my.yaml", clusters)
 
 
-def test_nothing_happens_to_a_region_after_it_was_lost_for_good_and_two_are_left() -> None:
+def test_a_lost_region_cannot_be_reused_and_two_regions_must_remain() -> None:
     lost = "fault: region-lost, region: sa-east-1"
-    assert "is not an available region" in mistakes(lost, "fault: kill, region: sa-east-1")[0]
-    (found,) = mistakes(lost, "fault: region-lost, region: eu-west-1")
+    assert "is not an available region" in parse_errors(lost, "fault: kill, region: sa-east-1")[0]
+    (found,) = parse_errors(lost, "fault: region-lost, region: eu-west-1")
     assert found.endswith("leaves fewer than two regions; add more to `regions`")
 
 
 @pytest.mark.parametrize("text", ["", "[]", "faults:", "faults: []", "regions: [us-east-1]"])
-def test_a_script_without_faults_is_none(text: str) -> None:
+def test_a_script_without_faults_is_rejected(text: str) -> None:
     with pytest.raises(ConfigError, match=r"my\.yaml"):
         parse(text.encode(), "my.yaml")
 
 
-def test_the_script_of_the_package_is_good_and_allows_no_loss() -> None:
+def test_the_default_script_is_valid_and_allows_no_loss() -> None:
     path = ROOT / "replicator" / "lab" / "chaos" / "default.yaml"
     script = parse(path.read_bytes(), path.name)
     assert len({fault.fault for fault in script.faults}) == len(script.faults) == 11
     assert {(one.lost, one.resurrected, one.doubled) for one in script.faults} == {(0, 0, 0)}
 
 
-def test_the_manual_tells_every_fault_and_its_examples_are_good_scripts() -> None:
+def test_the_guide_documents_every_fault_and_has_valid_examples() -> None:
     text = (ROOT / "docs" / "guides" / "chaos.md").read_text("utf-8")
     for kind in Kind:
         assert f"| `{kind}` | {kind.description} |" in text

@@ -1,3 +1,5 @@
+"""The TCP relay that injects latency and partitions."""
+
 from __future__ import annotations
 
 import asyncio
@@ -10,11 +12,11 @@ from tests.support.clock import FakeClock
 from tests.support.network import eventually
 
 DELAY = 0.05
-SOON = 10.0
+TIMEOUT = 10.0
 
 
-class Recording:
-    """A sink that notes when it got what."""
+class RecordingSink:
+    """A sink that records each write with its time."""
 
     def __init__(self, clock: FakeClock) -> None:
         self._clock = clock
@@ -38,101 +40,101 @@ class Recording:
         return b"".join(data for _, data in self.got)
 
 
-class Carried:
-    """A lane with its two ends in the test's hands."""
+class LaneHarness:
+    """A lane whose source and sink the test controls."""
 
     def __init__(self, *, limit: int = 1 << 20) -> None:
         self.clock = FakeClock()
         self.source = asyncio.StreamReader()
-        self.sink = Recording(self.clock)
+        self.sink = RecordingSink(self.clock)
         self.lane = Lane(DELAY, self.clock, limit=limit)
         self.task = asyncio.ensure_future(self.lane.carry(self.source, self.sink))
 
 
 @pytest.fixture
-async def carried() -> AsyncIterator[Carried]:
-    made = Carried()
+async def harness() -> AsyncIterator[LaneHarness]:
+    made = LaneHarness()
     yield made
     made.task.cancel()
     await asyncio.gather(made.task, return_exceptions=True)
 
 
-async def test_bytes_arrive_after_the_delay_and_not_before(carried: Carried) -> None:
-    carried.source.feed_data(b"head")
-    await carried.clock.run_for(DELAY - 0.001)
-    assert carried.sink.got == []
-    assert carried.lane.under_way == 4
-    await carried.clock.run_for(0.001)
-    assert carried.sink.got == [(DELAY, b"head")]
-    assert carried.lane.under_way == 0
+async def test_bytes_arrive_after_the_delay_and_not_before(harness: LaneHarness) -> None:
+    harness.source.feed_data(b"head")
+    await harness.clock.run_for(DELAY - 0.001)
+    assert harness.sink.got == []
+    assert harness.lane.under_way == 4
+    await harness.clock.run_for(0.001)
+    assert harness.sink.got == [(DELAY, b"head")]
+    assert harness.lane.under_way == 0
 
 
-async def test_bytes_sent_one_after_the_other_are_under_way_together(carried: Carried) -> None:
+async def test_consecutive_writes_are_delayed_concurrently(harness: LaneHarness) -> None:
     for number in range(5):
-        carried.source.feed_data(b"%d" % number)
-        await carried.clock.run_for(0.01)
-    await carried.clock.run_for(DELAY)
-    assert carried.sink.got == [(round(DELAY + 0.01 * n, 6), b"%d" % n) for n in range(5)]
+        harness.source.feed_data(b"%d" % number)
+        await harness.clock.run_for(0.01)
+    await harness.clock.run_for(DELAY)
+    assert harness.sink.got == [(round(DELAY + 0.01 * n, 6), b"%d" % n) for n in range(5)]
 
 
-async def test_the_end_of_the_stream_comes_after_the_bytes_and_ends_the_lane(
-    carried: Carried,
+async def test_eof_arrives_after_the_data_and_ends_the_lane(
+    harness: LaneHarness,
 ) -> None:
-    carried.source.feed_data(b"last words")
-    await carried.clock.settle()
-    carried.source.feed_eof()
-    await carried.clock.run_for(DELAY)
-    assert carried.sink.data == b"last words"
-    assert carried.sink.ended_at == DELAY
-    await carried.task
+    harness.source.feed_data(b"last words")
+    await harness.clock.settle()
+    harness.source.feed_eof()
+    await harness.clock.run_for(DELAY)
+    assert harness.sink.data == b"last words"
+    assert harness.sink.ended_at == DELAY
+    await harness.task
 
 
-async def test_a_sink_that_takes_nothing_stops_the_source() -> None:
-    carried = Carried(limit=3 * CHUNK)
-    carried.sink.may_drain.clear()
-    carried.source.feed_data(bytes(10 * CHUNK))
-    carried.source.feed_eof()
-    await carried.clock.run_for(10.0)
-    assert carried.lane.under_way == 3 * CHUNK
-    carried.sink.may_drain.set()
-    await carried.clock.run_for(10.0)
-    assert carried.sink.data == bytes(10 * CHUNK)
-    await carried.task
+async def test_a_blocked_sink_applies_backpressure_to_the_source() -> None:
+    harness = LaneHarness(limit=3 * CHUNK)
+    harness.sink.may_drain.clear()
+    harness.source.feed_data(bytes(10 * CHUNK))
+    harness.source.feed_eof()
+    await harness.clock.run_for(10.0)
+    assert harness.lane.under_way == 3 * CHUNK
+    harness.sink.may_drain.set()
+    await harness.clock.run_for(10.0)
+    assert harness.sink.data == bytes(10 * CHUNK)
+    await harness.task
 
 
-async def test_a_black_hole_loses_what_is_under_way_and_what_comes(carried: Carried) -> None:
-    carried.source.feed_data(b"under way")
-    await carried.clock.settle()
-    carried.lane.hole = True
-    carried.source.feed_data(b"later")
-    await carried.clock.run_for(1.0)
-    assert carried.sink.got == []
-    assert carried.lane.under_way == 0
+async def test_a_black_hole_drops_in_flight_and_new_bytes(harness: LaneHarness) -> None:
+    harness.source.feed_data(b"under way")
+    await harness.clock.settle()
+    harness.lane.hole = True
+    harness.source.feed_data(b"later")
+    await harness.clock.run_for(1.0)
+    assert harness.sink.got == []
+    assert harness.lane.under_way == 0
 
 
-async def test_a_black_hole_hides_the_end_of_the_stream(carried: Carried) -> None:
-    carried.lane.hole = True
-    carried.source.feed_eof()
-    await carried.clock.run_for(1.0)
-    assert carried.sink.ended_at is None
-    await carried.task
+async def test_a_black_hole_drops_eof(harness: LaneHarness) -> None:
+    harness.lane.hole = True
+    harness.source.feed_eof()
+    await harness.clock.run_for(1.0)
+    assert harness.sink.ended_at is None
+    await harness.task
 
 
-# ---- on loopback -------------------------------------------------------------------------------
+# ---- On loopback ---------------------------------------------------------------------------------
 
 Handler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
 
-async def shout(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Answer every line in capitals, and the end with a farewell."""
+async def uppercase_echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    """Echo each line in upper case, and send BYE at EOF."""
     while line := await reader.readline():
         writer.write(line.upper())
     writer.write(b"BYE\n")
     writer.close()
 
 
-class Bed:
-    """A relay without delay before a server that shouts; time passes only in :meth:`Relay`."""
+class LoopbackNetwork:
+    """Creates relays, servers and clients on loopback, with a fake clock."""
 
     def __init__(self) -> None:
         self.clock = FakeClock()
@@ -140,7 +142,7 @@ class Bed:
         self._writers: list[asyncio.StreamWriter] = []
         self.relays: list[DelayingRelay | RelayMesh] = []
 
-    async def serve(self, handler: Handler = shout) -> tuple[str, int]:
+    async def serve(self, handler: Handler = uppercase_echo) -> tuple[str, int]:
         server = await asyncio.start_server(handler, "127.0.0.1", 0)
         self._servers.append(server)
         return "127.0.0.1", int(server.sockets[0].getsockname()[1])
@@ -166,20 +168,22 @@ class Bed:
 
 
 @pytest.fixture
-async def bed() -> AsyncIterator[Bed]:
-    made = Bed()
+async def network() -> AsyncIterator[LoopbackNetwork]:
+    made = LoopbackNetwork()
     yield made
     await made.close()
 
 
 async def line_of(reader: asyncio.StreamReader) -> bytes:
-    async with asyncio.timeout(SOON):
+    async with asyncio.timeout(TIMEOUT):
         return await reader.readline()
 
 
-async def test_both_directions_pass_and_an_end_on_one_side_leaves_the_other_open(bed: Bed) -> None:
-    _, port = await bed.relay(await bed.serve())
-    reader, writer = await bed.dial(port)
+async def test_the_relay_forwards_both_directions_and_supports_half_close(
+    network: LoopbackNetwork,
+) -> None:
+    _, port = await network.relay(await network.serve())
+    reader, writer = await network.dial(port)
     writer.write(b"hello\n")
     assert await line_of(reader) == b"HELLO\n"
     writer.write_eof()
@@ -187,25 +191,25 @@ async def test_both_directions_pass_and_an_end_on_one_side_leaves_the_other_open
     assert await line_of(reader) == b""
 
 
-async def test_the_first_answer_takes_the_handshake_and_the_way_there_and_back(bed: Bed) -> None:
-    _, port = await bed.relay(await bed.serve(), DELAY)
-    reader, writer = await bed.dial(port)
+async def test_the_first_response_takes_two_round_trips(network: LoopbackNetwork) -> None:
+    _, port = await network.relay(await network.serve(), DELAY)
+    reader, writer = await network.dial(port)
     writer.write(b"hello\n")
     answer = asyncio.ensure_future(line_of(reader))
     spent = 0.0
     for step in (2 * DELAY, DELAY, DELAY):
-        await eventually(lambda: bed.clock.sleepers > 0)
-        assert bed.clock.next_wake == pytest.approx(step)
+        await eventually(lambda: network.clock.sleepers > 0)
+        assert network.clock.next_wake == pytest.approx(step)
         assert not answer.done()
-        bed.clock.advance(step)
+        network.clock.advance(step)
         spent += step
     assert await answer == b"HELLO\n"
     assert spent == pytest.approx(4 * DELAY)
 
 
-async def test_a_megabyte_arrives_as_it_was_sent(bed: Bed) -> None:
-    _, port = await bed.relay(await bed.serve())
-    reader, writer = await bed.dial(port)
+async def test_a_megabyte_is_relayed_intact(network: LoopbackNetwork) -> None:
+    _, port = await network.relay(await network.serve())
+    reader, writer = await network.dial(port)
     lines = [b"%063d\n" % number for number in range(1 << 14)]
 
     async def send() -> None:
@@ -214,57 +218,61 @@ async def test_a_megabyte_arrives_as_it_was_sent(bed: Bed) -> None:
             await writer.drain()
         writer.write_eof()
 
-    async with asyncio.timeout(SOON):
+    async with asyncio.timeout(TIMEOUT):
         sending = asyncio.ensure_future(send())
         received = await reader.read(-1)
         await sending
     assert received == b"".join(lines) + b"BYE\n"
 
 
-async def test_a_target_that_is_not_there_ends_the_dial(bed: Bed) -> None:
-    target = await bed.serve()
-    _, free = await bed.relay(target)
-    await bed.relays[0].stop()
-    relay, port = await bed.relay(("127.0.0.1", free))
-    reader, _ = await bed.dial(port)
+async def test_an_unreachable_target_resets_the_client_connection(network: LoopbackNetwork) -> None:
+    target = await network.serve()
+    _, free = await network.relay(target)
+    await network.relays[0].stop()
+    relay, port = await network.relay(("127.0.0.1", free))
+    reader, _ = await network.dial(port)
     with pytest.raises(ConnectionResetError):
         await line_of(reader)
     await eventually(lambda: relay.connections == 0)
 
 
-async def test_a_cut_swallows_and_the_heal_resets_what_lost_bytes(bed: Bed) -> None:
-    relay, port = await bed.relay(await bed.serve())
-    reader, writer = await bed.dial(port)
+async def test_a_cut_drops_bytes_and_healing_resets_the_connection(
+    network: LoopbackNetwork,
+) -> None:
+    relay, port = await network.relay(await network.serve())
+    reader, writer = await network.dial(port)
     writer.write(b"before\n")
     assert await line_of(reader) == b"BEFORE\n"
     relay.cut()
     writer.write(b"lost\n")
     await writer.drain()
     answer = asyncio.ensure_future(line_of(reader))
-    await bed.clock.settle()
+    await network.clock.settle()
     assert not answer.done()
     relay.heal()
     with pytest.raises(ConnectionResetError):
         await answer
     await eventually(lambda: relay.connections == 0)
-    reader, writer = await bed.dial(port)
+    reader, writer = await network.dial(port)
     writer.write(b"after\n")
     assert await line_of(reader) == b"AFTER\n"
 
 
-async def test_a_dial_during_a_cut_gets_no_answer_and_costs_nothing_once_given_up(bed: Bed) -> None:
+async def test_a_connection_during_a_cut_hangs_and_is_freed_when_closed(
+    network: LoopbackNetwork,
+) -> None:
     dialled = []
 
     async def note(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         dialled.append(writer)
 
-    relay, port = await bed.relay(await bed.serve(note))
+    relay, port = await network.relay(await network.serve(note))
     relay.cut()
-    reader, writer = await bed.dial(port)
+    reader, writer = await network.dial(port)
     writer.write(b"client hello")
     await eventually(lambda: relay.connections == 1)
     answer = asyncio.ensure_future(reader.read())
-    await bed.clock.settle()
+    await network.clock.settle()
     assert not answer.done()
     writer.close()
     await eventually(lambda: relay.connections == 0)
@@ -272,9 +280,9 @@ async def test_a_dial_during_a_cut_gets_no_answer_and_costs_nothing_once_given_u
     assert await answer == b""
 
 
-async def test_stopping_ends_all_connections(bed: Bed) -> None:
-    relay, port = await bed.relay(await bed.serve())
-    reader, writer = await bed.dial(port)
+async def test_stopping_ends_all_connections(network: LoopbackNetwork) -> None:
+    relay, port = await network.relay(await network.serve())
+    reader, writer = await network.dial(port)
     writer.write(b"hello\n")
     assert await line_of(reader) == b"HELLO\n"
     await relay.stop()
@@ -287,25 +295,25 @@ async def test_a_relay_that_never_started_can_be_stopped() -> None:
     await DelayingRelay(("127.0.0.1", 1), DELAY, FakeClock()).stop()
 
 
-async def test_a_cut_region_is_cut_off_from_all_and_the_others_are_not(bed: Bed) -> None:
-    targets = {name: await bed.serve() for name in ("fjord", "mesa", "tundra")}
-    mesh = RelayMesh(targets, lambda _, __: 0.0, bed.clock)
-    bed.relays.append(mesh)
+async def test_cutting_a_region_affects_only_its_own_links(network: LoopbackNetwork) -> None:
+    targets = {name: await network.serve() for name in ("fjord", "mesa", "tundra")}
+    mesh = RelayMesh(targets, lambda _, __: 0.0, network.clock)
+    network.relays.append(mesh)
     ports = await mesh.start()
     assert len(ports) == 6
 
     async def passes(here: str, there: str) -> None:
-        reader, writer = await bed.dial(ports[here, there])
+        reader, writer = await network.dial(ports[here, there])
         writer.write(b"x\n")
         assert await line_of(reader) == b"X\n"
 
     async def is_lost(here: str, there: str) -> None:
         before = mesh.connections
-        reader, writer = await bed.dial(ports[here, there])
+        reader, writer = await network.dial(ports[here, there])
         writer.write(b"x\n")
         await eventually(lambda: mesh.connections == before + 1)
         answer = asyncio.ensure_future(reader.read())
-        await bed.clock.settle()
+        await network.clock.settle()
         assert not answer.done()
         writer.close()
         await eventually(lambda: mesh.connections == before)
@@ -323,11 +331,13 @@ async def test_a_cut_region_is_cut_off_from_all_and_the_others_are_not(bed: Bed)
     await passes("mesa", "tundra")
 
 
-async def test_what_a_region_sends_is_lost_one_way_and_what_is_sent_to_it_arrives(bed: Bed) -> None:
+async def test_a_one_way_cut_drops_only_the_bytes_that_the_region_sends(
+    network: LoopbackNetwork,
+) -> None:
     heard: dict[str, list[bytes]] = {"fjord": [], "mesa": []}
     ends: dict[str, asyncio.StreamWriter] = {}
 
-    def town(name: str) -> Handler:
+    def recording_server(name: str) -> Handler:
         async def listen(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             ends[name] = writer
             while line := await reader.readline():
@@ -336,12 +346,12 @@ async def test_what_a_region_sends_is_lost_one_way_and_what_is_sent_to_it_arrive
 
         return listen
 
-    targets = {name: await bed.serve(town(name)) for name in heard}
-    mesh = RelayMesh(targets, lambda _, __: 0.0, bed.clock)
-    bed.relays.append(mesh)
+    targets = {name: await network.serve(recording_server(name)) for name in heard}
+    mesh = RelayMesh(targets, lambda _, __: 0.0, network.clock)
+    network.relays.append(mesh)
     ports = await mesh.start()
-    from_fjord, to_mesa = await bed.dial(ports["fjord", "mesa"])
-    from_mesa, to_fjord = await bed.dial(ports["mesa", "fjord"])
+    from_fjord, to_mesa = await network.dial(ports["fjord", "mesa"])
+    from_mesa, to_fjord = await network.dial(ports["mesa", "fjord"])
     await eventually(lambda: len(ends) == 2)
     mesh.cut("mesa", "fjord", one_way=True)
     for writer in (to_mesa, to_fjord, ends["mesa"], ends["fjord"]):
@@ -355,34 +365,38 @@ async def test_what_a_region_sends_is_lost_one_way_and_what_is_sent_to_it_arrive
     assert heard["fjord"] == []
 
 
-async def test_a_slowed_region_takes_longer_each_way_and_then_as_long_as_before(bed: Bed) -> None:
-    target = await bed.serve()
-    mesh = RelayMesh({"fjord": target, "mesa": target}, lambda _, __: 0.0, bed.clock)
-    bed.relays.append(mesh)
+async def test_added_latency_applies_in_both_directions_until_removed(
+    network: LoopbackNetwork,
+) -> None:
+    target = await network.serve()
+    mesh = RelayMesh({"fjord": target, "mesa": target}, lambda _, __: 0.0, network.clock)
+    network.relays.append(mesh)
     ports = await mesh.start()
-    reader, writer = await bed.dial(ports["fjord", "mesa"])
+    reader, writer = await network.dial(ports["fjord", "mesa"])
     writer.write(b"at once\n")
     assert await line_of(reader) == b"AT ONCE\n"
     mesh.slow("mesa", None, DELAY)
     writer.write(b"slow\n")
     answer = asyncio.ensure_future(line_of(reader))
     for _ in range(2):
-        await eventually(lambda: bed.clock.sleepers > 0)
-        assert bed.clock.next_wake == pytest.approx(DELAY)
-        bed.clock.advance(DELAY)
+        await eventually(lambda: network.clock.sleepers > 0)
+        assert network.clock.next_wake == pytest.approx(DELAY)
+        network.clock.advance(DELAY)
     assert await answer == b"SLOW\n"
     mesh.slow("mesa", None, 0.0)
     writer.write(b"again\n")
     assert await line_of(reader) == b"AGAIN\n"
 
 
-async def test_a_reset_ends_connections_and_the_next_dial_is_forwarded(bed: Bed) -> None:
-    target = await bed.serve()
-    mesh = RelayMesh({"fjord": target, "mesa": target}, lambda _, __: 0.0, bed.clock)
-    bed.relays.append(mesh)
+async def test_a_reset_ends_connections_and_the_next_dial_is_forwarded(
+    network: LoopbackNetwork,
+) -> None:
+    target = await network.serve()
+    mesh = RelayMesh({"fjord": target, "mesa": target}, lambda _, __: 0.0, network.clock)
+    network.relays.append(mesh)
     port = (await mesh.start())["fjord", "mesa"]
     for _ in range(2):
-        reader, writer = await bed.dial(port)
+        reader, writer = await network.dial(port)
         writer.write(b"x\n")
         assert await line_of(reader) == b"X\n"
         mesh.reset("mesa")
