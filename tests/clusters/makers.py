@@ -1,4 +1,4 @@
-"""Kubernetes objects for tests, with nothing in them that a test does not ask for."""
+"""Builders of minimal Kubernetes objects, and Hypothesis strategies."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ TRIGGER = "endpoints.kubernetes.io/last-change-trigger-time"
 
 
 def load_case(name: str) -> Any:
-    """The decoded content of a case's file."""
+    """Load a YAML file from ``tests/data/cases``."""
     return yaml.safe_load((CASES / f"{name}.yaml").read_text(encoding="utf-8"))
 
 

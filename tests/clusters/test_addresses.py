@@ -1,4 +1,4 @@
-"""One address, one text; and what must not travel (rule E8, case C29)."""
+"""Canonical address text, and addresses that must not be replicated (rule E8, case C29)."""
 
 from __future__ import annotations
 
@@ -16,8 +16,11 @@ from tests.clusters.makers import load_case
 ROWS: list[dict[str, Any]] = load_case("addresses")["rows"]
 
 
+@pytest.mark.covers("C29")
 @pytest.mark.parametrize("row", ROWS, ids=lambda row: f"{row['family']} {row['text']!r}"[:60])
-def test_c29_every_spelling_has_one_text_or_one_reason(row: dict[str, Any]) -> None:
+def test_each_address_spelling_is_canonicalized_or_rejected_with_a_reason(
+    row: dict[str, Any],
+) -> None:
     if "canonical" in row:
         assert canonical(row["text"], row["family"]) == row["canonical"]
         return
@@ -27,17 +30,17 @@ def test_c29_every_spelling_has_one_text_or_one_reason(row: dict[str, Any]) -> N
 
 
 @pytest.mark.parametrize("value", [None, 7, 10.2, b"10.20.1.4", ["10.20.1.4"], {}, True])
-def test_what_is_no_text_is_no_address(value: object) -> None:
+def test_a_non_string_is_not_an_address(value: object) -> None:
     with pytest.raises(AddressError, match="not_an_address"):
         canonical(value, "IPv4")
 
 
-def test_an_address_of_an_unknown_family_is_refused_as_such() -> None:
+def test_an_unknown_address_family_is_rejected() -> None:
     with pytest.raises(AddressError, match="address_type"):
         canonical("10.20.1.4", "FQDN")
 
 
-def test_endless_digits_are_refused_like_any_other_nonsense() -> None:
+def test_very_long_addresses_are_rejected_with_a_short_message() -> None:
     for text in ("1" * 9000 + ".1.1.1", "0" * 9000 + "1.1.1.1", "1:" * 9000):
         for family in ("IPv4", "IPv6"):
             with pytest.raises(AddressError) as caught:
@@ -46,7 +49,7 @@ def test_endless_digits_are_refused_like_any_other_nonsense() -> None:
 
 
 @given(st.ip_addresses())
-def test_a_canonical_text_is_its_own_canonical_text(address: IPv4Address | IPv6Address) -> None:
+def test_canonicalization_is_idempotent(address: IPv4Address | IPv6Address) -> None:
     family = f"IPv{address.version}"
     try:
         text = canonical(str(address), family)
@@ -75,8 +78,9 @@ v4 = st.ip_addresses(v=4) | st.builds(
 )
 
 
+@pytest.mark.covers("P62")
 @given(v4, st.integers(0, 2**32 - 1), st.integers(0, 2**64 - 1))
-def test_p62_what_is_refused_is_refused_in_every_ipv6_form(
+def test_a_rejected_ipv4_address_is_rejected_in_every_ipv6_embedding(
     address: IPv4Address, other: int, network: int
 ) -> None:
     if _answer(str(address), "IPv4")[0] == "address":
@@ -98,6 +102,7 @@ def test_p62_what_is_refused_is_refused_in_every_ipv6_form(
     assert seen == []
 
 
+@pytest.mark.covers("P62")
 @pytest.mark.parametrize(
     "address",
     [
@@ -111,7 +116,7 @@ def test_p62_what_is_refused_is_refused_in_every_ipv6_form(
         "fd00:a9fe:a9fe::1",
     ],
 )
-def test_p62_nobody_is_sent_to_where_a_cloud_gives_credentials_to_its_machines(
+def test_cloud_metadata_addresses_are_rejected(
     address: str,
 ) -> None:
     family = "IPv6" if ":" in address else "IPv4"
@@ -141,7 +146,7 @@ def test_addresses_sort_by_family_and_number() -> None:
 
 
 @pytest.mark.parametrize("rest", ["0.0.0", "0.0.9", "18.0.1", "63.129.16", "88.99.1", "254.1.1"])
-def test_an_address_is_judged_alike_bare_and_in_nat64_whatever_it_begins_with(rest: str) -> None:
+def test_an_ipv4_address_and_its_nat64_form_get_the_same_verdict(rest: str) -> None:
     def reason(address: str, family: str) -> str:
         try:
             canonical(address, family)

@@ -1,4 +1,4 @@
-"""Deadlines on the project's own clock."""
+"""The system clock and deadlines."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ from tests.support.clock import FakeClock
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="its clocks have other names elsewhere")
-def test_a_machine_that_slept_for_an_hour_knows_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Else a leader that wakes writes for ten more seconds beside the one that took over."""
+def test_the_monotonic_clock_includes_time_in_suspend(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Otherwise a resumed leader would keep writing alongside its successor."""
     told = {time.CLOCK_MONOTONIC: 5.0, time.CLOCK_BOOTTIME: 3605.0}
     monkeypatch.setattr(time, "clock_gettime", told.__getitem__)
     assert SystemClock().monotonic() == 3605.0
@@ -31,7 +31,7 @@ async def wait_within(clock: FakeClock, deadline: Deadline) -> str:
     return "done"
 
 
-async def test_a_block_that_lasts_too_long_is_timed_out_at_the_time_given() -> None:
+async def test_a_block_times_out_at_its_deadline() -> None:
     clock = FakeClock()
     task = asyncio.create_task(wait_within(clock, Deadline(clock, clock.monotonic() + 5)))
     await clock.run_for(4.9)
@@ -48,7 +48,7 @@ async def test_a_block_that_ends_in_time_leaves_no_timer() -> None:
     assert len(asyncio.all_tasks()) == 1
 
 
-async def test_a_block_that_ended_leaves_nothing_to_the_collector_of_cycles() -> None:
+async def test_a_finished_deadline_leaves_no_reference_cycle() -> None:
     """Every write uses a deadline, and the agent collects cycles rarely."""
     clock = SystemClock()
     gc.disable()
@@ -62,7 +62,7 @@ async def test_a_block_that_ended_leaves_nothing_to_the_collector_of_cycles() ->
         gc.enable()
 
 
-async def test_other_errors_pass() -> None:
+async def test_a_deadline_propagates_other_exceptions() -> None:
     clock = FakeClock()
     with pytest.raises(ValueError, match="other"):
         async with Deadline(clock, clock.monotonic() + 5):
@@ -70,7 +70,7 @@ async def test_other_errors_pass() -> None:
 
 
 @pytest.mark.parametrize(("moved", "ends"), [(2.0, 2.0), (8.0, 8.0), (5.0, 5.0)])
-async def test_it_can_be_moved_both_ways(moved: float, ends: float) -> None:
+async def test_a_deadline_can_be_moved_earlier_or_later(moved: float, ends: float) -> None:
     clock = FakeClock()
     start = clock.monotonic()
     deadline = Deadline(clock, start + 5)
@@ -83,7 +83,7 @@ async def test_it_can_be_moved_both_ways(moved: float, ends: float) -> None:
     assert task.result() == "timeout"
 
 
-async def test_it_may_be_moved_before_and_after_its_block() -> None:
+async def test_a_deadline_can_be_moved_before_and_after_its_block() -> None:
     clock = FakeClock()
     deadline = Deadline(clock, clock.monotonic() + 5)
     deadline.move(clock.monotonic() + 1)
@@ -102,7 +102,7 @@ async def test_a_cancellation_from_outside_is_not_a_timeout() -> None:
         await task
 
 
-async def test_a_cancellation_at_the_same_moment_wins() -> None:
+async def test_a_cancellation_at_the_deadline_wins_over_the_timeout() -> None:
     clock = FakeClock()
     task = asyncio.create_task(wait_within(clock, Deadline(clock, clock.monotonic() + 5)))
     await clock.settle()

@@ -1,4 +1,4 @@
-"""What wakes whoever watches a folder, and when all of it has to be looked at."""
+"""Which file events wake a directory watcher, and which require a full rescan."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.support.clock import FakeClock
         ("..data_tmp", "..data", True),
     ],
 )
-async def test_a_draft_wakes_nobody_and_a_manifest_put_in_place_is_all_to_look_at(
+async def test_a_rename_reports_only_the_final_path_and_a_volume_swap_rescans(
     tmp_path: Path, draft: str, name: str, *, more: bool
 ) -> None:
     with watching(tmp_path, clock=FakeClock(), counts=counts) as watch:

@@ -1,4 +1,4 @@
-"""What came and went between two looks at a sequence."""
+"""Finding the items that were added to and removed from a sequence."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from clusters.model import Edit, Endpoint, Endpoints, Port, turned_off
 from clusters.moved import moved
 
 ITEMS = [[number] for number in range(12)]
-"""Equal to nothing but themselves."""
+"""Distinct items."""
 SEQUENCES = st.lists(st.sampled_from(ITEMS), unique_by=id)
 
 
 @given(SEQUENCES, SEQUENCES)
-def test_what_only_one_of_two_sequences_has_is_told_in_order(
+def test_moved_returns_removed_and_added_items_in_order(
     before: list[list[int]], after: list[list[int]]
 ) -> None:
     gone, come = moved(before, after)
@@ -28,7 +28,7 @@ FRESH = st.builds(Endpoint, st.just("10.0.1.1"), PORTS, st.booleans())
 
 
 @given(st.data())
-def test_endpoints_that_were_edited_say_what_those_made_anew_say(data: st.DataObject) -> None:
+def test_edited_endpoints_equal_endpoints_built_from_scratch(data: st.DataObject) -> None:
     first = before = Endpoints(data.draw(st.lists(FRESH, max_size=6)))
     for _ in range(3):
         plain, edits = list(before), list[Edit]()

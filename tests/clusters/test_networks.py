@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from ipaddress import ip_address, ip_network
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -19,20 +20,23 @@ texts = st.builds(
 )
 
 
+@pytest.mark.covers("P40")
 @given(st.lists(texts, max_size=4), addresses)
-def test_p40_an_address_is_held_as_the_standard_library_says(these: list[str], one: str) -> None:
+def test_network_membership_matches_the_ipaddress_module(these: list[str], one: str) -> None:
     held = any(ip_address(one) in ip_network(text) for text in these)
     assert Networks.of(these).hold(one) is held
 
 
+@pytest.mark.covers("P40")
 @given(texts)
-def test_p40_both_ends_of_a_network_are_in_it(text: str) -> None:
+def test_both_ends_of_a_network_are_in_it(text: str) -> None:
     network = ip_network(text)
     for address in (network.network_address, network.broadcast_address):
         assert Networks.of([text]).hold(str(address))
 
 
-def test_p40_a_cluster_has_its_own_networks_or_those_of_every_other() -> None:
+@pytest.mark.covers("P40")
+def test_a_cluster_uses_its_own_allow_list_or_the_wildcard() -> None:
     lists = AllowLists("tundra", {"fjord": ["10.1.0.0/16"], "*": ["10.0.0.0/8", "fd00:db8::/32"]})
     fjord, mesa = lists.of("fjord").networks, lists.of("mesa").networks
     assert fjord is not None
@@ -43,12 +47,13 @@ def test_p40_a_cluster_has_its_own_networks_or_those_of_every_other() -> None:
     assert lists.of("tundra") == LOCAL
 
 
-def test_p40_without_a_list_there_are_no_bounds() -> None:
+@pytest.mark.covers("P40")
+def test_a_cluster_without_an_allow_list_is_unrestricted() -> None:
     assert AllowLists().of("fjord") == ANYTHING
     assert AllowLists("", {"mesa": ["10.0.0.0/8"]}).of("fjord") == ANYTHING
 
 
-def test_every_pattern_that_matches_a_namespace_must_name_the_cluster_that_offers_there() -> None:
+def test_every_matching_accept_pattern_must_list_the_exporting_cluster() -> None:
     accept = {"pay*": ["fjord", "mesa"], "payments": ["fjord"], "vault": []}
     lists = AllowLists("tundra", accept=accept)
     places = ("payments", "payroll", "vault", "shop")

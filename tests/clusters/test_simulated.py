@@ -1,4 +1,4 @@
-"""The simulated cluster: one history a seed, smooth, and as strict as an API server."""
+"""The simulated cluster: deterministic churn, and writes validated as by an API server."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ CART = ServiceKey("shop", "cart")
 Trace = list[tuple[float, ServiceKey, LocalService]]
 
 
-def made(clock: FakeClock | None = None, **settings: Any) -> SimulatedCluster:
+def make_cluster(clock: FakeClock | None = None, **settings: Any) -> SimulatedCluster:
     """A cluster of ten services with four endpoints each, and ten changes a second."""
     whole: dict[str, Any] = {
         "cluster": "fjord",
@@ -37,7 +37,7 @@ def made(clock: FakeClock | None = None, **settings: Any) -> SimulatedCluster:
 
 @asynccontextmanager
 async def running(cluster: SimulatedCluster, clock: FakeClock) -> AsyncIterator[Trace]:
-    """What the cluster announces, when, and what it then says."""
+    """Run the cluster, and record the time, key and state of each announcement."""
     trace: Trace = []
 
     def announced(key: ServiceKey) -> None:
@@ -55,7 +55,7 @@ async def running(cluster: SimulatedCluster, clock: FakeClock) -> AsyncIterator[
 
 async def history(seconds: float, step: float | None = None, **settings: Any) -> Trace:
     clock = FakeClock()
-    async with running(made(clock, **settings), clock) as trace:
+    async with running(make_cluster(clock, **settings), clock) as trace:
         if step is None:
             await clock.run_for(seconds)
         else:
@@ -76,23 +76,23 @@ async def test_the_same_seed_gives_the_same_history() -> None:
     assert first != await history(30, cluster="mesa")
 
 
-async def test_a_late_clock_changes_times_but_not_what_happens() -> None:
+async def test_a_coarse_clock_does_not_change_the_order_of_changes() -> None:
     exact, late = await history(20), await history(20, step=0.5)
     shared = min(len(exact), len(late))
     assert shared > 150
     assert [key for _, key, _ in exact[:shared]] == [key for _, key, _ in late[:shared]]
 
 
-async def test_without_churn_nothing_happens() -> None:
+async def test_zero_churn_produces_no_changes() -> None:
     clock = FakeClock()
-    cluster = made(clock, churn=0.0)
+    cluster = make_cluster(clock, churn=0.0)
     before = {key: cluster.local(key) for key in cluster.services()}
     async with running(cluster, clock) as trace:
         await clock.run_for(86_400)
         assert trace == []
     assert before == {key: cluster.local(key) for key in cluster.services()}
     assert cluster.health().counters == {"simulated_changes_total": 0}
-    assert made(services=0).services() == frozenset()
+    assert make_cluster(services=0).services() == frozenset()
     assert await history(10, services=0) == []
 
 
@@ -105,9 +105,9 @@ async def test_changes_come_at_their_rate_and_not_in_bursts() -> None:
     assert max(after - before for before, after in pairwise(times)) < 0.5
 
 
-async def test_after_a_pause_little_is_made_up_for() -> None:
+async def test_catch_up_after_a_pause_is_bounded() -> None:
     clock = FakeClock()
-    async with running(made(clock, churn=100.0), clock) as trace:
+    async with running(make_cluster(clock, churn=100.0), clock) as trace:
         await clock.run_for(1)
         regular = len(trace)
         clock.advance(3600)
@@ -118,9 +118,9 @@ async def test_after_a_pause_little_is_made_up_for() -> None:
         assert 800 < len(trace) - before < 1400
 
 
-async def test_very_fast_changes_let_others_run() -> None:
+async def test_very_high_churn_yields_to_the_event_loop() -> None:
     clock = FakeClock()
-    async with running(made(clock, churn=1e6), clock) as trace:
+    async with running(make_cluster(clock, churn=1e6), clock) as trace:
         clock.advance(1)
         for _ in range(3):
             before = len(trace)
@@ -129,9 +129,9 @@ async def test_very_fast_changes_let_others_run() -> None:
         assert trace
 
 
-async def test_changes_end_after_their_time() -> None:
+async def test_churn_stops_after_its_duration() -> None:
     clock = FakeClock()
-    cluster = made(clock, duration=5.0)
+    cluster = make_cluster(clock, duration=5.0)
     async with running(cluster, clock) as trace:
         await clock.run_for(60)
     assert trace
@@ -140,9 +140,9 @@ async def test_changes_end_after_their_time() -> None:
     assert await history(1000, churn=0.01, duration=5.0, seed=3) == []
 
 
-async def test_every_change_is_a_change_and_of_each_kind() -> None:
+async def test_each_change_adds_removes_or_modifies_one_endpoint() -> None:
     clock = FakeClock()
-    cluster = made(clock)
+    cluster = make_cluster(clock)
     last = {key: cluster.local(key) for key in cluster.services()}
     kinds: Counter[str] = Counter()
     async with running(cluster, clock) as trace:
@@ -157,17 +157,17 @@ async def test_every_change_is_a_change_and_of_each_kind() -> None:
     assert min(kinds["came"], kinds["went"], kinds["changed"]) > 50
 
 
-async def test_endpoints_come_also_where_none_were() -> None:
+async def test_churn_adds_endpoints_to_empty_services() -> None:
     trace = await history(30, endpoints=0)
     assert all(row[2].endpoints for row in trace)
 
 
-# ---- what it says ------------------------------------------------------------------------------
+# ---- generated state ---------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("seed", range(5))
 def test_addresses_are_unique_and_in_order(seed: int) -> None:
-    cluster = made(seed=seed, services=30, endpoints=20)
+    cluster = make_cluster(seed=seed, services=30, endpoints=20)
     for _ in range(3000):
         cluster.step()
     states = [cluster.local(key) for key in sorted(cluster.services())]
@@ -181,22 +181,22 @@ def test_addresses_are_unique_and_in_order(seed: int) -> None:
         assert all(canonical(one.address, one.family) == one.address for one in state.endpoints)
 
 
-def test_a_hundred_thousand_endpoints_have_addresses_of_their_own() -> None:
-    cluster = made(services=100, endpoints=1000)
+def test_a_hundred_thousand_endpoints_have_unique_addresses() -> None:
+    cluster = make_cluster(services=100, endpoints=1000)
     found = {one.address for key in cluster.services() for one in cluster.local(key).endpoints}
     assert len(found) == 100_000
 
 
-async def test_it_is_synced_and_its_uid_is_its_name() -> None:
-    cluster = made()
+async def test_the_cluster_is_synced_and_its_uid_depends_only_on_its_name() -> None:
+    cluster = make_cluster()
     await asyncio.wait_for(cluster.wait_synced(), 1)
     assert cluster.health().synced
-    assert await cluster.uid() == await made(seed=8, services=1).uid()
-    assert await cluster.uid() != await made(cluster="mesa").uid()
+    assert await cluster.uid() == await make_cluster(seed=8, services=1).uid()
+    assert await cluster.uid() != await make_cluster(cluster="mesa").uid()
     assert cluster.local(ServiceKey("no", "where")) == LocalService(ServiceKey("no", "where"))
 
 
-# ---- what is written to it ---------------------------------------------------------------------
+# ---- writes ------------------------------------------------------------------------------------
 
 
 def planned(cluster: SimulatedCluster, *addresses: str) -> SliceChange:
@@ -214,8 +214,8 @@ async def refused(cluster: SimulatedCluster, op: ChangeOp, manifest: Any) -> Wri
     return caught.value
 
 
-async def test_it_refuses_what_an_api_server_refuses() -> None:
-    cluster = made()
+async def test_writes_that_an_api_server_would_reject_are_rejected() -> None:
+    cluster = make_cluster()
     manifest = planned(cluster, "10.40.1.1").manifest
     ports = [{"name": f"p{number}", "port": number} for number in range(1, 102)]
     endpoints = [{"addresses": ["10.40.1.1"]}] * 1001
@@ -234,8 +234,8 @@ async def test_it_refuses_what_an_api_server_refuses() -> None:
     assert "immutable" in error.message
 
 
-async def test_an_update_of_what_has_changed_is_a_conflict() -> None:
-    cluster = made()
+async def test_an_update_from_an_outdated_version_is_a_conflict() -> None:
+    cluster = make_cluster()
     change = planned(cluster, "10.40.1.1")
     error = await refused(cluster, ChangeOp.UPDATE, change.manifest)
     assert (error.code, error.retryable) == ("conflict", True)
@@ -247,11 +247,11 @@ async def test_an_update_of_what_has_changed_is_a_conflict() -> None:
     replaced = {**late.manifest, "metadata": successor}
     assert (await refused(cluster, ChangeOp.UPDATE, replaced)).code == "conflict"
     await cluster.apply(SliceChange(ChangeOp.DELETE, replaced))
-    assert cluster.owned(CART), "a successor is not what was to be deleted"
+    assert cluster.owned(CART), "a delete with another UID must not apply"
 
 
-async def test_a_test_may_refuse_what_it_likes() -> None:
-    cluster = made()
+async def test_the_refuse_hook_injects_write_errors() -> None:
+    cluster = make_cluster()
     change = planned(cluster, "10.40.1.1")
     cluster.refuse = lambda _: WriteError("not today", code="quota", retryable=True)
     assert (await refused(cluster, ChangeOp.CREATE, change.manifest)).code == "quota"
@@ -260,9 +260,9 @@ async def test_a_test_may_refuse_what_it_likes() -> None:
     assert cluster.owned_services() == {CART}
 
 
-async def test_writes_are_seen_also_before_it_runs() -> None:
+async def test_writes_before_run_are_stored_but_not_announced() -> None:
     clock = FakeClock()
-    cluster = made(clock, churn=0.0)
+    cluster = make_cluster(clock, churn=0.0)
     await cluster.apply(planned(cluster, "10.40.1.1"))
     async with running(cluster, clock) as trace:
         assert trace == []
@@ -272,8 +272,8 @@ async def test_writes_are_seen_also_before_it_runs() -> None:
     cluster.remove("EndpointSlice", "shop", "never was")
 
 
-async def test_a_generated_service_is_what_was_generated() -> None:
-    cluster = made(churn=0.0)
+async def test_put_does_not_override_a_generated_service() -> None:
+    cluster = make_cluster(churn=0.0)
     before = cluster.local(CART)
     labels = {"kubernetes.io/service-name": "cart"}
     metadata = {"name": "cart-aa1", "namespace": "shop", "labels": labels}

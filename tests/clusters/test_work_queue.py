@@ -1,4 +1,4 @@
-"""The work queue: never twice at once, never lost, and slower after failures."""
+"""The work queue: deduplication, fairness, priorities and backoff."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def ready(queue: WorkQueue[str]) -> list[str]:
 
 
 def _fetch(queue: WorkQueue[str]) -> str | None:
-    """One key if one is ready; outside of any loop, where waiting for another is a RuntimeError."""
+    """Return a ready key or None. Without an event loop, waiting raises RuntimeError."""
     getting = queue.get()
     try:
         getting.send(None)
@@ -37,13 +37,13 @@ def _fetch(queue: WorkQueue[str]) -> str | None:
 
 
 async def worked(queue: WorkQueue[str]) -> str:
-    """The next key, worked on to the end."""
+    """Get the next key and mark it done."""
     key = await queue.get()
     queue.done(key)
     return key
 
 
-async def test_keys_come_out_in_the_order_they_went_in_and_repeats_wait_once() -> None:
+async def test_keys_are_fifo_and_deduplicated() -> None:
     queue: WorkQueue[str] = WorkQueue(FakeClock())
     for key in ("b", "a", "b", "c", "a"):
         queue.add(key)
@@ -53,7 +53,7 @@ async def test_keys_come_out_in_the_order_they_went_in_and_repeats_wait_once() -
     assert not queue.idle
 
 
-async def test_a_key_added_while_worked_on_comes_again_afterwards_and_not_before() -> None:
+async def test_a_key_added_while_in_progress_is_requeued_after_done() -> None:
     queue: WorkQueue[str] = WorkQueue(FakeClock())
     queue.add("a")
     assert await queue.get() == "a"
@@ -68,7 +68,7 @@ async def test_a_key_added_while_worked_on_comes_again_afterwards_and_not_before
     assert queue.idle
 
 
-async def test_a_lone_key_does_not_wait_for_many_that_were_added_together() -> None:
+async def test_a_single_key_overtakes_a_bulk_add() -> None:
     queue: WorkQueue[str] = WorkQueue(FakeClock())
     many = [f"many-{number:04}" for number in range(1000)]
     queue.add_all(many)
@@ -82,7 +82,7 @@ async def test_a_lone_key_does_not_wait_for_many_that_were_added_together() -> N
     assert len(queue) == 0
 
 
-async def test_many_keys_get_their_share_beside_lone_ones_that_never_end() -> None:
+async def test_bulk_keys_are_not_starved_by_single_keys() -> None:
     clock = FakeClock()
     queue: WorkQueue[str] = WorkQueue(clock)
     many = [f"many-{number:04}" for number in range(65)]
@@ -98,7 +98,7 @@ async def test_many_keys_get_their_share_beside_lone_ones_that_never_end() -> No
     assert [key for key in handed if key != "lone"] == many
 
 
-async def test_many_keys_added_together_keep_all_that_holds_for_one() -> None:
+async def test_a_bulk_add_deduplicates_and_respects_keys_in_progress() -> None:
     clock = FakeClock()
     queue: WorkQueue[str] = WorkQueue(clock)
     many = [f"many-{number:04}" for number in range(65)]
@@ -117,7 +117,7 @@ async def test_many_keys_added_together_keep_all_that_holds_for_one() -> None:
     assert await waiting == "many-0000"
 
 
-async def test_few_keys_added_together_are_lone_ones() -> None:
+async def test_a_small_batch_overtakes_a_bulk_add() -> None:
     queue: WorkQueue[str] = WorkQueue(FakeClock())
     queue.add_all([f"many-{number:04}" for number in range(65)])
     queue.add_all(["b", "a"])
@@ -125,7 +125,7 @@ async def test_few_keys_added_together_are_lone_ones() -> None:
 
 
 @pytest.mark.parametrize("many", [50, 5000])
-async def test_keys_are_handed_out_by_turns_of_who_caused_the_work(many: int) -> None:
+async def test_keys_are_served_round_robin_by_source_cluster(many: int) -> None:
     clock = FakeClock()
     queue: WorkQueue[str] = WorkQueue(clock)
     queue.add_all([f"mesa-{number}" for number in range(many)], "mesa")
@@ -192,7 +192,7 @@ async def test_a_waiting_getter_wakes_for_a_new_key() -> None:
     assert sorted(await asyncio.gather(*getters)) == ["a", "b", "c"]
 
 
-async def test_a_cancelled_getter_takes_no_key_with_it() -> None:
+async def test_a_cancelled_getter_loses_no_key() -> None:
     clock = FakeClock()
     queue: WorkQueue[str] = WorkQueue(clock)
     queue.retry("late")
@@ -245,7 +245,7 @@ async def test_a_key_is_not_handed_out_before_its_back_off_is_over() -> None:
     assert await getter == "a"
 
 
-async def test_an_earlier_retry_overtakes_a_later_one_that_is_waited_for() -> None:
+async def test_a_new_key_wakes_a_getter_that_waits_for_a_retry() -> None:
     clock = FakeClock()
     queue: WorkQueue[str] = WorkQueue(clock, BackOff(first=1.0))
     queue.retry("slow")
@@ -275,7 +275,7 @@ async def test_adding_a_delayed_key_makes_it_ready_at_once_and_only_once() -> No
     assert queue.idle
 
 
-async def test_a_retry_of_a_key_that_waits_anyway_changes_nothing() -> None:
+async def test_retrying_a_queued_key_does_not_duplicate_it() -> None:
     clock = FakeClock()
     queue: WorkQueue[str] = WorkQueue(clock, BackOff(first=1.0))
     queue.add("a")
@@ -300,7 +300,7 @@ KEYS = st.sampled_from(["a", "b", "c", "d"])
 
 
 class QueueMachine(RuleBasedStateMachine):
-    """Against the plain statement: every request is followed by a hand-out, one at a time."""
+    """Every added key is eventually returned, and never while it is in progress."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -347,12 +347,12 @@ class QueueMachine(RuleBasedStateMachine):
         self.clock.advance(seconds)
 
     @invariant()
-    def it_counts_what_waits(self) -> None:
+    def length_matches_the_model(self) -> None:
         assert len(self.queue) == len(self.requested)
         assert self.queue.idle == (not self.requested and not self.working)
 
     def teardown(self) -> None:
-        """However it ends, everything asked for comes out."""
+        """Drain the queue, and check that every requested key was returned."""
         for key in sorted(self.working):
             self.queue.done(key)
         self.working.clear()

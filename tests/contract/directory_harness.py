@@ -1,8 +1,7 @@
-"""The directory cluster for the contract suite: on real folders and files.
+"""Runs the directory cluster on real files for the contract suite.
 
-A cluster of folders has its objects in two places: what users state is read from the source, what
-is written goes to the target.  An object that a user puts therefore lies in both, so that it can
-be read as local where that is wrong, and stands in the way of a write where it should.
+The cluster reads from its source and writes to its target. ``put`` stores an object in both, so
+that it is read as local and can also collide with a write.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ from tests.integration.scripted_api import eventually
 
 
 def replace_file(path: Path, data: bytes | str) -> None:
-    """Put a whole file in place, as every careful writer does."""
+    """Replace a file atomically."""
     path.parent.mkdir(parents=True, exist_ok=True)
     fresh = path.with_name(f".{path.name}.tmp")
     fresh.write_bytes(data if isinstance(data, bytes) else data.encode())
@@ -32,7 +31,7 @@ def replace_file(path: Path, data: bytes | str) -> None:
 
 
 class DirectoryHarness:
-    """One cluster over two folders, with its keys as announced."""
+    """A cluster over two directories, and the keys that it announced."""
 
     def __init__(
         self,
@@ -69,17 +68,17 @@ class DirectoryHarness:
             path.unlink(missing_ok=True)
 
     async def stored(self, kind: str = "EndpointSlice") -> list[dict[str, Any]]:
-        """All objects of a kind where the cluster writes."""
+        """Return all objects of a kind in the target."""
         found = [yaml.safe_load(path.read_text()) for path in self.folders[-1].rglob("*.yaml")]
         return [manifest for manifest in found if manifest["kind"] == kind]
 
     async def until(self, condition: Callable[[], object], what: str = "") -> None:
-        """Wait until the cluster has followed."""
+        """Wait until the condition holds."""
         await eventually(condition, what)
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[asyncio.Task[None]]:
-        """The cluster runs as long as this."""
+        """Run the cluster for the duration of the block."""
         run = self.cluster.run(self.local_keys.append, self.owned_keys.append)
         task = asyncio.create_task(run)
         try:

@@ -1,8 +1,4 @@
-"""The Kubernetes cluster for the contract suite: against a tiny API server in memory, over HTTP.
-
-The suite changes the cluster as its users would (:meth:`put`, :meth:`remove`), sees what was
-written (:meth:`stored`), and lets the cluster follow (:meth:`until`).
-"""
+"""Runs the Kubernetes cluster against an in-memory API server for the contract suite."""
 
 from __future__ import annotations
 
@@ -20,7 +16,7 @@ _PLURALS = {kind: plural for plural, (kind, _) in KINDS.items()}
 
 
 class KubernetesHarness:
-    """One running cluster with its keys as announced."""
+    """A running cluster and the keys that it announced."""
 
     def __init__(self, bed: Bed) -> None:
         self._bed = bed
@@ -31,12 +27,12 @@ class KubernetesHarness:
 
     @property
     def local_keys(self) -> list[ServiceKey]:
-        """Keys announced as locally touched, in order."""
+        """Keys announced for local changes, in order."""
         return self._bed.local
 
     @property
     def owned_keys(self) -> list[ServiceKey]:
-        """Keys announced as touched in what we own, in order."""
+        """Keys announced for changes of owned objects, in order."""
         return self._bed.owned
 
     async def put(self, manifest: dict[str, Any]) -> None:
@@ -52,7 +48,7 @@ class KubernetesHarness:
         return list(self._bed.memory.objects[_PLURALS[kind]].values())
 
     async def until(self, condition: Callable[[], object]) -> None:
-        """Wait until the cluster has followed; no time passes on its clock."""
+        """Wait until the condition holds, without advancing the cluster's clock."""
         await eventually(condition)
 
     async def time_passes(self, seconds: float) -> None:

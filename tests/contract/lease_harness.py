@@ -1,6 +1,6 @@
 """The two lease stores for the contract suite.
 
-``other`` is the same lease as another process sees it; ``delete`` is what people do to it.
+``other`` returns the lease as a second process sees it, and ``delete`` removes it as a user would.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The simulated cluster for the contract suite: it generates nothing, users put everything."""
+"""Runs the simulated cluster, without generated services, for the contract suite."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.support.clock import FakeClock
 
 
 class SimulatedHarness:
-    """One running cluster with its keys as announced."""
+    """A running cluster and the keys that it announced."""
 
     def __init__(self) -> None:
         self.cluster = SimulatedCluster(
@@ -36,7 +36,7 @@ class SimulatedHarness:
         return self.cluster.stored(kind)
 
     async def until(self, condition: Callable[[], object], what: str = "") -> None:
-        """Wait until the cluster has followed; no time passes on its clock."""
+        """Wait until the condition holds, without advancing the cluster's clock."""
         await eventually(condition, what)
 
 

@@ -1,4 +1,4 @@
-"""What every cluster does: run on folders, on the simulation, and on Kubernetes over HTTP."""
+"""The contract of the directory, simulated and Kubernetes clusters."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ HTTP = (Port("http", 8080),)
 
 
 class Harness(Protocol):
-    """A running cluster, and its users."""
+    """A running cluster that tests can change as a user would."""
 
     @property
     def cluster(self) -> Cluster: ...
@@ -52,13 +52,13 @@ def make(request: pytest.FixtureRequest) -> Make:
 
 
 @pytest.fixture
-async def stage(make: Make) -> AsyncIterator[Harness]:
+async def harness(make: Make) -> AsyncIterator[Harness]:
     async with make() as harness:
         yield harness
 
 
 def users_slice(*addresses: str, name: str = "cart-aa1", service: str = "cart") -> dict[str, Any]:
-    """A slice as a user, or a controller, of the cluster states it."""
+    """Return a slice as a user or another controller would create it."""
     labels = {"kubernetes.io/service-name": service}
     return {
         "apiVersion": "discovery.k8s.io/v1",
@@ -70,29 +70,31 @@ def users_slice(*addresses: str, name: str = "cart-aa1", service: str = "cart") 
     }
 
 
-def planned(stage: Harness, *addresses: str, key: ServiceKey = CART) -> list[SliceChange]:
-    """The writes after which the service has exactly these endpoints of cluster mesa."""
+def planned(harness: Harness, *addresses: str, key: ServiceKey = CART) -> list[SliceChange]:
+    """Plan the writes that give the service exactly these endpoints from cluster mesa."""
     remote = {"mesa": [Endpoint(address, HTTP) for address in addresses]} if addresses else {}
-    observed = stage.cluster.owned(key)
+    observed = harness.cluster.owned(key)
     return plan(key, remote, observed, deletable=lambda _: True)
 
 
-async def write(stage: Harness, *addresses: str, key: ServiceKey = CART) -> list[SliceChange]:
-    """Carry out those writes and wait until they are seen and announced."""
-    stage.owned_keys.clear()
-    changes = planned(stage, *addresses, key=key)
+async def write(harness: Harness, *addresses: str, key: ServiceKey = CART) -> list[SliceChange]:
+    """Apply the planned writes, and wait until they are observed and announced."""
+    harness.owned_keys.clear()
+    changes = planned(harness, *addresses, key=key)
     for change in changes:
-        await stage.cluster.apply(change)
-    await stage.until(lambda: key in stage.owned_keys and not planned(stage, *addresses, key=key))
+        await harness.cluster.apply(change)
+    await harness.until(
+        lambda: key in harness.owned_keys and not planned(harness, *addresses, key=key)
+    )
     return changes
 
 
-def addresses_of(stage: Harness, key: ServiceKey = CART) -> list[str]:
-    return [endpoint.address for endpoint in stage.cluster.local(key).endpoints]
+def addresses_of(harness: Harness, key: ServiceKey = CART) -> list[str]:
+    return [endpoint.address for endpoint in harness.cluster.local(key).endpoints]
 
 
-def written_addresses(stage: Harness, key: ServiceKey = CART) -> list[str]:
-    found = (endpoint for one in stage.cluster.owned(key) for endpoint in one["endpoints"])
+def written_addresses(harness: Harness, key: ServiceKey = CART) -> list[str]:
+    found = (endpoint for one in harness.cluster.owned(key) for endpoint in one["endpoints"])
     return sorted(address for endpoint in found for address in endpoint["addresses"])
 
 
@@ -104,30 +106,30 @@ def without_versions(manifests: list[dict[str, Any]]) -> list[dict[str, Any]]:
     return found
 
 
-# ---- the beginning and the end -----------------------------------------------------------------
+# ---- startup and shutdown ----------------------------------------------------------------------
 
 
-async def test_an_empty_cluster_is_synced_and_says_nothing(stage: Harness) -> None:
-    await asyncio.wait_for(stage.cluster.wait_synced(), 5)
-    health = stage.cluster.health()
+async def test_an_empty_cluster_is_synced_and_has_no_services(harness: Harness) -> None:
+    await asyncio.wait_for(harness.cluster.wait_synced(), 5)
+    health = harness.cluster.health()
     assert health.synced
     assert health.resources
     assert [one.error for one in health.resources if one.error] == []
-    assert stage.cluster.services() == frozenset()
-    assert stage.cluster.owned_services() == frozenset()
-    assert stage.cluster.local(CART) == LocalService(CART)
-    assert stage.cluster.owned(CART) == ()
+    assert harness.cluster.services() == frozenset()
+    assert harness.cluster.owned_services() == frozenset()
+    assert harness.cluster.local(CART) == LocalService(CART)
+    assert harness.cluster.owned(CART) == ()
 
 
-async def test_the_uid_stays(stage: Harness) -> None:
-    uid = await stage.cluster.uid()
+async def test_the_cluster_uid_is_stable(harness: Harness) -> None:
+    uid = await harness.cluster.uid()
     assert uid
-    await stage.put(users_slice("10.20.1.1"))
-    assert await stage.cluster.uid() == uid
+    await harness.put(users_slice("10.20.1.1"))
+    assert await harness.cluster.uid() == uid
 
 
 def cluster_tasks() -> list[str]:
-    """Running tasks of the clusters' own code; what stands for an API server has others."""
+    """Return the running tasks of the `clusters` package, excluding the fake API server's."""
     coroutines = (task.get_coro() for task in asyncio.all_tasks())
     return [
         coroutine.__qualname__
@@ -137,189 +139,191 @@ def cluster_tasks() -> list[str]:
     ]
 
 
-async def test_a_cancelled_run_leaves_nothing_behind(make: Make) -> None:
+async def test_cancelling_run_leaves_no_tasks(make: Make) -> None:
     async with asyncio.timeout(10):
-        async with make() as stage:
-            await stage.put(users_slice("10.20.1.1"))
-            await stage.until(lambda: addresses_of(stage) == ["10.20.1.1"])
+        async with make() as harness:
+            await harness.put(users_slice("10.20.1.1"))
+            await harness.until(lambda: addresses_of(harness) == ["10.20.1.1"])
             assert cluster_tasks()
         await eventually(lambda: not cluster_tasks(), "tasks are left")
 
 
-# ---- what the cluster itself says --------------------------------------------------------------
+# ---- local services ----------------------------------------------------------------------------
 
 
-async def test_a_change_is_seen_and_announced(stage: Harness) -> None:
-    await stage.put(users_slice("10.20.1.1", "10.20.1.2"))
-    await stage.until(lambda: addresses_of(stage) == ["10.20.1.1", "10.20.1.2"])
-    await stage.until(lambda: CART in stage.local_keys)
-    assert CART in stage.cluster.services()
-    assert stage.cluster.local(CART).export is not None
+async def test_a_local_endpoint_change_is_seen_and_announced(harness: Harness) -> None:
+    await harness.put(users_slice("10.20.1.1", "10.20.1.2"))
+    await harness.until(lambda: addresses_of(harness) == ["10.20.1.1", "10.20.1.2"])
+    await harness.until(lambda: CART in harness.local_keys)
+    assert CART in harness.cluster.services()
+    assert harness.cluster.local(CART).export is not None
 
-    stage.local_keys.clear()
-    await stage.put(users_slice("10.20.1.2", "10.20.1.3"))
-    await stage.until(lambda: addresses_of(stage) == ["10.20.1.2", "10.20.1.3"])
-    await stage.until(lambda: CART in stage.local_keys)
+    harness.local_keys.clear()
+    await harness.put(users_slice("10.20.1.2", "10.20.1.3"))
+    await harness.until(lambda: addresses_of(harness) == ["10.20.1.2", "10.20.1.3"])
+    await harness.until(lambda: CART in harness.local_keys)
 
 
-async def test_a_change_of_readiness_is_seen_and_announced(stage: Harness) -> None:
+async def test_a_change_of_readiness_is_seen_and_announced(harness: Harness) -> None:
     manifest = users_slice("10.20.1.1")
-    await stage.put(manifest)
-    await stage.until(lambda: addresses_of(stage) == ["10.20.1.1"])
-    stage.local_keys.clear()
+    await harness.put(manifest)
+    await harness.until(lambda: addresses_of(harness) == ["10.20.1.1"])
+    harness.local_keys.clear()
     manifest["endpoints"][0]["conditions"] = {"ready": False, "serving": True, "terminating": True}
-    await stage.put(manifest)
-    await stage.until(lambda: CART in stage.local_keys)
-    (endpoint,) = stage.cluster.local(CART).endpoints
+    await harness.put(manifest)
+    await harness.until(lambda: CART in harness.local_keys)
+    (endpoint,) = harness.cluster.local(CART).endpoints
     assert (endpoint.ready, endpoint.serving, endpoint.terminating) == (False, True, True)
 
 
-async def test_a_removal_is_seen_and_announced(stage: Harness) -> None:
-    await stage.put(users_slice("10.20.1.1"))
-    await stage.put(users_slice("10.20.1.2", name="cart-bb2"))
-    await stage.until(lambda: addresses_of(stage) == ["10.20.1.1", "10.20.1.2"])
-    stage.local_keys.clear()
-    await stage.remove("EndpointSlice", "shop", "cart-aa1")
-    await stage.until(lambda: addresses_of(stage) == ["10.20.1.2"])
-    await stage.until(lambda: CART in stage.local_keys)
+async def test_a_deleted_slice_is_seen_and_announced(harness: Harness) -> None:
+    await harness.put(users_slice("10.20.1.1"))
+    await harness.put(users_slice("10.20.1.2", name="cart-bb2"))
+    await harness.until(lambda: addresses_of(harness) == ["10.20.1.1", "10.20.1.2"])
+    harness.local_keys.clear()
+    await harness.remove("EndpointSlice", "shop", "cart-aa1")
+    await harness.until(lambda: addresses_of(harness) == ["10.20.1.2"])
+    await harness.until(lambda: CART in harness.local_keys)
 
-    stage.local_keys.clear()
-    await stage.remove("EndpointSlice", "shop", "cart-bb2")
-    await stage.until(lambda: CART not in stage.cluster.services())
-    await stage.until(lambda: CART in stage.local_keys)
-    assert addresses_of(stage) == []
-
-
-async def test_services_do_not_touch_each_other(stage: Harness) -> None:
-    await stage.put(users_slice("10.20.1.1"))
-    await stage.until(lambda: addresses_of(stage) == ["10.20.1.1"])
-    stage.local_keys.clear()
-    await stage.put(users_slice("10.20.2.1", name="ledger-aa1", service="ledger"))
-    await stage.until(lambda: addresses_of(stage, LEDGER) == ["10.20.2.1"])
-    await stage.until(lambda: LEDGER in stage.local_keys)
-    assert CART not in stage.local_keys
-    assert addresses_of(stage) == ["10.20.1.1"]
+    harness.local_keys.clear()
+    await harness.remove("EndpointSlice", "shop", "cart-bb2")
+    await harness.until(lambda: CART not in harness.cluster.services())
+    await harness.until(lambda: CART in harness.local_keys)
+    assert addresses_of(harness) == []
 
 
-# ---- what we write -----------------------------------------------------------------------------
+async def test_a_change_announces_only_its_own_service(harness: Harness) -> None:
+    await harness.put(users_slice("10.20.1.1"))
+    await harness.until(lambda: addresses_of(harness) == ["10.20.1.1"])
+    harness.local_keys.clear()
+    await harness.put(users_slice("10.20.2.1", name="ledger-aa1", service="ledger"))
+    await harness.until(lambda: addresses_of(harness, LEDGER) == ["10.20.2.1"])
+    await harness.until(lambda: LEDGER in harness.local_keys)
+    assert CART not in harness.local_keys
+    assert addresses_of(harness) == ["10.20.1.1"]
 
 
-async def test_what_is_written_is_observed_and_announced(stage: Harness) -> None:
-    created = await write(stage, "10.40.1.1")
+# ---- writes ------------------------------------------------------------------------------------
+
+
+async def test_creates_updates_and_deletes_are_observed_and_announced(harness: Harness) -> None:
+    created = await write(harness, "10.40.1.1")
     assert [change.op for change in created] == [ChangeOp.CREATE]
-    assert stage.cluster.owned_services() == {CART}
-    assert written_addresses(stage) == ["10.40.1.1"]
-    assert len(await stage.stored()) == 1
+    assert harness.cluster.owned_services() == {CART}
+    assert written_addresses(harness) == ["10.40.1.1"]
+    assert len(await harness.stored()) == 1
 
-    updated = await write(stage, "10.40.1.1", "10.40.1.2")
+    updated = await write(harness, "10.40.1.1", "10.40.1.2")
     assert [change.op for change in updated] == [ChangeOp.UPDATE]
-    assert written_addresses(stage) == ["10.40.1.1", "10.40.1.2"]
-    assert len(await stage.stored()) == 1
+    assert written_addresses(harness) == ["10.40.1.1", "10.40.1.2"]
+    assert len(await harness.stored()) == 1
 
-    deleted = await write(stage)
+    deleted = await write(harness)
     assert [change.op for change in deleted] == [ChangeOp.DELETE]
-    assert stage.cluster.owned(CART) == ()
-    assert stage.cluster.owned_services() == frozenset()
-    assert await stage.stored() == []
+    assert harness.cluster.owned(CART) == ()
+    assert harness.cluster.owned_services() == frozenset()
+    assert await harness.stored() == []
 
 
-async def test_many_services_are_written_at_once(stage: Harness) -> None:
+async def test_concurrent_writes_to_many_services_succeed(harness: Harness) -> None:
     keys = [ServiceKey("shop", f"many-{number}") for number in range(20)]
-    changes = [planned(stage, "10.40.1.1", key=key) for key in keys]
-    await asyncio.gather(*(stage.cluster.apply(change) for (change,) in changes))
-    await stage.until(lambda: stage.cluster.owned_services() == set(keys))
-    await stage.until(lambda: set(stage.owned_keys) == set(keys))
-    deletes = [planned(stage, key=key) for key in keys]
-    await asyncio.gather(*(stage.cluster.apply(change) for (change,) in deletes))
-    await stage.until(lambda: not stage.cluster.owned_services())
-    assert await stage.stored() == []
+    changes = [planned(harness, "10.40.1.1", key=key) for key in keys]
+    await asyncio.gather(*(harness.cluster.apply(change) for (change,) in changes))
+    await harness.until(lambda: harness.cluster.owned_services() == set(keys))
+    await harness.until(lambda: set(harness.owned_keys) == set(keys))
+    deletes = [planned(harness, key=key) for key in keys]
+    await asyncio.gather(*(harness.cluster.apply(change) for (change,) in deletes))
+    await harness.until(lambda: not harness.cluster.owned_services())
+    assert await harness.stored() == []
 
 
-async def test_creating_what_exists_and_is_ours_is_a_success(stage: Harness) -> None:
-    (change,) = planned(stage, "10.40.1.1")
-    await stage.cluster.apply(change)
-    await stage.cluster.apply(change)
-    await stage.until(lambda: not planned(stage, "10.40.1.1"))
-    assert len(await stage.stored()) == 1
+async def test_creating_an_existing_managed_slice_succeeds(harness: Harness) -> None:
+    (change,) = planned(harness, "10.40.1.1")
+    await harness.cluster.apply(change)
+    await harness.cluster.apply(change)
+    await harness.until(lambda: not planned(harness, "10.40.1.1"))
+    assert len(await harness.stored()) == 1
 
 
-async def test_deleting_what_is_gone_is_a_success(stage: Harness) -> None:
-    await write(stage, "10.40.1.1")
-    (change,) = planned(stage)
-    await stage.cluster.apply(change)
-    await stage.cluster.apply(change)
-    await stage.until(lambda: stage.cluster.owned(CART) == ())
-    assert await stage.stored() == []
+async def test_deleting_a_missing_slice_succeeds(harness: Harness) -> None:
+    await write(harness, "10.40.1.1")
+    (change,) = planned(harness)
+    await harness.cluster.apply(change)
+    await harness.cluster.apply(change)
+    await harness.until(lambda: harness.cluster.owned(CART) == ())
+    assert await harness.stored() == []
 
 
-# ---- what is not ours --------------------------------------------------------------------------
+# ---- unmanaged objects -------------------------------------------------------------------------
 
 
-async def test_a_users_object_is_never_owned_nor_touched(stage: Harness) -> None:
-    await stage.put(users_slice("10.20.1.1"))
-    await stage.until(lambda: addresses_of(stage) == ["10.20.1.1"])
-    before = without_versions(await stage.stored())
-    assert stage.cluster.owned(CART) == ()
+async def test_a_users_slice_is_never_owned_or_modified(harness: Harness) -> None:
+    await harness.put(users_slice("10.20.1.1"))
+    await harness.until(lambda: addresses_of(harness) == ["10.20.1.1"])
+    before = without_versions(await harness.stored())
+    assert harness.cluster.owned(CART) == ()
     for wanted in (["10.40.1.1"], ["10.40.1.2"], []):
-        await write(stage, *wanted)
-        assert written_addresses(stage) == wanted
-    assert without_versions(await stage.stored()) == before
-    assert addresses_of(stage) == ["10.20.1.1"]
+        await write(harness, *wanted)
+        assert written_addresses(harness) == wanted
+    assert without_versions(await harness.stored()) == before
+    assert addresses_of(harness) == ["10.20.1.1"]
 
 
-async def test_a_users_object_in_the_place_of_ours_is_left_alone(stage: Harness) -> None:
-    (change,) = planned(stage, "10.40.1.1")
+async def test_creating_over_a_users_slice_fails_with_name_taken(harness: Harness) -> None:
+    (change,) = planned(harness, "10.40.1.1")
     taken = users_slice("10.20.1.1", name="taken")
-    await stage.put(taken)
-    await stage.until(lambda: addresses_of(stage) == ["10.20.1.1"])
-    before = without_versions(await stage.stored())
+    await harness.put(taken)
+    await harness.until(lambda: addresses_of(harness) == ["10.20.1.1"])
+    before = without_versions(await harness.stored())
     metadata = {**change.manifest["metadata"], "name": "taken"}
     ours = {**change.manifest, "metadata": metadata}
     with pytest.raises(WriteError) as caught:
-        await stage.cluster.apply(SliceChange(ChangeOp.CREATE, ours))
+        await harness.cluster.apply(SliceChange(ChangeOp.CREATE, ours))
     assert caught.value.code == "name_taken"
     assert caught.value.cure
-    assert stage.cluster.owned(CART) == ()
-    assert without_versions(await stage.stored()) == before
+    assert harness.cluster.owned(CART) == ()
+    assert without_versions(await harness.stored()) == before
 
 
-async def test_what_we_wrote_is_never_local(stage: Harness) -> None:
-    await write(stage, "10.40.1.1")
-    (ours,) = without_versions(list(stage.cluster.owned(CART)))
-    await stage.put(ours)
-    await stage.put(users_slice("10.20.2.1", name="ledger-aa1", service="ledger"))
-    await stage.until(lambda: addresses_of(stage, LEDGER) == ["10.20.2.1"])
-    assert stage.cluster.local(CART) == LocalService(CART)
-    assert CART not in stage.cluster.services()
+async def test_a_written_slice_is_never_read_as_local(harness: Harness) -> None:
+    await write(harness, "10.40.1.1")
+    (ours,) = without_versions(list(harness.cluster.owned(CART)))
+    await harness.put(ours)
+    await harness.put(users_slice("10.20.2.1", name="ledger-aa1", service="ledger"))
+    await harness.until(lambda: addresses_of(harness, LEDGER) == ["10.20.2.1"])
+    assert harness.cluster.local(CART) == LocalService(CART)
+    assert CART not in harness.cluster.services()
 
 
-async def test_what_we_wrote_stays_ours_without_its_marks(stage: Harness) -> None:
-    await write(stage, "10.40.1.1")
-    (ours,) = without_versions(list(stage.cluster.owned(CART)))
+async def test_a_written_slice_stays_owned_without_its_labels(harness: Harness) -> None:
+    await write(harness, "10.40.1.1")
+    (ours,) = without_versions(list(harness.cluster.owned(CART)))
     for name in (LABEL_MANAGED_BY, LABEL_SERVICE, LABEL_SOURCE_CLUSTER):
         del ours["metadata"]["labels"][name]
     del ours["metadata"]["annotations"]
     ours["metadata"]["labels"]["kubernetes.io/service-name"] = "cart"
-    stage.owned_keys.clear()
-    await stage.put(ours)
-    await stage.until(lambda: CART in stage.owned_keys and planned(stage, "10.40.1.1"))
-    assert addresses_of(stage) == []
-    await write(stage, "10.40.1.1")
-    (repaired,) = stage.cluster.owned(CART)
+    harness.owned_keys.clear()
+    await harness.put(ours)
+    await harness.until(lambda: CART in harness.owned_keys and planned(harness, "10.40.1.1"))
+    assert addresses_of(harness) == []
+    await write(harness, "10.40.1.1")
+    (repaired,) = harness.cluster.owned(CART)
     assert repaired["metadata"]["labels"][LABEL_SOURCE_CLUSTER] == "mesa"
-    assert addresses_of(stage) == []
+    assert addresses_of(harness) == []
 
 
 @pytest.mark.parametrize("damage", ["edited", "deleted"])
-async def test_what_others_do_to_our_object_is_announced(stage: Harness, damage: str) -> None:
-    await write(stage, "10.40.1.1", "10.40.1.2")
-    (ours,) = without_versions(list(stage.cluster.owned(CART)))
-    stage.owned_keys.clear()
+async def test_an_external_edit_or_deletion_of_a_written_slice_is_announced(
+    harness: Harness, damage: str
+) -> None:
+    await write(harness, "10.40.1.1", "10.40.1.2")
+    (ours,) = without_versions(list(harness.cluster.owned(CART)))
+    harness.owned_keys.clear()
     if damage == "edited":
-        await stage.put({**ours, "endpoints": ours["endpoints"][:1]})
+        await harness.put({**ours, "endpoints": ours["endpoints"][:1]})
     else:
-        await stage.remove("EndpointSlice", "shop", ours["metadata"]["name"])
-    await stage.until(lambda: CART in stage.owned_keys)
-    await stage.until(lambda: planned(stage, "10.40.1.1", "10.40.1.2"))
-    await write(stage, "10.40.1.1", "10.40.1.2")
-    assert written_addresses(stage) == ["10.40.1.1", "10.40.1.2"]
+        await harness.remove("EndpointSlice", "shop", ours["metadata"]["name"])
+    await harness.until(lambda: CART in harness.owned_keys)
+    await harness.until(lambda: planned(harness, "10.40.1.1", "10.40.1.2"))
+    await write(harness, "10.40.1.1", "10.40.1.2")
+    assert written_addresses(harness) == ["10.40.1.1", "10.40.1.2"]

@@ -1,4 +1,4 @@
-"""What every transport does: run on the twin in memory and on mutual TLS over loopback."""
+"""The contract of the in-memory and mutual TLS transports."""
 
 from __future__ import annotations
 
@@ -38,8 +38,8 @@ from tests.support.network import (
 )
 
 
-class Stage:
-    """A wire, and what was started on it."""
+class TransportHarness:
+    """Opens listeners and links on one transport, and closes them afterwards."""
 
     def __init__(self, wire: Wire, stack: AsyncExitStack) -> None:
         self.wire = wire
@@ -72,29 +72,33 @@ class Stage:
 
 
 @pytest.fixture(params=["memory", "tls"])
-async def stage(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Stage]:
+async def harness(
+    request: pytest.FixtureRequest, tmp_path: Path
+) -> AsyncIterator[TransportHarness]:
     wire: Wire = MemoryWire() if request.param == "memory" else TlsWire(tmp_path)
     async with AsyncExitStack() as stack:
-        yield Stage(wire, stack)
+        yield TransportHarness(wire, stack)
 
 
 async def closed(link: Link) -> LinkClosed:
-    """How the link ends for who listens on it."""
+    """Wait for the link to close, and return the exception."""
     with pytest.raises(LinkClosed) as caught:
         async with asyncio.timeout(DIAL_SECONDS):
             await link.receive()
     return caught.value
 
 
-async def test_both_ends_know_who_the_other_is_and_who_dialled(stage: Stage) -> None:
-    ours, theirs = await stage.ends()
+async def test_both_ends_know_the_peer_identity_and_who_dialled(harness: TransportHarness) -> None:
+    ours, theirs = await harness.ends()
     assert (ours.identity, ours.dialled) == (identity("mesa"), True)
     assert (theirs.identity, theirs.dialled) == (identity("fjord"), False)
 
 
 @pytest.mark.parametrize("size", [0, 1, 125, 126, 65_535, 65_536, FRAME_LIMIT])
-async def test_frames_arrive_whole_and_unchanged_up_to_the_limit(stage: Stage, size: int) -> None:
-    ours, theirs = await stage.ends()
+async def test_frames_arrive_whole_and_unchanged_up_to_the_limit(
+    harness: TransportHarness, size: int
+) -> None:
+    ours, theirs = await harness.ends()
     frame = bytes(range(256)) * (size // 256) + b"x" * (size % 256)
     for sender, receiver in ((ours, theirs), (theirs, ours)):
         async with asyncio.TaskGroup() as group:
@@ -103,9 +107,9 @@ async def test_frames_arrive_whole_and_unchanged_up_to_the_limit(stage: Stage, s
         assert received == frame
 
 
-async def test_frames_keep_their_order_both_ways_at_once(stage: Stage) -> None:
-    listener = await stage.listen(echo)
-    link = await stage.dial(listener)
+async def test_frames_keep_their_order_both_ways_at_once(harness: TransportHarness) -> None:
+    listener = await harness.listen(echo)
+    link = await harness.dial(listener)
     frames = [b"%d" % number for number in range(200)]
 
     async def send() -> None:
@@ -117,17 +121,17 @@ async def test_frames_keep_their_order_both_ways_at_once(stage: Stage) -> None:
         assert [await link.receive() for _ in frames] == frames
 
 
-async def test_a_frame_above_the_limit_is_not_sent(stage: Stage) -> None:
-    ours, theirs = await stage.ends()
+async def test_a_frame_above_the_limit_is_not_sent(harness: TransportHarness) -> None:
+    ours, theirs = await harness.ends()
     with pytest.raises(ValueError, match="above the limit"):
         await ours.send(b"x" * (FRAME_LIMIT + 1))
     await ours.send(b"next")
     assert await theirs.receive() == b"next"
 
 
-async def test_a_sender_waits_for_a_receiver_that_takes_nothing(stage: Stage) -> None:
-    """Memory for a peer is bounded: what waits is a few buffers, whatever there is to send."""
-    ours, theirs = await stage.ends()
+async def test_a_sender_blocks_while_the_receiver_does_not_read(harness: TransportHarness) -> None:
+    """Backpressure bounds the memory used for each peer."""
+    ours, theirs = await harness.ends()
     frame = random.Random(1).randbytes(HIGH_WATER)
     sent = 0
 
@@ -149,8 +153,10 @@ async def test_a_sender_waits_for_a_receiver_that_takes_nothing(stage: Stage) ->
     assert sent == 400
 
 
-async def test_a_close_carries_its_code_and_reason_after_what_was_sent(stage: Stage) -> None:
-    ours, theirs = await stage.ends()
+async def test_a_close_delivers_its_code_and_reason_after_pending_frames(
+    harness: TransportHarness,
+) -> None:
+    ours, theirs = await harness.ends()
     await ours.send(b"last")
     async with asyncio.TaskGroup() as group:
         group.create_task(ours.close(1008, "bad frame"))
@@ -160,8 +166,10 @@ async def test_a_close_carries_its_code_and_reason_after_what_was_sent(stage: St
     assert end.code == "link_closed"
 
 
-async def test_a_closed_link_refuses_to_send_and_to_receive_on_both_ends(stage: Stage) -> None:
-    ours, theirs = await stage.ends()
+async def test_a_closed_link_refuses_to_send_and_to_receive_on_both_ends(
+    harness: TransportHarness,
+) -> None:
+    ours, theirs = await harness.ends()
     async with asyncio.TaskGroup() as group:
         group.create_task(theirs.close(1001, "away"))
         await closed(ours)
@@ -172,8 +180,8 @@ async def test_a_closed_link_refuses_to_send_and_to_receive_on_both_ends(stage: 
             await link.send(b"late")
 
 
-async def test_only_the_first_close_counts(stage: Stage) -> None:
-    ours, theirs = await stage.ends()
+async def test_a_second_close_does_not_change_the_reason(harness: TransportHarness) -> None:
+    ours, theirs = await harness.ends()
     async with asyncio.TaskGroup() as group:
         group.create_task(ours.close(1008, "first"))
         assert (await closed(theirs)).reason == "first"
@@ -181,8 +189,10 @@ async def test_only_the_first_close_counts(stage: Stage) -> None:
     assert (await closed(ours)).reason == "first"
 
 
-async def test_a_close_ends_a_receive_that_waits_on_the_same_end(stage: Stage) -> None:
-    ours, theirs = await stage.ends()
+async def test_a_close_interrupts_a_pending_receive_on_the_same_end(
+    harness: TransportHarness,
+) -> None:
+    ours, theirs = await harness.ends()
     async with asyncio.TaskGroup() as group:
         waiting = group.create_task(closed(ours))
         group.create_task(closed(theirs))
@@ -191,45 +201,47 @@ async def test_a_close_ends_a_receive_that_waits_on_the_same_end(stage: Stage) -
     assert waiting.result().close_code == 1000
 
 
-async def test_the_link_is_closed_when_its_handler_returns(stage: Stage) -> None:
+async def test_the_link_is_closed_when_its_handler_returns(harness: TransportHarness) -> None:
     async def take_one(link: Link) -> None:
         await link.receive()
 
-    ours = await stage.dial(await stage.listen(take_one))
+    ours = await harness.dial(await harness.listen(take_one))
     await ours.send(b"that is all")
     assert (await closed(ours)).close_code == 1000
 
 
-async def test_a_handler_that_fails_ends_its_own_link_only(stage: Stage) -> None:
+async def test_a_handler_that_fails_ends_its_own_link_only(harness: TransportHarness) -> None:
     async def fail_on_demand(link: Link) -> None:
         while await link.receive() != b"fail":
             await link.send(b"fine")
         raise RuntimeError
 
-    listener = await stage.listen(fail_on_demand)
-    one, other = await stage.dial(listener), await stage.dial(listener, by="tundra")
+    listener = await harness.listen(fail_on_demand)
+    one, other = await harness.dial(listener), await harness.dial(listener, by="tundra")
     await one.send(b"fail")
     assert (await closed(one)).close_code == 1011
     await other.send(b"hello")
     assert await other.receive() == b"fine"
 
 
-async def test_stopping_closes_links_with_1001_and_ends_their_handlers(stage: Stage) -> None:
-    listener = await stage.listen(echo)
-    links = [await stage.dial(listener, by=name) for name in ("fjord", "tundra")]
+async def test_stopping_closes_links_with_1001_and_ends_their_handlers(
+    harness: TransportHarness,
+) -> None:
+    listener = await harness.listen(echo)
+    links = [await harness.dial(listener, by=name) for name in ("fjord", "tundra")]
     async with asyncio.TaskGroup() as group:
         ends = [group.create_task(closed(link)) for link in links]
         await listener.stop(5.0)
     assert [end.result().close_code for end in ends] == [1001, 1001]
     with pytest.raises(TransportError):
-        await stage.dial(listener)
+        await harness.dial(listener)
 
 
-async def test_stopping_does_not_wait_longer_than_its_grace(stage: Stage) -> None:
-    """Neither a peer that never reads nor a handler that never ends holds it up."""
+async def test_stopping_takes_no_longer_than_the_grace_period(harness: TransportHarness) -> None:
+    """Neither a peer that never reads nor a handler that never ends delays it."""
     meeting = Meeting()
-    listener = await stage.listen(meeting)
-    await stage.dial(listener)
+    listener = await harness.listen(meeting)
+    await harness.dial(listener)
     await meeting.link()
     loop = asyncio.get_running_loop()
     began = loop.time()
@@ -238,79 +250,83 @@ async def test_stopping_does_not_wait_longer_than_its_grace(stage: Stage) -> Non
     await eventually(lambda: meeting.ended == 1)
 
 
-async def test_a_draining_listener_turns_peers_away_and_keeps_its_links(stage: Stage) -> None:
-    listener = await stage.listen(echo)
-    link = await stage.dial(listener)
+async def test_a_draining_listener_rejects_new_links_and_keeps_existing_ones(
+    harness: TransportHarness,
+) -> None:
+    listener = await harness.listen(echo)
+    link = await harness.dial(listener)
     listener.drain()
     with pytest.raises(PeerRefusedError, match="shutting down") as caught:
-        await stage.dial(listener, by="tundra")
+        await harness.dial(listener, by="tundra")
     assert (caught.value.status, caught.value.code) == (503, "draining")
     assert caught.value.retry_after == 1.0
     await link.send(b"still here")
     assert await link.receive() == b"still here"
 
 
-async def test_one_cluster_has_so_many_links_at_once(stage: Stage) -> None:
-    listener = await stage.listen(echo, bounds=Bounds(links_per_peer=2))
-    first, second = await stage.dial(listener), await stage.dial(listener)
+async def test_links_beyond_the_per_peer_limit_are_rejected_with_429(
+    harness: TransportHarness,
+) -> None:
+    listener = await harness.listen(echo, bounds=Bounds(links_per_peer=2))
+    first, second = await harness.dial(listener), await harness.dial(listener)
     with pytest.raises(PeerRefusedError, match="fjord already has 2 links") as caught:
-        await stage.dial(listener)
+        await harness.dial(listener)
     assert (caught.value.status, caught.value.code) == (429, "busy")
     assert caught.value.retry_after == 10.0
-    await stage.dial(listener, by="tundra")
+    await harness.dial(listener, by="tundra")
     for link in (first, second):
         await link.send(b"still here")
         assert await link.receive() == b"still here"
     await first.close()
-    await dialled_again(stage, listener, by="fjord")
+    await dialled_again(harness, listener, by="fjord")
 
 
-async def test_a_full_listener_asks_new_clusters_for_time_and_renews_its_links(
-    stage: Stage,
+async def test_a_full_listener_rejects_new_peers_but_lets_linked_peers_redial(
+    harness: TransportHarness,
 ) -> None:
-    listener = await stage.listen(echo, bounds=Bounds(links=1))
-    link = await stage.dial(listener)
+    listener = await harness.listen(echo, bounds=Bounds(links=1))
+    link = await harness.dial(listener)
     with pytest.raises(PeerRefusedError, match=r"limits\.links is 1") as caught:
-        await stage.dial(listener, by="tundra")
+        await harness.dial(listener, by="tundra")
     assert (caught.value.status, caught.value.code) == (503, "shedding")
     assert caught.value.retry_after == 30.0
     assert caught.value.cure == "raise limits.links"
-    renewed = await stage.dial(listener)
+    renewed = await harness.dial(listener)
     await link.close()
     await renewed.close()
-    await dialled_again(stage, listener, by="tundra")
+    await dialled_again(harness, listener, by="tundra")
 
 
-async def dialled_again(stage: Stage, listener: Listener, *, by: str) -> None:
-    """Dial until the listener has noticed that a link is over."""
+async def dialled_again(harness: TransportHarness, listener: Listener, *, by: str) -> None:
+    """Dial until the listener has noticed that an earlier link closed."""
     async with asyncio.timeout(DIAL_SECONDS):
         while True:
             try:
-                await stage.dial(listener, by=by)
+                await harness.dial(listener, by=by)
             except PeerRefusedError:
                 await asyncio.sleep(0.01)
             else:
                 return
 
 
-async def test_nobody_there_is_a_transport_error(stage: Stage) -> None:
-    listener = await stage.listen(echo)
+async def test_dialling_a_stopped_listener_raises_unreachable(harness: TransportHarness) -> None:
+    listener = await harness.listen(echo)
     await listener.stop(1.0)
     with pytest.raises(TransportError, match="mesa") as caught:
-        await stage.dial(listener)
+        await harness.dial(listener)
     assert caught.value.code == "unreachable"
     assert caught.value.cure
 
 
-async def test_another_cluster_than_expected_is_refused(stage: Stage) -> None:
-    listener = await stage.listen(echo)
+async def test_a_peer_with_an_unexpected_identity_is_rejected(harness: TransportHarness) -> None:
+    listener = await harness.listen(echo)
     with pytest.raises(RefusedError, match=r"expected tundra .* identifies mesa") as caught:
-        await stage.dial(listener, expecting="tundra")
+        await harness.dial(listener, expecting="tundra")
     assert caught.value.code == "identity_mismatch"
     assert caught.value.cure
 
 
-async def test_the_owner_has_the_last_word_on_who_is_let_in(stage: Stage) -> None:
+async def test_the_admit_callback_can_reject_a_peer(harness: TransportHarness) -> None:
     asked: list[PeerIdentity] = []
 
     def admit(peer: PeerIdentity) -> Refusal | None:
@@ -319,18 +335,20 @@ async def test_the_owner_has_the_last_word_on_who_is_let_in(stage: Stage) -> Non
             return Refusal(403, "cluster_forgotten", "fjord was forgotten", "admit it again")
         return None
 
-    listener = await stage.listen(echo, admit=admit)
+    listener = await harness.listen(echo, admit=admit)
     with pytest.raises(PeerRefusedError) as caught:
-        await stage.dial(listener)
+        await harness.dial(listener)
     error = caught.value
     assert (error.status, error.code, error.cure) == (403, "cluster_forgotten", "admit it again")
     assert "fjord was forgotten" in error.message
-    await stage.dial(listener, by="tundra")
+    await harness.dial(listener, by="tundra")
     assert asked == [identity("fjord"), identity("tundra")]
 
 
-async def test_frames_that_are_sent_together_arrive_one_by_one_in_order(stage: Stage) -> None:
-    ours, theirs = await stage.ends()
+async def test_frames_sent_together_arrive_separately_and_in_order(
+    harness: TransportHarness,
+) -> None:
+    ours, theirs = await harness.ends()
     await ours.send(b"heads", b"beat")
     await ours.send(b"delta")
     assert [await theirs.receive() for _ in range(3)] == [b"heads", b"beat", b"delta"]

@@ -1,4 +1,4 @@
-"""What several tests of folders begin with."""
+"""Fixtures for the directory cluster tests."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 
 @pytest.fixture
 def open_folder() -> Iterator[Path]:
-    """A folder that anybody may reach."""
+    """A temporary directory that every user can read."""
     with TemporaryDirectory() as folder:
         Path(folder).chmod(0o755)
         yield Path(folder)

@@ -1,4 +1,4 @@
-"""Texts to objects, and every way in which a text is none."""
+"""Parsing YAML and JSON manifests, and the errors for invalid input."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def read(data: str | bytes) -> list[dict[str, Any]]:
         "\ufeff" + json.dumps(A) + "\n\ufeff" + json.dumps(B),
     ],
 )
-def test_all_forms_of_the_same_objects_read_the_same(text: str) -> None:
+def test_yaml_json_lists_and_encodings_parse_to_the_same_objects(text: str) -> None:
     assert read(text) == read(text.encode()) == read(text.encode("utf-16")) == [A, B]
     assert read(b"\xfe\xff" + text.encode("utf-16-be")) == [A, B]
 
@@ -53,7 +53,7 @@ def test_an_empty_file_has_no_objects(text: str) -> None:
     assert read(text) == []
 
 
-def test_items_of_a_typed_list_take_over_kind_and_version() -> None:
+def test_items_of_a_typed_list_inherit_kind_and_version() -> None:
     listed = {"apiVersion": "v1", "kind": "EndpointsList", "items": [{"metadata": {"name": "a"}}]}
     assert read(json.dumps(listed)) == [
         {"apiVersion": "v1", "kind": "Endpoints", "metadata": {"name": "a"}}
@@ -101,9 +101,7 @@ def test_yaml_scalars_are_read_as_kubernetes_reads_them() -> None:
         ('{"a": 1}\n{"b": {"a": 1, "a": 1}}', 2),
     ],
 )
-def test_what_cannot_be_read_names_the_file_the_line_and_a_cure(
-    text: str | bytes, line: int
-) -> None:
+def test_a_parse_error_names_the_file_the_line_and_a_fix(text: str | bytes, line: int) -> None:
     with pytest.raises(ManifestError) as caught:
         parse_manifests(text, "shop.yaml")
     assert caught.value.message.startswith(f"shop.yaml:{line}: ")
@@ -111,7 +109,7 @@ def test_what_cannot_be_read_names_the_file_the_line_and_a_cure(
     assert caught.value.cure
 
 
-def test_what_is_written_counts_before_what_is_merged_and_of_that_the_first() -> None:
+def test_yaml_merges_prefer_explicit_keys_then_the_first_source() -> None:
     (found,) = read(
         "one: &one {port: 1, name: a}\ntwo: &two {<<: *one, port: 2}\n"
         "three: {<<: *two, name: c}\nfour: {<<: [*two, *one]}\nfive: *two\nsign: =\n"
@@ -121,19 +119,19 @@ def test_what_is_written_counts_before_what_is_merged_and_of_that_the_first() ->
     assert (found["three"], found["sign"]) == ({"port": 2, "name": "c"}, "=")
 
 
-def test_objects_know_where_they_begin() -> None:
+def test_parsed_objects_record_their_first_line() -> None:
     text = "# first\na: 1\n---\n\nb: 2\n"
     assert [item.place for item in parse_manifests(text, "f")] == ["f:2", "f:5"]
     lines = '\n{"a": 1}\n\n{"b":\n 2}\n{"c": 3}'
     assert [item.line for item in parse_manifests(lines, "f")] == [2, 4, 6]
 
 
-def test_documents_may_be_anything() -> None:
+def test_parse_documents_accepts_values_that_are_not_objects() -> None:
     assert parse_documents(b"[1]\n2", "f") == [([1], 1), (2, 2)]
 
 
 @given(st.text(max_size=60) | st.binary(max_size=60))
-def test_any_text_gives_objects_or_one_typed_error(text: str | bytes) -> None:
+def test_arbitrary_text_parses_or_raises_manifest_error(text: str | bytes) -> None:
     try:
         found = parse_manifests(text, "f")
     except ManifestError:
@@ -142,14 +140,17 @@ def test_any_text_gives_objects_or_one_typed_error(text: str | bytes) -> None:
 
 
 @given(st.dictionaries(st.text(max_size=5), json_values, max_size=4))
-def test_any_object_has_a_reference_or_one_typed_error(manifest: dict[str, Any]) -> None:
+def test_an_arbitrary_object_has_a_reference_or_raises_manifest_error(
+    manifest: dict[str, Any],
+) -> None:
     try:
         assert reference(manifest).name
     except ManifestError:
         return
 
 
-def test_p58_aliases_make_no_more_of_a_file_than_it_has_characters() -> None:
+@pytest.mark.covers("P58")
+def test_yaml_alias_expansion_is_bounded_by_the_file_size() -> None:
     """A few lines could otherwise fill any memory, or keep an agent busy for hours."""
     item = "{kind: Service, metadata: {name: a}}"
     levels = [f"  l{n + 1}: &l{n + 1} {{kind: List, items: [{f'*l{n},' * 60}]}}" for n in range(3)]
@@ -167,8 +168,8 @@ def test_p58_aliases_make_no_more_of_a_file_than_it_has_characters() -> None:
     assert len(read(often)) == 999
 
 
-def test_texts_that_kubernetes_would_read_as_something_else_are_quoted() -> None:
-    """Its reader takes numbers without a point, and ``y`` for true."""
+def test_strings_that_kubernetes_would_misread_are_quoted() -> None:
+    """Kubernetes reads ``12e7`` as a number and ``y`` as true."""
     for text in ("12e7", "8e1", "1.", ".5", "0o17", "y", "N", "no", "1_0", "0x1f", "2026-12-22"):
         assert as_yaml({"name": text}, sort_keys=True) == f"name: '{text}'\n"
     assert as_yaml(["db-0", "1.2.3", 80, True], sort_keys=True) == "- db-0\n- 1.2.3\n- 80\n- true\n"
@@ -200,6 +201,8 @@ def test_a_reference_names_the_object() -> None:
         ),
     ],
 )
-def test_an_object_without_a_name_is_refused_by_field(manifest: dict[str, Any], field: str) -> None:
+def test_an_invalid_kind_or_name_is_rejected_with_its_field(
+    manifest: dict[str, Any], field: str
+) -> None:
     with pytest.raises(ManifestError, match=field):
         reference(manifest)

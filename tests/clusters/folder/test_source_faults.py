@@ -1,4 +1,4 @@
-"""A folder that may not be looked into, in whole or in part."""
+"""A source directory that is wholly or partly unreadable."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tempfile import TemporaryDirectory
 import pytest
 from structlog.testing import capture_logs
 
-from tests.clusters.folder.folder_bed import following, text_of, unprivileged
+from tests.clusters.folder.watched_directory import text_of, unprivileged, watch_directory
 
 ONE, TWO = "10.20.1.1", "10.20.1.2"
 
@@ -24,64 +24,64 @@ def root(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def open_root() -> Iterator[Path]:
-    """A folder that anybody may reach."""
+    """A temporary directory that every user can read."""
     with TemporaryDirectory() as folder:
         Path(folder).chmod(0o755)
         yield Path(folder)
 
 
-async def test_what_may_not_be_read_is_not_gone(open_root: Path) -> None:
+async def test_unreadable_files_and_subdirectories_keep_their_endpoints(open_root: Path) -> None:
     inner = open_root / "inner"
     inner.mkdir()
     (inner / "cart.yaml").write_text(text_of(ONE))
     (open_root / "ledger.yaml").write_text(text_of(TWO, service="marker"))
     with unprivileged():
-        async with following(open_root) as bed:
-            assert bed.addresses() == [ONE]
+        async with watch_directory(open_root) as source:
+            assert source.addresses() == [ONE]
             as_owner(open_root, inner, 0o000)
             as_owner(open_root, open_root / "ledger.yaml", 0o000)
-            await bed.until(lambda: "\n" in bed.error)
-            assert f"cannot list {inner}" in bed.error
-            assert bed.addresses() == [ONE]
-            assert bed.folder.file_errors == 1
+            await source.until(lambda: "\n" in source.error)
+            assert f"cannot list {inner}" in source.error
+            assert source.addresses() == [ONE]
+            assert source.folder.file_errors == 1
             as_owner(open_root, inner, 0o755)
             as_owner(open_root, open_root / "ledger.yaml", 0o644)
-            await bed.until(lambda: not bed.error)
-            assert len(bed.history) == 2, "nothing changed"
+            await source.until(lambda: not source.error)
+            assert len(source.history) == 2, "nothing changed"
 
 
-async def test_a_folder_that_may_not_be_listed_is_not_gone(open_root: Path) -> None:
+async def test_an_unlistable_source_keeps_its_endpoints(open_root: Path) -> None:
     inner = open_root / "inner"
     inner.mkdir()
     (inner / "cart.yaml").write_text(text_of(ONE))
     with unprivileged():
-        async with following(inner) as bed:
+        async with watch_directory(inner) as source:
             as_owner(open_root, inner, 0o000)
-            await bed.until(lambda: "give the agent read permission" in bed.error)
-            assert bed.addresses() == [ONE]
+            await source.until(lambda: "give the agent read permission" in source.error)
+            assert source.addresses() == [ONE]
             as_owner(open_root, inner, 0o755)
-            await bed.until(lambda: not bed.error)
-            assert bed.addresses() == [ONE]
+            await source.until(lambda: not source.error)
+            assert source.addresses() == [ONE]
 
 
-async def test_a_link_to_itself_is_not_gone(root: Path) -> None:
+async def test_a_symlink_loop_keeps_the_files_endpoints(root: Path) -> None:
     (root / "cart.yaml").write_text(text_of(ONE))
-    async with following(root) as bed:
+    async with watch_directory(root) as source:
         (root / "fresh").symlink_to("cart.yaml")
         (root / "fresh").rename(root / "cart.yaml")
-        await bed.until(lambda: "cannot read" in bed.error)
-        assert bed.addresses() == [ONE]
+        await source.until(lambda: "cannot read" in source.error)
+        assert source.addresses() == [ONE]
         (root / "cart.yaml").unlink()
-        await bed.has()
+        await source.has()
 
 
-async def test_what_is_wrong_with_a_file_is_logged_once_with_its_line(root: Path) -> None:
+async def test_a_file_error_is_logged_once_with_its_line(root: Path) -> None:
     (root / "broken.yaml").write_text("kind: Service\n  bad: [\n")
     stray = text_of(ONE).replace("kubernetes.io/service-name", "app")
     (root / "stray.yaml").write_text(stray)
     with capture_logs() as logs:
-        async with following(root) as bed:
-            await bed.catch_up()
+        async with watch_directory(root) as source:
+            await source.catch_up()
     broken, unnamed = sorted(str(log["detail"]) for log in logs)
     assert f"{root / 'broken.yaml'}:2: invalid YAML" in broken
     assert f"{root / 'stray.yaml'}:6: " in unnamed
@@ -89,7 +89,7 @@ async def test_what_is_wrong_with_a_file_is_logged_once_with_its_line(root: Path
 
 
 def as_owner(beside: Path, path: Path, mode: int) -> None:
-    """Change the mode as whoever made the folder."""
+    """Change the mode as the user who created the directory."""
     former = os.geteuid()
     if former != os.getuid():
         os.seteuid(os.getuid())

@@ -1,4 +1,4 @@
-"""What counts as a slip in a manifest, and what is only newer, or legal and of no use to others."""
+"""Manifest validation: mistakes are errors, but newer fields and unexportable values are not."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from clusters.folder.validation import first_error
 from clusters.model import Manifest
 from clusters.names import reference
 from clusters.reading.objects import read_slice
-from tests.clusters.folder.folder_bed import following, text_of
+from tests.clusters.folder.watched_directory import text_of, watch_directory
 from tests.clusters.makers import endpoints_of, entry, json_values, object_of, slice_of
 
 ONE = "10.20.1.1"
@@ -38,20 +38,20 @@ GOOD = text_of(ONE)
         ("discovery.k8s.io/v1", "v1", "2: kind: unknown kind EndpointSlice in v1; did you mean"),
     ],
 )
-async def test_a_slip_withdraws_nothing_and_is_told_with_its_line(
+async def test_a_typo_withdraws_nothing_and_is_reported_with_its_line(
     tmp_path: Path, old: str, new: str, what: str
 ) -> None:
     path = tmp_path / "cart.yaml"
     path.write_text(GOOD)
-    async with following(tmp_path) as bed:
-        assert bed.addresses() == [ONE]
+    async with watch_directory(tmp_path) as source:
+        assert source.addresses() == [ONE]
         assert old in GOOD
         path.write_text(GOOD.replace(old, new))
-        await bed.until(lambda: bed.error)
-        assert bed.error.startswith(f"{path}:{what}")
-        assert bed.addresses() == [ONE]
+        await source.until(lambda: source.error)
+        assert source.error.startswith(f"{path}:{what}")
+        assert source.addresses() == [ONE]
         path.write_text(GOOD)
-        await bed.until(lambda: not bed.error)
+        await source.until(lambda: not source.error)
 
 
 @pytest.mark.parametrize(
@@ -62,7 +62,9 @@ async def test_a_slip_withdraws_nothing_and_is_told_with_its_line(
         '[{"kind": "Pod"},\n\n\n',
     ],
 )
-def test_the_line_is_found_in_lists_later_documents_and_json(tmp_path: Path, before: str) -> None:
+def test_error_lines_are_correct_in_lists_later_documents_and_json(
+    tmp_path: Path, before: str
+) -> None:
     path = tmp_path / "cart.yaml"
     end = "]" if before.startswith("[") else ""
     text = '{"kind": "Service", "metadata": {"name": "a"},\n  "spec":\n  {"ports": 7}}'
@@ -88,7 +90,7 @@ def test_the_line_is_found_in_lists_later_documents_and_json(tmp_path: Path, bef
         {"apiVersion": "net.gke.io/v1", "kind": "ServiceExport"},
     ],
 )
-def test_newer_fields_other_kinds_and_what_only_may_not_travel_are_no_slips(
+def test_newer_fields_other_kinds_and_unexportable_addresses_are_valid(
     manifest: Manifest,
 ) -> None:
     assert first_error(manifest) is None
@@ -104,19 +106,21 @@ def test_newer_fields_other_kinds_and_what_only_may_not_travel_are_no_slips(
         st.sampled_from(["addresses", "conditions", "hostname", "targetRef"]), json_values
     ),
 )
-def test_what_is_read_in_part_only_had_a_slip(fields: Manifest, changes: dict[str, Any]) -> None:
+def test_validation_rejects_every_slice_that_the_reader_partly_skips(
+    fields: Manifest, changes: dict[str, Any]
+) -> None:
     manifest = {**slice_of("a", {**entry(ONE), **changes}), **fields}
     reasons = {one.reason for one in read_slice(manifest, reference(manifest), 1).skipped}
     spoiled = {"address_type", "bad_port", "bad_ports", "bad_endpoint", "bad_endpoints"}
-    half_a_character = "\\ud800" in repr(manifest)  # which an API server replaces
-    assert first_error(manifest) or half_a_character or not reasons & spoiled
+    has_surrogate = "\\ud800" in repr(manifest)  # An API server replaces it.
+    assert first_error(manifest) or has_surrogate or not reasons & spoiled
 
 
-async def test_without_earlier_content_an_invalid_address_costs_only_itself(tmp_path):
+async def test_an_invalid_address_in_a_new_file_drops_only_that_address(tmp_path):
     (tmp_path / "cart.yaml").write_text(text_of(ONE, "10.20.1,2"))
-    async with following(tmp_path) as bed:
-        assert bed.addresses() == [ONE]
-        assert "'10.20.1,2' is not an IP address" in bed.error
+    async with watch_directory(tmp_path) as source:
+        assert source.addresses() == [ONE]
+        assert "'10.20.1,2' is not an IP address" in source.error
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""Certificates for the tests: an old-fashioned authority as cluster CAs are, and what it issues."""
+"""A test CA that resembles the CAs of older clusters."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def _name(text: str) -> x509.Name:
 
 
 class Authority:
-    """A CA without key usage and key identifiers: refused by strict X.509, usual in old ones."""
+    """A CA without key usage or key identifiers, which strict X.509 verification rejects."""
 
     def __init__(self, parent: Authority | None = None) -> None:
         self._key = ec.generate_private_key(ec.SECP256R1())

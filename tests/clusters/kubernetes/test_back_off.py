@@ -1,4 +1,4 @@
-"""When the API server may be asked again (rule W13)."""
+"""Backoff between requests to a failing API server (rule W13)."""
 
 from __future__ import annotations
 
@@ -13,19 +13,19 @@ from clusters.kubernetes.objects import WatchSettings
 SETTINGS = WatchSettings()
 
 
-class Highest(Random):
-    """Always draws the most."""
+class MaxRandom(Random):
+    """Always returns the upper bound."""
 
     def uniform(self, a: float, b: float) -> float:
         return max(a, b)
 
 
 def make(rng: Random | None = None) -> BackOff:
-    return BackOff(SETTINGS, rng or Highest())
+    return BackOff(SETTINGS, rng or MaxRandom())
 
 
 def outage(back_off: BackOff, start: float, rounds: int) -> list[float]:
-    """Fail again and again, each attempt as early as allowed; returns the waits."""
+    """Fail repeatedly, each time as early as allowed, and return the delays."""
     waits, now = [], start
     for _ in range(rounds):
         back_off.failed(now, began=now)
@@ -34,7 +34,7 @@ def outage(back_off: BackOff, start: float, rounds: int) -> list[float]:
     return waits
 
 
-def test_nothing_failed_means_no_wait() -> None:
+def test_there_is_no_delay_before_the_first_failure() -> None:
     assert make().not_before == 0.0
     assert make().ceiling == 0.0
 
@@ -44,14 +44,14 @@ def test_the_ceiling_doubles_from_one_second_to_sixty() -> None:
 
 
 @given(st.integers(0, 2**32), st.integers(1, 3000))
-def test_waits_are_drawn_between_zero_and_the_ceiling(seed: int, rounds: int) -> None:
+def test_delays_are_between_zero_and_the_ceiling(seed: int, rounds: int) -> None:
     waits = outage(make(Random(seed)), 5.0, min(rounds, 40))
 
     for number, wait in enumerate(waits):
         assert 0.0 <= wait <= min(60.0, 2.0**number) + 1e-6
 
 
-def test_fifty_watchers_in_one_outage_raise_it_once_a_round() -> None:
+def test_concurrent_failures_raise_the_ceiling_only_once() -> None:
     back_off = make()
     for _ in range(50):
         back_off.failed(10.0, began=9.0)
@@ -60,7 +60,7 @@ def test_fifty_watchers_in_one_outage_raise_it_once_a_round() -> None:
     assert back_off.not_before == 11.0
 
 
-def test_the_server_may_ask_for_more_but_not_for_ever() -> None:
+def test_retry_after_extends_the_delay_up_to_a_limit() -> None:
     back_off = make()
     back_off.failed(0.0, began=0.0, at_least=7.0)
     assert back_off.not_before == 8.0
@@ -72,7 +72,7 @@ def test_the_server_may_ask_for_more_but_not_for_ever() -> None:
     assert back_off.not_before == 40.0 + SETTINGS.retry_after_max + 2.0
 
 
-def test_two_minutes_of_health_forget_earlier_failures() -> None:
+def test_two_healthy_minutes_reset_the_backoff() -> None:
     back_off = make()
     outage(back_off, 0.0, 6)
     back_off.succeeded(100.0)

@@ -1,4 +1,4 @@
-"""The way to the API server while files and tokens change (rules W14, W15)."""
+"""Reloading the API server's credentials, certificates and proxy settings (rules W14, W15)."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def clock() -> FakeClock:
 
 
 def swap(link: Path, content: str) -> None:
-    """Replace a token as kubelets do: a new file behind a symlink that is swapped."""
+    """Replace a token as the kubelet does, by swapping a symlink."""
     target = link.with_name(f"data-{content}")
     target.write_text(content, encoding="ascii")
     fresh = link.with_name("fresh")
@@ -52,9 +52,7 @@ def swap(link: Path, content: str) -> None:
     fresh.rename(link)
 
 
-async def test_case_c14_a_token_file_is_read_anew_every_60_s(
-    tmp_path: Path, clock: FakeClock
-) -> None:
+async def test_a_token_file_is_reloaded_every_60_seconds(tmp_path: Path, clock: FakeClock) -> None:
     swap(tmp_path / "token", "tok-1")
     connection = connect(write(tmp_path / "c", kubeconfig({"tokenFile": "token"})), clock)
     assert await token_of(connection) == "tok-1"
@@ -66,9 +64,7 @@ async def test_case_c14_a_token_file_is_read_anew_every_60_s(
     assert await token_of(connection) == "tok-2"
 
 
-async def test_case_c14_a_refused_token_is_read_anew_at_once(
-    tmp_path: Path, clock: FakeClock
-) -> None:
+async def test_a_rejected_token_is_reloaded_immediately(tmp_path: Path, clock: FakeClock) -> None:
     swap(tmp_path / "token", "tok-1")
     connection = connect(write(tmp_path / "c", kubeconfig({"tokenFile": "token"})), clock)
     refused = await connection.route()
@@ -79,7 +75,9 @@ async def test_case_c14_a_refused_token_is_read_anew_at_once(
     assert await connection.renew(refused) is renewed
 
 
-async def test_a_pods_token_is_read_from_its_own_file(tmp_path: Path, clock: FakeClock) -> None:
+async def test_in_cluster_config_uses_the_service_account_token_and_ca(
+    tmp_path: Path, clock: FakeClock
+) -> None:
     authority = Authority()
     (tmp_path / "ca.crt").write_bytes(authority.pem)
     swap(tmp_path / "token", "tok-1")
@@ -96,7 +94,7 @@ async def test_a_pods_token_is_read_from_its_own_file(tmp_path: Path, clock: Fak
     assert not route.tls.verify_flags & ssl.VERIFY_X509_STRICT
 
 
-async def test_a_token_that_cannot_be_read_keeps_the_last_one(
+async def test_an_unreadable_token_file_keeps_the_last_token(
     tmp_path: Path, clock: FakeClock
 ) -> None:
     swap(tmp_path / "token", "tok-1")
@@ -111,7 +109,9 @@ async def test_a_token_that_cannot_be_read_keeps_the_last_one(
     assert "tok-1" not in json.dumps(logs)
 
 
-async def test_a_token_that_was_refused_is_not_kept(tmp_path: Path, clock: FakeClock) -> None:
+async def test_a_rejected_token_is_not_reused_if_its_file_is_missing(
+    tmp_path: Path, clock: FakeClock
+) -> None:
     swap(tmp_path / "token", "tok-1")
     connection = connect(write(tmp_path / "c", kubeconfig({"tokenFile": "token"})), clock)
     route = await connection.route()
@@ -137,7 +137,7 @@ async def test_a_fixed_token_stays_until_the_kubeconfig_changes(
     assert await token_of(connection) == "b"
 
 
-async def test_a_kubeconfig_that_breaks_keeps_the_last_way(
+async def test_a_broken_kubeconfig_keeps_the_last_connection_settings(
     tmp_path: Path, clock: FakeClock
 ) -> None:
     connection = connect(write(tmp_path / "c", kubeconfig({"token": "a"})), clock)
@@ -151,7 +151,7 @@ async def test_a_kubeconfig_that_breaks_keeps_the_last_way(
     assert await connection.route() is first
 
 
-async def test_a_kubeconfig_that_is_unusable_is_told_at_the_start(
+async def test_a_missing_kubeconfig_fails_the_startup_check(
     tmp_path: Path, clock: FakeClock
 ) -> None:
     with pytest.raises(KubeconfigError):
@@ -168,7 +168,7 @@ def plugin_config(folder: Path, code: str) -> str:
 
 
 def counting(folder: Path, end: str = "") -> str:
-    """A plugin whose token counts its runs; its credential ends at ``end``."""
+    """Return a plugin whose token counts its runs and expires at ``end``."""
     log = folder / "runs"
     return (
         "import json, pathlib;"
@@ -180,7 +180,9 @@ def counting(folder: Path, end: str = "") -> str:
     )
 
 
-async def test_a_plugin_runs_once_until_refused(tmp_path: Path, clock: FakeClock) -> None:
+async def test_a_plugin_token_is_cached_until_it_is_rejected(
+    tmp_path: Path, clock: FakeClock
+) -> None:
     connection = connect(plugin_config(tmp_path, counting(tmp_path)), clock)
     first, again = await asyncio.gather(connection.route(), connection.route())
     assert first is again
@@ -191,7 +193,7 @@ async def test_a_plugin_runs_once_until_refused(tmp_path: Path, clock: FakeClock
     assert renewed.headers["Authorization"] == "Bearer tok-2"
 
 
-async def test_a_plugin_runs_again_before_its_credential_ends(
+async def test_a_plugin_runs_again_before_its_credential_expires(
     tmp_path: Path, clock: FakeClock
 ) -> None:
     end = "2025-12-02T07:00:00Z"  # one hour after the fake clock's start
@@ -203,9 +205,7 @@ async def test_a_plugin_runs_again_before_its_credential_ends(
     assert await token_of(connection) == "tok-2"
 
 
-async def test_case_c14_a_failing_plugin_is_an_error_and_tried_again(
-    tmp_path: Path, clock: FakeClock
-) -> None:
+async def test_a_failing_plugin_raises_and_is_retried(tmp_path: Path, clock: FakeClock) -> None:
     gate = tmp_path / "open"
     code = (
         "import pathlib, sys;"
@@ -243,7 +243,7 @@ async def test_a_plugins_certificate_is_used_and_leaves_no_file(
     assert list(temporary.iterdir()) == []
 
 
-async def test_a_plugins_broken_certificate_is_told_without_it(
+async def test_an_invalid_plugin_certificate_is_reported_without_its_content(
     tmp_path: Path, clock: FakeClock
 ) -> None:
     status = {"clientCertificateData": "s3cr3t", "clientKeyData": "s3cr3t"}
@@ -258,8 +258,8 @@ async def test_a_plugins_broken_certificate_is_told_without_it(
     assert "s3cr3t" not in str(raised.value)
 
 
-def shown_to(server: ssl.SSLContext, client: ssl.SSLContext) -> bytes | None:
-    """The certificate that a client shows in a handshake in memory."""
+def presented_certificate(server: ssl.SSLContext, client: ssl.SSLContext) -> bytes | None:
+    """Return the certificate that the client presents in an in-memory handshake."""
     there, back = ssl.MemoryBIO(), ssl.MemoryBIO()
     ends = [
         client.wrap_bio(back, there, server_hostname="127.0.0.1"),
@@ -275,10 +275,10 @@ def shown_to(server: ssl.SSLContext, client: ssl.SSLContext) -> bytes | None:
 
 
 @pytest.mark.parametrize("in_files", [(), ("certificate",), ("key",)])
-async def test_an_inline_pair_is_shown_and_lies_in_no_file(
+async def test_an_inline_client_certificate_is_presented_without_temp_files(
     tmp_path: Path, clock: FakeClock, monkeypatch: pytest.MonkeyPatch, in_files: tuple[str, ...]
 ) -> None:
-    """The library wrote keys to files that a killed agent left behind."""
+    """A killed agent would leave a temporary key file behind."""
     temporary = tmp_path / "tmp"
     temporary.mkdir()
     monkeypatch.setattr("tempfile.tempdir", str(temporary))
@@ -307,12 +307,12 @@ async def test_an_inline_pair_is_shown_and_lies_in_no_file(
     server.load_verify_locations(cadata=authority.pem.decode())
     server.verify_mode = ssl.CERT_REQUIRED
     server.verify_flags &= ~ssl.VERIFY_X509_STRICT
-    shown = shown_to(server, route.tls)
+    shown = presented_certificate(server, route.tls)
     assert shown == ssl.PEM_cert_to_DER_cert(pair["certificate"].decode())
     assert list(temporary.iterdir()) == []
 
 
-async def test_an_inline_pair_that_does_not_fit_is_told_without_it(
+async def test_a_mismatched_inline_key_is_reported_without_its_content(
     tmp_path: Path, clock: FakeClock
 ) -> None:
     certificate, _ = Authority().issue("client")
@@ -326,7 +326,7 @@ async def test_an_inline_pair_that_does_not_fit_is_told_without_it(
     assert "KEY-----" not in str(raised.value)
 
 
-async def test_certificates_that_change_make_a_new_context(
+async def test_changed_certificate_files_rebuild_the_tls_context(
     tmp_path: Path, clock: FakeClock
 ) -> None:
     authority = Authority()
@@ -349,16 +349,16 @@ async def test_certificates_that_change_make_a_new_context(
     assert (await connection.route()).tls is not first.tls
 
 
-async def test_certificates_that_cannot_be_loaded_are_told(
-    tmp_path: Path, clock: FakeClock
-) -> None:
+async def test_an_invalid_ca_file_fails_the_startup_check(tmp_path: Path, clock: FakeClock) -> None:
     (tmp_path / "ca.crt").write_text("nonsense", encoding="ascii")
     path = write(tmp_path / "c", kubeconfig({}, **{"certificate-authority": "ca.crt"}))
     with pytest.raises(KubeconfigError, match="certificates"):
         await connect(path, clock).check()
 
 
-async def test_verification_can_be_left_out(tmp_path: Path, clock: FakeClock) -> None:
+async def test_insecure_skip_tls_verify_disables_verification(
+    tmp_path: Path, clock: FakeClock
+) -> None:
     path = write(
         tmp_path / "c",
         kubeconfig({}, server="https://api.test", **{"insecure-skip-tls-verify": True}),
@@ -368,7 +368,7 @@ async def test_verification_can_be_left_out(tmp_path: Path, clock: FakeClock) ->
     assert route.tls.verify_mode is ssl.CERT_NONE
 
 
-async def test_case_c15_the_decision_about_the_proxy_is_logged(
+async def test_the_proxy_choice_is_logged_without_the_password(
     tmp_path: Path, clock: FakeClock
 ) -> None:
     path = write(tmp_path / "c", kubeconfig({"token": "t0ken"}, server="https://10.96.0.1"))
@@ -386,13 +386,15 @@ async def test_case_c15_the_decision_about_the_proxy_is_logged(
     assert "pa55" not in json.dumps(logs)
 
 
-async def test_a_proxy_we_do_not_speak_is_told(tmp_path: Path, clock: FakeClock) -> None:
+async def test_a_socks_proxy_fails_the_startup_check(tmp_path: Path, clock: FakeClock) -> None:
     path = write(tmp_path / "c", kubeconfig({}, **{"proxy-url": "socks5://p.test:1"}))
     with pytest.raises(KubeconfigError, match="proxy"):
         await connect(path, clock).check()
 
 
-async def test_a_builtin_provider_is_read_each_time(tmp_path: Path, clock: FakeClock) -> None:
+async def test_auth_provider_credentials_are_reloaded_periodically(
+    tmp_path: Path, clock: FakeClock
+) -> None:
     provider = {"name": "oidc", "config": {"id-token": "eyJhIjoxfQ.eyJhIjoxfQ.s"}}
     path = write(tmp_path / "c", kubeconfig({"auth-provider": provider}))
     connection = connect(path, clock)

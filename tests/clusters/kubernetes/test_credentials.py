@@ -27,7 +27,7 @@ def test_a_token_is_read_without_its_newline(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("content", [b"", b"\n", b"a b", b"\xff\xfe"])
-def test_a_file_without_one_token_is_an_error_without_its_content(
+def test_a_malformed_token_file_is_reported_without_its_content(
     tmp_path: Path, content: bytes
 ) -> None:
     (tmp_path / "token").write_bytes(content)
@@ -47,7 +47,7 @@ def plugin(code: str, **options: Any) -> ExecPlugin:
     return ExecPlugin((sys.executable, "-c", code), VERSION, **options)
 
 
-def saying(status: object) -> ExecPlugin:
+def plugin_returning(status: object) -> ExecPlugin:
     output = json.dumps({"apiVersion": VERSION, "kind": "ExecCredential", "status": status})
     return plugin(f"print({output!r})")
 
@@ -56,23 +56,25 @@ async def run(plugin: ExecPlugin, access: Access | None = None) -> Any:
     return await run_plugin(plugin, access or Access("https://api.test"), FakeClock(), os.environ)
 
 
-async def test_a_plugin_gives_a_token_with_its_end() -> None:
-    credential = await run(saying({"token": "tok ", "expirationTimestamp": "2025-12-02T07:00:00Z"}))
+async def test_a_plugin_returns_a_token_and_its_expiry() -> None:
+    credential = await run(
+        plugin_returning({"token": "tok ", "expirationTimestamp": "2025-12-02T07:00:00Z"})
+    )
 
     assert credential.token == "tok"
     assert credential.expires_ns == 1_764_658_800_000_000_000
     assert "tok" not in repr(credential).replace("token", "")
 
 
-async def test_a_plugin_may_give_a_certificate() -> None:
-    credential = await run(saying({"clientCertificateData": "C", "clientKeyData": "K"}))
+async def test_a_plugin_may_return_a_client_certificate() -> None:
+    credential = await run(plugin_returning({"clientCertificateData": "C", "clientKeyData": "K"}))
 
     assert (credential.token, credential.certificate, credential.key) == (None, "C", "K")
     assert credential.expires_ns is None
 
 
 @pytest.mark.parametrize("inline", [False, True])
-async def test_a_plugin_is_told_about_the_cluster_and_its_own_environment(
+async def test_a_plugin_receives_cluster_info_and_its_configured_environment(
     tmp_path: Path, *, inline: bool
 ) -> None:
     (tmp_path / "ca").write_bytes(b"CA")
@@ -104,7 +106,7 @@ async def test_a_plugin_is_told_about_the_cluster_and_its_own_environment(
     }
 
 
-async def test_a_plugin_may_be_told_of_a_plain_cluster() -> None:
+async def test_plugin_cluster_info_omits_unset_fields() -> None:
     code = (
         "import json, os;"
         "info = os.environ['KUBERNETES_EXEC_INFO'].replace(' ', '')\n"
@@ -115,7 +117,7 @@ async def test_a_plugin_may_be_told_of_a_plain_cluster() -> None:
     assert json.loads(credential.token)["spec"]["cluster"] == {"server": "https://api.test"}
 
 
-async def test_case_c14_a_failing_plugin_is_told_with_200_bytes_and_no_token() -> None:
+async def test_a_failing_plugins_stderr_is_truncated_and_redacted() -> None:
     code = f"import sys; sys.stderr.write('no login: {JWT} ' + 'x' * 900); sys.exit(1)"
     with pytest.raises(CredentialsError) as raised:
         await run(plugin(code))
@@ -137,24 +139,24 @@ async def test_case_c14_a_failing_plugin_is_told_with_200_bytes_and_no_token() -
         {"token": "t", "expirationTimestamp": "soon"},
     ],
 )
-async def test_a_plugin_that_says_nothing_usable_failed(status: object) -> None:
+async def test_an_invalid_exec_credential_is_rejected(status: object) -> None:
     with pytest.raises(CredentialsError, match="not a valid ExecCredential"):
-        await run(saying(status))
+        await run(plugin_returning(status))
 
 
-async def test_a_plugins_output_is_never_shown() -> None:
+async def test_a_plugins_stdout_never_appears_in_errors() -> None:
     with pytest.raises(CredentialsError) as raised:
         await run(plugin("print('s3cr3t but no JSON')"))
 
     assert "s3cr3t" not in str(raised.value)
 
 
-async def test_a_plugin_that_is_not_there_is_named() -> None:
+async def test_a_missing_plugin_is_named_in_the_error() -> None:
     with pytest.raises(CredentialsError, match="no-such-plugin: cannot be started"):
         await run(ExecPlugin(("/nowhere/no-such-plugin",), VERSION))
 
 
-async def test_a_plugin_that_hangs_is_ended(tmp_path: Path) -> None:
+async def test_a_hanging_plugin_times_out_after_60_seconds(tmp_path: Path) -> None:
     clock = FakeClock()
     started = tmp_path / "started"
     code = f"import pathlib, time; pathlib.Path({str(started)!r}).touch(); time.sleep(600)"

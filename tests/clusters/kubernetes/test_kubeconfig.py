@@ -1,4 +1,4 @@
-"""What kubeconfigs and service accounts say."""
+"""Reading kubeconfigs and service accounts."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.clusters.kubernetes.kubeconfigs import SERVER, kubeconfig, write
 SECRET = "s3cr3t-t0ken"
 
 
-async def test_a_token_is_a_fixed_header(tmp_path: Path) -> None:
+async def test_a_token_becomes_a_bearer_header(tmp_path: Path) -> None:
     path = write(tmp_path / "config", kubeconfig({"token": f"{SECRET}\n"}))
     access = await read_kubeconfig(path, None)
 
@@ -36,7 +36,7 @@ async def test_a_context_without_a_user_is_anonymous(tmp_path: Path) -> None:
     assert access.plugin is None
 
 
-async def test_paths_start_from_the_kubeconfigs_folder(tmp_path: Path) -> None:
+async def test_relative_paths_resolve_against_the_kubeconfig_directory(tmp_path: Path) -> None:
     for name in ("ca.crt", "tls.crt", "tls.key"):
         (tmp_path / name).write_text(name, encoding="ascii")
     user = {
@@ -60,7 +60,7 @@ def encoded(content: bytes) -> str:
     return base64.b64encode(content).decode()
 
 
-async def test_inline_certificates_and_keys_become_no_files(
+async def test_inline_certificates_and_keys_are_not_written_to_disk(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     temporary = tmp_path / "tmp"
@@ -75,7 +75,7 @@ async def test_inline_certificates_and_keys_become_no_files(
     assert list(temporary.iterdir()) == []
 
 
-async def test_inline_data_goes_before_a_file_and_nothing_inline_before_nothing(
+async def test_inline_data_overrides_a_file_unless_it_is_empty(
     tmp_path: Path,
 ) -> None:
     (tmp_path / "tls.crt").touch()
@@ -95,7 +95,7 @@ async def test_inline_data_goes_before_a_file_and_nothing_inline_before_nothing(
     )
 
 
-async def test_everything_about_the_cluster_is_read(tmp_path: Path) -> None:
+async def test_proxy_url_server_name_and_skip_verify_are_read(tmp_path: Path) -> None:
     cluster: dict[str, Any] = {
         "proxy-url": "http://proxy.test:3128",
         "tls-server-name": "kubernetes",
@@ -108,7 +108,7 @@ async def test_everything_about_the_cluster_is_read(tmp_path: Path) -> None:
     assert not access.verify
 
 
-async def test_a_plugin_is_described_not_run(tmp_path: Path) -> None:
+async def test_an_exec_plugin_is_parsed_but_not_run(tmp_path: Path) -> None:
     section = {
         "apiVersion": "client.authentication.k8s.io/v1",
         "command": "no-such-plugin",
@@ -125,21 +125,21 @@ async def test_a_plugin_is_described_not_run(tmp_path: Path) -> None:
     assert plugin.wants_cluster
 
 
-async def test_a_user_who_acts_as_another_is_refused(tmp_path: Path) -> None:
+async def test_impersonation_is_rejected(tmp_path: Path) -> None:
     path = write(tmp_path / "config", kubeconfig({"token": SECRET, "as": "viewer"}))
     with pytest.raises(KubeconfigError, match="impersonation") as raised:
         await read_kubeconfig(path, None)
     assert "its own service account" in raised.value.cure
 
 
-async def test_name_and_password_are_a_fixed_header(tmp_path: Path) -> None:
+async def test_username_and_password_become_a_basic_auth_header(tmp_path: Path) -> None:
     path = write(tmp_path / "config", kubeconfig({"username": "me", "password": "pw"}))
     access = await read_kubeconfig(path, None)
 
     assert access.authorization == "Basic " + base64.b64encode(b"me:pw").decode()
 
 
-async def test_a_builtin_provider_is_read_each_time(tmp_path: Path) -> None:
+async def test_auth_provider_credentials_are_marked_volatile(tmp_path: Path) -> None:
     header = base64.urlsafe_b64encode(b'{"a":1}').decode().rstrip("=")
     provider = {"name": "oidc", "config": {"id-token": f"{header}.{header}.sig"}}
     path = write(tmp_path / "config", kubeconfig({"auth-provider": provider}))
@@ -156,7 +156,9 @@ async def test_the_context_can_be_chosen(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("later", ["y", ""])
-async def test_of_several_files_the_first_names_the_context(tmp_path: Path, later: str) -> None:
+async def test_the_first_of_several_kubeconfigs_sets_the_current_context(
+    tmp_path: Path, later: str
+) -> None:
     other = {
         "current-context": later,
         "contexts": [{"name": "y", "context": {"cluster": "d", "user": "u"}}],
@@ -191,7 +193,9 @@ async def test_of_several_files_the_first_names_the_context(tmp_path: Path, late
         ),
     ],
 )
-async def test_anything_wrong_is_one_error_with_a_cure(tmp_path: Path, content: str) -> None:
+async def test_an_invalid_kubeconfig_raises_bad_kubeconfig_with_a_fix(
+    tmp_path: Path, content: str
+) -> None:
     path = tmp_path / "config"
     path.write_text(content, encoding="ascii")
 
@@ -215,7 +219,7 @@ async def test_anything_wrong_is_one_error_with_a_cure(tmp_path: Path, content: 
         {"auth-provider": {"name": "oidc"}},
     ],
 )
-async def test_a_wrong_user_is_an_error_without_its_secrets(
+async def test_an_invalid_user_is_reported_without_its_secrets(
     tmp_path: Path, user: dict[str, Any]
 ) -> None:
     path = write(tmp_path / "config", kubeconfig(user))
@@ -225,7 +229,7 @@ async def test_a_wrong_user_is_an_error_without_its_secrets(
     assert SECRET not in str(raised.value)
 
 
-async def test_a_missing_file_is_named(tmp_path: Path) -> None:
+async def test_a_missing_kubeconfig_is_named_in_the_error(tmp_path: Path) -> None:
     with pytest.raises(KubeconfigError, match=r"no kubeconfig at .*nowhere"):
         await read_kubeconfig(str(tmp_path / "nowhere"), None)
 
@@ -236,7 +240,7 @@ def account(folder: Path) -> dict[str, str]:
     return {"KUBERNETES_SERVICE_HOST": "10.96.0.1", "KUBERNETES_SERVICE_PORT": "443"}
 
 
-def test_a_service_account_is_found_by_the_environment(tmp_path: Path) -> None:
+def test_in_cluster_config_is_read_from_the_environment(tmp_path: Path) -> None:
     access = read_service_account(account(tmp_path), tmp_path)
 
     assert access.server == "https://10.96.0.1:443"
@@ -244,28 +248,26 @@ def test_a_service_account_is_found_by_the_environment(tmp_path: Path) -> None:
     assert access.authority == tmp_path / "ca.crt"
 
 
-def test_a_service_account_by_ipv6(tmp_path: Path) -> None:
+def test_an_ipv6_service_host_is_bracketed(tmp_path: Path) -> None:
     environ = {**account(tmp_path), "KUBERNETES_SERVICE_HOST": "fd00::1"}
 
     assert read_service_account(environ, tmp_path).server == "https://[fd00::1]:443"
 
 
-def test_no_pod_is_told_with_the_way_out(tmp_path: Path) -> None:
+def test_in_cluster_config_outside_a_pod_suggests_a_kubeconfig(tmp_path: Path) -> None:
     with pytest.raises(KubeconfigError, match="no service account") as raised:
         read_service_account({}, tmp_path)
     assert "source.kubeconfig" in raised.value.cure
 
 
-def test_the_usual_place_of_a_service_account_is_the_default() -> None:
+def test_in_cluster_config_with_an_empty_service_port_is_rejected() -> None:
     environ = {"KUBERNETES_SERVICE_HOST": "10.96.0.1", "KUBERNETES_SERVICE_PORT": ""}
     with pytest.raises(KubeconfigError):
         read_service_account(environ)
 
 
 @pytest.mark.parametrize("name", ["token", "ca.crt"])
-def test_a_service_account_that_lacks_a_file_or_has_an_empty_one_is_told(
-    tmp_path: Path, name: str
-) -> None:
+def test_a_missing_or_empty_service_account_file_is_reported(tmp_path: Path, name: str) -> None:
     environ = account(tmp_path)
     (tmp_path / name).write_bytes(b"")
     with pytest.raises(KubeconfigError, match=f"no service account: .*{name} is empty"):
@@ -275,7 +277,7 @@ def test_a_service_account_that_lacks_a_file_or_has_an_empty_one_is_told(
         read_service_account(environ, tmp_path)
 
 
-def test_a_service_account_is_read_without_the_library_that_costs_a_pod_its_memory(
+def test_in_cluster_config_does_not_import_kubernetes_asyncio(
     tmp_path: Path,
 ) -> None:
     code = (

@@ -1,4 +1,4 @@
-"""What a refused call about the lease means."""
+"""Classifying failed Lease requests."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ WHERE = "mesh/replicator-fjord"
         ("update", ApiStatus(404, kind="leases")),
     ],
 )
-def test_another_lease_than_was_read_is_a_conflict(verb: str, status: ApiStatus) -> None:
+def test_a_changed_or_deleted_lease_is_a_conflict(verb: str, status: ApiStatus) -> None:
     error = lease_error_of(verb, WHERE, status)
     assert isinstance(error, LeaseConflictError)
     assert WHERE in error.message
@@ -33,7 +33,9 @@ def test_another_lease_than_was_read_is_a_conflict(verb: str, status: ApiStatus)
         (ApiStatus(500, retry_after=2.0), 2.0),
     ],
 )
-def test_a_server_that_is_busy_is_asked_again(status: ApiStatus, seconds: float) -> None:
+def test_429_and_5xx_on_a_lease_are_retryable_with_a_delay(
+    status: ApiStatus, seconds: float
+) -> None:
     error = lease_error_of("get", WHERE, status)
     assert isinstance(error, ApiBusyError)
     assert error.retry_after == seconds
@@ -62,7 +64,7 @@ def test_a_server_that_is_busy_is_asked_again(status: ApiStatus, seconds: float)
         ("get", ApiStatus(None), "lease_refused", "report this as a bug"),
     ],
 )
-def test_everything_else_is_named_with_its_cure(
+def test_other_lease_errors_have_a_code_and_a_fix(
     verb: str, status: ApiStatus, code: str, cure: str
 ) -> None:
     error = lease_error_of(verb, WHERE, status)

@@ -1,4 +1,4 @@
-"""What to do next about one collection (rules W1-W13), in virtual time, without any I/O."""
+"""The list/watch state machine (rules W1-W13), in virtual time and without I/O."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def added(version: str | None) -> ObjectEvent:
 
 
 class Driver:
-    """One machine with a clock; waits are skipped over and remembered."""
+    """Drives one state machine, skipping and recording its delays."""
 
     def __init__(
         self,
@@ -68,7 +68,7 @@ class Driver:
         self.waited = 0.0
 
     def action(self) -> ListPage | OpenWatch:
-        """The next list or watch, after waiting as told."""
+        """Return the next list or watch, after any delay."""
         self.waited = 0.0
         while isinstance(step := self.machine.step(self.now), Wait):
             self.waited += step.until - self.now
@@ -99,7 +99,7 @@ class Driver:
         return version
 
     def watching(self, version: str = "500") -> Driver:
-        """List and open a watch, then let a quiet while pass."""
+        """List, open a watch, and advance the clock until the list is no longer fresh."""
         self.list(version)
         assert self.watch() == version
         self.now += SETTINGS.fresh_seconds + 1
@@ -127,7 +127,7 @@ def driver() -> Driver:
 # ---- lists -----------------------------------------------------------------------------------
 
 
-def test_a_life_begins_with_a_consistent_list_in_pages(driver: Driver) -> None:
+def test_the_first_request_is_a_consistent_paginated_list(driver: Driver) -> None:
     step = driver.expect_list()
 
     assert step.path == SLICES
@@ -137,7 +137,7 @@ def test_a_life_begins_with_a_consistent_list_in_pages(driver: Driver) -> None:
     assert driver.machine.last_event_age(driver.now) is None
 
 
-def test_case_c09_no_list_ever_asks_for_version_zero(driver: Driver) -> None:
+def test_no_list_requests_resource_version_zero(driver: Driver) -> None:
     queries = [driver.expect_list().query]
     driver.list("7000")
     for _ in range(3):
@@ -150,7 +150,7 @@ def test_case_c09_no_list_ever_asks_for_version_zero(driver: Driver) -> None:
     assert all("resourceVersion" not in query for query in queries)
 
 
-def test_pages_make_one_list_with_the_first_pages_version(driver: Driver) -> None:
+def test_pages_are_joined_under_the_first_pages_version(driver: Driver) -> None:
     driver.expect_list()
     assert driver.machine.page(listing("540", "a", token="t1"), driver.now) is None
     assert not driver.machine.synced
@@ -167,13 +167,13 @@ def test_pages_make_one_list_with_the_first_pages_version(driver: Driver) -> Non
     assert driver.machine.synced
 
 
-def test_items_get_the_kind_that_lists_leave_out(driver: Driver) -> None:
+def test_list_items_get_their_kind_and_api_version(driver: Driver) -> None:
     (item,) = driver.list("1", "a").items
 
     assert (item["kind"], item["apiVersion"]) == ("EndpointSlice", "discovery.k8s.io/v1")
 
 
-def test_items_that_are_no_objects_are_counted_and_left_out(driver: Driver) -> None:
+def test_list_items_that_are_not_objects_are_counted_and_dropped(driver: Driver) -> None:
     driver.expect_list()
     complete = driver.machine.page({"metadata": {"resourceVersion": "1"}, "items": [7]}, 0.0)
 
@@ -182,7 +182,7 @@ def test_items_that_are_no_objects_are_counted_and_left_out(driver: Driver) -> N
     assert driver.machine.counters[Series(Count.BAD_OBJECT)] == 1
 
 
-def test_items_without_metadata_are_for_the_catalog_to_refuse(driver: Driver) -> None:
+def test_list_items_without_metadata_are_passed_on(driver: Driver) -> None:
     driver.expect_list()
     complete = driver.machine.page({"metadata": {"resourceVersion": "1"}, "items": [{}]}, 0.0)
 
@@ -190,7 +190,7 @@ def test_items_without_metadata_are_for_the_catalog_to_refuse(driver: Driver) ->
     assert len(complete.items) == 1
 
 
-def test_who_wrote_which_field_is_not_kept(driver: Driver) -> None:
+def test_managed_fields_are_stripped_from_list_items(driver: Driver) -> None:
     driver.expect_list()
     item = {"metadata": {"name": "a", "managedFields": [{}]}}
     complete = driver.machine.page({"metadata": {"resourceVersion": "1"}, "items": [item]}, 0.0)
@@ -199,7 +199,7 @@ def test_who_wrote_which_field_is_not_kept(driver: Driver) -> None:
     assert "managedFields" not in complete.items[0]["metadata"]
 
 
-def test_no_items_at_all_is_an_empty_list(driver: Driver) -> None:
+def test_null_items_are_an_empty_list(driver: Driver) -> None:
     driver.expect_list()
 
     assert driver.machine.page({"metadata": {"resourceVersion": "1"}, "items": None}, 0.0)
@@ -220,9 +220,7 @@ def test_no_items_at_all_is_an_empty_list(driver: Driver) -> None:
         {"kind": "ServiceList", "metadata": {"resourceVersion": "1"}, "items": []},
     ],
 )
-def test_what_is_no_list_concludes_nothing_and_is_asked_again(
-    driver: Driver, document: object
-) -> None:
+def test_a_malformed_list_is_reported_and_retried(driver: Driver, document: object) -> None:
     driver.expect_list()
 
     assert driver.machine.page(document, driver.now) is None
@@ -232,7 +230,7 @@ def test_what_is_no_list_concludes_nothing_and_is_asked_again(
     assert driver.waited > 0
 
 
-def test_a_status_in_place_of_a_list_is_a_refusal(driver: Driver) -> None:
+def test_a_status_in_place_of_a_list_is_an_api_error(driver: Driver) -> None:
     driver.expect_list()
     status = {"kind": "Status", "apiVersion": "v1", "code": 403, "reason": "Forbidden"}
 
@@ -241,7 +239,9 @@ def test_a_status_in_place_of_a_list_is_a_refusal(driver: Driver) -> None:
 
 
 @pytest.mark.parametrize("names", [(), ("a", "b")])
-def test_a_token_that_leads_nowhere_is_no_list(driver: Driver, names: tuple[str, ...]) -> None:
+def test_a_continue_token_that_repeats_a_page_is_a_bad_list(
+    driver: Driver, names: tuple[str, ...]
+) -> None:
     driver.expect_list()
     complete = driver.machine.page(listing("1", *names, token="t"), driver.now)
     driver.expect_list()
@@ -264,7 +264,7 @@ def test_a_token_may_be_used_twice_for_different_pages(driver: Driver) -> None:
     assert len(complete.items) == 3
 
 
-def test_an_expired_token_begins_the_list_anew_three_times_then_waits(driver: Driver) -> None:
+def test_an_expired_continue_token_restarts_three_times_then_backs_off(driver: Driver) -> None:
     for attempt in range(4):
         assert "continue" not in driver.expect_list().query
         assert driver.waited == 0, attempt
@@ -281,7 +281,7 @@ def test_an_expired_token_begins_the_list_anew_three_times_then_waits(driver: Dr
     assert [item["metadata"]["name"] for item in complete.items] == ["z"]
 
 
-def test_a_first_page_refused_as_expired_waits(driver: Driver) -> None:
+def test_410_on_the_first_page_backs_off(driver: Driver) -> None:
     driver.expect_list()
     driver.machine.refused(GONE, driver.now)
     driver.expect_list()
@@ -289,7 +289,7 @@ def test_a_first_page_refused_as_expired_waits(driver: Driver) -> None:
     assert driver.waited > 0
 
 
-def test_a_throttled_page_is_asked_again_with_its_token(driver: Driver) -> None:
+def test_a_throttled_page_is_retried_with_its_continue_token(driver: Driver) -> None:
     driver.expect_list()
     driver.machine.page(listing("1", "a", token="t"), driver.now)
     driver.expect_list()
@@ -302,7 +302,7 @@ def test_a_throttled_page_is_asked_again_with_its_token(driver: Driver) -> None:
     assert len(complete.items) == 2
 
 
-def test_a_page_over_the_limit_is_asked_for_in_halves(driver: Driver) -> None:
+def test_an_oversized_page_halves_the_page_size(driver: Driver) -> None:
     driver.expect_list()
     sizes = []
     for _ in range(9):
@@ -331,7 +331,7 @@ def test_a_watch_resumes_from_the_last_version_seen(driver: Driver) -> None:
     assert driver.relists(Relist.START) == 1
 
 
-def test_a_watch_asks_for_bookmarks_and_an_end(driver: Driver) -> None:
+def test_a_watch_requests_bookmarks_and_a_timeout(driver: Driver) -> None:
     driver.list("500")
     step = driver.action()
 
@@ -345,7 +345,7 @@ def test_a_watch_asks_for_bookmarks_and_an_end(driver: Driver) -> None:
     }
 
 
-def test_case_c01_a_silent_watch_is_closed_5_s_after_its_end_and_resumed_without_a_list(
+def test_a_silent_watch_is_resumed_5_seconds_after_its_timeout(
     driver: Driver,
 ) -> None:
     driver.list("4100")
@@ -363,7 +363,7 @@ def test_case_c01_a_silent_watch_is_closed_5_s_after_its_end_and_resumed_without
     assert driver.machine.counters[Series(Count.STALLS)] == 1
 
 
-def test_case_c01_silence_beyond_the_deadline_is_a_trouble(driver: Driver) -> None:
+def test_a_watch_silent_past_its_deadline_is_reported(driver: Driver) -> None:
     driver.watching()
     driver.now += 300
     assert driver.reason() == "watch_silent"
@@ -408,7 +408,7 @@ def test_error_responses_do_not_make_the_view_current(driver: Driver) -> None:
     assert driver.machine.outdated_seconds(driver.now) == driver.now
 
 
-def test_case_c02_an_expired_version_is_listed_anew_at_once(driver: Driver) -> None:
+def test_an_expired_resource_version_triggers_an_immediate_relist(driver: Driver) -> None:
     driver.watching("4100")
     for event in WatchDecoder().feed((CASES / "gone.jsonl").read_bytes()):
         going = driver.event(event)
@@ -421,7 +421,7 @@ def test_case_c02_an_expired_version_is_listed_anew_at_once(driver: Driver) -> N
     assert driver.expect_watch() == "9990"
 
 
-def test_an_expired_version_by_http_status_is_the_same(driver: Driver) -> None:
+def test_http_410_on_a_watch_triggers_a_relist(driver: Driver) -> None:
     driver.watching()
     driver.machine.ended(driver.now, clean=True)
     driver.expect_watch()
@@ -431,7 +431,7 @@ def test_an_expired_version_by_http_status_is_the_same(driver: Driver) -> None:
     assert driver.relists(Relist.GONE) == 1
 
 
-def test_a_server_that_refuses_what_it_just_listed_is_not_stormed(driver: Driver) -> None:
+def test_repeated_410_after_fresh_lists_backs_off(driver: Driver) -> None:
     now = driver.now
     for _ in range(20):
         driver.list("500")
@@ -442,7 +442,9 @@ def test_a_server_that_refuses_what_it_just_listed_is_not_stormed(driver: Driver
 
 
 @pytest.mark.parametrize("line", [1, 2, 3, 4, 5, 6])
-def test_case_c04_no_refusal_but_410_lists_or_loses_the_version(line: int, driver: Driver) -> None:
+def test_watch_errors_other_than_410_resume_from_the_same_version(
+    line: int, driver: Driver
+) -> None:
     text = (CASES / "refusals.jsonl").read_bytes().splitlines()[line - 1]
     driver.watching("500")
     decoder = WatchDecoder()
@@ -462,7 +464,7 @@ def test_case_c04_no_refusal_but_410_lists_or_loses_the_version(line: int, drive
     assert driver.machine.version == "500"
 
 
-def test_case_c04_a_missing_right_is_named_and_backs_off(driver: Driver) -> None:
+def test_a_forbidden_watch_names_the_rbac_rule_without_shared_backoff(driver: Driver) -> None:
     driver.watching()
     driver.event(ErrorStatus(ApiStatus(403, "Forbidden", "no")))
 
@@ -474,7 +476,7 @@ def test_case_c04_a_missing_right_is_named_and_backs_off(driver: Driver) -> None
     assert driver.server.not_before == 0.0
 
 
-def test_a_refusal_within_a_stream_outlasts_the_next_acceptance(driver: Driver) -> None:
+def test_an_in_stream_error_clears_only_after_the_next_watch_lasts(driver: Driver) -> None:
     driver.watching()
     driver.event(ErrorStatus(ApiStatus(403)))
     driver.watch()
@@ -486,7 +488,7 @@ def test_a_refusal_within_a_stream_outlasts_the_next_acceptance(driver: Driver) 
     assert driver.reason() is None
 
 
-def test_a_refusal_within_a_stream_is_over_with_the_next_event(driver: Driver) -> None:
+def test_an_in_stream_error_clears_on_the_next_event(driver: Driver) -> None:
     driver.watching()
     driver.event(ErrorStatus(ApiStatus(500)))
     driver.watch()
@@ -495,7 +497,7 @@ def test_a_refusal_within_a_stream_is_over_with_the_next_event(driver: Driver) -
     assert driver.reason() is None
 
 
-def test_a_refusal_before_the_stream_is_over_with_the_next_acceptance(driver: Driver) -> None:
+def test_an_http_error_clears_when_the_next_watch_opens(driver: Driver) -> None:
     driver.list()
     driver.expect_watch()
     driver.machine.refused(ApiStatus(401), driver.now)
@@ -505,7 +507,7 @@ def test_a_refusal_before_the_stream_is_over_with_the_next_acceptance(driver: Dr
     assert driver.reason() is None
 
 
-def test_a_list_that_is_forbidden_names_the_verb_and_forgets_its_pages(driver: Driver) -> None:
+def test_a_forbidden_list_names_the_verb_and_discards_its_pages(driver: Driver) -> None:
     driver.expect_list()
     driver.machine.page(listing("1", token="t"), driver.now)
     driver.machine.refused(ApiStatus(403), driver.now)
@@ -516,7 +518,7 @@ def test_a_list_that_is_forbidden_names_the_verb_and_forgets_its_pages(driver: D
     assert driver.expect_list().query == {"limit": "500"}
 
 
-def test_case_c07_a_broken_stream_is_resumed_at_once(driver: Driver) -> None:
+def test_a_broken_stream_is_resumed_immediately(driver: Driver) -> None:
     driver.watching("500")
     driver.machine.ended(driver.now, clean=False)
 
@@ -526,9 +528,7 @@ def test_case_c07_a_broken_stream_is_resumed_at_once(driver: Driver) -> None:
 
 
 @pytest.mark.parametrize("clean", [True, False])
-def test_lists_do_where_watches_end_at_once_without_an_event(
-    driver: Driver, *, clean: bool
-) -> None:
+def test_watches_that_end_immediately_fall_back_to_polling(driver: Driver, *, clean: bool) -> None:
     driver.watching("500")
     for _ in range(3):
         assert driver.reason() is None
@@ -554,7 +554,7 @@ def test_lists_do_where_watches_end_at_once_without_an_event(
 
 
 @pytest.mark.parametrize("code", [302, 400, 403])
-def test_lists_do_where_watches_are_refused_whatever_the_wait(driver: Driver, code: int) -> None:
+def test_rejected_watches_fall_back_to_polling(driver: Driver, code: int) -> None:
     driver.list()
     for _ in range(3):
         assert driver.expect_watch() == "500"
@@ -567,14 +567,14 @@ def test_lists_do_where_watches_are_refused_whatever_the_wait(driver: Driver, co
         driver.machine.refused(ApiStatus(code), driver.now)
 
 
-def test_a_server_in_trouble_is_not_listed(driver: Driver) -> None:
+def test_429_5xx_and_401_on_a_watch_do_not_trigger_a_relist(driver: Driver) -> None:
     driver.list()
     for code in (429, 500, 503, None, 401) * 2:
         assert driver.expect_watch() == "500"
         driver.machine.refused(ApiStatus(code), driver.now)
 
 
-def test_a_proxy_that_cuts_long_streams_costs_a_moment_each_time(driver: Driver) -> None:
+def test_a_watch_cut_by_a_proxy_resumes_within_a_second(driver: Driver) -> None:
     driver.watching("500")
     for number in range(10):
         driver.now += 30
@@ -583,7 +583,7 @@ def test_a_proxy_that_cuts_long_streams_costs_a_moment_each_time(driver: Driver)
         assert driver.waited <= 1
 
 
-def test_a_watch_that_ends_after_each_event_is_followed_by_the_next(driver: Driver) -> None:
+def test_a_watch_that_ends_after_each_event_resumes_within_a_second(driver: Driver) -> None:
     driver.watching("500")
     for number in range(20):
         driver.event(added(f"6{number}"))
@@ -592,7 +592,7 @@ def test_a_watch_that_ends_after_each_event_is_followed_by_the_next(driver: Driv
         assert driver.waited <= 1
 
 
-def test_two_broken_lines_are_watched_again_and_the_third_is_listed(driver: Driver) -> None:
+def test_the_third_broken_watch_line_triggers_a_relist(driver: Driver) -> None:
     driver.watching("500")
     for _ in range(2):
         assert not driver.event(BrokenLine(Fault.NOT_JSON))
@@ -605,7 +605,7 @@ def test_two_broken_lines_are_watched_again_and_the_third_is_listed(driver: Driv
     assert driver.errors("not_json") == 2
 
 
-def test_progress_between_broken_lines_forgives_them(driver: Driver) -> None:
+def test_a_valid_event_resets_the_broken_line_count(driver: Driver) -> None:
     driver.watching("500")
     for number in range(6):
         driver.event(added(f"6{number}"))
@@ -613,7 +613,7 @@ def test_progress_between_broken_lines_forgives_them(driver: Driver) -> None:
         assert driver.watch() == f"6{number}"
 
 
-def test_bytes_that_are_no_text_are_listed(driver: Driver) -> None:
+def test_invalid_utf8_in_a_watch_triggers_a_relist(driver: Driver) -> None:
     driver.watching("500")
     assert not driver.event(BrokenLine(Fault.NOT_UTF8))
 
@@ -621,7 +621,7 @@ def test_bytes_that_are_no_text_are_listed(driver: Driver) -> None:
     assert driver.relists(Relist.WATCH_USELESS) == 1
 
 
-def test_case_c05_a_line_over_the_limit_is_listed_later_while_the_stream_goes_on(
+def test_an_oversized_watch_line_schedules_a_relist_and_keeps_watching(
     driver: Driver,
 ) -> None:
     driver.list("500")
@@ -645,7 +645,7 @@ def test_case_c05_a_line_over_the_limit_is_listed_later_while_the_stream_goes_on
     assert driver.machine.counters[Series(Count.STALLS)] == 0
 
 
-def test_an_object_that_is_too_long_again_and_again_is_listed_ever_more_seldom(
+def test_repeated_oversized_watch_lines_back_off_their_relists(
     driver: Driver,
 ) -> None:
     driver.list()
@@ -660,10 +660,10 @@ def test_an_object_that_is_too_long_again_and_again_is_listed_ever_more_seldom(
     assert driver.now - began > 60
 
 
-# ---- audits and rewinds ----------------------------------------------------------------------
+# ---- periodic relists and rewound resource versions --------------------------------------------
 
 
-def test_case_c10_a_complete_list_is_made_within_ten_minutes(driver: Driver) -> None:
+def test_a_full_relist_happens_within_ten_minutes(driver: Driver) -> None:
     driver.list("1200")
     listed = driver.now
     while isinstance(driver.action(), OpenWatch):
@@ -679,7 +679,7 @@ def test_case_c10_a_complete_list_is_made_within_ten_minutes(driver: Driver) -> 
     assert driver.expect_watch() == "1001"
 
 
-def test_an_audit_after_news_was_not_silent(driver: Driver) -> None:
+def test_a_periodic_relist_after_events_is_not_marked_silent(driver: Driver) -> None:
     driver.watching()
     driver.now += 500
     driver.event(added("501"))
@@ -689,7 +689,7 @@ def test_an_audit_after_news_was_not_silent(driver: Driver) -> None:
     assert not driver.list("502").silent
 
 
-def test_an_audit_that_is_due_comes_before_the_next_watch(driver: Driver) -> None:
+def test_a_due_periodic_relist_precedes_the_next_watch(driver: Driver) -> None:
     driver.list()
     driver.now += 601
 
@@ -697,7 +697,7 @@ def test_an_audit_that_is_due_comes_before_the_next_watch(driver: Driver) -> Non
     assert driver.relists(Relist.AUDIT) == 1
 
 
-def test_case_c10_a_version_ahead_of_history_twice_is_listed_at_once(driver: Driver) -> None:
+def test_a_second_version_too_large_error_triggers_an_immediate_relist(driver: Driver) -> None:
     driver.list("1200")
     assert driver.expect_watch() == "1200"
     driver.machine.refused(TOO_LARGE, driver.now)
@@ -712,7 +712,7 @@ def test_case_c10_a_version_ahead_of_history_twice_is_listed_at_once(driver: Dri
     assert driver.expect_watch() == "1001"
 
 
-def test_a_version_ahead_of_history_within_a_stream_is_the_same(driver: Driver) -> None:
+def test_in_stream_version_too_large_errors_trigger_a_relist(driver: Driver) -> None:
     driver.watching("1200")
     driver.event(ErrorStatus(TOO_LARGE))
     driver.watch()
@@ -721,7 +721,7 @@ def test_a_version_ahead_of_history_within_a_stream_is_the_same(driver: Driver) 
     driver.expect_list()
 
 
-def test_once_ahead_of_history_and_then_served_is_forgotten(driver: Driver) -> None:
+def test_an_event_resets_the_version_too_large_count(driver: Driver) -> None:
     driver.watching("1200")
     for number in range(4):
         driver.event(ErrorStatus(TOO_LARGE))
@@ -731,7 +731,7 @@ def test_once_ahead_of_history_and_then_served_is_forgotten(driver: Driver) -> N
     assert driver.relists(Relist.TOO_LARGE_VERSION) == 0
 
 
-def test_a_list_that_is_too_large_a_version_is_only_a_failure(driver: Driver) -> None:
+def test_version_too_large_on_a_list_only_backs_off(driver: Driver) -> None:
     driver.expect_list()
     driver.machine.refused(TOO_LARGE, driver.now)
 
@@ -740,10 +740,10 @@ def test_a_list_that_is_too_large_a_version_is_only_a_failure(driver: Driver) ->
     assert driver.waited >= 1
 
 
-# ---- the server is away ----------------------------------------------------------------------
+# ---- API server outages ------------------------------------------------------------------------
 
 
-def test_case_c13_fifty_watchers_share_one_back_off_and_resume_without_lists() -> None:
+def test_watchers_share_one_backoff_in_an_outage_and_resume_without_lists() -> None:
     rng = Random(3)
     server = BackOff(SETTINGS, rng)
     watchers = [Driver(server=server) for _ in range(50)]
@@ -768,7 +768,7 @@ def test_case_c13_fifty_watchers_share_one_back_off_and_resume_without_lists() -
         assert watcher.relists(Relist.GONE) == 0
 
 
-def test_a_collection_that_always_fails_holds_up_no_other() -> None:
+def test_a_failing_resource_delays_others_only_on_a_401() -> None:
     server = BackOff(SETTINGS, Random(3))
     failing, other = Driver(SERVICE_EXPORTS, server=server), Driver(server=server).watching("500")
     webhook = ApiStatus(500, "InternalError", "conversion webhook failed")
@@ -787,7 +787,7 @@ def test_a_collection_that_always_fails_holds_up_no_other() -> None:
     assert other.waited > 0
 
 
-def test_an_unreachable_server_is_told_with_its_cure(driver: Driver) -> None:
+def test_an_unreachable_api_server_is_reported_with_its_fix(driver: Driver) -> None:
     driver.expect_list()
     error = ClusterUnavailableError("connection refused", cure="check the network", code="x")
     driver.machine.unreachable(error, driver.now)
@@ -797,7 +797,7 @@ def test_an_unreachable_server_is_told_with_its_cure(driver: Driver) -> None:
     assert not driver.machine.synced
 
 
-def test_a_task_that_died_goes_on_from_what_it_knew(driver: Driver) -> None:
+def test_a_crashed_watch_task_resumes_from_its_last_version(driver: Driver) -> None:
     driver.watching("500")
     driver.event(added("501"))
     driver.machine.died(driver.now)
@@ -806,7 +806,7 @@ def test_a_task_that_died_goes_on_from_what_it_knew(driver: Driver) -> None:
     assert driver.waited > 0
 
 
-def test_a_task_that_died_within_a_list_begins_it_anew(driver: Driver) -> None:
+def test_a_task_that_crashed_during_a_list_restarts_the_list(driver: Driver) -> None:
     driver.expect_list()
     driver.machine.page(listing("1", "a", token="t"), driver.now)
     driver.machine.died(driver.now)
@@ -814,10 +814,10 @@ def test_a_task_that_died_within_a_list_begins_it_anew(driver: Driver) -> None:
     assert driver.expect_list().query == {"limit": "500"}
 
 
-# ---- collections that are not there ----------------------------------------------------------
+# ---- missing resources -------------------------------------------------------------------------
 
 
-def test_a_missing_optional_collection_counts_as_listed_after_a_while() -> None:
+def test_a_missing_optional_resource_is_synced_after_two_rounds_of_404() -> None:
     driver = Driver(SERVICE_EXPORTS)
     assert not driver.machine.served
     paths = []
@@ -848,7 +848,7 @@ def test_an_older_served_version_is_used_for_the_watch_too() -> None:
     assert step.path.endswith("/v1alpha1/serviceexports")
 
 
-def test_a_missing_collection_that_matters_is_never_synced(driver: Driver) -> None:
+def test_a_missing_required_resource_is_never_synced(driver: Driver) -> None:
     for _ in range(5):
         driver.expect_list()
         driver.machine.refused(ApiStatus(404), driver.now)
@@ -859,7 +859,7 @@ def test_a_missing_collection_that_matters_is_never_synced(driver: Driver) -> No
     assert "point the kubeconfig at a Kubernetes API server" in trouble.cure
 
 
-def test_a_collection_that_goes_and_comes_back_is_listed_anew() -> None:
+def test_a_removed_and_reinstalled_crd_is_relisted() -> None:
     driver = Driver(SERVICE_EXPORTS).watching()
     driver.event(ErrorStatus(ApiStatus(404)))
     assert driver.relists(Relist.NOT_FOUND) == 1

@@ -1,4 +1,4 @@
-"""Which way a call to the API server goes (rule W15)."""
+"""Choosing the proxy for API server requests (rule W15)."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ PROXY = "http://192.0.2.99:3128"
 LIST = "10.96.0.0/12,.svc,.cluster.local"
 
 
-def test_case_c15_an_address_within_an_exempt_network_goes_direct() -> None:
+def test_a_server_matched_by_no_proxy_is_reached_directly() -> None:
     environ = {"HTTPS_PROXY": PROXY, "NO_PROXY": LIST}
 
     assert proxy_for("https://10.96.0.1", None, environ) is None
@@ -20,11 +20,11 @@ def test_case_c15_an_address_within_an_exempt_network_goes_direct() -> None:
     assert proxy_for("https://192.0.2.7:6443", None, environ) == PROXY
 
 
-def test_the_kubeconfigs_proxy_counts_before_everything() -> None:
+def test_the_kubeconfig_proxy_overrides_the_environment() -> None:
     assert proxy_for("https://10.96.0.1", "http://p:1", {"no_proxy": "*"}) == "http://p:1"
 
 
-def test_lower_case_wins_even_when_empty() -> None:
+def test_lowercase_proxy_variables_win_even_when_empty() -> None:
     upper = {"HTTPS_PROXY": PROXY, "NO_PROXY": "*"}
 
     assert proxy_for("https://api.test", None, upper) is None
@@ -35,7 +35,7 @@ def test_lower_case_wins_even_when_empty() -> None:
     ) == ("http://q:8")
 
 
-def test_the_scheme_chooses_the_variable() -> None:
+def test_the_url_scheme_selects_the_proxy_variable() -> None:
     environ = {"http_proxy": "http://a:1", "https_proxy": "http://b:2"}
 
     assert proxy_for("http://api.test", None, environ) == "http://a:1"
@@ -46,7 +46,7 @@ def test_the_scheme_chooses_the_variable() -> None:
 @pytest.mark.parametrize(
     "server", ["https://localhost:6443", "https://127.0.0.9", "https://[::1]:6443"]
 )
-def test_loopback_goes_direct(server: str) -> None:
+def test_loopback_servers_bypass_the_proxy(server: str) -> None:
     assert proxy_for(server, None, {"https_proxy": PROXY}) is None
 
 
@@ -82,12 +82,12 @@ def test_loopback_goes_direct(server: str) -> None:
         ("api.test", 443, "192.0.2.1", False),
     ],
 )
-def test_a_list_names_servers_in_every_usual_way(
+def test_no_proxy_matches_domains_ports_addresses_and_cidrs(
     host: str, port: int, no_proxy: str, *, exempt: bool
 ) -> None:
     assert is_exempt(host, port, no_proxy) is exempt
 
 
 @given(st.text(), st.text())
-def test_no_list_raises(host: str, no_proxy: str) -> None:
+def test_arbitrary_no_proxy_values_never_raise(host: str, no_proxy: str) -> None:
     assert is_exempt(host, 443, no_proxy) in {True, False}

@@ -1,4 +1,4 @@
-"""Watch tasks that die are started again (rule W16)."""
+"""Restarting watch tasks that crash (rule W16)."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.support.clock import FakeClock
 
 
 class Job:
-    """Dies as told, then lives for ever."""
+    """Ends with each given outcome in turn, and then runs forever."""
 
     def __init__(self, *ends: Exception | None) -> None:
         self.ends = list(ends)
@@ -40,7 +40,7 @@ async def supervise(job: Job) -> tuple[Supervisor, FakeClock, list[str]]:
     return supervisor, clock, [one["event"] for one in logs]
 
 
-async def test_a_surprise_is_logged_counted_and_survived() -> None:
+async def test_a_crashed_watch_task_is_logged_counted_and_restarted() -> None:
     job = Job(RuntimeError("Session is closed"), None)
     supervisor, _, logs = await supervise(job)
 
@@ -49,7 +49,7 @@ async def test_a_surprise_is_logged_counted_and_survived() -> None:
     assert supervisor.failed() == ()
 
 
-async def test_three_deaths_in_five_minutes_make_a_failed_task_for_a_while() -> None:
+async def test_three_crashes_mark_a_task_failed_for_five_minutes() -> None:
     supervisor, clock, _ = await supervise(Job(*[KeyError("x")] * 5))
 
     assert supervisor.failed() == ("slices",)

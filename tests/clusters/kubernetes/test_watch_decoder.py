@@ -1,4 +1,4 @@
-"""Bytes of a watch to events (rules W5-W7)."""
+"""Decoding a watch stream into events (rules W5-W7)."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def one(text: bytes) -> WatchEvent:
     return event
 
 
-def test_objects_come_with_their_operation_and_version() -> None:
+def test_object_events_carry_their_operation_and_version() -> None:
     added, modified, deleted = decode(
         line("ADDED", name="a", resourceVersion="1")
         + line("MODIFIED", name="a", resourceVersion="2")
@@ -57,7 +57,7 @@ def test_objects_come_with_their_operation_and_version() -> None:
 
 
 @pytest.mark.parametrize("version", [None, "", "0", 7, ["7"]])
-def test_a_version_that_cannot_be_asked_for_is_none(version: object) -> None:
+def test_an_unusable_resource_version_decodes_as_none(version: object) -> None:
     event = one(line("ADDED", name="a", resourceVersion=version))
 
     assert isinstance(event, ObjectEvent)
@@ -71,13 +71,13 @@ def test_an_object_without_metadata_is_still_an_event(body: dict[str, Any]) -> N
     )
 
 
-def test_case_c11_bookmarks_only_carry_versions() -> None:
+def test_bookmarks_carry_only_a_resource_version() -> None:
     events = decode((CASES / "bookmarks.jsonl").read_bytes())
 
     assert events[1:] == [Bookmark("4150"), Bookmark("4190"), Bookmark(None)]
 
 
-def test_case_c02_an_expired_status_is_never_an_object() -> None:
+def test_an_expired_status_decodes_as_an_error() -> None:
     added, gone = decode((CASES / "gone.jsonl").read_bytes())
 
     assert isinstance(added, ObjectEvent)
@@ -85,7 +85,7 @@ def test_case_c02_an_expired_status_is_never_an_object() -> None:
     assert gone.status.gone
 
 
-def test_a_status_under_any_type_is_a_refusal() -> None:
+def test_a_status_under_any_event_type_decodes_as_an_error() -> None:
     body = {"kind": "Status", "apiVersion": "v1", "code": 410, "reason": "Gone"}
     for kind in ("ADDED", "MODIFIED", "DELETED", "BOOKMARK", "ERROR"):
         event = one(json.dumps({"type": kind, "object": body}).encode())
@@ -93,14 +93,14 @@ def test_a_status_under_any_type_is_a_refusal() -> None:
         assert event.status.gone
 
 
-def test_an_error_whose_object_is_no_status_is_a_refusal_without_a_code() -> None:
+def test_an_error_event_without_a_status_has_no_code() -> None:
     event = one(b'{"type": "ERROR", "object": {"kind": "Pod", "code": "x"}}\n')
 
     assert isinstance(event, ErrorStatus)
     assert event.status.code is None
 
 
-def test_case_c04_every_line_is_told_apart() -> None:
+def test_each_kind_of_error_line_is_classified() -> None:
     throttled, internal, wordy, unknown, empty, bare = (
         one(text) for text in (CASES / "refusals.jsonl").read_bytes().splitlines()
     )
@@ -133,32 +133,32 @@ def test_case_c04_every_line_is_told_apart() -> None:
         (b'{"type": "ADDED", "object": {"x": "\xc3"}}\n', Fault.NOT_UTF8),
     ],
 )
-def test_a_line_that_says_nothing_usable_is_broken(text: bytes, fault: Fault) -> None:
+def test_a_malformed_line_decodes_as_a_broken_line(text: bytes, fault: Fault) -> None:
     assert one(text) == BrokenLine(fault)
 
 
-def test_an_unknown_type_needs_no_object_and_is_shortened() -> None:
+def test_an_unknown_event_type_needs_no_object_and_is_truncated() -> None:
     assert one(b'{"type": "' + b"X" * 900 + b'"}\n') == UnknownEvent("X" * 64)
 
 
-def test_blank_lines_and_carriage_returns_mean_nothing() -> None:
+def test_blank_lines_and_carriage_returns_are_ignored() -> None:
     assert decode(b"\n  \r\n", line("ADDED", name="a")[:-1] + b"\r\n\n") == decode(
         line("ADDED", name="a")
     )
 
 
-def test_case_c07_a_cut_line_is_dropped_at_the_end() -> None:
+def test_a_truncated_last_line_is_dropped() -> None:
     cut = b'{"type":"MODIFIED","object":{"metadata":{"name":"cart-aa1","resourceVersion":"77"'
 
     assert decode(cut) == []
     assert decode(line("ADDED", name="a"), cut) == decode(line("ADDED", name="a"))
 
 
-def test_case_c07_a_whole_object_without_its_newline_counts() -> None:
+def test_a_complete_last_line_needs_no_newline() -> None:
     assert decode(line("BOOKMARK", resourceVersion="78")[:-1]) == [Bookmark("78")]
 
 
-def test_a_rest_cut_within_a_character_is_dropped() -> None:
+def test_a_last_line_truncated_within_a_character_is_dropped() -> None:
     assert decode('{"type": "ADDED", "object": {"x": "é'.encode()[:-1]) == []
 
 
@@ -170,14 +170,14 @@ def test_a_decoder_can_be_finished_twice() -> None:
     assert decoder.finish() == []
 
 
-def test_a_line_of_exactly_the_limit_counts() -> None:
+def test_a_line_of_exactly_the_size_limit_is_decoded() -> None:
     text = line("ADDED", name="a")
 
     assert len(decode(text, limit=len(text) - 1)) == 1
     assert decode(text, limit=len(text) - 2) == [LineTooLong(None, "a")]
 
 
-def test_case_c05_a_line_over_the_limit_is_named_and_skipped_and_others_flow() -> None:
+def test_an_oversized_line_is_named_and_skipped() -> None:
     small = line("ADDED", namespace="shop", name="cart")
     huge = line("ADDED", name="cart-huge", namespace="shop", annotations={"x": "y" * 5000})
 
@@ -188,7 +188,7 @@ def test_case_c05_a_line_over_the_limit_is_named_and_skipped_and_others_flow() -
     assert isinstance(first, ObjectEvent)
 
 
-def test_a_line_over_the_limit_holds_no_more_than_the_limit_and_a_chunk() -> None:
+def test_an_oversized_line_is_not_buffered_beyond_the_limit() -> None:
     decoder = WatchDecoder(1000)
     held = []
     for _ in range(100):
@@ -200,7 +200,7 @@ def test_a_line_over_the_limit_holds_no_more_than_the_limit_and_a_chunk() -> Non
     assert decoder.feed(line("ADDED", name="a")) != []
 
 
-def test_names_are_found_behind_long_annotations() -> None:
+def test_an_oversized_objects_name_is_found_after_long_annotations() -> None:
     padded = {"annotations": {"name": "no", "x": ["name", {"name": "no"}, '"\\"' * 50]}}
     text = json.dumps(
         {
@@ -227,11 +227,11 @@ def test_names_are_found_behind_long_annotations() -> None:
         b'{"object":{"metadata":{"a":"' + b"\\" * 973,
     ],
 )
-def test_names_that_were_not_seen_are_none(text: bytes) -> None:
+def test_an_oversized_line_without_a_name_reports_none(text: bytes) -> None:
     assert decode(text + b"\n") == [LineTooLong(None, None)]
 
 
-def test_the_search_for_names_is_bounded() -> None:
+def test_the_search_for_an_oversized_objects_name_is_bounded() -> None:
     text = b'{"object":{"metadata":{"a":[' + b"1," * 30_000 + b'1],"name":"late"}}}\n'
 
     assert decode(text, limit=len(text) - 2) == [LineTooLong(None, None)]
@@ -255,7 +255,7 @@ STREAMS = st.lists(
 
 
 @given(stream=STREAMS, cuts=st.lists(st.integers(0, 4000), max_size=30))
-def test_any_cutting_gives_the_same_events(stream: bytes, cuts: list[int]) -> None:
+def test_chunk_boundaries_do_not_change_the_events(stream: bytes, cuts: list[int]) -> None:
     borders = [0, *sorted(min(cut, len(stream)) for cut in cuts), len(stream)]
     chunks = [stream[start:end] for start, end in pairwise(borders)]
 
@@ -263,10 +263,10 @@ def test_any_cutting_gives_the_same_events(stream: bytes, cuts: list[int]) -> No
 
 
 @given(stream=STREAMS)
-def test_byte_by_byte_gives_the_same_events(stream: bytes) -> None:
+def test_decoding_byte_by_byte_gives_the_same_events(stream: bytes) -> None:
     assert decode(*(bytes([byte]) for byte in stream), limit=300) == decode(stream, limit=300)
 
 
 @given(st.binary(max_size=300))
-def test_no_bytes_raise(data: bytes) -> None:
+def test_arbitrary_bytes_never_raise(data: bytes) -> None:
     assert isinstance(decode(data, limit=50), list)

@@ -1,4 +1,4 @@
-"""What a refused write means (rules M5, M7)."""
+"""Classifying rejected writes (rules M5, M7)."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ CREATE, UPDATE, DELETE = (change(op) for op in ChangeOp)
         (UPDATE, ApiStatus(422), WriteFailure.OTHER),
     ],
 )
-def test_refusals_about_the_objects_state(
+def test_409_and_404_are_classified_as_exists_conflict_or_gone(
     of: SliceChange, status: ApiStatus, meaning: WriteFailure
 ) -> None:
     assert classify_failure(of, status) is meaning
@@ -51,21 +51,21 @@ def test_refusals_about_the_objects_state(
         ApiStatus(403, message="unable to create: namespace shop is being terminated"),
     ],
 )
-def test_a_terminating_namespace_is_waited_for(status: ApiStatus) -> None:
+def test_a_terminating_namespace_is_reported_as_unavailable(status: ApiStatus) -> None:
     error = write_error_of(CREATE, status)
 
     assert isinstance(error, NamespaceUnavailableError)
     assert error.code == "namespace_terminating"
 
 
-def test_a_missing_namespace_is_waited_for() -> None:
+def test_a_missing_namespace_is_reported_as_unavailable() -> None:
     error = write_error_of(CREATE, ApiStatus(404, kind="namespaces"))
 
     assert isinstance(error, NamespaceUnavailableError)
     assert error.code == "no_namespace"
 
 
-def test_a_missing_right_is_named_with_verb_and_resource() -> None:
+def test_an_rbac_denial_names_the_verb_and_resource() -> None:
     error = write_error_of(UPDATE, ApiStatus(403, "Forbidden", "no"))
 
     assert isinstance(error, WriteError)
@@ -83,7 +83,7 @@ def test_a_missing_right_is_named_with_verb_and_resource() -> None:
         (403, 'endpointslices "a" is forbidden: exceeded quota: objects, used: 5, limited: 5'),
     ],
 )
-def test_a_rule_of_the_cluster_is_not_taken_for_a_missing_right(code: int, message: str) -> None:
+def test_an_admission_or_quota_denial_is_not_reported_as_rbac(code: int, message: str) -> None:
     error = write_error_of(CREATE, ApiStatus(code, "Forbidden", message))
 
     assert isinstance(error, WriteError)
@@ -92,7 +92,7 @@ def test_a_rule_of_the_cluster_is_not_taken_for_a_missing_right(code: int, messa
     assert "admission policy or quota" in error.cure
 
 
-def test_unaccepted_credentials_make_the_cluster_unavailable() -> None:
+def test_401_makes_the_cluster_unavailable() -> None:
     error = write_error_of(CREATE, ApiStatus(401))
 
     assert isinstance(error, ClusterUnavailableError)
@@ -103,7 +103,7 @@ def test_unaccepted_credentials_make_the_cluster_unavailable() -> None:
     ("status", "seconds"),
     [(ApiStatus(429, retry_after=7.0), 7.0), (ApiStatus(503), 0.0), (ApiStatus(500), 0.0)],
 )
-def test_a_busy_server_says_when_to_come_back(status: ApiStatus, seconds: float) -> None:
+def test_429_and_5xx_are_busy_errors_with_retry_after(status: ApiStatus, seconds: float) -> None:
     error = write_error_of(CREATE, status)
 
     assert isinstance(error, ApiBusyError)
@@ -111,7 +111,7 @@ def test_a_busy_server_says_when_to_come_back(status: ApiStatus, seconds: float)
 
 
 @pytest.mark.parametrize("code", [400, 413, 422, None])
-def test_a_refused_object_is_not_retried(code: int | None) -> None:
+def test_an_invalid_object_is_not_retried(code: int | None) -> None:
     error = write_error_of(CREATE, ApiStatus(code))
 
     assert isinstance(error, WriteError)

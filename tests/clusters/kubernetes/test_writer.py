@@ -1,4 +1,4 @@
-"""What we wrote and the watch has not shown yet."""
+"""Hiding outdated watch events until the watch reflects the agent's own write."""
 
 from __future__ import annotations
 
@@ -48,11 +48,11 @@ def test_a_predecessors_deletion_is_hidden() -> None:
     assert written("7").hides(event("6", uid="u0", op=Op.DELETED), 1.0)
 
 
-def test_a_deletion_of_our_object_by_others_is_shown() -> None:
+def test_an_external_deletion_of_a_written_object_is_not_hidden() -> None:
     assert not written("7").hides(event("9", op=Op.DELETED), 1.0)
 
 
-def test_older_states_of_what_we_deleted_are_hidden_until_it_is_gone() -> None:
+def test_events_for_a_deleted_object_are_hidden_until_its_deletion_arrives() -> None:
     writes = OwnWrites()
     writes.begin(NAME, None)
     assert writes.deleted(manifest("7"), 0.0)
@@ -62,7 +62,7 @@ def test_older_states_of_what_we_deleted_are_hidden_until_it_is_gone() -> None:
     assert not writes.hides(event("9", uid="u2", op=Op.ADDED), 1.0)
 
 
-def test_a_watch_that_is_faster_than_the_answer_is_not_waited_for() -> None:
+def test_a_write_seen_by_the_watch_before_its_response_hides_nothing() -> None:
     writes = OwnWrites()
     writes.begin(NAME, None)
     assert not writes.hides(event("7"), 0.0)
@@ -72,7 +72,7 @@ def test_a_watch_that_is_faster_than_the_answer_is_not_waited_for() -> None:
     assert not writes.hides(event("9"), 0.0)
 
 
-def test_a_deletion_that_is_seen_before_its_answer_is_not_waited_for() -> None:
+def test_a_deletion_seen_before_its_response_hides_nothing() -> None:
     writes = OwnWrites()
     writes.begin(NAME, None)
     writes.hides(event("8", op=Op.DELETED), 0.0)
@@ -80,13 +80,13 @@ def test_a_deletion_that_is_seen_before_its_answer_is_not_waited_for() -> None:
     assert not writes.deleted(manifest("7"), 0.0)
 
 
-def test_a_list_ends_all_hiding() -> None:
+def test_a_relist_stops_hiding_events() -> None:
     writes = written("7")
     writes.listed()
     assert not writes.hides(event("6"), 1.0)
 
 
-def test_a_list_during_a_write_leaves_it_to_the_watch() -> None:
+def test_a_write_that_overlaps_a_relist_hides_nothing() -> None:
     writes = OwnWrites()
     writes.begin(NAME, None)
     writes.listed()
@@ -94,7 +94,7 @@ def test_a_list_during_a_write_leaves_it_to_the_watch() -> None:
     assert not writes.wrote(manifest("7"), 0.0)
 
 
-def test_a_write_that_changed_nothing_is_not_waited_for() -> None:
+def test_a_no_op_write_hides_nothing() -> None:
     writes = OwnWrites()
     writes.begin(NAME, "7")
 
@@ -102,7 +102,7 @@ def test_a_write_that_changed_nothing_is_not_waited_for() -> None:
     assert not writes.hides(event("8"), 1.0)
 
 
-def test_a_refused_write_leaves_what_was_awaited() -> None:
+def test_a_rejected_write_keeps_hiding_events_before_the_earlier_write() -> None:
     writes = written("7")
     writes.begin(NAME, "7")
     writes.settled(NAME)
@@ -112,11 +112,11 @@ def test_a_refused_write_leaves_what_was_awaited() -> None:
     assert not writes.hides(event("8"), 1.0)
 
 
-def test_an_answer_nobody_waits_for_is_ignored() -> None:
+def test_a_response_without_a_pending_write_is_ignored() -> None:
     assert not OwnWrites().wrote(manifest("7"), 0.0)
 
 
-def test_hiding_ends_by_itself() -> None:
+def test_events_are_hidden_for_at_most_30_seconds() -> None:
     writes = written("7")
 
     assert writes.hides(event("6"), 30.0)
@@ -124,6 +124,6 @@ def test_hiding_ends_by_itself() -> None:
 
 
 @pytest.mark.parametrize("broken", [{}, {"metadata": None}])
-def test_an_object_without_a_name_has_one_of_its_own(broken: dict[str, Any]) -> None:
+def test_an_event_without_an_object_name_is_not_hidden(broken: dict[str, Any]) -> None:
     assert name_of(broken) == ("None", "None")
     assert not OwnWrites().hides(ObjectEvent(Op.ADDED, broken, None), 0.0)

@@ -1,4 +1,4 @@
-"""Conditions of ServiceExports and ServiceImports, and how a status is brought to say them."""
+"""Status conditions of ServiceExports and ServiceImports."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ NOW, LATER = "2026-03-01T11:00:00Z", "2026-03-01T12:00:00Z"
 READY = Condition("Ready", status=True, reason="Exported")
 
 
-def test_a_time_is_written_as_kubernetes_does() -> None:
+def test_timestamps_use_the_kubernetes_format() -> None:
     assert instant(1_772_362_800_999_999_999) == NOW
 
 
-def test_the_time_of_a_transition_changes_only_with_the_status() -> None:
+def test_last_transition_time_changes_only_with_the_status() -> None:
     first = merge_conditions(None, [READY], now=NOW, generation=1)
     assert first == [
         {
@@ -50,7 +50,7 @@ def test_the_time_of_a_transition_changes_only_with_the_status() -> None:
         [{"type": "Ready", "status": "True", "lastTransitionTime": 7}],
     ],
 )
-def test_a_spoiled_status_is_written_anew(observed: Any) -> None:
+def test_malformed_conditions_are_rewritten(observed: Any) -> None:
     (found,) = merge_conditions(observed, [READY], now=NOW, generation=None)
     assert found == {
         "type": "Ready",
@@ -61,7 +61,7 @@ def test_a_spoiled_status_is_written_anew(observed: Any) -> None:
     }
 
 
-def test_conditions_of_others_are_left_alone_and_messages_bounded() -> None:
+def test_foreign_conditions_are_kept_and_long_messages_are_truncated() -> None:
     foreign = {"type": "team.example/Reviewed", "status": "True", "lastTransitionTime": NOW}
     long = Condition("Ready", status=False, reason="Failed", message="x" * 40_000)
     other, ours = merge_conditions([foreign], [long], now=NOW, generation=1)
@@ -73,7 +73,9 @@ def exported(**fields: Any) -> Manifest:
     return object_of("ServiceExport", "cart", metadata={"generation": 1}, **fields)
 
 
-def told(standing: ExportValidity, exports: dict[str, Any]) -> dict[str, tuple[str, str, str]]:
+def export_conditions(
+    standing: ExportValidity, exports: dict[str, Any]
+) -> dict[str, tuple[str, str, str]]:
     change = export_change(exported(), standing, merge(exports), cluster="fjord", now=NOW)
     assert change is not None
     assert (change.op, change.subresource) == (ChangeOp.UPDATE, "status")
@@ -84,7 +86,7 @@ def told(standing: ExportValidity, exports: dict[str, Any]) -> dict[str, tuple[s
 
 
 def test_a_good_export_is_valid_ready_and_without_conflict() -> None:
-    assert told(ExportValidity.VALID, {"fjord": export(1), "mesa": export(2)}) == {
+    assert export_conditions(ExportValidity.VALID, {"fjord": export(1), "mesa": export(2)}) == {
         "Valid": ("True", "Valid", ""),
         "Ready": ("True", "Exported", ""),
         "Conflict": ("False", "NoConflicts", ""),
@@ -101,11 +103,11 @@ def test_a_good_export_is_valid_ready_and_without_conflict() -> None:
         (ExportValidity.INVALID_TYPE, "a Service of type ExternalName cannot be exported"),
     ],
 )
-def test_an_export_of_nothing_is_not_valid_whatever_others_export(
+def test_an_export_without_an_exportable_service_is_invalid(
     standing: ExportValidity, why: str
 ) -> None:
     others = {"mesa": export(1), "tundra": export(2, ports=[GRPC])}
-    assert told(standing, others) == {
+    assert export_conditions(standing, others) == {
         "Valid": ("False", standing.value, why),
         "Ready": ("False", "Failed", why),
         "Conflict": ("False", "NoConflicts", ""),
@@ -113,15 +115,15 @@ def test_an_export_of_nothing_is_not_valid_whatever_others_export(
 
 
 @pytest.mark.parametrize("exports", [{}, {"mesa": export(1)}])
-def test_an_export_that_is_not_stated_yet_is_pending(exports: dict[str, Any]) -> None:
-    assert told(ExportValidity.VALID, exports)["Ready"] == (
+def test_an_export_that_is_not_published_yet_is_pending(exports: dict[str, Any]) -> None:
+    assert export_conditions(ExportValidity.VALID, exports)["Ready"] == (
         "False",
         "Pending",
         "the Service has not been exported to the clusterset yet",
     )
 
 
-def test_every_constituent_export_tells_of_a_conflict_and_forgets_it_when_solved() -> None:
+def test_every_export_reports_a_conflict_until_it_is_resolved() -> None:
     both = {"mesa": export(1), "fjord": export(2, ports=[GRPC], sessionAffinity="ClientIP")}
     for cluster in both:
         change = export_change(
@@ -156,7 +158,7 @@ def test_every_constituent_export_tells_of_a_conflict_and_forgets_it_when_solved
         assert found["Valid"]["lastTransitionTime"] == NOW
 
 
-def test_a_status_that_is_none_is_written() -> None:
+def test_a_malformed_export_status_is_rewritten() -> None:
     change = export_change(
         exported(status="x"), ExportValidity.VALID, None, cluster="fjord", now=NOW
     )

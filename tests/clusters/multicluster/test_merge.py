@@ -30,7 +30,7 @@ def by_client(seconds: int) -> dict[str, Any]:
     return {"sessionAffinity": "ClientIP", "sessionAffinityConfig": config}
 
 
-# ---- who decides ---------------------------------------------------------------------------
+# ---- precedence --------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -49,13 +49,13 @@ def by_client(seconds: int) -> dict[str, Any]:
         ),
     ],
 )
-def test_the_oldest_export_decides_and_a_tie_falls_to_the_first_cluster(
+def test_the_oldest_export_wins_and_ties_go_by_cluster_name(
     mesa: ExportedService, tundra: ExportedService, oldest: str
 ) -> None:
     assert merged(mesa=mesa, tundra=tundra).decider.cluster == oldest
 
 
-def test_an_age_counts_only_against_those_that_came_within_an_hour() -> None:
+def test_export_age_only_ranks_exports_first_seen_within_an_hour() -> None:
     def order(found: Merged | None) -> list[str]:
         assert found is not None
         return list(found.since)
@@ -78,7 +78,7 @@ def test_an_age_counts_only_against_those_that_came_within_an_hour() -> None:
     ]
 
 
-def test_exports_that_know_no_service_take_no_part() -> None:
+def test_exports_without_a_service_are_left_out_of_the_merge() -> None:
     unknown = ExportedService("2026-03-01T09:00:00Z", (("exportedLabels", {"a": "b"}),))
     assert merge({}) is None
     assert merge({"mesa": unknown}) is None
@@ -143,7 +143,7 @@ ROWS: list[tuple[str, dict[str, Any], dict[str, Any], str]] = [
 
 
 @pytest.mark.parametrize(("reason", "older", "younger", "used"), ROWS, ids=[r[0] for r in ROWS])
-def test_each_conflict_has_its_reason_and_names_the_value_the_cluster_and_how_many(
+def test_each_conflict_reports_its_reason_value_cluster_and_count(
     reason: str, older: dict[str, Any], younger: dict[str, Any], used: str
 ) -> None:
     found = merged(tundra=export(2, **younger), mesa=export(1, **older), atoll=export(3, **older))
@@ -151,7 +151,7 @@ def test_each_conflict_has_its_reason_and_names_the_value_the_cluster_and_how_ma
     assert messages(found.conflicts) == f"{used}, 1/3 clusters disagree"
 
 
-def test_what_the_oldest_states_is_what_all_see() -> None:
+def test_the_oldest_export_sets_the_merged_properties() -> None:
     oldest = export(
         0,
         type="Headless",
@@ -190,13 +190,13 @@ NO_CONFLICT: list[tuple[dict[str, Any], dict[str, Any]]] = [
 
 
 @pytest.mark.parametrize(("older", "younger"), NO_CONFLICT)
-def test_the_same_said_in_another_way_is_no_conflict(
+def test_equivalent_values_are_not_a_conflict(
     older: dict[str, Any], younger: dict[str, Any]
 ) -> None:
     assert merged(mesa=export(1, **older), tundra=export(2, **younger)).conflicts == ()
 
 
-def test_several_conflicts_are_joined_and_long_values_cut() -> None:
+def test_several_conflicts_are_joined_and_long_values_are_truncated() -> None:
     labels = {f"label-{number}": "x" * 60 for number in range(10)}
     many = [{"name": f"port-{n}", "port": n + 1, "protocol": "TCP"} for n in range(50)]
     found = merged(mesa=export(1, exportedLabels=labels, ports=many), tundra=export(2))
@@ -245,7 +245,7 @@ PORTS: Table = [
         {"dns"},
     ),
     (
-        "application is only a hint",
+        "appProtocol is only a hint",
         [{**HTTP, "appProtocol": "http"}],
         [{**HTTP, "appProtocol": "h2c"}],
         ["http:80/TCP"],
@@ -253,7 +253,7 @@ PORTS: Table = [
         {"http"},
     ),
     (
-        "a name lost does not free its number",
+        "a losing port still reserves its number",
         [HTTP],
         [{**HTTP, "port": 90}, {"name": "web", "port": 90, "protocol": "TCP"}],
         ["http:80/TCP"],
@@ -261,7 +261,7 @@ PORTS: Table = [
         set(),
     ),
     (
-        "a port without a name stands alone",
+        "older unnamed port excludes others",
         [{"port": 80}],
         [GRPC],
         [":80/TCP"],
@@ -269,16 +269,16 @@ PORTS: Table = [
         set(),
     ),
     (
-        "a port without a name joins no others",
+        "younger unnamed port is dropped",
         [HTTP],
         [{"port": 90}],
         ["http:80/TCP"],
         {"http"},
         set(),
     ),
-    ("nothing declared", [HTTP], [], ["http:80/TCP"], {"http"}, set()),
+    ("no ports declared", [HTTP], [], ["http:80/TCP"], {"http"}, set()),
     (
-        "what no Service can have is left out",
+        "invalid ports are dropped",
         [HTTP, {"name": "x"}, {"name": "Bad_Name", "port": 1}, 7, {**GRPC, "appProtocol": "?"}],
         [HTTP],
         ["http:80/TCP"],
@@ -293,7 +293,7 @@ PORTS: Table = [
     [row[1:] for row in PORTS],
     ids=[row[0] for row in PORTS],
 )
-def test_ports_are_a_union_by_name_then_by_protocol_and_number_and_the_older_wins(
+def test_ports_are_merged_as_a_union_in_which_the_older_export_wins(
     older: list[Any], younger: list[Any], union: list[str], of_older: set[str], of_younger: set[str]
 ) -> None:
     found = merged(mesa=export(1, ports=older), atoll=export(2, ports=younger))
@@ -315,7 +315,7 @@ def at(*ports_of: Port, address: str = "10.1.0.1", **state: Any) -> Endpoint:
     return Endpoint(address, tuple(ports_of), **state)
 
 
-def test_endpoints_go_only_under_ports_that_won_and_their_cluster_declares() -> None:
+def test_endpoints_keep_only_merged_ports_that_their_cluster_declares() -> None:
     found = merged(mesa=export(1), atoll=export(2, ports=[{**HTTP, "port": 81}, GRPC]))
     everything = [at(B, A)]
     assert carried_endpoints(found, "mesa", everything) == [at(A)]
@@ -324,14 +324,14 @@ def test_endpoints_go_only_under_ports_that_won_and_their_cluster_declares() -> 
     assert carried_endpoints(found, "mesa", [at(B)]) == []
 
 
-def test_endpoints_that_differed_only_in_a_port_not_carried_become_the_healthiest() -> None:
+def test_endpoints_differing_only_in_a_dropped_port_merge_to_the_healthiest() -> None:
     found = merged(mesa=export(1))
     sick, well = at(A, ready=False, pod="a"), at(B, A, pod="b")
     for listed in ([sick, well], [well, sick]):
         assert carried_endpoints(found, "mesa", listed) == [at(A, pod="b")]
 
 
-def test_all_ports_stay_all_ports_only_while_every_declared_port_has_won() -> None:
+def test_an_all_ports_endpoint_is_dropped_if_a_declared_port_lost() -> None:
     whole = Endpoint("10.1.0.1", None)
     found = merged(mesa=export(1), atoll=export(2, ports=[{**HTTP, "port": 81}, GRPC]))
     assert carried_endpoints(found, "mesa", [whole]) == [whole]
@@ -346,7 +346,7 @@ def test_all_ports_stay_all_ports_only_while_every_declared_port_has_won() -> No
         ({}, False),
     ],
 )
-def test_a_cluster_that_declares_no_ports_is_carried_where_none_are_needed(
+def test_a_cluster_without_ports_contributes_only_to_a_headless_service(
     older: dict[str, Any], *, carried: bool
 ) -> None:
     found = merged(mesa=export(1, **older), atoll=export(2, ports=[]))
@@ -354,7 +354,7 @@ def test_a_cluster_that_declares_no_ports_is_carried_where_none_are_needed(
     assert carried_endpoints(found, "atoll", endpoints) == (endpoints if carried else [])
 
 
-# ---- what others state may be anything -----------------------------------------------------
+# ---- invalid remote input ----------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -369,13 +369,13 @@ def test_a_cluster_that_declares_no_ports_is_carried_where_none_are_needed(
         {"exportedAnnotations": {"replicator.dev/x": "y", "half": "\ud800"}},
     ],
 )
-def test_a_field_that_cannot_be_used_counts_as_absent(fields: dict[str, Any]) -> None:
+def test_an_invalid_export_field_is_treated_as_absent(fields: dict[str, Any]) -> None:
     plain = read_offer("mesa", export(0, ports=[]))
     assert read_offer("mesa", export(0, **{"ports": [], **fields})) == plain
 
 
 @pytest.mark.parametrize("seconds", [0, 86401, True, "10", None])
-def test_a_timeout_that_cannot_be_used_is_the_default_of_the_api_server(seconds: Any) -> None:
+def test_an_invalid_affinity_timeout_falls_back_to_the_default(seconds: Any) -> None:
     fields = {"sessionAffinityConfig": {"clientIP": {"timeoutSeconds": seconds}}}
     found = read_offer("mesa", export(0, sessionAffinity="ClientIP", **fields))
     assert found is not None

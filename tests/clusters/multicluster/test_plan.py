@@ -21,12 +21,12 @@ BOTH = {**HERE, "mesa": [Endpoint("10.2.0.1", WEB), Endpoint("10.2.0.2", WEB)]}
 EXPORTS = {"fjord": export(1), "mesa": export(2)}
 
 
-def test_the_name_of_a_derived_service_is_the_same_for_ever() -> None:
+def test_the_derived_service_name_is_stable() -> None:
     assert names.derived_name(ServiceKey("ns", "name")) == "derived-pd6k8ot52u"
     assert names.derived_name(CART) != names.derived_name(ServiceKey("pos", "cart"))
 
 
-def test_import_first_then_what_belongs_to_it_then_its_address_then_its_status() -> None:
+def test_writes_go_in_order_import_service_slices_ip_status() -> None:
     server = Server()
     assert server.sync(EXPORTS, BOTH) == [
         "create ServiceImport",
@@ -40,7 +40,8 @@ def test_import_first_then_what_belongs_to_it_then_its_address_then_its_status()
     assert server.sync(EXPORTS, BOTH) == []
 
 
-def test_p59_a_service_that_stands_is_not_taken_over_by_who_claims_to_be_older() -> None:
+@pytest.mark.covers("P59")
+def test_a_backdated_export_cannot_take_over_an_established_service() -> None:
     server = Server()
     server.sync(EXPORTS, BOTH)
     spec, slices = server.of("ServiceImport")["spec"], server.slices()
@@ -54,7 +55,7 @@ def test_p59_a_service_that_stands_is_not_taken_over_by_who_claims_to_be_older()
     assert server.of("ServiceImport")["spec"]["type"] == "Headless"
 
 
-def test_a_second_pass_writes_nothing_for_a_hundred_passes() -> None:
+def test_a_converged_import_needs_no_further_writes() -> None:
     server = Server(families=("IPv6", "IPv4"))
     rich = {
         "fjord": export(
@@ -71,7 +72,7 @@ def test_a_second_pass_writes_nothing_for_a_hundred_passes() -> None:
     assert [server.sync(rich, BOTH) for _ in range(100)] == [[]] * 100
 
 
-def test_an_import_says_all_that_the_exports_say_and_coredns_finds_its_address() -> None:
+def test_the_import_and_derived_service_reflect_all_exported_properties() -> None:
     server = Server(families=("IPv6", "IPv4"))
     first = export(
         1,
@@ -144,7 +145,7 @@ def test_an_import_says_all_that_the_exports_say_and_coredns_finds_its_address()
     }
 
 
-def test_slices_are_proxied_for_the_derived_service_and_belong_to_the_import() -> None:
+def test_slices_are_attached_to_the_derived_service_and_owned_by_the_import() -> None:
     server = Server()
     server.sync(EXPORTS, BOTH)
     uid = server.of("ServiceImport")["metadata"]["uid"]
@@ -162,7 +163,7 @@ def test_slices_are_proxied_for_the_derived_service_and_belong_to_the_import() -
         assert (owner["kind"], owner["name"], owner["uid"]) == ("ServiceImport", "cart", uid)
 
 
-def test_a_headless_set_is_one_slice_and_has_no_address() -> None:
+def test_a_headless_import_has_one_slice_and_no_clusterset_ip() -> None:
     server = Server()
     many = [Endpoint(f"10.1.{n // 200}.{n % 200 + 1}", WEB) for n in range(450)]
     server.sync({"fjord": export(1, type="Headless", ipFamilies=["IPv4"])}, {"fjord": many})
@@ -178,7 +179,7 @@ def test_a_headless_set_is_one_slice_and_has_no_address() -> None:
     assert conditions(server.of("ServiceImport"))["Ready"]["status"] == "True"
 
 
-def test_a_service_that_becomes_headless_loses_its_address_and_gets_it_back() -> None:
+def test_switching_to_headless_and_back_removes_and_restores_the_ip() -> None:
     server = Server()
     server.sync(EXPORTS, HERE)
     server.sync({"fjord": export(1, type="Headless")}, HERE)
@@ -190,7 +191,7 @@ def test_a_service_that_becomes_headless_loses_its_address_and_gets_it_back() ->
     assert server.of("ServiceImport")["spec"]["ips"] == ["10.96.0.7"]
 
 
-def test_unexport_takes_everything_away() -> None:
+def test_removing_the_last_export_deletes_slices_service_and_import() -> None:
     server = Server()
     server.sync(EXPORTS, BOTH)
     assert server.sync({}) == [
@@ -214,7 +215,7 @@ def test_an_import_stays_while_one_cluster_still_exports() -> None:
     assert found["metadata"]["labels"]["multicluster.kubernetes.io/source-cluster"] == "mesa"
 
 
-def test_a_younger_conflicting_export_writes_nothing_to_what_runs() -> None:
+def test_a_younger_conflicting_export_updates_only_the_import() -> None:
     server = Server()
     server.sync({"fjord": export(1)}, HERE)
     younger = export(2, type="Headless", ports=[{**HTTP, "port": 81}], ipFamilies=["IPv6"])
@@ -222,7 +223,7 @@ def test_a_younger_conflicting_export_writes_nothing_to_what_runs() -> None:
     assert done == ["update ServiceImport", "update ServiceImport status"]
 
 
-def test_exported_labels_that_are_gone_go_and_those_of_others_stay() -> None:
+def test_unexported_labels_are_removed_and_foreign_labels_are_kept() -> None:
     server = Server()
     server.sync({"fjord": export(1, exportedLabels={"tier": "gold"})}, HERE)
     metadata = server.of("ServiceImport")["metadata"]
@@ -292,7 +293,7 @@ EDITS: list[tuple[Callable[[Server], Manifest], Edit]] = [
 
 
 @pytest.mark.parametrize(("which", "edit"), EDITS)
-def test_every_edit_of_what_is_ours_is_undone(
+def test_external_edits_of_managed_objects_are_reverted(
     which: Callable[[Server], Manifest], edit: Edit
 ) -> None:
     server = Server()
@@ -315,7 +316,7 @@ def _without_versions(server: Server) -> dict[tuple[str, str], Any]:
     return copy.deepcopy(found)
 
 
-def test_owners_others_named_are_kept_and_what_the_server_adds_is_no_difference() -> None:
+def test_foreign_owners_and_server_defaults_cause_no_writes() -> None:
     server = Server()
     server.sync(EXPORTS, BOTH)
     other = {"apiVersion": "v1", "kind": "ConfigMap", "name": "x", "uid": "1"}
@@ -333,7 +334,7 @@ def test_owners_others_named_are_kept_and_what_the_server_adds_is_no_difference(
     assert "managedFields" not in _service(server)["metadata"]
 
 
-def test_a_second_family_is_asked_for_and_never_given_back() -> None:
+def test_a_second_ip_family_is_added_and_never_removed() -> None:
     server = Server(families=("IPv4", "IPv6"))
     one, two = export(1, ipFamilies=["IPv4"]), export(1, ipFamilies=["IPv4", "IPv6"])
     server.sync({"fjord": one}, HERE)
@@ -345,7 +346,7 @@ def test_a_second_family_is_asked_for_and_never_given_back() -> None:
     assert server.of("ServiceImport")["spec"]["ipFamilies"] == ["IPv4", "IPv6"]
 
 
-def test_a_service_takes_only_the_traffic_distribution_it_knows() -> None:
+def test_a_vendor_traffic_distribution_is_set_only_on_the_import() -> None:
     server = Server()
     server.sync({"fjord": export(1, trafficDistribution="vendor.example/near")}, HERE)
     assert "trafficDistribution" not in server.of("Service")["spec"]
@@ -353,7 +354,7 @@ def test_a_service_takes_only_the_traffic_distribution_it_knows() -> None:
     assert spec["trafficDistribution"] == "vendor.example/near"
 
 
-def test_an_import_being_deleted_is_waited_for_and_then_made_anew() -> None:
+def test_a_terminating_import_is_recreated_after_it_is_gone() -> None:
     server = Server()
     server.sync(EXPORTS, BOTH)
     first = server.of("ServiceImport")
@@ -371,13 +372,13 @@ def test_an_import_being_deleted_is_waited_for_and_then_made_anew() -> None:
 # ---- readiness -----------------------------------------------------------------------------
 
 
-def test_an_import_without_an_address_says_why() -> None:
+def test_an_import_without_an_ip_reports_the_reason() -> None:
     server = Server()
     for change in server.plan(EXPORTS, HERE).changes:
         server.apply(change)
     refused = 'Service "x" is invalid: spec.ipFamilies[0]: not configured on this cluster'
 
-    def told(refusal: str) -> tuple[str, str]:
+    def ready_condition(refusal: str) -> tuple[str, str]:
         (status,) = [
             change
             for change in server.plan(EXPORTS, HERE, refusal=refusal).changes
@@ -387,9 +388,9 @@ def test_an_import_without_an_address_says_why() -> None:
         assert ready["status"] == "False"
         return ready["reason"], ready["message"]
 
-    assert told("") == ("Pending", "waiting for the derived Service to get a ClusterIP")
-    assert told("quota") == ("Pending", "quota")
-    assert told(refused) == ("IPFamilyNotSupported", refused)
+    assert ready_condition("") == ("Pending", "waiting for the derived Service to get a ClusterIP")
+    assert ready_condition("quota") == ("Pending", "quota")
+    assert ready_condition(refused) == ("IPFamilyNotSupported", refused)
 
 
 def test_an_import_without_ports_has_no_service_and_says_so() -> None:
@@ -402,10 +403,11 @@ def test_an_import_without_ports_has_no_service_and_says_so() -> None:
     assert conditions(found)["Ready"]["message"] == "the exported Service has no ports"
 
 
-# ---- M9: nothing goes before a complete state is known ---------------------------------------
+# ---- M9: nothing is deleted while an exporter's state is unknown -------------------------------
 
 
-def test_m9_while_an_exporter_is_not_known_nothing_of_the_import_changes() -> None:
+@pytest.mark.covers("M9")
+def test_an_import_is_unchanged_while_an_exporters_state_is_unknown() -> None:
     server = Server()
     server.sync(EXPORTS, BOTH)
     before = _without_versions(server)
@@ -423,7 +425,8 @@ def test_m9_while_an_exporter_is_not_known_nothing_of_the_import_changes() -> No
     assert _without_versions(server).keys() == before.keys()
 
 
-def test_m9_a_cluster_that_somebody_wrote_into_the_status_holds_nothing() -> None:
+@pytest.mark.covers("M9")
+def test_a_non_member_in_the_import_status_does_not_block_changes() -> None:
     server = Server()
     server.sync(EXPORTS, BOTH)
     before = _without_versions(server)
@@ -440,7 +443,8 @@ def test_m9_a_cluster_that_somebody_wrote_into_the_status_holds_nothing() -> Non
     assert server.objects == {}
 
 
-def test_m9_an_import_stays_under_slices_whose_cluster_is_not_known() -> None:
+@pytest.mark.covers("M9")
+def test_an_import_is_kept_while_it_has_slices_of_an_unknown_cluster() -> None:
     server = Server()
     server.sync(EXPORTS, BOTH)
     server.of("ServiceImport").pop("status")
@@ -454,7 +458,8 @@ def test_m9_an_import_stays_under_slices_whose_cluster_is_not_known() -> None:
     ]
 
 
-def test_m9_endpoints_go_on_only_under_the_ports_the_import_shows() -> None:
+@pytest.mark.covers("M9")
+def test_slices_of_a_frozen_import_use_only_its_current_ports() -> None:
     server = Server()
     older = export(0, ports=[HTTP])
     other = export(1, ports=[{**HTTP, "port": 81}, GRPC])
@@ -469,7 +474,8 @@ def test_m9_endpoints_go_on_only_under_the_ports_the_import_shows() -> None:
     assert [port["name"] for port in ports["mesa"]] == ["http"]
 
 
-def test_m9_a_spoiled_import_that_must_not_change_carries_nothing_new() -> None:
+@pytest.mark.covers("M9")
+def test_a_frozen_import_with_a_malformed_spec_gets_no_new_slices() -> None:
     server = Server()
     server.sync(EXPORTS, BOTH)
     server.of("ServiceImport")["spec"] = "x"
@@ -480,7 +486,7 @@ def test_m9_a_spoiled_import_that_must_not_change_carries_nothing_new() -> None:
 # ---- without an import -----------------------------------------------------------------------
 
 
-def test_what_waits_for_no_owner_is_planned_whole_and_without_one() -> None:
+def test_without_owner_first_all_objects_are_planned_without_owners() -> None:
     found = Server().plan(EXPORTS, BOTH, owner_first=False).changes
     assert [(change.op, change.kind) for change in found] == [
         (ChangeOp.CREATE, "ServiceImport"),
@@ -491,7 +497,7 @@ def test_what_waits_for_no_owner_is_planned_whole_and_without_one() -> None:
     assert not [c for c in found if "ownerReferences" in c.manifest["metadata"]]
 
 
-def test_a_derived_service_that_lost_its_import_keeps_no_owner() -> None:
+def test_owner_references_to_a_missing_import_are_removed() -> None:
     server = Server()
     server.sync(EXPORTS, BOTH)
     del server.objects["ServiceImport", "cart"]
@@ -500,14 +506,14 @@ def test_a_derived_service_that_lost_its_import_keeps_no_owner() -> None:
     assert not [c for c in changes if "ownerReferences" in c.manifest["metadata"]]
 
 
-# ---- whose objects these are -----------------------------------------------------------------
+# ---- ownership ---------------------------------------------------------------------------------
 
 
 def owned_service(name: str, **metadata: Any) -> Manifest:
     return object_of("Service", name, metadata=metadata, spec={"type": "ClusterIP"})
 
 
-def test_objects_are_told_apart_by_kind_and_by_whose_they_are() -> None:
+def test_derived_services_are_recognized_by_owner_or_annotation() -> None:
     owner = {
         "apiVersion": "multicluster.x-k8s.io/v1alpha1",
         "kind": "ServiceImport",

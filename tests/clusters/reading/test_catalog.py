@@ -1,4 +1,4 @@
-"""The index of a cluster's objects: what it answers, and whom a change touches."""
+"""The service catalog: its answers, and which services each change marks as touched."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def replace_all(found, kind, manifests, **options):
 def services_of(
     objects: Iterable[Manifest], namespaces: NamespaceFilter | None = None
 ) -> dict[ServiceKey, LocalService]:
-    """What a fresh catalog reads of a complete set of objects."""
+    """Return the services that a fresh catalog reads from these objects."""
     found = ServiceCatalog(
         cluster="fjord", export=ExportMode.ALL, namespaces=namespaces or NamespaceFilter()
     )
@@ -56,13 +56,13 @@ def versioned(manifest: Manifest, version: str, uid: str = "u-1") -> Manifest:
 
 
 def own_slice(service: str = "cart") -> Manifest:
-    """A slice as our own writer makes it for cluster mesa."""
+    """Return a slice as the agent writes it for cluster mesa."""
     remote = {"mesa": [Endpoint("10.40.1.4", (Port("http", 8080),))]}
     (change,) = plan(ServiceKey("shop", service), remote, [], deletable=lambda _: True)
     return change.manifest
 
 
-def test_objects_go_in_and_out_by_event() -> None:
+def test_upsert_and_delete_add_and_remove_a_services_endpoints() -> None:
     found = catalog()
     one = slice_of("cart-1", entry("10.20.1.4"))
     assert found.upsert(one) == LOCAL
@@ -74,7 +74,8 @@ def test_objects_go_in_and_out_by_event() -> None:
     assert found.delete(one) == NOTHING
 
 
-def test_e13_the_same_version_of_an_object_is_read_once() -> None:
+@pytest.mark.covers("E13")
+def test_the_same_version_of_an_object_is_read_once() -> None:
     found = catalog()
     found.upsert(versioned(slice_of("cart-1", entry("10.20.1.4")), "7"))
     before = found.local(CART)
@@ -82,7 +83,8 @@ def test_e13_the_same_version_of_an_object_is_read_once() -> None:
     assert found.local(CART) is before
 
 
-def test_w10_after_the_history_went_back_a_version_tells_nothing() -> None:
+@pytest.mark.covers("W10")
+def test_a_forced_relist_rereads_objects_with_an_unchanged_version() -> None:
     found = catalog()
     found.upsert(versioned(slice_of("cart-1", entry("10.20.1.4")), "7"))
     restored = versioned(slice_of("cart-1", entry("10.20.1.5")), "7")
@@ -91,7 +93,8 @@ def test_w10_after_the_history_went_back_a_version_tells_nothing() -> None:
     assert addresses(found) == ["10.20.1.5"]
 
 
-def test_e12_a_change_that_we_do_not_carry_touches_nothing() -> None:
+@pytest.mark.covers("E12")
+def test_a_change_of_unreplicated_fields_touches_nothing() -> None:
     found = catalog()
     plain = versioned(slice_of("cart-1", entry("10.20.1.4")), "1")
     found.upsert(plain)
@@ -105,7 +108,7 @@ def test_e12_a_change_that_we_do_not_carry_touches_nothing() -> None:
     assert found.local(CART) is before
 
 
-def test_a_new_trigger_time_touches_only_where_another_slice_may_disagree() -> None:
+def test_a_new_trigger_time_matters_only_if_another_slice_conflicts() -> None:
     found = catalog()
     old, new = "2025-12-02T06:00:01Z", "2025-12-02T06:00:09Z"
     found.upsert(slice_of("a", entry("10.20.1.4", uid="p", ready=True), trigger=old))
@@ -120,7 +123,8 @@ def test_a_new_trigger_time_touches_only_where_another_slice_may_disagree() -> N
     assert [item.ready for item in found.local(CART).endpoints] == [False]
 
 
-def test_e2_repeating_an_old_statement_is_no_later_change() -> None:
+@pytest.mark.covers("E2")
+def test_a_metadata_update_does_not_make_an_old_slice_win() -> None:
     found = catalog()
     old = slice_of("a", entry("10.20.1.4", uid="p", ready=True))
     found.upsert(old)
@@ -134,7 +138,8 @@ def test_e2_repeating_an_old_statement_is_no_later_change() -> None:
     assert [item.ready for item in found.local(CART).endpoints] == [True, True]
 
 
-def test_e9_endpoints_behind_slices_touch_nothing_until_the_slices_go() -> None:
+@pytest.mark.covers("E9")
+def test_an_endpoints_object_is_used_only_after_all_slices_are_deleted() -> None:
     found = catalog()
     one = slice_of("cart-1", entry("10.20.1.4"))
     found.upsert(one)
@@ -151,7 +156,8 @@ def test_e9_endpoints_behind_slices_touch_nothing_until_the_slices_go() -> None:
     assert found.upsert(late) == NOTHING
 
 
-def test_e14_a_late_delete_of_a_predecessor_is_ignored() -> None:
+@pytest.mark.covers("E14")
+def test_a_late_delete_of_a_predecessor_is_ignored() -> None:
     found = catalog()
     found.upsert(versioned(slice_of("cart-1", entry("10.20.1.4")), "9", uid="new"))
     assert found.delete(versioned(slice_of("cart-1"), "8", uid="old")) == NOTHING
@@ -159,7 +165,8 @@ def test_e14_a_late_delete_of_a_predecessor_is_ignored() -> None:
     assert found.delete(slice_of("cart-1")) == LOCAL
 
 
-def test_e14_the_service_object_going_and_coming_loses_no_endpoint() -> None:
+@pytest.mark.covers("E14")
+def test_recreating_a_service_loses_no_endpoints() -> None:
     found = catalog()
     service = versioned(object_of("Service", "cart", spec={}), "1", uid="old")
     found.upsert(service)
@@ -180,7 +187,7 @@ def test_a_slice_that_changes_its_service_touches_both() -> None:
     assert (addresses(found), addresses(found, other)) == ([], ["10.20.1.4"])
 
 
-def test_a_list_is_compared_with_what_is_known() -> None:
+def test_a_relist_touches_only_changed_and_removed_services() -> None:
     found = catalog()
     gone, same, changed = (
         slice_of(name, entry(f"10.20.1.{n}"), service=name)
@@ -198,13 +205,14 @@ def test_a_list_is_compared_with_what_is_known() -> None:
     assert replace_all(found, "EndpointSlice", [bare, fresh])[:3] == NOTHING[:3]
 
 
-def test_of_an_object_listed_twice_the_last_counts() -> None:
+def test_the_last_duplicate_in_a_list_wins() -> None:
     found = catalog()
     replace_all(found, "EndpointSlice", [slice_of("s", entry("10.20.1.4")), slice_of("s")])
     assert addresses(found) == []
 
 
-def test_e9_endpoints_that_were_truncated_take_back_none_of_what_they_stated() -> None:
+@pytest.mark.covers("E9")
+def test_a_truncated_endpoints_object_keeps_its_earlier_addresses() -> None:
     def held(*listed: str, **annotations: str) -> Manifest:
         subset = {"addresses": [{"ip": address} for address in listed], "ports": [{"port": 80}]}
         marks = {f"endpoints.kubernetes.io/{name}": text for name, text in annotations.items()}
@@ -221,7 +229,7 @@ def test_e9_endpoints_that_were_truncated_take_back_none_of_what_they_stated() -
     assert addresses(found) == ["10.20.1.7"], "another object of that name"
 
 
-def test_a_list_of_one_kind_leaves_the_others() -> None:
+def test_a_relist_of_one_kind_keeps_other_kinds() -> None:
     found = catalog()
     found.upsert(slice_of("cart-1", entry("10.20.1.4")))
     assert replace_all(found, "Endpoints", []) == NOTHING
@@ -257,7 +265,8 @@ def test_an_object_without_a_name_is_refused_and_changes_nothing(
     assert found.services() == frozenset()
 
 
-def test_e11_what_belongs_to_nobody_or_was_imported_is_counted_not_read() -> None:
+@pytest.mark.covers("E11")
+def test_unlabelled_and_imported_objects_are_listed_as_unassigned() -> None:
     found = catalog()
     found.upsert(slice_of("stray", entry("10.20.1.4"), service=None))
     found.upsert(slice_of("stray2", entry("10.20.1.4"), service=""))
@@ -293,7 +302,7 @@ def test_a_slice_that_loses_its_label_leaves_its_service() -> None:
     assert found.services() == frozenset()
 
 
-def test_a_slice_that_lacks_its_service_by_an_oversight_is_told_once() -> None:
+def test_a_slice_without_a_service_label_is_reported_once() -> None:
     found = catalog()
     stray = slice_of("stray", entry("10.20.1.4"), service=None)
     (error,) = found.upsert(stray).errors
@@ -308,7 +317,8 @@ def test_a_slice_that_lacks_its_service_by_an_oversight_is_told_once() -> None:
     assert found.upsert(mirrored).errors == (), "its controller left the label out on purpose"
 
 
-def test_m8_our_own_slices_are_owned_and_never_local_however_stripped() -> None:
+@pytest.mark.covers("M8")
+def test_managed_slices_stay_owned_after_their_metadata_is_stripped() -> None:
     mine = own_slice()
     assert catalog().upsert(mine) == OWNED
     for stripped in (("labels",), ("annotations",), ("labels", "annotations")):
@@ -325,7 +335,8 @@ def test_m8_our_own_slices_are_owned_and_never_local_however_stripped() -> None:
         assert found.owned_services() == frozenset()
 
 
-def test_m8_a_stripped_slice_never_seen_before_is_still_ours() -> None:
+@pytest.mark.covers("M8")
+def test_a_stripped_managed_slice_is_recognized_by_its_name() -> None:
     found = catalog()
     bare = own_slice()
     del bare["metadata"]["annotations"], bare["metadata"]["labels"]
@@ -333,7 +344,8 @@ def test_m8_a_stripped_slice_never_seen_before_is_still_ours() -> None:
     assert [item.reason for item in found.unassigned()] == ["own_output"]
 
 
-def test_m8_ours_by_label_or_key_alone_under_another_name_is_ours() -> None:
+@pytest.mark.covers("M8")
+def test_a_renamed_managed_slice_is_recognized_by_label_or_annotation() -> None:
     for field in ("labels", "annotations"):
         copied = own_slice()
         copied["metadata"] = {
@@ -344,7 +356,7 @@ def test_m8_ours_by_label_or_key_alone_under_another_name_is_ours() -> None:
         assert catalog().upsert(copied) == OWNED
 
 
-def test_owned_slices_are_told_from_their_next_version_only_by_content() -> None:
+def test_an_owned_slice_is_touched_only_when_its_content_changes() -> None:
     found = catalog()
     found.upsert(versioned(own_slice(), "1"))
     newer = versioned(own_slice(), "2")
@@ -356,7 +368,8 @@ def test_owned_slices_are_told_from_their_next_version_only_by_content() -> None
     assert found.upsert(edited) == OWNED
 
 
-def test_e15_what_is_not_admitted_is_not_there_but_can_be_asked_for() -> None:
+@pytest.mark.covers("E15")
+def test_system_namespaces_are_excluded_unless_included_explicitly() -> None:
     system = ServiceKey("kube-system", "dns")
     objects = [
         slice_of("dns-1", entry("10.20.1.4"), service="dns", namespace="kube-system"),
@@ -378,7 +391,8 @@ def test_e15_what_is_not_admitted_is_not_there_but_can_be_asked_for() -> None:
     assert set(services_of(objects, asked)) == {system, CART}
 
 
-def test_e15_export_state_follows_its_object_whatever_comes_first() -> None:
+@pytest.mark.covers("E15")
+def test_a_service_export_takes_effect_in_any_event_order() -> None:
     export = object_of("ServiceExport", "cart")
     one = slice_of("cart-1", entry("10.20.1.4"))
     for order in ([export, one], [one, export]):
@@ -393,7 +407,7 @@ def test_e15_export_state_follows_its_object_whatever_comes_first() -> None:
         assert addresses(found) == ["10.20.1.4"]
 
 
-def test_namespaces_are_known_once_seen() -> None:
+def test_namespace_events_update_its_usability_and_uid() -> None:
     found = catalog()
     shop = versioned(object_of("Namespace", "shop"), "1")
     assert found.namespace_usable("shop") is None
@@ -416,13 +430,13 @@ def test_namespaces_are_known_once_seen() -> None:
     assert found.upsert(doomed) == changed
 
 
-def test_an_empty_list_of_namespaces_says_that_there_are_none() -> None:
+def test_an_empty_namespace_list_makes_every_namespace_unusable() -> None:
     found = catalog()
     replace_all(found, "Namespace", [])
     assert found.namespace_usable("shop") is False
 
 
-# ---- against the recompute from nothing --------------------------------------------------
+# ---- comparison with a rebuilt catalog ---------------------------------------------------------
 
 NAMES = st.sampled_from(["a", "b", "c"])
 SERVICES = st.sampled_from(["cart", "till", None])
@@ -458,7 +472,7 @@ OBJECTS = st.one_of(
 
 
 class CatalogMachine(RuleBasedStateMachine):
-    """Events in any order give what the objects give when read anew; no change goes untold."""
+    """Any event order gives the same state as a rebuilt catalog, and every change is reported."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -468,7 +482,7 @@ class CatalogMachine(RuleBasedStateMachine):
         self.time = 0
 
     def _timed(self, manifest: Manifest) -> Manifest:
-        """Every statement at a time of its own, so that the order of arrival plays no part."""
+        """Give each object a unique trigger time, so that arrival order is irrelevant."""
         self.time += 1
         found = copy.deepcopy(manifest)
         found["metadata"]["annotations"] = {TRIGGER: f"2025-12-02T06:00:00.{self.time:09}Z"}
@@ -506,7 +520,7 @@ class CatalogMachine(RuleBasedStateMachine):
         self._follow(replace_all(self.catalog, kind, data.draw(st.permutations(kept))))
 
     @invariant()
-    def answers_are_those_of_a_fresh_reading(self) -> None:
+    def matches_a_rebuilt_catalog(self) -> None:
         fresh = services_of(self.objects.values())
         assert self.catalog.services() == set(fresh)
         for key in {*fresh, *self.told}:
@@ -549,7 +563,7 @@ def service_import(**fields: Any) -> dict[str, Any]:
     return {**found, "apiVersion": "multicluster.x-k8s.io/v1beta1"}
 
 
-def test_a_derived_service_is_never_a_service_of_the_cluster_itself() -> None:
+def test_a_derived_service_is_never_a_local_service() -> None:
     for found in (catalog(ExportMode.ALL), multicluster()):
         found.upsert(derived())
         found.upsert(object_of("Service", "derived-x", metadata={"ownerReferences": [OF_IMPORT]}))
@@ -557,7 +571,7 @@ def test_a_derived_service_is_never_a_service_of_the_cluster_itself() -> None:
         assert found.unassigned() == ()
 
 
-def test_imports_and_derived_services_are_ours_only_where_the_api_is_spoken() -> None:
+def test_imports_and_derived_services_are_owned_only_in_mcs_mode() -> None:
     plain = catalog(ExportMode.ALL)
     assert plain.upsert(service_import()).owned == frozenset()
     assert plain.upsert(derived()).owned == frozenset()
@@ -571,7 +585,7 @@ def test_imports_and_derived_services_are_ours_only_where_the_api_is_spoken() ->
     assert found.owned_services() == frozenset()
 
 
-def test_the_status_of_an_export_is_news_to_its_writer_only() -> None:
+def test_an_export_status_change_touches_only_owned_objects() -> None:
     found = multicluster()
     found.upsert(object_of("Service", "cart", spec={"ports": [{"port": 80}]}))
     export = object_of("ServiceExport", "cart", metadata={"generation": 1})
@@ -590,7 +604,7 @@ def test_the_status_of_an_export_is_news_to_its_writer_only() -> None:
     assert catalog(ExportMode.SERVICE_EXPORT).upsert(export).owned == frozenset()
 
 
-def test_a_local_service_says_what_an_export_finds() -> None:
+def test_export_standing_reflects_the_services_existence_and_type() -> None:
     found = multicluster()
     assert found.local(CART).standing is ExportValidity.NO_SERVICE
     found.upsert(object_of("ServiceExport", "cart"))
@@ -601,9 +615,11 @@ def test_a_local_service_says_what_an_export_finds() -> None:
     assert found.local(CART).standing is ExportValidity.VALID
 
 
-@pytest.mark.parametrize("name", ["\ud800", "a\nb", "x" * 254], ids=["half", "two lines", "long"])
-def test_what_only_looks_like_ours_is_for_no_service_that_cannot_exist(name: str) -> None:
-    """One of half a character, in an annotation, left `status` without an answer."""
+@pytest.mark.parametrize(
+    "name", ["\ud800", "a\nb", "x" * 254], ids=["surrogate", "newline", "long"]
+)
+def test_ownership_annotations_with_an_invalid_service_name_are_ignored(name: str) -> None:
+    """A lone surrogate in a service name would make `status` fail."""
     found, ours = multicluster(), slice_of("x")
     key = json.dumps([name, "mesa", "IPv4", "x", 0])
     ours["metadata"]["annotations"] = {"replicator.dev/slice-key": key}

@@ -1,4 +1,4 @@
-"""How several objects make one service (rules E1, E2, E5, E9)."""
+"""Combining several objects into one service (rules E1, E2, E5, E9)."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ EARLY, LATE = "2025-12-02T06:00:05Z", "2025-12-02T06:00:09Z"
 
 
 def endpoints(*slices: Manifest) -> list[Endpoint]:
-    """What slices mean when they arrived in the order given."""
+    """Combine slices that arrived in the given order."""
     readings = [read(manifest, arrival) for arrival, manifest in enumerate(slices)]
     return list(combine(readings, None)[0])
 
@@ -31,7 +31,8 @@ def states(found: list[Endpoint]) -> list[tuple[str, bool, bool, bool]]:
     return [(item.address, item.ready, item.serving, item.terminating) for item in found]
 
 
-def test_e1_the_set_is_the_union_of_all_slices() -> None:
+@pytest.mark.covers("E1")
+def test_a_services_endpoints_are_the_union_of_its_slices() -> None:
     one = slice_of("a", entry("10.20.1.4"), entry("10.20.1.5"))
     two = slice_of("b", entry("10.20.1.4"), entry("10.20.1.6"))
     assert [item.address for item in endpoints(one, two)] == ["10.20.1.4", "10.20.1.5", "10.20.1.6"]
@@ -39,13 +40,15 @@ def test_e1_the_set_is_the_union_of_all_slices() -> None:
     assert endpoints() == []
 
 
-def test_e2_of_one_pod_the_later_trigger_time_wins_in_any_order() -> None:
+@pytest.mark.covers("E2")
+def test_the_later_trigger_time_wins_for_the_same_pod() -> None:
     old = slice_of("a", entry("10.20.1.4", uid="p", ready=True), trigger=EARLY)
     new = slice_of("b", entry("10.20.1.4", uid="p", ready=False), trigger=LATE)
     for order in permutations([old, new]):
         assert states(endpoints(*order)) == [("10.20.1.4", False, False, False)]
 
 
+@pytest.mark.covers("E2")
 @pytest.mark.parametrize(
     ("earlier", "later"),
     [
@@ -56,17 +59,18 @@ def test_e2_of_one_pod_the_later_trigger_time_wins_in_any_order() -> None:
         ("2025-12-02T06:00:09.9Z", "2025-12-02T06:00:10Z"),
     ],
 )
-def test_e2_trigger_times_are_compared_as_times(earlier: str, later: str) -> None:
+def test_trigger_times_are_compared_as_times(earlier: str, later: str) -> None:
     old = slice_of("a", entry("10.20.1.4", uid="p", ready=True), trigger=earlier)
     new = slice_of("b", entry("10.20.1.4", uid="p", ready=False), trigger=later)
     for order in permutations([old, new]):
         assert [item.ready for item in endpoints(*order)] == [False]
 
 
+@pytest.mark.covers("E2")
 @pytest.mark.parametrize(
     "triggers", [(None, None), (EARLY, None), (None, LATE), (EARLY, EARLY), ("soon", "later")]
 )
-def test_e2_of_one_pod_without_two_times_the_later_change_wins(
+def test_the_later_arrival_wins_without_distinct_trigger_times(
     triggers: tuple[str | None, str | None],
 ) -> None:
     first = slice_of("b", entry("10.20.1.4", uid="p", ready=True), trigger=triggers[0])
@@ -76,7 +80,8 @@ def test_e2_of_one_pod_without_two_times_the_later_change_wins(
         assert [item.ready for item in endpoints(second, first)] == [True]
 
 
-def test_e2_among_three_statements_times_decide_first_and_then_arrival() -> None:
+@pytest.mark.covers("E2")
+def test_three_duplicates_are_ranked_by_trigger_time_then_arrival() -> None:
     timed_late = slice_of("a", entry("10.20.1.4", uid="p", hostname="a"), trigger=LATE)
     timed_early = slice_of("b", entry("10.20.1.4", uid="p", hostname="b"), trigger=EARLY)
     untimed = slice_of("c", entry("10.20.1.4", uid="p", hostname="c"))
@@ -85,8 +90,9 @@ def test_e2_among_three_statements_times_decide_first_and_then_arrival() -> None
     assert endpoints(untimed, timed_late, timed_early)[0].hostname == "a"
 
 
+@pytest.mark.covers("E2")
 @pytest.mark.parametrize("uids", [("old", "new"), (None, None), ("old", None)])
-def test_e2_of_different_pods_ready_then_serving_then_not_terminating_wins(
+def test_the_healthiest_pod_wins_a_shared_address(
     uids: tuple[str | None, str | None],
 ) -> None:
     ladder = [
@@ -104,7 +110,8 @@ def test_e2_of_different_pods_ready_then_serving_then_not_terminating_wins(
             assert states([found]) == [("10.20.1.4", *better.values())]
 
 
-def test_e2_equal_different_pods_are_decided_by_time_and_then_the_same_everywhere() -> None:
+@pytest.mark.covers("E2")
+def test_equally_healthy_pods_are_ranked_by_time_then_deterministically() -> None:
     one = slice_of("a", entry("10.20.1.4", uid="1", nodeName="n-1"), trigger=EARLY)
     two = slice_of("b", entry("10.20.1.4", uid="2", nodeName="n-2"), trigger=LATE)
     for order in permutations([one, two]):
@@ -113,7 +120,8 @@ def test_e2_equal_different_pods_are_decided_by_time_and_then_the_same_everywher
     assert len({endpoints(*order)[0] for order in permutations([one, two])}) == 1
 
 
-def test_e2_a_new_pod_on_an_old_address_beats_what_its_predecessor_said_last() -> None:
+@pytest.mark.covers("E2")
+def test_a_new_pod_on_a_reused_address_beats_its_predecessor() -> None:
     dying_then = slice_of("a", entry("10.20.1.4", uid="old", ready=True), trigger=EARLY)
     dying_now = slice_of("b", entry("10.20.1.4", uid="old", ready=False), trigger=LATE)
     fresh = slice_of("c", entry("10.20.1.4", uid="new", ready=False, serving=True))
@@ -121,12 +129,13 @@ def test_e2_a_new_pod_on_an_old_address_beats_what_its_predecessor_said_last() -
         assert endpoints(*order)[0].pod == "pod-new"
 
 
-def test_one_address_named_twice_in_one_slice_is_one_endpoint() -> None:
+def test_a_duplicate_address_in_one_slice_is_one_endpoint() -> None:
     twice = slice_of("a", entry("10.20.1.4", ready=False), entry("10.20.1.4", ready=True))
     assert states(endpoints(twice)) == [("10.20.1.4", True, True, False)]
 
 
-def test_e5_one_port_name_with_two_numbers_makes_two_endpoints() -> None:
+@pytest.mark.covers("E5")
+def test_one_port_name_with_two_numbers_makes_two_endpoints() -> None:
     old = slice_of("a", entry("10.20.1.4"), ports=[{"name": "http", "port": 8080}])
     new = slice_of("b", entry("10.20.1.4"), ports=[{"name": "http", "port": 9090}])
     every = slice_of("c", entry("10.20.1.4"), ports=None)
@@ -146,7 +155,8 @@ def test_endpoints_are_sorted_by_family_number_and_ports() -> None:
     ]
 
 
-def test_e9_an_endpoints_object_counts_only_without_any_slice() -> None:
+@pytest.mark.covers("E9")
+def test_an_endpoints_object_counts_only_without_any_slice() -> None:
     manifest = endpoints_of("cart", {"addresses": [{"ip": "10.20.9.9"}]})
     fallback = read_endpoints(manifest, reference(manifest), 1)
     assert [item.address for item in combine([], fallback)[0]] == ["10.20.9.9"]
@@ -156,7 +166,8 @@ def test_e9_an_endpoints_object_counts_only_without_any_slice() -> None:
     assert [item.reason for item in skipped] == ["fqdn"]
 
 
-def test_e9_ready_wins_inside_one_subset_and_all_subsets_count() -> None:
+@pytest.mark.covers("E9")
+def test_all_subsets_are_read_and_ready_wins_within_a_subset() -> None:
     port, other = [{"port": 80}], [{"port": 81}]
     manifest = endpoints_of(
         "cart",
@@ -188,7 +199,7 @@ ENTRIES = st.lists(
 
 
 @given(ENTRIES, st.data())
-def test_any_split_of_the_same_endpoints_over_slices_means_the_same(
+def test_any_split_of_endpoints_over_slices_gives_the_same_result(
     entries: list[Manifest], data: st.DataObject
 ) -> None:
     whole = endpoints(slice_of("whole", *entries))
@@ -238,7 +249,7 @@ def test_the_result_depends_on_arrival_numbers_and_not_on_the_order_given(
 
 
 @given(st.lists(st.tuples(st.integers(0, 3), st.none() | ENTRIES, st.booleans()), max_size=12))
-def test_a_service_that_is_followed_is_the_one_that_is_combined_anew(
+def test_incremental_combination_equals_a_full_recombination(
     steps: list[tuple[int, list[Manifest] | None, bool]],
 ) -> None:
     followed, slices = Combination(), dict[int, Reading]()

@@ -1,4 +1,4 @@
-"""Which services are offered, and with what (rule E15)."""
+"""Which services are exported, and with which properties (rule E15)."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ EXPORT = ExportFacts("2025-02-02T00:00:00Z", (("exportedLabels", {"team": "blue"
         ("annotated", GLOBAL, None, True, True),
     ],
 )
-def test_what_is_offered_in_each_mode(
+def test_the_export_mode_selects_which_services_are_exported(
     mode: str,
     service: ServiceFacts | None,
     export: ExportFacts | None,
@@ -71,13 +71,13 @@ def test_what_is_offered_in_each_mode(
     ("value", "meant"),
     [("true", True), ("True", True), ("TRUE", True), ("false", False), ("", False)],
 )
-def test_an_annotation_is_true_in_whatever_case(value: str, *, meant: bool) -> None:
+def test_opt_in_annotations_are_case_insensitive(value: str, *, meant: bool) -> None:
     names = ("replicator.dev/export", "replicator.dev/global")
     found = facts(metadata={"annotations": dict.fromkeys(names, value)})
     assert (found.annotated, found.joined is not None) == (meant, meant)
 
 
-def test_the_age_of_an_export_is_that_of_what_made_it_one() -> None:
+def test_an_exports_age_comes_from_the_object_that_exported_it() -> None:
     by_export = export_state(ExportMode.SERVICE_EXPORT, PLAIN, EXPORT, has_endpoints=True)
     by_service = export_state(ExportMode.ALL, PLAIN, EXPORT, has_endpoints=True)
     bare = export_state(ExportMode.ALL, None, None, has_endpoints=True)
@@ -90,7 +90,7 @@ def test_the_age_of_an_export_is_that_of_what_made_it_one() -> None:
     assert (bare.created_at, bare.properties) == (None, ())
 
 
-def test_the_properties_importers_merge_are_carried() -> None:
+def test_an_export_carries_the_service_properties_that_importers_merge() -> None:
     found = facts(
         spec={
             "clusterIP": "None",
@@ -126,7 +126,7 @@ def test_the_properties_importers_merge_are_carried() -> None:
     assert dict(PLAIN.properties) == {"type": "ClusterSetIP", "ports": []}
 
 
-def test_exported_labels_and_annotations_travel_if_they_can() -> None:
+def test_invalid_or_oversized_exported_labels_and_annotations_are_dropped() -> None:
     spec = {"exportedLabels": {"a": "b", "c": 5, "": "x", "e": "\ud800"}, "exportedAnnotations": {}}
     found = export_facts(object_of("ServiceExport", "cart", spec=spec))
     assert found.properties == (("exportedLabels", {"a": "b"}),)
@@ -143,7 +143,7 @@ def test_exported_labels_and_annotations_travel_if_they_can() -> None:
     ),
     st.dictionaries(st.sampled_from(["annotations", "creationTimestamp"]), json_values),
 )
-def test_any_spec_gives_properties_that_can_travel(
+def test_any_service_spec_gives_serializable_export_properties(
     spec: dict[str, Any], metadata: dict[str, Any]
 ) -> None:
     service = facts(spec=spec, metadata=metadata)
@@ -170,14 +170,14 @@ def test_any_spec_gives_properties_that_can_travel(
         (NamespaceFilter(exclude=("shop-[0-9]",)), "shop-1", False),
     ],
 )
-def test_namespaces_are_admitted_by_globs(
+def test_the_namespace_filter_matches_include_and_exclude_globs(
     found: NamespaceFilter, namespace: str, *, admitted: bool
 ) -> None:
     assert found.admits(namespace) is admitted
     assert found.admits_service(ServiceKey(namespace, "cart")) is admitted
 
 
-def test_the_api_servers_own_service_is_never_offered() -> None:
+def test_the_default_kubernetes_service_is_never_exported() -> None:
     own = ServiceKey("default", "kubernetes")
     assert not NamespaceFilter().admits_service(own)
     assert NamespaceFilter().admits_service(ServiceKey("default", "cart"))

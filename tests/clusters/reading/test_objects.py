@@ -1,4 +1,4 @@
-"""What one object states (rules E3, E4, E6, E8, E10, inside of E9)."""
+"""Reading one EndpointSlice or Endpoints object (rules E3, E4, E6, E8, E9, E10)."""
 
 from __future__ import annotations
 
@@ -40,6 +40,7 @@ def ports_of(value: object) -> tuple[Any, list[str]]:
     return found, [item.reason for item in skipped]
 
 
+@pytest.mark.covers("E3")
 @pytest.mark.parametrize(
     ("conditions", "expected"),
     [
@@ -54,7 +55,7 @@ def ports_of(value: object) -> tuple[Any, list[str]]:
         ({"ready": True, "future": "x"}, (True, True, False)),
     ],
 )
-def test_e3_absent_conditions_mean_ready(
+def test_absent_conditions_mean_ready(
     conditions: object, expected: tuple[bool, bool, bool]
 ) -> None:
     (claim,) = read({"addresses": ["10.20.1.4"], "conditions": conditions}).claims
@@ -62,7 +63,8 @@ def test_e3_absent_conditions_mean_ready(
     assert (found.ready, found.serving, found.terminating) == expected
 
 
-def test_e4_null_and_absent_ports_mean_all_ports_and_an_empty_list_none() -> None:
+@pytest.mark.covers("E4")
+def test_null_and_absent_ports_mean_all_ports_and_an_empty_list_none() -> None:
     assert ports_of(None) == (None, [])
     assert ports_of([]) == ((), ["no_ports"])
     without = slice_of("cart-1", GOOD)
@@ -72,7 +74,8 @@ def test_e4_null_and_absent_ports_mean_all_ports_and_an_empty_list_none() -> Non
     assert reasons(read(GOOD, ports=[])) == [("no_ports", None)]
 
 
-def test_e4_port_fields_get_the_defaults_of_kubernetes_and_no_number_stays_none() -> None:
+@pytest.mark.covers("E4")
+def test_unset_port_fields_get_the_kubernetes_defaults() -> None:
     assert ports_of([{}]) == ((Port("", None, "TCP", None),), [])
     assert ports_of([{"name": None, "port": None, "protocol": None, "appProtocol": None}]) == (
         (Port(),),
@@ -85,7 +88,8 @@ def test_e4_port_fields_get_the_defaults_of_kubernetes_and_no_number_stays_none(
     )
 
 
-def test_e4_two_protocols_on_one_number_are_two_ports_and_order_does_not_matter() -> None:
+@pytest.mark.covers("E4")
+def test_ports_are_distinct_by_protocol_and_independent_of_order() -> None:
     tcp, udp = {"name": "dns", "port": 53}, {"name": "dns-u", "port": 53, "protocol": "UDP"}
     assert ports_of([tcp, udp, tcp]) == ports_of([udp, tcp])
     assert len(ports_of([tcp, udp])[0]) == 2
@@ -113,16 +117,17 @@ def test_e4_two_protocols_on_one_number_are_two_ports_and_order_does_not_matter(
         None,
     ],
 )
-def test_a_port_that_cannot_be_is_left_out_alone(port: object) -> None:
+def test_an_invalid_port_drops_only_itself(port: object) -> None:
     assert ports_of([{"name": "http", "port": 80}, port]) == ((Port("http", 80),), ["bad_port"])
     assert ports_of([port]) == ((), ["bad_port"])
 
 
 @pytest.mark.parametrize("value", ["http", 8080, {}, True, [{"port": 1}] * 101])
-def test_ports_that_are_no_list_of_ports_leave_nothing(value: object) -> None:
+def test_a_malformed_port_list_yields_no_ports(value: object) -> None:
     assert ports_of(value) == ((), ["bad_ports"])
 
 
+@pytest.mark.covers("E6")
 @pytest.mark.parametrize(
     ("family", "reason"),
     [
@@ -134,7 +139,7 @@ def test_ports_that_are_no_list_of_ports_leave_nothing(value: object) -> None:
         ([], "address_type"),
     ],
 )
-def test_e6_other_address_types_are_skipped_by_name(family: object, reason: str) -> None:
+def test_unsupported_address_types_are_skipped_with_a_reason(family: object, reason: str) -> None:
     reading = read(entry("api.partner.example"), family=family)
     assert reading.claims == ()
     assert reasons(reading) == [(reason, None)]
@@ -176,12 +181,12 @@ def test_one_bad_address_of_an_endpoint_drops_only_itself() -> None:
     assert reasons(reading) == [("link_local", "169.254.169.254")]
 
 
-def test_endpoints_that_are_no_list_are_named_and_none_are_none() -> None:
+def test_malformed_endpoints_are_reported_and_null_endpoints_are_empty() -> None:
     assert reasons(read(endpoints="x")) == [("bad_endpoints", None)]
     assert read(endpoints=None) == Reading((), (), None, 1)
 
 
-def test_the_pod_is_the_target_only_if_it_is_one() -> None:
+def test_the_pod_name_is_read_only_from_a_pod_target_ref() -> None:
     pod = read(entry("10.20.1.4", targetRef={"kind": "Pod", "name": "cart-0", "uid": "u"}))
     node = read(entry("10.20.1.4", targetRef={"kind": "Node", "name": "n-1", "uid": "u"}))
     assert (pod.claims[0].endpoint.pod, pod.claims[0].uid) == ("cart-0", "u")
@@ -263,6 +268,7 @@ def test_times_agree_with_the_standard_library(moment: datetime) -> None:
     assert parse_time(aware.isoformat()) == expected
 
 
+@pytest.mark.covers("E11")
 @pytest.mark.parametrize(
     ("labels", "expected"),
     [
@@ -276,13 +282,13 @@ def test_times_agree_with_the_standard_library(moment: datetime) -> None:
         ("cart", (None, "no_service_label")),
     ],
 )
-def test_e11_the_service_label_names_a_service_or_a_reason(
+def test_the_service_label_yields_a_name_or_a_skip_reason(
     labels: object, expected: tuple[str | None, str]
 ) -> None:
     assert service_label({"metadata": {"labels": labels}}) == expected
 
 
-def test_metadata_that_is_no_mapping_names_no_service() -> None:
+def test_malformed_metadata_has_no_service_label() -> None:
     assert service_label({"metadata": 5}) == (None, "no_service_label")
 
 
@@ -329,7 +335,7 @@ VARIED: dict[str, list[object]] = {
 
 
 @given(st.fixed_dictionaries({name: st.sampled_from(VARIED[name]) for name in VARIED}))
-def test_former_claims_change_nothing_of_what_is_read(fields: Manifest) -> None:
+def test_reusing_earlier_claims_does_not_change_the_reading(fields: Manifest) -> None:
     def whole(given: Manifest) -> Manifest:
         return {**slice_of("s", given), **given}
 

@@ -21,7 +21,7 @@ from clusters.reading.opt_in import GLOBAL_ANNOTATION, opt_in_typos
         ("replicator.v1.mittwald.de/replicate-to", "shop", None),
     ],
 )
-def test_annotations(name, value, fix):
+def test_a_mistyped_opt_in_annotation_gets_a_suggested_fix(name, value, fix):
     fixes = [typo.rpartition("; ")[2] for typo in opt_in_typos({name: value}, {})]
     assert fixes == ([fix] if fix else [])
 

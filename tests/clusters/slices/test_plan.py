@@ -1,4 +1,4 @@
-"""Planning our own slices (rules M1-M4, M7-M9)."""
+"""Planning the agent's slices (rules M1-M4, M7-M9)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,8 @@ from tests.clusters.makers import CART
 from tests.clusters.slices.slice_server import HTTP, Server, endpoint, no, yes
 
 
-def test_c24_a_slice_is_labelled_and_spelled_out() -> None:
+@pytest.mark.covers("C24")
+def test_a_new_slice_has_its_labels_ports_and_explicit_conditions() -> None:
     (change,) = Server().plan({"mesa": [endpoint(0, ready=False, serving=True, terminating=True)]})
     assert change.op is ChangeOp.CREATE
     manifest = change.manifest
@@ -36,7 +37,8 @@ def test_c24_a_slice_is_labelled_and_spelled_out() -> None:
     assert "ownerReferences" not in manifest["metadata"]
 
 
-def test_c28_source_clusters_families_and_port_sets_are_never_mixed() -> None:
+@pytest.mark.covers("C28")
+def test_source_clusters_families_and_port_sets_are_never_mixed() -> None:
     server = Server()
     remote = {
         "mesa": [
@@ -53,7 +55,8 @@ def test_c28_source_clusters_families_and_port_sets_are_never_mixed() -> None:
     assert len(null) == 1
 
 
-def test_m2_names_are_stable_bounded_and_differ_where_the_key_does() -> None:
+@pytest.mark.covers("M2")
+def test_slice_names_are_stable_bounded_and_unique_per_key() -> None:
     long = ServiceKey("n" * 63, "s" * 62 + "." + "t" * 190)
     names = set()
     for key in (CART, ServiceKey("shop", "till"), ServiceKey("pos", "cart"), long):
@@ -66,13 +69,15 @@ def test_m2_names_are_stable_bounded_and_differ_where_the_key_does() -> None:
     assert change.name == "crdt-replicator.cart.mesa-g1f32k79341umtnb"
 
 
-def test_c68_a_second_pass_writes_nothing_for_a_hundred_passes() -> None:
+@pytest.mark.covers("C68")
+def test_converged_slices_need_no_further_writes() -> None:
     server = Server()
     remote = {"mesa": [endpoint(number, hostname="db-0") for number in range(5)]}
     server.sync(remote)
     assert [server.sync(remote) for _ in range(100)] == [[]] * 100
 
 
+@pytest.mark.covers("C68")
 @pytest.mark.parametrize(
     "edit",
     [
@@ -88,7 +93,7 @@ def test_c68_a_second_pass_writes_nothing_for_a_hundred_passes() -> None:
         lambda item: item.update(futureTop=1),
     ],
 )
-def test_c68_what_the_server_or_others_add_is_no_difference(
+def test_server_defaults_and_foreign_metadata_cause_no_writes(
     edit: Callable[[Manifest], object],
 ) -> None:
     server = Server()
@@ -106,6 +111,7 @@ def test_null_and_empty_port_lists_read_back_are_the_same() -> None:
     assert server.sync(remote) == []
 
 
+@pytest.mark.covers("C76")
 @pytest.mark.parametrize(
     "edit",
     [
@@ -140,7 +146,7 @@ def test_null_and_empty_port_lists_read_back_are_the_same() -> None:
         lambda item: item["metadata"].update(labels=None, annotations=7),
     ],
 )
-def test_c76_every_edit_of_what_is_ours_is_undone_by_one_update(
+def test_an_external_edit_of_a_slice_is_reverted_by_one_update(
     edit: Callable[[Manifest], object],
 ) -> None:
     server = Server()
@@ -156,7 +162,7 @@ def test_c76_every_edit_of_what_is_ours_is_undone_by_one_update(
     assert after == before
 
 
-def test_an_update_keeps_what_others_put_on_the_object() -> None:
+def test_an_update_keeps_foreign_labels_annotations_and_owners() -> None:
     server = Server()
     server.sync({"mesa": [endpoint(0)]})
     found = server.only()
@@ -174,37 +180,39 @@ def test_an_update_keeps_what_others_put_on_the_object() -> None:
     assert "managedFields" not in metadata
 
 
-def test_c34_a_thousand_endpoints_fill_thirteen_slices_and_one_change_is_one_write() -> None:
+@pytest.mark.covers("C34")
+def test_one_changed_endpoint_in_thirteen_slices_costs_one_write() -> None:
     server = Server()
-    crowd = [endpoint(number) for number in range(1237)]
-    assert server.sync({"mesa": crowd}) == ["create"] * 13
+    many_endpoints = [endpoint(number) for number in range(1237)]
+    assert server.sync({"mesa": many_endpoints}) == ["create"] * 13
     assert sorted(len(item["endpoints"]) for item in server.objects.values()) == [37] + [100] * 12
-    crowd[500] = endpoint(500, ready=False)
-    assert server.sync({"mesa": crowd}) == ["update"]
-    crowd[600] = endpoint(5000)
-    assert server.sync({"mesa": crowd}) == ["update"]
-    assert server.sync({"mesa": crowd[:-1]}) == ["update"]
-    assert server.sync({"mesa": crowd}) == ["update"]
-    assert server.sync({"mesa": crowd}) == []
+    many_endpoints[500] = endpoint(500, ready=False)
+    assert server.sync({"mesa": many_endpoints}) == ["update"]
+    many_endpoints[600] = endpoint(5000)
+    assert server.sync({"mesa": many_endpoints}) == ["update"]
+    assert server.sync({"mesa": many_endpoints[:-1]}) == ["update"]
+    assert server.sync({"mesa": many_endpoints}) == ["update"]
+    assert server.sync({"mesa": many_endpoints}) == []
 
 
-def test_c34_a_rolling_restart_never_repacks_unrelated_slices() -> None:
+@pytest.mark.covers("C34")
+def test_a_rolling_restart_never_repacks_unrelated_slices() -> None:
     server = Server()
-    crowd = {number: endpoint(number) for number in range(1237)}
-    server.sync({"mesa": list(crowd.values())})
+    many_endpoints = {number: endpoint(number) for number in range(1237)}
+    server.sync({"mesa": list(many_endpoints.values())})
     fresh = 2000
     for step in range(50):
-        outgoing = sorted(crowd)[:25]
+        outgoing = sorted(many_endpoints)[:25]
         homes = {
             name
             for name, item in server.objects.items()
-            if _holds(item, [crowd[n] for n in outgoing])
+            if _holds(item, [many_endpoints[n] for n in outgoing])
         }
         for number in outgoing:
-            del crowd[number]
-            crowd[fresh] = endpoint(fresh)
+            del many_endpoints[number]
+            many_endpoints[fresh] = endpoint(fresh)
             fresh += 1
-        changes = server.plan({"mesa": list(crowd.values())})
+        changes = server.plan({"mesa": list(many_endpoints.values())})
         assert {change.name for change in changes} == homes, step
         for change in changes:
             server.apply(change)
@@ -216,7 +224,7 @@ def _holds(manifest: Manifest, endpoints: list[Endpoint]) -> bool:
     return not held.isdisjoint(item.address for item in endpoints)
 
 
-def test_new_endpoints_fill_free_places_and_an_emptied_slice_goes() -> None:
+def test_new_endpoints_fill_existing_slices_and_empty_slices_are_deleted() -> None:
     server = Server(limit=2)
     four = [endpoint(number) for number in range(4)]
     assert server.sync({"mesa": four}) == ["create", "create"]
@@ -227,7 +235,8 @@ def test_new_endpoints_fill_free_places_and_an_emptied_slice_goes() -> None:
     assert server.sync({}) == ["delete", "delete"]
 
 
-def test_c68_an_empty_import_is_no_object() -> None:
+@pytest.mark.covers("C68")
+def test_a_cluster_without_endpoints_gets_no_slice() -> None:
     assert Server().plan({"mesa": []}) == []
 
 
@@ -240,7 +249,8 @@ def test_a_smaller_limit_moves_only_what_no_longer_fits() -> None:
     assert [len(item["endpoints"]) for item in server.objects.values()] == [3, 3]
 
 
-def test_c78_nothing_of_the_node_is_written_and_the_pod_goes_to_an_annotation() -> None:
+@pytest.mark.covers("C78")
+def test_node_and_zone_are_omitted_and_the_pod_goes_to_an_annotation() -> None:
     remote = {"mesa": [endpoint(0, node="n-1", zone="zone-a", pod="cart-0")]}
     (change,) = Server().plan(remote)
     assert set(change.manifest["endpoints"][0]) == {"addresses", "conditions"}
@@ -248,7 +258,7 @@ def test_c78_nothing_of_the_node_is_written_and_the_pod_goes_to_an_annotation() 
     assert json.loads(annotations["replicator.dev/origin-pods"]) == {"10.21.0.1": "cart-0"}
 
 
-def test_pod_names_too_many_for_an_annotation_are_left_out() -> None:
+def test_an_oversized_pod_name_annotation_is_omitted() -> None:
     server = Server(limit=1000)
     remote = {"mesa": [endpoint(number, pod=f"{number}-" + "p" * 200) for number in range(1000)]}
     assert server.sync(remote) == ["create"]
@@ -256,7 +266,8 @@ def test_pod_names_too_many_for_an_annotation_are_left_out() -> None:
     assert server.sync(remote) == []
 
 
-def test_c32_addresses_under_one_host_name_stay_one_endpoint() -> None:
+@pytest.mark.covers("C32")
+def test_addresses_under_one_host_name_stay_one_endpoint() -> None:
     server = Server()
     remote = {
         "mesa": [
@@ -285,13 +296,15 @@ def test_c32_addresses_under_one_host_name_stay_one_endpoint() -> None:
     assert server.sync(many) == []
 
 
+@pytest.mark.covers("M7")
 @pytest.mark.parametrize("hostname", ["Db-0", "db_0", "a.b", "-x", "x" * 64, "ä"])
-def test_m7_a_host_name_the_server_would_refuse_is_left_out(hostname: str) -> None:
+def test_an_invalid_hostname_is_omitted(hostname: str) -> None:
     server = Server()
     assert server.sync({"mesa": [endpoint(0, hostname=hostname)]}) == ["create"]
     assert "hostname" not in server.only()["endpoints"][0]
 
 
+@pytest.mark.covers("M7")
 @pytest.mark.parametrize(
     ("ports", "reason"),
     [
@@ -307,7 +320,7 @@ def test_m7_a_host_name_the_server_would_refuse_is_left_out(hostname: str) -> No
         ((Port("a", 80, "TCP", "/h2c"),), "bad_app_protocol"),
     ],
 )
-def test_m7_ports_the_server_would_refuse_are_reported_and_stop_nothing_else(
+def test_invalid_ports_are_reported_and_other_endpoints_are_written(
     ports: tuple[Port, ...], reason: str
 ) -> None:
     remote = {"mesa": [endpoint(0, ports=ports), endpoint(1, ports=ports), endpoint(0)]}
@@ -324,6 +337,7 @@ def test_application_protocols_that_are_qualified_names_are_written() -> None:
     ]
 
 
+@pytest.mark.covers("M7")
 @pytest.mark.parametrize(
     ("key", "cluster", "reason"),
     [
@@ -332,20 +346,21 @@ def test_application_protocols_that_are_qualified_names_are_written() -> None:
         (CART, "Mesa!", "bad_cluster_name"),
     ],
 )
-def test_m7_names_no_object_can_have_are_reported(
+def test_invalid_service_and_cluster_names_are_reported(
     key: ServiceKey, cluster: str, reason: str
 ) -> None:
     found = full_plan(key, {cluster: [endpoint(0)]}, [], deletable=yes)
     assert found == Plan((), (Refused(reason, cluster, 1),))
 
 
-def test_what_became_unwritable_is_taken_away() -> None:
+def test_a_slice_whose_ports_became_invalid_is_deleted() -> None:
     server = Server()
     server.sync({"mesa": [endpoint(0)]})
     assert server.sync({"mesa": [endpoint(0, ports=(Port("a", 0),))]}) == ["delete"]
 
 
-def test_m7_a_slice_of_the_wrong_family_is_replaced_under_another_name() -> None:
+@pytest.mark.covers("M7")
+def test_a_slice_of_the_wrong_family_is_replaced_under_another_name() -> None:
     server = Server()
     remote = {"mesa": [endpoint(0)]}
     server.sync(remote)
@@ -358,7 +373,8 @@ def test_m7_a_slice_of_the_wrong_family_is_replaced_under_another_name() -> None
     assert server.sync(remote, no) == ["create"]
 
 
-def test_c72_copies_of_a_slice_are_deleted_once_and_the_original_stays() -> None:
+@pytest.mark.covers("C72")
+def test_copies_of_a_slice_are_deleted_once_and_the_original_stays() -> None:
     server = Server()
     remote = {"mesa": [endpoint(0)]}
     server.sync(remote)
@@ -376,7 +392,7 @@ def test_c72_copies_of_a_slice_are_deleted_once_and_the_original_stays() -> None
     assert server.only() is original
 
 
-def test_a_stray_object_of_ours_whose_source_nobody_knows_is_left_alone() -> None:
+def test_a_managed_slice_without_a_source_cluster_is_left_alone() -> None:
     server = Server()
     stray = {
         "apiVersion": "discovery.k8s.io/v1",
@@ -387,7 +403,8 @@ def test_a_stray_object_of_ours_whose_source_nobody_knows_is_left_alone() -> Non
     assert server.sync({}) == []
 
 
-def test_c79_nothing_of_a_cluster_that_is_not_known_whole_is_taken_away() -> None:
+@pytest.mark.covers("C79")
+def test_no_endpoint_is_removed_while_its_cluster_is_incompletely_known() -> None:
     server = Server(limit=2)
     remote = {"mesa": [endpoint(n, pod=f"p-{n}") for n in range(3)], "tundra": [endpoint(7)]}
     server.sync(remote)
@@ -404,7 +421,8 @@ def test_c79_nothing_of_a_cluster_that_is_not_known_whole_is_taken_away() -> Non
     assert server.sync({}) == ["delete", "delete"]
 
 
-def test_c79_nor_an_address_that_shares_its_host_name_with_others() -> None:
+@pytest.mark.covers("C79")
+def test_an_incompletely_known_cluster_keeps_addresses_sharing_a_hostname() -> None:
     server = Server()
     one, other = (endpoint(number, hostname="db-2") for number in (3, 4))
     server.sync({"mesa": [one, other]})
@@ -414,8 +432,9 @@ def test_c79_nor_an_address_that_shares_its_host_name_with_others() -> None:
     assert server.sync({"mesa": [one]}, no) == []
 
 
-def test_c32_where_kube_proxy_reads_them_each_address_is_an_endpoint() -> None:
-    """It takes the first address of an endpoint only."""
+@pytest.mark.covers("C32")
+def test_proxied_slices_have_one_address_per_endpoint() -> None:
+    """kube-proxy uses only the first address of an endpoint."""
     remote = {"mesa": [endpoint(number, hostname="web") for number in (3, 4)]}
     belonging = SliceOwner(proxied="derived-cart")
     (change,) = full_plan(CART, remote, [], deletable=yes, belonging=belonging).changes
@@ -423,7 +442,7 @@ def test_c32_where_kube_proxy_reads_them_each_address_is_an_endpoint() -> None:
     assert found == [(["10.21.0.4"], "web"), (["10.21.0.5"], "web")]
 
 
-def test_changes_come_as_creates_updates_deletes_each_by_name() -> None:
+def test_changes_are_ordered_create_update_delete_then_by_name() -> None:
     server = Server()
     server.sync({"b": [endpoint(0)], "c": [endpoint(0)], "d": [endpoint(0)]})
     changes = server.plan({"a": [endpoint(0)], "b": [endpoint(1)], "aa": [endpoint(0)]})

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.clusters.folder.folder_bed import text_of
+from tests.clusters.folder.watched_directory import text_of
 from tests.replicator.cli.command import run
 
 

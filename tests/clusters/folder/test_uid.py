@@ -1,4 +1,4 @@
-"""The uid of a cluster of folders: made once, the same for everybody, never guessed."""
+"""The UID file of a directory cluster."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import pytest
 
 from clusters.errors import ClusterUnavailableError
 from clusters.folder.identity import UID_FILE, read_or_make_uid
-from tests.clusters.folder.folder_bed import CART, text_of, unprivileged
+from tests.clusters.folder.watched_directory import CART, text_of, unprivileged
 from tests.contract.directory_harness import DirectoryHarness
 from tests.support.clock import FakeClock
 
@@ -21,7 +21,7 @@ def names_in(folder: Path) -> list[str]:
     return [entry.name for entry in folder.iterdir()]
 
 
-def test_it_is_made_once_and_stays(tmp_path: Path) -> None:
+def test_the_uid_is_created_once_per_directory(tmp_path: Path) -> None:
     uid = read_or_make_uid([tmp_path])
     assert str(uuid.UUID(uid)) == uid
     assert read_or_make_uid([tmp_path]) == uid
@@ -30,7 +30,7 @@ def test_it_is_made_once_and_stays(tmp_path: Path) -> None:
     assert read_or_make_uid([tmp_path / "other"]) != uid
 
 
-async def test_all_who_make_it_at_once_read_the_same(tmp_path: Path) -> None:
+async def test_concurrent_creators_get_the_same_uid(tmp_path: Path) -> None:
     made = await asyncio.gather(
         *(asyncio.to_thread(read_or_make_uid, [tmp_path]) for _ in range(32))
     )
@@ -39,7 +39,7 @@ async def test_all_who_make_it_at_once_read_the_same(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("content", [b"", b"not a uid\n", b"\xff\xfe\0", b"a" * 100_000])
-def test_a_spoiled_one_is_never_replaced(tmp_path: Path, content: bytes) -> None:
+def test_a_corrupt_uid_file_is_reported_and_not_replaced(tmp_path: Path, content: bytes) -> None:
     path = tmp_path / UID_FILE
     path.write_bytes(content)
     with pytest.raises(ClusterUnavailableError, match="not contain a valid UID; restore it"):
@@ -47,13 +47,13 @@ def test_a_spoiled_one_is_never_replaced(tmp_path: Path, content: bytes) -> None
     assert path.read_bytes() == content
 
 
-def test_a_pipe_is_not_waited_for(tmp_path: Path) -> None:
+def test_a_fifo_as_uid_file_is_rejected_without_blocking(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / UID_FILE)
     with pytest.raises(ClusterUnavailableError, match="not contain a valid UID"):
         read_or_make_uid([tmp_path])
 
 
-def test_a_missing_folder_is_not_made(tmp_path: Path) -> None:
+def test_reading_the_uid_does_not_create_a_missing_directory(tmp_path: Path) -> None:
     with pytest.raises(ClusterUnavailableError, match="does not exist; create it"):
         read_or_make_uid([tmp_path / "source", tmp_path])
     (tmp_path / "file").touch()
@@ -62,7 +62,7 @@ def test_a_missing_folder_is_not_made(tmp_path: Path) -> None:
     assert names_in(tmp_path) == ["file"]
 
 
-def test_where_the_first_is_read_only_the_second_holds_it(open_folder: Path) -> None:
+def test_the_uid_goes_to_the_second_directory_if_the_first_is_read_only(open_folder: Path) -> None:
     first, second = open_folder / "first", open_folder / "second"
     for folder in (first, second):
         folder.mkdir()
@@ -74,11 +74,11 @@ def test_where_the_first_is_read_only_the_second_holds_it(open_folder: Path) -> 
         uid = read_or_make_uid([first, second])
         assert read_or_make_uid([first, second]) == uid
     first.chmod(0o755)
-    assert read_or_make_uid([first, second]) == uid, "also when the first could hold one later"
+    assert read_or_make_uid([first, second]) == uid, "even once the first is writable"
     assert list(first.iterdir()) == []
 
 
-def test_one_that_may_not_be_read_is_not_replaced(open_folder: Path) -> None:
+def test_an_unreadable_uid_file_is_not_replaced(open_folder: Path) -> None:
     uid = read_or_make_uid([open_folder])
     open_folder.chmod(0o777)
     (open_folder / UID_FILE).chmod(0)
@@ -91,7 +91,7 @@ def test_one_that_may_not_be_read_is_not_replaced(open_folder: Path) -> None:
     assert read_or_make_uid([open_folder]) == uid
 
 
-def test_a_file_system_without_hard_links_will_do(
+def test_the_uid_is_created_on_a_file_system_without_hard_links(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def link(*_: object) -> None:
@@ -102,7 +102,7 @@ def test_a_file_system_without_hard_links_will_do(
     assert read_or_make_uid([tmp_path]) == uid
 
 
-async def test_a_cluster_has_it_beside_its_source(tmp_path: Path) -> None:
+async def test_the_uid_is_stored_in_the_source_directory(tmp_path: Path) -> None:
     source, target = tmp_path / "source", tmp_path / "target"
     with pytest.raises(ClusterUnavailableError, match="does not exist"):
         await DirectoryHarness(source, target).cluster.uid()
@@ -113,7 +113,7 @@ async def test_a_cluster_has_it_beside_its_source(tmp_path: Path) -> None:
     assert await DirectoryHarness(source, None).cluster.uid() == uid
 
 
-async def test_a_target_alone_holds_it_too(tmp_path: Path) -> None:
+async def test_the_uid_is_stored_in_the_target_without_a_source(tmp_path: Path) -> None:
     uid = await DirectoryHarness(None, tmp_path / "target").cluster.uid()
     assert await DirectoryHarness(None, tmp_path / "target").cluster.uid() == uid
     (tmp_path / "file").touch()
@@ -121,35 +121,37 @@ async def test_a_target_alone_holds_it_too(tmp_path: Path) -> None:
         await DirectoryHarness(None, tmp_path / "file").cluster.uid()
 
 
-async def test_an_empty_folder_in_place_of_the_source_withdraws_nothing(tmp_path: Path) -> None:
+async def test_replacing_the_source_with_an_empty_directory_withdraws_nothing(
+    tmp_path: Path,
+) -> None:
     source, clock = tmp_path / "source", FakeClock()
     source.mkdir()
     (source / "cart.yaml").write_text(text_of("10.20.1.1"))
     harness = DirectoryHarness(source, None, clock)
     uid = await harness.cluster.uid()
 
-    async def comes(condition: Callable[[], object]) -> None:
+    async def advance_until(condition: Callable[[], object]) -> None:
         await harness.until(lambda: clock.advance(1) or condition())
 
     def error() -> str:
         return harness.cluster.health().resources[0].error or ""
 
     async with harness.running():
-        await comes(lambda: harness.cluster.local(CART).endpoints)
+        await advance_until(lambda: harness.cluster.local(CART).endpoints)
         source.rename(tmp_path / "old")
         source.mkdir()
-        await comes(lambda: "was replaced by an empty one" in error())
+        await advance_until(lambda: "was replaced by an empty one" in error())
         assert harness.cluster.local(CART).endpoints
-        assert names_in(source) == [], "whoever mounts or moves the old one finds room"
+        assert names_in(source) == [], "no UID file blocks restoring the old directory"
         source.rmdir()
         (tmp_path / "old").rename(source)
-        await comes(lambda: not error())
+        await advance_until(lambda: not error())
         (source / "cart.yaml").unlink()
-        await comes(lambda: not harness.cluster.local(CART).endpoints)
+        await advance_until(lambda: not harness.cluster.local(CART).endpoints)
         assert (source / UID_FILE).read_text().strip() == uid
 
 
-async def test_a_lost_one_is_put_back_while_the_cluster_runs(tmp_path: Path) -> None:
+async def test_a_deleted_uid_file_is_restored_while_the_cluster_runs(tmp_path: Path) -> None:
     (tmp_path / "cart.yaml").write_text(text_of("10.20.1.1"))
     clock = FakeClock()
     harness = DirectoryHarness(tmp_path, None, clock)

@@ -1,10 +1,11 @@
-"""Laws of planning: what holds for any endpoints, any history and any damage."""
+"""Properties of slice planning for any endpoints, history and damage."""
 
 from __future__ import annotations
 
 from dataclasses import replace
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -30,7 +31,7 @@ def wanted(remote: Remote) -> dict[str, set[str]]:
     history=st.lists(REMOTES, min_size=1, max_size=4),
     limit=st.integers(1, 5),
 )
-def test_carrying_out_a_plan_leads_to_what_was_wanted_and_the_next_plan_is_empty(
+def test_applying_a_plan_converges_to_the_desired_endpoints(
     history: list[dict[str, list[Endpoint]]], limit: int
 ) -> None:
     server = Server(limit=limit)
@@ -46,9 +47,10 @@ def test_carrying_out_a_plan_leads_to_what_was_wanted_and_the_next_plan_is_empty
             assert held == {cluster: len(names) for cluster, names in wanted(shape).items()}
 
 
+@pytest.mark.covers("M9")
 @settings(max_examples=60, deadline=None)
 @given(REMOTES, REMOTES, st.integers(1, 5))
-def test_m9_a_plan_that_may_delete_nothing_keeps_every_address(
+def test_a_plan_that_may_delete_nothing_keeps_every_address(
     before: dict[str, list[Endpoint]], after: dict[str, list[Endpoint]], limit: int
 ) -> None:
     server = Server(limit=limit)
@@ -62,7 +64,7 @@ def test_m9_a_plan_that_may_delete_nothing_keeps_every_address(
 
 
 @given(endpoint_sets, st.data())
-def test_the_order_of_the_inputs_plays_no_part(
+def test_a_plan_is_independent_of_input_order(
     endpoints: list[Endpoint], data: st.DataObject
 ) -> None:
     server = Server(limit=3)
@@ -78,7 +80,7 @@ def test_the_order_of_the_inputs_plays_no_part(
     st.dictionaries(st.sampled_from(["addressType", "ports", "endpoints", "x"]), json_values),
     st.dictionaries(st.sampled_from(["labels", "annotations"]), json_values),
 )
-def test_whatever_was_made_of_a_slice_it_is_restored(
+def test_an_arbitrarily_damaged_slice_is_repaired(
     fields: Manifest, metadata: dict[str, Any]
 ) -> None:
     server = Server()

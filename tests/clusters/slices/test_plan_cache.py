@@ -1,4 +1,4 @@
-"""What a plan remembers of the one before saves time, and changes nothing."""
+"""Incremental slice planning gives the same result as planning from scratch."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ CLUSTERS = st.sampled_from(["mesa", "tundra"])
 OWNED = SliceOwner(owner={"kind": "ServiceImport", "name": "cart", "uid": "1"}, proxied="derived")
 
 
-def _lend(item: Manifest, other: Manifest) -> None:
+def _copy_endpoint(item: Manifest, other: Manifest) -> None:
     item["endpoints"] = [*item["endpoints"], other["endpoints"][0]]
 
 
@@ -32,7 +32,7 @@ def _rename(item: Manifest, _: Manifest) -> None:
 
 
 EDITS: list[Callable[[Manifest, Manifest], object]] = [
-    _lend,
+    _copy_endpoint,
     _rename,
     lambda item, _: item["endpoints"].pop(),
     lambda item, other: item.update(endpoints=other["endpoints"]),
@@ -45,8 +45,8 @@ EDITS: list[Callable[[Manifest, Manifest], object]] = [
 ]
 
 
-class World:
-    """A service that lives, and the slices of it; what did not change is the same object."""
+class ChangingService:
+    """A service and its slices. Unchanged endpoints keep their object identity."""
 
     def __init__(self, data: st.DataObject) -> None:
         self.draw = data.draw
@@ -59,7 +59,7 @@ class World:
         self.limit, self.belonging = 3, NOWHERE
 
     def change(self) -> None:
-        """An endpoint comes, goes, or is another one than it was."""
+        """Add, remove or replace one endpoint."""
         endpoints = self.stated[self.draw(CLUSTERS)]
         if endpoints and self.draw(st.booleans()):
             endpoints.pop(self.draw(st.integers(0, len(endpoints) - 1)))
@@ -68,8 +68,8 @@ class World:
         if self.draw(st.booleans()):
             endpoints.insert(self.draw(st.integers(0, len(endpoints))), fresh)
 
-    def spoil(self) -> None:
-        """Somebody else writes a slice of ours, or deletes it."""
+    def tamper(self) -> None:
+        """Edit or delete a slice, as another client would."""
         names = sorted(self.slices)
         if names:
             name, other = self.draw(st.sampled_from(names)), self.draw(st.sampled_from(names))
@@ -81,17 +81,16 @@ class World:
                 self.slices[item["metadata"]["name"]] = item
 
     def copy(self) -> None:
-        """All endpoints of a cluster are made anew, as when it is drained."""
+        """Recreate all endpoints of one cluster, as a drain does."""
         endpoints = self.stated[self.draw(CLUSTERS)]
         endpoints[:] = map(replace, endpoints)
 
     def vary(self) -> None:
-        """Other terms."""
+        """Change the slice size and the owner."""
         self.limit = self.draw(st.integers(1, 5))
         self.belonging = self.draw(st.sampled_from([NOWHERE, OWNED]))
 
     def apply(self, change: SliceChange) -> None:
-        """Carry out a write."""
         if change.op is ChangeOp.DELETE:
             del self.slices[change.name]
         else:
@@ -111,53 +110,60 @@ class World:
 
 @settings(max_examples=150, deadline=None)
 @given(st.data())
-def test_a_plan_that_remembers_is_the_one_made_from_nothing(data: st.DataObject) -> None:
-    world = World(data)
-    steps = [World.change, World.change, World.spoil, World.copy, World.vary, lambda _: None]
+def test_an_incremental_plan_equals_a_plan_from_scratch(data: st.DataObject) -> None:
+    service = ChangingService(data)
+    steps = [
+        ChangingService.change,
+        ChangingService.change,
+        ChangingService.tamper,
+        ChangingService.copy,
+        ChangingService.vary,
+        lambda _: None,
+    ]
     for step in data.draw(st.lists(st.sampled_from(steps), min_size=2, max_size=12)):
-        step(world)
+        step(service)
         known = data.draw(st.frozensets(CLUSTERS))
-        remembered, fresh = world.plan(world.memory, known), world.plan(None, known)
+        remembered, fresh = service.plan(service.memory, known), service.plan(None, known)
         assert remembered == fresh
         for change in remembered.changes[: data.draw(st.sampled_from([99, 99, 1, 0]))]:
-            world.apply(change)
+            service.apply(change)
 
 
-def written(world: World) -> set[tuple[str | None, str, PortSet]]:
-    found = map(observe, world.slices.values())
+def written(service: ChangingService) -> set[tuple[str | None, str, PortSet]]:
+    found = map(observe, service.slices.values())
     return {(one.cluster, address, one.ports) for one in found for address in one.addresses}
 
 
 @settings(max_examples=150, deadline=None)
 @given(st.data())
-def test_plans_by_turns_lose_nothing_stated_and_leave_nothing_to_do(data: st.DataObject) -> None:
-    world, known, asked = World(data), frozenset({"mesa", "tundra"}), list[None]()
-    world.stated["mesa"] = [Endpoint(f"10.99.0.{number}", None) for number in range(1, 13)]
-    world.memory.batches = SliceBatches(lambda: asked.append(None), at_once=1)
-    world.given = edited
+def test_batched_plans_lose_no_endpoints_and_converge(data: st.DataObject) -> None:
+    service, known, asked = ChangingService(data), frozenset({"mesa", "tundra"}), list[None]()
+    service.stated["mesa"] = [Endpoint(f"10.99.0.{number}", None) for number in range(1, 13)]
+    service.memory.batches = SliceBatches(lambda: asked.append(None), at_once=1)
+    service.given = edited
 
     def turn() -> bool:
         asked.clear()
-        stated = {(name, *one.identity) for name, those in world.stated.items() for one in those}
-        staying, changes = written(world) & stated, world.plan(world.memory, known).changes
+        stated = {(name, *one.identity) for name, those in service.stated.items() for one in those}
+        staying, changes = written(service) & stated, service.plan(service.memory, known).changes
         for change in changes:
-            world.apply(change)
-        assert staying <= written(world)
+            service.apply(change)
+        assert staying <= written(service)
         return bool(asked or changes)
 
     for lap in range(3):
         turn()
-        mesa = world.stated["mesa"]
+        mesa = service.stated["mesa"]
         for at in data.draw(st.sets(st.integers(0, len(mesa) - 1))):
             others = [replace(mesa[at], ready=False), Endpoint(f"10.98.{lap}.{at + 1}", None)]
             mesa[at] = data.draw(st.sampled_from(others))
-        world.change()
+        service.change()
     assert not all(turn() for _ in range(20))
-    assert world.plan(None, known).changes == ()
+    assert service.plan(None, known).changes == ()
 
 
 @pytest.mark.parametrize("refused", [False, True])
-def test_a_restart_has_each_slice_planned_in_its_turn_and_none_made(*, refused: bool) -> None:
+def test_a_rolling_restart_updates_slices_in_batches_and_creates_none(*, refused: bool) -> None:
     asked, slices = list[None](), dict[str, Manifest]()
     memory = PlanCache(batches=SliceBatches(lambda: asked.append(None), at_once=2))
     old, new = (edited(Endpoint(f"10.{net}.0.{n}", None) for n in range(1, 19)) for net in (1, 2))
@@ -175,8 +181,8 @@ def test_a_restart_has_each_slice_planned_in_its_turn_and_none_made(*, refused: 
         slices |= {} if refused else writes
 
 
-def test_endpoints_that_are_made_anew_for_each_plan_ask_for_no_other() -> None:
-    """Nine slices with a port that is left out here were planned for ever, and nothing else ran."""
+def test_endpoints_rebuilt_for_each_plan_do_not_request_another_plan() -> None:
+    """Filtering ports rebuilds the endpoints, which must not cause endless replanning."""
     asked, there = list[None](), list[Manifest]()
     memory = PlanCache(batches=SliceBatches(lambda: asked.append(None)))
     ports = Port("http", 80), Port("metrics", 90)

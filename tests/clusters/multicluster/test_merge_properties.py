@@ -1,9 +1,10 @@
-"""Laws of the merge: the order of arrival means nothing, and the young never disturb the old."""
+"""Properties of the export merge: order is irrelevant, and newer exports disturb no older one."""
 
 from __future__ import annotations
 
 from typing import Any
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -84,8 +85,9 @@ def test_a_younger_export_never_changes_what_an_older_one_serves(
         )
 
 
+@pytest.mark.covers("P59")
 @given(exports, st.one_of(st.none(), st.integers(0, 3)), properties, endpoint_sets)
-def test_p59_whatever_comes_later_leaves_a_service_that_stands_what_it_has(
+def test_a_late_export_cannot_change_an_established_service(
     given_exports: dict[str, ExportedService],
     claimed: int | None,
     fields: dict[str, Any],
@@ -108,7 +110,7 @@ def test_p59_whatever_comes_later_leaves_a_service_that_stands_what_it_has(
 
 
 @given(exports)
-def test_ports_can_stand_in_one_service_and_each_comes_from_somewhere(
+def test_merged_ports_are_valid_for_one_service_and_all_have_a_source(
     given_exports: dict[str, ExportedService],
 ) -> None:
     found = merge(given_exports)
@@ -151,7 +153,7 @@ names = st.sampled_from(
 
 
 @given(st.dictionaries(names, json_values), st.one_of(st.none(), st.text(max_size=30)))
-def test_whatever_another_cluster_states_the_merge_does_not_fail(
+def test_arbitrary_remote_export_fields_never_fail_the_merge(
     fields: dict[str, Any], created_at: str | None
 ) -> None:
     stated = ExportedService(created_at, tuple(sorted(fields.items())))

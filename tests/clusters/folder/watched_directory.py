@@ -1,4 +1,4 @@
-"""A :class:`Folder` that runs, with every state in which it was ever announced."""
+"""Runs a :class:`Folder` and records every state that it announces."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _NOBODY = 65534
 
 
 def text_of(*addresses: str, service: str = "cart", name: str | None = None) -> str:
-    """A slice as YAML; one address a line at the end, so that half of it is a slice, too."""
+    """Return a slice as YAML. The addresses come last, so a partial file is also a valid slice."""
     lines = [f"- addresses: ['{address}']" for address in addresses]
     return "\n".join(
         [
@@ -43,8 +43,8 @@ def text_of(*addresses: str, service: str = "cart", name: str | None = None) -> 
     )
 
 
-class FolderBed:
-    """The folder, and what was announced of it."""
+class WatchedDirectory:
+    """A watched directory and the history of its announcements."""
 
     def __init__(self, root: Path, clock: Clock) -> None:
         catalog = ServiceCatalog(
@@ -84,17 +84,17 @@ class FolderBed:
         )
 
     async def until(self, condition: Callable[[], object]) -> None:
-        await eventually(condition, f"never; error: {self.error}")
+        await eventually(condition, f"timed out; error: {self.error}")
 
     async def quiet(self, clock: FakeClock) -> None:
-        """Let time pass until nothing has to be looked at again soon."""
+        """Advance the clock until no debounced rescan is pending."""
         await self.until(lambda: is_soon(clock))
         while is_soon(clock):
             clock.advance(QUIET_SECONDS)
             await self.until(lambda: clock.sleepers)
 
     async def catch_up(self) -> None:
-        """Return when everything that happened until now has been followed."""
+        """Wait until all earlier file events have been processed."""
         self._markers += 1
         address = f"10.99.{self._markers // 250}.{self._markers % 250 + 1}"
         (self.root / "zz-marker.yaml").write_text(text_of(address, service="marker"))
@@ -102,36 +102,36 @@ class FolderBed:
 
 
 def is_soon(clock: FakeClock) -> bool:
-    """Whether something moved, and waits for being quiet."""
+    """Return whether a change is waiting for the debounce interval to end."""
     return clock.next_wake is not None and clock.next_wake < 2 * QUIET_SECONDS
 
 
 @asynccontextmanager
-async def following(
+async def watch_directory(
     root: Path,
     clock: Clock | None = None,
     *,
     synced: bool = True,
-) -> AsyncIterator[FolderBed]:
-    """A folder that is followed as long as this."""
-    bed = FolderBed(root, clock or SystemClock())
-    task = asyncio.create_task(bed.folder.follow())
+) -> AsyncIterator[WatchedDirectory]:
+    """Watch a directory for the duration of the block."""
+    source = WatchedDirectory(root, clock or SystemClock())
+    task = asyncio.create_task(source.folder.follow())
     try:
         if synced:
-            await asyncio.wait_for(bed.folder.synced.wait(), 10)
-        yield bed
+            await asyncio.wait_for(source.folder.synced.wait(), 10)
+        yield source
     finally:
         ended = task.done()
         task.cancel()
         (outcome,) = await asyncio.gather(task, return_exceptions=True)
-        assert not ended, f"it ended by itself: {outcome!r}"
+        assert not ended, f"the watcher exited: {outcome!r}"
 
 
 @contextmanager
 def unprivileged() -> Iterator[None]:
-    """Without the right to look into everything, should the tests be run by root.
+    """Drop root privileges, if any, so that file permissions apply.
 
-    What Python imports late is imported before, since its own files may be out of reach, too.
+    Lazily imported modules are loaded first, because their files may become unreadable.
     """
     importlib.import_module("concurrent.futures.thread")
     for encoding in ("ascii", "utf-8-sig"):

@@ -66,7 +66,7 @@ class Agent:
 
 
 @dataclass
-class World:
+class ElectionSimulation:
     """The agents and their lease. :meth:`run` advances time."""
 
     rng: Random
