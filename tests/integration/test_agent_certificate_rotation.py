@@ -1,4 +1,4 @@
-"""Leaf, issuing authority and root change under whole agents over TLS, while services change."""
+"""Leaf, intermediate and root rotation in complete agents while endpoints change."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ from tests.support.issuers import SHAPES, Issuer, trust
 
 CART, LASTING = ServiceKey("shop", "cart"), "10.20.0.1"
 RESTARTED = 5
-"""The rotation at which an agent comes back with what it had stored under former keys."""
+"""The rotation at which mesa restarts with a journal signed by earlier keys."""
 
 
-class TlsWorld(World):
-    """The same over real links, with certificates of an authority below a root."""
+class TlsClusterset(World):
+    """Agents with real TLS links and certificates from an intermediate CA."""
 
     host = "127.0.0.1"
 
@@ -42,8 +42,8 @@ class TlsWorld(World):
         port, admit = self._ports[identity.cluster], parts.agent.links.admit
         return TlsListener(self.host, port, parts.tls, admit=admit), TlsDialer(parts.tls, now)
 
-    async def change_for_ever(self) -> None:
-        """Exchange one endpoint of each cluster as soon as all have seen the last one."""
+    async def churn(self) -> None:
+        """Replace one endpoint in each cluster as soon as all have seen the previous change."""
         for number in count():
             wanted = [LASTING, f"10.20.{1 + number // 250}.{1 + number % 250}"]
             for cluster in CLUSTERS:
@@ -60,18 +60,17 @@ class TlsWorld(World):
         return len(seen) == len(CLUSTERS) * (len(CLUSTERS) - 1) and all(s == wanted for s in seen)
 
     async def rotated(self) -> None:
-        """Have new files served, and wait until changes went round under them."""
+        """Reload the TLS files and wait until changes replicate with them."""
         for cluster in CLUSTERS:
             assert self[cluster].tls.check()
         await self.changed(3)
 
     async def changed(self, times: int) -> None:
-        """Wait until changes went round so often, and the last under the present keys."""
+        """Wait for ``times`` rounds of changes, the last signed with the current keys."""
         done = self.rounds
-        await self.until(lambda: self.rounds >= done + times and self._signed_anew())
+        await self.until(lambda: self.rounds >= done + times and self._heads_use_current_keys())
 
-    def _signed_anew(self) -> bool:
-        """Whether everybody holds a head of everybody's present key."""
+    def _heads_use_current_keys(self) -> bool:
         keys = {cluster: self[cluster].agent.replica.own.signer.key_id for cluster in CLUSTERS}
         return all(
             remote.head is not None and remote.head.key_id == keys[remote.origin]
@@ -81,16 +80,16 @@ class TlsWorld(World):
 
 
 @pytest.fixture
-async def world(tmp_path: Path) -> AsyncIterator[TlsWorld]:
-    made = TlsWorld(tmp_path)
+async def world(tmp_path: Path) -> AsyncIterator[TlsClusterset]:
+    made = TlsClusterset(tmp_path)
     yield made
     for running in made.running.values():
         await running.end()
 
 
-async def test_leaf_issuing_authority_and_root_rotate_under_steady_changes(world: TlsWorld) -> None:
+async def test_rotating_leaf_intermediate_and_root_loses_no_endpoint(world: TlsClusterset) -> None:
     await world.start_all()
-    changes = asyncio.create_task(world.change_for_ever())
+    changes = asyncio.create_task(world.churn())
     await world.until(lambda: world.rounds)
     first = world.issuer
     second = Issuer(first.shape, first)
@@ -114,12 +113,12 @@ async def test_leaf_issuing_authority_and_root_rotate_under_steady_changes(world
     assert {world[cluster].agent.replica.own.epoch for cluster in CLUSTERS} == {1}
 
 
-async def test_ten_keys_in_a_row_as_spire_issues_them_lose_nothing_also_over_a_restart(
-    world: TlsWorld,
+async def test_ten_spire_key_rotations_and_a_restart_lose_no_endpoint(
+    world: TlsClusterset,
 ) -> None:
-    """Certificates for an hour, each with a key of its own, of which nobody has to be told."""
+    """Each certificate lasts an hour and has a new key."""
     await world.start_all()
-    changes = asyncio.create_task(world.change_for_ever())
+    changes = asyncio.create_task(world.churn())
     await world.until(lambda: world.rounds)
     for number in range(10):
         for cluster in CLUSTERS:

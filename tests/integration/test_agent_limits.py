@@ -1,6 +1,8 @@
-"""Whole agents and what they take of others: addresses by network (property 40), and links."""
+"""Complete agents: the ``networks`` and ``accept`` filters, overload and skipped addresses."""
 
 from __future__ import annotations
+
+import pytest
 
 from replicator.agent.build import Parts
 from replicator.api.views import Selection
@@ -10,12 +12,13 @@ from tests.integration.world import CLUSTERS, World
 
 
 def hidden(agent: Parts, cluster: str) -> int:
-    """What the agent's status says of a cluster."""
+    """Return the number of a cluster's addresses that the agent filters out."""
     rows = agent.views.status()["clusters"]
     return next(row["addresses_hidden"] for row in rows if row["cluster"] == cluster)
 
 
-async def test_p40_addresses_outside_the_networks_are_relayed_and_neither_written_nor_shown(
+@pytest.mark.covers("P40")
+async def test_addresses_outside_networks_are_relayed_but_not_written_or_listed(
     world: World,
 ) -> None:
     world.write("fjord", "10.20.1.4", "10.30.1.4")
@@ -35,8 +38,8 @@ async def test_p40_addresses_outside_the_networks_are_relayed_and_neither_writte
     await world.until(
         lambda: world.written("mesa") == {"fjord": ["10.20.1.4"], "tundra": ["10.40.1.4"]}
     )
-    told = [change["item"]["address"] for _, change in feed.after(place) if change is not None]
-    assert told == ["10.40.1.4"]
+    watched = [change["item"]["address"] for _, change in feed.after(place) if change is not None]
+    assert watched == ["10.40.1.4"]
 
     mesa, tundra = world["mesa"], world["tundra"]
     await world.until(lambda: mesa.views.status()["converged"])
@@ -56,7 +59,7 @@ async def test_p40_addresses_outside_the_networks_are_relayed_and_neither_writte
     )
 
 
-async def test_who_may_not_offer_services_in_a_namespace_is_relayed_and_not_written_there(
+async def test_a_cluster_outside_accept_is_relayed_but_not_written(
     world: World,
 ) -> None:
     world.write("fjord", "10.20.1.4")
@@ -71,14 +74,14 @@ async def test_who_may_not_offer_services_in_a_namespace_is_relayed_and_not_writ
     assert {row["address"] for row in world["mesa"].views.endpoints(Selection())} == {"10.40.1.4"}
 
 
-async def test_an_overloaded_agent_asks_new_clusters_for_time_and_keeps_those_it_has(
+async def test_an_overloaded_agent_rejects_new_peers_and_keeps_existing_ones(
     world: World,
 ) -> None:
     for cluster in ("fjord", "mesa"):
         await world.start(cluster)
     fjord, mesa = world["fjord"], world["mesa"]
     await world.until(lambda: mesa.agent.links.connected("fjord"))
-    later = mesa.clock.monotonic() + 3600  # what is read before then is left out
+    later = mesa.clock.monotonic() + 3600  # real load samples before this time are ignored
     mesa.agent.links.load.note(later - 1000, 0.0, 0)
     mesa.agent.links.load.note(later, 10_000.0, FULL_QUEUES)
     assert b"replicator_load_score 100.0" in mesa.views.metrics()
@@ -96,13 +99,14 @@ async def test_an_overloaded_agent_asks_new_clusters_for_time_and_keeps_those_it
     assert 9.0 < wait <= 20.0
     assert fjord.agent.links.connected("mesa")
     assert mesa.agent.links.admit(fjord.tls.identity) is None, "a link that is renewed"
-    assert mesa.agent.links.admit(mesa.tls.identity) is None, "its stand-by, which must stay warm"
+    assert mesa.agent.links.admit(mesa.tls.identity) is None, "its own standby"
     assert mesa.agent.links.admit(tundra.tls.identity) is not None
     mesa.agent.links.peers["tundra"] = configured
     assert mesa.agent.links.admit(tundra.tls.identity) is None, "a configured peer"
 
 
-async def test_c70_an_address_of_another_cluster_in_a_local_slice_is_exported_and_counted(
+@pytest.mark.covers("C70")
+async def test_a_remote_address_in_a_local_slice_is_exported_and_counted_as_a_loop(
     world: World,
 ) -> None:
     world.write("fjord", "10.20.1.4")
@@ -118,7 +122,7 @@ async def test_c70_an_address_of_another_cluster_in_a_local_slice_is_exported_an
     assert b"replicator_encode_suspect_loop_total 1.0" in mesa.views.metrics()
 
 
-async def test_what_is_not_replicated_is_counted_by_cause_while_it_is_there(world: World) -> None:
+async def test_the_skipped_gauge_counts_unexportable_addresses_by_reason(world: World) -> None:
     world.write("fjord", "10.20.1.4", "127.0.0.1")
     await world.start_all()
     await world.until(lambda: world.written("mesa") == {"fjord": ["10.20.1.4"]})

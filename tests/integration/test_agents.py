@@ -1,4 +1,4 @@
-"""Whole agents in one process: real folders, real journals, real certificates, links in memory."""
+"""Complete agents in one process: real directories, journals and certificates, in-memory links."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ from replicator.transport.certificate_authority import issue, save_pair
 from tests.integration.world import CLUSTERS, HurriedClock, World
 
 
-async def test_a_manifest_becomes_slices_in_every_other_cluster_and_goes_again(
+async def test_a_manifest_is_replicated_updated_and_deleted_in_other_clusters(
     world: World,
 ) -> None:
     await world.start_all()
@@ -47,7 +47,7 @@ async def test_a_manifest_becomes_slices_in_every_other_cluster_and_goes_again(
     assert world.written("fjord") == {}
 
 
-async def test_stopping_removes_nothing_and_coming_back_writes_nothing(world: World) -> None:
+async def test_a_graceful_restart_changes_no_remote_slice(world: World) -> None:
     world.write("fjord", "10.20.1.4")
     await world.start_all()
     await world.everybody_sees("fjord", "10.20.1.4")
@@ -69,7 +69,7 @@ async def test_stopping_removes_nothing_and_coming_back_writes_nothing(world: Wo
     assert world.stats("mesa") == before
 
 
-async def test_a_killed_agent_comes_back_with_what_changed_meanwhile(world: World) -> None:
+async def test_a_killed_agent_catches_up_on_changes_after_a_restart(world: World) -> None:
     world.write("fjord", "10.20.1.4", "10.20.1.5")
     await world.start_all()
     await world.everybody_sees("fjord", "10.20.1.4", "10.20.1.5")
@@ -82,7 +82,8 @@ async def test_a_killed_agent_comes_back_with_what_changed_meanwhile(world: Worl
     assert world["fjord"].agent.replica.own.epoch == 1
 
 
-async def test_p22_an_older_store_brings_nothing_back_that_consumers_saw_go(world: World) -> None:
+@pytest.mark.covers("P22")
+async def test_restoring_an_older_journal_resurrects_no_endpoint(world: World) -> None:
     world.write("fjord", "10.20.1.4", "10.20.1.5")
     await world.start_all()
     await world.everybody_sees("fjord", "10.20.1.4", "10.20.1.5")
@@ -103,7 +104,7 @@ async def test_p22_an_older_store_brings_nothing_back_that_consumers_saw_go(worl
         world.network.cut("mesa", other)
     mesa = await world.start("mesa")
     written: list[Any] = []
-    mesa.local.target.apply = _noting(mesa.local.target.apply, written)  # type: ignore[union-attr, method-assign]
+    mesa.local.target.apply = _recording(mesa.local.target.apply, written)  # type: ignore[union-attr, method-assign]
     await world.until(lambda: mesa.local.target is not None and mesa.local.target.health().synced)
     assert len(mesa.others.view(ServiceKey("shop", "cart"))["fjord"]) == 2, (
         "the store is the older one"
@@ -121,17 +122,17 @@ async def test_p22_an_older_store_brings_nothing_back_that_consumers_saw_go(worl
     await world.everybody_sees("fjord", "10.20.1.6")
 
 
-def _noting(apply: Callable[[Any], Any], written: list[Any]) -> Callable[[Any], Any]:
-    """``apply``, with each change put down."""
+def _recording(apply: Callable[[Any], Any], written: list[Any]) -> Callable[[Any], Any]:
+    """Wrap ``apply`` to append each change to ``written``."""
 
-    async def noting(change: Any) -> None:
+    async def recording(change: Any) -> None:
         written.append(change)
         await apply(change)
 
-    return noting
+    return recording
 
 
-async def test_a_lost_disk_opens_a_new_epoch_and_the_others_never_see_it_empty(
+async def test_a_lost_journal_opens_a_new_epoch_without_changing_remote_slices(
     world: World,
 ) -> None:
     world.write("fjord", "10.20.1.4")
@@ -148,7 +149,7 @@ async def test_a_lost_disk_opens_a_new_epoch_and_the_others_never_see_it_empty(
     assert world.stats("mesa") == before
 
 
-async def test_what_somebody_does_to_our_files_is_undone(world: World) -> None:
+async def test_edited_or_deleted_target_files_are_repaired(world: World) -> None:
     world.write("fjord", "10.20.1.4")
     await world.start_all()
     await world.everybody_sees("fjord", "10.20.1.4")
@@ -162,7 +163,7 @@ async def test_what_somebody_does_to_our_files_is_undone(world: World) -> None:
     await world.until(lambda: path.read_text() == text)
 
 
-async def test_a_disk_that_refuses_delays_the_change_and_loses_nothing(world: World) -> None:
+async def test_a_journal_write_failure_delays_a_change_without_losing_it(world: World) -> None:
     await world.start_all()
     fjord = world["fjord"]
     real = fjord.journal.persist_own
@@ -183,7 +184,7 @@ async def test_a_disk_that_refuses_delays_the_change_and_loses_nothing(world: Wo
     assert fjord.views.ready() == (True, [])
 
 
-async def test_a_remote_commit_that_was_not_stored_is_stored_whole_later(world: World) -> None:
+async def test_a_remote_commit_that_failed_to_persist_is_stored_on_retry(world: World) -> None:
     world.write("fjord", "10.20.1.4")
     await world.start_all()
     await world.everybody_sees("fjord", "10.20.1.4")
@@ -210,7 +211,7 @@ async def test_a_remote_commit_that_was_not_stored_is_stored_whole_later(world: 
     assert len(index.visible(ServiceKey("shop", "cart"))) == 2
 
 
-async def test_a_cut_region_keeps_what_it_knows_and_catches_up(world: World) -> None:
+async def test_a_partitioned_cluster_keeps_its_slices_and_catches_up(world: World) -> None:
     world.write("fjord", "10.20.1.4")
     await world.start_all()
     await world.everybody_sees("fjord", "10.20.1.4")
@@ -225,7 +226,8 @@ async def test_a_cut_region_keeps_what_it_knows_and_catches_up(world: World) -> 
     await world.everybody_sees("fjord", "10.20.1.9")
 
 
-async def test_c49_a_silent_cluster_is_not_ready_until_it_is_heard_and_then_exactly_as_before(
+@pytest.mark.covers("C49")
+async def test_a_stale_cluster_is_written_not_ready_and_restored_when_it_returns(
     world: World,
 ) -> None:
     def silent() -> bool:
@@ -254,7 +256,7 @@ async def test_c49_a_silent_cluster_is_not_ready_until_it_is_heard_and_then_exac
     row = next(row for row in world["mesa"].views.clusters() if row["cluster"] == "fjord")
     assert (row["policy"], row["state"]) == ("not-ready", "stale")
 
-    # A restart brings it back neither at once nor by what a relay still holds of it.
+    # Neither a restart nor a relay's copy of its state makes it ready again.
     written = world.stats("mesa")
     await world.running.pop("mesa").end()
     await world.start("mesa")
@@ -269,7 +271,8 @@ async def test_c49_a_silent_cluster_is_not_ready_until_it_is_heard_and_then_exac
     assert world["mesa"].agent.replica.remotes["fjord"].version == version
 
 
-async def test_m10_a_cluster_that_comes_back_empty_loses_nothing_before_it_is_released(
+@pytest.mark.covers("M10")
+async def test_an_empty_cluster_returning_from_stale_keeps_its_slices_until_release(
     world: World,
 ) -> None:
     world.settings = {"stale": {"after": "3s"}, "guard": {"fresh_for": "10m"}}
@@ -300,7 +303,7 @@ async def test_m10_a_cluster_that_comes_back_empty_loses_nothing_before_it_is_re
     await world.until(lambda: mesa.views.status()["withdrawals_held"] == [])
 
 
-async def test_the_operator_sees_the_whole(world: World) -> None:
+async def test_the_api_reports_status_snapshot_endpoints_and_metrics(world: World) -> None:
     world.write("fjord", "10.20.1.4")
     await world.start_all()
     await world.everybody_sees("fjord", "10.20.1.4")
@@ -324,7 +327,7 @@ async def test_the_operator_sees_the_whole(world: World) -> None:
     assert world["mesa"].views.healthy() == (True, [])
 
 
-async def test_every_histogram_of_a_working_agent_counts(world: World) -> None:
+async def test_every_latency_histogram_has_samples_after_changes(world: World) -> None:
     await world.start_all()
     for octet in (4, 5):
         for cluster in ("fjord", "mesa", "tundra"):
@@ -358,14 +361,16 @@ async def test_watchers_see_own_and_remote_changes_as_they_are_committed(world: 
         assert {change["origin"] for change in changes} == {"fjord"}
 
 
-async def test_a_new_certificate_is_signed_with_at_once(world: World) -> None:
+async def test_a_renewed_certificate_signs_heads_immediately(world: World) -> None:
     world.write("fjord", "10.20.1.4")
     await world.start_all()
     await world.everybody_sees("fjord", "10.20.1.4")
     home = world.folder / "fjord"
     for name in ("tls.crt", "tls.key", "ca.crt"):
         (home / name).unlink()
-    later = datetime.now(UTC) + timedelta(seconds=1)  # certificates know no parts of a second
+    later = datetime.now(UTC) + timedelta(
+        seconds=1
+    )  # certificate times have a resolution of one second
     save_pair(issue(world.authority, "fjord", ["127.0.0.1"], later), world.authority, home)
     before = world["fjord"].agent.replica.own.signer.key_id
     assert world["fjord"].tls.check()
@@ -376,15 +381,16 @@ async def test_a_new_certificate_is_signed_with_at_once(world: World) -> None:
     await world.everybody_sees("fjord", "10.20.1.5")
 
 
-async def test_c50_a_cluster_leaves_for_good_and_comes_back(world: World) -> None:
+@pytest.mark.covers("C50")
+async def test_a_forgotten_cluster_is_removed_everywhere_until_it_is_admitted(world: World) -> None:
     world.write("mesa", "10.40.1.4")
     world.write("tundra", "10.60.1.4")
     await world.start_all()
     await world.everybody_sees("mesa", "10.40.1.4")
-    told = await world.decide("fjord", MEMBER, "mesa", FORGOTTEN)
-    assert told["about"] == "3 elements of 1 service removed here"
-    assert told["notes"] == ["mesa was last seen 0 s ago; its agent is now rejected"]
-    assert (told["holds"], told["told"], told["untold"]) == (True, ["tundra"], [])
+    result = await world.decide("fjord", MEMBER, "mesa", FORGOTTEN)
+    assert result["about"] == "3 elements of 1 service removed here"
+    assert result["notes"] == ["mesa was last seen 0 s ago; its agent is now rejected"]
+    assert (result["holds"], result["told"], result["untold"]) == (True, ["tundra"], [])
     await world.running.pop("mesa").end()
     for cluster in ("fjord", "tundra"):
         await world.until(lambda c=cluster: "mesa" not in world.written(c))
@@ -398,7 +404,7 @@ async def test_c50_a_cluster_leaves_for_good_and_comes_back(world: World) -> Non
         assert b'="tundra"' in metrics
     assert world.written("fjord") == {"tundra": ["10.60.1.4"]}
 
-    # It outlives its author and a restart of whoever learned it.
+    # The decision survives a stop of the deciding agent and a restart of another.
     await world.running.pop("fjord").end()
     await world.running.pop("tundra").kill()
     tundra = await world.start("tundra")
@@ -425,11 +431,12 @@ async def test_c50_a_cluster_leaves_for_good_and_comes_back(world: World) -> Non
     assert world.written("mesa") == {"tundra": ["10.60.1.4"]}
     for cluster in ("fjord", "tundra"):
         history = await world.ask(cluster, "items", "history")
-        told = [(row["setting"], row["replaced"], row["holds"]) for row in history]
-        assert told == [(FORGOTTEN, True, False), (ADMITTED, False, True)]
+        result = [(row["setting"], row["replaced"], row["holds"]) for row in history]
+        assert result == [(FORGOTTEN, True, False), (ADMITTED, False, True)]
 
 
-async def test_p55_forgetting_a_cluster_that_was_lost_before_a_restart_ends_nobody(
+@pytest.mark.covers("P55")
+async def test_forgetting_a_cluster_lost_before_a_restart_keeps_agents_ready(
     world: World,
 ) -> None:
     world.clock = HurriedClock(4)
@@ -450,14 +457,15 @@ async def test_p55_forgetting_a_cluster_that_was_lost_before_a_restart_ends_nobo
     assert (await world.ask("tundra", "status"))["forgotten"] == ["mesa"]
 
 
-async def test_p55_a_cluster_that_forgets_itself_is_gone_elsewhere(
+@pytest.mark.covers("P55")
+async def test_a_cluster_forgotten_through_its_own_agent_is_removed_elsewhere(
     world: World,
 ) -> None:
     world.write("mesa", "10.40.1.4")
     await world.start_all()
     await world.everybody_sees("mesa", "10.40.1.4")
-    told = await world.decide("mesa", MEMBER, "mesa", FORGOTTEN)
-    assert (told["told"], told["untold"]) == (["fjord", "tundra"], [])
+    result = await world.decide("mesa", MEMBER, "mesa", FORGOTTEN)
+    assert (result["told"], result["untold"]) == (["fjord", "tundra"], [])
     assert [problem["code"] for problem in world["mesa"].views.health.problems()] == [
         "cluster_forgotten"
     ]
@@ -470,35 +478,35 @@ async def test_p55_a_cluster_that_forgets_itself_is_gone_elsewhere(
     assert mesa.agent.replica.own.epoch == 2
 
 
-async def test_a_decision_that_reaches_nobody_says_so(world: World) -> None:
+async def test_a_decision_that_reaches_no_peer_is_reported_as_unconfirmed(world: World) -> None:
     world.clock = HurriedClock(30)
     fjord = await world.start("fjord")
     await world.until(lambda: fjord.agent.replica.own.head is not None)
-    told = await world.decide("fjord", MEMBER, "fjord", FORGOTTEN)
-    assert (told["told"], told["untold"], told["late"]) == ([], ["mesa", "tundra"], [])
-    assert told["notes"][-1].startswith("not confirmed yet by mesa, tundra")
+    result = await world.decide("fjord", MEMBER, "fjord", FORGOTTEN)
+    assert (result["told"], result["untold"], result["late"]) == ([], ["mesa", "tundra"], [])
+    assert result["notes"][-1].startswith("not confirmed yet by mesa, tundra")
 
 
-async def test_a_decision_is_known_to_those_who_hear_of_it_through_others(world: World) -> None:
+async def test_a_decision_is_confirmed_through_a_relay(world: World) -> None:
     await world.start_all()
     world.network.firewall("fjord", "tundra")
     world.network.firewall("tundra", "fjord")
     world.network.sever("fjord", "tundra")
     await world.until(lambda: not world["fjord"].agent.links.connected("tundra"))
     for setting in ("drained", "undrained") * 3:
-        told = await world.decide("fjord", DRAIN, "mesa", setting)
-        assert (told["told"], told["untold"]) == (["mesa", "tundra"], [])
+        result = await world.decide("fjord", DRAIN, "mesa", setting)
+        assert (result["told"], result["untold"]) == (["mesa", "tundra"], [])
 
 
-async def test_a_cluster_that_is_down_need_not_know_what_is_decided_about_it(world: World) -> None:
+async def test_admitting_a_cluster_that_is_down_needs_no_confirmation_from_it(world: World) -> None:
     await world.start_all()
     await world.running.pop("mesa").end()
     await world.decide("fjord", MEMBER, "mesa", FORGOTTEN)
-    told = await world.decide("fjord", MEMBER, "mesa", ADMITTED)
-    assert (told["told"], told["untold"], told["notes"]) == (["tundra"], [], [])
+    result = await world.decide("fjord", MEMBER, "mesa", ADMITTED)
+    assert (result["told"], result["untold"], result["notes"]) == (["tundra"], [], [])
 
 
-async def test_a_clusters_certificate_decides_nothing(world: World) -> None:
+async def test_a_decision_signed_with_a_cluster_certificate_is_rejected(world: World) -> None:
     fjord = await world.start("fjord")
     await world.until((world.folder / "fjord.sock").exists)
     made = Decision(MEMBER, Subject("mesa"), FORGOTTEN, 1, "fjord", fjord.clock.wall_ns())
@@ -507,7 +515,7 @@ async def test_a_clusters_certificate_decides_nothing(world: World) -> None:
     assert caught.value.code == "not_an_operator"
 
 
-async def test_what_others_cause_is_logged_seldom_and_each_decision_of_an_operator(
+async def test_peer_notices_are_rate_limited_but_every_decision_is_logged(
     world: World,
 ) -> None:
     world.clock = HurriedClock(30)
@@ -524,7 +532,7 @@ async def test_what_others_cause_is_logged_seldom_and_each_decision_of_an_operat
     assert (events["equivocation"], events["traffic_decided"]) == (1, 3)
 
 
-async def test_a_decision_that_cannot_be_stored_says_so(world: World) -> None:
+async def test_a_decision_that_cannot_be_stored_is_an_error_and_applies_later(world: World) -> None:
     await world.start_all()
     await world.running.pop("mesa").end()
     fjord = world["fjord"]
@@ -543,7 +551,7 @@ async def test_a_decision_that_cannot_be_stored_says_so(world: World) -> None:
     await world.until(lambda: world["tundra"].agent.replica.decisions.forgotten("mesa"))
 
 
-async def test_a_decision_before_the_first_head_says_so(world: World) -> None:
+async def test_a_decision_before_the_first_head_is_reported_as_unpublished(world: World) -> None:
     fjord = await world.start("fjord")
     fjord.views.operations.stored_seconds = 0.05
     await world.until((world.folder / "fjord.sock").exists)
@@ -552,14 +560,14 @@ async def test_a_decision_before_the_first_head_says_so(world: World) -> None:
     assert fjord.agent.replica.decisions.forgotten("mesa")
 
 
-async def test_a_drain_decided_at_one_agent_is_written_everywhere_and_ended_at_another(
+async def test_a_drain_applies_in_every_cluster_and_any_agent_can_undo_it(
     world: World,
 ) -> None:
     def drained(at: str, *, ready: bool) -> bool:
         texts = world.contents(at, "fjord").values()
-        told = b"ready: true" if ready else b"ready: false"
+        result = b"ready: true" if ready else b"ready: false"
         return bool(texts) and all(
-            told in t and told.replace(b"ready", b"serving") in t for t in texts
+            result in t and result.replace(b"ready", b"serving") in t for t in texts
         )
 
     world.write("fjord", "10.20.1.4")
@@ -567,9 +575,9 @@ async def test_a_drain_decided_at_one_agent_is_written_everywhere_and_ended_at_a
     await world.start_all()
     await world.everybody_sees("fjord", "10.20.1.4")
     await world.everybody_sees("tundra", "10.40.1.4")
-    told = await world.decide("mesa", DRAIN, "fjord", "drained")
-    assert told["about"] == "applies to all of its services (currently 1)"
-    assert (told["notes"], told["untold"]) == ([], [])
+    result = await world.decide("mesa", DRAIN, "fjord", "drained")
+    assert result["about"] == "applies to all of its services (currently 1)"
+    assert (result["notes"], result["untold"]) == ([], [])
     await world.until(lambda: drained("mesa", ready=False))
     await world.until(lambda: drained("tundra", ready=False))
     explained = await world.ask("mesa", "explain", "shop", "cart", "10.20.1.4")
@@ -580,16 +588,16 @@ async def test_a_drain_decided_at_one_agent_is_written_everywhere_and_ended_at_a
     await world.until(lambda: drained("mesa", ready=True))
     await world.until(lambda: "tundra" not in world.written("fjord"))
     for asked in ("tundra", "fjord"):
-        told = await world.decide(asked, DRAIN, "fjord", "drained")
+        result = await world.decide(asked, DRAIN, "fjord", "drained")
         kept = "no other ready endpoint is left; drain --last overrides this"
-        assert told["notes"] == [f"still ready in shop/cart: {kept}"]
+        assert result["notes"] == [f"still ready in shop/cart: {kept}"]
     await world.decide("tundra", DRAIN, "fjord", "undrained")
     await world.until(lambda: drained("mesa", ready=True))
     (row,) = world["fjord"].views.decisions()
     assert (row["cluster"], row["setting"], row["by"]) == ("fjord", "undrained", "kim")
 
 
-async def test_it_is_explained_what_a_drain_of_the_last_endpoints_leaves_ready(
+async def test_explain_says_why_the_last_endpoints_of_a_drained_cluster_stay_ready(
     world: World,
 ) -> None:
     both = ("10.20.1.4", "10.20.1.5")
@@ -617,7 +625,7 @@ async def test_it_is_explained_what_a_drain_of_the_last_endpoints_leaves_ready(
     assert drained.endswith(f" Addresses: {one['item']['address']}.")
 
 
-async def test_the_state_folder_of_a_cluster_serves_no_other_one(world: World) -> None:
+async def test_the_state_directory_of_another_cluster_is_rejected(world: World) -> None:
     world.write("fjord", "10.20.1.4")
     await world.start_all()
     await world.everybody_sees("fjord", "10.20.1.4")

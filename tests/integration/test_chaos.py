@@ -1,4 +1,4 @@
-"""The command against real agents."""
+"""``replicator chaos`` against real agent processes."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ faults:
 
 
 @pytest.mark.slow
-def test_a_killed_agent_loses_nothing_and_the_command_says_so(
+def test_a_kill_fault_passes_without_loss_and_writes_all_reports(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     script = tmp_path / "kill.yaml"

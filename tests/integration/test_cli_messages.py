@@ -1,4 +1,4 @@
-"""What the CLI says about standing decisions and common mistakes, against running agents."""
+"""CLI messages about active decisions and common mistakes, against running agents."""
 
 import asyncio
 import shutil
@@ -73,7 +73,7 @@ async def test_doctor_notes_drains_evacuations_and_weights_until_they_end(world,
     assert "has weight" not in (await cli("doctor")).out, "it can no longer be changed"
 
 
-async def test_history_after_a_ca_rotation_claims_only_what_is_known(world, cli):
+async def test_history_after_a_ca_rotation_warns_about_missing_decisions(world, cli):
     await start(world)
     for command in ("drain", "undrain", "drain"):
         await cli(command, "fjord")
@@ -109,7 +109,7 @@ async def test_history_after_a_ca_rotation_claims_only_what_is_known(world, cli)
     assert "--at" not in history.error
 
 
-async def test_an_operator_of_another_clusterset_or_ca_is_told_so(world, cli):
+async def test_an_operator_of_another_clusterset_or_ca_is_rejected_with_the_reason(world, cli):
     await start(world)
     now = datetime.now(UTC)
     staging = operator(world, create_ca("staging", now), "staging")

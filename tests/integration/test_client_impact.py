@@ -14,7 +14,7 @@ from replicator.probing.reachability import Result
 from replicator.routing.model import Output, Reason, RouteOutcome, Summary
 from tests.integration import faults
 from tests.integration.takeover_bed import bed_of
-from tests.integration.test_on_call import said
+from tests.integration.test_diagnostic_commands import run_cli
 from tests.integration.world import World
 from tests.support.virtual_loop import in_virtual_time
 
@@ -38,23 +38,23 @@ async def test_unreachable_cluster_is_reported_until_it_recovers(tmp_path, capsy
         views = bed.agent("fjord-a").views
         await faults.pod_network_cut(bed)
         await bed.clock.sleep(10)
-        doctor = await said(bed, capsys, "doctor")
+        doctor = await run_cli(bed, capsys, "doctor")
         moved = "shop/cart: traffic goes to fjord because mesa is unreachable (since "
         assert doctor.status == 1
         assert doctor.out.startswith("fjord: shop/mail: clients have no ready endpoint")
         assert doctor.out.index(moved) < doctor.out.index("cluster mesa: pods unreachable since")
-        status = await said(bed, capsys, "status")
+        status = await run_cli(bed, capsys, "status")
         assert status.status == 1
         assert status.out.startswith("ROUTES     1 failover, 1 last resort, 1 no endpoints\n")
         assert moved in status.out
-        explain = await said(bed, capsys, "explain", "shop/pay")
+        explain = await run_cli(bed, capsys, "explain", "shop/pay")
         assert explain.out.startswith("EndpointSlices: Traffic goes to mesa as a last resort")
         routing = views.status()["routing"]
         assert {one["since"] for one in routing["affected"]} == {routing["paths"][0]["since"]}
         assert b'routed_services{fault="true",outcome="last_resort"} 1.0' in views.metrics()
         faults.probes_return(bed, Result.ACCEPTED)
         await bed.clock.sleep(5)
-        recovering = (await said(bed, capsys, "doctor")).out
+        recovering = (await run_cli(bed, capsys, "doctor")).out
         assert "it responds again, but must do so for 10 s\n    no action is needed" in recovering
         await bed.clock.sleep(25)
         assert assess(views.status()) == []
@@ -67,8 +67,8 @@ async def test_unreachable_zone_is_named_until_it_recovers(tmp_path, capsys):
         views = bed.agent("fjord-a").views
         await faults.zone_cut(bed)
         await bed.clock.sleep(6)
-        doctor = await said(bed, capsys, "doctor")
-        status = await said(bed, capsys, "status")
+        doctor = await run_cli(bed, capsys, "doctor")
+        status = await run_cli(bed, capsys, "status")
         assert (doctor.status, status.status) == (1, 1)
         assert "zone mesa-1a of mesa is unreachable" in doctor.out.splitlines()[0]
         assert "cluster mesa: zone mesa-1a unreachable since" in doctor.out
@@ -89,12 +89,12 @@ async def test_unreachable_zone_is_named_until_it_recovers(tmp_path, capsys):
 async def test_unverified_cluster_is_reported_without_failing(tmp_path, capsys):
     async with two_clusters(tmp_path) as bed:
         await bed.clock.sleep(5)
-        disabled = await said(bed, capsys, "doctor")
+        disabled = await run_cli(bed, capsys, "doctor")
         assert "note: automatic failover is off for every remote cluster: probes." in disabled.out
-        assert (await said(bed, capsys, "doctor", "-o", "json")).document["items"] == []
+        assert (await run_cli(bed, capsys, "doctor", "-o", "json")).document["items"] == []
         faults.probes_return(bed, Result.TIMEOUT)
         await bed.clock.sleep(10)
-        blocked = await said(bed, capsys, "doctor")
+        blocked = await run_cli(bed, capsys, "doctor")
         assert "warning: automatic failover is off for mesa: no current endpoint" in blocked.out
         assert (disabled.status, blocked.status) == (0, 0)
         assert "Nothing is wrong" not in disabled.out + blocked.out
@@ -105,18 +105,20 @@ async def test_traffic_to_a_silent_cluster_is_reported_even_after_state_loss(tmp
     async with two_clusters(tmp_path) as bed:
         await bed.kill("mesa-a")
         await bed.clock.sleep(30)
-        assert "mesa has been silent for" in (await said(bed, capsys, "explain", "shop/cart")).out
-        before = await said(bed, capsys, "doctor")
+        assert (
+            "mesa has been silent for" in (await run_cli(bed, capsys, "explain", "shop/cart")).out
+        )
+        before = await run_cli(bed, capsys, "doctor")
         await bed.end("fjord-a")
         shutil.rmtree(tmp_path / "fjord-a" / "state")
         await bed.start_all("fjord-a")
         await bed.clock.sleep(5)
-        for doctor in (before, await said(bed, capsys, "doctor")):
+        for doctor in (before, await run_cli(bed, capsys, "doctor")):
             assert doctor.out.splitlines()[:2] == [
                 "fjord: shop/cart: clients are still sent to silent cluster mesa",
                 "    if mesa is down, run `replicator drain mesa`",
             ]
-        explain = await said(bed, capsys, "explain", "shop/cart/10.40.1.1")
+        explain = await run_cli(bed, capsys, "explain", "shop/cart/10.40.1.1")
         assert explain.status == 0
         assert "mesa is known only from EndpointSlices" in explain.out
 

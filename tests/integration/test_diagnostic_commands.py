@@ -1,4 +1,4 @@
-"""What people on call are told by whole agents: the cause that was made, in words."""
+"""``explain``, ``doctor``, ``lag`` and ``diff`` against complete agents."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ NAMES = ("fjord-a", "mesa-a")
 
 
 @contextlib.asynccontextmanager
-async def seen(folder: Path, *addresses: str) -> AsyncIterator[Bed]:
-    """Two clusters, of which mesa has written what fjord offers."""
+async def replicated(folder: Path, *addresses: str) -> AsyncIterator[Bed]:
+    """Yield two clusters after mesa has written fjord's ``addresses``."""
     async with bed_of(folder) as bed:
         await bed.start_all(*NAMES)
         bed.write("fjord", *addresses)
@@ -32,41 +32,41 @@ async def seen(folder: Path, *addresses: str) -> AsyncIterator[Bed]:
 
 
 async def explained(bed: Bed, name: str, address: str | None) -> dict[str, Any]:
-    """What the agent answers on its operator API."""
+    """Return an agent's explanation of shop/cart."""
     answer: dict[str, Any] = await bed.ask(name, "explain", "shop", "cart", address)
     return answer
 
 
 @in_virtual_time
-async def test_an_endpoint_is_followed_from_its_owner_to_the_object_it_is_written_in(
+async def test_explain_traces_an_endpoint_from_its_origin_to_its_slice(
     tmp_path: Path,
 ) -> None:
-    async with seen(tmp_path, "10.20.1.4", "10.20.1.5") as bed:
+    async with replicated(tmp_path, "10.20.1.4", "10.20.1.5") as bed:
         document = await explained(bed, "mesa-a", "10.20.1.4")
         (one,) = document["endpoints"]
-        told = " ".join(one["told"])
+        text = " ".join(one["told"])
         assert one["committed_in"] == {"fjord": True}
         assert [place["ready"] for place in one["written"]] == [True]
-        assert "10.20.1.4 belongs to fjord; last reported: ready." in told
-        assert "Updates from fjord arrive directly; this one was committed here at" in told
-        assert "Here it is written as ready in EndpointSlice shop/" in told
+        assert "10.20.1.4 belongs to fjord; last reported: ready." in text
+        assert "Updates from fjord arrive directly; this one was committed here at" in text
+        assert "Here it is written as ready in EndpointSlice shop/" in text
         assert (one["why"], document["notes"]) == (None, [])
 
 
 @in_virtual_time
-async def test_an_address_that_was_removed_is_told_with_who_removed_it(tmp_path: Path) -> None:
-    async with seen(tmp_path, "10.20.1.4", "10.20.1.5") as bed:
+async def test_explain_names_the_cluster_that_removed_an_address(tmp_path: Path) -> None:
+    async with replicated(tmp_path, "10.20.1.4", "10.20.1.5") as bed:
         bed.write("fjord", "10.20.1.4")
         await bed.sees("mesa", "fjord", "10.20.1.4")
-        await bed.clock.sleep(600)  # nobody needs the tombstone any more
+        await bed.clock.sleep(600)  # long enough for the tombstone to be collected
         document = await explained(bed, "mesa-a", "10.20.1.5")
         assert document["endpoints"] == []
         assert document["notes"][0].startswith("fjord removed 10.20.1.5 of shop/cart at ")
 
 
 @in_virtual_time
-async def test_of_a_service_without_endpoints_it_is_told_who_offers_it(tmp_path: Path) -> None:
-    async with seen(tmp_path, "10.20.1.4") as bed:
+async def test_explain_names_the_exporter_of_a_service_without_endpoints(tmp_path: Path) -> None:
+    async with replicated(tmp_path, "10.20.1.4") as bed:
         bed.write("fjord")
         await bed.sees("mesa", "fjord")
         document = await explained(bed, "mesa-a", None)
@@ -74,21 +74,21 @@ async def test_of_a_service_without_endpoints_it_is_told_who_offers_it(tmp_path:
 
 
 @in_virtual_time
-async def test_of_a_large_service_a_part_is_told_and_that_there_is_more(tmp_path: Path) -> None:
-    async with seen(tmp_path, *(f"10.20.1.{number}" for number in range(100, 250))) as bed:
+async def test_explain_truncates_a_large_service_with_a_note(tmp_path: Path) -> None:
+    async with replicated(tmp_path, *(f"10.20.1.{number}" for number in range(100, 250))) as bed:
         whole = await bed.ask("mesa-a", "explain", "shop", "cart", None)
         assert len(whole["endpoints"]) == 100
-        told = "showing 100 of the 150 endpoints of fjord; name an address to see another"
-        assert whole["notes"] == [told]
+        text = "showing 100 of the 150 endpoints of fjord; name an address to see another"
+        assert whole["notes"] == [text]
         one = await bed.ask("mesa-a", "explain", "shop", "cart", "10.20.1.249")
         assert [len(each["written"]) for each in one["endpoints"]] == [1]
 
 
 @in_virtual_time
-async def test_of_a_service_with_too_many_sets_of_ports_it_is_told_which_are_left_out(
+async def test_explain_reports_endpoints_omitted_by_the_port_set_limit(
     tmp_path: Path,
 ) -> None:
-    async with seen(tmp_path, "10.20.1.4") as bed:
+    async with replicated(tmp_path, "10.20.1.4") as bed:
         source = tmp_path / "fjord" / "source"
         (slice_,) = yaml.safe_load_all((source / "cart-aa1.yaml").read_text())
         slices = []
@@ -105,11 +105,11 @@ async def test_of_a_service_with_too_many_sets_of_ports_it_is_told_which_are_lef
 
 
 @in_virtual_time
-async def test_of_a_service_it_is_told_once_what_its_endpoints_have_in_common(
+async def test_explain_groups_endpoints_that_have_the_same_state(
     tmp_path: Path,
 ) -> None:
     addresses = [f"10.20.1.{number}" for number in range(100, 145)]
-    async with seen(tmp_path, *addresses) as bed:
+    async with replicated(tmp_path, *addresses) as bed:
         (alike,) = (await explained(bed, "mesa-a", None))["told"]
         assert alike.startswith("fjord: 45 ready there, written here as ready in EndpointSlice ")
         assert "10.20.1." not in alike
@@ -119,8 +119,8 @@ async def test_of_a_service_it_is_told_once_what_its_endpoints_have_in_common(
 
 
 @in_virtual_time
-async def test_any_question_can_be_asked_at_another_cluster(tmp_path: Path) -> None:
-    async with seen(tmp_path, "10.20.1.4") as bed:
+async def test_queries_other_than_config_can_be_relayed_to_a_known_cluster(tmp_path: Path) -> None:
+    async with replicated(tmp_path, "10.20.1.4") as bed:
         here = await bed.ask("mesa-a", "explain", "shop", "cart", None)
         there = await bed.ask("fjord-a", "explain", "shop", "cart", None, at="mesa")
         assert here["cluster"] == there["cluster"] == "mesa"
@@ -133,37 +133,37 @@ async def test_any_question_can_be_asked_at_another_cluster(tmp_path: Path) -> N
             await bed.ask("fjord-a", "status", at="mesa-a")
 
 
-async def said(bed: Bed, capsys: pytest.CaptureFixture[str], *arguments: str) -> Done:
-    """What a command says that asks fjord's agent."""
+async def run_cli(bed: Bed, capsys: pytest.CaptureFixture[str], *arguments: str) -> Done:
+    """Run a command against fjord's agent."""
     agent = f"unix:{bed.folder / 'fjord-a'}.sock"
     return await asyncio.to_thread(run, capsys, *arguments, "--agent", agent)
 
 
 @in_virtual_time
-async def test_the_doctor_asks_every_cluster_and_names_what_only_one_of_them_sees(
+async def test_doctor_reports_findings_of_remote_and_unreachable_agents(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     async with bed_of(tmp_path) as bed:
         await bed.start_all(*NAMES)
         bed.write("mesa", "10.40.1.4")
         await bed.sees("fjord", "mesa", "10.40.1.4")
-        well = await said(bed, capsys, "doctor")
-        assert well.status == 0
-        assert well.out.endswith("Replication is healthy in fjord, mesa.\n")
+        healthy = await run_cli(bed, capsys, "doctor")
+        assert healthy.status == 0
+        assert healthy.out.endswith("Replication is healthy in fjord, mesa.\n")
         for name in ("broken.yaml", "worse.yaml"):
             (tmp_path / "mesa" / "source" / name).write_text("kind: Service\n  bad: [\n")
         await bed.until(lambda: len(assess(bed.agent("mesa-a").views.status())) > 1)
-        ill = await said(bed, capsys, "doctor", "-o", "json")
-        row, other = json.loads(ill.out)["items"]
-        assert (ill.status, row["cluster"]) == (1, "mesa")
+        unhealthy = await run_cli(bed, capsys, "doctor", "-o", "json")
+        row, other = json.loads(unhealthy.out)["items"]
+        assert (unhealthy.status, row["cluster"]) == (1, "mesa")
         assert "broken.yaml:2: invalid YAML" in row["message"]
         assert "worse.yaml:2: invalid YAML" in other["message"]
         await bed.kill("mesa-a")
-        lost = await said(bed, capsys, "doctor")
+        lost = await run_cli(bed, capsys, "doctor")
         assert lost.status == 1
         assert "there is no link to mesa\n    check `replicator peers`" in lost.out
         await bed.until(lambda: assess(bed.agent("fjord-a").views.status()))
-        known = await said(bed, capsys, "doctor")
+        known = await run_cli(bed, capsys, "doctor")
         assert known.status == 1
         assert "fjord: peer mesa: not reachable for" in known.out
         assert "no answer" not in known.out
@@ -173,27 +173,27 @@ async def test_the_doctor_asks_every_cluster_and_names_what_only_one_of_them_see
 async def test_lag_has_a_row_for_each_ordered_pair(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    async with seen(tmp_path, "10.20.1.4") as bed:
-        rows = json.loads((await said(bed, capsys, "lag", "-o", "json")).out)["items"]
+    async with replicated(tmp_path, "10.20.1.4") as bed:
+        rows = json.loads((await run_cli(bed, capsys, "lag", "-o", "json")).out)["items"]
         assert [(row["from"], row["to"]) for row in rows] == [("fjord", "mesa"), ("mesa", "fjord")]
         assert rows[0]["count"] >= 1
         await bed.clock.sleep(120)
-        recent = json.loads((await said(bed, capsys, "lag", "--since", "1", "-o", "json")).out)
+        recent = json.loads((await run_cli(bed, capsys, "lag", "--since", "1", "-o", "json")).out)
         assert [row["count"] for row in recent["items"]] == [0, 0]
 
 
 @in_virtual_time
-async def test_diff_names_what_one_cluster_lacks_and_how_old_it_is(
+async def test_diff_lists_the_changes_that_one_side_lacks(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    async with seen(tmp_path, "10.20.1.4") as bed:
-        same = await said(bed, capsys, "diff", "fjord", "mesa")
+    async with replicated(tmp_path, "10.20.1.4") as bed:
+        same = await run_cli(bed, capsys, "diff", "fjord", "mesa")
         assert (same.status, same.out) == (0, "fjord and mesa have the same state.\n")
         before = tmp_path / "before.json"
-        await said(bed, capsys, "snapshot", "export", "--file", str(before))
+        await run_cli(bed, capsys, "snapshot", "export", "--file", str(before))
         bed.write("fjord", "10.20.1.5")
         await bed.sees("mesa", "fjord", "10.20.1.5")
-        changed = await said(bed, capsys, "diff", str(before), "mesa", "-o", "json")
+        changed = await run_cli(bed, capsys, "diff", str(before), "mesa", "-o", "json")
         rows = [(row["op"], row["address"]) for row in json.loads(changed.out)["items"]]
         assert sorted(rows) == [("add", "10.20.1.5"), ("remove", "10.20.1.4")]
         assert {row["behind"] for row in json.loads(changed.out)["items"]} == {str(before)}

@@ -1,4 +1,4 @@
-"""``doctor`` names each of ten ways to break an installation, and says what to do."""
+"""The findings that ``doctor`` reports for faults injected into complete agents."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.integration.takeover_bed import Bed, bed_of
 from tests.support.virtual_loop import in_virtual_time
 
 NAMES = ("fjord-a", "mesa-a")
-BROKEN: dict[Fault, str] = {
+EXPECTED_FINDINGS: dict[Fault, str] = {
     faults.lost: "peer mesa: not reachable for",
     faults.frozen: "check the network to it, and that its agent is running",
     faults.full_disk: "no room",
@@ -29,13 +29,13 @@ BROKEN: dict[Fault, str] = {
 
 
 def findings(bed: Bed) -> str:
-    """What fjord's agent finds."""
+    """Return the findings of fjord's agent as text."""
     return "\n".join(map(str, assess(bed.agent("fjord-a").views.status())))
 
 
-@pytest.mark.parametrize("fault", BROKEN)
+@pytest.mark.parametrize("fault", EXPECTED_FINDINGS)
 @in_virtual_time
-async def test_what_is_broken_is_named(tmp_path: Path, fault: Fault) -> None:
+async def test_each_injected_fault_yields_its_finding(tmp_path: Path, fault: Fault) -> None:
     async with bed_of(tmp_path) as bed:
         for cluster, net in (("fjord", 20), ("mesa", 40)):
             bed.write(cluster, f"10.{net}.1.1")
@@ -43,18 +43,18 @@ async def test_what_is_broken_is_named(tmp_path: Path, fault: Fault) -> None:
         await bed.clock.sleep(3)
         assert findings(bed) == ""
         await fault(bed)
-        told = ""
+        reported = ""
         for number in range(12):
-            told += findings(bed)
+            reported += findings(bed)
             if (bed.folder / "fjord" / "source").exists():
                 bed.write("fjord", f"10.20.1.{number}")
             await bed.clock.sleep(1.5)
-        assert BROKEN[fault] in told
+        assert EXPECTED_FINDINGS[fault] in reported
 
 
 @in_virtual_time
-async def test_a_link_that_was_ended_to_be_dialled_again_is_no_outage(tmp_path: Path) -> None:
-    """Which happens each time that a peer's certificate ends: within the hour, of some issuers."""
+async def test_a_link_closed_for_certificate_renewal_yields_no_finding(tmp_path: Path) -> None:
+    """With short-lived certificates, this happens every hour."""
     async with bed_of(tmp_path) as bed:
         await bed.start_all(*NAMES)
         await bed.clock.sleep(60)

@@ -8,7 +8,7 @@ from replicator.errors import CheckFailedError
 from replicator.probing.prober import Scope
 from replicator.probing.reachability import Result
 from tests.integration.test_client_impact import two_clusters
-from tests.integration.test_on_call import said
+from tests.integration.test_diagnostic_commands import run_cli
 from tests.replicator.api.test_client import answering, response
 from tests.support.virtual_loop import in_virtual_time
 
@@ -38,16 +38,16 @@ def allow_probes(bed):
 async def test_results_are_printed_and_a_failure_exits_1(tmp_path, capsys, dialed):
     async with two_clusters(tmp_path) as bed:
         allow_probes(bed)
-        assert ((await said(bed, capsys, *PROBE[:2])).status, dialed) == (0, [])
-        good = await said(bed, capsys, *PROBE, "--at", "fjord")
+        assert ((await run_cli(bed, capsys, *PROBE[:2])).status, dialed) == (0, [])
+        good = await run_cli(bed, capsys, *PROBE, "--at", "fjord")
         assert (good.status, dialed) == (0, ["10.40.1.1"])
         assert good.out.splitlines()[-1].split() == ["mesa", "-", "1/1", "12", "ms", "-"]
         bed.write("mesa", "10.40.1.1", "10.40.1.2")
         await bed.sees("fjord", "mesa", "10.40.1.1", "10.40.1.2")
-        bad = await said(bed, capsys, *PROBE)
+        bad = await run_cli(bed, capsys, *PROBE)
         assert "Failed in mesa: 10.40.1.2:8080: timed out." in bad.out
         assert (bad.status, bad.error[:34]) == (1, "1 of 2 connections failed, in mesa")
-        done = await said(bed, capsys, *PROBE, "-o", "json")
+        done = await run_cli(bed, capsys, *PROBE, "-o", "json")
         results = [one["result"] for one in done.document["probe"]["results"]]
         assert (done.status, results) == (1, ["accepted", "timeout"])
 
@@ -55,17 +55,17 @@ async def test_results_are_printed_and_a_failure_exits_1(tmp_path, capsys, diale
 @in_virtual_time
 async def test_run_without_a_connection_is_an_error(tmp_path, capsys, dialed):
     async with two_clusters(tmp_path, networks={"*": ["10.20.0.0/16", "10.40.0.0/16"]}) as bed:
-        off = await said(bed, capsys, *PROBE)
+        off = await run_cli(bed, capsys, *PROBE)
         assert (off.status, off.error[:18]) == (1, "nothing was probed")
         assert "Skipped in mesa: all endpoints: probes.enabled is auto" in off.out
         allow_probes(bed)
-        remote = await said(bed, capsys, *PROBE, "--at", "mesa")
+        remote = await run_cli(bed, capsys, *PROBE, "--at", "mesa")
         assert (remote.status, "--context" in remote.error) == (2, True)
-        typo = await said(bed, capsys, "explain", "shop/crat", "--probe")
+        typo = await run_cli(bed, capsys, "explain", "shop/crat", "--probe")
         assert (typo.status, "did you mean shop/cart" in typo.error) == (1, True)
         bed.write("mesa", "10.50.1.1")
         await bed.sees("fjord", "mesa")
-        hidden = await said(bed, capsys, *PROBE)
+        hidden = await run_cli(bed, capsys, *PROBE)
         assert (hidden.status, "`networks`" in hidden.out, dialed) == (1, True, [])
 
 

@@ -22,8 +22,8 @@ OUTAGE = ClusterError("etcd timed out")
 FORBIDDEN = ClusterError("forbidden", code="api_forbidden")
 
 
-class Scene:
-    """The ConfigMap of mesa, and its network path to fjord."""
+class FailoverHarness:
+    """A fake checkpoint ConfigMap for mesa, and a fake network path to fjord."""
 
     name = "system/state"
 
@@ -88,8 +88,8 @@ class Scene:
 
 
 @pytest.fixture
-def scene(monkeypatch):
-    made = Scene()
+def harness(monkeypatch):
+    made = FailoverHarness()
     monkeypatch.setattr("replicator.agent.failover.dial_tcp", made.dial)
     monkeypatch.setattr(
         "replicator.agent.build.open_checkpoint",
@@ -107,97 +107,101 @@ def scene(monkeypatch):
     ],
 )
 @in_virtual_time
-async def test_decisions_survive_every_agent(scene, tmp_path, kind, undone, setting, ready):
-    async with scene.running(tmp_path) as bed:
-        await scene.decide(kind, undone)
-        assert (await scene.decide(kind, setting, 2))["durable"]
+async def test_decisions_survive_the_loss_of_all_agents(
+    harness, tmp_path, kind, undone, setting, ready
+):
+    async with harness.running(tmp_path) as bed:
+        await harness.decide(kind, undone)
+        assert (await harness.decide(kind, setting, 2))["durable"]
         await asyncio.sleep(3)
-        assert scene.ready() == ready
-        before = bed.stats("mesa"), scene.writes, bed.agent(MESA).views.history()
-        await scene.replace_agents()
-        assert (bed.stats("mesa"), scene.writes, bed.agent(MESA).views.history()) == before
+        assert harness.ready() == ready
+        before = bed.stats("mesa"), harness.writes, bed.agent(MESA).views.history()
+        await harness.replace_agents()
+        assert (bed.stats("mesa"), harness.writes, bed.agent(MESA).views.history()) == before
 
 
 @pytest.mark.parametrize("write_error", [None, OUTAGE])
 @in_virtual_time
-async def test_failover_survives_every_agent_and_then_recovers(scene, tmp_path, write_error):
-    async with scene.running(tmp_path) as bed:
-        scene.dark, scene.write_error = True, write_error
+async def test_failover_survives_the_loss_of_all_agents_and_then_recovers(
+    harness, tmp_path, write_error
+):
+    async with harness.running(tmp_path) as bed:
+        harness.dark, harness.write_error = True, write_error
         await asyncio.sleep(3)
-        assert scene.ready() == 0
+        assert harness.ready() == 0
         metrics = bed.agent(MESA).views.metrics()
         assert b'data_path_state{cluster="fjord",state="unreachable"} 1' in metrics
-        scene.write_error = None
+        harness.write_error = None
         await asyncio.sleep(3)
-        before = bed.stats("mesa"), scene.writes
-        await scene.replace_agents()
-        assert (bed.stats("mesa"), scene.writes) == before
-        scene.dark = False
+        before = bed.stats("mesa"), harness.writes
+        await harness.replace_agents()
+        assert (bed.stats("mesa"), harness.writes) == before
+        harness.dark = False
         await asyncio.sleep(12)
-        assert scene.ready() == 2
+        assert harness.ready() == 2
 
 
 @in_virtual_time
-async def test_an_outdated_checkpoint_does_not_undo_a_failover(scene, tmp_path):
-    async with scene.running(tmp_path) as bed:
-        scene.dark, scene.write_error = True, OUTAGE
+async def test_an_outdated_checkpoint_does_not_undo_a_failover(harness, tmp_path):
+    async with harness.running(tmp_path) as bed:
+        harness.dark, harness.write_error = True, OUTAGE
         await asyncio.sleep(3)
-        assert scene.ready() == 0
+        assert harness.ready() == 0
         await bed.kill(MESA)
-        scene.write_error = None
+        harness.write_error = None
         await bed.start(MESA)
         for _ in range(400):
             await asyncio.sleep(0.1)
-            assert scene.ready() == 0
-        assert decode(scene.entries, OWNER).paths["fjord"].path.state.value == "unreachable"
+            assert harness.ready() == 0
+        assert decode(harness.entries, OWNER).paths["fjord"].path.state.value == "unreachable"
 
 
 @pytest.mark.parametrize("change", [{"enabled": False}, {"exclude": ("fjord", "fjrod")}])
 @in_virtual_time
-async def test_turning_probes_off_discards_the_verdict(scene, tmp_path, change):
-    async with scene.running(tmp_path) as bed:
-        scene.dark = True
+async def test_turning_probes_off_discards_the_verdict(harness, tmp_path, change):
+    async with harness.running(tmp_path) as bed:
+        harness.dark = True
         await asyncio.sleep(3)
         settings = bed.agent(MESA).failover.settings
         settings.current = settings.current.model_copy(update=change)
         await asyncio.sleep(2)
-        assert (scene.ready(), decode(scene.entries, OWNER).paths) == (2, {})
-        assert ("unmatched_setting" in scene.problems()) == ("exclude" in change)
+        assert (harness.ready(), decode(harness.entries, OWNER).paths) == (2, {})
+        assert ("unmatched_setting" in harness.problems()) == ("exclude" in change)
 
 
 @in_virtual_time
-async def test_staleness_survives_every_agent(scene, tmp_path):
-    async with scene.running(tmp_path, stale={"policy": "not-ready", "after": "10s"}) as bed:
+async def test_staleness_survives_the_loss_of_all_agents(harness, tmp_path):
+    async with harness.running(tmp_path, stale={"policy": "not-ready", "after": "10s"}) as bed:
         await bed.kill("fjord-a")
         await asyncio.sleep(15)
-        assert (scene.ready(), list(decode(scene.entries, OWNER).stale_since)) == (0, ["fjord"])
-        before = bed.stats("mesa"), scene.writes
-        await scene.replace_agents()
-        assert (bed.stats("mesa"), scene.writes) == before
+        assert (harness.ready(), list(decode(harness.entries, OWNER).stale_since)) == (0, ["fjord"])
+        before = bed.stats("mesa"), harness.writes
+        await harness.replace_agents()
+        assert (bed.stats("mesa"), harness.writes) == before
 
 
 @in_virtual_time
-async def test_distances_between_agents_survive_every_agent(scene, tmp_path, monkeypatch):
+async def test_link_latency_bands_survive_the_loss_of_all_agents(harness, tmp_path, monkeypatch):
     monkeypatch.setattr("replicator.replication.session.Session.rtt_ns", 60_000_000)
-    async with scene.running(tmp_path, probes={"enabled": False}) as bed:
+    async with harness.running(tmp_path, probes={"enabled": False}) as bed:
         await asyncio.sleep(5)
-        await scene.replace_agents()
+        await harness.replace_agents()
         assert bed.agent(MESA).local.imports.router.inputs.link_bands == {"fjord": 2}
 
 
 @in_virtual_time
-async def test_read_failure_undoes_no_drain(scene, tmp_path):
-    async with scene.running(tmp_path) as bed:
-        await scene.decide("drain", "drained")
+async def test_a_checkpoint_read_failure_does_not_undo_a_drain(harness, tmp_path):
+    async with harness.running(tmp_path) as bed:
+        await harness.decide("drain", "drained")
         await asyncio.sleep(1)
-        before, scene.read_error = (bed.stats("mesa"), scene.writes), OUTAGE
-        await scene.replace_agents()
-        assert "checkpoint_failing" in scene.problems()
+        before, harness.read_error = (bed.stats("mesa"), harness.writes), OUTAGE
+        await harness.replace_agents()
+        assert "checkpoint_failing" in harness.problems()
         assert not bed.agent(MESA).local.imports.router.current
-        scene.read_error = None
+        harness.read_error = None
         await asyncio.sleep(3)
-        assert "checkpoint_failing" not in scene.problems()
-        assert (bed.stats("mesa"), scene.writes) == before
+        assert "checkpoint_failing" not in harness.problems()
+        assert (bed.stats("mesa"), harness.writes) == before
 
 
 @pytest.mark.parametrize(
@@ -209,29 +213,29 @@ async def test_read_failure_undoes_no_drain(scene, tmp_path):
     ],
 )
 @in_virtual_time
-async def test_drain_applies_without_a_checkpoint(scene, tmp_path, fault, code):
-    vars(scene).update(fault)
-    async with scene.running(tmp_path):
-        assert not (await scene.decide("drain", "drained"))["durable"]
+async def test_drain_applies_without_a_checkpoint(harness, tmp_path, fault, code):
+    vars(harness).update(fault)
+    async with harness.running(tmp_path):
+        assert not (await harness.decide("drain", "drained"))["durable"]
         await asyncio.sleep(1)
-        assert (scene.ready(), scene.writes, code in scene.problems()) == (0, 0, True)
-        scene.read_error, scene.write_error, scene.entries = None, None, {}
+        assert (harness.ready(), harness.writes, code in harness.problems()) == (0, 0, True)
+        harness.read_error, harness.write_error, harness.entries = None, None, {}
         await asyncio.sleep(16)
-        assert len(decode(scene.entries, OWNER).decisions) == 1
-        assert code not in scene.problems()
+        assert len(decode(harness.entries, OWNER).decisions) == 1
+        assert code not in harness.problems()
 
 
 @in_virtual_time
-async def test_edited_decision_is_reported_and_kept_but_not_applied(scene, tmp_path):
-    async with scene.running(tmp_path) as bed:
-        edited = replace(scene.signed("drain", "undrained"), setting="drained")
-        scene.entries = encode(Checkpoint((edited,), (edited,)), OWNER)
-        await scene.replace_agents()
-        assert (scene.ready(), bed.agent(MESA).views.history()) == (2, [])
-        assert "checkpoint_unverified" in scene.problems()
-        assert decode(scene.entries, OWNER).decisions == (edited,)
-        await scene.decide("drain", "undrained")
-        assert "checkpoint_unverified" not in scene.problems()
+async def test_edited_decision_is_reported_and_kept_but_not_applied(harness, tmp_path):
+    async with harness.running(tmp_path) as bed:
+        edited = replace(harness.signed("drain", "undrained"), setting="drained")
+        harness.entries = encode(Checkpoint((edited,), (edited,)), OWNER)
+        await harness.replace_agents()
+        assert (harness.ready(), bed.agent(MESA).views.history()) == (2, [])
+        assert "checkpoint_unverified" in harness.problems()
+        assert decode(harness.entries, OWNER).decisions == (edited,)
+        await harness.decide("drain", "undrained")
+        assert "checkpoint_unverified" not in harness.problems()
 
 
 @pytest.mark.parametrize(
@@ -244,33 +248,33 @@ async def test_edited_decision_is_reported_and_kept_but_not_applied(scene, tmp_p
 )
 @in_virtual_time
 async def test_unverified_decision_is_a_fault_only_if_it_would_have_an_effect(
-    scene, tmp_path, settings, until, reported
+    harness, tmp_path, settings, until, reported
 ):
-    async with scene.running(tmp_path):
-        signed = (scene.signed(*setting) for setting in settings.items())
+    async with harness.running(tmp_path):
+        signed = (harness.signed(*setting) for setting in settings.items())
         stored = tuple(replace(one, until=until, reason="edited") for one in signed)
-        scene.entries = encode(Checkpoint(stored), OWNER)
-        await scene.replace_agents()
-        assert ("checkpoint_unverified" in scene.problems()) is reported
-        assert decode(scene.entries, OWNER).decisions == stored
+        harness.entries = encode(Checkpoint(stored), OWNER)
+        await harness.replace_agents()
+        assert ("checkpoint_unverified" in harness.problems()) is reported
+        assert decode(harness.entries, OWNER).decisions == stored
 
 
 @pytest.mark.parametrize("seconds_dead", [0, 6])
 @in_virtual_time
 async def test_new_leader_keeps_traffic_off_a_dead_zone_of_a_silent_cluster(
-    scene, tmp_path, seconds_dead
+    harness, tmp_path, seconds_dead
 ):
-    async with scene.running(tmp_path) as bed:
+    async with harness.running(tmp_path) as bed:
         file = bed.folder / "fjord" / "source" / "cart-aa1.yaml"
         document = yaml.safe_load(file.read_text())
         document["endpoints"] = [{"addresses": [f"10.20.{n}.1"], "zone": f"z{n}"} for n in (2, 3)]
         file.write_text(yaml.safe_dump(document))
         await asyncio.sleep(10)
-        scene.dead = {"10.20.2.1"}
+        harness.dead = {"10.20.2.1"}
         await asyncio.sleep(seconds_dead)
-        assert scene.ready() == (1 if seconds_dead else 2)
-        await scene.replace_agents()
-        assert scene.ready() == 1
-        scene.dead = set()
+        assert harness.ready() == (1 if seconds_dead else 2)
+        await harness.replace_agents()
+        assert harness.ready() == 1
+        harness.dead = set()
         await asyncio.sleep(15)
-        assert scene.ready() == 2
+        assert harness.ready() == 2

@@ -1,4 +1,4 @@
-"""Certificates as other authorities make them serve, for links and for heads (rule T12)."""
+"""Certificates from third-party CAs work for links and for signing heads (rule T12)."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.support.network import DIAL_SECONDS, echo, tls_files, url_of
 
 
 def live(issuer: Issuer, folder: Path, cluster: str, clusterset: str = "prod") -> LiveTls:
-    """A new pair of ``cluster``, served."""
+    """Issue and load a certificate for ``cluster``."""
     folder.mkdir()
     issuer.issue(folder, cluster)
     who = PeerIdentity(issuer.shape.domain, cluster)
@@ -29,7 +29,7 @@ def live(issuer: Issuer, folder: Path, cluster: str, clusterset: str = "prod") -
 
 
 @pytest.mark.parametrize("shape", SHAPES.values(), ids=SHAPES)
-async def test_certificates_as_others_make_them_open_links_and_sign_heads(
+async def test_third_party_certificates_open_links_and_sign_heads(
     shape: Shape, tmp_path: Path
 ) -> None:
     issuer = Issuer(shape)

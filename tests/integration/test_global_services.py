@@ -1,4 +1,4 @@
-"""Global services against an API server in memory: what is joined, when it counts, the cost."""
+"""Global Services against an in-memory API server: attached slices, failover and write counts."""
 
 from __future__ import annotations
 
@@ -33,8 +33,8 @@ def cart(spec: Object | None = None, **annotations: str) -> Object:
     return {"metadata": metadata, "spec": spec or SPEC}
 
 
-class Region:
-    """A cluster whose importer is asked to look when a test says so."""
+class ImportingCluster:
+    """A cluster whose importer reconciles only on request."""
 
     def __init__(self, bed: Bed) -> None:
         self.bed = bed
@@ -59,8 +59,8 @@ class Region:
         self.planning.review()
         return list(found)
 
-    async def look(self) -> list[str]:
-        """Let the importer look at the service twice; returns the methods of its writes."""
+    async def reconcile_twice(self) -> list[str]:
+        """Return the HTTP methods of the first pass. The second must write nothing."""
         before = len(self.bed.memory.writes)
         await self.importer.reconcile(CART)
         for event in list(self.importer.events):
@@ -70,8 +70,8 @@ class Region:
         assert len(self.bed.memory.writes) == before + len(done)
         return done
 
-    async def own(self, *addresses: str, ready: bool = True) -> None:
-        """Have Kubernetes' own controller state these endpoints, and wait until they are seen."""
+    async def set_local_endpoints(self, *addresses: str, ready: bool = True) -> None:
+        """Write the local EndpointSlice and wait until the agent has seen it."""
         one = cart_slice(None, *addresses)
         for entry in one["endpoints"]:
             entry["conditions"]["ready"] = ready
@@ -96,7 +96,7 @@ class Region:
         return [one for one in held if label in one["metadata"].get("labels", {})]
 
     def ready(self) -> dict[str, bool]:
-        """The endpoints that are joined, each with whether it is ready."""
+        """Return the readiness of each attached remote address."""
         return {
             entry["addresses"][0]: entry["conditions"]["ready"]
             for one in self.joined()
@@ -110,12 +110,14 @@ class Region:
 
 
 @asynccontextmanager
-async def region(service: Object, *own: str, **settings: Any) -> AsyncIterator[Region]:
-    """A region with that Service and ready endpoints of its own."""
+async def importing_cluster(
+    service: Object, *set_local_endpoints: str, **settings: Any
+) -> AsyncIterator[ImportingCluster]:
+    """Yield a cluster with ``service`` and the ready local addresses ``own``."""
     memory = MemoryApi(**settings)
     memory.put("services", service)
-    if own:
-        memory.put("endpointslices", cart_slice(None, *own))
+    if set_local_endpoints:
+        memory.put("endpointslices", cart_slice(None, *set_local_endpoints))
     async with bed_of(
         memory=memory,
         export=ExportMode.SERVICE_EXPORT,
@@ -126,13 +128,13 @@ async def region(service: Object, *own: str, **settings: Any) -> AsyncIterator[R
             if bed.cluster.health().synced:
                 break
         await bed.cluster.wait_synced()
-        yield Region(bed)
+        yield ImportingCluster(bed)
 
 
-async def test_endpoints_of_others_are_joined_without_any_crd() -> None:
-    async with region(cart(affinity="none"), "10.1.0.1") as here:
+async def test_remote_endpoints_are_attached_without_the_mcs_crds() -> None:
+    async with importing_cluster(cart(affinity="none"), "10.1.0.1") as here:
         here.view = {"mesa": [Endpoint("10.2.0.1", (HTTP,)), Endpoint("fd00::2", (HTTP,))]}
-        assert await here.look() == ["POST", "POST"]
+        assert await here.reconcile_twice() == ["POST", "POST"]
         assert here.ready() == {"10.2.0.1": True, "fd00::2": True}
         for one in here.joined():
             assert one["metadata"]["labels"] == {
@@ -145,10 +147,10 @@ async def test_endpoints_of_others_are_joined_without_any_crd() -> None:
         assert here.events() == []
 
 
-async def test_what_is_joined_is_no_endpoint_of_ours_even_without_its_labels() -> None:
-    async with region(cart(affinity="none"), "10.1.0.1") as here:
+async def test_an_attached_slice_is_not_exported_even_without_its_labels() -> None:
+    async with importing_cluster(cart(affinity="none"), "10.1.0.1") as here:
         here.view = {"mesa": [Endpoint("10.2.0.1", (HTTP,))]}
-        await here.look()
+        await here.reconcile_twice()
         assert here.bed.addresses() == ["10.1.0.1"]
         (one,) = here.joined()
         labels = {"kubernetes.io/service-name": "cart"}
@@ -158,69 +160,71 @@ async def test_what_is_joined_is_no_endpoint_of_ours_even_without_its_labels() -
         await eventually(lambda: len(here.bed.owned) > before)
         assert here.bed.addresses() == ["10.1.0.1"]
         await here.importer.reconcile(CART)
-        assert await here.look() == ["PUT"], "the look before only noted that others undid it"
+        assert await here.reconcile_twice() == ["PUT"], (
+            "the previous pass only recorded the external edit"
+        )
         assert len(here.joined()) == 1
 
 
-async def test_others_count_only_while_no_endpoint_here_is_ready_at_one_write_a_slice() -> None:
-    async with region(cart(), "10.1.0.1") as here:
+async def test_failover_and_failback_each_cost_one_write_per_slice() -> None:
+    async with importing_cluster(cart(), "10.1.0.1") as here:
         mesa = [Endpoint(f"10.2.{n // 100}.{n % 100 + 1}", (HTTP,)) for n in range(150)]
         here.view = {"mesa": mesa, "pine": [Endpoint("10.3.0.1", (HTTP,))]}
-        assert await here.look() == ["POST"] * 3
+        assert await here.reconcile_twice() == ["POST"] * 3
         assert set(here.ready().values()) == {False}
 
-        await here.own("10.1.0.1", ready=False)
-        assert await here.look() == [*["PUT"] * 3, "POST"]
+        await here.set_local_endpoints("10.1.0.1", ready=False)
+        assert await here.reconcile_twice() == [*["PUT"] * 3, "POST"]
         assert set(here.ready().values()) == {True}
 
-        await here.own("10.1.0.1")
-        assert await here.look() == []
+        await here.set_local_endpoints("10.1.0.1")
+        assert await here.reconcile_twice() == []
         here.bed.clock.advance(9.0)
-        assert (here.due(), await here.look()) == ([], [])
+        assert (here.due(), await here.reconcile_twice()) == ([], [])
         here.bed.clock.advance(1.0)
         assert here.due() == [CART]
-        assert await here.look() == [*["PUT"] * 3, "POST"]
+        assert await here.reconcile_twice() == [*["PUT"] * 3, "POST"]
         assert set(here.ready().values()) == {False}
         here.bed.clock.advance(60.0)
-        assert (here.due(), await here.look()) == ([], [])
+        assert (here.due(), await here.reconcile_twice()) == ([], [])
 
 
-async def test_what_is_held_back_of_others_counts_like_the_rest() -> None:
-    async with region(cart(), "10.1.0.1") as here:
+async def test_retained_remote_endpoints_still_fail_over_and_back() -> None:
+    async with importing_cluster(cart(), "10.1.0.1") as here:
         here.view = {"mesa": [Endpoint("10.2.0.1", (HTTP,))]}
-        await here.look()
+        await here.reconcile_twice()
         here.view, here.complete = {}, False
-        assert await here.look() == []
+        assert await here.reconcile_twice() == []
         for ready, pause in ((False, 0.0), (True, 10.0)):
-            await here.own("10.1.0.1", ready=ready)
+            await here.set_local_endpoints("10.1.0.1", ready=ready)
             await here.importer.reconcile(CART)
             here.bed.clock.advance(pause)
             await here.importer.reconcile(CART)
             assert here.ready() == {"10.2.0.1": not ready}
         here.complete = True
-        assert await here.look() == ["DELETE", "POST", "POST"]
+        assert await here.reconcile_twice() == ["DELETE", "POST", "POST"]
         assert [reason for reason, _ in here.events()] == ["Failover", "Recovered"]
 
 
-async def test_an_endpoint_here_that_is_ready_for_a_moment_turns_nothing_off() -> None:
-    async with region(cart(), "10.1.0.1") as here:
+async def test_a_flapping_local_endpoint_does_not_cause_a_failback() -> None:
+    async with importing_cluster(cart(), "10.1.0.1") as here:
         here.view = {"mesa": [Endpoint("10.2.0.1", (HTTP,))]}
-        await here.own("10.1.0.1", ready=False)
-        assert await here.look() == ["POST"]
+        await here.set_local_endpoints("10.1.0.1", ready=False)
+        assert await here.reconcile_twice() == ["POST"]
         for ready in (True, False, True, False, True):
-            await here.own("10.1.0.1", ready=ready)
-            assert await here.look() == []
+            await here.set_local_endpoints("10.1.0.1", ready=ready)
+            assert await here.reconcile_twice() == []
             here.bed.clock.advance(6.0)
-            assert await here.look() == []
+            assert await here.reconcile_twice() == []
         assert here.ready() == {"10.2.0.1": True}
 
 
-async def test_ports_that_the_service_lacks_are_left_out_and_said_once() -> None:
-    async with region(cart(affinity="none"), "10.1.0.1") as here:
+async def test_ports_that_the_service_lacks_are_omitted_with_one_event() -> None:
+    async with importing_cluster(cart(affinity="none"), "10.1.0.1") as here:
         debug = Port("debug", 6060)
         both = Endpoint("10.2.0.1", (debug, HTTP))
         here.view = {"mesa": [both, Endpoint("10.2.0.2", (debug,))]}
-        assert await here.look() == ["POST", "POST"]
+        assert await here.reconcile_twice() == ["POST", "POST"]
         assert here.ready() == {"10.2.0.1": True}
         ((reason, message),) = here.events()
         assert reason == "PortsLeftOut"
@@ -230,55 +234,55 @@ async def test_ports_that_the_service_lacks_are_left_out_and_said_once() -> None
         assert event["involvedObject"]["uid"] == service["metadata"]["uid"]
 
 
-async def test_a_policy_that_excludes_others_is_said() -> None:
+async def test_a_local_traffic_policy_and_an_unknown_affinity_each_emit_an_event() -> None:
     spec = {**SPEC, "internalTrafficPolicy": "Local"}
-    async with region(cart(spec, affinity="far"), "10.1.0.1") as here:
-        await here.look()
+    async with importing_cluster(cart(spec, affinity="far"), "10.1.0.1") as here:
+        await here.reconcile_twice()
         assert sorted(reason for reason, _ in here.events()) == [
             "RemoteEndpointsExcluded",
             "UnknownAffinity",
         ]
 
 
-async def test_where_others_fill_a_service_nothing_is_joined() -> None:
-    async with region(cart({"ports": SPEC["ports"]}), "10.1.0.1") as here:
+async def test_a_selectorless_service_with_foreign_slices_gets_no_remote_endpoints() -> None:
+    async with importing_cluster(cart({"ports": SPEC["ports"]}), "10.1.0.1") as here:
         here.view = {"mesa": [Endpoint("10.2.0.1", (HTTP,))]}
-        assert await here.look() == ["POST"]
+        assert await here.reconcile_twice() == ["POST"]
         assert (here.joined(), [reason for reason, _ in here.events()]) == ([], ["SlicesOfOthers"])
 
 
-async def test_a_service_without_selector_and_slices_is_served_by_others_alone() -> None:
-    async with region(cart({"ports": SPEC["ports"]})) as here:
+async def test_a_service_without_selector_or_slices_uses_remote_endpoints() -> None:
+    async with importing_cluster(cart({"ports": SPEC["ports"]})) as here:
         here.view = {"mesa": [Endpoint("10.2.0.1", (HTTP,))]}
-        assert await here.look() == ["POST"]
+        assert await here.reconcile_twice() == ["POST"]
         assert here.ready() == {"10.2.0.1": True}
 
 
-async def test_a_headless_service_without_ports_takes_addresses_without_their_hostnames() -> None:
+async def test_a_headless_service_without_ports_gets_addresses_without_hostnames() -> None:
     spec = {"selector": {"app": "cart"}, "clusterIP": "None"}
-    async with region(cart(spec, affinity="none"), "10.1.0.1") as here:
+    async with importing_cluster(cart(spec, affinity="none"), "10.1.0.1") as here:
         here.view = {"mesa": [Endpoint("10.2.0.1", None, hostname="db-0")]}
-        await here.look()
+        await here.reconcile_twice()
         ((entry,),) = (one["endpoints"] for one in here.joined())
         assert (entry["addresses"], entry.get("hostname")) == (["10.2.0.1"], None)
         assert "service.kubernetes.io/headless" in here.joined()[0]["metadata"]["labels"]
 
 
-async def test_a_service_that_is_no_longer_global_loses_what_was_joined() -> None:
-    async with region(cart(), "10.1.0.1") as here:
+async def test_attached_slices_are_deleted_when_a_service_stops_being_global() -> None:
+    async with importing_cluster(cart(), "10.1.0.1") as here:
         here.view = {"mesa": [Endpoint("10.2.0.1", (HTTP,))]}
         assert here.bed.cluster.local(CART).export is not None
-        await here.look()
+        await here.reconcile_twice()
         await here.put(cart(**{"global": "false"}))
         assert here.bed.cluster.local(CART).export is None
-        assert await here.look() == ["DELETE"]
+        assert await here.reconcile_twice() == ["DELETE"]
 
 
-async def test_imports_are_written_beside_what_is_joined_where_the_crds_are() -> None:
-    async with region(cart(), "10.1.0.1", not_served=frozenset()) as here:
+async def test_a_service_can_be_both_global_and_imported_through_mcs() -> None:
+    async with importing_cluster(cart(), "10.1.0.1", not_served=frozenset()) as here:
         here.view = {"mesa": [Endpoint("10.2.0.1", (HTTP,))]}
         here.planning.inventory.imports_served = True
-        assert await here.look() == ["POST"]
+        assert await here.reconcile_twice() == ["POST"]
         assert here.bed.memory.objects["serviceimports"] == {}, "only global: no import"
         here.exports = {"mesa": EXPORT}
         await here.importer.reconcile(CART)

@@ -1,4 +1,4 @@
-"""Whatever happens to watches and lists, the catalog ends up showing what the API server holds."""
+"""The catalog converges on the API server's state after random watch and list faults."""
 
 from __future__ import annotations
 
@@ -20,17 +20,17 @@ WRITE_ERRORS = (ClusterUnavailableError, NamespaceUnavailableError, WriteError)
 PAY = ServiceKey("shop", "pay")
 
 
-class Trouble:
-    """Refuses or drops some requests while it lasts."""
+class FaultInjector:
+    """Rejects or drops a share of requests while it is active."""
 
     def __init__(self, bed: Bed, rng: Random) -> None:
-        self.lasting = True
+        self.active = True
         self._rng = rng
         self._answer = bed.memory.answer
         bed.api.answerer = self.answer
 
     def answer(self, exchange: Exchange) -> bool:
-        chance = self._rng.random() if self.lasting else 1.0
+        chance = self._rng.random() if self.active else 1.0
         if chance < 0.04:
             exchange.drop()
         elif chance < 0.08:
@@ -47,7 +47,7 @@ class Trouble:
 
 
 def change_something(bed: Bed, rng: Random) -> None:
-    """Somebody else changes slices, or the server loses patience."""
+    """Change a slice, or compact, end or cut the server's watches."""
     memory = bed.memory
     name = f"cart-{rng.randrange(6)}"
     present = ("shop", name) in memory.objects["endpointslices"]
@@ -69,7 +69,7 @@ def change_something(bed: Bed, rng: Random) -> None:
             pass
 
 
-def held(bed: Bed) -> list[str]:
+def server_addresses(bed: Bed) -> list[str]:
     """Addresses of shop/cart on the server."""
     found: set[str] = set()
     for one in bed.memory.objects["endpointslices"].values():
@@ -94,12 +94,12 @@ def written(bed: Bed) -> list[dict[str, Any]]:
 
 
 @pytest.mark.parametrize("seed", range(8))
-async def test_the_end_is_what_the_server_holds(seed: int) -> None:
+async def test_the_catalog_and_written_slices_converge_after_random_api_faults(seed: int) -> None:
     rng = Random(seed)
     settings = KubernetesSettings(watch=WatchSettings(page_items=2))
     async with bed_of(settings=settings) as bed:
         await bed.cluster.wait_synced()
-        trouble = Trouble(bed, rng)
+        injector = FaultInjector(bed, rng)
         wanted = "10.9.0.1"
         writes: list[asyncio.Task[None]] = []
         for _ in range(STEPS):
@@ -108,12 +108,12 @@ async def test_the_end_is_what_the_server_holds(seed: int) -> None:
                 wanted = f"10.9.0.{rng.randrange(1, 200)}"
                 writes.append(asyncio.create_task(write(bed, wanted)))
             await bed.api.time_passes(rng.choice((0.1, 0.3, 2.0)))
-        trouble.lasting = False
+        injector.active = False
         await bed.api.time_passes(130)
 
         for error in await asyncio.gather(*writes, return_exceptions=True):
             assert error is None or isinstance(error, WRITE_ERRORS), error
-        await eventually(lambda: sorted(bed.addresses()) == held(bed))
+        await eventually(lambda: sorted(bed.addresses()) == server_addresses(bed))
         await write(bed, wanted)
         (slice_of_ours,) = written(bed)
         assert [one["addresses"] for one in slice_of_ours["endpoints"]] == [[wanted]]

@@ -1,4 +1,4 @@
-"""HTTP calls to the API server: TLS, proxies, credentials, limits, broken answers."""
+"""HTTP calls to the API server: TLS, proxies, credentials, limits and invalid responses."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ async def session_of(
         yield session
 
 
-async def outcome(
+async def start_get(
     session: ApiSession, *, limit: int = 1000, query: dict[str, str] | None = None
 ) -> asyncio.Task[Any]:
     return asyncio.create_task(session.call("GET", PATH, query=query, limit=limit))
@@ -81,29 +81,29 @@ async def test_a_call_sends_json_and_returns_json(api: ScriptedApi) -> None:
         assert await call == {"ok": True}
 
 
-async def test_an_answer_over_the_limit_is_not_kept(api: ScriptedApi) -> None:
+async def test_a_response_over_the_size_limit_is_rejected(api: ScriptedApi) -> None:
     async with session_of(api) as session:
-        call = await outcome(session, limit=10)
+        call = await start_get(session, limit=10)
         (await api.next()).answer_bytes(b'"12345678"')
         assert await call == "12345678"
-        call = await outcome(session, limit=10)
+        call = await start_get(session, limit=10)
         (await api.next()).answer_bytes(b'"123456789"')
         with pytest.raises(ResponseTooLargeError):
             await call
 
 
 @pytest.mark.parametrize("body", [b"", b"<html>", b'"\xff"', b"{} x"])
-async def test_an_answer_that_is_no_json_is_told(api: ScriptedApi, body: bytes) -> None:
+async def test_a_non_json_response_raises_invalid_response(api: ScriptedApi, body: bytes) -> None:
     async with session_of(api) as session:
-        call = await outcome(session)
+        call = await start_get(session)
         (await api.next()).answer_bytes(body)
         with pytest.raises(InvalidResponseError):
             await call
 
 
-async def test_an_answer_that_breaks_off_is_no_answer(api: ScriptedApi) -> None:
+async def test_an_interrupted_response_raises_unreachable(api: ScriptedApi) -> None:
     async with session_of(api) as session:
-        call = await outcome(session)
+        call = await start_get(session)
         stream = await (await api.next()).stream()
         await stream.send_bytes(b'{"whole": true}')
         stream.cut()
@@ -111,9 +111,9 @@ async def test_an_answer_that_breaks_off_is_no_answer(api: ScriptedApi) -> None:
             await call
 
 
-async def test_no_answer_ends_after_30_s(api: ScriptedApi) -> None:
+async def test_a_request_times_out_after_30_seconds(api: ScriptedApi) -> None:
     async with session_of(api) as session:
-        call = await outcome(session)
+        call = await start_get(session)
         await api.next()
         await api.time_passes(29)
         assert not call.done()
@@ -122,18 +122,18 @@ async def test_no_answer_ends_after_30_s(api: ScriptedApi) -> None:
             await call
 
 
-async def test_a_redirect_is_a_refusal_and_never_followed(api: ScriptedApi) -> None:
+async def test_a_redirect_is_an_error_and_is_not_followed(api: ScriptedApi) -> None:
     async with session_of(api) as session:
-        call = await outcome(session)
+        call = await start_get(session)
         (await api.next()).answer_bytes(b"", 302, {"Location": "http://elsewhere.test/"})
         with pytest.raises(ApiRefusedError, match="302"):
             await call
         assert len(api.log) == 1
 
 
-async def test_a_huge_refusal_is_read_in_part(api: ScriptedApi) -> None:
+async def test_a_huge_error_body_is_truncated(api: ScriptedApi) -> None:
     async with session_of(api) as session:
-        call = await outcome(session)
+        call = await start_get(session)
         (await api.next()).answer_bytes(b"x" * 1_000_000, 500)
         with pytest.raises(ApiRefusedError) as raised:
             await call
@@ -141,24 +141,24 @@ async def test_a_huge_refusal_is_read_in_part(api: ScriptedApi) -> None:
         assert len(str(raised.value)) < 1000
 
 
-async def test_a_refusal_that_breaks_off_is_still_one(api: ScriptedApi) -> None:
+async def test_a_plain_text_error_body_is_included_in_the_error(api: ScriptedApi) -> None:
     async with session_of(api) as session:
-        call = await outcome(session)
+        call = await start_get(session)
         (await api.next()).answer_bytes(b"short", 403, {"Content-Length": "5"})
         with pytest.raises(ApiRefusedError, match="403 short"):
             await call
 
 
-async def test_a_token_in_a_refusal_is_hidden(api: ScriptedApi) -> None:
+async def test_a_token_in_an_error_body_is_redacted(api: ScriptedApi) -> None:
     async with session_of(api) as session:
-        call = await outcome(session)
+        call = await start_get(session)
         exchange = await api.next()
         exchange.refuse(403, "Forbidden", f"who is {exchange.token}?")
         with pytest.raises(ApiRefusedError, match=r"who is Bearer \[hidden\]\?"):
             await call
 
 
-async def test_nobody_listening_is_unreachable(api: ScriptedApi) -> None:
+async def test_a_refused_connection_raises_unreachable(api: ScriptedApi) -> None:
     connection = PlainConnection()
     connection.url = "http://127.0.0.1:1"
     async with session_of(api, connection) as session:
@@ -166,7 +166,7 @@ async def test_nobody_listening_is_unreachable(api: ScriptedApi) -> None:
             await session.call("GET", PATH, limit=10)
 
 
-async def test_a_watch_yields_chunks_and_tells_its_end(api: ScriptedApi) -> None:
+async def test_a_watch_yields_chunks_until_the_stream_ends(api: ScriptedApi) -> None:
     async with session_of(api) as session:
         task = asyncio.create_task(collect(session))
         stream = await (await api.next()).stream()
@@ -176,7 +176,7 @@ async def test_a_watch_yields_chunks_and_tells_its_end(api: ScriptedApi) -> None
         assert b"".join(await task) == b"onetwo"
 
 
-async def test_a_watch_that_breaks_is_told(api: ScriptedApi) -> None:
+async def test_an_interrupted_watch_raises_stream_broken(api: ScriptedApi) -> None:
     async with session_of(api) as session:
         task = asyncio.create_task(collect(session))
         stream = await (await api.next()).stream()
@@ -186,7 +186,7 @@ async def test_a_watch_that_breaks_is_told(api: ScriptedApi) -> None:
             await task
 
 
-async def test_a_watch_that_is_refused_is_told(api: ScriptedApi) -> None:
+async def test_a_watch_rejected_with_410_raises_a_gone_error(api: ScriptedApi) -> None:
     async with session_of(api) as session:
         task = asyncio.create_task(collect(session))
         (await api.next()).refuse(410, "Gone")
@@ -200,27 +200,29 @@ async def collect(session: ApiSession) -> list[bytes]:
         return [chunk async for chunk in chunks]
 
 
-async def test_a_session_must_be_entered(api: ScriptedApi) -> None:
+async def test_a_call_outside_async_with_is_an_error(api: ScriptedApi) -> None:
     session = ApiSession(PlainConnection(), api.clock, response_timeout=1, warnings=WarningLog())
     with pytest.raises(RuntimeError, match="async with"):
         await session.call("GET", PATH, limit=1)
     await session.__aexit__(None, None, None)
 
 
-async def test_a_proxy_gets_the_whole_address(tmp_path: Path, api: ScriptedApi) -> None:
+async def test_the_kubeconfig_proxy_url_is_used_despite_no_proxy(
+    tmp_path: Path, api: ScriptedApi
+) -> None:
     config = kubeconfig({"token": "t"}, server="http://api.test:8080", **{"proxy-url": api.url})
     connection = ApiConnection.from_kubeconfig(
         write(tmp_path / "c", config), None, clock=api.clock, environ={"no_proxy": "*"}
     )
     async with session_of(api, connection) as session:
-        call = await outcome(session)
+        call = await start_get(session)
         exchange = await api.next()
         assert exchange.headers["Host"] == "api.test:8080"
         exchange.answer({})
         assert await call == {}
 
 
-def secure(tmp_path: Path, authority: Authority, name: str) -> ssl.SSLContext:
+def server_tls_context(tmp_path: Path, authority: Authority, name: str) -> ssl.SSLContext:
     certificate, key = authority.issue(name)
     (tmp_path / "server.pem").write_bytes(certificate + key)
     (tmp_path / "ca.crt").write_bytes(authority.pem)
@@ -229,14 +231,15 @@ def secure(tmp_path: Path, authority: Authority, name: str) -> ssl.SSLContext:
     return context
 
 
-def answer_nothing(exchange: Exchange) -> bool:
+def answer_empty_object(exchange: Exchange) -> bool:
     exchange.answer({})
     return True
 
 
-async def test_case_c61_an_old_cluster_ca_is_trusted_on_every_python(tmp_path: Path) -> None:
-    context = secure(tmp_path, Authority(), "kubernetes")
-    async with ScriptedApi(FakeClock(), answerer=answer_nothing, tls=context) as api:
+@pytest.mark.covers("C61")
+async def test_a_legacy_cluster_ca_is_trusted(tmp_path: Path) -> None:
+    context = server_tls_context(tmp_path, Authority(), "kubernetes")
+    async with ScriptedApi(FakeClock(), answerer=answer_empty_object, tls=context) as api:
         config = kubeconfig({"token": "t"}, server=api.url, **{"certificate-authority": "ca.crt"})
         connection = ApiConnection.from_kubeconfig(
             write(tmp_path / "c", config), None, clock=api.clock, environ={}
@@ -245,9 +248,9 @@ async def test_case_c61_an_old_cluster_ca_is_trusted_on_every_python(tmp_path: P
             assert await session.call("GET", PATH, limit=10) == {}
 
 
-async def test_another_name_is_asked_for_when_the_kubeconfig_says_so(tmp_path: Path) -> None:
-    context = secure(tmp_path, Authority(), "kubernetes")
-    async with ScriptedApi(FakeClock(), answerer=answer_nothing, tls=context) as api:
+async def test_the_server_certificate_is_checked_against_tls_server_name(tmp_path: Path) -> None:
+    context = server_tls_context(tmp_path, Authority(), "kubernetes")
+    async with ScriptedApi(FakeClock(), answerer=answer_empty_object, tls=context) as api:
         for name, trusted in (("kubernetes", True), ("other", False)):
             cluster = {"certificate-authority": "ca.crt", "tls-server-name": name}
             config = kubeconfig({"token": "t"}, server=api.url, **cluster)
@@ -262,10 +265,10 @@ async def test_another_name_is_asked_for_when_the_kubeconfig_says_so(tmp_path: P
                         await session.call("GET", PATH, limit=10)
 
 
-async def test_a_server_of_another_ca_is_not_spoken_to(tmp_path: Path) -> None:
-    context = secure(tmp_path, Authority(), "kubernetes")
+async def test_no_request_is_sent_to_a_server_with_an_untrusted_ca(tmp_path: Path) -> None:
+    context = server_tls_context(tmp_path, Authority(), "kubernetes")
     (tmp_path / "ca.crt").write_bytes(Authority().pem)
-    async with ScriptedApi(FakeClock(), answerer=answer_nothing, tls=context) as api:
+    async with ScriptedApi(FakeClock(), answerer=answer_empty_object, tls=context) as api:
         config = kubeconfig({"token": "t0k"}, server=api.url, **{"certificate-authority": "ca.crt"})
         connection = ApiConnection.from_kubeconfig(
             write(tmp_path / "c", config), None, clock=api.clock, environ={}
@@ -276,10 +279,10 @@ async def test_a_server_of_another_ca_is_not_spoken_to(tmp_path: Path) -> None:
         assert api.log == []
 
 
-async def test_a_whole_cluster_from_a_kubeconfig(tmp_path: Path) -> None:
+async def test_a_cluster_built_from_a_kubeconfig_syncs_and_watches(tmp_path: Path) -> None:
     memory = MemoryApi()
     clock = FakeClock()
-    context = secure(tmp_path, Authority(), "kubernetes")
+    context = server_tls_context(tmp_path, Authority(), "kubernetes")
     async with ScriptedApi(clock, answerer=memory.answer, tls=context) as api:
         (tmp_path / "token").write_text("tok", encoding="ascii")
         config = kubeconfig(

@@ -1,4 +1,4 @@
-"""The watch cases, end to end over HTTP: scripted API server, fake clock (rules W1-W16)."""
+"""List and watch over HTTP, with a scripted API server and a fake clock (rules W1-W16)."""
 
 from __future__ import annotations
 
@@ -38,7 +38,8 @@ def bookmark(version: str) -> dict[str, Any]:
     return event("BOOKMARK", {"kind": "EndpointSlice", "metadata": {"resourceVersion": version}})
 
 
-async def test_case_c01_a_silent_stream_is_opened_anew_without_a_list() -> None:
+@pytest.mark.covers("C01")
+async def test_a_stalled_watch_is_reopened_without_a_relist() -> None:
     async with bed_of("endpointslices", settings=KubernetesSettings()) as bed:
         await bed.listed("4100")
         stream = await bed.watched("4100")
@@ -60,7 +61,8 @@ async def test_case_c01_a_silent_stream_is_opened_anew_without_a_list() -> None:
         assert bed.local == [CART]
 
 
-async def test_case_c01_a_black_hole_before_the_answer_is_left_after_30_s() -> None:
+@pytest.mark.covers("C01")
+async def test_a_watch_request_without_a_response_is_retried_after_30_seconds() -> None:
     async with bed_of("endpointslices") as bed:
         await bed.listed("4100")
         hole = await bed.api.next()
@@ -70,8 +72,9 @@ async def test_case_c01_a_black_hole_before_the_answer_is_left_after_30_s() -> N
         assert bed.counter('watch_errors_total{reason="api_unreachable"}') == 1
 
 
+@pytest.mark.covers("C02")
 @pytest.mark.parametrize("framing", ["chunked", "length", "until_close", "status"])
-async def test_case_c02_gone_means_list_diff_and_watch_in_every_framing(framing: str) -> None:
+async def test_410_gone_causes_a_relist_in_every_http_framing(framing: str) -> None:
     added, gone = (CASES / "gone.jsonl").read_bytes().splitlines(keepends=True)
     async with bed_of("endpointslices") as bed:
         await bed.listed("4100")
@@ -101,7 +104,8 @@ async def test_case_c02_gone_means_list_diff_and_watch_in_every_framing(framing:
         assert not versions & {"None", "0", ""}
 
 
-async def test_case_c03_a_deletion_within_a_gap_is_found_once_and_nothing_else_touched() -> None:
+@pytest.mark.covers("C03")
+async def test_a_relist_finds_a_missed_deletion_and_queues_only_that_service() -> None:
     aa1, bb2 = cart_slice("480", A), cart_slice("490", B, name="cart-bb2")
     other = cart_slice("470", "10.20.9.9", name="pay-cc3")
     other["metadata"]["labels"]["kubernetes.io/service-name"] = "pay"
@@ -120,7 +124,7 @@ async def test_case_c03_a_deletion_within_a_gap_is_found_once_and_nothing_else_t
         assert bed.local == [CART]
 
 
-async def test_a_list_of_another_cluster_at_the_same_address_takes_nothing_away() -> None:
+async def test_a_changed_cluster_uid_blocks_the_relist_and_keeps_the_state() -> None:
     async with bed_of("endpointslices") as bed:
         ours = await bed.cluster.uid()
         metadata = bed.memory.objects["namespaces"]["", "kube-system"]["metadata"]
@@ -140,8 +144,9 @@ async def test_a_list_of_another_cluster_at_the_same_address_takes_nothing_away(
         assert bed.addresses() == [B]
 
 
+@pytest.mark.covers("C04")
 @pytest.mark.parametrize("line", [1, 2, 3, 4, 5, 6])
-async def test_case_c04_no_refusal_but_410_lists_or_ends_the_watching(line: int) -> None:
+async def test_watch_errors_other_than_410_cause_no_relist(line: int) -> None:
     text = (CASES / "refusals.jsonl").read_bytes().splitlines(keepends=True)[line - 1]
     async with bed_of("endpointslices") as bed:
         await bed.listed("500", cart_slice("480", A))
@@ -164,7 +169,8 @@ async def test_case_c04_no_refusal_but_410_lists_or_ends_the_watching(line: int)
             assert not bed.cluster.health().synced
 
 
-async def test_case_c04_no_rights_at_all_is_told_and_ends_when_they_come() -> None:
+@pytest.mark.covers("C04")
+async def test_a_forbidden_list_is_reported_until_rbac_allows_it() -> None:
     async with bed_of("endpointslices") as bed:
         for _ in range(3):
             (await bed.api.next()).refuse(403, "Forbidden", "you may not list")
@@ -176,7 +182,8 @@ async def test_case_c04_no_rights_at_all_is_told_and_ends_when_they_come() -> No
         assert bed.cluster.health().synced
 
 
-async def test_case_c05_lines_of_megabytes_decode() -> None:
+@pytest.mark.covers("C05")
+async def test_watch_events_of_several_megabytes_are_decoded() -> None:
     padded = cart_slice("11", A, name="cart-big")
     padded["metadata"]["annotations"] = {"example.test/padding": "x" * 300_000}
     bigger = cart_slice("12", *(f"10.21.{n // 250}.{n % 250 + 1}" for n in range(1000)))
@@ -196,7 +203,8 @@ async def test_case_c05_lines_of_megabytes_decode() -> None:
         assert bed.counter("watch_line_too_long_total") == 0
 
 
-async def test_case_c05_a_longer_line_is_listed_while_others_flow() -> None:
+@pytest.mark.covers("C05")
+async def test_an_oversized_event_causes_a_relist_without_blocking_other_events() -> None:
     settings = KubernetesSettings(watch=WatchSettings(line_bytes=20_000))
     huge = cart_slice("11", A, name="cart-huge")
     huge["metadata"]["annotations"] = {"example.test/padding": "x" * 30_000}
@@ -221,8 +229,9 @@ async def test_case_c05_a_longer_line_is_listed_while_others_flow() -> None:
 CUT = b'{"type":"MODIFIED","object":{"metadata":{"name":"cart-aa1","resourceVersion":"77"'
 
 
+@pytest.mark.covers("C07")
 @pytest.mark.parametrize("ending", ["cut", "end", "until_close"])
-async def test_case_c07_half_a_line_is_dropped_and_watched_again_quietly(ending: str) -> None:
+async def test_a_truncated_event_is_dropped_and_the_watch_resumes_quietly(ending: str) -> None:
     async with bed_of("endpointslices") as bed:
         await bed.listed("70", cart_slice("66", A))
         exchange = await bed.api.next()
@@ -232,18 +241,19 @@ async def test_case_c07_half_a_line_is_dropped_and_watched_again_quietly(ending:
             else:
                 stream = await exchange.stream()
                 await stream.send_bytes(CUT)
-                await (stream.end() if ending == "end" else nothing(stream.cut))
+                await (stream.end() if ending == "end" else call_sync(stream.cut))
             await bed.watched("70")
         assert bed.addresses() == [A]
         assert {one["log_level"] for one in logs} <= {"debug"}
 
 
-async def nothing(action: Any) -> None:
+async def call_sync(action: Any) -> None:
     action()
 
 
+@pytest.mark.covers("C07")
 @pytest.mark.parametrize("ending", ["cut", "end", "until_close"])
-async def test_case_c07_a_whole_object_without_its_newline_counts(ending: str) -> None:
+async def test_a_complete_event_without_a_final_newline_is_applied(ending: str) -> None:
     whole = json.dumps(bookmark("78")).encode()
     async with bed_of("endpointslices") as bed:
         await bed.listed("70")
@@ -253,11 +263,11 @@ async def test_case_c07_a_whole_object_without_its_newline_counts(ending: str) -
         else:
             stream = await exchange.stream()
             await stream.send_bytes(whole)
-            await (stream.end() if ending == "end" else nothing(stream.cut))
+            await (stream.end() if ending == "end" else call_sync(stream.cut))
         await bed.watched("78")
 
 
-async def test_characters_cut_by_chunks_arrive_whole() -> None:
+async def test_multibyte_characters_split_across_chunks_are_decoded() -> None:
     body = cart_slice("71", A)
     body["endpoints"][0]["hostname"] = "db-0"
     body["metadata"]["annotations"] = {"city": "Tromsø \N{SNOWMAN} \U0001f40b"}
@@ -270,7 +280,7 @@ async def test_characters_cut_by_chunks_arrive_whole() -> None:
         await bed.sees(A)
 
 
-async def test_bytes_that_are_no_text_are_listed_never_guessed() -> None:
+async def test_an_event_with_invalid_utf_8_causes_a_relist() -> None:
     line = json.dumps(event("ADDED", cart_slice("71", A))).encode().replace(b"cart-aa1", b"c\xffrt")
     async with bed_of("endpointslices") as bed:
         await bed.listed("70")
@@ -282,7 +292,8 @@ async def test_bytes_that_are_no_text_are_listed_never_guessed() -> None:
         assert bed.counter('watch_relists_total{reason="watch_useless"}') == 1
 
 
-async def test_case_c09_a_lagging_server_takes_nothing_back() -> None:
+@pytest.mark.covers("C09")
+async def test_a_reconnect_does_not_read_stale_state_from_a_lagging_server() -> None:
     async with bed_of("endpointslices") as bed:
         first = await bed.listed("7000", cart_slice("6990", "10.20.1.9"))
         stream = await bed.watched("7000")
@@ -292,8 +303,9 @@ async def test_case_c09_a_lagging_server_takes_nothing_back() -> None:
         assert bed.local == [CART]
 
 
+@pytest.mark.covers("C10")
 @pytest.mark.parametrize("version", ["1001", "1150"], ids=["another", "given_twice"])
-async def test_case_c10_a_rewound_history_is_found_by_the_audit_and_told(version: str) -> None:
+async def test_the_audit_detects_and_logs_a_rewound_resource_version(version: str) -> None:
     async with bed_of("endpointslices") as bed:
         await bed.listed("1200", cart_slice("1150", A))
         listed = bed.clock.monotonic()
@@ -315,7 +327,8 @@ async def test_case_c10_a_rewound_history_is_found_by_the_audit_and_told(version
         assert bed.counter("watch_history_rewound_total") == 1
 
 
-async def test_case_c10_too_large_a_version_twice_is_listed_at_once() -> None:
+@pytest.mark.covers("C10")
+async def test_two_resource_version_too_large_errors_cause_a_relist() -> None:
     details: dict[str, Any] = {
         "causes": [{"reason": "ResourceVersionTooLarge"}],
         "retryAfterSeconds": 1,
@@ -332,7 +345,7 @@ async def test_case_c10_too_large_a_version_twice_is_listed_at_once() -> None:
         assert bed.counter("watch_history_rewound_total") == 1
 
 
-async def test_an_audit_of_a_busy_collection_is_no_rewind() -> None:
+async def test_an_audit_of_a_changing_collection_reports_no_rewind() -> None:
     async with bed_of("endpointslices") as bed:
         await bed.listed("1200", cart_slice("1150", A))
         stream = await bed.watched("1200")
@@ -351,7 +364,8 @@ async def test_an_audit_of_a_busy_collection_is_no_rewind() -> None:
         assert bed.addresses() == [B]
 
 
-async def test_case_c11_bookmarks_move_the_version_and_nothing_else() -> None:
+@pytest.mark.covers("C11")
+async def test_a_bookmark_only_advances_the_resource_version() -> None:
     lines = (CASES / "bookmarks.jsonl").read_bytes()
     async with bed_of("endpointslices") as bed:
         await bed.listed("4100")
@@ -365,7 +379,8 @@ async def test_case_c11_bookmarks_move_the_version_and_nothing_else() -> None:
         assert bed.local == [CART]
 
 
-async def test_case_c13_a_refusing_server_is_asked_ever_more_seldom_and_never_listed() -> None:
+@pytest.mark.covers("C13")
+async def test_dropped_watch_requests_back_off_without_a_relist() -> None:
     memory = MemoryApi()
     async with bed_of(memory=memory) as bed:
         await bed.cluster.wait_synced()
@@ -391,7 +406,8 @@ async def test_case_c13_a_refusing_server_is_asked_ever_more_seldom_and_never_li
         assert all(one.is_watch for one in bed.api.log[before:])
 
 
-async def test_case_c13_only_one_list_is_in_flight() -> None:
+@pytest.mark.covers("C13")
+async def test_only_one_list_is_in_flight() -> None:
     async with bed_of("endpointslices", "services", "namespaces", "endpoints") as bed:
         lists = 0
         while lists < 4:
@@ -406,7 +422,8 @@ async def test_case_c13_only_one_list_is_in_flight() -> None:
             exchange.answer({"metadata": {"resourceVersion": "5"}, "items": []})
 
 
-async def test_case_c14_a_refused_token_is_read_anew_and_tried_once() -> None:
+@pytest.mark.covers("C14")
+async def test_a_401_reloads_the_token_and_retries_at_once() -> None:
     connection = PlainConnection("tok-1", "tok-2")
     async with bed_of("endpointslices", connection=connection) as bed:
         refused = await bed.api.next()
@@ -419,7 +436,8 @@ async def test_case_c14_a_refused_token_is_read_anew_and_tried_once() -> None:
         assert connection.renewed == 1
 
 
-async def test_case_c14_a_second_refusal_is_told_without_the_token_and_backs_off() -> None:
+@pytest.mark.covers("C14")
+async def test_a_second_401_is_reported_without_logging_the_token() -> None:
     connection = PlainConnection("tok-secret-1", "tok-secret-2")
     async with bed_of("endpointslices", connection=connection) as bed:
         with structlog.testing.capture_logs() as logs:
@@ -433,15 +451,16 @@ async def test_case_c14_a_second_refusal_is_told_without_the_token_and_backs_off
         assert any(one.get("code") == "api_unauthorized" for one in logs)
 
 
-async def test_case_c16_a_dead_task_is_started_again_with_a_fresh_session() -> None:
-    connection = Sabotaged()
+@pytest.mark.covers("C16")
+async def test_a_crashed_watch_task_is_restarted_and_resumes() -> None:
+    connection = CrashingConnection()
     async with bed_of("endpointslices", connection=connection) as bed:
         await bed.listed("10")
         stream = await bed.watched("10")
         for number in (11, 12, 13):
             await stream.send(event("ADDED", cart_slice(str(number), A, name=f"cart-{number}")))
         await eventually(lambda: CART in bed.local)
-        connection.surprises = 1
+        connection.crashes = 1
         await bed.api.nothing_for(100)
         with structlog.testing.capture_logs() as logs:
             await stream.end()
@@ -453,9 +472,10 @@ async def test_case_c16_a_dead_task_is_started_again_with_a_fresh_session() -> N
         assert bed.cluster.failed_tasks() == ()
 
 
-async def test_case_c16_three_deaths_in_five_minutes_are_for_the_kubelet() -> None:
-    connection = Sabotaged()
-    connection.surprises = 3
+@pytest.mark.covers("C16")
+async def test_three_watch_crashes_in_five_minutes_mark_the_task_as_failed() -> None:
+    connection = CrashingConnection()
+    connection.crashes = 3
     async with bed_of("endpointslices", connection=connection) as bed:
         await bed.listed("10")
         await bed.watched("10")
@@ -465,20 +485,21 @@ async def test_case_c16_three_deaths_in_five_minutes_are_for_the_kubelet() -> No
         assert bed.cluster.failed_tasks() == ()
 
 
-class Sabotaged(PlainConnection):
-    """A connection that now and then raises what nobody expects, for slices only."""
+class CrashingConnection(PlainConnection):
+    """Raises an unexpected exception in the EndpointSlice watch ``crashes`` times."""
 
-    surprises = 0
+    crashes = 0
 
     async def route(self) -> Any:
         task = asyncio.current_task()
-        if self.surprises and task is not None and task.get_name() == "watch endpointslices":
-            self.surprises -= 1
+        if self.crashes and task is not None and task.get_name() == "watch endpointslices":
+            self.crashes -= 1
             raise RuntimeError("Session is closed")
         return await super().route()
 
 
-async def test_case_c17_lock_objects_touch_nothing_and_times_alone_touch_nothing() -> None:
+@pytest.mark.covers("C17")
+async def test_leader_election_and_timestamp_only_updates_queue_no_service() -> None:
     lines = (CASES / "leader_election.jsonl").read_bytes().splitlines(keepends=True)
     async with bed_of("endpoints") as bed:
         await bed.listed("8000")
@@ -496,7 +517,8 @@ async def test_case_c17_lock_objects_touch_nothing_and_times_alone_touch_nothing
         assert bed.local == [CART]
 
 
-async def test_case_c18_a_mirrored_backend_counts_once_and_the_warning_is_logged_once() -> None:
+@pytest.mark.covers("C18")
+async def test_mirrored_endpoints_are_not_counted_twice() -> None:
     backend: dict[str, Any] = {
         "metadata": {"name": "ledger", "namespace": "shop"},
         "subsets": [
@@ -525,7 +547,8 @@ async def test_case_c18_a_mirrored_backend_counts_once_and_the_warning_is_logged
         assert bed.addresses(ledger) == both
 
 
-async def test_case_c18_a_deprecation_warning_is_logged_once() -> None:
+@pytest.mark.covers("C18")
+async def test_a_deprecation_warning_is_logged_once() -> None:
     warning = {"Warning": '299 - "v1 Endpoints is deprecated in v1.33+"'}
     async with bed_of("endpoints") as bed:
         with structlog.testing.capture_logs() as logs:
@@ -539,8 +562,9 @@ async def test_case_c18_a_deprecation_warning_is_logged_once() -> None:
         assert [one["event"] for one in logs if "deprecated" in str(one)] == ["api_server_warning"]
 
 
+@pytest.mark.covers("C70")
 @pytest.mark.parametrize("stripped", [False, True])
-async def test_case_c70_our_own_output_never_comes_back_as_ours(*, stripped: bool) -> None:
+async def test_our_own_slices_are_never_read_as_local_endpoints(*, stripped: bool) -> None:
     name = "crdt-replicator.cart.mesa-1q7xk2"
     labels = {
         "multicluster.kubernetes.io/service-name": "cart",
@@ -562,7 +586,8 @@ async def test_case_c70_our_own_output_never_comes_back_as_ours(*, stripped: boo
         assert len(bed.cluster.owned(CART)) == 1
 
 
-async def test_case_c70_another_importers_output_is_never_local() -> None:
+@pytest.mark.covers("C70")
+async def test_slices_of_another_importer_are_never_read_as_local_endpoints() -> None:
     async with bed_of() as bed:
         await bed.cluster.wait_synced()
         foreign = cart_slice(None, "10.40.1.4", name="cart-mesa-1q7xk2")
@@ -576,7 +601,7 @@ async def test_case_c70_another_importers_output_is_never_local() -> None:
         await bed.sees(A)
 
 
-async def test_expired_tokens_begin_the_list_anew_and_remove_nothing() -> None:
+async def test_an_expired_continue_token_restarts_the_list_and_removes_nothing() -> None:
     aa1, bb2 = cart_slice("480", A), cart_slice("490", B, name="cart-bb2")
     async with bed_of("endpointslices") as bed:
         await bed.listed("500", aa1, bb2)
@@ -607,7 +632,7 @@ async def test_expired_tokens_begin_the_list_anew_and_remove_nothing() -> None:
         assert all(one.query.get("continue") != "inconsistent" for one in bed.api.log)
 
 
-async def test_missing_crds_are_no_error_and_hold_nothing_up() -> None:
+async def test_missing_crds_do_not_block_the_sync_and_are_picked_up_later() -> None:
     async with bed_of(export=ExportMode.SERVICE_EXPORT) as bed:
         for _ in range(50):
             await bed.api.nothing_for(0.2)
@@ -627,7 +652,7 @@ async def test_missing_crds_are_no_error_and_hold_nothing_up() -> None:
         assert bed.cluster.local(CART).export is not None
 
 
-async def test_a_page_over_the_byte_limit_comes_in_halves() -> None:
+async def test_the_page_size_is_halved_when_a_page_exceeds_the_byte_limit() -> None:
     settings = KubernetesSettings(watch=WatchSettings(page_bytes=4000, page_items=16))
     memory = MemoryApi()
     for number in range(16):
@@ -638,7 +663,7 @@ async def test_a_page_over_the_byte_limit_comes_in_halves() -> None:
         assert {"16", "8"} <= limits
 
 
-async def test_a_list_that_is_no_json_is_told_and_asked_again() -> None:
+async def test_a_non_json_list_is_reported_and_retried() -> None:
     async with bed_of("endpointslices") as bed:
         (await bed.api.next()).answer_bytes(b"<html>login</html>")
         await eventually(lambda: "bad_list" in bed.error())
@@ -647,7 +672,7 @@ async def test_a_list_that_is_no_json_is_told_and_asked_again() -> None:
         assert bed.addresses() == [A]
 
 
-async def test_an_object_that_cannot_be_named_is_counted_and_others_flow() -> None:
+async def test_an_object_with_an_invalid_name_is_counted_and_skipped() -> None:
     async with bed_of("endpointslices") as bed:
         await bed.listed("5", {"metadata": {"name": "NOT A NAME"}}, cart_slice("4", A))
         stream = await bed.watched("5")
@@ -657,7 +682,7 @@ async def test_an_object_that_cannot_be_named_is_counted_and_others_flow() -> No
         assert bed.counter("watch_bad_object_total") == 2
 
 
-async def test_a_slice_that_names_no_service_is_logged_once() -> None:
+async def test_a_slice_without_a_service_label_is_logged_once() -> None:
     stray = cart_slice("4", A, name="stray")
     del stray["metadata"]["labels"]
     with structlog.testing.capture_logs() as logs:
@@ -668,11 +693,11 @@ async def test_a_slice_that_names_no_service_is_logged_once() -> None:
             await stream.send(event("MODIFIED", stray))
             await stream.send(event("ADDED", cart_slice("7", B)))
             await bed.sees(B)
-    (told,) = (log["detail"] for log in logs if log["event"] == "watch_bad_object")
-    assert "EndpointSlice/shop/stray" in told
+    (detail,) = (log["detail"] for log in logs if log["event"] == "watch_bad_object")
+    assert "EndpointSlice/shop/stray" in detail
 
 
-async def test_a_namespace_sized_store_follows_adds_changes_and_removes() -> None:
+async def test_the_catalog_follows_added_modified_and_deleted_slices() -> None:
     async with bed_of() as bed:
         await bed.cluster.wait_synced()
         bed.memory.put("endpointslices", cart_slice(None, A))
@@ -684,7 +709,7 @@ async def test_a_namespace_sized_store_follows_adds_changes_and_removes() -> Non
         await bed.sees()
 
 
-async def test_a_compacted_history_loses_nothing() -> None:
+async def test_changes_missed_during_a_compaction_are_recovered() -> None:
     async with bed_of() as bed:
         bed.memory.put("endpointslices", cart_slice(None, A))
         await bed.sees(A)

@@ -37,7 +37,7 @@ async def write(bed: Bed, *addresses: str, key: ServiceKey = PAY) -> int:
     return len(changes)
 
 
-async def test_a_write_is_known_at_once_and_a_second_pass_writes_nothing() -> None:
+async def test_a_write_updates_the_cache_at_once_and_is_not_repeated() -> None:
     async with bed_of() as bed:
         await bed.cluster.wait_synced()
         assert await write(bed, "10.9.0.1") == 1
@@ -53,7 +53,7 @@ async def test_a_write_is_known_at_once_and_a_second_pass_writes_nothing() -> No
         assert bed.local == []
 
 
-async def test_the_watch_never_shows_less_than_the_answers_did() -> None:
+async def test_delayed_watch_events_never_roll_back_a_write_response() -> None:
     async with bed_of() as bed:
         await bed.cluster.wait_synced()
         await write(bed, "10.9.0.1")
@@ -65,7 +65,7 @@ async def test_the_watch_never_shows_less_than_the_answers_did() -> None:
         assert len(bed.memory.writes) == 31
 
 
-async def test_what_others_do_to_our_objects_is_announced() -> None:
+async def test_external_edits_and_deletions_of_our_slices_are_noticed() -> None:
     async with bed_of() as bed:
         await bed.cluster.wait_synced()
         await write(bed, "10.9.0.1")
@@ -83,7 +83,7 @@ async def test_what_others_do_to_our_objects_is_announced() -> None:
         assert await write(bed, "10.9.0.1") == 1
 
 
-async def test_an_object_of_ours_that_exists_is_adopted() -> None:
+async def test_creating_an_object_that_we_already_own_adopts_it() -> None:
     async with bed_of() as bed:
         await bed.cluster.wait_synced()
         (create,) = planned(bed, "10.9.0.1")
@@ -92,7 +92,7 @@ async def test_an_object_of_ours_that_exists_is_adopted() -> None:
         assert len(bed.cluster.owned(PAY)) == 1
 
 
-async def test_an_object_of_ours_that_was_stripped_is_known_by_its_uid() -> None:
+async def test_our_object_is_recognized_by_uid_after_its_labels_are_removed() -> None:
     async with bed_of() as bed:
         await bed.cluster.wait_synced()
         (create,) = planned(bed, "10.9.0.1")
@@ -106,7 +106,7 @@ async def test_an_object_of_ours_that_was_stripped_is_known_by_its_uid() -> None
         assert await write(bed, "10.9.0.1") == 1
 
 
-async def test_a_strangers_object_under_our_name_is_not_touched() -> None:
+async def test_a_foreign_object_with_our_name_is_not_overwritten() -> None:
     async with bed_of() as bed:
         await bed.cluster.wait_synced()
         (create,) = planned(bed, "10.9.0.1")
@@ -121,7 +121,7 @@ async def test_a_strangers_object_under_our_name_is_not_touched() -> None:
         assert bed.memory.writes == []
 
 
-async def test_a_conflict_is_read_again_and_planned_anew() -> None:
+async def test_a_conflict_rereads_the_object_so_that_the_next_write_succeeds() -> None:
     async with bed_of("endpointslices") as bed:
         await bed.listed("100")
         await bed.watched("100")
@@ -138,7 +138,7 @@ async def test_a_conflict_is_read_again_and_planned_anew() -> None:
         assert await write(bed, "10.9.0.2") == 1
 
 
-async def test_conflicts_are_read_again_five_times_in_a_row_at_most() -> None:
+async def test_repeated_conflicts_cause_at_most_five_rereads() -> None:
     async with bed_of() as bed:
         await bed.cluster.wait_synced()
         await write(bed, "10.9.0.1")
@@ -151,7 +151,7 @@ async def test_conflicts_are_read_again_five_times_in_a_row_at_most() -> None:
         assert len(gets) == 5
 
 
-async def test_an_update_of_what_is_gone_is_planned_anew() -> None:
+async def test_an_update_of_a_deleted_object_is_replanned_as_a_create() -> None:
     async with bed_of("endpointslices") as bed:
         await bed.listed("100")
         await bed.watched("100")
@@ -166,7 +166,7 @@ async def test_an_update_of_what_is_gone_is_planned_anew() -> None:
         assert create.op is ChangeOp.CREATE
 
 
-async def test_a_deletion_of_what_is_gone_or_replaced_is_done() -> None:
+async def test_deleting_a_missing_or_recreated_object_is_a_no_op() -> None:
     async with bed_of() as bed:
         await bed.cluster.wait_synced()
         await write(bed, "10.9.0.1")
@@ -180,7 +180,7 @@ async def test_a_deletion_of_what_is_gone_or_replaced_is_done() -> None:
         assert len(bed.cluster.owned(PAY)) == 1
 
 
-async def test_a_deletion_without_a_uid_names_none() -> None:
+async def test_a_delete_without_a_uid_succeeds() -> None:
     async with bed_of() as bed:
         await bed.cluster.wait_synced()
         await write(bed, "10.9.0.1")
@@ -191,7 +191,8 @@ async def test_a_deletion_without_a_uid_names_none() -> None:
         assert bed.memory.objects["endpointslices"] == {}
 
 
-async def test_case_c69_a_missing_namespace_is_waited_for_without_a_call() -> None:
+@pytest.mark.covers("C69")
+async def test_a_write_to_a_missing_namespace_sends_no_request_until_it_exists() -> None:
     late = ServiceKey("late", "pay")
     async with bed_of() as bed:
         await bed.cluster.wait_synced()
@@ -207,7 +208,8 @@ async def test_case_c69_a_missing_namespace_is_waited_for_without_a_call() -> No
         assert await write(bed, "10.9.0.1", key=late) == 1
 
 
-async def test_case_c69_a_terminating_namespace_is_waited_for_until_it_is_new() -> None:
+@pytest.mark.covers("C69")
+async def test_writes_to_a_terminating_namespace_wait_until_it_is_recreated() -> None:
     async with bed_of() as bed:
         await bed.cluster.wait_synced()
         bed.memory.put("namespaces", {"metadata": {"name": "late"}})
@@ -231,7 +233,7 @@ async def test_case_c69_a_terminating_namespace_is_waited_for_until_it_is_new() 
         assert await write(bed, "10.9.0.1", key=late) == 1
 
 
-async def test_a_namespace_that_ends_before_the_watch_says_so_is_retried_then_waited_for() -> None:
+async def test_namespace_terminating_is_retryable_until_the_watch_confirms_it() -> None:
     async with bed_of("namespaces") as bed:
         exchange = await bed.api.next()
         shop = {"metadata": {"name": "shop", "uid": "n1", "resourceVersion": "5"}}
@@ -253,7 +255,7 @@ async def test_a_namespace_that_ends_before_the_watch_says_so_is_retried_then_wa
             await write(bed, "10.9.0.1")
 
 
-async def test_a_namespace_nobody_told_of_is_retried() -> None:
+async def test_a_missing_namespace_is_retryable_if_namespaces_cannot_be_watched() -> None:
     memory = MemoryApi(not_served=frozenset({"namespaces"}))
     async with bed_of(memory=memory) as bed:
         await eventually(lambda: bed.resource("endpointslices").synced)
@@ -263,7 +265,7 @@ async def test_a_namespace_nobody_told_of_is_retried() -> None:
         assert raised.value.code == "no_namespace"
 
 
-async def test_one_refused_object_does_not_stop_the_others() -> None:
+async def test_a_422_is_not_retryable_and_does_not_block_other_writes() -> None:
     async with bed_of() as bed:
         await bed.cluster.wait_synced()
         bed.memory.refuse_writes = [(422, "Invalid", {})]
@@ -282,7 +284,7 @@ async def test_a_throttled_write_reports_retry_after() -> None:
         assert raised.value.retry_after == 7
 
 
-async def test_a_write_without_an_answer_is_unknown_and_the_watch_decides() -> None:
+async def test_a_write_without_a_response_times_out_and_can_be_repeated() -> None:
     async with bed_of(run=False) as bed:
         bed.memory.refuse_writes = []
         answerer = bed.api.answerer
@@ -297,7 +299,7 @@ async def test_a_write_without_an_answer_is_unknown_and_the_watch_decides() -> N
         assert len(bed.memory.writes) == 1
 
 
-async def test_a_lost_session_costs_one_write_and_is_replaced() -> None:
+async def test_a_closed_session_fails_one_write_and_is_replaced() -> None:
     async with bed_of() as bed:
         await bed.cluster.wait_synced()
         await write(bed, "10.9.0.1")
@@ -309,7 +311,7 @@ async def test_a_lost_session_costs_one_write_and_is_replaced() -> None:
         await bed.cluster.apply(change)
 
 
-async def test_no_rights_to_write_name_the_verb() -> None:
+async def test_a_forbidden_write_names_the_missing_rbac_verb() -> None:
     async with bed_of() as bed:
         await bed.cluster.wait_synced()
         bed.memory.refuse_writes = [(403, "Forbidden", {})]
@@ -318,7 +320,7 @@ async def test_no_rights_to_write_name_the_verb() -> None:
         assert "the verb create on endpointslices" in raised.value.cure
 
 
-async def test_a_refused_look_at_an_existing_object_is_told() -> None:
+async def test_a_failed_read_after_already_exists_is_reported() -> None:
     async with bed_of() as bed:
         await bed.cluster.wait_synced()
         (create,) = planned(bed, "10.9.0.1")
@@ -333,7 +335,7 @@ async def test_a_refused_look_at_an_existing_object_is_told() -> None:
         assert raised.value.code == "api_forbidden"
 
 
-async def test_the_uid_is_that_of_kube_system() -> None:
+async def test_the_cluster_uid_is_read_once_from_kube_system() -> None:
     async with bed_of(run=False) as bed:
         uid = bed.memory.objects["namespaces"]["", "kube-system"]["metadata"]["uid"]
         assert await bed.cluster.uid() == uid
@@ -341,7 +343,7 @@ async def test_the_uid_is_that_of_kube_system() -> None:
         assert len(bed.api.log) == 1
 
 
-async def test_the_uid_comes_from_the_watch_once_that_runs() -> None:
+async def test_the_cluster_uid_needs_no_request_once_namespaces_are_synced() -> None:
     async with bed_of() as bed:
         await bed.cluster.wait_synced()
         before = len(bed.api.log)
@@ -357,7 +359,7 @@ async def test_the_uid_comes_from_the_watch_once_that_runs() -> None:
         (404, "api_not_found", "point the kubeconfig at a Kubernetes API server"),
     ],
 )
-async def test_why_the_uid_cannot_be_read_is_told_with_its_cure(
+async def test_a_rejected_uid_read_reports_its_code_and_fix(
     status: int, code: str, cure: str
 ) -> None:
     async with bed_of(run=False) as bed:
@@ -368,7 +370,7 @@ async def test_why_the_uid_cannot_be_read_is_told_with_its_cure(
 
 
 @pytest.mark.parametrize("answer", ["forbidden", "dropped", "nonsense", "empty"])
-async def test_a_uid_that_cannot_be_read_is_unavailable(answer: str) -> None:
+async def test_a_failed_or_invalid_uid_response_raises_unavailable(answer: str) -> None:
     async with bed_of(run=False) as bed:
         bed.api.answerer = None
         task = asyncio.create_task(bed.cluster.uid())
@@ -377,14 +379,14 @@ async def test_a_uid_that_cannot_be_read_is_unavailable(answer: str) -> None:
             exchange.refuse(403, "Forbidden")
         elif answer == "dropped":
             exchange.drop()
-            (await bed.api.next()).drop()  # aiohttp asks once more by itself
+            (await bed.api.next()).drop()  # aiohttp retries once by itself
         else:
             exchange.answer_bytes(b"<html>" if answer == "nonsense" else b"{}")
         with pytest.raises(ClusterUnavailableError):
             await task
 
 
-async def test_plain_connections_need_no_token() -> None:
+async def test_every_request_carries_the_bearer_token() -> None:
     connection = PlainConnection("only")
     async with bed_of(connection=connection) as bed:
         await bed.cluster.wait_synced()
@@ -392,7 +394,7 @@ async def test_plain_connections_need_no_token() -> None:
 
 
 @pytest.mark.parametrize("body", [b"[]", b"{}", b"<html>", b'{"metadata": {"name": "other"}}'])
-async def test_an_answer_that_is_not_the_object_is_no_answer(body: bytes) -> None:
+async def test_a_write_response_that_is_not_the_object_raises_unavailable(body: bytes) -> None:
     async with bed_of() as bed:
         await bed.cluster.wait_synced()
         await bed.api.time_passes(1)
@@ -407,7 +409,7 @@ async def test_an_answer_that_is_not_the_object_is_no_answer(body: bytes) -> Non
         assert await write(bed, "10.9.0.1") == 0
 
 
-async def test_bookkeeping_of_fields_is_not_kept() -> None:
+async def test_managed_fields_are_not_cached() -> None:
     async with bed_of() as bed:
         await bed.cluster.wait_synced()
         await write(bed, "10.9.0.1")

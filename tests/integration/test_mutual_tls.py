@@ -1,6 +1,6 @@
-"""Real listeners and dialers over loopback: who gets in, who does not, and what each side says.
+"""Real TLS listeners and dialers on loopback: authentication, errors and frame limits.
 
-Cases C51, C57, C61 and C63 of the collection the project was built against.
+These tests cover the edge cases C51, C57, C61 and C63.
 """
 
 from __future__ import annotations
@@ -52,8 +52,8 @@ DEFLATE = "permessage-deflate"
 
 
 @dataclass
-class Answer:
-    """An HTTP answer, read to the end of the connection."""
+class HttpResponse:
+    """An HTTP response, read until the connection closes."""
 
     status: int
     headers: dict[str, str] = field(default_factory=dict)
@@ -65,11 +65,11 @@ class Answer:
         return found
 
 
-def parse(raw: bytes) -> Answer:
+def parse(raw: bytes) -> HttpResponse:
     head, _, body = raw.partition(b"\r\n\r\n")
     status, *lines = head.decode().split("\r\n")
     headers = dict(line.lower().split(": ", 1) for line in lines)
-    return Answer(int(status.split()[1]), headers, body)
+    return HttpResponse(int(status.split()[1]), headers, body)
 
 
 def request(
@@ -85,8 +85,8 @@ def request(
     return "\r\n".join(lines).encode() + b"\r\n\r\n" + body
 
 
-class Place:
-    """One clusterset, a listener of mesa, and whoever dials it."""
+class TlsHarness:
+    """A CA, listeners for mesa, and dialers that connect to them."""
 
     def __init__(self, folder: Path, stack: AsyncExitStack) -> None:
         self.folder = folder
@@ -130,11 +130,13 @@ class Place:
         return link
 
     def unchecked(self, issued: Issued, roots: tuple[x509.Certificate, ...] = ()) -> Credentials:
-        """Credentials as a peer that does not check its own might use."""
+        """Return credentials without validating them first."""
         trusted = roots or (self.ca.certificate,)
         return Credentials(identity("fjord"), (issued.certificate,), issued.key, trusted)
 
-    async def ask(self, listener: TlsListener, raw: bytes, issued: Issued | None = None) -> Answer:
+    async def ask(
+        self, listener: TlsListener, raw: bytes, issued: Issued | None = None
+    ) -> HttpResponse:
         """Send ``raw`` over TLS as fjord and read until the listener closes."""
         context = client_context(self.unchecked(issued or pair(self.ca, "fjord")))
         return parse(await exchange(listener, raw, context))
@@ -158,12 +160,12 @@ async def exchange(
 
 
 @pytest.fixture
-async def place(tmp_path: Path) -> AsyncIterator[Place]:
+async def harness(tmp_path: Path) -> AsyncIterator[TlsHarness]:
     async with AsyncExitStack() as stack:
-        yield Place(tmp_path, stack)
+        yield TlsHarness(tmp_path, stack)
 
 
-async def refused(dial: object) -> ReplicatorError:
+async def dial_error(dial: object) -> ReplicatorError:
     with pytest.raises(ReplicatorError) as caught:
         await dial  # type: ignore[misc]
     assert caught.value.cure
@@ -176,9 +178,9 @@ async def refused(dial: object) -> ReplicatorError:
 @pytest.mark.parametrize(
     "path", ["/", "/v1/session/", "/v1/status", "/v1//session", "/%761/session", "/V1/SESSION"]
 )
-async def test_every_other_path_is_404_without_a_body(place: Place, path: str) -> None:
-    listener = await place.listen()
-    answer = await place.ask(listener, request(path=path))
+async def test_an_unknown_path_returns_404_without_a_body(harness: TlsHarness, path: str) -> None:
+    listener = await harness.listen()
+    answer = await harness.ask(listener, request(path=path))
     assert (answer.status, answer.body, answer.headers["content-length"]) == (404, b"", "0")
     assert answer.headers["connection"] == "close"
     assert "python" not in str(answer.headers)
@@ -206,19 +208,19 @@ async def test_every_other_path_is_404_without_a_body(place: Place, path: str) -
         (request(Content_Encoding="zstd"), 415, "bad_encoding"),
     ],
 )
-async def test_a_request_in_bad_form_or_name_is_answered_in_json(
-    place: Place, raw: bytes, status: int, code: str
+async def test_an_invalid_upgrade_request_gets_a_json_error(
+    harness: TlsHarness, raw: bytes, status: int, code: str
 ) -> None:
-    answer = await place.ask(await place.listen(), raw)
+    answer = await harness.ask(await harness.listen(), raw)
     assert (answer.status, answer.code) == (status, code)
     assert answer.headers["content-type"].startswith("application/json")
     assert answer.headers["connection"] == "close"
-    assert not place.links
+    assert not harness.links
 
 
-async def test_identity_encoding_is_taken(place: Place) -> None:
-    listener = await place.listen()
-    context = client_context(place.unchecked(pair(place.ca, "fjord")))
+async def test_identity_content_encoding_is_accepted(harness: TlsHarness) -> None:
+    listener = await harness.listen()
+    context = client_context(harness.unchecked(pair(harness.ca, "fjord")))
     raw = request(Content_Encoding="identity")
     answer = await exchange(listener, raw, context, until_end=False)
     assert answer.startswith(b"HTTP/1.1 101 ")
@@ -226,9 +228,9 @@ async def test_identity_encoding_is_taken(place: Place) -> None:
 
 
 @pytest.mark.parametrize("offer", ["permessage-deflate; client_max_window_bits", DEFLATE])
-async def test_compression_is_agreed_to_and_keeps_its_context(place: Place, offer: str) -> None:
-    listener = await place.listen()
-    context = client_context(place.unchecked(pair(place.ca, "fjord")))
+async def test_deflate_is_negotiated_with_context_takeover(harness: TlsHarness, offer: str) -> None:
+    listener = await harness.listen()
+    context = client_context(harness.unchecked(pair(harness.ca, "fjord")))
     raw = request(Sec_WebSocket_Extensions=offer)
     answer = await exchange(listener, raw, context, until_end=False)
     assert answer.startswith(b"HTTP/1.1 101 ")
@@ -236,8 +238,8 @@ async def test_compression_is_agreed_to_and_keeps_its_context(place: Place, offe
     assert b"no_context_takeover" not in answer
 
 
-async def test_what_is_said_again_costs_few_bytes_both_ways(place: Place) -> None:
-    ours = await place.dial(await place.listen(), place.live("fjord"))
+async def test_repeated_frames_are_compressed_in_both_directions(harness: TlsHarness) -> None:
+    ours = await harness.dial(await harness.listen(), harness.live("fjord"))
     frame = random.Random(1).randbytes(4000)
     await ours.send(frame)
     assert await ours.receive() == frame
@@ -262,26 +264,28 @@ async def test_what_is_said_again_costs_few_bytes_both_ways(place: Place) -> Non
         request(Content_Length="-1"),
     ],
 )
-async def test_garbage_is_a_400_and_the_listener_goes_on(place: Place, raw: bytes) -> None:
-    listener = await place.listen()
-    assert (await place.ask(listener, raw)).status == 400
-    await place.dial(listener, place.live("fjord"))
+async def test_malformed_http_returns_400_and_the_listener_keeps_serving(
+    harness: TlsHarness, raw: bytes
+) -> None:
+    listener = await harness.listen()
+    assert (await harness.ask(listener, raw)).status == 400
+    await harness.dial(listener, harness.live("fjord"))
 
 
-async def test_refusals_carry_retry_after(place: Place) -> None:
+async def test_a_rejection_carries_retry_after(harness: TlsHarness) -> None:
     busy = Refusal(429, "busy", "too much to do", "wait", retry_after=2.5)
-    listener = await place.listen(admit=lambda _: busy)
-    answer = await place.ask(listener, request())
+    listener = await harness.listen(admit=lambda _: busy)
+    answer = await harness.ask(listener, request())
     assert (answer.status, answer.headers["retry-after"]) == (429, "3")
     with pytest.raises(PeerRefusedError) as caught:
-        await place.dial(listener, place.live("fjord"))
+        await harness.dial(listener, harness.live("fjord"))
     assert (caught.value.status, caught.value.retry_after) == (429, 3.0)
 
 
-async def test_draining_answers_503_with_connection_close(place: Place) -> None:
-    listener = await place.listen()
+async def test_draining_answers_503_with_connection_close(harness: TlsHarness) -> None:
+    listener = await harness.listen()
     listener.drain()
-    answer = await place.ask(listener, request())
+    answer = await harness.ask(listener, request())
     assert (answer.status, answer.code, answer.headers["connection"]) == (503, "draining", "close")
 
 
@@ -309,55 +313,55 @@ def named(*values: x509.GeneralName) -> Callable[[Authority], Issued]:
     ],
     ids=["cn only", "dns name", "wildcard", "two clusters", "foreign domain", "https", "star"],
 )
-async def test_a_certificate_without_a_usable_identity_is_403(
-    place: Place, made: Callable[[Authority], Issued]
+async def test_a_certificate_without_a_usable_identity_returns_403(
+    harness: TlsHarness, made: Callable[[Authority], Issued]
 ) -> None:
-    answer = await place.ask(await place.listen(), request(), made(place.ca))
+    answer = await harness.ask(await harness.listen(), request(), made(harness.ca))
     assert (answer.status, answer.code) == (403, "no_cluster_identity")
-    assert not place.links
+    assert not harness.links
 
 
-async def test_a_certificate_counts_for_its_own_cluster_only(place: Place) -> None:
-    answer = await place.ask(await place.listen(), request(), pair(place.ca, "tundra"))
+async def test_a_certificate_of_another_cluster_returns_403(harness: TlsHarness) -> None:
+    answer = await harness.ask(await harness.listen(), request(), pair(harness.ca, "tundra"))
     assert (answer.status, answer.code) == (403, "identity_mismatch")
 
 
-async def test_the_certificate_of_the_peer_can_be_read_on_both_ends(place: Place) -> None:
-    listener = await place.listen()
-    fjord = place.live("fjord")
-    link = await place.dial(listener, fjord)
-    await eventually(lambda: bool(place.links))
-    assert link.peer_certificate == place.mesa.credentials.chain_der[0]
-    assert place.links[0].peer_certificate == fjord.credentials.chain_der[0]
+async def test_both_ends_of_a_link_expose_the_peer_certificate(harness: TlsHarness) -> None:
+    listener = await harness.listen()
+    fjord = harness.live("fjord")
+    link = await harness.dial(listener, fjord)
+    await eventually(lambda: bool(harness.links))
+    assert link.peer_certificate == harness.mesa.credentials.chain_der[0]
+    assert harness.links[0].peer_certificate == fjord.credentials.chain_der[0]
 
 
-async def test_a_link_that_broke_tells_its_traffic_still(place: Place) -> None:
-    listener = await place.listen()
-    link = await place.dial(listener, place.live("fjord"))
+async def test_an_aborted_link_keeps_its_byte_counter(harness: TlsHarness) -> None:
+    listener = await harness.listen()
+    link = await harness.dial(listener, harness.live("fjord"))
     await link.send(b"hello")
     assert await link.receive() == b"hello"
     before = link.bytes_sent
-    for end in (*place.links, link, link):
+    for end in (*harness.links, link, link):
         end.abort("the network is gone")
     await link.close()
     await link.close()
     assert link.bytes_sent >= before > 0
 
 
-async def test_two_clustersets_under_one_authority_do_not_meet(place: Place) -> None:
-    """C51: both sides notice by the certificates alone; nothing is exchanged."""
-    other = Authority("staging", place.ca.certificate, place.ca.key)
+async def test_two_clustersets_with_one_ca_reject_each_other(harness: TlsHarness) -> None:
+    """Both sides detect the mismatch from the certificates alone (C51)."""
+    other = Authority("staging", harness.ca.certificate, harness.ca.key)
     issued = issue(other, "fjord-stg", ["127.0.0.1"], now())
-    folder = place.folder / "staging"
+    folder = harness.folder / "staging"
     folder.mkdir()
-    staging_tls = live_tls_of(folder, place.ca, issued, PeerIdentity("staging", "fjord-stg"))
-    listener = await place.listen(tls=staging_tls)
-    error = await refused(place.dial(listener, place.live("fjord")))
+    staging_tls = live_tls_of(folder, harness.ca, issued, PeerIdentity("staging", "fjord-stg"))
+    listener = await harness.listen(tls=staging_tls)
+    error = await dial_error(harness.dial(listener, harness.live("fjord")))
     assert error.code == "clusterset_mismatch"
     assert "to clusterset staging, not prod" in error.message
-    answer = await place.ask(listener, request())
+    answer = await harness.ask(listener, request())
     assert (answer.status, answer.code) == (409, "clusterset_mismatch")
-    assert not place.links
+    assert not harness.links
 
 
 def live_tls_of(folder: Path, ca: Authority, issued: Issued, who: PeerIdentity) -> LiveTls:
@@ -368,10 +372,10 @@ def live_tls_of(folder: Path, ca: Authority, issued: Issued, who: PeerIdentity) 
     return LiveTls(tls_files(folder), who, now)
 
 
-# ---- TLS: who trusts whom (C61, dialling side) ---------------------------------------------------
+# ---- TLS verification (C61) ----------------------------------------------------------------------
 
 
-class Pretender(LiveTls):
+class UnvalidatedTls(LiveTls):
     """Serves credentials that :class:`LiveTls` would have refused to load."""
 
     def __init__(self, good: LiveTls, credentials: Credentials) -> None:
@@ -384,83 +388,90 @@ def client_only(ca: Authority, usage: x509.ObjectIdentifier) -> Issued:
     return changed(pair(ca), ca, instead=[(x509.ExtendedKeyUsage([usage]), False)])
 
 
-def ended(ca: Authority) -> Issued:
+def expired(ca: Authority) -> Issued:
     start = now() - timedelta(days=3)
     return changed(pair(ca), ca, start=start, end=start + timedelta(days=1))
 
 
-def early(ca: Authority) -> Issued:
+def not_yet_valid(ca: Authority) -> Issued:
     return changed(pair(ca), ca, start=now() + timedelta(hours=5))
 
 
-def keyless(ca: Authority) -> Issued:
+def without_authority_key_id(ca: Authority) -> Issued:
     return changed(pair(ca), ca, without=[x509.AuthorityKeyIdentifier])
 
 
 @pytest.mark.parametrize(
     ("made", "code", "words"),
     [
-        (ended, "certificate_refused", "expired|ended at"),
-        (early, "certificate_refused", "not valid before|refused the connection"),
+        (expired, "certificate_refused", "expired|ended at"),
+        (not_yet_valid, "certificate_refused", "not valid before|refused the connection"),
         (
             lambda ca: client_only(ca, ExtendedKeyUsageOID.SERVER_AUTH),
             "certificate_refused",
             "required EKU",
         ),
-        (keyless, "certificate_refused", "lacks the extension Authority Key Identifier"),
+        (
+            without_authority_key_id,
+            "certificate_refused",
+            "lacks the extension Authority Key Identifier",
+        ),
     ],
     ids=["expired", "not yet valid", "no client usage", "no authority key id"],
 )
-async def test_a_certificate_the_peer_refuses_is_diagnosed(
-    place: Place, made: Callable[[Authority], Issued], code: str, words: str
+async def test_the_dialer_explains_why_its_certificate_was_rejected(
+    harness: TlsHarness, made: Callable[[Authority], Issued], code: str, words: str
 ) -> None:
     """In TLS 1.3 this shows as an alert or a reset after our side of the handshake is complete."""
-    listener = await place.listen()
-    bad = Pretender(place.live("fjord"), place.unchecked(made(place.ca)))
-    error = await refused(place.dial(listener, bad))
+    listener = await harness.listen()
+    bad = UnvalidatedTls(harness.live("fjord"), harness.unchecked(made(harness.ca)))
+    error = await dial_error(harness.dial(listener, bad))
     assert isinstance(error, RefusedError)
     assert error.code == code
     assert any(word in str(error) for word in words.split("|")), str(error)
     assert listener.handshake_errors
-    assert not place.links
-    await place.dial(listener, place.live("tundra"))
+    assert not harness.links
+    await harness.dial(listener, harness.live("tundra"))
 
 
-async def test_a_peer_that_does_not_trust_our_authority_says_so(place: Place) -> None:
+async def test_an_untrusted_client_ca_is_reported_as_a_trust_problem(harness: TlsHarness) -> None:
     other = authority()
     stranger = live_tls(
-        place.folder / "stranger", other, "fjord", trust=(other.certificate, place.ca.certificate)
+        harness.folder / "stranger",
+        other,
+        "fjord",
+        trust=(other.certificate, harness.ca.certificate),
     )
-    error = await refused(place.dial(await place.listen(), stranger))
+    error = await dial_error(harness.dial(await harness.listen(), stranger))
     assert "trust" in str(error)
 
 
 @pytest.mark.parametrize(
     ("made", "words"),
     [
-        (ended, "has expired"),
-        (early, "not yet valid"),
+        (expired, "has expired"),
+        (not_yet_valid, "not yet valid"),
         (lambda ca: client_only(ca, ExtendedKeyUsageOID.CLIENT_AUTH), "purpose"),
-        (keyless, "Missing Authority Key Identifier"),
+        (without_authority_key_id, "Missing Authority Key Identifier"),
         (lambda _: pair(authority(), "mesa"), "not issued by a trusted CA"),
     ],
     ids=["expired", "not yet valid", "no server usage", "no authority key id", "other authority"],
 )
-async def test_a_listener_whose_certificate_we_refuse_is_named_with_the_reason(
-    place: Place, made: Callable[[Authority], Issued], words: str
+async def test_an_invalid_server_certificate_is_rejected_with_the_reason(
+    harness: TlsHarness, made: Callable[[Authority], Issued], words: str
 ) -> None:
-    bad = Pretender(place.mesa, place.unchecked(made(place.ca)))
-    listener = await place.listen(tls=bad)
-    error = await refused(place.dial(listener, place.live("fjord")))
+    bad = UnvalidatedTls(harness.mesa, harness.unchecked(made(harness.ca)))
+    listener = await harness.listen(tls=bad)
+    error = await dial_error(harness.dial(listener, harness.live("fjord")))
     assert isinstance(error, RefusedError)
     assert error.code == "untrusted_peer"
     assert words in error.message
     assert "mesa at" in error.message
-    assert not place.links
+    assert not harness.links
 
 
-async def test_a_peer_without_a_certificate_does_not_get_in(place: Place) -> None:
-    listener = await place.listen()
+async def test_a_client_without_a_certificate_is_rejected(harness: TlsHarness) -> None:
+    listener = await harness.listen()
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
@@ -470,8 +481,8 @@ async def test_a_peer_without_a_certificate_does_not_get_in(place: Place) -> Non
     await eventually(lambda: listener.handshake_errors == 1)
 
 
-async def test_tls_1_2_is_not_spoken(place: Place) -> None:
-    listener = await place.listen()
+async def test_tls_1_2_is_rejected(harness: TlsHarness) -> None:
+    listener = await harness.listen()
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
@@ -481,10 +492,10 @@ async def test_tls_1_2_is_not_spoken(place: Place) -> None:
     await eventually(lambda: listener.handshake_errors == 1)
 
 
-async def test_nothing_is_resumed_so_every_connection_is_verified(place: Place) -> None:
-    listener = await place.listen()
+async def test_no_session_ticket_is_issued(harness: TlsHarness) -> None:
+    listener = await harness.listen()
     host, port = listener.address
-    context = client_context(place.unchecked(pair(place.ca, "fjord")))
+    context = client_context(harness.unchecked(pair(harness.ca, "fjord")))
     reader, writer = await asyncio.open_connection(host, port, ssl=context)
     writer.write(request(path="/nothing"))
     await reader.read()
@@ -496,44 +507,44 @@ async def test_nothing_is_resumed_so_every_connection_is_verified(place: Place) 
 # ---- slow and silent peers -----------------------------------------------------------------------
 
 
-async def test_a_tcp_health_check_is_not_a_failed_handshake(place: Place) -> None:
-    listener = await place.listen()
+async def test_a_tcp_health_check_is_not_a_failed_handshake(harness: TlsHarness) -> None:
+    listener = await harness.listen()
     for linger in (0, 1):  # Close with FIN, then with RST.
         with socket.create_connection(listener.address) as check:
             check.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", linger, 0))
-    await place.dial(listener, place.live("fjord"))
+    await harness.dial(listener, harness.live("fjord"))
     assert listener.handshake_errors == 0
 
 
-async def test_a_peer_that_never_shakes_hands_is_cut(place: Place) -> None:
-    listener = await place.listen(handshake_seconds=0.2)
+async def test_a_connection_without_a_handshake_times_out(harness: TlsHarness) -> None:
+    listener = await harness.listen(handshake_seconds=0.2)
     assert await exchange(listener, b"", None) == b""
     assert listener.handshake_errors == 1
 
 
-@pytest.mark.parametrize("most", [(3, 64), (256, 3)], ids=["in all", "of one address"])
-async def test_who_waits_longest_at_a_full_door_makes_room_for_the_next(
-    place: Place, most: tuple[int, int]
+@pytest.mark.parametrize("most", [(3, 64), (256, 3)], ids=["total", "per address"])
+async def test_the_oldest_pending_handshake_is_evicted_at_the_limit(
+    harness: TlsHarness, most: tuple[int, int]
 ) -> None:
-    listener = await place.listen(handshakes=most)
+    listener = await harness.listen(handshakes=most)
     with ExitStack() as stack:
         silent = [stack.enter_context(socket.create_connection(listener.address)) for _ in range(3)]
-        for _ in range(5):  # who has a link waits at the door no more
-            await place.dial(listener, place.live("fjord"))
+        for _ in range(5):  # established links do not count against the limit
+            await harness.dial(listener, harness.live("fjord"))
         silent[0].settimeout(5.0)
         assert await asyncio.to_thread(silent[0].recv, 1) == b""
         assert (listener.turned_away, listener.handshake_errors) == (1, 0)
 
 
-async def test_a_peer_that_shakes_hands_and_says_nothing_is_cut(place: Place) -> None:
-    listener = await place.listen(handshake_seconds=0.2)
-    context = client_context(place.unchecked(pair(place.ca, "fjord")))
+async def test_a_connection_without_a_complete_request_times_out(harness: TlsHarness) -> None:
+    listener = await harness.listen(handshake_seconds=0.2)
+    context = client_context(harness.unchecked(pair(harness.ca, "fjord")))
     for raw in (b"", request()[:-10]):
         with suppress(OSError):
             assert await exchange(listener, raw, context) == b""
 
 
-async def test_a_listener_that_never_answers_is_a_transport_error(place: Place) -> None:
+async def test_a_listener_that_never_answers_is_a_transport_error(harness: TlsHarness) -> None:
     async def mute(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.read()
         writer.close()
@@ -541,45 +552,45 @@ async def test_a_listener_that_never_answers_is_a_transport_error(place: Place) 
     server = await asyncio.start_server(mute, "127.0.0.1", 0)
     async with server:
         port = server.sockets[0].getsockname()[1]
-        dialer = TlsDialer(place.live("fjord"), now)
-        error = await refused(dialer.dial(f"https://127.0.0.1:{port}", "mesa", 0.2))
+        dialer = TlsDialer(harness.live("fjord"), now)
+        error = await dial_error(dialer.dial(f"https://127.0.0.1:{port}", "mesa", 0.2))
     assert isinstance(error, TransportError)
     assert "did not answer within 0.2 s" in error.message
 
 
-@pytest.mark.parametrize("shaken", [False, True])
+@pytest.mark.parametrize("after_handshake", [False, True])
 async def test_a_listener_that_closes_at_once_is_a_transport_error(
-    place: Place,
-    shaken: bool,  # noqa: FBT001 - a parameter of the test
+    harness: TlsHarness,
+    after_handshake: bool,  # noqa: FBT001 - a parameter of the test
 ) -> None:
-    async def slam(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def close_at_once(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         del reader
         writer.close()
 
-    context = server_context(place.mesa.credentials) if shaken else None
-    server = await asyncio.start_server(slam, "127.0.0.1", 0, ssl=context)
+    context = server_context(harness.mesa.credentials) if after_handshake else None
+    server = await asyncio.start_server(close_at_once, "127.0.0.1", 0, ssl=context)
     async with server:
         port = server.sockets[0].getsockname()[1]
-        dialer = TlsDialer(place.live("fjord"), now)
-        error = await refused(dialer.dial(f"https://127.0.0.1:{port}", "mesa", DIAL_SECONDS))
+        dialer = TlsDialer(harness.live("fjord"), now)
+        error = await dial_error(dialer.dial(f"https://127.0.0.1:{port}", "mesa", DIAL_SECONDS))
     assert isinstance(error, TransportError)
-    assert ("right after the handshake" in error.message) is shaken
+    assert ("right after the handshake" in error.message) is after_handshake
 
 
-async def answering(raw: bytes, place: Place) -> ReplicatorError:
-    """What a dial says about a TLS server that answers ``raw``."""
+async def answering(raw: bytes, harness: TlsHarness) -> ReplicatorError:
+    """Dial a TLS server that responds with ``raw``, and return the error."""
 
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")
         writer.write(raw)
         writer.close()
 
-    context = server_context(place.mesa.credentials)
+    context = server_context(harness.mesa.credentials)
     server = await asyncio.start_server(answer, "127.0.0.1", 0, ssl=context)
     async with server:
         port = server.sockets[0].getsockname()[1]
-        dialer = TlsDialer(place.live("fjord"), now)
-        return await refused(dialer.dial(f"https://127.0.0.1:{port}", "mesa", DIAL_SECONDS))
+        dialer = TlsDialer(harness.live("fjord"), now)
+        return await dial_error(dialer.dial(f"https://127.0.0.1:{port}", "mesa", DIAL_SECONDS))
 
 
 @pytest.mark.parametrize(
@@ -593,10 +604,10 @@ async def answering(raw: bytes, place: Place) -> ReplicatorError:
         (b"SSH-2.0-server\r\n\r\n", "unreachable"),
     ],
 )
-async def test_whatever_answers_a_dial_is_one_typed_error(
-    place: Place, raw: bytes, code: str
+async def test_an_unexpected_upgrade_response_raises_a_typed_error(
+    harness: TlsHarness, raw: bytes, code: str
 ) -> None:
-    assert (await answering(raw, place)).code == code
+    assert (await answering(raw, harness)).code == code
 
 
 @pytest.mark.parametrize(
@@ -609,14 +620,14 @@ async def test_whatever_answers_a_dial_is_one_typed_error(
         ("https://127.0.0.1:port", "bad_url"),
     ],
 )
-async def test_a_url_that_leads_nowhere_is_one_typed_error(
-    place: Place, url: str, code: str
+async def test_an_invalid_or_unreachable_url_raises_a_typed_error(
+    harness: TlsHarness, url: str, code: str
 ) -> None:
-    dialer = TlsDialer(place.live("fjord"), now)
-    assert (await refused(dialer.dial(url, "mesa", DIAL_SECONDS))).code == code
+    dialer = TlsDialer(harness.live("fjord"), now)
+    assert (await dial_error(dialer.dial(url, "mesa", DIAL_SECONDS))).code == code
 
 
-async def test_a_port_without_tls_is_named_as_such(place: Place) -> None:
+async def test_a_plaintext_port_is_reported_as_not_supporting_tls(harness: TlsHarness) -> None:
     async def plain(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.read(10)
         writer.write(b"HTTP/1.1 400 Bad Request\r\n\r\n")
@@ -625,25 +636,26 @@ async def test_a_port_without_tls_is_named_as_such(place: Place) -> None:
     server = await asyncio.start_server(plain, "127.0.0.1", 0)
     async with server:
         port = server.sockets[0].getsockname()[1]
-        dialer = TlsDialer(place.live("fjord"), now)
-        error = await refused(dialer.dial(f"https://127.0.0.1:{port}", "mesa", DIAL_SECONDS))
+        dialer = TlsDialer(harness.live("fjord"), now)
+        error = await dial_error(dialer.dial(f"https://127.0.0.1:{port}", "mesa", DIAL_SECONDS))
     assert "does not support TLS 1.3" in error.message
 
 
-async def test_proxy_variables_are_not_obeyed(
-    place: Place, monkeypatch: pytest.MonkeyPatch
+async def test_the_dialer_ignores_proxy_environment_variables(
+    harness: TlsHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    listener = await place.listen()
+    listener = await harness.listen()
     for name in ("HTTPS_PROXY", "https_proxy", "ALL_PROXY", "WSS_PROXY"):
         monkeypatch.setenv(name, "http://127.0.0.1:1")
-    await place.dial(listener, place.live("fjord"))
+    await harness.dial(listener, harness.live("fjord"))
 
 
-async def test_c54_the_name_of_a_peer_is_resolved_anew_with_each_dial(
-    place: Place, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.covers("C54")
+async def test_a_peer_hostname_is_resolved_on_every_dial(
+    harness: TlsHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The peer comes back at another address behind the same name."""
-    port = (await place.listen()).address[1]
+    port = (await harness.listen()).address[1]
     addresses = ["127.0.0.2", "127.0.0.1"]
 
     async def resolve(host: str, port: int, **_: object) -> list[tuple[object, ...]]:
@@ -652,9 +664,9 @@ async def test_c54_the_name_of_a_peer_is_resolved_anew_with_each_dial(
         return [(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP, "", where)]
 
     monkeypatch.setattr(asyncio.get_running_loop(), "getaddrinfo", resolve)
-    dialer = TlsDialer(place.live("fjord"), now)
+    dialer = TlsDialer(harness.live("fjord"), now)
     url = f"https://mesa.test:{port}"
-    assert (await refused(dialer.dial(url, "mesa", DIAL_SECONDS))).code
+    assert (await dial_error(dialer.dial(url, "mesa", DIAL_SECONDS))).code
     link = await dialer.dial(url, "mesa", DIAL_SECONDS)
     await link.close()
     assert addresses == []
@@ -670,12 +682,12 @@ async def hang_up(writer: asyncio.StreamWriter) -> None:
 
 
 async def raw_session(
-    place: Place, listener: TlsListener, **changes: str
+    harness: TlsHarness, listener: TlsListener, **changes: str
 ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-    context = client_context(place.unchecked(pair(place.ca, "fjord")))
+    context = client_context(harness.unchecked(pair(harness.ca, "fjord")))
     host, port = listener.address
     reader, writer = await asyncio.open_connection(host, port, ssl=context)
-    place.stack.push_async_callback(hang_up, writer)
+    harness.stack.push_async_callback(hang_up, writer)
     writer.write(request(**changes))
     await reader.readuntil(b"\r\n\r\n")
     return reader, writer
@@ -718,24 +730,24 @@ async def close_code(reader: asyncio.StreamReader) -> int:
         "continues nothing", "long ping",
     ],
 )  # fmt: skip
-async def test_a_frame_that_is_not_allowed_closes_the_link(
-    place: Place, raw: bytes, code: int
+async def test_an_invalid_or_oversized_frame_closes_the_link(
+    harness: TlsHarness, raw: bytes, code: int
 ) -> None:
-    listener = await place.listen(max_frame=1 << 16)
-    reader, writer = await raw_session(place, listener)
+    listener = await harness.listen(max_frame=1 << 16)
+    reader, writer = await raw_session(harness, listener)
     writer.write(raw)
     assert await close_code(reader) == code
 
 
 def deflated(payload: bytes) -> bytes:
     """The frame of a compressed message."""
-    squeeze = zlib.compressobj(wbits=-15)
-    data = squeeze.compress(payload) + squeeze.flush(zlib.Z_SYNC_FLUSH)
+    compressor = zlib.compressobj(wbits=-15)
+    data = compressor.compress(payload) + compressor.flush(zlib.Z_SYNC_FLUSH)
     return masked(0xC2, len(data) - 4, data[:-4])
 
 
 async def closed(link: Link) -> LinkClosed:
-    """How ``link`` ended."""
+    """Wait for ``link`` to close and return the exception."""
     with pytest.raises(LinkClosed) as caught:
         async with asyncio.timeout(DIAL_SECONDS):
             await link.receive()
@@ -744,7 +756,7 @@ async def closed(link: Link) -> LinkClosed:
 
 @contextmanager
 def memory_below(limit: int) -> Iterator[None]:
-    """What is inside never holds so many bytes more than before."""
+    """Assert that the block's peak allocation stays below ``limit`` bytes."""
     tracemalloc.start()
     try:
         yield
@@ -754,27 +766,29 @@ def memory_below(limit: int) -> Iterator[None]:
 
 
 @pytest.mark.parametrize("size", [(1 << 16) + 1, (1 << 16) + 200, 1 << 25])
-async def test_the_limit_holds_for_what_a_message_inflates_to(place: Place, size: int) -> None:
-    listener = await place.listen(max_frame=1 << 16)
-    reader, writer = await raw_session(place, listener, Sec_WebSocket_Extensions=DEFLATE)
+async def test_the_frame_limit_applies_to_the_decompressed_size(
+    harness: TlsHarness, size: int
+) -> None:
+    listener = await harness.listen(max_frame=1 << 16)
+    reader, writer = await raw_session(harness, listener, Sec_WebSocket_Extensions=DEFLATE)
     bomb = deflated(bytes(size))
     with memory_below(1 << 20):
         writer.write(bomb)
         assert await close_code(reader) == 1009
-    assert (await closed(place.links[0])).close_code == 1009
+    assert (await closed(harness.links[0])).close_code == 1009
 
 
-async def test_a_dialler_refuses_what_inflates_beyond_its_limit(place: Place) -> None:
-    listener = await place.listen()
-    dialer = TlsDialer(place.live("fjord"), now, max_frame=1 << 16)
+async def test_the_dialer_also_limits_the_decompressed_size(harness: TlsHarness) -> None:
+    listener = await harness.listen()
+    dialer = TlsDialer(harness.live("fjord"), now, max_frame=1 << 16)
     ours = await dialer.dial(url_of(listener), "mesa", DIAL_SECONDS)
-    place.stack.push_async_callback(ours.close)
-    await eventually(lambda: bool(place.links))
-    await place.links[0].send(bytes(1 << 20))
+    harness.stack.push_async_callback(ours.close)
+    await eventually(lambda: bool(harness.links))
+    await harness.links[0].send(bytes(1 << 20))
     assert (await closed(ours)).close_code == 1009
 
 
-async def test_messages_are_inflated_no_faster_than_they_are_taken(place: Place) -> None:
+async def test_messages_are_decompressed_only_as_they_are_consumed(harness: TlsHarness) -> None:
     """One read of the socket can bring hundreds of small messages that inflate to the limit."""
     taken = 0
 
@@ -783,46 +797,48 @@ async def test_messages_are_inflated_no_faster_than_they_are_taken(place: Place)
         while True:
             taken += len(await link.receive()) == 1 << 20
 
-    listener = await place.listen(on_link=count)
-    _, writer = await raw_session(place, listener, Sec_WebSocket_Extensions=DEFLATE)
+    listener = await harness.listen(on_link=count)
+    _, writer = await raw_session(harness, listener, Sec_WebSocket_Extensions=DEFLATE)
     many = deflated(bytes(1 << 20)) * 200
     with memory_below(16 << 20):
         writer.write(many)
         await eventually(lambda: taken == 200)
 
 
-async def test_what_cannot_be_inflated_ends_the_link(place: Place) -> None:
-    listener = await place.listen()
-    reader, writer = await raw_session(place, listener, Sec_WebSocket_Extensions=DEFLATE)
+async def test_invalid_compressed_data_closes_the_link(harness: TlsHarness) -> None:
+    listener = await harness.listen()
+    reader, writer = await raw_session(harness, listener, Sec_WebSocket_Extensions=DEFLATE)
     writer.write(masked(0xC2, 3, b"\xff\xff\xff"))
     await close_code(reader)
-    assert (await closed(place.links[0])).close_code is None
+    assert (await closed(harness.links[0])).close_code is None
 
 
-async def test_pings_are_neither_answered_nor_fatal(place: Place) -> None:
-    listener = await place.listen()
-    reader, writer = await raw_session(place, listener)
+async def test_ping_and_pong_frames_are_ignored(harness: TlsHarness) -> None:
+    listener = await harness.listen()
+    reader, writer = await raw_session(harness, listener)
     writer.write(masked(0x89, 2, b"hi") + masked(0x8A, 0, b"") + masked(0x82, 3, b"abc"))
     assert await reader.readexactly(5) == b"\x82\x03abc"
 
 
-async def test_a_peer_that_vanishes_ends_the_link(place: Place) -> None:
-    listener = await place.listen()
-    _, writer = await raw_session(place, listener)
-    await eventually(lambda: bool(place.links))
+async def test_sending_to_a_peer_that_reset_raises_link_closed(harness: TlsHarness) -> None:
+    listener = await harness.listen()
+    _, writer = await raw_session(harness, listener)
+    await eventually(lambda: bool(harness.links))
     writer.transport.abort()
     with pytest.raises(LinkClosed) as caught:  # noqa: PT012 - some send raises
         async with asyncio.timeout(DIAL_SECONDS):
             while True:
-                await place.links[0].send(b"x" * 1000)
+                await harness.links[0].send(b"x" * 1000)
                 await asyncio.sleep(0)
     assert caught.value.close_code is None
 
 
-async def test_a_link_whose_transport_was_closed_twice_can_still_be_cut(place: Place) -> None:
-    """Python 3.11 forgets by then how to abort a TLS connection."""
-    host, port = (await place.listen()).address
-    context = client_context(place.unchecked(pair(place.ca, "fjord")))
+async def test_a_link_can_be_aborted_after_its_transport_was_closed_twice(
+    harness: TlsHarness,
+) -> None:
+    """In Python 3.11, a TLS transport that was closed twice cannot abort."""
+    host, port = (await harness.listen()).address
+    context = client_context(harness.unchecked(pair(harness.ca, "fjord")))
     reader, writer = await asyncio.open_connection(host, port, ssl=context)
     link = WebSocketLink(
         aiohttp.web.WebSocketResponse(),
@@ -839,20 +855,21 @@ async def test_a_link_whose_transport_was_closed_twice_can_still_be_cut(place: P
             assert await reader.read() == b""
 
 
-async def test_a_link_to_a_peer_that_never_closes_is_over_in_two_seconds(place: Place) -> None:
-    listener = await place.listen()
-    await raw_session(place, listener)
-    await eventually(lambda: bool(place.links))
+async def test_closing_a_link_waits_at_most_two_seconds_for_the_peer(harness: TlsHarness) -> None:
+    listener = await harness.listen()
+    await raw_session(harness, listener)
+    await eventually(lambda: bool(harness.links))
     loop = asyncio.get_running_loop()
     began = loop.time()
-    await place.links[0].close(1008, "enough")
+    await harness.links[0].close(1008, "enough")
     assert loop.time() - began < 2.5
 
 
-async def test_the_time_comes_from_the_caller(place: Place) -> None:
-    """A dial that fails after the handshake blames our certificate if it has ended by our clock."""
+async def test_a_failed_dial_checks_certificate_expiry_with_the_injected_clock(
+    harness: TlsHarness,
+) -> None:
 
-    async def slam(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def close_at_once(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         del reader
         writer.close()
 
@@ -860,11 +877,11 @@ async def test_the_time_comes_from_the_caller(place: Place) -> None:
         return now() + timedelta(days=20)
 
     server = await asyncio.start_server(
-        slam, "127.0.0.1", 0, ssl=server_context(place.mesa.credentials)
+        close_at_once, "127.0.0.1", 0, ssl=server_context(harness.mesa.credentials)
     )
     async with server:
         port = server.sockets[0].getsockname()[1]
-        dialer = TlsDialer(place.live("fjord"), later)
-        error = await refused(dialer.dial(f"https://127.0.0.1:{port}", "mesa", DIAL_SECONDS))
+        dialer = TlsDialer(harness.live("fjord"), later)
+        error = await dial_error(dialer.dial(f"https://127.0.0.1:{port}", "mesa", DIAL_SECONDS))
     assert error.code == "certificate_refused"
     assert "expired at" in error.message

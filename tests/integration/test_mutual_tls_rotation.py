@@ -36,8 +36,8 @@ from tests.support.network import (
 )
 
 
-class Pair:
-    """fjord and mesa, each with a listener; a round is a link and a frame in each direction."""
+class TwoClusters:
+    """fjord and mesa, each with a TLS listener."""
 
     def __init__(self, folder: Path, ca: Authority) -> None:
         self.folder = folder
@@ -71,8 +71,8 @@ class Pair:
         dialer = TlsDialer(self.live[by], now)
         return await dialer.dial(url_of(self.listeners[to]), to, DIAL_SECONDS)
 
-    async def round(self) -> dict[str, bytes]:
-        """Link both ways; returns the certificate each cluster showed to the other."""
+    async def connect_both_ways(self) -> dict[str, bytes]:
+        """Echo a frame in each direction and return the certificate that each cluster presented."""
         shown = {}
         for by, to in (("fjord", "mesa"), ("mesa", "fjord")):
             link = await self.dial(by, to)
@@ -89,9 +89,9 @@ async def ca() -> Authority:
 
 
 @pytest.fixture
-async def clusters(tmp_path: Path, ca: Authority) -> AsyncIterator[Pair]:
+async def clusters(tmp_path: Path, ca: Authority) -> AsyncIterator[TwoClusters]:
     async with AsyncExitStack() as stack:
-        both = Pair(tmp_path, ca)
+        both = TwoClusters(tmp_path, ca)
         await both.start()
         stack.push_async_callback(both.stop)
         yield both
@@ -101,11 +101,11 @@ def pem(*issued: Issued | Authority) -> bytes:
     return certificates_pem([item.certificate for item in issued])
 
 
-async def test_a_half_rotated_pair_serves_the_old_one_until_both_halves_are_there(
-    clusters: Pair, ca: Authority
+async def test_the_old_key_pair_is_served_until_both_new_files_match(
+    clusters: TwoClusters, ca: Authority
 ) -> None:
-    """C59: no handshake fails meanwhile, one error is counted, and both directions switch."""
-    old, new = await clusters.round(), pair(ca, "mesa")
+    """No handshake fails meanwhile, and one reload error is counted (C59)."""
+    old, new = await clusters.connect_both_ways(), pair(ca, "mesa")
     mesa = clusters.live["mesa"]
     clusters.put("mesa", certificate=pem(new))
     with capture_logs() as logs:
@@ -116,17 +116,19 @@ async def test_a_half_rotated_pair_serves_the_old_one_until_both_halves_are_ther
     assert mesa.last_error is not None
     assert mesa.last_error.code == "key_mismatch"
     assert mesa.last_error.cure
-    assert await clusters.round() == old
+    assert await clusters.connect_both_ways() == old
     clusters.put("mesa", key=key_pem(new.key))
     assert mesa.check()
     assert mesa.last_error is None
-    assert (await clusters.round())["mesa"] == mesa.credentials.chain_der[0] != old["mesa"]
+    assert (
+        (await clusters.connect_both_ways())["mesa"] == mesa.credentials.chain_der[0] != old["mesa"]
+    )
     seen = await seen_by(clusters, "fjord", "mesa")
     assert seen == mesa.credentials.chain_der[0]
 
 
-async def seen_by(clusters: Pair, listening: str, dialling: str) -> bytes:
-    """The certificate a listener sees of who dials it."""
+async def seen_by(clusters: TwoClusters, listening: str, dialling: str) -> bytes:
+    """Return the client certificate that the listener receives."""
     links: list[Link] = []
 
     async def keep(link: Link) -> None:
@@ -142,8 +144,9 @@ async def seen_by(clusters: Pair, listening: str, dialling: str) -> bytes:
     return links[0].peer_certificate
 
 
-async def test_p39_a_link_counts_until_its_authority_leaves_the_bundle(
-    clusters: Pair, ca: Authority
+@pytest.mark.covers("P39")
+async def test_a_link_is_trusted_until_it_expires_or_its_ca_leaves_the_bundle(
+    clusters: TwoClusters, ca: Authority
 ) -> None:
     link, other = await clusters.dial("fjord", "mesa"), authority()
     seen = int(now().timestamp()) * 10**9
@@ -159,9 +162,10 @@ async def test_p39_a_link_counts_until_its_authority_leaves_the_bundle(
     await link.close()
 
 
-async def test_p39_a_refused_key_ends_its_link_and_opens_no_other(clusters: Pair) -> None:
-    """Also while the other files are half exchanged."""
-    await clusters.round()
+@pytest.mark.covers("P39")
+async def test_a_revoked_key_loses_its_link_and_cannot_reconnect(clusters: TwoClusters) -> None:
+    """The revocation applies even while the other TLS files are invalid."""
+    await clusters.connect_both_ways()
     link, seen = await clusters.dial("fjord", "mesa"), int(now().timestamp()) * 10**9
     assert link.distrust(seen) is None
     clusters.refused["fjord"].append(fingerprint(clusters.live["mesa"].credentials.chain[0]))
@@ -175,7 +179,9 @@ async def test_p39_a_refused_key_ends_its_link_and_opens_no_other(clusters: Pair
         assert caught.value.code == "key_refused"
 
 
-async def test_links_that_exist_outlive_a_rotation(clusters: Pair, ca: Authority) -> None:
+async def test_existing_links_survive_a_certificate_rotation(
+    clusters: TwoClusters, ca: Authority
+) -> None:
     link = await clusters.dial("fjord", "mesa")
     new = pair(ca, "mesa")
     clusters.put("mesa", certificate=pem(new), key=key_pem(new.key))
@@ -197,21 +203,21 @@ async def test_links_that_exist_outlive_a_rotation(clusters: Pair, ca: Authority
         ({"bundle": b"nothing here"}, "bad_certificate"),
     ],
 )
-async def test_a_damaged_file_changes_nothing(
-    clusters: Pair, damage: dict[str, bytes], code: str
+async def test_a_corrupt_tls_file_is_reported_and_the_old_credentials_stay(
+    clusters: TwoClusters, damage: dict[str, bytes], code: str
 ) -> None:
-    before = await clusters.round()
+    before = await clusters.connect_both_ways()
     clusters.put("fjord", **damage)
     fjord = clusters.live["fjord"]
     assert not fjord.check()
     assert fjord.last_error is not None
     assert fjord.last_error.code == code
     assert str(clusters.folder / "fjord") in fjord.last_error.message
-    assert await clusters.round() == before
+    assert await clusters.connect_both_ways() == before
 
 
-async def test_a_missing_file_changes_nothing_and_coming_back_clears_the_error(
-    clusters: Pair,
+async def test_a_missing_tls_file_keeps_the_credentials_and_its_return_clears_the_error(
+    clusters: TwoClusters,
 ) -> None:
     path = clusters.folder / "fjord" / "tls.crt"
     content = path.read_bytes()
@@ -223,11 +229,11 @@ async def test_a_missing_file_changes_nothing_and_coming_back_clears_the_error(
     path.write_bytes(content)
     assert not fjord.check()
     assert fjord.last_error is None
-    await clusters.round()
+    await clusters.connect_both_ways()
 
 
-async def test_a_pair_of_another_cluster_or_authority_does_not_go_live(
-    clusters: Pair, ca: Authority
+async def test_a_certificate_of_another_cluster_or_ca_is_not_loaded(
+    clusters: TwoClusters, ca: Authority
 ) -> None:
     fjord = clusters.live["fjord"]
     for issued, code in (
@@ -239,14 +245,14 @@ async def test_a_pair_of_another_cluster_or_authority_does_not_go_live(
         assert fjord.last_error is not None
         assert fjord.last_error.code == code
     assert fjord.reload_errors == 2
-    await clusters.round()
+    await clusters.connect_both_ways()
 
 
 @pytest.mark.parametrize("order", list(permutations(range(3))))
-async def test_trust_moves_to_another_authority_in_any_order_without_a_failed_round(
-    clusters: Pair, ca: Authority, order: tuple[int, ...]
+async def test_ca_rotation_fails_no_handshake_in_any_file_order(
+    clusters: TwoClusters, ca: Authority, order: tuple[int, ...]
 ) -> None:
-    """C62: bundles overlap, certificates follow, the old authority goes; file by file."""
+    """Add the new CA, replace the certificates, then remove the old CA (C62)."""
     new_ca = authority()
     mesa, fjord = pair(new_ca, "mesa"), pair(new_ca, "fjord")
     steps: list[list[tuple[str, dict[str, bytes]]]] = [
@@ -267,21 +273,20 @@ async def test_trust_moves_to_another_authority_in_any_order_without_a_failed_ro
             cluster, files = step[number]
             clusters.put(cluster, **files)
             clusters.check()
-            await clusters.round()
+            await clusters.connect_both_ways()
     for live in clusters.live.values():
         assert live.credentials.roots[-1] == new_ca.certificate
         assert live.last_error is None
     assert clusters.live["fjord"].credentials.roots == (new_ca.certificate,)
 
 
-async def test_an_ended_authority_beside_a_good_one_does_no_harm(
-    clusters: Pair, ca: Authority
+async def test_an_expired_ca_in_the_bundle_is_harmless(
+    clusters: TwoClusters, ca: Authority
 ) -> None:
-    """C62, last step: what is left of the old authority in the bundle may end."""
     ended = changed_authority(authority(), start=soon(-48), end=soon(-24))
     clusters.put("fjord", bundle=pem(ended, ca))
     assert clusters.live["fjord"].check()
-    await clusters.round()
+    await clusters.connect_both_ways()
 
 
 @pytest.mark.parametrize(
@@ -295,19 +300,19 @@ async def test_an_ended_authority_beside_a_good_one_does_no_harm(
     ],
     ids=["no final newline", "crlf", "text before", "twice", "joined without newline"],
 )
-async def test_a_bundle_may_be_written_carelessly(
-    clusters: Pair, ca: Authority, quirk: object
+async def test_pem_files_with_formatting_quirks_are_loaded(
+    clusters: TwoClusters, ca: Authority, quirk: object
 ) -> None:
     text = quirk(pem(authority(), ca))  # type: ignore[operator]
     clusters.put("mesa", bundle=text, certificate=pem(pair(ca, "mesa")))
     new = pair(ca, "mesa")
     clusters.put("mesa", certificate=quirk(pem(new)), key=key_pem(new.key))  # type: ignore[operator]
     assert clusters.live["mesa"].check(), clusters.live["mesa"].last_error
-    await clusters.round()
+    await clusters.connect_both_ways()
 
 
-async def test_a_leaf_in_the_bundle_is_refused_with_its_subject(
-    clusters: Pair, ca: Authority
+async def test_a_leaf_in_the_bundle_is_rejected_with_its_subject(
+    clusters: TwoClusters, ca: Authority
 ) -> None:
     clusters.put("mesa", bundle=pem(ca, pair(ca, "tundra")))
     mesa = clusters.live["mesa"]
@@ -318,7 +323,9 @@ async def test_a_leaf_in_the_bundle_is_refused_with_its_subject(
     assert mesa.last_error.code == "not_an_authority"
 
 
-async def test_an_authority_as_certificate_is_refused(clusters: Pair, ca: Authority) -> None:
+async def test_a_ca_certificate_is_rejected_as_the_agents_certificate(
+    clusters: TwoClusters, ca: Authority
+) -> None:
     clusters.put("mesa", certificate=pem(ca), key=key_pem(ca.key))
     mesa = clusters.live["mesa"]
     assert not mesa.check()
@@ -326,7 +333,7 @@ async def test_an_authority_as_certificate_is_refused(clusters: Pair, ca: Author
     assert mesa.last_error.code == "authority_as_certificate"
 
 
-def test_an_agent_does_not_start_with_what_its_peers_would_refuse(tmp_path: Path) -> None:
+def test_startup_fails_with_an_untrusted_or_mismatched_certificate(tmp_path: Path) -> None:
     ca = authority()
     write(tmp_path, pair(ca, "fjord"), [authority().certificate])
     with pytest.raises(PkiError) as caught:
@@ -338,19 +345,19 @@ def test_an_agent_does_not_start_with_what_its_peers_would_refuse(tmp_path: Path
         LiveTls(tls_files(tmp_path), PeerIdentity("other", "fjord"), now)
 
 
-def test_a_certificate_that_ended_is_not_said_to_end_soon(tmp_path: Path) -> None:
+def test_the_expiry_problem_distinguishes_expires_from_expired(tmp_path: Path) -> None:
     ca, times = authority(), [now()]
     write(tmp_path, pair(ca, "fjord"), [ca.certificate])
     live = LiveTls(tls_files(tmp_path), identity("fjord"), lambda: times[-1])
     end = live.credentials.expires_at
-    for moment, said in ((end - timedelta(minutes=1), "expires"), (end, "expired")):
+    for moment, verb in ((end - timedelta(minutes=1), "expires"), (end, "expired")):
         times.append(moment)
         (problem,) = live.problems()
-        assert problem["message"].startswith(f"this agent's certificate {said} at {rfc3339(end)}; ")
+        assert problem["message"].startswith(f"this agent's certificate {verb} at {rfc3339(end)}; ")
 
 
-async def test_a_secret_swapped_by_its_symlink_is_seen_at_once(tmp_path: Path) -> None:
-    """Mounted secrets change by renaming a symlink to a folder."""
+async def test_a_secret_updated_by_a_symlink_swap_is_reloaded(tmp_path: Path) -> None:
+    """The kubelet updates a mounted Secret by renaming a symlink to a directory."""
     ca = authority()
     for name in ("one", "two"):
         write(tmp_path / name, pair(ca, "fjord"), [ca.certificate])
@@ -371,7 +378,7 @@ async def test_a_secret_swapped_by_its_symlink_is_seen_at_once(tmp_path: Path) -
     assert changes.empty()
 
 
-async def test_files_whose_folder_was_away_are_followed_again(tmp_path: Path) -> None:
+async def test_the_reload_error_clears_when_a_missing_directory_returns(tmp_path: Path) -> None:
     ca = authority()
     write(tmp_path / "gone", pair(ca, "fjord"), [ca.certificate])
     live = LiveTls(tls_files(tmp_path / "gone"), identity("fjord"), now)

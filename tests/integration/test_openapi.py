@@ -1,4 +1,4 @@
-"""The operator API of whole agents, asked by who has read nothing but its OpenAPI document."""
+"""Schemathesis checks the API of complete agents against its OpenAPI document."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ from replicator.api.server import OperatorServer
 from tests.integration.world import World
 
 pytestmark = pytest.mark.slow
-MODES = {"right": GenerationMode.POSITIVE, "wrong": GenerationMode.NEGATIVE}
+MODES = {"valid": GenerationMode.POSITIVE, "invalid": GenerationMode.NEGATIVE}
 
 
 @pytest.fixture
 async def address(tmp_path: Path) -> AsyncIterator[str]:
-    """Where mesa's agent answers; fjord has endpoints and a link to it."""
+    """The API address of mesa, which has imported endpoints from fjord."""
     world = World(tmp_path)
     world.write("fjord", "10.20.1.4", "10.20.1.5")
     await world.start_all()
@@ -39,16 +39,16 @@ async def address(tmp_path: Path) -> AsyncIterator[str]:
 
 
 def explore(address: str, mode: GenerationMode) -> int:
-    """Ask everything that is described, and hold each answer against its schema."""
+    """Exercise every documented operation and validate each response."""
     api = schemathesis.openapi.from_url(f"http://{address}/openapi.json")
     operations = [found.ok() for found in api.exclude(path="/v1/watch").get_all_operations()]
-    return sum(ask(operation, mode) for operation in operations)  # all but the one without an end
+    return sum(exercise(operation, mode) for operation in operations)  # /v1/watch never ends
 
 
-def ask(operation: Any, mode: GenerationMode) -> int:
-    """Ask one thing in many ways; returns how many."""
+def exercise(operation: Any, mode: GenerationMode) -> int:
+    """Send generated requests to one operation and return their number."""
     count = 0
-    # Another cluster may be out of reach; of a decision only the signature says whether it is one.
+    # A relayed query may return 503, and a schema-valid decision may have a bad signature.
     excluded = [not_a_server_error]
     excluded += [positive_data_acceptance] if operation.method == "post" else []
 
@@ -61,20 +61,22 @@ def ask(operation: Any, mode: GenerationMode) -> int:
         suppress_health_check=list(HealthCheck),
     )
     @given(case=operation.as_strategy(generation_mode=mode))
-    def look(case: Any) -> None:
+    def check(case: Any) -> None:
         nonlocal count
         if mode is GenerationMode.POSITIVE and "cluster" in case.path_parameters:
-            case.path_parameters["cluster"] = "fjord"  # there is a link to it
+            case.path_parameters["cluster"] = "fjord"  # a connected peer
         answer = case.call()
         assert answer.status_code != 500
         case.validate_response(answer, excluded_checks=excluded)
         count += 1
 
-    with suppress(Unsatisfiable):  # where nothing may be given, nothing can be wrong
-        look()
+    with suppress(Unsatisfiable):  # an operation without inputs has no invalid request
+        check()
     return count
 
 
 @pytest.mark.parametrize("mode", MODES.values(), ids=MODES)
-async def test_every_answer_is_as_it_is_described(address: str, mode: GenerationMode) -> None:
+async def test_every_response_matches_the_openapi_document(
+    address: str, mode: GenerationMode
+) -> None:
     assert await asyncio.to_thread(explore, address, mode) > 100

@@ -1,4 +1,4 @@
-"""An agent that shadows what another one writes into a folder."""
+"""An agent in shadow mode that compares with another agent's target directory."""
 
 from __future__ import annotations
 
@@ -12,11 +12,8 @@ import pytest
 from tests.integration.world import World
 
 
-class ShadowWorld(World):
-    """``tundra`` writes nothing, and compares with what ``mesa`` writes.
-
-    With a canary ``tundra`` writes that, and ``mesa`` nothing.
-    """
+class ShadowClusterset(World):
+    """``tundra`` shadows ``mesa``. With a canary, only ``tundra`` writes."""
 
     canary: tuple[str, ...] = ()
 
@@ -36,21 +33,21 @@ class ShadowWorld(World):
 
 
 @pytest.fixture
-async def world(tmp_path: Path) -> AsyncIterator[ShadowWorld]:
-    made = ShadowWorld(tmp_path)
+async def world(tmp_path: Path) -> AsyncIterator[ShadowClusterset]:
+    made = ShadowClusterset(tmp_path)
     yield made
     for running in made.running.values():
         await running.end()
 
 
-async def test_a_shadow_agrees_and_names_what_somebody_changed(world: ShadowWorld) -> None:
+async def test_shadow_mode_agrees_and_then_reports_an_edited_slice(world: ShadowClusterset) -> None:
     world.write("fjord", "10.20.1.4", "10.20.1.5")
     await world.start_all()
     await world.until(lambda: world.agrees)
     assert await world.ask("tundra", "items", "shadow") == []
-    told = await world.ask("tundra", "explain", "shop", "cart", "10.20.1.4")
-    assert "Here it would be written as ready" in " ".join(told["endpoints"][0]["told"])
-    assert "this agent does not write shop/cart" in " ".join(told["notes"])
+    explained = await world.ask("tundra", "explain", "shop", "cart", "10.20.1.4")
+    assert "Here it would be written as ready" in " ".join(explained["endpoints"][0]["told"])
+    assert "this agent does not write shop/cart" in " ".join(explained["notes"])
     metrics = world["tundra"].views.metrics().decode()
     assert 'replicator_shadow_services{verdict="agree"} 1.0' in metrics
     assert 'replicator_materialize_writes_total{operation="create"} 0.0' in metrics
@@ -70,11 +67,13 @@ async def test_a_shadow_agrees_and_names_what_somebody_changed(world: ShadowWorl
             "no cluster exports 10.20.1.9 of shop/cart, as far as tundra knows",
         ),
     ]
-    assert world.stats("mesa") == changed, "a shadow mends nothing"
+    assert world.stats("mesa") == changed, "shadow mode repairs nothing"
 
 
-async def test_a_difference_costs_the_same_however_many_there_are(world: ShadowWorld) -> None:
-    """Anybody in another cluster may ask for them all; costs are counted in calls."""
+async def test_listing_differences_costs_a_bounded_number_of_calls_per_row(
+    world: ShadowClusterset,
+) -> None:
+    """Other clusters can request the whole list."""
     former, present = ([f"10.20.{net}.{number}" for number in range(1, 201)] for net in (1, 2))
     world.write("fjord", *former)
     await world.start_all()
@@ -92,7 +91,7 @@ async def test_a_difference_costs_the_same_however_many_there_are(world: ShadowW
     assert all(why.startswith(f"fjord removed {one} of") for one, why in reasons.items())
 
 
-async def test_a_canary_is_written_by_the_shadow(world: ShadowWorld) -> None:
+async def test_a_canary_namespace_is_written_in_shadow_mode(world: ShadowClusterset) -> None:
     world.canary = ("sh*",)
     world.write("fjord", "10.20.1.4")
     await world.start_all()
@@ -102,7 +101,7 @@ async def test_a_canary_is_written_by_the_shadow(world: ShadowWorld) -> None:
     assert (status["services"], status["canary"]) == (0, ["sh*"])
 
 
-async def test_a_canary_that_cannot_be_written_ends_and_is_compared(world: ShadowWorld) -> None:
+async def test_a_canary_with_failing_writes_reverts_to_comparison(world: ShadowClusterset) -> None:
     world.canary = ("shop",)
     target = world.folder / "mesa" / "target"
     target.mkdir(parents=True)

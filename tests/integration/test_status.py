@@ -1,4 +1,4 @@
-"""What ``status`` says of whole agents while all clusters change without end."""
+"""The status of complete agents under churn and faults."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ async def churn(bed: Bed) -> None:
 
 
 @in_virtual_time
-async def test_a_busy_healthy_mesh_is_converged_at_every_look_and_a_dead_peer_is_named(
+async def test_status_stays_converged_under_churn_and_names_a_frozen_peer(
     tmp_path: Path,
 ) -> None:
     async with bed_of(tmp_path) as bed, asyncio.TaskGroup() as group:
@@ -51,7 +51,7 @@ async def test_a_busy_healthy_mesh_is_converged_at_every_look_and_a_dead_peer_is
 
 
 @in_virtual_time
-async def test_a_peer_whose_process_died_is_named_within_seconds(tmp_path: Path) -> None:
+async def test_a_killed_peer_is_reported_within_three_seconds(tmp_path: Path) -> None:
     async with bed_of(tmp_path) as bed:
         await bed.start_all(*NAMES)
         fjord = bed.agent("fjord-a").views
@@ -77,7 +77,7 @@ async def test_a_broken_source_file_is_one_finding(tmp_path: Path) -> None:
 
 
 @in_virtual_time
-async def test_an_agent_without_any_peer_is_ready_and_status_tells_of_the_peer(
+async def test_an_agent_without_reachable_peers_becomes_ready_and_reports_them(
     tmp_path: Path,
 ) -> None:
     async with bed_of(tmp_path) as bed:
@@ -93,7 +93,7 @@ async def test_an_agent_without_any_peer_is_ready_and_status_tells_of_the_peer(
 
 
 @in_virtual_time
-async def test_each_folder_is_told_on_its_own_side(tmp_path: Path) -> None:
+async def test_source_and_target_directories_are_reported_separately(tmp_path: Path) -> None:
     async with bed_of(tmp_path) as bed:
         await bed.start_all(*NAMES)
         status = bed.agent("fjord-a").views.status()

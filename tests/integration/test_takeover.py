@@ -1,4 +1,4 @@
-"""Two whole agents of one cluster under one lease (rules C10 and C12)."""
+"""Leader takeover between two complete agents of one cluster (rules C10 and C12)."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ M, N = "10.40.1.4", "10.40.1.5"
 
 
 @in_virtual_time
-async def test_of_two_agents_one_leads_and_the_other_runs_nothing_but_the_election(
+async def test_one_agent_leads_and_the_standby_runs_only_the_election(
     tmp_path: Path,
 ) -> None:
     async with bed_of(tmp_path) as bed:
@@ -44,7 +44,9 @@ async def test_of_two_agents_one_leads_and_the_other_runs_nothing_but_the_electi
 
 
 @in_virtual_time
-async def test_a_clean_stop_is_taken_over_within_3_s_and_nothing_flaps(tmp_path: Path) -> None:
+async def test_takeover_after_a_clean_stop_takes_under_3_s_and_rewrites_no_slice(
+    tmp_path: Path,
+) -> None:
     async with bed_of(tmp_path) as bed:
         bed.write("fjord", A)
         bed.write("mesa", M)
@@ -65,7 +67,7 @@ async def test_a_clean_stop_is_taken_over_within_3_s_and_nothing_flaps(tmp_path:
 
 
 @in_virtual_time
-async def test_a_crash_is_taken_over_within_4_s_and_nothing_flaps(tmp_path: Path) -> None:
+async def test_takeover_after_a_crash_takes_under_4_s_and_rewrites_no_slice(tmp_path: Path) -> None:
     async with bed_of(tmp_path) as bed:
         bed.write("fjord", A)
         bed.write("mesa", M)
@@ -81,13 +83,14 @@ async def test_a_crash_is_taken_over_within_4_s_and_nothing_flaps(tmp_path: Path
         assert bed.leaders() == [other]
         await bed.start(leader)
         await bed.clock.sleep(5)
-        assert bed.leaders() == [other], "who comes back stands by"
+        assert bed.leaders() == [other], "the restarted agent becomes the standby"
         assert bed.roles == {leader: "standby", other: "leader"}
 
 
+@pytest.mark.covers("P32")
 @pytest.mark.parametrize("newest_first", [False, True])
 @in_virtual_time
-async def test_p32_a_paused_leader_that_wakes_ends_and_changes_nothing(
+async def test_a_deposed_leader_that_resumes_exits_without_writing(
     tmp_path: Path, *, newest_first: bool
 ) -> None:
     async with bed_of(tmp_path) as bed:
@@ -115,16 +118,16 @@ async def test_p32_a_paused_leader_that_wakes_ends_and_changes_nothing(
         assert bed.stats("fjord") == ours
         assert bed.seen.version == version
         assert bed.agent(other).agent.replica.own.epoch == version.epoch, (
-            "nobody had to exceed a zombie"
+            "the deposed leader forced no new epoch"
         )
 
 
 @pytest.mark.parametrize("newest_first", [False, True])
 @in_virtual_time
-async def test_an_agent_that_was_stopped_for_minutes_takes_no_other_cluster_for_silent(
+async def test_an_agent_paused_for_minutes_does_not_mark_its_peers_stale(
     tmp_path: Path, *, newest_first: bool
 ) -> None:
-    """A machine that was paused: with the first look all others were long past `stale.after`."""
+    """On resuming, every peer's last heartbeat is older than ``stale.after``."""
     async with bed_of(tmp_path) as bed:
         bed.settings = {"stale": {"policy": "not-ready"}}
         bed.write("fjord", A)
@@ -226,8 +229,9 @@ async def test_a_starting_leader_waits_for_the_api_server_but_not_for_rbac(
         assert bed.leaders() == ["fjord-a"]
 
 
+@pytest.mark.covers("P33")
 @in_virtual_time
-async def test_p33_both_start_at_once_and_a_deleted_lease_is_made_again(tmp_path: Path) -> None:
+async def test_a_deleted_lease_is_recreated_without_a_change_of_leader(tmp_path: Path) -> None:
     async with bed_of(tmp_path) as bed:
         bed.write("fjord", A)
         leader, other = await bed.pair()
@@ -241,7 +245,7 @@ async def test_p33_both_start_at_once_and_a_deleted_lease_is_made_again(tmp_path
 
 
 @in_virtual_time
-async def test_a_leader_that_comes_back_alone_goes_on_where_it_was(tmp_path: Path) -> None:
+async def test_a_restarted_leader_bases_its_new_epoch_on_its_last_head(tmp_path: Path) -> None:
     async with bed_of(tmp_path) as bed:
         bed.write("fjord", A)
         await bed.start("mesa-a")
@@ -260,10 +264,10 @@ async def test_a_leader_that_comes_back_alone_goes_on_where_it_was(tmp_path: Pat
 
 
 @in_virtual_time
-async def test_a_stand_by_follows_its_certificate_and_leads_with_the_last_one(
+async def test_a_standby_reloads_its_certificate_and_leads_with_the_latest(
     tmp_path: Path,
 ) -> None:
-    """Else peers could not even ask it, once what it began with has ended."""
+    """Otherwise it could not reach its peers once its first certificate expires."""
     async with bed_of(tmp_path) as bed:
         bed.write("fjord", A)
         leader, other = await bed.pair()
@@ -282,10 +286,10 @@ async def test_a_stand_by_follows_its_certificate_and_leads_with_the_last_one(
 
 
 @in_virtual_time
-async def test_a_leader_with_an_earlier_certificate_than_the_last_is_told_so_until_it_has_that(
+async def test_a_leader_with_a_superseded_certificate_is_rejected_until_it_reloads(
     tmp_path: Path,
 ) -> None:
-    """Each agent with one of its own, or a Secret that reaches one machine later than another."""
+    """An updated Secret can reach one node later than another."""
     async with bed_of(tmp_path) as bed:
         bed.write("fjord", A)
         leader, other = await bed.pair()
@@ -306,4 +310,4 @@ async def test_a_leader_with_an_earlier_certificate_than_the_last_is_told_so_unt
             assert codes == ["key_succeeded"]
         assert bed.written("mesa", "fjord") == [A]
         copytree(renewed, late, dirs_exist_ok=True)
-        assert await bed.sees("mesa", "fjord", A, B) < 7, "files are looked at every five seconds"
+        assert await bed.sees("mesa", "fjord", A, B) < 7, "TLS files are polled every five seconds"

@@ -11,7 +11,7 @@ from replicator.probing.reachability import Result
 from tests.clusters.makers import CART
 from tests.integration import faults
 from tests.integration.test_client_impact import two_clusters
-from tests.integration.test_on_call import said
+from tests.integration.test_diagnostic_commands import run_cli
 from tests.support.region import Region
 from tests.support.virtual_loop import in_virtual_time
 
@@ -92,12 +92,12 @@ async def test_path_that_never_worked_is_a_fault_once_clients_depend_on_it(tmp_p
     async with two_clusters(tmp_path) as bed:
         faults.probes_return(bed, Result.TIMEOUT)
         await bed.clock.sleep(10)
-        shared = await said(bed, capsys, "doctor")
+        shared = await run_cli(bed, capsys, "doctor")
         bed.write("fjord")
         await bed.clock.sleep(5)
         bed.write("mesa", "10.40.1.2")
         await bed.clock.sleep(5)
-        alone = await said(bed, capsys, "doctor")
+        alone = await run_cli(bed, capsys, "doctor")
         assert alone.out.startswith("fjord: shop/cart: clients depend on mesa, but none of its")
         assert (shared.status, alone.status) == (0, 1)
         for setting in ("source.advertise", "probes.exclude"):
@@ -105,4 +105,4 @@ async def test_path_that_never_worked_is_a_fault_once_clients_depend_on_it(tmp_p
             assert setting in alone.out
         faults.probes_return(bed, Result.ACCEPTED)
         await bed.clock.sleep(5)
-        assert (await said(bed, capsys, "doctor")).status == 0
+        assert (await run_cli(bed, capsys, "doctor")).status == 0
