@@ -29,60 +29,59 @@ MUTANTS = {
     "stamps/last": "crdt/test_clock::a_frozen_wall_counts_on",
     "stamps/first": "crdt/test_clock::a_frozen_wall_counts_on",
     "ceiling/last": "crdt/test_clock::a_restart_from_the_durable_ceiling_never_reuses_a_stamp",
-    "unchanged/never": f"{OWN}::an_unchanged_value_gets_no_stamp",
+    "unchanged/never": f"{OWN}::unchanged_value_gets_no_new_stamp",
     "root/skip": "crdt/test_digest::incremental_equals_rebuilt_after_any_changes",
     # C1 to C13
     "C1/never": f"{SET}::an_owner_whose_stamps_do_not_rise_is_refused",
     "durable/skip": "replicator/agent/test_publisher::nothing_is_sent_before_the_journal_has_it",
     "C2/never": f"{SET}::a_chunk_after_a_gap_is_refused_and_nothing_of_it_is_kept",
-    "C3/last": f"{OWN}::while_a_batch_is_sealed_the_state_before_it_is_served_whole",
-    "C4/last": f"{OWN}::while_a_batch_is_sealed_the_state_before_it_is_served_whole",
+    "C3/last": f"{OWN}::previous_state_is_served_while_a_batch_is_sealed",
+    "C4/last": f"{OWN}::previous_state_is_served_while_a_batch_is_sealed",
     "C4 head/last": "replicator/replication/test_sending"
-    "::bulk_is_cut_into_chunks_of_which_one_goes_out_at_a_time",
+    "::bulk_transfer_is_sent_one_bounded_chunk_per_pull",
     "C5 reached/first": f"{SET}::a_transfer_that_did_not_reach_the_head_is_a_gap",
     "C5 reached/last": f"{SET}::a_transfer_that_did_not_reach_the_head_is_a_gap",
     "C5 root/first": f"{SET}::a_head_that_its_entries_do_not_reproduce_is_not_committed",
     "C5 root/last": f"{SET}::a_head_that_its_entries_do_not_reproduce_is_not_committed",
     "forward/never": f"{SET}::a_head_at_or_before_the_committed_version_is_stale",
     "C6/last": "replicator/replication/test_resuming"
-    "::c6_who_has_an_earlier_state_continues_no_part_of_a_later_one",
+    "::partial_transfer_of_a_newer_head_is_not_resumed_from_an_older_one",
     "C7/first": f"{SET}::from_nothing_only_a_snapshot_leads_anywhere",
     "C7/last": f"{SET}::c7_a_delta_may_start_at_the_floor_but_not_below_it",
-    "C7 sender/last": f"{TRANSFER}::a_floor_above_what_a_peer_has_takes_a_snapshot",
+    "C7 sender/last": f"{TRANSFER}::peer_below_the_floor_gets_a_snapshot",
     "C8/never": f"{SET}::c8_an_old_delta_replayed_after_the_floor_moved_inserts_nothing",
     "C9/never": "replicator/replication/test_replica"
-    "::other_origins_are_not_served_before_the_view_is_current",
+    "::restarted_agent_does_not_relay_until_its_view_is_current",
     "C10 base/last": f"{SET}::c10_a_base_that_is_not_ours_needs_a_snapshot",
     "C10 root/always": f"{SET}::c10_a_base_that_is_not_ours_needs_a_snapshot",
-    "C10 epoch/last": f"{OWN}::a_higher_epoch_takes_effect_with_the_next_batch_only",
-    "C11/never": f"{REMOTE}::a_journal_gives_back_what_adds_up_and_nothing_else",
+    "C10 epoch/last": f"{OWN}::higher_epoch_takes_effect_only_with_the_next_batch",
+    "C11/never": f"{REMOTE}::stored_origin_is_restored_only_if_it_matches_its_head",
     "C11 torn/skip": "replicator/agent/test_recorder"
     "::after_a_write_that_failed_an_origin_is_stored_whole",
-    "C12/always": f"{START}::with_an_empty_folder_an_agent_waits_for_every_peer_or_thirty_seconds",
-    "C13/never": f"{OWN}::a_moved_floor_takes_a_stamp_and_a_head_and_drops_tombstones",
+    "C12/always": f"{START}::agent_without_state_waits_for_every_peer_or_thirty_seconds",
+    "C13/never": f"{OWN}::moving_the_floor_publishes_a_new_head_and_drops_tombstones",
     # who may say what
-    "owner/never": "replicator/replication/test_replica_hostile"
-    "::c57_an_entry_under_another_clusters_key_is_refused",
+    "owner/never": "replicator/replication/test_malicious_peers"
+    "::transfer_with_an_element_of_another_cluster_is_rejected",
     "operator/skip": "replicator/replication/test_decisions"
-    "::p54_what_a_member_invents_counts_nowhere_and_harms_nobody",
+    "::decision_forged_by_a_member_has_no_effect",
     "signed/skip": f"{REMOTE}::a_head_with_any_changed_field_is_not_committed",
-    "signature/skip": f"{SIGNATURES}::a_change_of_any_field_breaks_the_signature",
-    "signer/never": f"{SIGNATURES}::c57_another_clusters_key_signs_nothing_of_ours",
-    "validity/never": f"{SIGNATURES}::the_certificate_is_valid_now_with_a_day_of_tolerance",
-    "succession/never": "security/test_keys"
-    "::p56_a_key_that_does_not_count_changes_no_view_whatever_it_states",
-    "refused/never": "security/test_keys"
-    "::a_refused_key_stays_refused_under_a_certificate_written_in_another_way",
-    "quota/skip": "security/test_quotas::p60_nothing_of_a_member_exceeds_its_quota_in_any_replica",
+    "signature/skip": f"{SIGNATURES}::changing_any_field_of_a_head_fails_verification",
+    "signer/never": f"{SIGNATURES}::head_signed_with_another_clusters_key_is_rejected",
+    "validity/never": f"{SIGNATURES}::certificate_validity_is_checked_with_one_day_of_tolerance",
+    "succession/never": "security/test_key_rotation"
+    "::superseded_expired_or_revoked_key_cannot_change_the_view",
+    "refused/never": "security/test_key_rotation"
+    "::revoked_key_cannot_evade_revocation_by_signature_malleability",
+    "quota/skip": "security/test_quotas::replica_never_commits_state_that_exceeds_the_quota",
     # what consumers lose
-    "silence/always": f"{GUARD}::only_of_a_cluster_that_was_silent",
-    "silence/never": f"{GUARD}::all_or_more_than_half_and_not_just_a_few",
-    "current/always": f"{START}"
-    "::a_view_is_current_with_two_configured_peers_caught_up_or_all_there_are",
+    "silence/always": f"{GUARD}::withdrawal_is_held_only_after_the_cluster_was_silent",
+    "silence/never": f"{GUARD}::withdrawal_is_held_if_total_or_over_half_and_at_least_the_minimum",
+    "current/always": f"{START}::view_is_current_after_syncing_with_two_peers_or_all_or_a_timeout",
     "heard/last": f"{VIEW}::nothing_is_deletable_before_its_cluster_was_heard_in_this_life",
     "confirmed/first": f"{VIEW}::whoever_is_named_may_be_a_member_until_the_view_is_current",
-    "mass/first": f"{GUARD}::all_or_more_than_half_and_not_just_a_few",
-    "mass/last": f"{GUARD}::all_or_more_than_half_and_not_just_a_few",
+    "mass/first": f"{GUARD}::withdrawal_is_held_if_total_or_over_half_and_at_least_the_minimum",
+    "mass/last": f"{GUARD}::withdrawal_is_held_if_total_or_over_half_and_at_least_the_minimum",
 }
 """Rule and change (see ``tests/support/mutation.py``): the test that must fail then."""
 

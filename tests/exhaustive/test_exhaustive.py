@@ -1,4 +1,4 @@
-"""Small scopes, searched to their end: every order of the few things that can happen."""
+"""The exhaustive search over every order of events in a small scope."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ SMALL = {
 
 
 @pytest.mark.parametrize("name", sorted(SMALL))
-def test_every_order_of_a_small_scope_holds_every_property(name: str) -> None:
+def test_every_event_order_in_a_small_scope_satisfies_all_properties(name: str) -> None:
     outcome = explore(SMALL[name])
     assert outcome.violation is None, f"{outcome.violation}: {outcome.path}"
     assert outcome.complete
@@ -26,22 +26,22 @@ def test_every_order_of_a_small_scope_holds_every_property(name: str) -> None:
     assert outcome.transitions >= outcome.states - 1
 
 
-def test_a_search_is_the_same_every_time() -> None:
-    """Once it was not: copies of a replica kept encodings by the addresses of other objects."""
+def test_exhaustive_search_is_deterministic() -> None:
+    """Copies of a replica must not share caches that are keyed by object address."""
     scope = Scope("pair", 2, changes=2, losses=0, crashes=0, floors=1, ticks=0)
     outcomes = [explore(scope) for _ in range(2)]
     assert outcomes[0] == outcomes[1]
     assert outcomes[0].states > 100
 
 
-def test_a_search_ends_when_it_has_had_enough() -> None:
+def test_search_stopped_early_is_reported_as_incomplete() -> None:
     outcome = explore(SMALL["pair"], lambda: True)
     assert not outcome.complete
     assert outcome.violation is None
 
 
-class Suspicious(Explorer):
-    """Takes a break of the link after a change for a violation."""
+class FaultyExplorer(Explorer):
+    """Reports a violation when a link breaks after a change."""
 
     def perform(self, before: State, action: Action) -> State:
         if action[0] == "break" and before.changes:
@@ -49,8 +49,8 @@ class Suspicious(Explorer):
         return super().perform(before, action)
 
 
-def test_a_path_is_shortened_to_what_breaks_the_property() -> None:
-    explorer = Suspicious(Scope("pair", 2, changes=2, losses=1, crashes=0, floors=1, ticks=1))
+def test_failing_path_is_shortened_to_the_steps_that_cause_the_violation() -> None:
+    explorer = FaultyExplorer(Scope("pair", 2, changes=2, losses=1, crashes=0, floors=1, ticks=1))
     path: list[Action] = [("tick",), ("floor", "r1"), ("publish", "r1"), ("change", "r1")]
     path += [("publish", "r1"), ("deliver", "r1", "r2"), ("break", "r1", "r2")]
     assert replay(explorer, tuple(path)) == "12"
@@ -59,7 +59,7 @@ def test_a_path_is_shortened_to_what_breaks_the_property() -> None:
     assert replay(explorer, short[:1]) is None
 
 
-def test_the_command_says_what_was_searched(capsys: pytest.CaptureFixture[str]) -> None:
+def test_search_command_prints_its_scope_and_completion(capsys: pytest.CaptureFixture[str]) -> None:
     arguments = ["triangle", "--changes", "0", "--losses", "1", "--ticks", "0"]
     assert main(arguments) == 0
     shown = capsys.readouterr().out
@@ -67,21 +67,23 @@ def test_the_command_says_what_was_searched(capsys: pytest.CaptureFixture[str]) 
     assert shown.endswith("complete\n")
 
 
-def test_the_command_says_when_the_time_ran_out(capsys: pytest.CaptureFixture[str]) -> None:
+def test_search_command_exits_3_when_it_runs_out_of_time(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
     assert main(["pair", "--seconds", "0"]) == 3
     assert capsys.readouterr().out.endswith("out of time\n")
 
 
-def test_a_scope_that_there_is_not_is_refused(capsys: pytest.CaptureFixture[str]) -> None:
+def test_search_command_rejects_an_unknown_scope(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit) as stopped:
         main(["ring"])
     assert stopped.value.code == 2
     assert "unknown scope ring; choose from pair, " in capsys.readouterr().err
 
 
-def test_a_search_shows_how_a_property_broke(capsys: pytest.CaptureFixture[str]) -> None:
+def test_search_command_prints_the_steps_of_a_violation(capsys: pytest.CaptureFixture[str]) -> None:
     arguments = ["pair", "--changes", "1", "--floors", "0"]
-    assert main(arguments, Suspicious) == 1
+    assert main(arguments, FaultyExplorer) == 1
     shown = capsys.readouterr().out.splitlines()
     assert shown[0].endswith("12: the link broke after a change")
     assert shown[1:] == ["  change r1", "  break r1 r2"]

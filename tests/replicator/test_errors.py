@@ -1,4 +1,4 @@
-"""Every error carries a code, a message and a cure, and belongs to the one family."""
+"""Every error is a ReplicatorError with a code, a message and an optional fix."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import pytest
 from replicator import errors
 from replicator.errors import ReplicatorError
 
-FAMILY = sorted(
+ERROR_TYPES = sorted(
     (
         kind
         for _, kind in inspect.getmembers(errors, inspect.isclass)
@@ -19,8 +19,8 @@ FAMILY = sorted(
 )
 
 
-@pytest.mark.parametrize("kind", FAMILY)
-def test_an_error_reads_as_its_message_and_its_cure(kind: type[ReplicatorError]) -> None:
+@pytest.mark.parametrize("kind", ERROR_TYPES)
+def test_error_string_is_its_message_followed_by_its_fix(kind: type[ReplicatorError]) -> None:
     error = kind("x is wrong", cure="write y")
     assert issubclass(kind, ReplicatorError)
     assert (str(error), error.message, error.cure) == (
@@ -31,7 +31,7 @@ def test_an_error_reads_as_its_message_and_its_cure(kind: type[ReplicatorError])
     assert str(kind("x is wrong")) == "x is wrong"
 
 
-def test_a_file_that_is_there_and_may_not_be_read_needs_other_rights_not_another_name() -> None:
+def test_unreadable_file_error_suggests_permissions_only_if_access_is_denied() -> None:
     missing = ReplicatorError.unread("x", FileNotFoundError(2, "No such file"), "name y")
     assert str(missing) == "cannot read x: No such file; name y"
     locked = ReplicatorError.unread("x", PermissionError(13, "Permission denied"), "name y")
@@ -40,5 +40,5 @@ def test_a_file_that_is_there_and_may_not_be_read_needs_other_rights_not_another
     )
 
 
-def test_codes_are_distinct() -> None:
-    assert len({kind.code for kind in FAMILY}) == len(FAMILY)
+def test_error_codes_are_unique() -> None:
+    assert len({kind.code for kind in ERROR_TYPES}) == len(ERROR_TYPES)

@@ -1,4 +1,4 @@
-"""Metrics: all there from the start, with 0, and only ours."""
+"""Every metric has our prefix and is exposed from startup with the value 0."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def test_known_clusters_peers_and_reasons_have_their_series_from_the_start() -> 
         assert f'replicator_watch_relists_total{{reason="{reason.value}"}}' in found
 
 
-def test_what_the_agent_reports_is_shown() -> None:
+def test_recorded_values_appear_in_the_exposition() -> None:
     metrics = Metrics("fjord", ["mesa"])
     metrics.observe_convergence("mesa", 0.09)
     metrics.observe_convergence("mesa", -0.01)
@@ -69,13 +69,13 @@ def test_what_the_agent_reports_is_shown() -> None:
     assert found["replicator_load_score"] == 17
 
 
-def test_two_agents_in_one_process_do_not_meet() -> None:
+def test_two_agents_in_one_process_have_separate_metrics() -> None:
     first, second = Metrics("fjord"), Metrics("fjord")
     first.digest_mismatch.inc()
     assert samples(second)["replicator_digest_mismatch_total"] == 0
 
 
-def test_a_cluster_that_left_takes_its_series_along() -> None:
+def test_forgetting_a_cluster_removes_its_series() -> None:
     metrics = Metrics("fjord", ["mesa"])
     metrics.expect_origin("tundra")
     metrics.forget("mesa")

@@ -1,4 +1,4 @@
-"""Durations and sizes carry their units."""
+"""Parsing and formatting durations and sizes."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from replicator.units import format_duration, format_size, parse_duration, parse
         ("0.5h", 1800),
     ],
 )
-def test_a_duration_is_read_in_its_units(text: str, seconds: float) -> None:
+def test_duration_is_parsed_to_seconds(text: str, seconds: float) -> None:
     assert parse_duration(text) == pytest.approx(seconds, abs=1e-9)
 
 
@@ -34,13 +34,13 @@ def test_a_duration_is_read_in_its_units(text: str, seconds: float) -> None:
         *("9" * 13 + "s", "1h-5m", "0x1s"),
     ],
 )
-def test_anything_else_is_no_duration(text: str) -> None:
+def test_invalid_duration_is_rejected_with_an_example(text: str) -> None:
     with pytest.raises(ValueError, match="is not a duration; write for example 500ms"):
         parse_duration(text)
 
 
 @given(st.integers(0, 10**12))
-def test_a_duration_reads_back_to_the_millisecond(milliseconds: int) -> None:
+def test_duration_round_trips_to_the_millisecond(milliseconds: int) -> None:
     text = format_duration(milliseconds / 1000)
     assert round(parse_duration(text) * 1000) == milliseconds
 
@@ -55,7 +55,7 @@ def test_a_duration_reads_back_to_the_millisecond(milliseconds: int) -> None:
         ("2GiB", 2147483648),
     ],
 )
-def test_a_size_is_read_in_its_unit(text: str, count: int) -> None:
+def test_size_is_parsed_to_bytes(text: str, count: int) -> None:
     assert parse_size(text) == count
 
 
@@ -66,18 +66,18 @@ def test_a_size_is_read_in_its_unit(text: str, count: int) -> None:
         *("9" * 16 + "B", "\u0661B"),
     ],
 )
-def test_anything_else_is_no_size(text: str) -> None:
+def test_invalid_size_is_rejected_with_an_example(text: str) -> None:
     with pytest.raises(ValueError, match="is not a size; write for example 512B"):
         parse_size(text)
 
 
 @given(st.integers(0, 2**49))
-def test_a_size_reads_back(count: int) -> None:
+def test_size_round_trips(count: int) -> None:
     assert parse_size(format_size(count)) == count
 
 
 @given(st.text(max_size=30))
-def test_any_text_is_a_duration_or_one_error(text: str) -> None:
+def test_arbitrary_text_gives_a_finite_duration_or_a_value_error(text: str) -> None:
     try:
         seconds = parse_duration(text)
     except ValueError:

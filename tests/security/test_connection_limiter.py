@@ -1,4 +1,4 @@
-"""T9, every listener has a door: who says nothing, or too slowly, keeps nobody out."""
+"""T9: idle or slow connections cannot lock other clients out of a listener or leak memory."""
 
 from __future__ import annotations
 
@@ -26,16 +26,18 @@ from tests.support.certificates import authority, now
 from tests.support.fake_views import FakeViews
 from tests.support.network import TlsWire, echo, live_tls, url_of
 
-CROWD = 2000
+IDLE_CONNECTIONS = 2000
 HTTP = {"health": (HealthServer, "/healthz"), "operator": (OperatorServer, "/v1/status")}
-SAID = [b"", b"GET / HTTP/1.1\r\nHost: 127"]
+PARTIAL_REQUESTS = [b"", b"GET / HTTP/1.1\r\nHost: 127"]
 
 
 @pytest.fixture(autouse=True)
-def descriptors() -> Iterator[None]:
-    """Room for both ends of the crowd."""
+def raise_file_limit() -> Iterator[None]:
+    """Allow enough file descriptors for both ends of every idle connection."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (min(hard, max(soft, 2 * CROWD + 500)), hard))
+    resource.setrlimit(
+        resource.RLIMIT_NOFILE, (min(hard, max(soft, 2 * IDLE_CONNECTIONS + 500)), hard)
+    )
     yield
     resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
 
@@ -46,38 +48,39 @@ async def stack() -> AsyncIterator[AsyncExitStack]:
         yield entered
 
 
-def opened() -> int:
+def open_descriptors() -> int:
     return sum(1 for _ in Path("/proc/self/fd").iterdir())
 
 
-async def crowd(stack: AsyncExitStack, address: tuple[str, int]) -> None:
-    """Thousands who connect, say nothing or half a request, and stay."""
+async def open_idle_connections(stack: AsyncExitStack, address: tuple[str, int]) -> None:
+    """Open thousands of connections that send nothing or half a request."""
     loop = asyncio.get_running_loop()
 
-    async def come(said: bytes) -> None:
+    async def connect_once(payload: bytes) -> None:
         one = stack.enter_context(socket.socket())
         one.setblocking(False)  # noqa: FBT003 - takes no name
         with suppress(OSError):
             await loop.sock_connect(one, address)
-            await loop.sock_sendall(one, said)
+            await loop.sock_sendall(one, payload)
 
-    for _ in range(CROWD // 100):
-        await asyncio.gather(*(come(said) for said in SAID * 50))
+    for _ in range(IDLE_CONNECTIONS // 100):
+        await asyncio.gather(*(connect_once(payload) for payload in PARTIAL_REQUESTS * 50))
         for _ in range(400):  # Let the listener accept them: a full backlog stalls for a second.
             await asyncio.sleep(0)
     await asyncio.sleep(0.1)
 
 
-async def test_p61_a_peer_links_through_a_crowd_that_says_nothing(
+@pytest.mark.covers("P61")
+async def test_peer_connects_despite_thousands_of_idle_connections(
     stack: AsyncExitStack, tmp_path: Path
 ) -> None:
     ca = authority()
     listener = TlsListener("127.0.0.1", 0, live_tls(tmp_path / "mesa", ca, "mesa"))
     await listener.start(echo)
     stack.push_async_callback(listener.stop, 1.0)
-    before = opened()
-    await crowd(stack, listener.address)
-    assert opened() - before - CROWD < 300
+    before = open_descriptors()
+    await open_idle_connections(stack, listener.address)
+    assert open_descriptors() - before - IDLE_CONNECTIONS < 300
     async with asyncio.timeout(5.0):
         dialer = TlsDialer(live_tls(tmp_path / "fjord", ca, "fjord"), now)
         link = await dialer.dial(url_of(listener), "mesa", 4.0)
@@ -86,8 +89,9 @@ async def test_p61_a_peer_links_through_a_crowd_that_says_nothing(
     await link.close()
 
 
+@pytest.mark.covers("P61")
 @pytest.mark.parametrize("name", HTTP)
-async def test_p61_health_and_operators_are_answered_through_a_crowd_that_says_nothing(
+async def test_http_listeners_respond_despite_thousands_of_idle_connections(
     stack: AsyncExitStack, name: str
 ) -> None:
     kind, path = HTTP[name]
@@ -96,9 +100,9 @@ async def test_p61_health_and_operators_are_answered_through_a_crowd_that_says_n
     stack.push_async_callback(server.stop)
     assert isinstance(server.address, TcpAddress)
     host, port = server.address.host, server.address.port
-    before = opened()
-    await crowd(stack, (host, port))
-    assert opened() - before - CROWD < 300
+    before = open_descriptors()
+    await open_idle_connections(stack, (host, port))
+    assert open_descriptors() - before - IDLE_CONNECTIONS < 300
     timeout = aiohttp.ClientTimeout(total=5.0)
     async with (
         aiohttp.ClientSession(timeout=timeout) as session,
@@ -108,10 +112,10 @@ async def test_p61_health_and_operators_are_answered_through_a_crowd_that_says_n
 
 
 @pytest.mark.parametrize("leaves", ["listener", "dialer"])
-def test_whoever_stops_at_any_moment_of_a_handshake_leaves_no_connection(
+def test_stopping_at_any_point_of_a_handshake_leaks_no_connection(
     tmp_path: Path, leaves: str
 ) -> None:
-    """One whose socket is closed below it keeps its number, which the next one is then denied."""
+    """A socket closed underneath its transport stays registered and breaks the next connection."""
     wire = TlsWire(tmp_path)
 
     async def stop_after(turns: int) -> bool:
@@ -134,11 +138,12 @@ def test_whoever_stops_at_any_moment_of_a_handshake_leaves_no_connection(
         warnings.simplefilter("always")
         linked = [asyncio.run(stop_after(turns)) for turns in range(40)]
         gc.collect()
-    assert (linked[0], linked[-1]) == (False, True), "every moment between the two was tried"
+    assert (linked[0], linked[-1]) == (False, True), "the attempts must span the whole handshake"
     assert [str(one.message) for one in found] == []
 
 
-async def test_p61_whoever_was_answered_and_left_is_forgotten(stack: AsyncExitStack) -> None:
+@pytest.mark.covers("P61")
+async def test_closed_http_connections_are_garbage_collected(stack: AsyncExitStack) -> None:
     server = OperatorServer(FakeViews(), TcpAddress("127.0.0.1", 0))
     await server.start()
     stack.push_async_callback(server.stop)
@@ -151,20 +156,20 @@ async def test_p61_whoever_was_answered_and_left_is_forgotten(stack: AsyncExitSt
             while one.recv(4096):
                 pass
 
-    def over() -> int:
+    def closed_transports() -> int:
         gc.collect()
         kept = [one for one in gc.get_objects() if isinstance(one, asyncio.Transport)]
         return sum(one.is_closing() for one in kept)
 
-    before = over()  # some of other tests
+    before = closed_transports()  # Other tests may have left some.
     for _ in range(20):
         await asyncio.to_thread(ask)
-    assert over() <= before + 1
+    assert closed_transports() <= before + 1
 
 
-async def grown(attempt: Callable[[], Awaitable[None]]) -> int:
-    """The bytes that ten attempts leave behind while the cyclic collector does not run."""
-    await attempt()  # what is made once
+async def leaked_bytes(attempt: Callable[[], Awaitable[None]]) -> int:
+    """Return the bytes that ten attempts retain while the cyclic collector is disabled."""
+    await attempt()  # Exclude one-time allocations.
     await asyncio.sleep(0.3)
     gc.collect()
     gc.disable()
@@ -179,9 +184,10 @@ async def grown(attempt: Callable[[], Awaitable[None]]) -> int:
         gc.enable()
 
 
-@pytest.mark.parametrize("said", [b"", b"GET / HTTP/1.1\r\n\r\n", None])
-async def test_p61_whoever_fails_at_the_door_leaves_nothing_in_memory(
-    stack: AsyncExitStack, tmp_path: Path, said: bytes | None
+@pytest.mark.covers("P61")
+@pytest.mark.parametrize("payload", [b"", b"GET / HTTP/1.1\r\n\r\n", None])
+async def test_failed_inbound_handshakes_do_not_leak_memory(
+    stack: AsyncExitStack, tmp_path: Path, payload: bytes | None
 ) -> None:
     listener = TlsListener(
         "127.0.0.1", 0, live_tls(tmp_path, authority(), "mesa"), handshakes=(4, 64)
@@ -189,20 +195,21 @@ async def test_p61_whoever_fails_at_the_door_leaves_nothing_in_memory(
     await listener.start(echo)
     stack.push_async_callback(listener.stop, 1.0)
 
-    async def come() -> None:
+    async def connect_once() -> None:
         one = socket.create_connection(listener.address)
-        if said is None:  # stays, until the next ones take its place
+        if payload is None:  # Stay open until newer connections evict this one.
             stack.enter_context(one)
         else:
-            one.sendall(said)
+            one.sendall(payload)
             one.close()
         await asyncio.sleep(0.01)
 
-    assert await grown(come) < 5 * 256 << 10
+    assert await leaked_bytes(connect_once) < 5 * 256 << 10
 
 
+@pytest.mark.covers("P61")
 @pytest.mark.parametrize("who", ["junk", "silent", "another"])
-async def test_p61_a_dial_that_fails_leaves_nothing_in_memory(
+async def test_failed_dials_do_not_leak_memory(
     stack: AsyncExitStack, tmp_path: Path, who: str
 ) -> None:
     ca = authority()
@@ -227,11 +234,11 @@ async def test_p61_a_dial_that_fails_leaves_nothing_in_memory(
         with suppress(ReplicatorError):
             await dialer.dial(url, "dune", 0.1)
 
-    assert await grown(dial) < 5 * 256 << 10
+    assert await leaked_bytes(dial) < 5 * 256 << 10
 
 
 @pytest.mark.parametrize("how", ["closed here", "closed there", "broken"])
-async def test_a_link_that_ended_leaves_nothing_in_memory(
+async def test_closed_links_do_not_leak_memory(
     stack: AsyncExitStack, tmp_path: Path, how: str
 ) -> None:
     async def answer(link: Link) -> None:
@@ -244,7 +251,7 @@ async def test_a_link_that_ended_leaves_nothing_in_memory(
     stack.push_async_callback(listener.stop, 1.0)
     dialer = TlsDialer(live_tls(tmp_path / "fjord", ca, "fjord"), now)
 
-    async def live() -> None:
+    async def open_and_close() -> None:
         link = await dialer.dial(url_of(listener), "mesa", 5.0)
         await link.send(b"frame")
         assert await link.receive() == b"frame"
@@ -256,10 +263,11 @@ async def test_a_link_that_ended_leaves_nothing_in_memory(
             link.abort("cut")
         await link.close()
 
-    assert await grown(live) < 10 * 32 << 10
+    assert await leaked_bytes(open_and_close) < 10 * 32 << 10
 
 
-async def test_p58_an_answer_without_end_is_cut_and_refused(
+@pytest.mark.covers("P58")
+async def test_dialer_rejects_an_endless_http_response(
     stack: AsyncExitStack, tmp_path: Path
 ) -> None:
     ca = authority()

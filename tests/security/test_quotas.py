@@ -1,4 +1,4 @@
-"""T4, room is counted by author: what an owner may state and what others take is one number."""
+"""T4: each origin has one quota, which its owner and all replicas apply in the same way."""
 
 from __future__ import annotations
 
@@ -42,14 +42,14 @@ services = st.builds(
 
 
 def author(quota: Quota) -> Author:
-    """Mesa, which states no more than that."""
+    """Return a writer for mesa with the given quota."""
     made = Author(World(), "mesa")
     made.own.quota = quota
     return made
 
 
 def state(writer: Author, batch: list[LocalService]) -> None:
-    """Publish some services as they are now."""
+    """Publish the given services."""
     for service in batch:
         stated = writer.projector.elements_of(service)
         writer.own.state(service.key, stated, writer.wall_ns)
@@ -58,7 +58,7 @@ def state(writer: Author, batch: list[LocalService]) -> None:
 
 
 def cut(chunk: m.Transfer, size: int) -> list[m.Transfer]:
-    """The same transfer in chunks of ``size`` entries."""
+    """Split a transfer into chunks of ``size`` entries."""
     found, start = [], chunk.start
     for at in range(0, len(chunk.entries), size):
         some, last = chunk.entries[at : at + size], at + size >= len(chunk.entries)
@@ -68,9 +68,10 @@ def cut(chunk: m.Transfer, size: int) -> list[m.Transfer]:
     return found or [chunk]
 
 
+@pytest.mark.covers("P57")
 @settings(max_examples=150, deadline=None)
 @given(st.lists(st.lists(services, max_size=6), min_size=1, max_size=6), st.integers(1, 50))
-def test_p57_whatever_an_owner_finds_room_for_every_replica_takes_in_any_chunks(
+def test_state_within_the_owners_quota_is_accepted_by_replicas_in_any_chunks(
     batches: list[list[LocalService]], size: int
 ) -> None:
     writer, verifier = author(SMALL), FakeVerifier()
@@ -89,6 +90,7 @@ def test_p57_whatever_an_owner_finds_room_for_every_replica_takes_in_any_chunks(
     assert follower.index.use == late.index.use == ServiceIndex(again).use
 
 
+@pytest.mark.covers("P57")
 @pytest.mark.parametrize(
     "crowd",
     [
@@ -101,7 +103,7 @@ def test_p57_whatever_an_owner_finds_room_for_every_replica_takes_in_any_chunks(
     ],
     ids=["many", "large", "with many sets of ports"],
 )
-def test_p57_who_fills_one_namespace_leaves_room_for_all_others(crowd: list[Endpoint]) -> None:
+def test_namespace_that_exceeds_the_quota_leaves_room_for_others(crowd: list[Endpoint]) -> None:
     writer, api = author(SMALL), ServiceKey("payments", "api")
     sandbox = LocalService(ServiceKey("sandbox", "toy"), tuple(crowd), ExportedService())
     state(writer, [sandbox])
@@ -113,7 +115,8 @@ def test_p57_who_fills_one_namespace_leaves_room_for_all_others(crowd: list[Endp
     assert writer.own.left_out == {sandbox.key}
 
 
-def test_p57_nor_does_who_fills_it_with_tombstones_take_the_room_of_others() -> None:
+@pytest.mark.covers("P57")
+def test_namespace_full_of_tombstones_leaves_room_for_others() -> None:
     """Whose pods were replaced then had no endpoints elsewhere."""
     writer, api = author(Quota(elements=400)), ServiceKey("payments", "api")
     for turn in range(20):
@@ -129,9 +132,10 @@ def test_p57_nor_does_who_fills_it_with_tombstones_take_the_room_of_others() -> 
     assert writer.own.left_out == set()
 
 
+@pytest.mark.covers("P57")
 @settings(max_examples=150, deadline=None)
 @given(st.lists(st.tuples(st.lists(services, max_size=8), st.floats(0, 1)), min_size=1, max_size=8))
-def test_p57_an_owner_that_restarts_counts_each_namespace_as_before(
+def test_quota_use_per_namespace_is_the_same_after_a_restart(
     batches: list[tuple[list[LocalService], float]],
 ) -> None:
     writer = author(SMALL)
@@ -151,7 +155,7 @@ def test_p57_an_owner_that_restarts_counts_each_namespace_as_before(
 
 
 def offer(follower: RemoteOrigin, writer: Author, size: int, times: int) -> str | None:
-    """Send what is new, all but the last chunk as often as that; the code of a refusal."""
+    """Send the changes, repeating all but the last chunk ``times`` times; return any error code."""
     known = follower.version.stamp
     whole = follower.needs_snapshot or not known
     *more, last = cut(writer.transfer(0 if whole else known, snapshot=whole), size)
@@ -163,13 +167,14 @@ def offer(follower: RemoteOrigin, writer: Author, size: int, times: int) -> str 
     return None
 
 
+@pytest.mark.covers("P60")
 @settings(max_examples=150, deadline=None)
 @given(
     st.lists(st.lists(services, max_size=8), min_size=1, max_size=8),
     st.integers(1, 50),
     st.integers(1, 2),
 )
-def test_p60_nothing_of_a_member_exceeds_its_quota_in_any_replica(
+def test_replica_never_commits_state_that_exceeds_the_quota(
     batches: list[list[LocalService]], size: int, times: int
 ) -> None:
     writer, follower = author(WIDE), RemoteOrigin("mesa", quota=SMALL)
@@ -185,7 +190,7 @@ def test_p60_nothing_of_a_member_exceeds_its_quota_in_any_replica(
             assert fits == (code is None)
 
 
-def test_a_member_that_states_too_much_keeps_its_link_and_its_last_good_state() -> None:
+def test_peer_over_quota_keeps_its_link_and_its_last_valid_state() -> None:
     world = World("fjord")
     world["fjord"].publish()
     mesa, writer = Puppet(world["fjord"], "mesa"), Author(world, "mesa")
@@ -205,7 +210,7 @@ def test_a_member_that_states_too_much_keeps_its_link_and_its_last_good_state() 
     assert receiving.problems() == []
 
 
-def test_an_owner_says_what_it_leaves_out_and_states_it_once_there_is_room() -> None:
+def test_service_over_quota_is_reported_and_published_once_it_fits() -> None:
     writer, key = author(Quota(objects=4)), ServiceKey("shop", "late")
     for name in ("a", "late"):
         writer.publish("10.0.0.1", key=ServiceKey("shop", name))
@@ -217,7 +222,7 @@ def test_an_owner_says_what_it_leaves_out_and_states_it_once_there_is_room() -> 
 
 
 @pytest.mark.parametrize("limit", ["elements", "state", "objects", "namespaces"])
-def test_a_cluster_is_named_before_it_is_at_its_quota(limit: str) -> None:
+def test_cluster_near_its_quota_is_reported_with_the_setting(limit: str) -> None:
     use = author(WIDE).own.index.use
     assert SMALL.problem("mesa", use) == []
     near = use._replace(**{limit: getattr(SMALL, limit)})

@@ -78,7 +78,7 @@ def test_later_revision_opens_without_its_new_keys():
         ({KEY: gzip.compress(bytes(MAX_EXPANDED_BYTES + 1), 1)}, "too_large"),
     ],
 )
-def test_unusable_content(entries, code):
+def test_corrupt_newer_foreign_or_oversized_checkpoint_is_rejected(entries, code):
     with pytest.raises(CheckpointError) as caught:
         decode(entries, OWNER)
     assert caught.value.code == f"checkpoint_{code}"

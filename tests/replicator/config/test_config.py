@@ -1,4 +1,4 @@
-"""What an operator may write in a configuration, and what is said about everything else."""
+"""Parsing the agent's configuration, and the errors for invalid input."""
 
 from __future__ import annotations
 
@@ -20,25 +20,25 @@ NAMES = "clusterset: prod\ncluster: fjord\n"
 
 
 def read(text: str | bytes, **environ: str) -> Config:
-    """The configuration in ``text``, as if it stood in ``FILE``."""
+    """Parse ``text`` as if it were the content of ``FILE``."""
     return parse_config(text.encode() if isinstance(text, str) else text, FILE, environ)
 
 
-def mistakes(text: str | bytes, **environ: str) -> list[str]:
-    """What is said about ``text``, one mistake a line, without the name of the file."""
+def error_lines(text: str | bytes, **environ: str) -> list[str]:
+    """Return the lines of the error for ``text``, without the file name."""
     with pytest.raises(ConfigError) as caught:
         read(text, **environ)
     return [line.removeprefix(f"{FILE}:") for line in str(caught.value).splitlines()]
 
 
-def test_two_names_are_enough() -> None:
+def test_clusterset_and_cluster_are_the_only_required_settings() -> None:
     config = read(NAMES)
     assert (config.region, config.target.mode) == ("fjord", "mcs")
     assert config.tls.key == Path("/etc/mesh/tls.key")
     assert config.listen == TcpAddress("0.0.0.0", 7443)
 
 
-def test_values_are_read_with_their_units_and_paths_from_the_folder_of_the_file() -> None:
+def test_values_are_normalized_and_paths_are_relative_to_the_config_file() -> None:
     config = read(
         NAMES
         + """
@@ -70,11 +70,11 @@ source:  # everything below is commented out
         ("target: {mode: mcs}", "mcs"),
     ],
 )
-def test_the_target_left_out_follows_from_the_source(lines: str, mode: str) -> None:
+def test_default_target_mode_follows_the_source_kind(lines: str, mode: str) -> None:
     assert read(NAMES + lines).target.mode == mode
 
 
-def test_all_mistakes_are_told_at_once_each_with_its_line_and_the_nearest_key() -> None:
+def test_all_errors_are_reported_together_with_lines_and_suggestions() -> None:
     text = """\
 cluster: 7
 regoin: north
@@ -84,7 +84,7 @@ source:
 peers:
   - {cluster: mesa}
 """
-    assert mistakes(text, REPLICATOR_SOURCE_SEED="x") == [
+    assert error_lines(text, REPLICATOR_SOURCE_SEED="x") == [
         " clusterset: is missing",
         "REPLICATOR_SOURCE_SEED: source.seed: must be an integer",
         "1: cluster: must be a string; put it in quotes",
@@ -143,9 +143,9 @@ peers:
         ("limits: {links: 7}", "limits.links_per_peer: must not exceed limits.links"),
     ],
 )
-def test_a_value_that_cannot_be_is_named_with_the_reason(line: str, what: str) -> None:
-    (told,) = mistakes(NAMES + line)
-    assert what in told
+def test_invalid_setting_is_reported_with_its_key_and_reason(line: str, what: str) -> None:
+    (message,) = error_lines(NAMES + line)
+    assert what in message
 
 
 @pytest.mark.parametrize(
@@ -167,9 +167,9 @@ def test_a_value_that_cannot_be_is_named_with_the_reason(line: str, what: str) -
         (b"x" * 300_000, "too large (300000 bytes"),
     ],
 )
-def test_a_file_that_is_no_configuration_is_one_error(data: bytes, what: str) -> None:
-    (told,) = mistakes(data)
-    assert what in told
+def test_malformed_config_file_gives_one_error(data: bytes, what: str) -> None:
+    (message,) = error_lines(data)
+    assert what in message
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-32"])
@@ -193,7 +193,7 @@ stale: {withdraw_last: yes}
     assert (config.probes.enabled, config.stale.withdraw_last) == (False, True)
 
 
-def test_a_file_that_is_not_there_is_one_error(tmp_path: Path) -> None:
+def test_missing_config_file_is_named_in_the_error(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=r"cannot read .*nothing\.yaml"):
         load_config(tmp_path / "nothing.yaml", {})
 
@@ -260,7 +260,7 @@ limits:
     assert read("clusterset: other\n", **environ) == read(text)
 
 
-def test_a_variable_that_names_no_key_is_a_warning() -> None:
+def test_unknown_environment_variable_gives_a_warning_with_a_suggestion() -> None:
     names = ("SOURC_KIND", "AGENT", "PORT_7443_TCP_ADDR", "METRICS_SERVICE_HOST", "REGION")
     (warning,) = unknown_variables({f"REPLICATOR_{name}": "x" for name in names})
     assert (
@@ -278,7 +278,7 @@ VALUES = st.recursive(
 
 
 @given(st.dictionaries(st.sampled_from([*keys(), "tls", "source", "source.namespaces"]), VALUES))
-def test_any_values_are_a_configuration_that_reads_back_or_an_error(values: dict[str, Any]) -> None:
+def test_arbitrary_settings_round_trip_or_raise_a_config_error(values: dict[str, Any]) -> None:
     document: dict[str, Any] = {"clusterset": "prod", "cluster": "fjord"}
     for key, value in values.items():
         inner, *parts = document, *key.split(".")

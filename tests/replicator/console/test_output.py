@@ -1,4 +1,4 @@
-"""What is printed: harmless on a terminal, exact in a pipe."""
+"""Console output escapes control characters on a terminal and is exact in a pipe."""
 
 from __future__ import annotations
 
@@ -26,15 +26,14 @@ JSON = st.recursive(
 
 
 class Terminal(io.StringIO):
-    """Standard output of somebody who looks at it."""
+    """A stream that claims to be a terminal."""
 
     def isatty(self) -> bool:
-        """It is one."""
         return True
 
 
 @given(st.text())
-def test_no_control_character_survives(text: str) -> None:
+def test_escape_removes_all_control_and_bidi_characters(text: str) -> None:
     for character in escape(text):
         assert unicodedata.category(character) not in {"Cc", "Cs", "Zl", "Zp"}
         assert unicodedata.bidirectional(character) not in {
@@ -55,7 +54,7 @@ def test_no_control_character_survives(text: str) -> None:
         ("\u2028\ud800", "\\u2028\\ud800"),
     ],
 )
-def test_what_could_harm_is_shown_as_an_escape(text: str, shown: str) -> None:
+def test_unsafe_characters_are_printed_as_escape_sequences(text: str, shown: str) -> None:
     assert escape(text) == shown
 
 
@@ -71,14 +70,14 @@ def test_json_is_one_document_in_ascii_with_a_final_newline(document: Any) -> No
 
 
 @given(JSON)
-def test_yaml_is_one_document_that_reads_back(document: Any) -> None:
+def test_yaml_output_round_trips(document: Any) -> None:
     text = render(document, "yaml")
     assert text.endswith("\n")
     assert yaml.safe_load(text) == document
     assert escape(text.replace("\n", "")) == text.replace("\n", "")
 
 
-def test_keys_are_sorted() -> None:
+def test_json_and_yaml_keys_are_sorted() -> None:
     assert render({"b": 1, "a": {"d": 1, "c": 2}}, "json", line=True) == (
         '{"a": {"c": 2, "d": 1}, "b": 1}\n'
     )
@@ -86,17 +85,17 @@ def test_keys_are_sorted() -> None:
 
 
 @pytest.mark.parametrize("number", [float("nan"), float("inf")])
-def test_numbers_that_json_does_not_have_are_refused(number: float) -> None:
+def test_nan_and_infinity_are_rejected_in_json_output(number: float) -> None:
     with pytest.raises(ValueError, match="JSON"):
         render({"x": number}, "json")
 
 
-def test_another_form_is_refused() -> None:
+def test_unknown_output_format_is_rejected() -> None:
     with pytest.raises(ValueError, match="xml"):
         render({}, "xml")
 
 
-def test_each_goes_to_its_stream(capsys: Capture) -> None:
+def test_output_goes_to_stdout_and_warnings_to_stderr(capsys: Capture) -> None:
     emit({"items": []})
     emit({"items": []}, "yaml")
     emit_line({"a": 1})
@@ -112,12 +111,14 @@ def test_a_table_in_a_pipe_is_plain_and_aligned(capsys: Capture) -> None:
     assert capsys.readouterr().out == "NAME         N\na            1  x\nlonger\\x1b  22\n"
 
 
-def test_a_table_without_rows_is_its_titles(capsys: Capture) -> None:
+def test_empty_table_prints_only_its_header(capsys: Capture) -> None:
     table(["A", "B"], [])
     assert capsys.readouterr().out == "A  B\n"
 
 
-def test_a_table_on_a_terminal_holds_every_cell_as_it_is(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_table_on_a_terminal_does_not_interpret_markup_or_escapes(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     terminal = Terminal()
     monkeypatch.setattr(sys, "stdout", terminal)
     monkeypatch.setenv("TERM", "xterm")

@@ -1,4 +1,4 @@
-"""Whether a snapshot file is true: every kind of damage is found, and nothing else is."""
+"""Verification of a snapshot file detects every kind of corruption and accepts intact files."""
 
 from __future__ import annotations
 
@@ -54,25 +54,24 @@ def document(bed: Bed) -> Json:
     return bed.document()
 
 
-def judge(document: Json, verifier: Verifier | None = None) -> list[Verdict]:
-    """The verdicts on a document."""
+def verdicts_of(document: Json, verifier: Verifier | None = None) -> list[Verdict]:
     return verify(parse(document), verifier)
 
 
 def codes(document: Json, verifier: Verifier | None = None) -> dict[str, list[str]]:
-    """The codes of the problems of each origin that has any."""
+    """Return the problem codes of each origin that has problems."""
     return {
         verdict.cluster: [problem.code for problem in verdict.problems]
-        for verdict in judge(document, verifier)
+        for verdict in verdicts_of(document, verifier)
         if not verdict.good
     }
 
 
-# ---- good files ----------------------------------------------------------------------------------
+# ---- valid files ---------------------------------------------------------------------------------
 
 
-def test_a_file_as_exported_is_good_and_trusted(bed: Bed, document: Json) -> None:
-    verdicts = judge(document, bed.trust())
+def test_exported_snapshot_verifies_as_trusted(bed: Bed, document: Json) -> None:
+    verdicts = verdicts_of(document, bed.trust())
     assert verdicts == [
         Verdict("fjord", len(fjord_entries()), "trusted"),
         Verdict("mesa", len(mesa_entries()), "trusted"),
@@ -81,27 +80,29 @@ def test_a_file_as_exported_is_good_and_trusted(bed: Bed, document: Json) -> Non
     assert all(verdict.good for verdict in verdicts)
 
 
-def test_without_a_bundle_signatures_are_only_called_intact(document: Json) -> None:
-    assert [verdict.signature for verdict in judge(document)] == ["intact"] * 3
+def test_signatures_are_intact_but_not_trusted_without_a_bundle(document: Json) -> None:
+    assert [verdict.signature for verdict in verdicts_of(document)] == ["intact"] * 3
 
 
-def test_what_was_verified_was_not_changed_by_it(bed: Bed, document: Json) -> None:
+def test_verification_does_not_modify_the_document(bed: Bed, document: Json) -> None:
     before = copy.deepcopy(document)
-    judge(document, bed.trust())
+    verdicts_of(document, bed.trust())
     assert document == before
 
 
-def test_the_order_of_the_file_plays_no_part(bed: Bed, document: Json) -> None:
+def test_order_of_entries_items_and_origins_does_not_affect_verification(
+    bed: Bed, document: Json
+) -> None:
     for name in ("entries", "items", "origins"):
         document[name].reverse()
-    verdicts = judge(document, bed.trust())
+    verdicts = verdicts_of(document, bed.trust())
     assert [verdict.cluster for verdict in verdicts] == ["tundra", "mesa", "fjord"]
     assert all(verdict.good for verdict in verdicts)
 
 
-def test_a_verdict_as_json(document: Json) -> None:
+def test_verdict_json_lists_the_origin_and_its_problems(document: Json) -> None:
     origin(document, "mesa")["count"] = 4
-    good, bad, _ = (verdict.to_json() for verdict in judge(document))
+    good, bad, _ = (verdict.to_json() for verdict in verdicts_of(document))
     assert good == {
         "shard": 0,
         "cluster": "fjord",
@@ -115,14 +116,14 @@ def test_a_verdict_as_json(document: Json) -> None:
     assert bad["good"] is False
 
 
-def test_a_file_of_an_agent_without_any_head_is_good() -> None:
+def test_snapshot_without_origins_has_no_verdicts() -> None:
     names = {"clusterset": "prod", "trust_domain": "prod", "cluster": "mesa"}
     empty = {"format": "replicator.snapshot/1", **names}
     lists: Json = {"entries": [], "items": [], "origins": []}
-    assert judge({**empty, **lists, "taken_at": "now"}) == []
+    assert verdicts_of({**empty, **lists, "taken_at": "now"}) == []
 
 
-def test_a_head_signed_with_another_kind_of_key_is_intact(bed: Bed) -> None:
+def test_head_signed_with_a_p384_key_verifies(bed: Bed) -> None:
     key = ec.generate_private_key(ec.SECP384R1())
     state = signed(_certified(bed, key), "mesa", mesa_entries())
     assert codes(bed.document(mesa=state)) == {}
@@ -147,7 +148,7 @@ def _certified(bed: Bed, key: Any) -> Issued:
 
 
 def only(document: Json, cluster: str) -> Json:
-    """The part of a document that is of one cluster."""
+    """Return the part of a document that belongs to one cluster."""
     return {
         **document,
         "origins": [origin(document, cluster)],
@@ -157,7 +158,7 @@ def only(document: Json, cluster: str) -> Json:
 
 
 @pytest.mark.parametrize("number", range(3))
-def test_every_bit_of_an_entry_counts(document: Json, number: int) -> None:
+def test_flipped_bit_in_an_entry_is_detected(document: Json, number: int) -> None:
     part = only(document, "mesa")
     assert codes(part) == {}
     row = part["entries"][number]
@@ -174,7 +175,7 @@ def flipped(data: bytes, bit: int) -> bytes:
     return bytes(changed)
 
 
-def test_every_bit_of_a_head_counts(document: Json) -> None:
+def test_flipped_bit_in_a_head_is_detected(document: Json) -> None:
     part = only(document, "tundra")
     head = b64decode(origin(part, "tundra")["head"])
     for bit in range(8 * len(head)):
@@ -182,7 +183,9 @@ def test_every_bit_of_a_head_counts(document: Json) -> None:
         assert list(found) == ["tundra"], f"bit {bit}"
 
 
-def test_bits_of_a_certificate_count_without_a_bundle(bed: Bed, document: Json) -> None:
+def test_flipped_bit_in_a_certificate_is_detected_without_a_bundle(
+    bed: Bed, document: Json
+) -> None:
     der = bed.states["mesa"].record.chain[0]
     part = only(document, "mesa")
     for bit in range(0, 8 * len(der), 41):
@@ -191,7 +194,7 @@ def test_bits_of_a_certificate_count_without_a_bundle(bed: Bed, document: Json) 
 
 
 def pem(der: bytes) -> str:
-    """DER as PEM, whatever it says."""
+    """Wrap arbitrary bytes as a PEM certificate."""
     text = b64encode(der).decode()
     return f"-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n"
 
@@ -204,7 +207,7 @@ def pem(der: bytes) -> str:
         ({"stamp": STAMP + 1}, "beyond_head"),
     ],
 )
-def test_a_head_that_its_owner_signed_but_the_entries_do_not_fulfil(
+def test_signed_head_that_does_not_match_its_entries_is_detected(
     bed: Bed, change: Json, code: str
 ) -> None:
     state = bed.states["mesa"]
@@ -223,65 +226,65 @@ def test_a_head_that_its_owner_signed_but_the_entries_do_not_fulfil(
         ({"signature": b""}, ["bad_signature"]),
     ],
 )
-def test_a_changed_head_is_not_what_was_signed(
-    document: Json, change: Json, more: list[str]
-) -> None:
+def test_modified_head_has_a_bad_signature(document: Json, change: Json, more: list[str]) -> None:
     head = replace(head_of(document, "mesa"), **change)
     found = codes(with_head(document, "mesa", codec.encode_head(head)))
     assert found == {"mesa": more}
 
 
-# ---- whose word ----------------------------------------------------------------------------------
+# ---- signers -------------------------------------------------------------------------------------
 
 
-def test_a_chain_of_another_authority_is_found_with_the_bundle_only(bed: Bed) -> None:
+def test_chain_from_an_untrusted_ca_is_detected_only_with_a_bundle(bed: Bed) -> None:
     stranger = signed(pair(authority(), "mesa"), "mesa", mesa_entries())
     document = bed.document(mesa=stranger)
     assert codes(document, bed.trust()) == {"mesa": ["untrusted_chain"]}
-    assert [verdict.signature for verdict in judge(document, bed.trust())][1] == "bad"
+    assert [verdict.signature for verdict in verdicts_of(document, bed.trust())][1] == "bad"
     assert codes(document) == {}
 
 
-def test_another_clusters_certificate_does_not_speak_for_this_one(bed: Bed) -> None:
+def test_head_signed_with_another_clusters_certificate_is_detected(bed: Bed) -> None:
     forged = signed(bed.pairs["fjord"], "mesa", mesa_entries())
     document = bed.document(mesa=forged)
     assert codes(document, bed.trust()) == {"mesa": ["identity_mismatch"]}
 
 
-def test_the_chain_of_another_cluster_put_in_is_found_in_any_case(bed: Bed, document: Json) -> None:
+def test_record_of_another_cluster_is_detected_with_or_without_a_bundle(
+    bed: Bed, document: Json
+) -> None:
     origin(document, "mesa")["record"] = copy.deepcopy(origin(document, "fjord")["record"])
     assert codes(document) == {"mesa": ["unknown_key"]}
     assert codes(document, bed.trust()) == {"mesa": ["unknown_key"]}
 
 
-def test_a_named_key_that_is_not_that_of_the_certificate(document: Json) -> None:
+def test_key_id_that_does_not_match_the_certificate_is_detected(document: Json) -> None:
     origin(document, "mesa")["record"]["key_id"] = "00" * 16
     assert codes(document) == {"mesa": ["unknown_key"]}
 
 
-def test_a_new_certificate_under_the_old_key_id_is_found(bed: Bed, document: Json) -> None:
+def test_replaced_certificate_under_the_old_key_id_is_detected(bed: Bed, document: Json) -> None:
     other = pair(bed.authority, "mesa").certificate
     row = origin(document, "mesa")["record"]
     row["chain"] = [other.public_bytes(Encoding.PEM).decode()]
     assert codes(document) == {"mesa": ["unknown_key"]}
 
 
-def test_a_file_of_another_clusterset_is_not_trusted(bed: Bed, document: Json) -> None:
+def test_snapshot_of_another_clusterset_is_not_trusted(bed: Bed, document: Json) -> None:
     found = codes(document, bed.trust("staging"))
     assert found == {name: ["identity_mismatch"] for name in ("fjord", "mesa", "tundra")}
 
 
-def test_a_key_on_an_unknown_curve_is_a_verdict_and_no_crash(bed: Bed) -> None:
+def test_key_on_an_unknown_curve_is_reported_as_an_untrusted_chain(bed: Bed) -> None:
     der = bed.states["mesa"].record.chain[0]
     known, unknown = bytes.fromhex("2a8648ce3d030107"), bytes.fromhex("2a8648ce3d03017f")
     assert known in der
-    document = _under(bed, der.replace(known, unknown))
+    document = _with_certificate(bed, der.replace(known, unknown))
     assert codes(document) == {"mesa": ["untrusted_chain"]}
     assert codes(document, bed.trust()) == {"mesa": ["untrusted_chain"]}
 
 
-def _under(bed: Bed, der: bytes) -> Json:
-    """The document with mesa's head under a certificate it is not signed by."""
+def _with_certificate(bed: Bed, der: bytes) -> Json:
+    """Return the document with mesa's head under a certificate that did not sign it."""
     state = bed.states["mesa"]
     head = replace(state.head, key_id=key_id_of(der))
     record = Record(head.origin, head.key_id, (der,))
@@ -301,9 +304,9 @@ def _under(bed: Bed, der: bytes) -> Json:
         ("head", b64encode(b"\x91\x01").decode()),
     ],
 )
-def test_a_head_that_cannot_be_read_is_a_verdict(document: Json, field: str, value: str) -> None:
+def test_unparsable_head_is_reported_as_bad_head(document: Json, field: str, value: str) -> None:
     origin(document, "mesa")[field] = value
-    verdict = judge(document)[1]
+    verdict = verdicts_of(document)[1]
     assert [problem.code for problem in verdict.problems] == ["bad_head"]
     assert (verdict.signature, verdict.entries) == ("unread", 3)
 
@@ -311,19 +314,19 @@ def test_a_head_that_cannot_be_read_is_a_verdict(document: Json, field: str, val
 @pytest.mark.parametrize(
     "change", [{"key_id": "xyz"}, {"chain": ["no PEM"]}, {"chain": ["\ud800"]}]
 )
-def test_a_record_that_cannot_be_read_is_a_verdict(document: Json, change: Json) -> None:
+def test_unparsable_record_is_reported_as_bad_head(document: Json, change: Json) -> None:
     origin(document, "mesa")["record"].update(change)
     assert codes(document) == {"mesa": ["bad_head"]}
 
 
 @pytest.mark.parametrize("change", [{"cluster": "Mesa!"}, {"cluster": "delta"}])
-def test_an_origin_that_says_it_is_another(document: Json, change: Json) -> None:
+def test_renamed_origin_is_reported_as_wrong_origin(document: Json, change: Json) -> None:
     origin(document, "mesa").update(change)
     found = codes(document)
     assert "wrong_origin" in found[change.get("cluster", "mesa")]
 
 
-def test_the_head_of_another_origin_put_in(document: Json) -> None:
+def test_head_of_another_origin_is_reported_as_wrong_origin(document: Json) -> None:
     origin(document, "mesa")["head"] = origin(document, "tundra")["head"]
     origin(document, "mesa")["record"] = origin(document, "tundra")["record"]
     assert codes(document) == {
@@ -334,21 +337,21 @@ def test_the_head_of_another_origin_put_in(document: Json) -> None:
 # ---- missing, repeated and foreign entries -------------------------------------------------------
 
 
-def test_a_missing_entry(bed: Bed, document: Json) -> None:
+def test_missing_entry_changes_the_count_and_root(bed: Bed, document: Json) -> None:
     gone = next(row for row in entries_of(document, "fjord") if row["op"] == "remove")
     document["entries"].remove(gone)
     assert codes(document, bed.trust()) == {"fjord": ["count_differs", "root_differs"]}
 
 
-def test_all_entries_of_an_origin_missing(document: Json) -> None:
+def test_origin_with_all_entries_missing_is_detected(document: Json) -> None:
     document["entries"] = entries_of(document, "fjord")
     document["items"] = [row for row in document["items"] if row["tag"].startswith("fjord:")]
     assert codes(document) == {"mesa": ["count_differs", "root_differs"]}
 
 
-def test_an_origin_missing_with_its_entries_left(document: Json) -> None:
+def test_entries_without_their_origin_are_reported_as_no_head(document: Json) -> None:
     document["origins"].remove(origin(document, "mesa"))
-    found = judge(document)
+    found = verdicts_of(document)
     assert found[2].to_json()["problems"] == [
         {"code": "no_head", "message": "3 entries without a signed head"}
     ]
@@ -356,38 +359,39 @@ def test_an_origin_missing_with_its_entries_left(document: Json) -> None:
     assert [problem.code for problem in found[3].problems] == ["readable_differs"]
 
 
-def extra(document: Json, element: bytes, value: bytes, stamp: int = STAMP + 1) -> None:
-    """Put an entry in that nobody signed for."""
+def add_unsigned_entry(
+    document: Json, element: bytes, value: bytes, stamp: int = STAMP + 1
+) -> None:
     raw = b64encode(entry_bytes(element, stamp, ADD, value)).decode()
     row = {"element": ["endpoint", "mesa"], "op": "add", "tag": f"mesa:{stamp}", "value": None}
     document["entries"].append({**row, "raw": raw})
 
 
-def test_an_extra_entry(document: Json) -> None:
+def test_extra_entry_changes_the_count_and_root(document: Json) -> None:
     endpoint = Endpoint("10.66.6.6", HTTP)
-    extra(document, endpoint_element("mesa", CART, endpoint), endpoint_value(endpoint))
+    add_unsigned_entry(document, endpoint_element("mesa", CART, endpoint), endpoint_value(endpoint))
     found = codes(document)
     assert found["mesa"] == ["readable_differs", "count_differs", "root_differs"]
 
 
-def test_an_extra_entry_later_than_the_head(document: Json) -> None:
+def test_entry_newer_than_the_head_is_reported_as_beyond_head(document: Json) -> None:
     endpoint = Endpoint("10.66.6.6", HTTP)
     element = endpoint_element("mesa", CART, endpoint)
-    extra(document, element, endpoint_value(endpoint), STAMP + 99)
+    add_unsigned_entry(document, element, endpoint_value(endpoint), STAMP + 99)
     assert "beyond_head" in codes(document)["mesa"]
 
 
-def test_an_entry_given_twice(document: Json) -> None:
+def test_duplicate_entry_is_reported_as_repeated(document: Json) -> None:
     document["entries"].append(entries_of(document, "mesa")[1])
     assert codes(document) == {"mesa": ["repeated"]}
 
 
-def test_an_origin_given_twice(document: Json) -> None:
+def test_duplicate_origin_is_reported_as_repeated(document: Json) -> None:
     document["origins"].append(origin(document, "tundra"))
     assert codes(document) == {"tundra": ["repeated"]}
 
 
-# ---- entries that no origin may state ------------------------------------------------------------
+# ---- invalid entries -----------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -404,7 +408,7 @@ def test_an_origin_given_twice(document: Json) -> None:
         ((pack(["9", "mesa"]), STAMP, ADD, NIL), "bad_entry"),
     ],
 )
-def test_an_entry_of_the_wrong_schema_is_found_even_if_signed(
+def test_entry_that_violates_the_schema_is_detected_even_if_signed(
     bed: Bed, entry: Entry, code: str
 ) -> None:
     document = bed.document()
@@ -433,11 +437,11 @@ def test_an_entry_of_the_wrong_schema_is_found_even_if_signed(
         (entry_bytes(pack([9, "mesa"]), 1, ADD, b"\xcc\x01"), "canonical"),
     ],
 )
-def test_an_entry_that_cannot_be_read_counts_for_whom_it_names(
+def test_unparsable_entry_is_attributed_to_the_cluster_it_names(
     document: Json, raw: bytes, said: str
 ) -> None:
     document["entries"].append({"element": ["export", "mesa"], "raw": b64encode(raw).decode()})
-    found = {verdict.cluster: verdict.problems for verdict in judge(document)}
+    found = {verdict.cluster: verdict.problems for verdict in verdicts_of(document)}
     assert [problem.code for problem in found["mesa"]] == ["bad_entry"]
     index = len(document["entries"]) - 1
     assert found["mesa"][0].message.startswith(f"entries[{index}]: ")
@@ -445,14 +449,14 @@ def test_an_entry_that_cannot_be_read_counts_for_whom_it_names(
 
 
 @pytest.mark.parametrize("element", [None, [], ["export"], ["export", 5], "mesa"])
-def test_an_entry_that_cannot_be_read_and_names_nobody_counts_for_the_file(
+def test_unparsable_entry_without_a_cluster_is_attributed_to_the_file(
     document: Json, element: object
 ) -> None:
     document["entries"].append({"element": element, "raw": "?"})
     assert codes(document) == {"": ["bad_entry"]}
 
 
-# ---- readable parts ------------------------------------------------------------------------------
+# ---- human-readable fields -----------------------------------------------------------------------
 
 
 def _entry_row(document: Json) -> Json:
@@ -473,24 +477,26 @@ def _entry_row(document: Json) -> Json:
         (("value",), None),
     ],
 )
-def test_an_edited_entry(document: Json, path: tuple[str | int, ...], value: object) -> None:
+def test_readable_entry_field_that_differs_from_the_raw_bytes_is_detected(
+    document: Json, path: tuple[str | int, ...], value: object
+) -> None:
     holder: Any = _entry_row(document)
     for step in path[:-1]:
         holder = holder[step]
     holder[path[-1]] = value
-    found = judge(document)[0].problems
+    found = verdicts_of(document)[0].problems
     assert [problem.code for problem in found] == ["readable_differs"]
     index = document["entries"].index(_entry_row(document)) if path[0] != "tag" else 1
     assert found[0].message == f"entries[{index}]: {path[0]} does not match the raw bytes"
 
 
 @pytest.mark.parametrize("name", ["element", "op", "tag", "value"])
-def test_a_readable_part_that_is_missing(document: Json, name: str) -> None:
+def test_missing_readable_entry_field_is_detected(document: Json, name: str) -> None:
     del entries_of(document, "mesa")[0][name]
     assert codes(document)["mesa"] == ["readable_differs"]
 
 
-def test_other_base64_of_the_same_bytes_is_another_raw(document: Json) -> None:
+def test_non_canonical_base64_in_an_entry_is_detected(document: Json) -> None:
     row = next(row for row in document["entries"] if row["raw"].endswith("="))
     padding = row["raw"].count("=")
     body = row["raw"].rstrip("=")
@@ -510,9 +516,11 @@ def test_other_base64_of_the_same_bytes_is_another_raw(document: Json) -> None:
         ("stamp", f"mesa:{STAMP}"),
     ],
 )
-def test_an_edited_origin(document: Json, name: str, value: object) -> None:
+def test_origin_field_that_differs_from_the_signed_head_is_detected(
+    document: Json, name: str, value: object
+) -> None:
     origin(document, "mesa")[name] = value
-    verdict = judge(document)[1]
+    verdict = verdicts_of(document)[1]
     assert [problem.message for problem in verdict.problems] == [
         f"{name} does not match the signed head"
     ]
@@ -543,21 +551,23 @@ def _port(items: list[Json]) -> None:
 
 
 @pytest.mark.parametrize("edit", [_drop, _repeat, _more, _unready, _number, _port])
-def test_edited_items(document: Json, edit: Callable[[list[Json]], None]) -> None:
+def test_items_that_differ_from_the_visible_entries_are_detected(
+    document: Json, edit: Callable[[list[Json]], None]
+) -> None:
     edit(document["items"])
-    last = judge(document)[-1]
+    last = verdicts_of(document)[-1]
     assert (last.cluster, last.entries) == ("", len(document["items"]))
     assert "do not match the visible entries (4)" in last.problems[0].message
     assert codes(document) == {"": ["readable_differs"]}
 
 
-def test_when_an_origin_cannot_be_read_its_items_are_not_held_against_the_file(
+def test_unparsable_origin_does_not_also_report_its_items(
     document: Json,
 ) -> None:
     origin(document, "mesa")["head"] = "?"
     assert list(codes(document)) == ["mesa"]
 
 
-def test_the_order_of_keys_in_items_plays_no_part(document: Json) -> None:
+def test_key_order_in_items_does_not_affect_verification(document: Json) -> None:
     document["items"] = [dict(reversed(item.items())) for item in document["items"]]
     assert codes(reread(document)) == {}

@@ -1,4 +1,4 @@
-"""Which decision counts, how it is read, and what it says."""
+"""The encoding of decisions, their ranking, and their effect on traffic."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ TOPICS: tuple[Topic, ...] = (
 
 @st.composite
 def decisions(draw: st.DrawFn) -> Decision:
-    """Any decision about a few subjects."""
+    """Generate a decision about one of a few subjects."""
     kind, subject = draw(st.sampled_from(TOPICS))
     weights: st.SearchStrategy[Setting] = st.integers(0, FULL_WEIGHT)
     setting = draw(weights if kind == WEIGHT else st.sampled_from(SETTINGS[kind]))
@@ -73,7 +73,7 @@ def decisions(draw: st.DrawFn) -> Decision:
 
 
 @given(st.lists(decisions(), max_size=4))
-def test_what_counts_depends_on_no_order_and_no_repetition(found: list[Decision]) -> None:
+def test_winning_decision_does_not_depend_on_order_or_duplicates(found: list[Decision]) -> None:
     whole = counting(found)
     for order in permutations(found):
         assert counting(order) == whole
@@ -85,7 +85,7 @@ def test_what_counts_depends_on_no_order_and_no_repetition(found: list[Decision]
 
 
 @given(decisions())
-def test_a_decision_survives_its_bytes_and_its_document(made: Decision) -> None:
+def test_decision_round_trips_through_its_element_and_json(made: Decision) -> None:
     element = made.element("tundra")
     check_entry("tundra", element, ADD, made.value)
     assert is_decision(element)
@@ -94,7 +94,7 @@ def test_a_decision_survives_its_bytes_and_its_document(made: Decision) -> None:
 
 
 @given(decisions(), decisions())
-def test_the_next_decision_outdoes_what_was_known(known: Decision, wanted: Decision) -> None:
+def test_new_decision_outranks_the_known_one(known: Decision, wanted: Decision) -> None:
     made = outdoing(replace(wanted, kind=known.kind, subject=known.subject), known)
     assert made.rank > known.rank
     assert made.epoch >= known.epoch
@@ -102,8 +102,9 @@ def test_the_next_decision_outdoes_what_was_known(known: Decision, wanted: Decis
     assert outdoing(wanted, last).order == MOST_NUMBER
 
 
+@pytest.mark.covers("P52")
 @given(decisions(), st.data())
-def test_p52_any_other_value_is_no_decision_and_never_an_error(
+def test_malformed_decision_is_ignored_or_rejected_without_crashing(
     made: Decision, data: st.DataObject
 ) -> None:
     element = made.element("tundra")
@@ -134,12 +135,12 @@ def test_p52_any_other_value_is_no_decision_and_never_an_error(
         [128, "fjord", MEMBER, "mesa", "", ""],
     ],
 )
-def test_what_is_about_nothing_known_is_no_decision(key: list[Any]) -> None:
+def test_element_with_an_invalid_kind_or_subject_is_not_a_decision(key: list[Any]) -> None:
     for kind, setting in ((MEMBER, FORGOTTEN), (DRAIN, DRAINED), (STALE, "keep")):
         assert decision_of(pack(key), decision(kind, Subject("mesa"), setting).value) is None
 
 
-def test_a_large_decision_is_none() -> None:
+def test_oversized_decision_is_rejected() -> None:
     made = decision(MEMBER, Subject("mesa"), FORGOTTEN)
     large = replace(made, chain=(b"x" * MOST_BYTES,))
     assert decision_of(large.element("fjord"), large.value) is None
@@ -147,7 +148,7 @@ def test_a_large_decision_is_none() -> None:
         parse(described(large))
 
 
-def test_nothing_is_taken_of_the_forgotten_and_only_higher_epochs_of_the_admitted() -> None:
+def test_forgetting_blocks_all_epochs_and_admitting_allows_only_higher_ones() -> None:
     forget = outdoing(decision(MEMBER, Subject("mesa"), FORGOTTEN, epoch=3), None)
     admit = outdoing(decision(MEMBER, Subject("mesa"), ADMITTED), forget)
     assert [takes(None, epoch) for epoch in (0, 1)] == [True, True]
@@ -166,7 +167,9 @@ def test_nothing_is_taken_of_the_forgotten_and_only_higher_epochs_of_the_admitte
         ((STALE, None, "shop/Cart!"), "is not NAMESPACE/SERVICE"),
     ],
 )
-def test_whom_nobody_can_mean_is_named(asked: tuple[Any, Any, Any], named: str) -> None:
+def test_invalid_decision_subject_is_named_in_the_error(
+    asked: tuple[Any, Any, Any], named: str
+) -> None:
     with pytest.raises(InputError) as caught:
         subject_of(*asked)
     assert named in caught.value.message
@@ -177,7 +180,7 @@ def test_whom_nobody_can_mean_is_named(asked: tuple[Any, Any, Any], named: str) 
 
 
 def rules(*decided: tuple[str, Subject, Setting]) -> Rules:
-    """What these decisions say."""
+    """Return the rules that result from the given decisions."""
     return Rules(counting(decision(*one) for one in decided))
 
 
@@ -185,7 +188,7 @@ ONE = Subject("mesa", "shop", "cart")
 STOCK = ServiceKey("shop", "stock")
 
 
-def test_a_drain_of_the_cluster_or_of_the_service_drains() -> None:
+def test_service_is_drained_by_its_own_or_its_clusters_drain() -> None:
     one = rules((DRAIN, ONE, DRAINED))
     assert one.traffic("mesa", CART).drained
     assert not one.traffic("mesa", STOCK).drained
@@ -196,13 +199,13 @@ def test_a_drain_of_the_cluster_or_of_the_service_drains() -> None:
     assert rules((DRAIN, Subject("mesa"), UNDRAINED)).traffic("mesa", CART) == Traffic()
 
 
-def test_the_weight_of_a_service_goes_before_that_of_its_cluster() -> None:
+def test_service_weight_overrides_the_cluster_weight() -> None:
     both = rules((WEIGHT, Subject("mesa"), 30), (WEIGHT, ONE, 100))
     assert both.traffic("mesa", CART).weight == 100
     assert both.traffic("mesa", STOCK).weight == 30
 
 
-def test_the_stale_policy_of_a_service_goes_before_that_of_all() -> None:
+def test_stale_policy_of_a_service_overrides_the_global_one() -> None:
     one = Subject("", "shop", "cart")
     found = rules((STALE, Subject(), "withdraw"), (STALE, one, AS_CONFIGURED))
     assert found.stale_policy(CART) is None

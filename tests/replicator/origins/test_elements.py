@@ -1,4 +1,4 @@
-"""The model of a cluster as elements, and back."""
+"""Encoding endpoints, exports and cluster information as elements, and decoding them."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ exports = st.builds(
 
 
 @given(endpoints)
-def test_an_endpoint_reads_back_and_passes_the_check(endpoint: Endpoint) -> None:
+def test_endpoint_round_trips_and_passes_validation(endpoint: Endpoint) -> None:
     element, value = endpoint_element("fjord", CART, endpoint), endpoint_value(endpoint)
     check_entry("fjord", element, ADD, value)
     assert endpoint_of(element, value) == endpoint
@@ -67,7 +67,7 @@ def test_an_endpoint_reads_back_and_passes_the_check(endpoint: Endpoint) -> None
 
 
 @given(exports)
-def test_an_export_reads_back_and_passes_the_check(export: ExportedService) -> None:
+def test_export_round_trips_and_passes_validation(export: ExportedService) -> None:
     element, value = export_entry("fjord", CART, export)
     check_entry("fjord", element, ADD, value)
     assert export_of(value) == export
@@ -75,7 +75,7 @@ def test_an_export_reads_back_and_passes_the_check(export: ExportedService) -> N
 
 
 @given(texts, texts, texts)
-def test_a_clusters_description_reads_back_and_passes_the_check(
+def test_cluster_info_round_trips_and_passes_validation(
     region: str, uid: str, software: str
 ) -> None:
     info = ClusterInfo(region, uid, software)
@@ -103,7 +103,7 @@ def test_fields_appended_by_a_newer_version_are_ignored_when_read() -> None:
     assert cluster_info(pack(["r", "u", "s", "new"])) == ClusterInfo("r", "u", "s")
 
 
-def test_a_service_that_is_not_exported_states_nothing() -> None:
+def test_unexported_service_has_no_elements() -> None:
     projector = Projector("fjord")
     endpoint = Endpoint("10.20.1.4", None)
     exported = LocalService(CART, (endpoint,), ExportedService())
@@ -115,7 +115,7 @@ def test_a_service_that_is_not_exported_states_nothing() -> None:
 @given(
     st.lists(st.lists(endpoints, max_size=4, unique_by=lambda e: e.identity), max_size=4), exports
 )
-def test_what_is_encoded_once_and_kept_is_what_would_be_encoded_now(
+def test_projector_output_equals_fresh_encoding_after_any_history(
     states: list[list[Endpoint]], export: ExportedService
 ) -> None:
     projector = Projector("fjord")
@@ -127,7 +127,7 @@ def test_what_is_encoded_once_and_kept_is_what_would_be_encoded_now(
         assert projector.elements_of(service) == expected
 
 
-def test_known_endpoints_and_new_ones_are_stated_together() -> None:
+def test_projector_returns_both_known_and_new_endpoints() -> None:
     projector = Projector("fjord")
     known, gone, new = (Endpoint(f"10.20.1.{n}", None) for n in (4, 5, 6))
     projector.elements_of(LocalService(CART, (known, gone), ExportedService()))
@@ -151,9 +151,7 @@ def test_known_endpoints_and_new_ones_are_stated_together() -> None:
         ("::ffff:10.20.1.4", False),
     ],
 )
-def test_only_canonical_addresses_that_can_be_reached_are_visible(
-    address: str, *, visible: bool
-) -> None:
+def test_only_canonical_routable_addresses_are_visible(address: str, *, visible: bool) -> None:
     assert may_be_visible(address) is visible
 
 
@@ -171,6 +169,6 @@ def test_only_canonical_addresses_that_can_be_reached_are_visible(
         ("64:ff9b::f00a:301", "::/0", False),
     ],
 )
-def test_networks_unlocks_only_the_opt_in_ranges(address, network, visible):
+def test_networks_setting_unlocks_only_the_opt_in_ranges(address, network, visible):
     assert not may_be_visible(address)
     assert may_be_visible(address, Networks.of([network])) is visible

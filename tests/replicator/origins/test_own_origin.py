@@ -1,4 +1,4 @@
-"""Our own origin: batches, stamps, heads."""
+"""The local cluster's origin: batches, stamps and signed heads."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ A, B, C = (pack([99, "fjord", name]) for name in "abc")
 
 
 def own(epoch: int = 1, clock: StampClock | None = None) -> OwnOrigin:
-    """An origin that states nothing yet."""
+    """Return an empty origin."""
     return OwnOrigin(
         FJORD,
         FakeSigner("fjord"),
@@ -43,14 +43,14 @@ def publish(origin: OwnOrigin, wall: int = WALL) -> OwnBatch:
 
 
 def verified(origin: OwnOrigin) -> Head:
-    """The head, if its record verifies it."""
+    """Verify the origin's head against its record, and return the head."""
     assert origin.head is not None
     assert origin.record is not None
     FakeVerifier().verify(origin.head, origin.record)
     return origin.head
 
 
-def test_a_batch_is_sealed_into_one_head() -> None:
+def test_sealing_a_batch_produces_one_signed_head() -> None:
     origin = own()
     assert origin.dirty
     assert origin.state(CART, {B: b"\x01", A: b"\x02"}, WALL) == 2
@@ -70,7 +70,7 @@ def test_a_batch_is_sealed_into_one_head() -> None:
 
 
 @pytest.mark.parametrize("held", [[1], [1, "what a newer version appended"]])
-def test_an_unchanged_value_gets_no_stamp(held: list[object]) -> None:
+def test_unchanged_value_gets_no_new_stamp(held: list[object]) -> None:
     origin = own()
     origin.state(CART, {A: pack(held)}, WALL)
     publish(origin)
@@ -78,7 +78,7 @@ def test_an_unchanged_value_gets_no_stamp(held: list[object]) -> None:
     assert not origin.dirty
 
 
-def test_what_is_no_longer_stated_is_removed() -> None:
+def test_element_missing_from_the_new_state_gets_a_tombstone() -> None:
     origin = own()
     origin.state(CART, {A: b"\x01", B: b"\x01"}, WALL)
     publish(origin)
@@ -91,7 +91,7 @@ def test_what_is_no_longer_stated_is_removed() -> None:
     assert origin.stated_services == set()
 
 
-def test_changes_that_undo_each_other_before_a_head_leave_the_last_word() -> None:
+def test_add_then_remove_within_one_batch_publishes_only_the_removal() -> None:
     origin = own()
     origin.state(CART, {A: b"\x01"}, WALL)
     origin.state(CART, {}, WALL + 1)
@@ -100,7 +100,7 @@ def test_changes_that_undo_each_other_before_a_head_leave_the_last_word() -> Non
     assert live(origin.elements) == {}
 
 
-def test_services_do_not_touch_each_others_elements_and_the_cluster_has_its_own() -> None:
+def test_withdrawing_a_service_leaves_other_elements_alone() -> None:
     origin = own()
     origin.state(CART, {A: b"\x01"}, WALL)
     origin.state(ServiceKey("shop", "pay"), {B: b"\x01"}, WALL)
@@ -111,11 +111,11 @@ def test_services_do_not_touch_each_others_elements_and_the_cluster_has_its_own(
     assert origin.stated_services == {ServiceKey("shop", "pay")}
 
 
-def test_an_entry_that_others_would_refuse_is_left_out_and_blocks_nothing() -> None:
+def test_oversized_entry_is_left_out_without_blocking_the_others() -> None:
     origin = own()
     origin.state(CART, {A: b"\x01", B: b"\x01"}, WALL)
     publish(origin)
-    # What it stated before is not true any more, so that goes as well.
+    # The previous value is outdated, so it is removed as well.
     head = len(A) + len(b"\xda\x00\x00")
     huge, large = (pack("x" * (MAX_ENTRY_BYTES - head + more)) for more in (1, 0))
     assert origin.state(CART, {A: huge, B: b"\x02"}, WALL + 5) == 2
@@ -127,8 +127,8 @@ def test_an_entry_that_others_would_refuse_is_left_out_and_blocks_nothing() -> N
     assert origin.unfit == set()
 
 
-def test_no_export_of_one_namespace_costs_the_whole_cluster_its_links() -> None:
-    """Others refuse a map of so many names, and with the entry the head and the link."""
+def test_export_with_too_many_properties_is_left_out() -> None:
+    """Peers would reject the entry, and with it the head and the link."""
     origin, projector = own(), Projector(FJORD)
     for count, fits in ((2048, True), (2049, False)):
         labels = tuple((f"{number:04}", "") for number in range(count))
@@ -140,7 +140,7 @@ def test_no_export_of_one_namespace_costs_the_whole_cluster_its_links() -> None:
 
 
 @given(st.lists(st.integers(0, 2**63 - 1000), min_size=1, max_size=12))
-def test_stamps_rise_whatever_the_wall_clock_does(walls: list[int]) -> None:
+def test_stamps_increase_for_any_wall_clock_readings(walls: list[int]) -> None:
     origin = own()
     stamps = [0]
     issued = [0]
@@ -161,7 +161,7 @@ def test_the_first_head_of_an_empty_cluster_has_a_stamp() -> None:
     assert (batch.head.count, batch.entries, batch.head.observed_at) == (0, (), WALL)
 
 
-def test_a_head_is_issued_again_with_a_later_time_and_nothing_else() -> None:
+def test_reissued_head_differs_only_in_its_issue_time() -> None:
     origin = own()
     with pytest.raises(ValueError, match="no published head"):
         origin.reissue(WALL)
@@ -176,14 +176,14 @@ def test_a_head_is_issued_again_with_a_later_time_and_nothing_else() -> None:
     assert verified(origin) == second
 
 
-def test_a_new_key_signs_what_comes_next_and_its_record_goes_with_it() -> None:
+def test_rotated_key_signs_the_next_head_and_the_record_follows() -> None:
     origin = own()
     publish(origin)
     assert origin.record == Record(FJORD, FakeSigner("fjord").key_id, FakeSigner("fjord").chain)
     origin.state(CART, {A: b"\x01"}, WALL)
     origin.seal(WALL)
     origin.signer = FakeSigner("fjord", "2")
-    # The sealed head still is by the old key, and so is the record beside it.
+    # The sealed head and its record still use the old key.
     old = verified(origin)
     origin.published()
     assert verified(origin) == old
@@ -191,7 +191,7 @@ def test_a_new_key_signs_what_comes_next_and_its_record_goes_with_it() -> None:
     assert verified(origin).key_id == FakeSigner("fjord", "2").key_id
 
 
-def test_a_moved_floor_takes_a_stamp_and_a_head_and_drops_tombstones() -> None:
+def test_moving_the_floor_publishes_a_new_head_and_drops_tombstones() -> None:
     origin = own()
     origin.state(CART, {A: b"\x01", B: b"\x01"}, WALL)
     publish(origin)
@@ -218,7 +218,7 @@ BATCHES = st.lists(
 
 
 @given(batches=BATCHES, skipped=st.integers(0, 4), budget=st.integers(0, 120))
-def test_while_a_batch_is_sealed_the_state_before_it_is_served_whole(
+def test_previous_state_is_served_while_a_batch_is_sealed(
     batches: list[dict[bytes, bytes]], skipped: int, budget: int
 ) -> None:
     origin = own()
@@ -250,7 +250,7 @@ def test_while_a_batch_is_sealed_the_state_before_it_is_served_whole(
     )
 
 
-def test_nothing_is_served_while_a_batch_drops_tombstones_or_before_the_first_head() -> None:
+def test_nothing_is_served_before_the_first_head_or_during_collection() -> None:
     origin = own()
     assert origin.served() is None
     origin.state(CART, {A: b"\x01"}, WALL)
@@ -266,7 +266,7 @@ def test_nothing_is_served_while_a_batch_drops_tombstones_or_before_the_first_he
     assert origin.served() is not None
 
 
-def test_a_higher_epoch_takes_effect_with_the_next_batch_only() -> None:
+def test_higher_epoch_takes_effect_only_with_the_next_batch() -> None:
     origin = own()
     origin.state(CART, {A: b"\x01"}, WALL)
     publish(origin)
@@ -281,7 +281,7 @@ def test_a_higher_epoch_takes_effect_with_the_next_batch_only() -> None:
     assert origin.epoch == 9
 
 
-def test_a_restart_goes_on_where_the_journal_ends() -> None:
+def test_restored_origin_continues_above_the_stored_stamp_ceiling() -> None:
     origin = own()
     origin.state(CART, {A: b"\x01", B: b"\x01"}, WALL)
     batch = publish(origin)
@@ -295,7 +295,7 @@ def test_a_restart_goes_on_where_the_journal_ends() -> None:
     assert again.record is None
     again.restore_head(batch.head)
     assert not again.dirty
-    # The certificate may be another one now: until it is signed anew the head has no record.
+    # The certificate may have changed, so the head has no record until it is signed again.
     assert again.record is None
     assert again.state(None, {A: b"\x01", B: b"\x01"}, WALL) == 0
     again.reissue(WALL - 10**9)
@@ -306,7 +306,7 @@ def test_a_restart_goes_on_where_the_journal_ends() -> None:
     assert publish(again).entries[0][1] > batch.ceiling
 
 
-def test_a_base_stays_with_its_epoch() -> None:
+def test_head_keeps_its_base_until_the_epoch_changes() -> None:
     origin = own(epoch=2)
     origin.state(CART, {A: b"\x01"}, WALL)
     publish(origin)
@@ -320,7 +320,7 @@ def test_a_base_stays_with_its_epoch() -> None:
     assert publish(origin).head.base is None
 
 
-def test_an_origin_starts_with_the_services_its_set_holds() -> None:
+def test_restored_origin_indexes_its_stored_services() -> None:
     projector = Projector("fjord")
     service = LocalService(CART, (Endpoint("10.20.1.4", None),), ExportedService())
     stated = projector.elements_of(service)

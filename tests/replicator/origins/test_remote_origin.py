@@ -1,4 +1,4 @@
-"""One remote origin: staging, committing, refusing; every view is its owner's at some head."""
+"""A remote origin stages, commits or rejects transfers, and exposes only signed states."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ from tests.support.puppets import Author
 from tests.support.replicas import CART, World, live
 
 
-class Pair:
-    """An origin and what a replica knows of it."""
+class OriginAndReplica:
+    """The writer of an origin and one replica of it."""
 
     def __init__(self) -> None:
         self.author = Author(World(), "fjord")
@@ -26,17 +26,17 @@ class Pair:
         self.verifier = FakeVerifier()
 
     def take(self, chunk: m.Transfer, record: m.Record | None = None) -> Taken:
-        """Take a chunk with the record that came before it."""
+        """Apply a chunk, by default with the writer's certificate record."""
         return self.remote.take(chunk, self.verifier, record or self.author.record)
 
     def committed(self) -> Taken:
-        """Take everything there is."""
+        """Commit a snapshot of the writer's current state."""
         taken = self.take(self.author.transfer())
         assert taken.outcome is ChunkOutcome.COMMITTED
         return taken
 
-    def same(self) -> bool:
-        """Whether the view is the owner's present state."""
+    def in_sync(self) -> bool:
+        """Return whether the replica equals the writer's current state."""
         return (self.remote.head, live(self.remote.elements)) == (
             self.author.head,
             live(self.author.own.elements),
@@ -44,7 +44,7 @@ class Pair:
 
 
 def pieces(chunk: m.Transfer, size: int = 1) -> list[m.Transfer]:
-    """The same transfer in chunks of ``size`` entries."""
+    """Split a transfer into chunks of ``size`` entries."""
     cuts = range(0, len(chunk.entries), size)
     start, found = chunk.start, []
     for at in cuts:
@@ -58,13 +58,13 @@ def pieces(chunk: m.Transfer, size: int = 1) -> list[m.Transfer]:
 
 
 def test_a_snapshot_is_committed_with_its_head() -> None:
-    pair = Pair()
+    pair = OriginAndReplica()
     assert not pair.remote.known
     pair.author.publish("10.20.1.4", "10.20.1.5")
     taken = pair.committed()
     assert taken.replaced
     assert pair.remote.known
-    assert pair.same()
+    assert pair.in_sync()
     assert sorted(taken.entries) == sorted(pair.author.own.elements.entries())
     assert taken.services == {CART}
     assert [row.address for _, row in pair.remote.index.visible(CART)] == [
@@ -74,8 +74,8 @@ def test_a_snapshot_is_committed_with_its_head() -> None:
     assert pair.remote.record == pair.author.record
 
 
-def test_a_delta_is_committed_and_tells_the_journal_what_it_put() -> None:
-    pair = Pair()
+def test_committed_delta_returns_its_entries_for_the_journal() -> None:
+    pair = OriginAndReplica()
     first = pair.author.publish("10.20.1.4", "10.20.1.5")
     pair.committed()
     pair.author.publish("10.20.1.4", ready=False)
@@ -84,11 +84,11 @@ def test_a_delta_is_committed_and_tells_the_journal_what_it_put() -> None:
     assert (taken.outcome, taken.replaced) == (ChunkOutcome.COMMITTED, False)
     assert sorted(taken.entries) == sorted(chunk.entries)
     assert [type(change) for change in taken.changes] == [Change, Change]
-    assert pair.same()
+    assert pair.in_sync()
 
 
-def test_nothing_is_visible_before_the_head_is_there() -> None:
-    pair = Pair()
+def test_staged_chunks_are_invisible_until_the_head_arrives() -> None:
+    pair = OriginAndReplica()
     pair.author.publish("10.20.1.4", "10.20.1.5", "10.20.1.6")
     parts = pieces(pair.author.transfer())
     assert len(parts) == 4
@@ -96,15 +96,15 @@ def test_nothing_is_visible_before_the_head_is_there() -> None:
         assert pair.take(part) == Taken(ChunkOutcome.STAGED)
         assert not pair.remote.known
     assert pair.take(parts[-1]).outcome is ChunkOutcome.COMMITTED
-    assert pair.same()
+    assert pair.in_sync()
 
 
 @settings(max_examples=60)
 @given(st.data())
-def test_any_order_repetition_and_loss_of_chunks_commits_the_state_or_nothing(
+def test_reordered_repeated_or_lost_chunks_never_commit_a_partial_state(
     data: st.DataObject,
 ) -> None:
-    pair = Pair()
+    pair = OriginAndReplica()
     first = pair.author.publish(*(f"10.20.1.{n}" for n in range(4)))
     if data.draw(st.booleans()):
         pair.committed()
@@ -115,21 +115,20 @@ def test_any_order_repetition_and_loss_of_chunks_commits_the_state_or_nothing(
     for part in data.draw(st.lists(st.sampled_from(parts), max_size=20)):
         pair.take(part)
         assert live(pair.remote.elements) in (before, live(pair.author.own.elements))
-        assert pair.same() == (pair.remote.version == pair.author.head.version)
+        assert pair.in_sync() == (pair.remote.version == pair.author.head.version)
 
 
-def many(count: int) -> list[str]:
-    """So many addresses."""
+def addresses(count: int) -> list[str]:
     return [f"10.{at >> 16}.{at >> 8 & 255}.{at & 255}" for at in range(count)]
 
 
-def test_a_large_snapshot_is_seen_at_once_and_told_in_slices() -> None:
-    pair, count = Pair(), 2 * SLICE + 100
-    pair.author.publish(*many(count))
+def test_large_snapshot_is_visible_at_once_and_reported_in_batches() -> None:
+    pair, count = OriginAndReplica(), 2 * SLICE + 100
+    pair.author.publish(*addresses(count))
     for part in pieces(pair.author.transfer(), 500):
         taken = pair.take(part)
     assert taken.outcome is ChunkOutcome.COMMITTED
-    assert pair.same()
+    assert pair.in_sync()
     assert len(pair.remote.index.visible(CART)) == count
     assert (taken.entries, taken.replaced, taken.services) == (None, True, {CART})
     told = [taken.changes]
@@ -140,13 +139,13 @@ def test_a_large_snapshot_is_seen_at_once_and_told_in_slices() -> None:
     assert pair.remote.tell() == []
 
 
-def test_a_large_snapshot_after_another_tells_what_went_and_only_what_changed() -> None:
-    pair = Pair()
-    pair.author.publish(*many(SLICE + 300))
+def test_second_large_snapshot_reports_only_the_differences() -> None:
+    pair = OriginAndReplica()
+    pair.author.publish(*addresses(SLICE + 300))
     pair.committed()
     while pair.remote.untold:
         pair.remote.tell()
-    pair.author.publish(*many(SLICE), "10.99.0.1")
+    pair.author.publish(*addresses(SLICE), "10.99.0.1")
     taken = pair.committed()
     told = [*taken.changes]
     while pair.remote.untold:
@@ -157,8 +156,8 @@ def test_a_large_snapshot_after_another_tells_what_went_and_only_what_changed() 
     assert len(pair.remote.index.visible(CART)) == SLICE + 1
 
 
-def test_a_delta_of_several_chunks_tells_the_journal_all_it_put() -> None:
-    pair = Pair()
+def test_multi_chunk_delta_returns_all_its_entries_for_the_journal() -> None:
+    pair = OriginAndReplica()
     first = pair.author.publish("10.20.1.4", "10.20.1.5")
     pair.committed()
     pair.author.publish("10.20.1.5", "10.20.1.6", ready=False)
@@ -172,11 +171,11 @@ def test_a_delta_of_several_chunks_tells_the_journal_all_it_put() -> None:
     )
     assert taken.entries == chunk.entries
     assert [row.address for _, row in pair.remote.index.visible(CART)] == ["10.20.1.5", "10.20.1.6"]
-    assert pair.same()
+    assert pair.in_sync()
 
 
-def test_a_delta_that_repeats_itself_tells_the_journal_each_entry_once() -> None:
-    pair = Pair()
+def test_delta_with_repeated_chunks_journals_each_entry_once() -> None:
+    pair = OriginAndReplica()
     first = pair.author.publish("10.20.1.4", "10.20.1.5")
     pair.committed()
     pair.author.publish("10.20.1.5", "10.20.1.6", ready=False)
@@ -189,13 +188,13 @@ def test_a_delta_that_repeats_itself_tells_the_journal_each_entry_once() -> None
     assert taken.outcome is ChunkOutcome.COMMITTED
     assert sorted(taken.entries or ()) == sorted(chunk.entries)
     assert [row.address for _, row in pair.remote.index.visible(CART)] == ["10.20.1.5", "10.20.1.6"]
-    assert pair.same()
+    assert pair.in_sync()
 
 
-def test_a_snapshot_that_starts_over_forgets_what_it_sent_before() -> None:
-    # The floor moved while the snapshot was under way: an endpoint that was sent is gone, and so
-    # is its tombstone.  Keeping the first part would make the count wrong for ever.
-    pair = Pair()
+def test_restarted_snapshot_discards_its_earlier_chunks() -> None:
+    # The floor moved during the snapshot, so an endpoint that was sent is gone, and so is its
+    # tombstone. Keeping the first chunks would make the count permanently wrong.
+    pair = OriginAndReplica()
     pair.author.publish("10.20.1.4", "10.20.1.5")
     for part in pieces(pair.author.transfer())[:-1]:
         pair.take(part)
@@ -206,11 +205,11 @@ def test_a_snapshot_that_starts_over_forgets_what_it_sent_before() -> None:
     for part in pieces(pair.author.transfer()):
         taken = pair.take(part)
     assert taken.outcome is ChunkOutcome.COMMITTED
-    assert pair.same()
+    assert pair.in_sync()
 
 
-def test_a_chunk_beyond_a_gap_asks_again() -> None:
-    pair = Pair()
+def test_chunk_beyond_a_gap_requests_the_transfer_again() -> None:
+    pair = OriginAndReplica()
     pair.author.publish("10.20.1.4", "10.20.1.5", "10.20.1.6")
     parts = pieces(pair.author.transfer())
     assert pair.take(parts[1]).outcome is ChunkOutcome.AGAIN
@@ -219,11 +218,11 @@ def test_a_chunk_beyond_a_gap_asks_again() -> None:
     assert pair.remote.intake.staging is None
     for part in parts:
         pair.take(part)
-    assert pair.same()
+    assert pair.in_sync()
 
 
-def test_old_news_is_ignored() -> None:
-    pair = Pair()
+def test_outdated_transfer_is_ignored() -> None:
+    pair = OriginAndReplica()
     first = pair.author.publish("10.20.1.4")
     old = pair.author.transfer()
     pair.author.publish("10.20.1.5")
@@ -233,11 +232,11 @@ def test_old_news_is_ignored() -> None:
     assert (
         pair.take(pair.author.transfer(first.stamp, snapshot=False)).outcome is ChunkOutcome.IGNORED
     )
-    assert pair.same()
+    assert pair.in_sync()
 
 
-def test_old_news_does_not_disturb_a_transfer_under_way() -> None:
-    pair = Pair()
+def test_outdated_transfer_does_not_disturb_one_in_progress() -> None:
+    pair = OriginAndReplica()
     first = pair.author.publish("10.20.1.4")
     old = replace(pair.author.transfer(), snapshot=False)
     pair.author.own.open_epoch(4)
@@ -249,12 +248,12 @@ def test_old_news_does_not_disturb_a_transfer_under_way() -> None:
     assert pair.take(parts[0]).outcome is ChunkOutcome.STAGED
     assert pair.take(old).outcome is ChunkOutcome.IGNORED
     assert pair.take(parts[1]).outcome is ChunkOutcome.COMMITTED
-    assert pair.same()
+    assert pair.in_sync()
     assert first.version < second.version
 
 
-def test_a_writer_of_a_former_epoch_is_refused() -> None:
-    pair = Pair()
+def test_transfer_from_an_older_epoch_is_ignored() -> None:
+    pair = OriginAndReplica()
     zombie = Author(pair.author.world, "fjord")
     pair.author.publish("10.20.1.4")
     pair.author.own.open_epoch(4)
@@ -264,11 +263,11 @@ def test_a_writer_of_a_former_epoch_is_refused() -> None:
     zombie.publish("10.66.6.6")
     for snapshot in (True, False):
         assert pair.take(zombie.transfer(snapshot=snapshot)).outcome is ChunkOutcome.IGNORED
-    assert pair.same()
+    assert pair.in_sync()
 
 
-def test_a_renewed_head_makes_fresh_and_changes_nothing() -> None:
-    pair = Pair()
+def test_reissued_head_renews_the_origin_once_without_changing_state() -> None:
+    pair = OriginAndReplica()
     pair.author.publish("10.20.1.4")
     pair.committed()
     pair.author.own.reissue(pair.author.wall_ns + 5)
@@ -277,11 +276,11 @@ def test_a_renewed_head_makes_fresh_and_changes_nothing() -> None:
     assert chunk.entries == ()
     assert pair.take(chunk) == Taken(ChunkOutcome.RENEWED)
     assert pair.take(chunk) == Taken(ChunkOutcome.IGNORED)
-    assert pair.same()
+    assert pair.in_sync()
 
 
-def test_a_renewed_head_is_verified() -> None:
-    pair = Pair()
+def test_reissued_head_with_a_bad_signature_is_rejected() -> None:
+    pair = OriginAndReplica()
     pair.author.publish("10.20.1.4")
     pair.committed()
     later = replace(pair.author.head, issued_at=pair.author.head.issued_at + 5)
@@ -289,11 +288,11 @@ def test_a_renewed_head_is_verified() -> None:
     with pytest.raises(ProtocolError) as caught:
         pair.take(chunk)
     assert caught.value.code == "bad_signature"
-    assert pair.same()
+    assert pair.in_sync()
 
 
-def test_a_head_by_a_new_key_is_verified_by_the_record_that_came_with_it() -> None:
-    pair = Pair()
+def test_head_signed_with_a_new_key_needs_the_new_certificate_record() -> None:
+    pair = OriginAndReplica()
     pair.author.publish("10.20.1.4")
     pair.committed()
     old = pair.author.record
@@ -307,8 +306,8 @@ def test_a_head_by_a_new_key_is_verified_by_the_record_that_came_with_it() -> No
     assert pair.remote.record == pair.author.record
 
 
-def test_a_head_without_a_record_is_refused() -> None:
-    pair = Pair()
+def test_head_without_a_certificate_record_is_rejected() -> None:
+    pair = OriginAndReplica()
     pair.author.publish("10.20.1.4")
     with pytest.raises(ProtocolError) as caught:
         pair.remote.take(pair.author.transfer(), pair.verifier, None)
@@ -327,7 +326,7 @@ FORGERIES = {
 
 @pytest.mark.parametrize("name", FORGERIES)
 def test_a_head_with_any_changed_field_is_not_committed(name: str) -> None:
-    pair = Pair()
+    pair = OriginAndReplica()
     pair.author.publish("10.20.1.4")
     real = pair.author.transfer()
     assert real.head is not None
@@ -340,7 +339,7 @@ def test_a_head_with_any_changed_field_is_not_committed(name: str) -> None:
 
 
 def altered(entries: tuple[Entry, ...], how: str) -> tuple[Entry, ...]:
-    """Entries as a relay might forge them."""
+    """Return the entries with one kind of tampering."""
     element, stamp, op, value = entries[-1]
     return {
         "dropped": entries[:-1],
@@ -353,8 +352,8 @@ def altered(entries: tuple[Entry, ...], how: str) -> tuple[Entry, ...]:
 
 @pytest.mark.parametrize("how", ["dropped", "value", "op", "stamp", "added"])
 @pytest.mark.parametrize("snapshot", [True, False])
-def test_forged_entries_under_a_good_head_are_never_visible(how: str, *, snapshot: bool) -> None:
-    pair = Pair()
+def test_forged_entries_under_a_valid_head_are_never_visible(how: str, *, snapshot: bool) -> None:
+    pair = OriginAndReplica()
     first = pair.author.publish("10.20.1.4")
     pair.committed()
     before = pair.remote.head
@@ -364,21 +363,21 @@ def test_forged_entries_under_a_good_head_are_never_visible(how: str, *, snapsho
     assert pair.take(forged) == Taken(ChunkOutcome.MISMATCH)
     assert pair.remote.head == before
     assert pair.take(real).outcome is ChunkOutcome.COMMITTED
-    assert pair.same()
+    assert pair.in_sync()
 
 
-def test_entries_of_two_transfers_cannot_be_mixed_unseen() -> None:
-    pair, other = Pair(), Pair()
+def test_entries_of_another_transfer_cause_a_mismatch() -> None:
+    pair, other = OriginAndReplica(), OriginAndReplica()
     pair.author.publish("10.20.1.4")
     other.author.publish("10.66.6.6")
     mixed = replace(pair.author.transfer(), entries=other.author.transfer().entries)
     assert pair.take(mixed).outcome is ChunkOutcome.MISMATCH
 
 
-def test_what_a_delta_cannot_continue_takes_a_snapshot_and_no_endless_asking() -> None:
-    # A floor above what is committed, or a base with another root at the same stamp: only the
-    # receiver can tell, so asking for a delta again would get the same answer for ever.
-    pair = Pair()
+def test_delta_that_cannot_be_applied_requests_a_snapshot() -> None:
+    # Only the receiver can detect a floor above its version, or a base with a different root.
+    # Requesting another delta would get the same answer forever.
+    pair = OriginAndReplica()
     first = pair.author.publish("10.20.1.4", "10.20.1.5")
     pair.committed()
     pair.author.publish("10.20.1.4")
@@ -396,8 +395,8 @@ def test_what_a_delta_cannot_continue_takes_a_snapshot_and_no_endless_asking() -
     assert not pair.remote.needs_snapshot
 
 
-def forks(pair: Pair) -> tuple[m.Transfer, m.Transfer]:
-    """Snapshots of two states signed for one version, the smaller root first."""
+def forks(pair: OriginAndReplica) -> tuple[m.Transfer, m.Transfer]:
+    """Return snapshots of two states signed for one version, smaller root first."""
     twin = Author(pair.author.world, "fjord")
     pair.author.publish("10.20.1.4")
     twin.publish("10.66.6.6")
@@ -406,40 +405,39 @@ def forks(pair: Pair) -> tuple[m.Transfer, m.Transfer]:
     return first.transfer(), second.transfer()
 
 
-def empty(chunk: m.Transfer) -> m.Transfer:
-    """Only the head of a transfer."""
+def head_only(chunk: m.Transfer) -> m.Transfer:
     return replace(chunk, snapshot=False, start=chunk.to, entries=())
 
 
-def test_of_two_states_signed_for_one_version_the_larger_root_wins_by_snapshot() -> None:
-    pair = Pair()
+def test_equivocation_is_resolved_by_a_snapshot_of_the_larger_root() -> None:
+    pair = OriginAndReplica()
     smaller, larger = forks(pair)
     pair.take(smaller)
-    assert pair.take(empty(larger)) == Taken(ChunkOutcome.EQUIVOCATION)
+    assert pair.take(head_only(larger)) == Taken(ChunkOutcome.EQUIVOCATION)
     assert pair.remote.needs_snapshot
     assert pair.remote.head == smaller.head
     assert pair.take(larger).outcome is ChunkOutcome.COMMITTED
     assert pair.remote.head == larger.head
     assert not pair.remote.needs_snapshot
-    for chunk in (smaller, empty(smaller)):
+    for chunk in (smaller, head_only(smaller)):
         assert pair.take(chunk) == Taken(ChunkOutcome.EQUIVOCATION)
         assert not pair.remote.needs_snapshot
     assert pair.remote.head == larger.head
 
 
-def test_a_second_state_that_nobody_signed_is_no_equivocation() -> None:
-    pair = Pair()
+def test_conflicting_head_with_a_bad_signature_is_not_an_equivocation() -> None:
+    pair = OriginAndReplica()
     smaller, larger = forks(pair)
     pair.take(smaller)
     assert larger.head is not None
-    unsigned = replace(empty(larger), head=larger.head.signed(b"x" * 32))
+    unsigned = replace(head_only(larger), head=larger.head.signed(b"x" * 32))
     with pytest.raises(ProtocolError):
         pair.take(unsigned)
     assert not pair.remote.needs_snapshot
 
 
-def test_a_transfer_is_limited_in_size() -> None:
-    pair = Pair()
+def test_transfer_over_the_size_limit_is_rejected() -> None:
+    pair = OriginAndReplica()
     kibibyte, step = b"x" * (1 << 10), 4
     pair.remote.intake.limit = 4 * step << 10
     chunks = []
@@ -465,8 +463,8 @@ def test_a_transfer_is_limited_in_size() -> None:
     assert pair.remote.intake.staging is None
 
 
-def test_a_journal_gives_back_what_adds_up_and_nothing_else() -> None:
-    pair = Pair()
+def test_stored_origin_is_restored_only_if_it_matches_its_head() -> None:
+    pair = OriginAndReplica()
     pair.author.publish("10.20.1.4")
     pair.committed()
     head = pair.remote.head
@@ -489,7 +487,7 @@ def test_a_journal_gives_back_what_adds_up_and_nothing_else() -> None:
     assert Version(1, 1) < head.version
 
 
-def test_a_delta_after_half_a_snapshot_is_not_mixed_with_it() -> None:
+def test_delta_after_a_partial_snapshot_discards_the_snapshot() -> None:
     author = Author(World(), "fjord")
     first = author.publish("10.20.1.4", "10.20.1.5")
     remote, verifier = RemoteOrigin(author.own.origin), FakeVerifier()

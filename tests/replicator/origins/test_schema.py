@@ -1,4 +1,4 @@
-"""What a peer may state: the shapes of elements and values."""
+"""Validation of the elements and values that a peer sends."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from replicator.protocol.codec import LIST_LIMIT
 from tests.crdt.strategies import MAX_U64
 
 BUDGET_SECONDS = 0.5
-"""Several times what it takes while lines are traced."""
+"""Several times the duration under coverage tracing."""
 PORT = ["http", 8080, "TCP", None]
 ENDPOINT_KEY = [ENDPOINT, "fjord", "shop", "cart", "10.20.1.4", [PORT]]
 ENDPOINT_VALUE = [3, None, "zone-1", "worker", "pod-1"]
@@ -63,8 +63,10 @@ anything = st.recursive(
 )
 
 
-def refusal(element: object, value: object = None, op: int = ADD, cluster: str = "fjord") -> str:
-    """The code an entry is refused with; values that are no bytes are packed first."""
+def rejection_code(
+    element: object, value: object = None, op: int = ADD, cluster: str = "fjord"
+) -> str:
+    """Return the error code for an invalid entry. Arguments other than bytes are packed first."""
     raw = [part if isinstance(part, bytes) else pack(part) for part in (element, value)]
     with pytest.raises(ProtocolError) as caught:
         check_entry(cluster, raw[0], op, raw[1])
@@ -72,13 +74,15 @@ def refusal(element: object, value: object = None, op: int = ADD, cluster: str =
 
 
 @pytest.mark.parametrize(("key", "value"), GOOD)
-def test_what_we_state_ourselves_is_taken(key: list[Any], value: list[Any]) -> None:
+def test_valid_entries_of_every_kind_are_accepted(key: list[Any], value: list[Any]) -> None:
     check_entry("fjord", pack(key), ADD, pack(value))
     check_entry("fjord", pack(key), REMOVE, NIL)
 
 
 @pytest.mark.parametrize(("key", "value"), GOOD)
-def test_fields_appended_to_a_value_are_taken_and_kept(key: list[Any], value: list[Any]) -> None:
+def test_fields_appended_to_a_value_are_accepted_and_preserved(
+    key: list[Any], value: list[Any]
+) -> None:
     raw = pack([*value, "new", {"b": 1, "a": [None]}])
     check_entry("fjord", pack(key), ADD, raw)
     elements = OriginSet()
@@ -88,26 +92,25 @@ def test_fields_appended_to_a_value_are_taken_and_kept(key: list[Any], value: li
 
 @pytest.mark.parametrize("kind", [0, 4, 6, 99, 127, 128, 70_000, -1])
 @given(key=st.lists(anything, max_size=3), value=anything)
-def test_kinds_of_a_newer_version_are_taken_as_they_are(
-    kind: int, key: list[Any], value: object
-) -> None:
+def test_entries_of_unknown_kinds_are_accepted(kind: int, key: list[Any], value: object) -> None:
     check_entry("fjord", pack([kind, "fjord", *key]), ADD, pack(value))
     check_entry("fjord", pack([kind, "fjord", *key]), REMOVE, NIL)
-    assert kind not in KINDS or kind == DECISION, "what no operator signed is nothing"
+    assert kind not in KINDS or kind == DECISION, "only decisions may skip the schema check"
 
 
+@pytest.mark.covers("C57")
 @pytest.mark.parametrize("owner", ["mesa", "", None, 7, b"fjord", ["fjord"], "Fjord"])
-def test_c57_a_key_of_another_cluster_is_refused(owner: object) -> None:
+def test_element_of_another_cluster_is_rejected(owner: object) -> None:
     for key, value in GOOD:
         foreign = [key[0], owner, *key[2:]]
-        assert refusal(foreign, value) == "not_owner"
-        assert refusal(foreign, None, REMOVE) == "not_owner"
-    assert refusal([99, owner], None) == "not_owner"
+        assert rejection_code(foreign, value) == "not_owner"
+        assert rejection_code(foreign, None, REMOVE) == "not_owner"
+    assert rejection_code([99, owner], None) == "not_owner"
 
 
 @pytest.mark.parametrize("element", [[], [1], ["1", "fjord"], [True, "fjord"], {}, 1, "x", None])
-def test_an_element_is_a_list_of_kind_cluster_and_key(element: object) -> None:
-    assert refusal(element) == "bad_entry"
+def test_element_without_a_kind_and_cluster_is_rejected(element: object) -> None:
+    assert rejection_code(element) == "bad_entry"
 
 
 LONG = "x" * 1025
@@ -137,10 +140,10 @@ BAD_KEYS: list[list[Any]] = [
 
 
 @pytest.mark.parametrize("key", BAD_KEYS, ids=str)
-def test_a_key_that_does_not_follow_its_kind_is_refused(key: list[Any]) -> None:
+def test_key_that_violates_the_schema_of_its_kind_is_rejected(key: list[Any]) -> None:
     good = {ENDPOINT: ENDPOINT_VALUE, EXPORT: EXPORT_VALUE, CLUSTER: CLUSTER_VALUE}
-    assert refusal(key, good[key[0]]) == "bad_entry"
-    assert refusal(key, None, REMOVE) == "bad_entry"
+    assert rejection_code(key, good[key[0]]) == "bad_entry"
+    assert rejection_code(key, None, REMOVE) == "bad_entry"
 
 
 BAD_VALUES: list[tuple[list[Any], object]] = [
@@ -161,20 +164,22 @@ BAD_VALUES: list[tuple[list[Any], object]] = [
 
 
 @pytest.mark.parametrize(("key", "value"), BAD_VALUES, ids=str)
-def test_a_value_that_does_not_follow_its_kind_is_refused(key: list[Any], value: object) -> None:
-    assert refusal(key, value) == "bad_entry"
+def test_value_that_violates_the_schema_of_its_kind_is_rejected(
+    key: list[Any], value: object
+) -> None:
+    assert rejection_code(key, value) == "bad_entry"
 
 
-def test_a_remove_says_nothing_more() -> None:
-    assert refusal(ENDPOINT_KEY, ENDPOINT_VALUE, REMOVE) == "bad_entry"
-    assert refusal([99, "fjord"], [], REMOVE) == "bad_entry"
+def test_tombstone_with_a_value_is_rejected() -> None:
+    assert rejection_code(ENDPOINT_KEY, ENDPOINT_VALUE, REMOVE) == "bad_entry"
+    assert rejection_code([99, "fjord"], [], REMOVE) == "bad_entry"
 
 
-def test_an_entry_is_limited_in_size() -> None:
+def test_entry_over_the_size_limit_is_rejected() -> None:
     key = pack([99, "fjord"])
     room = MAX_ENTRY_BYTES - len(key) - 3
     check_entry("fjord", key, ADD, pack("x" * room))
-    assert refusal(key, "x" * (room + 1)) == "too_large"
+    assert rejection_code(key, "x" * (room + 1)) == "too_large"
 
 
 NOT_CANONICAL = {
@@ -183,9 +188,7 @@ NOT_CANONICAL = {
     "a text in two bytes": b"\x92\x63\xd9\x05fjord",
     "a float of four bytes": b"\x93\x63\xa5fjord\xca\x3f\x80\x00\x00",
     "a map out of order": b"\x93\x63\xa5fjord\x82\x02\xc0\x01\xc0",
-    "a number that is no number as a key twice": (
-        b"\x93\x63\xa5fjord\x82" + (b"\xcb\x7f\xf8" + bytes(6) + b"\xc0") * 2
-    ),
+    "a duplicate NaN key": (b"\x93\x63\xa5fjord\x82" + (b"\xcb\x7f\xf8" + bytes(6) + b"\xc0") * 2),
     "a map key twice": b"\x93\x63\xa5fjord\x82\x01\xc0\x01\xc0",
     "bytes in a longer form": b"\x93\x63\xa5fjord\xc5\x00\x01x",
     "trailing bytes": b"\x92\x63\xa5fjord\xc0",
@@ -197,36 +200,39 @@ NOT_CANONICAL = {
 
 
 @pytest.mark.parametrize("name", NOT_CANONICAL)
-def test_a_form_that_is_not_canonical_is_refused(name: str) -> None:
-    assert refusal(NOT_CANONICAL[name]) == "bad_entry"
-    assert refusal([99, "fjord"], NOT_CANONICAL[name]) == "bad_entry"
+def test_non_canonical_encoding_is_rejected(name: str) -> None:
+    assert rejection_code(NOT_CANONICAL[name]) == "bad_entry"
+    assert rejection_code([99, "fjord"], NOT_CANONICAL[name]) == "bad_entry"
 
 
+@pytest.mark.covers("C65")
 @pytest.mark.parametrize("raw", [b"\xd4\x2ax", b"\xd6\xff\x00\x00\x00\x01", b"\xc7\x00\x2a"])
-def test_c65_no_extension_type_is_stored_not_even_in_a_kind_we_do_not_know(raw: bytes) -> None:
-    assert refusal([99, "fjord"], raw) == "ext_not_allowed"
-    assert refusal([99, "fjord"], b"\x91" + raw) == "ext_not_allowed"
-    assert refusal(b"\x93\x63\xa5fjord" + raw) == "ext_not_allowed"
+def test_msgpack_extension_types_are_rejected_even_in_unknown_kinds(raw: bytes) -> None:
+    assert rejection_code([99, "fjord"], raw) == "ext_not_allowed"
+    assert rejection_code([99, "fjord"], b"\x91" + raw) == "ext_not_allowed"
+    assert rejection_code(b"\x93\x63\xa5fjord" + raw) == "ext_not_allowed"
     appended = pack(ENDPOINT_VALUE)[1:] + raw
-    assert refusal(ENDPOINT_KEY, b"\x96" + appended) == "ext_not_allowed"
+    assert rejection_code(ENDPOINT_KEY, b"\x96" + appended) == "ext_not_allowed"
 
 
 def nested(depth: int, *, maps: bool = False) -> bytes:
-    """Lists (or maps) within each other."""
+    """Return lists or maps nested ``depth`` deep."""
     return (b"\x81\xa1k" if maps else b"\x91") * (depth - 1) + b"\x90"
 
 
 @pytest.mark.parametrize("maps", [False, True])
-def test_nesting_is_limited_to_sixteen(*, maps: bool) -> None:
+def test_nesting_deeper_than_sixteen_levels_is_rejected(*, maps: bool) -> None:
     key = [99, "fjord"]
     check_entry("fjord", pack(key), ADD, nested(16, maps=maps))
     for depth in (17, 33, 400, 600, 1000, 1023, 1024, 20_000):
-        assert refusal(key, nested(depth, maps=maps)) == "bad_entry"
-        assert refusal(b"\x93\x63\xa5fjord" + nested(depth, maps=maps)) == "bad_entry"
+        assert rejection_code(key, nested(depth, maps=maps)) == "bad_entry"
+        assert rejection_code(b"\x93\x63\xa5fjord" + nested(depth, maps=maps)) == "bad_entry"
 
 
 @given(st.binary(max_size=60), st.binary(max_size=60), st.integers(0, 1))
-def test_any_bytes_are_an_entry_or_refused(element: bytes, value: bytes, op: int) -> None:
+def test_random_bytes_are_rejected_with_a_protocol_error(
+    element: bytes, value: bytes, op: int
+) -> None:
     with pytest.raises(ProtocolError):
         check_entry("not a cluster", element, op, value)
     with pytest.raises(ProtocolError):
@@ -234,7 +240,7 @@ def test_any_bytes_are_an_entry_or_refused(element: bytes, value: bytes, op: int
 
 
 @given(st.sampled_from(GOOD), st.data())
-def test_a_damaged_entry_is_an_entry_in_canonical_form_or_refused(
+def test_corrupted_entry_is_rejected_unless_it_is_still_canonical(
     entry: tuple[list[Any], list[Any]], data: st.DataObject
 ) -> None:
     parts = [bytearray(pack(part)) for part in entry]
@@ -250,16 +256,16 @@ def test_a_damaged_entry_is_an_entry_in_canonical_form_or_refused(
 
 
 @pytest.mark.parametrize(("key", "value"), GOOD)
-def test_an_entry_cut_short_anywhere_is_refused(key: list[Any], value: list[Any]) -> None:
+def test_truncated_entry_is_rejected(key: list[Any], value: list[Any]) -> None:
     element, content = pack(key), pack(value)
     for length in range(len(element)):
-        assert refusal(element[:length], content) == "bad_entry"
+        assert rejection_code(element[:length], content) == "bad_entry"
     for length in range(len(content)):
-        assert refusal(element, content[:length]) == "bad_entry"
+        assert rejection_code(element, content[:length]) == "bad_entry"
 
 
 def full(item: bytes) -> bytes:
-    """Lists with as many of ``item`` as an entry can hold."""
+    """Return nested lists with as many copies of ``item`` as fit in an entry."""
     count = (MAX_ENTRY_BYTES - 200) // 32 // len(item)
     return b"\xdc\x00\x20" + (b"\xdc" + count.to_bytes(2, "big") + item * count) * 32
 
@@ -270,14 +276,14 @@ COSTLY = {
     "small maps": (full(b"\x82\x01\xc0\x02\xc0"), None),
     "integers": (full(b"\x01"), None),
     "ports": (full(pack(["", 80, "TCP", None])), None),
-    "lists of many within each other": (b"\xdc\x07\xff" * 1000 + b"\xc0" * 60_000, "bad_entry"),
-    "lists of more within each other": (b"\xdc\xff\x00" * 1000 + b"\xc0" * 60_000, "bad_entry"),
-    "maps of many within each other": (b"\xde\x07\xff\x01" * 1000 + bytes(60_000), "bad_entry"),
+    "nested long lists": (b"\xdc\x07\xff" * 1000 + b"\xc0" * 60_000, "bad_entry"),
+    "nested oversized lists": (b"\xdc\xff\x00" * 1000 + b"\xc0" * 60_000, "bad_entry"),
+    "nested large maps": (b"\xde\x07\xff\x01" * 1000 + bytes(60_000), "bad_entry"),
 }
 
 
 @pytest.mark.parametrize("name", COSTLY)
-def test_no_entry_costs_more_than_its_bytes(name: str) -> None:
+def test_validating_a_pathological_entry_takes_bounded_cpu_time(name: str) -> None:
     value, code = COSTLY[name]
     spent = []
     for _ in repeat(None, 3):
@@ -285,45 +291,47 @@ def test_no_entry_costs_more_than_its_bytes(name: str) -> None:
         if code is None:
             check_entry("fjord", pack([99, "fjord"]), ADD, value)
         else:
-            assert refusal([99, "fjord"], value) == code
+            assert rejection_code([99, "fjord"], value) == code
         spent.append(time.process_time() - began)
     assert min(spent) < BUDGET_SECONDS
 
 
-def test_a_list_is_limited_in_length() -> None:
+def test_list_or_map_over_the_length_limit_is_rejected() -> None:
     for most in ([0] * LIST_LIMIT, dict.fromkeys(range(LIST_LIMIT))):
         check_entry("fjord", pack([99, "fjord"]), ADD, pack(most))
     for more in ([0] * (LIST_LIMIT + 1), dict.fromkeys(range(LIST_LIMIT + 1))):
-        assert refusal([99, "fjord"], more) == "bad_entry"
+        assert rejection_code([99, "fjord"], more) == "bad_entry"
 
 
 @given(keyed)
-def test_what_is_taken_is_canonical_and_what_is_canonical_is_taken(value: object) -> None:
+def test_value_is_accepted_if_and_only_if_it_is_canonical(value: object) -> None:
     """The library's form differs from ours only in the order of map keys."""
     theirs, ours = msgpack.packb(value), pack(value)
     check_entry("fjord", pack([99, "fjord"]), ADD, ours)
     if theirs != ours:
-        assert refusal([99, "fjord"], theirs) == "bad_entry"
+        assert rejection_code([99, "fjord"], theirs) == "bad_entry"
 
 
 @given(st.dictionaries(scalars, st.integers(0, 9), min_size=2, max_size=5), st.randoms())
-def test_a_map_has_one_order(value: dict[object, int], dice: random.Random) -> None:
+def test_map_with_keys_out_of_canonical_order_is_rejected(
+    value: dict[object, int], dice: random.Random
+) -> None:
     items = list(value.items())
     dice.shuffle(items)
     raw = bytes((0x80 | len(items),)) + b"".join(pack(key) + pack(item) for key, item in items)
     if raw == pack(value):
         check_entry("fjord", pack([99, "fjord"]), ADD, raw)
     else:
-        assert refusal([99, "fjord"], raw) == "bad_entry"
+        assert rejection_code([99, "fjord"], raw) == "bad_entry"
 
 
 @given(plain)
-def test_the_library_packs_lists_and_scalars_as_we_do(value: object) -> None:
+def test_pack_matches_msgpack_for_lists_and_scalars(value: object) -> None:
     assert msgpack.packb(value) == pack(value)
 
 
 @given(anything)
-def test_checked_bytes_read_back(value: object) -> None:
+def test_unpack_reverses_pack(value: object) -> None:
     assert unpack(pack(value)) == value
 
 
@@ -340,11 +348,11 @@ def test_checked_bytes_read_back(value: object) -> None:
         ("longer text", "text", False),
     ],
 )
-def test_what_a_newer_version_appended_to_a_value_is_no_change(
+def test_fields_appended_by_a_newer_version_do_not_count_as_a_change(
     held: object, stated: object, *, same: bool
 ) -> None:
     assert says_the_same(pack(held), pack(stated)) is same
 
 
-def test_a_value_that_is_not_there_says_nothing() -> None:
+def test_absent_value_differs_from_any_value() -> None:
     assert not says_the_same(b"", pack([1]))

@@ -1,7 +1,8 @@
-"""Which elements belong to which service, kept beside a set."""
+"""The index from services to the elements of an origin."""
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -32,8 +33,8 @@ def export(key: ServiceKey = CART) -> tuple[bytes, bytes]:
     return export_entry("fjord", key, ExportedService("t"))
 
 
-class Owner:
-    """A set and its index, moved together."""
+class IndexedSet:
+    """An element set and its index, updated together."""
 
     def __init__(self, allowed: Allowed = ANYTHING) -> None:
         self.elements = OriginSet()
@@ -41,7 +42,7 @@ class Owner:
         self.stamp = 0
 
     def put(self, *pairs: tuple[bytes, bytes | None]) -> set[ServiceKey]:
-        """Put values (None removes) and tell the index."""
+        """Store the values, where None removes an element, and update the index."""
         entries: list[Entry] = []
         changes = []
         for element, value in pairs:
@@ -57,12 +58,12 @@ class Owner:
 
 
 def addresses(index: ServiceIndex, key: ServiceKey = CART) -> list[str]:
-    """What is visible."""
+    """Return the visible addresses of a service."""
     return [row.address for _, row in index.visible(key)]
 
 
-def test_endpoints_are_visible_while_their_service_is_exported_in_any_order() -> None:
-    owner = Owner()
+def test_endpoints_are_visible_only_while_their_service_is_exported() -> None:
+    owner = IndexedSet()
     assert owner.put(endpoint(2), endpoint(1)) == {CART}
     assert addresses(owner.index) == []
     assert owner.index.export(CART) is None
@@ -76,15 +77,15 @@ def test_endpoints_are_visible_while_their_service_is_exported_in_any_order() ->
     assert owner.index.all_services() == {CART}
 
 
-def test_a_changed_value_is_shown_and_touches_its_service() -> None:
-    owner = Owner()
+def test_changed_endpoint_is_visible_and_marks_its_service_as_changed() -> None:
+    owner = IndexedSet()
     owner.put(export(), endpoint(1))
     assert owner.put(endpoint(1, ready=False)) == {CART}
     assert [row.ready for _, row in owner.index.visible(CART)] == [False]
 
 
-def test_services_are_kept_apart_and_listed_in_order() -> None:
-    owner = Owner()
+def test_services_are_indexed_separately_and_listed_in_order() -> None:
+    owner = IndexedSet()
     owner.put(export(PAY), endpoint(1, PAY), export(), endpoint(2))
     assert owner.index.services() == [CART, PAY]
     assert set(owner.index.elements(CART)) == {export()[0], endpoint(2)[0]}
@@ -95,8 +96,8 @@ def test_services_are_kept_apart_and_listed_in_order() -> None:
     assert owner.index.export(ServiceKey("no", "such")) is None
 
 
-def test_addresses_that_nobody_may_see_are_kept_and_not_shown() -> None:
-    owner = Owner()
+def test_forbidden_address_is_stored_but_hidden() -> None:
+    owner = IndexedSet()
     row = Endpoint("127.0.0.1", None)
     element = endpoint_element("fjord", CART, row)
     owner.put(export(), (element, endpoint_value(row)))
@@ -104,8 +105,9 @@ def test_addresses_that_nobody_may_see_are_kept_and_not_shown() -> None:
     assert element in set(owner.index.elements(CART))
 
 
-def test_p40_addresses_outside_the_networks_are_kept_counted_and_not_shown() -> None:
-    owner = Owner(Allowed(Networks.of(["10.20.1.0/30"])))
+@pytest.mark.covers("P40")
+def test_addresses_outside_the_allowed_networks_are_hidden_and_counted() -> None:
+    owner = IndexedSet(Allowed(Networks.of(["10.20.1.0/30"])))
     assert owner.put(export(), endpoint(3), endpoint(4), endpoint(5)) == {CART}
     assert addresses(owner.index) == ["10.20.1.3"]
     assert owner.index.hidden == 2
@@ -117,8 +119,8 @@ def test_p40_addresses_outside_the_networks_are_kept_counted_and_not_shown() -> 
     assert owner.index.hidden == 1
 
 
-def test_what_a_cluster_may_not_offer_in_a_namespace_is_kept_counted_and_not_shown() -> None:
-    owner = Owner(Allowed(closed=("sh*",)))
+def test_services_in_a_namespace_closed_to_the_cluster_are_hidden_and_counted() -> None:
+    owner = IndexedSet(Allowed(closed=("sh*",)))
     owner.put(export(), endpoint(3), endpoint(4))
     assert (owner.index.services(), owner.index.export(CART)) == ([], None)
     assert addresses(owner.index) == []
@@ -126,15 +128,15 @@ def test_what_a_cluster_may_not_offer_in_a_namespace_is_kept_counted_and_not_sho
     assert len(set(owner.index.elements(CART))) == 3
 
 
-def test_addresses_that_nobody_may_see_are_counted() -> None:
-    owner = Owner()
+def test_forbidden_and_invalid_addresses_are_counted_as_hidden() -> None:
+    owner = IndexedSet()
     rows = [Endpoint(address, None) for address in ("127.0.0.1", "x", "10.20.1.1")]
     owner.put(*((endpoint_element("fjord", CART, row), endpoint_value(row)) for row in rows))
     assert owner.index.hidden == 2
 
 
-def test_the_cluster_describes_itself() -> None:
-    owner = Owner()
+def test_cluster_info_follows_the_cluster_element() -> None:
+    owner = IndexedSet()
     assert owner.index.cluster() is None
     info = ClusterInfo("eu", "uid", "1")
     element, value = cluster_element("fjord", info)
@@ -144,8 +146,8 @@ def test_the_cluster_describes_itself() -> None:
     assert owner.index.cluster() is None
 
 
-def test_kinds_of_a_newer_version_come_and_go_unseen() -> None:
-    owner = Owner()
+def test_elements_of_unknown_kinds_affect_no_service() -> None:
+    owner = IndexedSet()
     newer = pack([99, "fjord", "shop", "cart"])
     assert owner.put((newer, pack(1)), export()) == {CART}
     assert owner.put((newer, pack(2))) == set()
@@ -163,10 +165,10 @@ steps = st.one_of(
 
 
 @given(st.lists(steps, max_size=30))
-def test_an_index_that_followed_equals_one_made_anew(
+def test_incrementally_updated_index_equals_a_rebuilt_one(
     history: list[tuple[tuple[bytes, bytes], bool]],
 ) -> None:
-    owner = Owner(Allowed(Networks.of(["10.20.1.0/31"])))
+    owner = IndexedSet(Allowed(Networks.of(["10.20.1.0/31"])))
     for (element, value), kept in history:
         owner.put((element, value if kept else None))
     fresh = ServiceIndex(owner.elements, Allowed(Networks.of(["10.20.1.0/31"])))
@@ -180,10 +182,10 @@ def test_an_index_that_followed_equals_one_made_anew(
 
 
 @given(st.lists(steps, max_size=30))
-def test_what_is_recalled_is_what_is_visible_and_the_same_objects_while_nothing_changes(
+def test_recall_returns_the_visible_endpoints_and_reuses_their_objects(
     history: list[tuple[tuple[bytes, bytes], bool]],
 ) -> None:
-    owner, last = Owner(), Read()
+    owner, last = IndexedSet(), Read()
     owner.put(export(), *(endpoint(number) for number in range(20, LARGE + 22)))
     for (element, value), kept in history:
         owner.put((element, value if kept else None))
@@ -202,11 +204,11 @@ rows = st.builds(
 
 
 @given(st.lists(st.lists(st.tuples(rows, st.booleans()), max_size=4), max_size=10), st.booleans())
-def test_what_is_recalled_by_its_changes_is_what_is_read_anew(
+def test_incremental_recall_equals_a_fresh_read(
     history: list[list[tuple[Endpoint, bool]]],
     forks: bool,  # noqa: FBT001 - drawn
 ) -> None:
-    owner, last = Owner(), Read()
+    owner, last = IndexedSet(), Read()
     owner.put(export(), *(endpoint(number) for number in range(20, LARGE + 30)))
     for commits in [[], *history]:
         for row, kept in commits:
@@ -217,8 +219,8 @@ def test_what_is_recalled_by_its_changes_is_what_is_read_anew(
         assert owner.index.recall(CART, last) == owner.index.rebuilt().recall(CART, Read())
 
 
-def test_what_a_fork_changes_is_recalled_with_its_commit_and_nothing_else_anew() -> None:
-    owner, last = Owner(), Read()
+def test_changes_in_a_fork_are_recalled_incrementally_after_it_settles() -> None:
+    owner, last = IndexedSet(), Read()
     owner.put(export(), *(endpoint(number) for number in range(1, LARGE + 2)))
     former, read = owner.index, owner.index.recall(CART, last)
     owner.index = former.fork()
@@ -230,8 +232,8 @@ def test_what_a_fork_changes_is_recalled_with_its_commit_and_nothing_else_anew()
     assert len(after) == len(read) + 1
 
 
-def test_what_waits_to_be_recalled_is_no_more_than_was_read() -> None:
-    owner, last = Owner(), Read()
+def test_pending_recall_changes_are_bounded_by_the_service_size() -> None:
+    owner, last = IndexedSet(), Read()
     owner.put(export(), *(endpoint(number) for number in range(1, LARGE + 2)))
     read = owner.index.recall(CART, last)
     for number in range(LARGE + 2, 250):
@@ -241,8 +243,8 @@ def test_what_waits_to_be_recalled_is_no_more_than_was_read() -> None:
     assert owner.index.recall(CART, last) == read
 
 
-def test_a_large_service_is_the_same_list_again_until_it_changes() -> None:
-    owner, last = Owner(), Read()
+def test_recall_of_a_large_service_replaces_only_changed_endpoints() -> None:
+    owner, last = IndexedSet(), Read()
     owner.put(export(), *(endpoint(number) for number in range(1, LARGE + 2)))
     found = owner.index.recall(CART, last)
     owner.put(export(PAY), endpoint(1, PAY))
@@ -260,10 +262,10 @@ def test_a_large_service_is_the_same_list_again_until_it_changes() -> None:
 
 
 @given(st.lists(steps, max_size=12), st.lists(steps, max_size=12))
-def test_a_fork_goes_its_own_way(
+def test_changes_in_a_fork_do_not_affect_the_original_index(
     before: list[tuple[tuple[bytes, bytes], bool]], after: list[tuple[tuple[bytes, bytes], bool]]
 ) -> None:
-    owner, still = Owner(), Owner()
+    owner, still = IndexedSet(), IndexedSet()
     for (element, value), kept in before:
         owner.put((element, value if kept else None))
         still.put((element, value if kept else None))
@@ -293,13 +295,13 @@ stated = st.tuples(st.sampled_from([*HIDDEN, "10.20.1.1", "fd00:db8::1"]), keys,
 
 
 @given(st.permutations(range(8)), st.lists(stated, max_size=6), st.sets(keys))
-def test_only_what_may_be_seen_of_exported_services_is_visible_in_any_order(
+def test_only_allowed_addresses_of_exported_services_are_visible(
     order: list[int], rows: list[tuple[str, ServiceKey, bool]], exported: set[ServiceKey]
 ) -> None:
     ends = [(Endpoint(address, None, ready=ready), key) for address, key, ready in rows]
     pairs = [(endpoint_element("fjord", key, end), endpoint_value(end)) for end, key in ends]
     pairs += [export(key) for key in exported]
-    owner = Owner()
+    owner = IndexedSet()
     for at in order:
         if at < len(pairs):
             owner.put(pairs[at])

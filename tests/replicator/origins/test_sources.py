@@ -1,4 +1,4 @@
-"""Whom to take an origin from, and for how long to trust that choice."""
+"""Choosing the peer from which to receive an origin, and detecting that it has stalled."""
 
 from __future__ import annotations
 
@@ -31,26 +31,28 @@ def candidate(
         ([candidate(2), candidate(1)], 1),
     ],
 )
-def test_the_origin_is_best_then_the_freshest_then_the_nearest(
+def test_best_source_is_the_owner_then_the_freshest_then_the_nearest(
     candidates: list[Candidate], chosen: int | None
 ) -> None:
     assert best(candidates, None) == chosen
     assert best(candidates[::-1], None) == chosen
 
 
-def test_who_is_to_be_avoided_is_taken_only_when_there_is_no_other() -> None:
+def test_avoided_source_is_chosen_only_if_there_is_no_other() -> None:
     assert best([candidate(1, NEW, direct=True), candidate(2)], 1) == 2
     assert best([candidate(1)], 1) == 1
 
 
-def test_an_origin_is_taken_last_from_who_takes_it_from_us() -> None:
+def test_peer_that_subscribes_to_us_is_the_last_choice_unless_it_is_ahead() -> None:
     nearer = replace(candidate(1, rtt=1), takes=True)
     assert best([nearer, candidate(2, rtt=9)], None) == 2
     assert best([nearer], None) == 1
-    assert best([replace(nearer, version=NEW), candidate(2)], None) == 1, "it has it from elsewhere"
+    assert best([replace(nearer, version=NEW), candidate(2)], None) == 1, (
+        "a peer that is ahead has another source"
+    )
 
 
-def test_a_source_stays_unless_the_origin_itself_can_take_over() -> None:
+def test_source_is_kept_unless_the_owner_becomes_available() -> None:
     relay, better, origin = candidate(1), candidate(2, NEW), candidate(3, direct=True)
     assert not keeps(None, [relay], None)
     assert keeps(relay, [relay, better], None)
@@ -60,16 +62,16 @@ def test_a_source_stays_unless_the_origin_itself_can_take_over() -> None:
     assert keeps(relay, [relay, origin], 3)
 
 
-def test_another_peer_is_ahead_when_it_advertises_more_than_is_committed() -> None:
+def test_peer_is_ahead_if_it_advertises_more_than_is_committed() -> None:
     assert ahead(OLD, [candidate(1), candidate(2, NEW)], 1)
     assert not ahead(OLD, [candidate(1, NEW), candidate(2)], 1)
     assert not ahead(OLD, [], 1)
 
 
-def test_a_source_is_overdue_once_another_was_ahead_for_two_heartbeats() -> None:
+def test_source_is_overdue_after_another_peer_is_ahead_for_two_heartbeats() -> None:
     supply = Supply(progress_at=10.0)
     assert not supply.overdue(1000.0, behind=False)
-    # The origin was idle for long: the wait begins when somebody is seen to have more.
+    # After a long idle time, the timeout starts only when another peer is ahead.
     assert not supply.overdue(1000.0, behind=True)
     assert not supply.overdue(1000.0 + STALL_SECONDS - 0.1, behind=True)
     assert supply.overdue(1000.0 + STALL_SECONDS, behind=True)
@@ -77,7 +79,7 @@ def test_a_source_is_overdue_once_another_was_ahead_for_two_heartbeats() -> None
     assert not supply.overdue(1004.0, behind=True)
 
 
-def test_progress_gives_a_source_more_time() -> None:
+def test_progress_resets_the_stall_timeout() -> None:
     supply = Supply()
     supply.overdue(5.0, behind=True)
     supply.progressed(6.5)
@@ -85,9 +87,9 @@ def test_progress_gives_a_source_more_time() -> None:
     assert supply.overdue(8.5, behind=True)
 
 
-def test_patience_doubles_with_each_stall_until_something_is_committed() -> None:
-    # Chunks of a slow link take longer than two heartbeats: sources that were changed for that
-    # reason alone would be changed for ever.
+def test_stall_timeout_doubles_until_a_commit_resets_it() -> None:
+    # On a slow link, a chunk takes longer than two heartbeats. With a fixed timeout, the replica
+    # would switch sources forever.
     supply = Supply()
     waits = []
     for _ in range(8):
@@ -98,7 +100,7 @@ def test_patience_doubles_with_each_stall_until_something_is_committed() -> None
     assert supply.patience == STALL_SECONDS
 
 
-def test_who_stalled_is_avoided_for_a_while() -> None:
+def test_stalled_source_is_avoided_temporarily() -> None:
     supply = Supply()
     assert supply.avoided(0.0) is None
     supply.stalled(1, 10.0)
@@ -107,7 +109,7 @@ def test_who_stalled_is_avoided_for_a_while() -> None:
     assert supply.avoided(12.0) is None
 
 
-def test_who_was_shunned_is_forgiven_once() -> None:
+def test_end_of_a_sources_avoidance_is_reported_once() -> None:
     supply = Supply()
     assert not supply.forgiven(0.0)
     supply.stalled(1, 0.0)
@@ -116,7 +118,7 @@ def test_who_was_shunned_is_forgiven_once() -> None:
     assert not supply.forgiven(2.0)
 
 
-def test_after_the_first_failure_another_try_follows_at_once_then_ever_later() -> None:
+def test_failed_source_is_retried_immediately_and_then_with_backoff() -> None:
     supply = Supply()
     now = failed_at = 0.0
     waits = []
@@ -130,9 +132,7 @@ def test_after_the_first_failure_another_try_follows_at_once_then_ever_later() -
     assert supply.avoided(failed_at + 60.0) is None
 
 
-def test_who_failed_stays_shunned_when_another_delivers_and_is_cleared_when_it_does_itself() -> (
-    None
-):
+def test_failure_is_cleared_by_the_sources_own_commit_or_a_later_one() -> None:
     supply = Supply()
     supply.failed(1, 0.0)
     supply.committed(2, 0.5)

@@ -1,4 +1,4 @@
-"""What a peer must be sent next."""
+"""The cursor that decides whether a peer gets a delta, a snapshot or nothing."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ def aimed(cursor: Cursor, at: Head) -> tuple[bool, int, int]:
     return (cursor.snapshot, cursor.position, cursor.epoch)
 
 
-def test_a_peer_that_has_nothing_gets_a_snapshot() -> None:
+def test_peer_without_state_gets_a_snapshot() -> None:
     cursor = Cursor(ZERO)
     assert cursor.has_work(head(9))
     assert aimed(cursor, head(9)) == (True, 0, 1)
 
 
-def test_a_peer_that_is_behind_gets_what_came_since() -> None:
+def test_peer_that_is_behind_gets_a_delta() -> None:
     assert aimed(Cursor(Version(1, 5)), head(9)) == (False, 5, 1)
 
 
@@ -41,7 +41,7 @@ def test_a_peer_that_asks_for_a_snapshot_gets_one() -> None:
 
 
 @pytest.mark.parametrize(("floor", "snapshot"), [(4, False), (5, False), (6, True)])
-def test_a_floor_above_what_a_peer_has_takes_a_snapshot(floor: int, *, snapshot: bool) -> None:
+def test_peer_below_the_floor_gets_a_snapshot(floor: int, *, snapshot: bool) -> None:
     assert aimed(Cursor(Version(1, 5)), head(9, floor=floor))[0] is snapshot
 
 
@@ -56,20 +56,20 @@ def test_a_floor_above_what_a_peer_has_takes_a_snapshot(floor: int, *, snapshot:
         (Base(1, 10, ROOT), True),
     ],
 )
-def test_a_delta_leads_into_an_epoch_that_continues_from_what_the_peer_has(
+def test_new_epoch_is_sent_as_a_delta_only_if_its_base_covers_the_peer(
     base: Base | None, *, snapshot: bool
 ) -> None:
-    # A base beyond its own head is a lie of the origin; it must not make us send a chunk backwards.
+    # A base beyond its own head is invalid, and must not produce a chunk that runs backwards.
     cursor = Cursor(Version(1, 5))
     assert aimed(cursor, head(9, epoch=3, base=base)) == (snapshot, 0 if snapshot else 5, 3)
 
 
-def test_a_peer_that_has_more_than_we_gets_nothing() -> None:
+def test_peer_that_is_ahead_gets_nothing() -> None:
     assert not Cursor(Version(1, 10)).has_work(head(9))
     assert not Cursor(Version(2, 1)).has_work(head(9))
 
 
-def test_a_transfer_goes_on_to_the_head_that_is_served_meanwhile() -> None:
+def test_delta_in_progress_continues_to_a_newer_head() -> None:
     cursor = Cursor(Version(1, 5))
     cursor.aim(head(9))
     cursor.sent(7, None)
@@ -79,14 +79,14 @@ def test_a_transfer_goes_on_to_the_head_that_is_served_meanwhile() -> None:
     assert aimed(cursor, head(15)) == (False, 12, 1)
 
 
-def test_a_delta_under_way_starts_over_when_the_epoch_changes() -> None:
+def test_delta_in_progress_restarts_when_the_epoch_changes() -> None:
     cursor = Cursor(Version(1, 5))
     cursor.aim(head(9))
     cursor.sent(7, None)
     assert aimed(cursor, head(9, epoch=2, base=Base(1, 6, ROOT))) == (False, 5, 2)
 
 
-def test_a_snapshot_under_way_goes_on_while_it_lacks_no_tombstone() -> None:
+def test_snapshot_in_progress_restarts_only_if_the_floor_passes_its_head() -> None:
     cursor = Cursor(ZERO)
     cursor.aim(head(9))
     cursor.sent(4, None)
@@ -95,14 +95,14 @@ def test_a_snapshot_under_way_goes_on_while_it_lacks_no_tombstone() -> None:
     assert cursor.first == 13
 
 
-def test_a_snapshot_under_way_starts_over_when_the_epoch_changes() -> None:
+def test_snapshot_in_progress_restarts_when_the_epoch_changes() -> None:
     cursor = Cursor(ZERO)
     cursor.aim(head(9))
     cursor.sent(4, None)
     assert aimed(cursor, head(9, epoch=2)) == (True, 0, 2)
 
 
-def test_a_later_issue_of_the_same_head_is_news_once() -> None:
+def test_reissued_head_is_sent_once() -> None:
     cursor = Cursor(Version(1, 9))
     assert cursor.has_work(head(9))
     cursor.aim(head(9))
@@ -111,7 +111,7 @@ def test_a_later_issue_of_the_same_head_is_news_once() -> None:
     assert cursor.has_work(head(9, issued=20))
 
 
-def test_another_state_signed_for_the_same_version_is_news_even_if_issued_earlier() -> None:
+def test_different_state_of_the_same_version_is_sent_even_if_issued_earlier() -> None:
     cursor = Cursor(Version(1, 9))
     cursor.aim(head(9))
     cursor.sent(9, head(9))

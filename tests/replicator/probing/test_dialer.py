@@ -27,17 +27,17 @@ async def test_connection_is_closed_without_data(server, seconds):
         assert connection.recv(1) == b""
 
 
-async def test_closed_port(server):
+async def test_closed_port_is_reported_as_refused(server):
     assert (await dial_tcp(*server.getsockname(), 5))[0] is Result.REFUSED
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="Linux drops SYNs when the backlog is full")
-async def test_dropped_syn(server):
+async def test_dropped_syn_is_reported_as_a_timeout(server):
     server.listen(0)
     results = [(await dial_tcp(*server.getsockname(), 0.02))[0] for _ in range(4)]
     assert results[-1] is Result.TIMEOUT
 
 
-async def test_no_file_descriptors(server):
+async def test_file_descriptor_exhaustion_is_reported_as_a_local_error(server):
     with patch("socket.socket", side_effect=OSError(errno.EMFILE, "Too many open files")):
         assert (await dial_tcp(*server.getsockname(), 5))[0] is Result.LOCAL_ERROR

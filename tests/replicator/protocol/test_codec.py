@@ -1,4 +1,4 @@
-"""Frames: what goes in comes out, and nothing else comes in."""
+"""Valid messages round-trip through the codec, and every other frame is rejected."""
 
 from __future__ import annotations
 
@@ -49,34 +49,33 @@ SAMPLES: list[m.Message] = [
 
 
 def packed(value: object) -> bytes:
-    """A frame of our version with any value in it."""
+    """Return a frame of the current major version with an arbitrary value."""
     return bytes((MAJOR,)) + bytes(msgpack.packb(value))
 
 
 def fields_of(message: m.Message) -> list[Any]:
-    """What the frame of a message holds."""
+    """Return the raw fields of a message's frame."""
     found: list[Any] = msgpack.unpackb(encode(message)[1:])
     return found
 
 
-def refusal(frame: bytes) -> str:
-    """The code a frame is refused with."""
+def rejection_code(frame: bytes) -> str:
     with pytest.raises(ProtocolError) as caught:
         decode(frame)
     return caught.value.code
 
 
 @given(messages)
-def test_every_message_reads_back(message: m.Message) -> None:
+def test_every_message_round_trips(message: m.Message) -> None:
     assert decode(encode(message)) == message
 
 
 @given(heads)
-def test_a_head_reads_back(head: Head) -> None:
+def test_head_round_trips(head: Head) -> None:
     assert decode_head(encode_head(head)) == head
 
 
-def test_a_floor_above_the_stamp_is_refused() -> None:
+def test_head_with_a_floor_above_its_stamp_is_rejected() -> None:
     """No snapshot could ever lead to such a head."""
     head = Head("fjord", 1, None, 5, 6, 0, bytes(32), 0, 0, b"", b"")
     with pytest.raises(ProtocolError, match="a floor no higher than"):
@@ -85,18 +84,20 @@ def test_a_floor_above_the_stamp_is_refused() -> None:
 
 
 @given(records)
-def test_a_record_reads_back(record: m.Record) -> None:
+def test_certificate_record_round_trips(record: m.Record) -> None:
     assert decode_record(encode_record(record)) == record
 
 
 @given(frame=st.binary(max_size=300), ours=st.booleans())
-def test_any_bytes_are_a_message_or_refused(*, frame: bytes, ours: bool) -> None:
+def test_decoding_random_bytes_raises_only_protocol_errors(*, frame: bytes, ours: bool) -> None:
     with suppress(ProtocolError):
         decode(b"\x01" + frame if ours else frame)
 
 
 @given(messages, st.data())
-def test_a_damaged_frame_is_a_message_or_refused(message: m.Message, data: st.DataObject) -> None:
+def test_decoding_a_corrupted_frame_raises_only_protocol_errors(
+    message: m.Message, data: st.DataObject
+) -> None:
     frame = bytearray(encode(message))
     for _ in range(data.draw(st.integers(1, 4))):
         frame[data.draw(st.integers(1, len(frame) - 1))] = data.draw(st.integers(0, 255))
@@ -105,15 +106,15 @@ def test_a_damaged_frame_is_a_message_or_refused(message: m.Message, data: st.Da
 
 
 @pytest.mark.parametrize("message", SAMPLES, ids=lambda message: type(message).__name__)
-def test_a_frame_cut_short_anywhere_is_refused(message: m.Message) -> None:
+def test_truncated_frame_is_rejected(message: m.Message) -> None:
     frame = encode(message)
     for length in range(len(frame)):
-        assert refusal(frame[:length]) in {"bad_frame", "bad_version"}
+        assert rejection_code(frame[:length]) in {"bad_frame", "bad_version"}
 
 
 @pytest.mark.parametrize("message", SAMPLES, ids=lambda message: type(message).__name__)
-def test_trailing_bytes_are_refused(message: m.Message) -> None:
-    assert refusal(encode(message) + b"\xc0") == "bad_frame"
+def test_frame_with_trailing_bytes_is_rejected(message: m.Message) -> None:
+    assert rejection_code(encode(message) + b"\xc0") == "bad_frame"
 
 
 @pytest.mark.parametrize("message", SAMPLES, ids=lambda message: type(message).__name__)
@@ -123,7 +124,9 @@ def test_fields_appended_by_a_newer_version_are_ignored(message: m.Message) -> N
 
 @pytest.mark.parametrize("message", SAMPLES, ids=lambda message: type(message).__name__)
 @pytest.mark.parametrize("wrong", [None, -1, 1.5, True, "x" * 5000, b"x" * 70_000, [], [1], 2**63])
-def test_a_wrong_field_is_refused_or_harmless(message: m.Message, wrong: object) -> None:
+def test_invalid_field_is_rejected_or_keeps_the_message_type(
+    message: m.Message, wrong: object
+) -> None:
     fields = fields_of(message)
     for at in range(1, len(fields)):
         with suppress(ProtocolError):
@@ -132,30 +135,30 @@ def test_a_wrong_field_is_refused_or_harmless(message: m.Message, wrong: object)
 
 
 @pytest.mark.parametrize("message", SAMPLES, ids=lambda message: type(message).__name__)
-def test_a_message_with_a_field_less_is_refused(message: m.Message) -> None:
-    assert refusal(packed(fields_of(message)[:-1])) == "bad_frame"
+def test_message_with_a_missing_field_is_rejected(message: m.Message) -> None:
+    assert rejection_code(packed(fields_of(message)[:-1])) == "bad_frame"
 
 
-def test_an_unknown_message_is_kept_apart() -> None:
+def test_unknown_message_type_decodes_as_unknown() -> None:
     assert decode(packed([99, "anything", [1]])) == m.Unknown(99)
     assert decode(encode(m.Unknown(99))) == m.Unknown(99)
 
 
 @pytest.mark.parametrize("frame", [b"", b"\x00\x91\x05", b"\x02\x91\x05"])
-def test_another_major_version_is_refused(frame: bytes) -> None:
-    assert refusal(frame) == "bad_version"
+def test_frame_of_another_major_version_is_rejected(frame: bytes) -> None:
+    assert rejection_code(frame) == "bad_version"
 
 
 @pytest.mark.parametrize("value", [None, 7, "text", [], {}, [None], [-1], [1.0], [True], ["1"]])
-def test_a_frame_is_a_list_with_a_type(value: object) -> None:
-    assert refusal(packed(value)) == "bad_frame"
+def test_frame_without_a_message_type_is_rejected(value: object) -> None:
+    assert rejection_code(packed(value)) == "bad_frame"
 
 
-def test_a_frame_beyond_the_limit_is_refused_unread() -> None:
-    assert refusal(b"\x01" + b"\xc1" * FRAME_LIMIT) == "too_large"
+def test_oversized_frame_is_rejected_before_parsing() -> None:
+    assert rejection_code(b"\x01" + b"\xc1" * FRAME_LIMIT) == "too_large"
 
 
-# What extension types there are (case C65), alone and where nothing is looked at.
+# MessagePack extension types (case C65), tested alone and in fields that the decoder ignores.
 EXTENSIONS = {
     "extension 42": "d42a78",
     "an empty extension": "c7002a",
@@ -167,31 +170,33 @@ EXTENSIONS = {
 }
 
 
+@pytest.mark.covers("C65")
 @pytest.mark.parametrize("text", EXTENSIONS.values(), ids=EXTENSIONS.keys())
-def test_c65_no_extension_type_comes_in_anywhere(text: str) -> None:
+def test_msgpack_extension_types_are_rejected_anywhere_in_a_frame(text: str) -> None:
     raw = bytes.fromhex(text)
-    assert refusal(b"\x01" + raw) == "ext_not_allowed"
-    assert refusal(b"\x01\x92\x05" + raw) == "ext_not_allowed"
-    assert refusal(b"\x01\x92\x63" + raw) == "ext_not_allowed"
+    assert rejection_code(b"\x01" + raw) == "ext_not_allowed"
+    assert rejection_code(b"\x01\x92\x05" + raw) == "ext_not_allowed"
+    assert rejection_code(b"\x01\x92\x63" + raw) == "ext_not_allowed"
     appended = encode(m.Reject("a", "b"))[2:]
-    assert refusal(b"\x01\x94" + appended + raw) == "ext_not_allowed"
+    assert rejection_code(b"\x01\x94" + appended + raw) == "ext_not_allowed"
 
 
+@pytest.mark.covers("C36")
 @pytest.mark.parametrize("wrong", [1.0, 2**63, 2**64 - 1, -1, True, "7", None])
-def test_c36_a_time_is_an_integer_of_63_bits(wrong: object) -> None:
+def test_timestamp_that_is_not_a_63_bit_integer_is_rejected(wrong: object) -> None:
     assert decode(packed([7, INT63, 0, 0, b""])) == m.Beat(INT63, 0, 0, b"")
-    assert refusal(packed([7, wrong, 0, 0, b""])) == "bad_frame"
+    assert rejection_code(packed([7, wrong, 0, 0, b""])) == "bad_frame"
     entry = [b"e", wrong, 0, b"v"]
-    assert refusal(packed([6, "fjord", 0, 1, True, 0, 9, [entry], None])) == "bad_frame"
+    assert rejection_code(packed([6, "fjord", 0, 1, True, 0, 9, [entry], None])) == "bad_frame"
 
 
 @pytest.mark.parametrize("value", [{}, {"a": 1}, [{}], {1: {2: 3}}])
-def test_a_frame_holds_no_maps_anywhere(value: object) -> None:
-    assert refusal(packed([99, value])) == "bad_frame"
-    assert refusal(packed([8, "code", "detail", value])) == "bad_frame"
+def test_map_anywhere_in_a_frame_is_rejected(value: object) -> None:
+    assert rejection_code(packed([99, value])) == "bad_frame"
+    assert rejection_code(packed([8, "code", "detail", value])) == "bad_frame"
 
 
-def test_a_key_twice_or_out_of_order_is_refused_where_maps_are_read() -> None:
+def test_duplicate_unordered_or_compound_map_keys_are_rejected() -> None:
     assert unpack_plain(b"\x82\x01\x02\x02\x03") == {1: 2, 2: 3}
     for bad in (b"\x82\x01\x02\x01\x03", b"\x82\x02\x03\x01\x02", b"\x81\x90\xc0", b"\x81\x80\xc0"):
         with pytest.raises(ProtocolError, match="map"):
@@ -199,8 +204,8 @@ def test_a_key_twice_or_out_of_order_is_refused_where_maps_are_read() -> None:
 
 
 @pytest.mark.parametrize("cluster", ["", "Fjord", "a.b", "-a", "a" * 64, "fjord\n", "é"])
-def test_an_origin_is_a_dns_label(cluster: str) -> None:
-    assert refusal(packed([5, cluster])) == "bad_frame"
+def test_origin_name_that_is_not_a_dns_label_is_rejected(cluster: str) -> None:
+    assert rejection_code(packed([5, cluster])) == "bad_frame"
 
 
 @pytest.mark.parametrize(
@@ -218,14 +223,14 @@ def test_an_origin_is_a_dns_label(cluster: str) -> None:
         {5: 8, 6: []},
     ],
 )
-def test_a_chunk_whose_parts_do_not_fit_is_refused(change: dict[int, object]) -> None:
+def test_transfer_with_inconsistent_fields_is_rejected(change: dict[int, object]) -> None:
     assert decode(encode(TRANSFER)) == TRANSFER
     fields = fields_of(TRANSFER)
     shifted = [fields[0], *(change.get(at, fields[at]) for at in range(1, len(fields)))]
-    assert refusal(packed(shifted)) == "bad_frame"
+    assert rejection_code(packed(shifted)) == "bad_frame"
 
 
-def test_a_head_that_is_nothing_or_too_long_is_refused() -> None:
+def test_nil_head_or_head_with_invalid_field_lengths_is_rejected() -> None:
     with pytest.raises(ProtocolError):
         decode_head(b"\xc0")
     fields = [*HEAD.fields(), HEAD.signature]
@@ -235,27 +240,27 @@ def test_a_head_that_is_nothing_or_too_long_is_refused() -> None:
             decode_head(bytes(msgpack.packb(bad)))
 
 
-def test_a_chain_is_short_and_so_are_its_certificates() -> None:
+def test_empty_or_oversized_certificate_chain_is_rejected() -> None:
     good = m.Record(FJORD, b"key", (b"x" * 16_384,) * 8)
     assert decode(encode(good)) == good
     for chain in ([], [b"x"] * 9, [b"x" * 16_385]):
-        assert refusal(packed([2, "fjord", b"key", chain])) == "bad_frame"
+        assert rejection_code(packed([2, "fjord", b"key", chain])) == "bad_frame"
 
 
-def test_a_reason_is_cut_where_it_is_too_long_to_be_read() -> None:
+def test_long_reject_detail_is_truncated_when_encoded() -> None:
     told = decode(encode(m.Reject("code", "x" * 10_000)))
     assert isinstance(told, m.Reject)
     assert len(told.detail) == 4096
 
 
-def test_a_list_is_limited_in_length() -> None:
+def test_list_over_the_length_limit_is_rejected() -> None:
     row = ["fjord", 1, 1, 0, b""]
     assert isinstance(decode(packed([3, [row] * LIST_LIMIT])), m.Heads)
-    assert refusal(packed([3, [row] * (LIST_LIMIT + 1)])) == "bad_frame"
+    assert rejection_code(packed([3, [row] * (LIST_LIMIT + 1)])) == "bad_frame"
 
 
 def bombs() -> dict[str, bytes]:
-    """Frames of up to a megabyte that declare, nest or hold as much as they can."""
+    """Return frames of up to a megabyte that declare, nest or contain as much as possible."""
     room = FRAME_LIMIT - 1
     full, count = b"\xdc\x07\xff", 0x7FF
     nested = {
@@ -285,7 +290,7 @@ BOMBS = bombs()
 
 
 @pytest.mark.parametrize("name", BOMBS)
-def test_no_frame_costs_more_than_its_bytes(name: str) -> None:
+def test_pathological_frame_is_rejected_in_bounded_cpu_time(name: str) -> None:
     frame = b"\x01" + BOMBS[name]
     spent, plain = [], []
     for _ in repeat(None, 3):
@@ -300,15 +305,17 @@ def test_no_frame_costs_more_than_its_bytes(name: str) -> None:
     assert min(spent) < max(BUDGET_SECONDS, 5 * min(plain))
 
 
-def test_lists_are_counted_over_the_whole_frame() -> None:
+def test_limit_on_the_number_of_lists_applies_to_the_whole_frame() -> None:
     rows: list[object] = [[[]] * 2000] * 3
-    assert refusal(packed([99, rows])) == "too_large"
+    assert rejection_code(packed([99, rows])) == "too_large"
     assert decode(packed([99, [[]] * (LIST_LIMIT - 1)])) == m.Unknown(99)
     assert LISTS_LIMIT > LIST_LIMIT
 
 
 @settings(max_examples=30)
 @given(st.text(max_size=3), st.integers(0, 3))
-def test_text_that_is_not_utf8_is_refused(text: str, at: int) -> None:
+def test_string_with_invalid_utf8_is_rejected(text: str, at: int) -> None:
     raw = text.encode()[:at] + b"\xff"
-    assert refusal(b"\x01\x93\x08" + bytes((0xA0 | len(raw),)) + raw + b"\xa0") == "bad_frame"
+    assert (
+        rejection_code(b"\x01\x93\x08" + bytes((0xA0 | len(raw),)) + raw + b"\xa0") == "bad_frame"
+    )

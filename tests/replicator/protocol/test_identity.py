@@ -1,4 +1,4 @@
-"""Which cluster a certificate speaks for: exactly one URI, in exactly one form (case C57)."""
+"""Case C57: a certificate identifies a cluster by exactly one URI in exactly one form."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ GOOD = "spiffe://prod/cluster/mesa"
 
 
 @given(LABELS, LABELS)
-def test_an_identity_reads_back_from_its_uri(clusterset: str, cluster: str) -> None:
+def test_identity_round_trips_through_its_uri(clusterset: str, cluster: str) -> None:
     identity = PeerIdentity(clusterset, cluster)
     assert parse_identity(str(identity)) == identity
 
 
 @given(st.text(max_size=80))
-def test_a_uri_is_an_identity_or_one_protocol_error(text: str) -> None:
+def test_arbitrary_uri_parses_exactly_or_raises_no_cluster_identity(text: str) -> None:
     try:
         identity = parse_identity(text)
     except ProtocolError as error:
@@ -74,20 +74,20 @@ def test_a_uri_is_an_identity_or_one_protocol_error(text: str) -> None:
         f"spiffe://{'a' * (MAX_LABEL + 1)}/cluster/mesa",
     ],
 )
-def test_every_other_uri_names_nobody(text: str) -> None:
+def test_malformed_identity_uri_is_rejected_with_a_fix(text: str) -> None:
     with pytest.raises(ProtocolError) as caught:
         parse_identity(text)
     assert caught.value.code == "no_cluster_identity"
     assert caught.value.cure
 
 
-def test_the_longest_label_is_a_label() -> None:
+def test_label_must_be_between_one_and_the_maximum_length() -> None:
     assert is_label("a" * MAX_LABEL)
     assert not is_label("a" * (MAX_LABEL + 1))
     assert not is_label("")
 
 
-def test_a_certificate_speaks_for_the_cluster_in_its_uri() -> None:
+def test_certificate_identity_comes_from_its_uri_san() -> None:
     issuer = authority()
     issued = changed(pair(issuer), issuer, instead=[names(uri(GOOD), x509.DNSName("other"))])
     assert identity_of(issued.certificate) == PeerIdentity("prod", "mesa")
@@ -105,7 +105,7 @@ def test_a_certificate_speaks_for_the_cluster_in_its_uri() -> None:
         [uri("")],
     ],
 )
-def test_a_certificate_without_exactly_one_identity_speaks_for_nobody(
+def test_certificate_without_exactly_one_identity_uri_is_rejected(
     values: list[x509.GeneralName],
 ) -> None:
     issuer = authority()
@@ -115,7 +115,7 @@ def test_a_certificate_without_exactly_one_identity_speaks_for_nobody(
     assert caught.value.code == "no_cluster_identity"
 
 
-def test_the_common_name_is_never_read() -> None:
+def test_common_name_is_not_used_as_an_identity() -> None:
     issuer = authority()
     issued = changed(pair(issuer, "mesa"), issuer, without=[x509.SubjectAlternativeName])
     assert issued.certificate.subject.rfc4514_string() == "CN=mesa"
@@ -124,7 +124,7 @@ def test_the_common_name_is_never_read() -> None:
     assert caught.value.code == "no_cluster_identity"
 
 
-def test_extensions_that_cannot_be_read_name_nobody() -> None:
+def test_certificate_with_an_unparsable_san_is_rejected() -> None:
     issuer = authority()
     san = x509.SubjectAlternativeName.oid
     broken = x509.UnrecognizedExtension(san, b"\x30\x03\x86\x01\xff")
@@ -138,7 +138,7 @@ def test_extensions_that_cannot_be_read_name_nobody() -> None:
     assert caught.value.code == "no_cluster_identity"
 
 
-def test_an_operators_certificate_speaks_for_no_cluster() -> None:
+def test_operator_certificate_is_not_a_cluster_identity() -> None:
     issued = issue_operator(authority(), "kim", now())
     assert speaker_of(issued.certificate) == OperatorIdentity("prod", "kim")
     with pytest.raises(ProtocolError, match="identifies operator kim") as caught:

@@ -1,4 +1,4 @@
-"""Whose word a head is: signatures, chains, times and names."""
+"""Verification of signed heads and decisions: signatures, chains, validity and identity."""
 
 from __future__ import annotations
 
@@ -61,13 +61,12 @@ def signed(
 def trust(
     *roots: Authority, clusterset: str = CLUSTERSET, at: datetime | None = None
 ) -> TrustStore:
-    """A store that trusts these, now or at another moment."""
+    """Return a trust store with the given roots, whose clock reads ``at`` or the current time."""
     trusted = [root.certificate for root in roots or (ROOT,)]
     return TrustStore(trusted, clusterset, lambda: ns(at or now()))
 
 
-def refusal(head: Head, record: Record, store: TrustStore | None = None) -> str:
-    """The code of the refusal."""
+def rejection_code(head: Head, record: Record, store: TrustStore | None = None) -> str:
     with pytest.raises(ProtocolError) as caught:
         (store or trust()).verify(head, record)
     return caught.value.code
@@ -103,7 +102,7 @@ def intermediate(
     path_length: int | None = None,
     key: PrivateKey | None = None,
 ) -> Authority:
-    """An authority below ``issuer``."""
+    """Return an intermediate CA below ``issuer``."""
     key = key or certificates.new_key()
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, f"below {path_length}")])
     builder = (
@@ -123,18 +122,18 @@ def intermediate(
 
 
 def leaf(issuer: Authority) -> Issued:
-    """A certificate of fjord from any authority."""
+    """Return a certificate for fjord from ``issuer``."""
     key = certificates.new_key()
     return Issued(certificate(key, issuer, IDENTITY), key)
 
 
-def loose_root() -> Authority:
-    """A root that may have any authorities below it."""
+def unconstrained_root() -> Authority:
+    """Return a root CA without a path length limit."""
     constraints = (x509.BasicConstraints(ca=True, path_length=None), True)
     return certificates.changed_authority(ROOT, instead=[constraints])
 
 
-def test_a_head_signed_with_its_clusters_certificate_is_taken() -> None:
+def test_head_signed_with_its_clusters_certificate_is_accepted() -> None:
     head, record = signed(ISSUED)
     store = trust()
     store.verify(head, record)
@@ -150,12 +149,12 @@ KEYS: dict[str, PrivateKey] = {
 
 @pytest.mark.parametrize("above", KEYS)
 @pytest.mark.parametrize("kind", KEYS)
-def test_keys_as_companies_have_them_sign_heads_and_certificates(kind: str, above: str) -> None:
-    key, root = KEYS[kind], loose_root()
+def test_rsa_and_ecdsa_keys_can_sign_heads_and_certificates(kind: str, above: str) -> None:
+    key, root = KEYS[kind], unconstrained_root()
     issuer = intermediate(root, key=KEYS[above])
     head, record = signed(Issued(certificate(key, issuer, IDENTITY), key), [issuer.certificate])
     trust(root).verify(head, record)
-    assert refusal(head.signed(b"x" * 64), record, trust(root)) == "bad_signature"
+    assert rejection_code(head.signed(b"x" * 64), record, trust(root)) == "bad_signature"
 
 
 @pytest.mark.parametrize(
@@ -167,12 +166,12 @@ def test_keys_as_companies_have_them_sign_heads_and_certificates(kind: str, abov
     ],
     ids=["RSA 1024", "secp256k1", "Ed25519"],
 )
-def test_other_keys_sign_nothing(
+def test_weak_or_unsupported_key_types_are_rejected(
     key: rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey,
 ) -> None:
     made = certificate(key, ROOT, IDENTITY)
     head = unsigned(key_id_of(der(made))).signed(b"s")
-    assert refusal(head, Record(head.origin, head.key_id, (der(made),))) == "untrusted_chain"
+    assert rejection_code(head, Record(head.origin, head.key_id, (der(made),))) == "untrusted_chain"
 
 
 def test_a_trust_domain_may_have_dots() -> None:
@@ -181,11 +180,11 @@ def test_a_trust_domain_may_have_dots() -> None:
     name = names(uri(f"spiffe://{domain}/cluster/{CLUSTER}"))
     head, record = signed(Issued(certificate(key, ROOT, name), key))
     trust(clusterset=domain).verify(head, record)
-    assert refusal(head, record) == "identity_mismatch"
+    assert rejection_code(head, record) == "identity_mismatch"
 
 
 def of_cert_manager() -> list[tuple[x509.ExtensionType, bool]]:
-    """No extended key usage unless asked for, and no subject but the names."""
+    """Return cert-manager's default extensions, which include no extended key usage."""
     usage = x509.KeyUsage(*[position in {0, 2} for position in range(9)])
     return [IDENTITY, (usage, True), (x509.BasicConstraints(ca=False, path_length=None), True)]
 
@@ -197,10 +196,10 @@ def of_spire() -> list[tuple[x509.ExtensionType, bool]]:
 
 
 @pytest.mark.parametrize("extensions", [of_cert_manager(), of_spire()])
-def test_certificates_of_other_authorities_serve(
+def test_cert_manager_and_spire_certificates_are_accepted(
     extensions: list[tuple[x509.ExtensionType, bool]],
 ) -> None:
-    root = loose_root()
+    root = unconstrained_root()
     domain = uri(f"spiffe://{CLUSTERSET}")
     issuer = intermediate(root, names(domain), path_length=0)
     key = certificates.new_key()
@@ -221,10 +220,10 @@ DNS, NET = x509.DNSName("corp.example"), x509.IPAddress(ip_network("10.0.0.0/8")
         (x509.NameConstraints([uri("other")], None), "a.corp.example", "untrusted_chain"),
     ],
 )
-def test_a_constrained_authority_signs_within_its_constraints(
+def test_name_constraints_of_an_intermediate_ca_are_enforced(
     constraints: x509.NameConstraints, host: str, code: str | None
 ) -> None:
-    root = loose_root()
+    root = unconstrained_root()
     issuer = intermediate(root, (constraints, True))
     key = certificates.new_key()
     san = names(uri(f"spiffe://{CLUSTERSET}/cluster/{CLUSTER}"), x509.DNSName(host))
@@ -232,12 +231,12 @@ def test_a_constrained_authority_signs_within_its_constraints(
     if code is None:
         trust(root).verify(*found)
     else:
-        assert refusal(*found, trust(root)) == code
+        assert rejection_code(*found, trust(root)) == code
 
 
-def test_a_critical_extension_that_nobody_knows_is_refused() -> None:
+def test_unknown_certificate_extension_is_rejected_only_if_critical() -> None:
     unknown = x509.UnrecognizedExtension(x509.ObjectIdentifier("1.2.3.4"), b"\x05\x00")
-    key, root = certificates.new_key(), loose_root()
+    key, root = certificates.new_key(), unconstrained_root()
     for critical, code in ((False, None), (True, "untrusted_chain")):
         issuer = intermediate(root, (unknown, critical))
         of_leaf = signed(Issued(certificate(key, root, IDENTITY, (unknown, critical)), key))
@@ -246,11 +245,11 @@ def test_a_critical_extension_that_nobody_knows_is_refused() -> None:
             if code is None:
                 trust(root).verify(*found)
             else:
-                assert refusal(*found, trust(root)) == code
+                assert rejection_code(*found, trust(root)) == code
 
 
 @pytest.mark.parametrize("field", [name for name in Head.__slots__ if name != "signature"])
-def test_a_change_of_any_field_breaks_the_signature(field: str) -> None:
+def test_changing_any_field_of_a_head_fails_verification(field: str) -> None:
     head, record = signed(ISSUED)
     value = getattr(head, field)
     if isinstance(value, bytes):
@@ -258,45 +257,48 @@ def test_a_change_of_any_field_breaks_the_signature(field: str) -> None:
     other = "mesa" if field == "origin" else None if field == "base" else value
     changed = replace(head, **{field: other if other is not value else _stepped(value)})  # type: ignore[arg-type]
     codes = {"origin": "unknown_key", "key_id": "unknown_key"}
-    assert refusal(changed, record) == codes.get(field, "bad_signature")
+    assert rejection_code(changed, record) == codes.get(field, "bad_signature")
     if field == "origin":
         moved = replace(record, origin="mesa")
-        assert refusal(changed, moved) == "identity_mismatch"
+        assert rejection_code(changed, moved) == "identity_mismatch"
 
 
 def _stepped(value: object) -> object:
     return value + 1 if isinstance(value, int) else value
 
 
-def test_every_flipped_bit_of_a_signature_is_refused() -> None:
+def test_corrupted_signature_is_rejected() -> None:
     head, record = signed(ISSUED)
     for at in range(len(head.signature)):
         bad = bytearray(head.signature)
         bad[at] ^= 0x10
-        assert refusal(head.signed(bytes(bad)), record) == "bad_signature"
+        assert rejection_code(head.signed(bytes(bad)), record) == "bad_signature"
     for bad_length in (b"", head.signature[:-1], head.signature + b"\0"):
-        assert refusal(head.signed(bad_length), record) == "bad_signature"
+        assert rejection_code(head.signed(bad_length), record) == "bad_signature"
 
 
-def test_c57_another_clusters_key_signs_nothing_of_ours() -> None:
+@pytest.mark.covers("C57")
+def test_head_signed_with_another_clusters_key_is_rejected() -> None:
     mesa = pair(ROOT, "mesa")
     head, record = signed(mesa)
-    assert refusal(head, record) == "identity_mismatch"
+    assert rejection_code(head, record) == "identity_mismatch"
 
 
-def test_another_clusterset_under_the_same_root_is_another_world() -> None:
+def test_certificate_of_another_clusterset_under_the_same_root_is_rejected() -> None:
     head, record = signed(ISSUED)
-    assert refusal(head, record, trust(clusterset="staging")) == "identity_mismatch"
+    assert rejection_code(head, record, trust(clusterset="staging")) == "identity_mismatch"
 
 
-def test_a_foreign_root_is_not_trusted() -> None:
+def test_chain_to_a_root_outside_the_bundle_is_rejected() -> None:
     other = certificates.authority()
     head, record = signed(pair(other))
-    assert refusal(head, record) == "untrusted_chain"
-    assert refusal(head, record, TrustStore([], CLUSTERSET, time.time_ns)) == "untrusted_chain"
+    assert rejection_code(head, record) == "untrusted_chain"
+    assert (
+        rejection_code(head, record, TrustStore([], CLUSTERSET, time.time_ns)) == "untrusted_chain"
+    )
     trust(ROOT, other).verify(head, record)
     with_its_root = Record(head.origin, head.key_id, (*record.chain, der(other.certificate)))
-    assert refusal(head, with_its_root) == "untrusted_chain"
+    assert rejection_code(head, with_its_root) == "untrusted_chain"
 
 
 DAY = timedelta(days=1)
@@ -316,7 +318,7 @@ START, END = ISSUED.certificate.not_valid_before_utc, ISSUED.certificate.not_val
     ],
     ids=["first", "a day before", "earlier", "last", "a day after", "later"],
 )
-def test_the_certificate_is_valid_now_with_a_day_of_tolerance(
+def test_certificate_validity_is_checked_with_one_day_of_tolerance(
     at: datetime, code: str | None
 ) -> None:
     head, record = signed(ISSUED)
@@ -327,21 +329,21 @@ def test_the_certificate_is_valid_now_with_a_day_of_tolerance(
         if code is None:
             store.verify(head, record)
         else:
-            assert refusal(head, record, store) == code
+            assert rejection_code(head, record, store) == code
 
 
-def test_an_old_head_counts_while_its_certificate_is_valid() -> None:
+def test_old_head_is_accepted_while_its_certificate_is_valid() -> None:
     trust().verify(*signed(ISSUED, issued_at=0))
 
 
-def test_the_dates_of_the_root_count_too() -> None:
+def test_chain_to_an_expired_root_is_rejected() -> None:
     old = certificates.changed_authority(ROOT, end=now() - timedelta(minutes=1))
     head, record = signed(ISSUED)
-    assert refusal(head, record, trust(old)) == "untrusted_chain"
+    assert rejection_code(head, record, trust(old)) == "untrusted_chain"
 
 
-def test_a_chain_leads_over_authorities_to_the_root() -> None:
-    root = loose_root()
+def test_chain_needs_every_intermediate_ca_in_any_order() -> None:
+    root = unconstrained_root()
     upper = intermediate(root)
     lower = intermediate(upper)
     end = leaf(lower)
@@ -350,56 +352,58 @@ def test_a_chain_leads_over_authorities_to_the_root() -> None:
     trust(root).verify(*signed(end, [*middle, root.certificate]))
     trust(root).verify(*signed(end, middle[::-1]))
     for broken in ([], [upper.certificate], [lower.certificate]):
-        assert refusal(*signed(end, broken), trust(root)) == "untrusted_chain"
+        assert rejection_code(*signed(end, broken), trust(root)) == "untrusted_chain"
 
 
-def test_authorities_that_issue_each_other_are_no_maze() -> None:
+def test_chain_with_a_cycle_of_cas_is_rejected() -> None:
     key = certificates.new_key()
     one = intermediate(ROOT, key=key)
     loop = [intermediate(Authority(CLUSTERSET, one.certificate, key), key=key) for _ in range(20)]
     chain = [authority.certificate for authority in loop]
-    assert refusal(*signed(leaf(loop[0]), chain)) == "untrusted_chain"
+    assert rejection_code(*signed(leaf(loop[0]), chain)) == "untrusted_chain"
 
 
-def test_a_path_is_as_long_as_its_authorities_allow() -> None:
-    root = loose_root()
+def test_path_length_constraints_are_enforced() -> None:
+    root = unconstrained_root()
     upper = intermediate(root, path_length=0)
     trust(root).verify(*signed(leaf(upper), [upper.certificate]))
     lower = intermediate(upper)
     chain = [lower.certificate, upper.certificate]
-    assert refusal(*signed(leaf(lower), chain), trust(root)) == "untrusted_chain"
-    # Roots that `replicator` makes have no authorities below them.
+    assert rejection_code(*signed(leaf(lower), chain), trust(root)) == "untrusted_chain"
+    # Roots that `replicator` creates allow no intermediate CAs.
     below = intermediate(ROOT)
-    assert refusal(*signed(leaf(below), [below.certificate])) == "untrusted_chain"
+    assert rejection_code(*signed(leaf(below), [below.certificate])) == "untrusted_chain"
 
 
-def test_who_is_no_authority_issues_nothing() -> None:
-    root = loose_root()
+def test_certificate_issued_by_a_non_ca_is_rejected() -> None:
+    root = unconstrained_root()
     mesa = pair(root, "mesa")
     false = Authority(CLUSTERSET, mesa.certificate, mesa.key)
-    assert refusal(*signed(leaf(false), [mesa.certificate]), trust(root)) == "untrusted_chain"
+    assert (
+        rejection_code(*signed(leaf(false), [mesa.certificate]), trust(root)) == "untrusted_chain"
+    )
     key = certificates.new_key()
     bare = Authority(CLUSTERSET, certificate(key, root), key)
-    assert refusal(*signed(leaf(bare), [bare.certificate]), trust(root)) == "untrusted_chain"
+    assert rejection_code(*signed(leaf(bare), [bare.certificate]), trust(root)) == "untrusted_chain"
     signs_nothing = (
         x509.KeyUsage(*([True] + [False] * 8)),
         True,
     )
     usage = certificates.changed_authority(ROOT, instead=[signs_nothing])
-    assert refusal(*signed(ISSUED), trust(usage)) == "untrusted_chain"
+    assert rejection_code(*signed(ISSUED), trust(usage)) == "untrusted_chain"
 
 
-def test_a_record_holds_the_key_it_names() -> None:
+def test_record_whose_key_id_does_not_match_its_certificate_is_rejected() -> None:
     head, record = signed(ISSUED)
     other = pair(ROOT)
-    assert refusal(head, replace(record, key_id=b"x" * 16)) == "unknown_key"
+    assert rejection_code(head, replace(record, key_id=b"x" * 16)) == "unknown_key"
     swapped = Record(head.origin, head.key_id, (der(other.certificate),))
-    assert refusal(head, swapped) == "unknown_key"
+    assert rejection_code(head, swapped) == "unknown_key"
     assert key_id_of(record.chain[0]) == record.key_id
 
 
 def broken_chains() -> dict[str, bytes]:
-    """Certificates that somebody made up."""
+    """Return malformed certificates by description."""
     good = der(ISSUED.certificate)
     spki = good.index(bytes.fromhex("06072a8648ce3d0201"))
     algorithm = bytes.fromhex("06082a8648ce3d040302")
@@ -419,24 +423,25 @@ BROKEN = broken_chains()
 
 
 @pytest.mark.parametrize("name", BROKEN)
-def test_a_chain_that_is_no_chain_is_refused_with_the_typed_error(name: str) -> None:
+def test_malformed_certificate_in_a_chain_raises_a_protocol_error(name: str) -> None:
     key_id = key_id_of(BROKEN[name])
     head = unsigned(key_id).signed(b"s")
     record = Record(head.origin, key_id, (BROKEN[name],))
-    assert refusal(head, record) in {"untrusted_chain", "no_cluster_identity"}
-    behind = signed(leaf(intermediate(loose_root())))
+    assert rejection_code(head, record) in {"untrusted_chain", "no_cluster_identity"}
+    behind = signed(leaf(intermediate(unconstrained_root())))
     longer = Record(head.origin, behind[0].key_id, (*behind[1].chain, BROKEN[name]))
-    assert refusal(behind[0], longer) == "untrusted_chain"
+    assert rejection_code(behind[0], longer) == "untrusted_chain"
 
 
-def test_every_cut_of_a_certificate_is_refused_with_the_typed_error() -> None:
+def test_truncated_certificate_raises_a_protocol_error() -> None:
     good = der(ISSUED.certificate)
     for length in range(0, len(good), 7):
         key_id = key_id_of(good[:length])
         head = unsigned(key_id)
-        refusal(head, Record(head.origin, key_id, (good[:length],)))
+        rejection_code(head, Record(head.origin, key_id, (good[:length],)))
 
 
+@pytest.mark.covers("C57")
 @pytest.mark.parametrize(
     "extensions",
     [
@@ -448,15 +453,15 @@ def test_every_cut_of_a_certificate_is_refused_with_the_typed_error() -> None:
     ],
     ids=["no_san", "no uri", "two_cluster_uris", "wrong form", "wildcard"],
 )
-def test_c57_without_one_identity_a_certificate_speaks_for_nobody(
+def test_head_signed_without_exactly_one_cluster_identity_is_rejected(
     extensions: list[tuple[x509.ExtensionType, bool]],
 ) -> None:
     key = certificates.new_key()
     head, record = signed(Issued(certificate(key, ROOT, *extensions), key))
-    assert refusal(head, record) == "no_cluster_identity"
+    assert rejection_code(head, record) == "no_cluster_identity"
 
 
-def test_chains_seen_before_are_not_checked_again_and_not_kept_for_ever() -> None:
+def test_cache_of_verified_chains_is_bounded() -> None:
     store = TrustStore([ROOT.certificate], CLUSTERSET, time.time_ns, remembered=1)
     head, record = signed(ISSUED)
     store.verify(head, record)
@@ -468,22 +473,22 @@ def test_chains_seen_before_are_not_checked_again_and_not_kept_for_ever() -> Non
     assert store._verified.keys() == known.keys()
 
 
-def _decided(issued: Issued, by: str = "kim") -> Signed:
+def signed_decision(issued: Issued, by: str = "kim") -> Signed:
     signer = CertificateSigner(issued.key, [der(issued.certificate)])
     return Signed(by, b"forget", signer.sign(b"forget"), signer.chain)
 
 
-def test_what_an_operator_signed_is_taken_and_nothing_else() -> None:
+def test_decisions_need_an_operator_signature_and_operators_cannot_sign_heads() -> None:
     kim, store = issue_operator(ROOT, "kim", now(), 10), trust()
-    good = _decided(kim)
+    good = signed_decision(kim)
     span, day = store.verify_operator(good), 24 * HOUR_NS
     assert span.start == ns(kim.certificate.not_valid_before_utc) - day
     assert span.end == ns(kim.certificate.not_valid_after_utc) + day + 10**9
     stranger = issue_operator(certificates.authority(), "kim", now(), 10)
     cases = {
-        "identity_mismatch": [_decided(ISSUED, CLUSTER), _decided(kim, "lee")],
+        "identity_mismatch": [signed_decision(ISSUED, CLUSTER), signed_decision(kim, "lee")],
         "bad_signature": [replace(good, data=b"admit"), replace(good, signature=b"")],
-        "untrusted_chain": [_decided(stranger), replace(good, chain=(b"no certificate",))],
+        "untrusted_chain": [signed_decision(stranger), replace(good, chain=(b"no certificate",))],
     }
     for code, bad in cases.items():
         for one in bad:

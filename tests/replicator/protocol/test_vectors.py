@@ -1,8 +1,7 @@
-"""The published vectors, read both ways by the project, and once more by a decoder of its own.
+"""The published test vectors, checked against the product and an independent decoder.
 
-:mod:`tests.replicator.protocol.vector_reader` and ``vector_receiver`` were written from
-``protocol.md`` and share no code with the project; that they read the vectors shows that the
-page suffices.
+:mod:`tests.replicator.protocol.vector_reader` and ``vector_receiver`` follow ``protocol.md`` and
+share no code with the product, which shows that the page is a sufficient specification.
 """
 
 from __future__ import annotations
@@ -58,7 +57,7 @@ FILES: dict[str, Json] = {
 
 
 def cases(name: str, part: str = "cases") -> list[Any]:
-    """Parameters: each case of a file under its name."""
+    """Return each case of a vector file as a named test parameter."""
     rows = FILES[f"{name}.json"][part]
     return [
         pytest.param(row, id=str(row.get("name", at)) if isinstance(row, dict) else str(at))
@@ -111,14 +110,14 @@ def message_of(name: str, fields: list[Any]) -> m.Message:
 
 
 @pytest.mark.parametrize("name", generate.MAKERS)
-def test_the_files_are_what_the_generator_makes(name: str) -> None:
+def test_vector_files_match_their_generator(name: str) -> None:
     made = generate.text_of(generate.MAKERS[name]())
     assert (generate.FOLDER / name).read_text("utf-8") == made
     assert json.loads(made) == FILES[name]
 
 
 @pytest.mark.parametrize("name", ["vector_reader", "vector_receiver"])
-def test_the_second_decoder_shares_nothing_with_the_project(name: str) -> None:
+def test_independent_decoder_imports_no_product_code(name: str) -> None:
     tree = ast.parse((Path(__file__).parent / f"{name}.py").read_text("utf-8"))
     found = {
         part
@@ -145,14 +144,14 @@ def test_the_second_decoder_shares_nothing_with_the_project(name: str) -> None:
 
 
 @pytest.mark.parametrize("case", cases("canonical"))
-def test_a_value_has_its_canonical_bytes(case: Json) -> None:
+def test_canonical_encoding_matches_the_vectors(case: Json) -> None:
     value = value_of(case["value"])
     assert pack(value).hex() == case["hex"]
     assert reader.pack(value).hex() == case["hex"]
     assert reader.Reader(bytes.fromhex(case["hex"]), maps=True).whole() == value
 
 
-def test_stamps_are_read_written_refused_and_ordered() -> None:
+def test_stamp_parsing_and_ordering_match_the_vectors() -> None:
     found = FILES["stamps.json"]
     for text, cluster, nanotime in found["good"]:
         assert Stamp.parse(text) == Stamp(value_of(nanotime), cluster)
@@ -165,7 +164,7 @@ def test_stamps_are_read_written_refused_and_ordered() -> None:
 
 
 @pytest.mark.parametrize("case", cases("entries"))
-def test_an_entry_has_its_bytes_and_record(case: Json) -> None:
+def test_entry_bytes_and_digest_match_the_vectors(case: Json) -> None:
     element, value = pack(value_of(case["element"])), pack(value_of(case["value"]))
     stamp, op = value_of(case["stamp"]), case["op"]
     assert (element.hex(), value.hex()) == (case["element_hex"], case["value_hex"])
@@ -177,7 +176,7 @@ def test_an_entry_has_its_bytes_and_record(case: Json) -> None:
 
 
 @pytest.mark.parametrize("case", cases("entries", "refused") + cases("entries", "edges"))
-def test_an_entry_is_taken_or_refused_with_its_code(case: Json) -> None:
+def test_entry_validation_matches_the_vectors(case: Json) -> None:
     element, value = bytes_of(case["element"]), bytes_of(case["value"])
     if "code" not in case:
         check_entry("fjord", element, case["op"], value)
@@ -188,7 +187,7 @@ def test_an_entry_is_taken_or_refused_with_its_code(case: Json) -> None:
 
 
 def by_rule(rule: str, count: int) -> list[bytes]:
-    """Records as the file describes them, made by the second decoder."""
+    """Build the digest records that a vector describes, with the independent decoder."""
     if rule == "same key":
         return [b"\x5a" * 8 + n.to_bytes(16, "big") for n in range(1, count + 1)]
     found = []
@@ -202,7 +201,7 @@ def by_rule(rule: str, count: int) -> list[bytes]:
 
 
 @pytest.mark.parametrize("case", cases("digests"))
-def test_a_set_has_its_root(case: Json) -> None:
+def test_merkle_root_matches_the_vectors(case: Json) -> None:
     records = by_rule(case["rule"], case["count"])
     assert reader.root(records).hex() == case["root"]
     assert MerkleDigest(records).root().hex() == case["root"]
@@ -212,7 +211,7 @@ def test_a_set_has_its_root(case: Json) -> None:
 
 
 @pytest.mark.parametrize("case", cases("heads"))
-def test_a_head_has_its_bytes_and_signature(case: Json) -> None:
+def test_head_encoding_and_signature_match_the_vectors(case: Json) -> None:
     items = value_of(case["items"])
     head = head_of(items)
     assert head.canonical().hex() == case["signed_hex"] == reader.signed_bytes(items).hex()
@@ -226,7 +225,7 @@ def test_a_head_has_its_bytes_and_signature(case: Json) -> None:
 
 
 @pytest.mark.parametrize("case", cases("verification"))
-def test_a_head_is_believed_or_refused_with_its_code(case: Json) -> None:
+def test_head_verification_matches_the_vectors(case: Json) -> None:
     found = FILES["verification.json"]
     root = x509.load_der_x509_certificate(bytes.fromhex(found["root_hex"]))
     head = head_of(value_of(case["head"]))
@@ -244,7 +243,7 @@ def test_a_head_is_believed_or_refused_with_its_code(case: Json) -> None:
 
 
 @pytest.mark.parametrize("case", cases("frames"))
-def test_a_message_has_its_frame_and_reads_back(case: Json) -> None:
+def test_frame_encoding_and_decoding_match_the_vectors(case: Json) -> None:
     frame, fields = bytes.fromhex(case["hex"]), value_of(case["fields"])
     message = message_of(case["message"], fields)
     assert encode(message) == frame
@@ -253,7 +252,7 @@ def test_a_message_has_its_frame_and_reads_back(case: Json) -> None:
 
 
 @pytest.mark.parametrize("case", cases("frames", "read_only"))
-def test_a_frame_in_another_form_reads_as_the_same(case: Json) -> None:
+def test_alternative_frame_encoding_decodes_to_the_same_message(case: Json) -> None:
     frame = bytes.fromhex(case["hex"])
     message = message_of(case["message"], value_of(case["fields"]))
     assert decode(frame) == message
@@ -263,14 +262,14 @@ def test_a_frame_in_another_form_reads_as_the_same(case: Json) -> None:
 
 
 @pytest.mark.parametrize("case", cases("frames", "unknown"))
-def test_a_message_of_an_unknown_type_is_set_aside(case: Json) -> None:
+def test_unknown_message_vectors_decode_as_unknown(case: Json) -> None:
     frame = bytes.fromhex(case["hex"])
     assert decode(frame) == m.Unknown(case["type"])
     assert reader.read_frame(frame) == (case["type"], [])
 
 
 @pytest.mark.parametrize("case", cases("refused"))
-def test_a_frame_is_refused_with_its_code(case: Json) -> None:
+def test_invalid_frame_vectors_are_rejected_with_their_codes(case: Json) -> None:
     frame = bytes_of(case)
     with pytest.raises(ProtocolError) as caught:
         decode(frame)
@@ -297,7 +296,7 @@ def replica_of(rows: list[Any]) -> Replica:
 
 
 @pytest.mark.parametrize("case", cases("summaries", "digests"))
-def test_all_heads_have_one_digest(case: Json) -> None:
+def test_digest_of_all_heads_matches_the_vectors(case: Json) -> None:
     rows = value_of(case["heads"])
     assert replica_of(rows).announcements.digest().hex() == case["hex"]
     assert replica_of(rows[::-1]).announcements.digest().hex() == case["hex"]
@@ -306,7 +305,7 @@ def test_all_heads_have_one_digest(case: Json) -> None:
 
 
 @pytest.mark.parametrize("case", cases("summaries", "exchanges"))
-def test_four_times_give_round_trip_and_offset(case: Json) -> None:
+def test_rtt_and_clock_offset_match_the_vectors(case: Json) -> None:
     sent, theirs, answered, heard = case["times"]
     found = exchange(sent, theirs, answered, heard)
     assert (found.rtt_ns, found.offset_ns) == (case["round_trip"], case["offset"])
@@ -318,7 +317,7 @@ def test_four_times_give_round_trip_and_offset(case: Json) -> None:
 
 
 @pytest.mark.parametrize("case", cases("histories"))
-def test_a_receiver_makes_of_each_transfer_what_is_said(case: Json) -> None:
+def test_transfer_outcomes_match_the_vectors(case: Json) -> None:
     found = FILES["histories.json"]
     root = x509.load_der_x509_certificate(bytes.fromhex(found["root_certificate"]))
     trust = TrustStore([root], found["clusterset"], lambda: wire.AT)
@@ -339,7 +338,7 @@ def test_a_receiver_makes_of_each_transfer_what_is_said(case: Json) -> None:
 
 
 @pytest.mark.parametrize("case", cases("histories"))
-def test_a_receiver_written_from_the_page_does_the_same(case: Json) -> None:
+def test_independent_receiver_outcomes_match_the_vectors(case: Json) -> None:
     leaf = bytes.fromhex(FILES["histories.json"]["record"]["chain"][0])
     key = x509.load_der_x509_certificate(leaf).public_key()
     assert isinstance(key, ec.EllipticCurvePublicKey)
@@ -360,7 +359,7 @@ def test_a_receiver_written_from_the_page_does_the_same(case: Json) -> None:
             assert receiver.head[6].hex() == step["root"]
 
 
-def test_the_page_names_every_file_of_vectors_by_its_folder() -> None:
+def test_protocol_page_names_the_vector_directory_and_no_file_is_stray() -> None:
     page = (ROOT / "docs" / "reference" / "protocol.md").read_text("utf-8")
     assert "`tests/data/vectors/`" in page
     assert {path.name for path in generate.FOLDER.glob("*.json")} == set(generate.MAKERS)

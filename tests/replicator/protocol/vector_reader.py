@@ -1,7 +1,6 @@
-"""A second decoder of the wire, written from ``docs/reference/protocol.md`` alone.
+"""An independent decoder of the wire format, based only on ``docs/reference/protocol.md``.
 
-It imports nothing of the project and no MessagePack library: what it can read, anybody can who has
-that page.  Slow and plain on purpose.
+It imports neither product code nor a MessagePack library, and favours simplicity over speed.
 """
 
 from __future__ import annotations
@@ -76,7 +75,7 @@ def pack(value: Any) -> bytes:  # noqa: PLR0911 - one return a type
 
 
 class Reader:
-    """MessagePack values from bytes; ``maps`` as an entry may hold and a frame may not."""
+    """Decodes MessagePack. Set ``maps`` for entries; frames may not contain maps."""
 
     def __init__(self, data: bytes, *, maps: bool) -> None:
         self.data, self.at, self.maps, self.lists = data, 0, maps, 0
@@ -284,7 +283,7 @@ def entries(start: Any, to: Any, value: Any) -> None:
 
 
 def nothing(_: Any) -> None:
-    """No check of its own."""
+    """Accept any value."""
 
 
 MESSAGES: dict[int, tuple[str, list[Callable[[Any], None]]]] = {
@@ -303,7 +302,7 @@ MESSAGES: dict[int, tuple[str, list[Callable[[Any], None]]]] = {
 
 
 def read_frame(frame: bytes) -> tuple[str | int, list[Any]]:
-    """Name and known fields of a message; of an unknown one its type and nothing."""
+    """Return a message's name and known fields, or the type number of an unknown message."""
     if len(frame) > FRAME:
         raise Refused("too_large")
     if frame[:1] != b"\x01":

@@ -1,7 +1,7 @@
-"""A second receiver, written from ``docs/reference/protocol.md`` sections 5 and 10 alone.
+"""An independent receiver, based only on sections 5 and 10 of ``docs/reference/protocol.md``.
 
-As plain as :mod:`tests.replicator.protocol.vector_reader`: a state is a dictionary, a root is
-computed from nothing.  Heads are verified with a key that the caller took from the certificate.
+A state is a dictionary, and each root is computed from scratch. The caller supplies the function
+that verifies signatures.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ EPOCH, BASE, STAMP, FLOOR, COUNT, ROOT, ISSUED, SIGNATURE = 1, 2, 3, 4, 5, 6, 7,
 
 
 def state_of(head: list[Any]) -> tuple[bytes, int, int]:
-    """By what two heads of one version are compared: root, floor, count."""
+    """Return the key that orders two heads of one version: root, floor and count."""
     return (bytes(head[ROOT]), head[FLOOR], head[COUNT])
 
 
@@ -29,7 +29,7 @@ def root_of(state: State) -> bytes:
 
 @dataclass
 class Receiver:
-    """What is committed of one origin, and what is staged."""
+    """The committed and the staged state of one origin."""
 
     signed_by_origin: Callable[[bytes, bytes], bool]
     """Whether a signature over bytes is the origin's."""
@@ -69,7 +69,7 @@ class Receiver:
         return (head[EPOCH], head[STAMP])
 
     def own_state(self) -> tuple[bytes, int, int]:
-        """What is committed, as :func:`state_of` has it."""
+        """Return the ordering key of the committed state, like :func:`state_of`."""
         floor = 0 if self.head is None else self.head[FLOOR]
         return (root_of(self.state), floor, len(self.state))
 

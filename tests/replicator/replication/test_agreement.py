@@ -1,4 +1,4 @@
-"""Whether peers hold the same while everything changes, and what is named when they do not."""
+"""Detection of peers that lag or hold a different state, also under churn."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ NAMES = ("fjord", "mesa", "tundra")
 FJORD = "fjord"
 
 
-def churning(world: World) -> None:
-    """Every node changes ten times a second, for ever."""
+def start_churn(world: World) -> None:
+    """Make every node publish ten changes per second."""
     for turn, name in enumerate(NAMES):
 
         def change(node: Node = world[name], number: int = turn) -> None:
@@ -29,23 +29,23 @@ def churning(world: World) -> None:
 
 
 def agreement_of(node: Node) -> Agreement:
-    """What the node's agent would keep."""
+    """Build the tracker that the node's agent would use."""
     replica = node.replica
     digest = replica.announcements.digest
     return Agreement(replica.own, replica.remotes, replica.sessions, digest)
 
 
-def looks(world: World, node: Node, times: int, judge: Callable[[Agreement], None]) -> None:
-    """Look at a node every 0.3 s, as its agent does and somebody who asks ``status``."""
+def poll(world: World, node: Node, times: int, check: Callable[[Agreement], None]) -> None:
+    """Update the node's tracker every 0.3 s, and pass it to ``check``."""
     agreement = agreement_of(node)
     for _ in range(times):
         world.run(0.3)
         agreement.look(world.now)
-        judge(agreement)
+        check(agreement)
 
 
-class Deaf(World):
-    """One node's transfers may be lost, while its beats arrive."""
+class TransferDroppingNetwork(World):
+    """Drops the transfers of the cluster ``mute`` but delivers its heartbeats."""
 
     mute = ""
 
@@ -55,26 +55,25 @@ class Deaf(World):
             super().post(process, across, frame)
 
 
-def busy_world() -> Deaf:
-    """Three linked clusters under churn, all known to all."""
-    world = Deaf(*NAMES)
+def busy_world() -> TransferDroppingNetwork:
+    """Return three fully linked clusters under churn."""
+    world = TransferDroppingNetwork(*NAMES)
     for one, other in (("fjord", "mesa"), ("fjord", "tundra"), ("mesa", "tundra")):
         world.connect(one, other, delay=0.1)
-    churning(world)
+    start_churn(world)
     world.run(5)
     return world
 
 
 def session_with(node: Node, cluster: str) -> Session:
-    """The node's session with a cluster."""
     return node.replica.sessions[node.session(cluster)]
 
 
-def test_under_churn_every_look_finds_all_equal_and_nothing_late() -> None:
+def test_healthy_peers_under_churn_are_never_reported_as_differing_or_late() -> None:
     world = busy_world()
     moving = []
 
-    def judge(agreement: Agreement) -> None:
+    def check(agreement: Agreement) -> None:
         for session in world["mesa"].replica.sessions.values():
             assert agreement.differing(session) == []
             found = agreement.in_transit(session, world.now)
@@ -83,11 +82,11 @@ def test_under_churn_every_look_finds_all_equal_and_nothing_late() -> None:
                 assert not found.late
                 moving.append(found)
 
-    looks(world, world["mesa"], 100, judge)
-    assert moving, "there was something to be told"
+    poll(world, world["mesa"], 100, check)
+    assert moving, "no change was ever in transit"
 
 
-def test_once_all_is_still_nothing_is_in_transit() -> None:
+def test_idle_converged_peers_have_nothing_in_transit() -> None:
     world = World(*NAMES)
     world.mesh()
     for name in NAMES:
@@ -100,24 +99,24 @@ def test_once_all_is_still_nothing_is_in_transit() -> None:
         assert agreement.in_transit(session, world.now) is None
 
 
-def test_a_peer_that_gets_nothing_any_more_is_late_after_five_seconds_and_stays_so() -> None:
+def test_peer_that_receives_no_transfers_is_late_after_five_seconds() -> None:
     world = busy_world()
     fjord = world["fjord"]
     world.mute = FJORD
     began, late = world.now, []
 
-    def judge(agreement: Agreement) -> None:
+    def check(agreement: Agreement) -> None:
         found = agreement.in_transit(session_with(fjord, "mesa"), world.now)
         late.append(found is not None and found.late and found.origin == FJORD)
 
-    looks(world, fjord, 60, judge)
+    poll(world, fjord, 60, check)
     assert world.now > began + 3 * LATE_SECONDS
     first = late.index(True)
     assert LATE_SECONDS <= first * 0.3 <= LATE_SECONDS + 2
     assert all(late[first:])
 
 
-def test_another_state_at_the_same_version_is_named_at_once() -> None:
+def test_different_state_at_the_same_version_is_reported_immediately() -> None:
     world = World("fjord", "mesa")
     world.mesh()
     world["fjord"].publish("10.0.0.1")
@@ -134,7 +133,7 @@ def test_another_state_at_the_same_version_is_named_at_once() -> None:
     assert agreement.differing(session) == [FJORD]
 
 
-def test_of_a_peer_that_said_nothing_yet_nothing_is_claimed() -> None:
+def test_agreement_with_a_peer_is_unknown_before_its_first_message() -> None:
     world = World("fjord", "mesa")
     world.mesh()
     agreement = agreement_of(world["mesa"])

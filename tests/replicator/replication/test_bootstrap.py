@@ -1,8 +1,7 @@
-"""Property 19: a bootstrap over a narrow link ends just when the link carries more than changes.
+"""Property 19: a bootstrap over a slow link completes only if the link is faster than the churn.
 
-What counts is how many *distinct* elements change a second: of one that changes again before it was
-sent the last value is sent, once.  So the link's whole width is its bandwidth less the rate of
-changes, what is left over carries the state, and the state is all that either side keeps.
+Only distinct elements count, because an element that changes again before it is sent is sent once.
+The bandwidth that the churn leaves carries the state, and neither side buffers more than the state.
 """
 
 from __future__ import annotations
@@ -15,19 +14,19 @@ from tests.support.replicas import World
 
 SERVICES, EACH = 40, 5
 STATE = SERVICES * (EACH + 1)
-"""Elements: endpoints, and that a service is exported."""
+"""The number of elements: each service's endpoints and its export."""
 DELAY, FRAMES, FRAME_BYTES = 0.5, 20, 94
-WIDTH = FRAMES / DELAY - 5
-"""Entries a second: so many frames, of one entry each, are under way at once; some are beats."""
-BEGUN = 4 * DELAY
-"""Hello, advert, want, and the first entry."""
+ENTRIES_PER_SECOND = FRAMES / DELAY - 5
+"""Each frame in flight carries one entry, except for a few heartbeats."""
+SETUP_SECONDS = 4 * DELAY
+"""One delay each for the Hello, the advert, the Want and the first entry."""
 
 
-class Narrow:
-    """A mesa that begins to take fjord's origin, which goes on changing ``rate`` elements a second.
+class SlowBootstrap:
+    """mesa bootstraps fjord's origin while ``rate`` of its elements change per second.
 
-    The services change in turn, all endpoints at once, so within ``STATE / rate`` no element
-    changes twice.
+    The services change in turn, all endpoints at once, so no element changes twice within ``STATE /
+    rate`` seconds.
     """
 
     def __init__(self, rate: float) -> None:
@@ -40,7 +39,7 @@ class Narrow:
             node.publish()
         self.world.connect("fjord", "mesa", DELAY)
         self.most = 0
-        """The most that was staged at once."""
+        """The peak number of staged entries."""
 
     @staticmethod
     def key(number: int) -> ServiceKey:
@@ -51,7 +50,7 @@ class Narrow:
         return [f"10.1.{number}.{at}" for at in range(EACH)]
 
     def churn(self, seconds: float) -> None:
-        """Change from now on for so long."""
+        """Keep changing services for ``seconds``."""
         self.until = self.world.now + seconds
         self._change()
 
@@ -65,11 +64,11 @@ class Narrow:
             self.world.at(EACH / self.rate, self._change)
 
     def done(self) -> bool:
-        """Whether mesa shows a state of fjord."""
+        """Return whether mesa has committed a state of fjord."""
         return self.world["mesa"].version("fjord") > ZERO
 
     def run(self, seconds: float) -> None:
-        """Let time pass, until the bootstrap has ended at most."""
+        """Advance the time by ``seconds``, or until the bootstrap completes."""
         end = self.world.now + seconds
         while not self.done() and self.world.now < end:
             self.world.run(0.1)
@@ -78,30 +77,32 @@ class Narrow:
                 self.most = max(self.most, len(remote.intake.staging.entries))
 
     def sent(self) -> int:
-        """Entries that were sent to mesa."""
+        """Count the entries that were sent to mesa."""
         return sum(sent.entries for sent in self.world.transfers("mesa"))
 
 
+@pytest.mark.covers("P19")
 @pytest.mark.parametrize("rate", [10.0, 20.0, 30.0])
-def test_p19_a_bootstrap_ends_while_fewer_elements_change_than_the_link_carries(
+def test_bootstrap_completes_while_churn_is_below_the_link_bandwidth(
     rate: float,
 ) -> None:
-    narrow = Narrow(rate)
-    narrow.churn(120.0)
-    narrow.run(BEGUN + STATE / (WIDTH - rate))
-    assert narrow.done()
-    assert narrow.most <= STATE
+    bootstrap = SlowBootstrap(rate)
+    bootstrap.churn(120.0)
+    bootstrap.run(SETUP_SECONDS + STATE / (ENTRIES_PER_SECOND - rate))
+    assert bootstrap.done()
+    assert bootstrap.most <= STATE
 
 
+@pytest.mark.covers("P19")
 @pytest.mark.parametrize("rate", [45.0, 90.0])
-def test_p19_it_ends_once_fewer_change_where_more_changed_than_the_link_carries(
+def test_bootstrap_starved_by_churn_completes_once_the_churn_stops(
     rate: float,
 ) -> None:
-    narrow = Narrow(rate)
-    narrow.churn(40.0)
-    narrow.run(40.0)
-    assert not narrow.done()
-    assert narrow.sent() >= 4 * STATE, "it was sent more than the whole state meanwhile"
-    narrow.run(BEGUN + STATE / WIDTH)
-    assert narrow.done()
-    assert narrow.most <= STATE, "of a second value of an element one is kept"
+    bootstrap = SlowBootstrap(rate)
+    bootstrap.churn(40.0)
+    bootstrap.run(40.0)
+    assert not bootstrap.done()
+    assert bootstrap.sent() >= 4 * STATE, "the link must have been busy"
+    bootstrap.run(SETUP_SECONDS + STATE / ENTRIES_PER_SECOND)
+    assert bootstrap.done()
+    assert bootstrap.most <= STATE, "only one value per element may be staged"

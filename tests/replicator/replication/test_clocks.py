@@ -1,4 +1,4 @@
-"""Wrong clocks: they are measured and shown, and harm nobody."""
+"""Clock skew is measured and reported, and does not affect replication."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ NAMES = ("fjord", "mesa", "tundra", "delta")
 
 
 def meshed(*names: str) -> World:
-    """Nodes that all know each other's first head."""
+    """Return a converged full mesh."""
     world = World(*names)
     for node in world.nodes.values():
         node.publish("10.20.1.1")
@@ -26,17 +26,18 @@ def meshed(*names: str) -> World:
 
 
 def offsets(node: Node) -> dict[str, Exchange]:
-    """What a node measured of the others' clocks."""
+    """Return the clock offsets that a node has measured."""
     return clock_offsets(node.replica.sessions.values(), node.name)
 
 
 def problems(world: World, name: str) -> list[str]:
-    """Codes of what a node shows about clocks."""
+    """Return the codes of a node's clock problems."""
     return [one["code"] for one in clock_problems(offsets(world[name]))]
 
 
+@pytest.mark.covers("P10")
 @pytest.mark.parametrize("hours", [2, -2, 24, -24])
-def test_p10_a_wrong_clock_delays_no_change_is_shown_on_both_sides_and_moves_nobody(
+def test_clock_skew_is_reported_on_both_sides_and_delays_no_change(
     hours: int,
 ) -> None:
     world = meshed(*NAMES)
@@ -66,7 +67,7 @@ def test_p10_a_wrong_clock_delays_no_change_is_shown_on_both_sides_and_moves_nob
     assert {node.replica.own.epoch for node in world.nodes.values()} == {1}
 
 
-def test_two_clusters_alone_name_each_other() -> None:
+def test_two_clusters_with_clock_skew_each_report_the_other() -> None:
     world = meshed("fjord", "mesa")
     world["mesa"].skew_ns = SECOND
     world.run(5.0)
@@ -85,7 +86,7 @@ def test_two_clusters_alone_name_each_other() -> None:
     ],
     ids=["alone", "half a second", "more", "slow link", "one of two", "both of two"],
 )
-def test_a_clock_that_is_certainly_off_is_a_problem(
+def test_clock_offset_is_reported_only_beyond_the_measurement_error(
     measured: dict[str, Exchange], codes: list[str]
 ) -> None:
     assert [one["code"] for one in clock_problems(measured)] == codes
@@ -97,7 +98,7 @@ def test_a_clock_that_is_certainly_off_is_a_problem(
     held=st.integers(0, 10**10),
     offset=st.integers(-(10**13), 10**13),
 )
-def test_four_timestamps_give_the_round_trip_and_the_offset_within_half_of_it(
+def test_four_timestamps_give_the_rtt_and_the_offset_within_half_the_rtt(
     there: int, back: int, held: int, offset: int
 ) -> None:
     sent = 10**18
@@ -109,11 +110,11 @@ def test_four_timestamps_give_the_round_trip_and_the_offset_within_half_of_it(
     assert abs(found.offset_ns - offset) * 2 <= there + back + 1
 
 
-def test_a_clock_that_stepped_back_between_gives_no_negative_round_trip() -> None:
+def test_clock_stepping_back_never_gives_a_negative_rtt() -> None:
     assert exchange(1000, 2000, 2000, 10).rtt_ns == 0
 
 
-def test_the_best_of_the_last_eight_exchanges_counts() -> None:
+def test_clock_filter_uses_the_lowest_rtt_of_the_last_eight_samples() -> None:
     clock = ClockFilter()
     assert clock.best() is None
     clock.add(Exchange(1, 100))
@@ -124,7 +125,7 @@ def test_the_best_of_the_last_eight_exchanges_counts() -> None:
     assert clock.best() == Exchange(5, 5)
 
 
-def test_what_was_measured_before_a_clock_was_set_counts_no_more() -> None:
+def test_clock_filter_discards_samples_from_before_a_clock_step() -> None:
     clock = ClockFilter()
     clock.add(Exchange(1, 0))
     clock.add(Exchange(9, HOUR))

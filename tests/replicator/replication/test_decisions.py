@@ -1,4 +1,4 @@
-"""What replicas make of operators' decisions, whoever brings them, loses them or invents some."""
+"""Replication of operator decisions across partitions, restarts and forgeries."""
 
 from __future__ import annotations
 
@@ -34,23 +34,23 @@ from tests.support.decisions import bring, decision
 from tests.support.puppets import Author, Puppet
 from tests.support.replicas import CART, Node, World
 
-LONG = 61.0
-"""Seconds after which nobody takes a silent cluster for alive."""
+STALE_SECONDS = 61.0
+"""Seconds without heartbeats after which a cluster is stale."""
 MESA = (DRAIN, Subject("mesa"))
 
 
-def about(cluster: str) -> Topic:
-    """What is decided about a member."""
+def membership_of(cluster: str) -> Topic:
+    """Return the topic of a cluster's membership decisions."""
     return MEMBER, Subject(cluster)
 
 
 def decide(node: Node, setting: str, cluster: str) -> Decision:
-    """An operator forgets or admits a cluster at ``node``."""
+    """Forget or admit a cluster at ``node``."""
     return bring(node, MEMBER, Subject(cluster), setting, by=f"at-{node.name}")
 
 
 def settle(world: World, seconds: float = 5.0) -> None:
-    """Let time pass; whoever has something to publish does so."""
+    """Advance the time, publishing pending changes."""
     end = world.now + seconds
     while world.now < end:
         for node in world.nodes.values():
@@ -60,7 +60,7 @@ def settle(world: World, seconds: float = 5.0) -> None:
 
 
 def started(*clusters: str, meshed: bool = True) -> World:
-    """Nodes with an endpoint each that know one another."""
+    """Return clusters with one endpoint each that expect each other as members."""
     world = World(*clusters, tick=0.25)
     for at, node in enumerate(world.nodes.values()):
         node.replica.expect_members(set(clusters) - {node.name}, 0.0)
@@ -71,26 +71,26 @@ def started(*clusters: str, meshed: bool = True) -> World:
     return world
 
 
-def gone(world: World, cluster: str) -> None:
-    """Cut a cluster off for longer than signs of life count."""
+def isolate_until_stale(world: World, cluster: str) -> None:
     world.cut(cluster)
-    settle(world, LONG)
+    settle(world, STALE_SECONDS)
 
 
 def views(world: World, cluster: str) -> dict[str, list[str]]:
-    """What each other node shows of ``cluster``."""
+    """Return the addresses of ``cluster`` that each other node sees."""
     return {n: node.sees(cluster) for n, node in world.nodes.items() if n != cluster}
 
 
 def rejects(world: World, receiver: str) -> list[str]:
-    """Codes of what a node was rejected with."""
+    """Return the codes of the Reject messages that a node received."""
     sent = (s.message for s in world.sent if s.receiver == receiver)
     return [message.code for message in sent if isinstance(message, m.Reject)]
 
 
-def test_p24_a_forgotten_cluster_vanishes_everywhere_and_is_refused() -> None:
+@pytest.mark.covers("P24")
+def test_forgotten_cluster_is_removed_everywhere_and_its_links_are_rejected() -> None:
     world = started("fjord", "mesa", "tundra")
-    gone(world, "mesa")
+    isolate_until_stale(world, "mesa")
     assert views(world, "mesa") == {"fjord": ["10.1.0.1"], "tundra": ["10.1.0.1"]}
     decide(world["fjord"], FORGOTTEN, "mesa")
     settle(world)
@@ -102,7 +102,7 @@ def test_p24_a_forgotten_cluster_vanishes_everywhere_and_is_refused() -> None:
         assert "mesa" not in node.replica.acknowledged
         assert node.replica.decisions.all_forgotten() == ["mesa"]
         assert "cluster_forgotten" in node.events()
-    # It comes back with changes and pushes: nobody takes anything, and it is told why.
+    # mesa reconnects with new changes. Both peers reject it and give the reason.
     world["mesa"].publish("10.1.0.2")
     world.sent.clear()
     for name in ("fjord", "tundra"):
@@ -121,9 +121,10 @@ def test_p24_a_forgotten_cluster_vanishes_everywhere_and_is_refused() -> None:
     assert not any(isinstance(x, m.Want) and x.origin == "mesa" for x in said)
 
 
-def test_p24_the_admitted_comes_back_under_a_higher_epoch_only() -> None:
+@pytest.mark.covers("P24")
+def test_readmitted_cluster_rejoins_with_a_higher_epoch() -> None:
     world = started("fjord", "mesa", "tundra")
-    gone(world, "mesa")
+    isolate_until_stale(world, "mesa")
     decide(world["fjord"], FORGOTTEN, "mesa")
     settle(world)
     decide(world["tundra"], ADMITTED, "mesa")
@@ -137,7 +138,7 @@ def test_p24_the_admitted_comes_back_under_a_higher_epoch_only() -> None:
     assert views(world, "mesa") == {"fjord": ["10.1.0.1"], "tundra": ["10.1.0.1"]}
     assert len(world.digests()) == 1
     assert [node.replica.decisions.all_forgotten() for node in world.nodes.values()] == [[], [], []]
-    # And it stays so over a restart of everybody.
+    # The result survives a restart of all agents.
     for node in world.nodes.values():
         node.save()
         world.crash(node.name)
@@ -147,18 +148,19 @@ def test_p24_the_admitted_comes_back_under_a_higher_epoch_only() -> None:
     assert views(world, "mesa") == {"fjord": ["10.1.0.1"], "tundra": ["10.1.0.1"]}
 
 
-def test_p24_heads_of_an_epoch_from_before_are_not_taken_from_anybody() -> None:
+@pytest.mark.covers("P24")
+def test_relayed_heads_from_before_a_readmission_are_ignored() -> None:
     world = started("fjord")
     tundra = Author(world, "tundra")
     tundra.publish("10.9.0.1")
-    world.run(LONG)
+    world.run(STALE_SECONDS)
     node = world["fjord"]
     relay = Puppet(node, "steppe")
     relay.hello()
     relay.serve(tundra)
     assert node.sees("tundra") == ["10.9.0.1"]
     relay.gone()
-    world.run(LONG)
+    world.run(STALE_SECONDS)
     relay = Puppet(node, "steppe")
     relay.hello()
     relay.say(m.Heads((tundra.advert,)))
@@ -180,13 +182,13 @@ def test_p24_heads_of_an_epoch_from_before_are_not_taken_from_anybody() -> None:
     assert node.sees("tundra") == ["10.9.0.1"]
 
 
-def test_a_head_waiting_at_a_peer_is_taken_once_its_cluster_is_admitted() -> None:
+def test_origin_held_by_a_relay_is_fetched_once_its_cluster_is_admitted() -> None:
     world = started("fjord", "mesa", "tundra")
-    gone(world, "mesa")
+    isolate_until_stale(world, "mesa")
     for name in ("fjord", "tundra"):
         decide(world[name], FORGOTTEN, "mesa")
     settle(world)
-    # tundra alone hears of the admission first, and of mesa's new epoch.
+    # Only tundra learns of the admission and of mesa's new epoch at first.
     world.cut("fjord", "tundra")
     decide(world["tundra"], ADMITTED, "mesa")
     world.connect("mesa", "tundra")
@@ -198,14 +200,15 @@ def test_a_head_waiting_at_a_peer_is_taken_once_its_cluster_is_admitted() -> Non
     assert views(world, "mesa") == {"fjord": ["10.1.0.1"], "tundra": ["10.1.0.1"]}
 
 
+@pytest.mark.covers("P27")
 @pytest.mark.parametrize("winner", ["fjord", "tundra"])
-def test_p27_forget_and_admit_racing_across_a_cut_end_as_one_decision(winner: str) -> None:
+def test_concurrent_forget_and_admit_converge_after_a_partition(winner: str) -> None:
     loser = "tundra" if winner == "fjord" else "fjord"
     world = started("fjord", "mesa", "steppe", "tundra")
-    gone(world, "mesa")
+    isolate_until_stale(world, "mesa")
     decide(world[winner], FORGOTTEN, "mesa")
     settle(world)
-    # Two sides: the one admits and forgets again, the other only admits.
+    # One side of the partition admits and forgets again; the other only admits.
     world.cut("steppe", "fjord")
     world.cut("steppe", "tundra")
     world.cut("fjord", "tundra")
@@ -219,23 +222,24 @@ def test_p27_forget_and_admit_racing_across_a_cut_end_as_one_decision(winner: st
     world.connect("steppe", "tundra")
     settle(world)
     others = [world[name] for name in ("fjord", "steppe", "tundra")]
-    found = {node.replica.decisions.table[about("mesa")] for node in others}
+    found = {node.replica.decisions.table[membership_of("mesa")] for node in others}
     assert {(one.order, one.setting, one.epoch) for one in found} == {(3, FORGOTTEN, 1)}
     assert len({node.replica.announcements.digest() for node in others}) == 1
 
 
-def test_p27_members_that_forgot_each_other_are_both_forgotten_everywhere() -> None:
+@pytest.mark.covers("P27")
+def test_clusters_that_forget_each_other_are_both_forgotten_everywhere() -> None:
     world = started("fjord", "mesa", "steppe", "tundra")
     world.cut("fjord")
     world.cut("tundra")
     world.cut("mesa", "steppe")
     world.connect("fjord", "mesa")
     world.connect("steppe", "tundra")
-    settle(world, LONG)
+    settle(world, STALE_SECONDS)
     decide(world["fjord"], FORGOTTEN, "tundra")
     decide(world["tundra"], FORGOTTEN, "fjord")
     settle(world)
-    # mesa knows only the one, steppe only the other; each then drops whom it heard that from.
+    # mesa and steppe each know one decision, and then learn that its author is forgotten too.
     world.connect("mesa", "steppe")
     settle(world)
     for name in ("mesa", "steppe"):
@@ -249,9 +253,9 @@ def test_p27_members_that_forgot_each_other_are_both_forgotten_everywhere() -> N
 
 
 def admitted_by_each_other() -> World:
-    """Two clusters alone that forgot each other across a cut, and thought better of it."""
+    """Return two partitioned clusters that have forgotten and then admitted each other."""
     world = started("fjord", "mesa")
-    gone(world, "mesa")
+    isolate_until_stale(world, "mesa")
     decide(world["fjord"], FORGOTTEN, "mesa")
     decide(world["mesa"], FORGOTTEN, "fjord")
     settle(world)
@@ -261,9 +265,10 @@ def admitted_by_each_other() -> World:
     return world
 
 
-def test_p27_two_that_forgot_each_other_and_admit_each_other_are_together_again() -> None:
-    # Found by the simulator: each takes only a higher epoch of the other, and neither opened one,
-    # since what admits it stands in an origin that it does not take.
+@pytest.mark.covers("P27")
+def test_clusters_that_forget_and_readmit_each_other_converge() -> None:
+    # Each accepts only a higher epoch of the other, but the admission that makes the other open one
+    # is stored in an origin that it does not accept yet.
     world = admitted_by_each_other()
     world.connect("fjord", "mesa")
     settle(world)
@@ -276,17 +281,18 @@ def test_p27_two_that_forgot_each_other_and_admit_each_other_are_together_again(
     assert {one.setting for one in tables[0].values()} == {ADMITTED}
 
 
-def test_p23_a_fresh_replica_learns_it_from_anybody_even_when_the_author_is_forgotten() -> None:
+@pytest.mark.covers("P23")
+def test_new_replica_learns_a_forget_decision_whose_author_is_forgotten() -> None:
     world = started("fjord", "mesa", "steppe", "tundra")
-    gone(world, "mesa")
+    isolate_until_stale(world, "mesa")
     decide(world["fjord"], FORGOTTEN, "mesa")
     settle(world)
-    gone(world, "fjord")
+    isolate_until_stale(world, "fjord")
     decide(world["steppe"], FORGOTTEN, "fjord")
     settle(world)
     world.cut("tundra")
     world.crash("tundra", empty=True)
-    # The returner is met first; what it says is dropped as soon as anybody else is met.
+    # tundra links to the forgotten cluster first, and drops its state after linking to a member.
     world.connect("tundra", "mesa")
     settle(world)
     assert world["tundra"].sees("mesa") == ["10.1.0.1"]
@@ -298,14 +304,14 @@ def test_p23_a_fresh_replica_learns_it_from_anybody_even_when_the_author_is_forg
     assert world["steppe"].sees("mesa") == []
 
 
-def test_the_forgotten_is_dropped_by_the_very_commit_that_says_so() -> None:
-    # mesa learns it first, states it as everybody does, and is met by one that did not know.
+def test_origin_whose_commit_carries_its_own_forget_decision_is_dropped() -> None:
+    # mesa republishes the decision like any member, and then links to a peer that lacks it.
     world = started("fjord", "mesa", "tundra")
-    gone(world, "mesa")
+    isolate_until_stale(world, "mesa")
     world.cut("tundra")
     decide(world["fjord"], FORGOTTEN, "mesa")
     settle(world)
-    told = world["fjord"].replica.decisions.table[about("mesa")]
+    told = world["fjord"].replica.decisions.table[membership_of("mesa")]
     mesa = world["mesa"]
     mesa.perform(mesa.replica.learn([told], world.now, mesa.wall_ns))
     assert mesa.replica.own.epoch == 1
@@ -319,13 +325,14 @@ def test_the_forgotten_is_dropped_by_the_very_commit_that_says_so() -> None:
     assert rejects(world, "mesa") == ["cluster_forgotten"]
 
 
-def test_c47_the_dead_are_not_learned_again_from_who_still_talks_about_them() -> None:
+@pytest.mark.covers("C47")
+def test_relays_neither_refresh_a_dead_cluster_nor_revive_a_forgotten_one() -> None:
     world = started("fjord", "mesa", "tundra", meshed=False)
     world.connect("fjord", "mesa")
     settle(world)
     world.cut("mesa")
     died = world["fjord"].remote("mesa").fresh_at
-    # tundra joins an hour later and learns of mesa from fjord; neither takes that for life.
+    # tundra joins later and receives mesa's state from fjord. That is not a heartbeat of mesa.
     settle(world, 60.0)
     world.connect("tundra", "fjord")
     settle(world)
@@ -335,7 +342,7 @@ def test_c47_the_dead_are_not_learned_again_from_who_still_talks_about_them() ->
     settle(world, 90.0)
     assert fjord.remote("mesa").fresh_at == died
     assert tundra.remote("mesa").fresh_at == learned
-    # fjord forgets it while tundra is away; tundra comes back talking of mesa.
+    # fjord forgets mesa while tundra is disconnected. tundra returns and still advertises mesa.
     world.cut("tundra")
     decide(fjord, FORGOTTEN, "mesa")
     settle(world)
@@ -352,9 +359,10 @@ def test_c47_the_dead_are_not_learned_again_from_who_still_talks_about_them() ->
     assert len({fjord.replica.announcements.digest(), tundra.replica.announcements.digest()}) == 1
 
 
-def test_c47_a_hundred_decisions_about_one_cluster_leave_one_element() -> None:
+@pytest.mark.covers("C47")
+def test_repeated_decisions_about_one_cluster_occupy_one_element() -> None:
     world = started("fjord", "mesa", "tundra")
-    gone(world, "mesa")
+    isolate_until_stale(world, "mesa")
     fjord = world["fjord"]
     decide(fjord, FORGOTTEN, "mesa")
     for _ in range(50):
@@ -365,10 +373,10 @@ def test_c47_a_hundred_decisions_about_one_cluster_leave_one_element() -> None:
         own = world[name].replica.own.elements
         assert [is_decision(e) for e, *_ in own.entries()].count(True) == 1
         assert own.tombstone_count == 0
-        assert world[name].replica.decisions.table[about("mesa")].order == 101
+        assert world[name].replica.decisions.table[membership_of("mesa")].order == 101
 
 
-def test_to_admit_a_member_once_more_asks_nothing_of_it() -> None:
+def test_admitting_an_existing_member_is_a_no_op() -> None:
     world = started("fjord", "mesa")
     for _ in range(2):
         decide(world["fjord"], ADMITTED, "mesa")
@@ -377,17 +385,17 @@ def test_to_admit_a_member_once_more_asks_nothing_of_it() -> None:
     assert world["fjord"].sees("mesa") == ["10.1.0.1"]
 
 
-def test_what_a_restart_finds_is_as_it_was_left() -> None:
+def test_restart_deletes_a_forgotten_origin_that_is_still_on_disk() -> None:
     world = started("fjord", "mesa", "tundra")
     for node in world.nodes.values():
         node.save()
-    gone(world, "mesa")
+    isolate_until_stale(world, "mesa")
     kept = dict(world["fjord"].disk.remotes)
     decide(world["fjord"], FORGOTTEN, "mesa")
     settle(world)
     fjord = world["fjord"]
     stamp = fjord.replica.own.elements.version
-    # Killed before the origin was deleted: the disk still holds it.
+    # Simulate a crash before the origin was deleted from disk.
     fjord.disk.remotes["mesa"] = kept["mesa"]
     world.crash("fjord")
     assert "mesa" not in fjord.replica.remotes
@@ -399,21 +407,21 @@ def test_what_a_restart_finds_is_as_it_was_left() -> None:
     fjord.save()
     assert "mesa" not in fjord.disk.remotes
     assert not fjord.replica.own.dirty
-    # The cluster's own element and decisions live side by side.
+    # Publishing the cluster's own elements leaves the decisions in place.
     fjord.replica.own.state(None, {}, fjord.wall_ns)
     fjord.say("10.0.0.9")
     fjord.publish()
-    assert fjord.replica.own.index.decisions.keys() == {about("mesa")}
+    assert fjord.replica.own.index.decisions.keys() == {membership_of("mesa")}
     assert fjord.replica.own.stated_services == {CART}
     assert fjord.replica.own.elements.version > stamp
 
 
-def test_what_a_killed_agent_kept_of_the_admitted_goes_before_anything_new_of_them_comes() -> None:
+def test_restart_drops_a_readmitted_clusters_old_state_but_not_its_new_one() -> None:
     world = started("fjord", "mesa", "tundra")
     for node in world.nodes.values():
         node.save()
     kept = world["fjord"].disk.remotes["mesa"]
-    gone(world, "mesa")
+    isolate_until_stale(world, "mesa")
     decide(world["fjord"], FORGOTTEN, "mesa")
     settle(world)
     decide(world["fjord"], ADMITTED, "mesa")
@@ -422,11 +430,11 @@ def test_what_a_killed_agent_kept_of_the_admitted_goes_before_anything_new_of_th
     settle(world)
     fjord = world["fjord"]
     assert fjord.sees("mesa") == ["10.1.0.1"]
-    # Killed before the old state was deleted: the disk still holds it.
+    # Simulate a crash before the old state was deleted from disk.
     fjord.disk.remotes["mesa"] = kept
     world.crash("fjord")
     world.connect("fjord", "mesa")
-    # All of it comes before the first look at what is due.
+    # The new state arrives before the first tick.
     world.run(0.2)
     assert fjord.sees("mesa") == ["10.1.0.1"]
     settle(world)
@@ -435,13 +443,13 @@ def test_what_a_killed_agent_kept_of_the_admitted_goes_before_anything_new_of_th
     assert [found.version.epoch for found in fjord.disk.restored_remotes()] == [2, 1]
 
 
-def test_an_admission_met_after_a_restart_opens_the_epoch_as_well() -> None:
+def test_admission_found_on_disk_after_a_restart_opens_a_new_epoch() -> None:
     world = started("fjord", "mesa")
-    gone(world, "mesa")
+    isolate_until_stale(world, "mesa")
     decide(world["fjord"], FORGOTTEN, "mesa")
     decide(world["fjord"], ADMITTED, "mesa")
     settle(world)
-    # mesa stored fjord's commit, but was killed before its own new epoch was.
+    # mesa stores fjord's commit but crashes before it stores its own new epoch.
     fjord, mesa = world["fjord"], world["mesa"]
     before = mesa.disk.own
     world.connect("mesa", "fjord")
@@ -459,7 +467,8 @@ def test_an_admission_met_after_a_restart_opens_the_epoch_as_well() -> None:
     assert mesa.replica.own.epoch == 2
 
 
-def test_c41_a_rebuilt_cluster_is_let_in_by_forget_and_admit() -> None:
+@pytest.mark.covers("C41")
+def test_rebuilt_cluster_with_a_new_uid_joins_after_forget_and_admit() -> None:
     world = started("mesa")
     mesa = world["mesa"]
     first, mine = Puppet(mesa, "fjord"), Author(world, "fjord")
@@ -467,7 +476,7 @@ def test_c41_a_rebuilt_cluster_is_let_in_by_forget_and_admit() -> None:
     first.hello(instance="1", uid="uid-a")
     first.serve(mine)
     first.gone()
-    world.run(LONG)
+    world.run(STALE_SECONDS)
     decide(mesa, FORGOTTEN, "fjord")
     assert mesa.facts == {"uid/fjord": b""}
     decide(mesa, ADMITTED, "fjord")
@@ -479,7 +488,7 @@ def test_c41_a_rebuilt_cluster_is_let_in_by_forget_and_admit() -> None:
     assert mesa.sees("fjord") == ["10.70.1.4"]
 
 
-def test_what_was_replaced_is_listed_in_the_order_of_time_and_outlives_a_restart() -> None:
+def test_history_of_replaced_decisions_is_ordered_and_survives_a_restart() -> None:
     world = started("fjord", "mesa")
     made = [bring(world["fjord"], *MESA, DRAINED, reason="INC-1")]
     settle(world)
@@ -499,7 +508,7 @@ def test_what_was_replaced_is_listed_in_the_order_of_time_and_outlives_a_restart
         settle(world)
 
 
-def test_no_more_than_the_latest_replaced_decisions_are_kept() -> None:
+def test_history_keeps_only_the_latest_replaced_decisions() -> None:
     node = started("fjord")["fjord"]
     made = [
         bring(node, DRAIN, Subject("fjord"), (DRAINED, UNDRAINED)[turn % 2], at=turn)
@@ -508,11 +517,11 @@ def test_no_more_than_the_latest_replaced_decisions_are_kept() -> None:
     assert node.replica.decisions.replaced == made[2:-1]
 
 
-# ---- who decides -------------------------------------------------------------------------------
+# ---- authorization -------------------------------------------------------------------------------
 
 
 def forged(by: str, kind: str = MEMBER, setting: Setting = FORGOTTEN) -> list[Decision]:
-    """What a member with its own key, or an old decision, can make up about tundra."""
+    """Return decisions about tundra, forged with a cluster's key or a reused signature."""
     wanted = Decision(kind, Subject("tundra"), setting, 1 << 62, "kim", 1)
     theirs = FakeSigner(by)
     return [
@@ -523,8 +532,9 @@ def forged(by: str, kind: str = MEMBER, setting: Setting = FORGOTTEN) -> list[De
     ]
 
 
+@pytest.mark.covers("P54")
 @pytest.mark.parametrize("number", range(4))
-def test_p54_what_a_member_invents_counts_nowhere_and_harms_nobody(number: int) -> None:
+def test_decision_forged_by_a_member_has_no_effect(number: int) -> None:
     world = started("fjord", "mesa", "tundra")
     liar = world["mesa"].replica.own
     made = [forged("mesa")[number], forged("mesa", DRAIN, DRAINED)[number]]
@@ -536,7 +546,7 @@ def test_p54_what_a_member_invents_counts_nowhere_and_harms_nobody(number: int) 
         assert node.replica.decisions.table == {}
         assert not node.replica.own.index.decisions or node.name == "mesa"
     assert len(world.digests()) == 1
-    # An operator's word goes everywhere all the same, and stays over restarts.
+    # A real decision still replicates and survives restarts.
     bring(world["fjord"], DRAIN, Subject("tundra"), DRAINED)
     settle(world)
     for node in world.nodes.values():
@@ -549,7 +559,7 @@ def test_p54_what_a_member_invents_counts_nowhere_and_harms_nobody(number: int) 
     assert world["fjord"].sees("tundra") == ["10.2.0.1"]
 
 
-def test_a_decision_that_no_operator_signed_is_refused_at_the_agent() -> None:
+def test_agent_rejects_a_submitted_decision_without_an_operator_signature() -> None:
     world = started("fjord", "tundra")
     for bad in forged("fjord"):
         with pytest.raises(RefusedError) as caught:
@@ -558,7 +568,7 @@ def test_a_decision_that_no_operator_signed_is_refused_at_the_agent() -> None:
         assert "pki issue --operator" in caught.value.cure
 
 
-def test_who_is_told_directly_believes_operators_alone() -> None:
+def test_decided_message_is_applied_only_if_operator_signed_and_newer() -> None:
     world = started("fjord")
     node = world["fjord"]
     relay = Puppet(node, "steppe")
@@ -575,7 +585,7 @@ def test_who_is_told_directly_believes_operators_alone() -> None:
     assert node.replica.decisions.table == {good.topic: good}
 
 
-def test_decisions_go_with_the_trust_in_who_signed_them() -> None:
+def test_decisions_are_dropped_when_their_signer_becomes_untrusted() -> None:
     world = started("fjord", "mesa", "tundra")
     decide(world["fjord"], FORGOTTEN, "mesa")
     bring(world["fjord"], DRAIN, Subject("tundra"), DRAINED, by="lee")
@@ -591,10 +601,11 @@ def test_decisions_go_with_the_trust_in_who_signed_them() -> None:
         assert list(node.replica.decisions.table) == [(DRAIN, Subject("tundra"))]
 
 
-# ---- everybody, everywhere ---------------------------------------------------------------------
+# ---- propagation and limits ----------------------------------------------------------------------
 
 
-def test_p55_a_cluster_that_forgets_itself_is_forgotten_and_comes_back() -> None:
+@pytest.mark.covers("P55")
+def test_cluster_can_forget_itself_and_be_readmitted() -> None:
     world = started("fjord", "mesa", "tundra")
     decide(world["mesa"], FORGOTTEN, "mesa")
     settle(world)
@@ -606,7 +617,7 @@ def test_p55_a_cluster_that_forgets_itself_is_forgotten_and_comes_back() -> None
         world.crash(node.name)
         assert node.replica.decisions.all_forgotten() == ["mesa"]
     decide(world["tundra"], ADMITTED, "mesa")
-    for _ in range(2):  # the first time fjord has not heard yet, and refuses it
+    for _ in range(2):  # The first time, fjord lacks the admission and rejects mesa.
         world.mesh()
         settle(world)
     assert views(world, "mesa") == {"fjord": ["10.1.0.1"], "tundra": ["10.1.0.1"]}
@@ -615,12 +626,12 @@ def test_p55_a_cluster_that_forgets_itself_is_forgotten_and_comes_back() -> None
 
 
 def holding(world: World, topic: Topic) -> set[Setting | None]:
-    """What holds about a topic, at all nodes."""
+    """Return the distinct settings that the nodes hold for a topic."""
     found = (node.replica.decisions.rules.settings for node in world.nodes.values())
     return {settings.get(topic) for settings in found}
 
 
-def test_a_decision_made_anywhere_holds_everywhere_and_names_its_services() -> None:
+def test_drain_applies_everywhere_and_requeues_the_affected_services() -> None:
     world = started("fjord", "mesa", "tundra")
     bring(world["fjord"], *MESA, DRAINED)
     settle(world)
@@ -628,14 +639,14 @@ def test_a_decision_made_anywhere_holds_everywhere_and_names_its_services() -> N
     assert world["tundra"].reviewed == [frozenset({CART})]
     bring(world["tundra"], *MESA, DRAINED, reason="once more")
     settle(world)
-    assert world["tundra"].reviewed == [frozenset({CART})], "nothing else is to be written"
+    assert world["tundra"].reviewed == [frozenset({CART})], "a repeated drain requeues nothing"
     bring(world["tundra"], *MESA, UNDRAINED)
     settle(world)
     assert holding(world, MESA) == {UNDRAINED}
     assert len(world.digests()) == 1
 
 
-def test_decisions_on_both_sides_of_a_cut_end_as_one() -> None:
+def test_conflicting_drains_converge_after_a_partition() -> None:
     world = started("fjord", "mesa", "tundra")
     world.cut("tundra")
     made = [
@@ -650,7 +661,7 @@ def test_decisions_on_both_sides_of_a_cut_end_as_one() -> None:
     assert {node.replica.decisions.table[MESA] for node in world.nodes.values()} == {counts}
 
 
-def test_a_decision_outlives_restarts_and_the_loss_of_whoever_brought_it() -> None:
+def test_decision_survives_restarts_and_disk_loss_of_the_submitting_agent() -> None:
     world = started("fjord", "mesa", "tundra")
     bring(world["fjord"], *MESA, DRAINED)
     settle(world)
@@ -666,7 +677,7 @@ def test_a_decision_outlives_restarts_and_the_loss_of_whoever_brought_it() -> No
     assert holding(world, MESA) == {DRAINED}
 
 
-def test_a_decision_ends_by_itself_and_earlier_ones_do_not_come_back() -> None:
+def test_expired_decision_does_not_restore_the_one_it_replaced() -> None:
     world = started("fjord", "mesa", "tundra")
     bring(world["fjord"], *MESA, DRAINED_LAST)
     world.cut("tundra")
@@ -685,12 +696,12 @@ def test_a_decision_ends_by_itself_and_earlier_ones_do_not_come_back() -> None:
     for node in world.nodes.values():
         node.save()
         world.crash(node.name)
-        assert node.replica.decisions.table[about("tundra")] == decide_until
+        assert node.replica.decisions.table[membership_of("tundra")] == decide_until
         assert node.replica.decisions.all_forgotten() == []
     assert world["mesa"].sees("tundra") == ["10.2.0.1"], "nothing is dropped by the restart"
 
 
-def test_what_is_unknown_here_is_not_decided() -> None:
+def test_decision_about_an_unknown_or_forgotten_subject_is_rejected() -> None:
     world = started("fjord", "mesa")
     fjord = world["fjord"]
     for kind, subject, setting, code in (
@@ -710,7 +721,7 @@ def test_what_is_unknown_here_is_not_decided() -> None:
     assert refused.value.code == "cluster_forgotten"
 
 
-def test_of_two_who_decide_at_the_same_time_the_second_is_told() -> None:
+def test_second_of_two_concurrent_decisions_is_rejected_as_overtaken() -> None:
     world = started("fjord", "mesa")
     bring(world["fjord"], *MESA, DRAINED, by="kim")
     with pytest.raises(CheckFailedError, match="kim changed the same setting") as caught:
@@ -720,8 +731,8 @@ def test_of_two_who_decide_at_the_same_time_the_second_is_told() -> None:
     assert caught.value.code == "overtaken"
 
 
-def test_of_a_decision_that_none_can_follow_it_is_told_how_to_end_it() -> None:
-    """No command makes one, but whoever has an operator's key can."""
+def test_overriding_a_decision_of_maximum_order_fails_and_suggests_revocation() -> None:
+    """No command creates such a decision, but anyone with an operator's key can."""
     world = started("fjord", "mesa")
     fjord = world["fjord"]
     last = decision(*MESA, DRAINED, by="kim", order=MOST_NUMBER)
@@ -731,7 +742,7 @@ def test_of_a_decision_that_none_can_follow_it_is_told_how_to_end_it() -> None:
     assert "operator/kim to tls.refused" in caught.value.cure
 
 
-def test_no_member_makes_all_others_swell() -> None:
+def test_number_of_replicated_decisions_is_capped() -> None:
     world = started("fjord", "mesa")
     fjord = world["fjord"]
     many = [decision(WEIGHT, Subject(f"c{n}"), 5) for n in range(DECISION_LIMIT + 10)]
@@ -745,7 +756,7 @@ def test_no_member_makes_all_others_swell() -> None:
     assert len(world["mesa"].replica.decisions.table) == DECISION_LIMIT
 
 
-def test_a_decision_that_is_taken_back_by_who_states_it_counts_on() -> None:
+def test_decision_stays_in_force_when_its_origin_stops_publishing_it() -> None:
     world = started("fjord", "mesa", "tundra")
     mesa = world["mesa"]
     bring(mesa, *MESA, DRAINED)

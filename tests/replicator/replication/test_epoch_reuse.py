@@ -1,15 +1,14 @@
-"""An epoch's number used twice: disk and peers were out of reach at once (rule C10).
-
-Whoever begins with nothing begins in a low epoch.  A former writer may have had the same, or have
-it still.
-"""
+"""Rule C10: an agent that starts without its disk and its peers can reuse an earlier epoch."""
 
 from __future__ import annotations
+
+import pytest
 
 from tests.support.replicas import World
 
 
-def test_c10_a_reused_number_is_passed_over() -> None:
+@pytest.mark.covers("C10")
+def test_agent_that_reused_an_epoch_opens_a_higher_one_on_reconnecting() -> None:
     world = World("fjord", "mesa", "tundra")
     world["fjord"].publish("10.20.1.4", "10.20.1.5")
     world.mesh()
@@ -33,8 +32,8 @@ def test_c10_a_reused_number_is_passed_over() -> None:
     assert len(world.digests()) == 1
 
 
-def test_a_state_of_the_former_writer_that_all_of_it_superseded_is_just_continued() -> None:
-    """Then the delta adds up, and may be committed before the former head was shown."""
+def test_reused_epoch_that_supersedes_all_old_state_causes_no_mismatch() -> None:
+    """The delta matches the root, so the peer can commit it before it advertises the old head."""
     world = World("fjord", "mesa")
     world["fjord"].publish("10.20.1.4")
     world.mesh()

@@ -1,4 +1,4 @@
-"""Ages and percentiles."""
+"""The freshness of an origin, and percentiles of its commit latency."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def test_an_origin_is_fresh_lagging_or_stale_by_its_age(
     assert state_of(age, direct=direct, stale_after=60.0) is state
 
 
-def test_percentiles_are_of_the_last_thousand_and_the_count_of_all() -> None:
+def test_latency_percentiles_cover_the_last_thousand_commits() -> None:
     times = Commits()
     assert times.summary() == {"p50": None, "p95": None, "p99": None, "max": None, "count": 0}
     times.add(Commit(1, 1, 9.0))
@@ -43,7 +43,7 @@ def test_percentiles_are_of_the_last_thousand_and_the_count_of_all() -> None:
     }
 
 
-def test_one_measurement_is_every_percentile() -> None:
+def test_single_latency_sample_is_every_percentile() -> None:
     times = Commits()
     times.add(Commit(1, 1, 0.25))
     assert set(times.summary().values()) == {250.0, 1}

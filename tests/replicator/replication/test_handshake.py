@@ -1,4 +1,4 @@
-"""Who may talk to us, and which of two links stays."""
+"""Validation of a peer's Hello, and the choice between duplicate links."""
 
 from __future__ import annotations
 
@@ -15,18 +15,17 @@ UIDS = {"fjord": "uid-fjord", "mesa": "uid-mesa"}
 
 
 def hello(**changes: str) -> m.Hello:
-    """What mesa says of itself."""
+    """Return mesa's Hello with the given fields changed."""
     fields = {"clusterset": "set", "cluster": "mesa", "instance": "m-1", "uid": "uid-mesa"}
     words = {**fields, **changes}
     return m.Hello(minor=0, software="test", frame_limit=1 << 20, **words)
 
 
 def session(number: int = 1, cluster: str = "mesa", *, dialled: bool = True) -> Session:
-    """A link to a cluster."""
     return Session(number, cluster, dialled=dialled, now=0.0)
 
 
-def test_a_hello_that_fits_its_link_is_taken() -> None:
+def test_hello_that_matches_its_link_is_accepted() -> None:
     check_hello(ME, session(), hello(), UIDS)
     check_hello(ME, session(cluster="tundra"), hello(cluster="tundra", uid="any"), UIDS)
 
@@ -40,30 +39,31 @@ def test_a_hello_that_fits_its_link_is_taken() -> None:
         ({"uid": "uid-other"}, "cluster_id_conflict"),
     ],
 )
-def test_a_hello_that_does_not_fit_is_refused(changes: dict[str, str], code: str) -> None:
+def test_hello_with_a_conflicting_identity_is_rejected(changes: dict[str, str], code: str) -> None:
     with pytest.raises(ProtocolError) as caught:
         check_hello(ME, session(), hello(**changes), UIDS)
     assert caught.value.code == code
 
 
-def test_who_comes_with_another_uid_learns_what_each_cause_needs() -> None:
+def test_uid_conflict_error_gives_the_fix_for_each_cause() -> None:
     with pytest.raises(ProtocolError, match=r"restore \.replicator-uid") as caught:
         check_hello(ME, session(), hello(uid="uid-other"), UIDS)
     assert "`replicator forget mesa`, then `replicator admit mesa`" in str(caught.value)
 
 
+@pytest.mark.covers("C41")
 @pytest.mark.parametrize(
     ("uid", "code"),
     [("uid-fjord", "peer_is_self_or_duplicate"), ("uid-other", "cluster_id_conflict")],
 )
-def test_c41_a_peer_with_our_own_id_is_refused(uid: str, code: str) -> None:
+def test_peer_with_our_own_cluster_id_is_rejected(uid: str, code: str) -> None:
     with pytest.raises(ProtocolError) as caught:
         check_hello(ME, session(cluster="fjord"), hello(cluster="fjord", uid=uid), UIDS)
     assert caught.value.code == code
 
 
 @pytest.mark.parametrize(("ours", "theirs"), [(0, 0), (0, 1), (3, 2), (3, 4)])
-def test_one_minor_version_apart_is_near_enough(ours: int, theirs: int) -> None:
+def test_peer_within_one_minor_version_is_accepted(ours: int, theirs: int) -> None:
     check_hello(replace(ME, minor=ours), session(), replace(hello(), minor=theirs), UIDS)
 
 
@@ -74,7 +74,7 @@ def test_one_minor_version_apart_is_near_enough(ours: int, theirs: int) -> None:
         (5, 2, "upgrade mesa to a release that"),
     ],
 )
-def test_further_apart_is_refused_with_both_versions_and_the_cure(
+def test_incompatible_peer_is_rejected_with_both_versions_and_a_fix(
     ours: int, theirs: int, cure: str
 ) -> None:
     with pytest.raises(ProtocolError) as caught:
@@ -85,14 +85,14 @@ def test_further_apart_is_refused_with_both_versions_and_the_cure(
     assert cure in caught.value.message
 
 
-def test_a_second_hello_is_refused() -> None:
+def test_second_hello_on_a_link_is_rejected() -> None:
     link = session()
     link.peer = hello()
     with pytest.raises(ProtocolError, match="second"):
         check_hello(ME, link, hello(), UIDS)
 
 
-def test_of_two_links_dialled_by_one_side_the_newer_stays() -> None:
+def test_older_of_two_links_from_the_same_dialer_is_surplus() -> None:
     link, fresh, other, twin = session(1), session(2), session(3), session(4)
     link.peer, other.peer, twin.peer = hello(), hello(instance="m-2"), hello()
     assert surplus_of(ME, twin, [link, fresh, other, twin]) == [link]
@@ -102,7 +102,9 @@ def test_of_two_links_dialled_by_one_side_the_newer_stays() -> None:
 
 @pytest.mark.parametrize("we_dialled", [True, False])
 @pytest.mark.parametrize("other", ["a", "z"])
-def test_both_sides_keep_the_link_that_the_smaller_dialled(other: str, *, we_dialled: bool) -> None:
+def test_both_sides_keep_the_link_dialled_by_the_smaller_cluster_name(
+    other: str, *, we_dialled: bool
+) -> None:
     there = Self("set", other, "i", "uid", "test")
     for me, peer in ((ME, there), (there, ME)):
         says = hello(cluster=peer.cluster, instance=peer.instance)

@@ -1,4 +1,4 @@
-"""Large commits are told in slices, one origin after the other."""
+"""The changes of a large commit are reported in batches, one origin at a time."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from tests.support.replicas import CART, World
 Remotes = dict[Origin, RemoteOrigin]
 
 
-class Large:
-    """An origin of many endpoints, as a replica takes it."""
+class LargeOrigin:
+    """An origin with many endpoints, and its replica."""
 
     def __init__(self, cluster: str, remotes: Remotes, pending_changes: PendingChanges) -> None:
         self.author = Author(World(), cluster)
@@ -22,7 +22,7 @@ class Large:
         self.pending_changes = pending_changes
 
     def take(self, *addresses: str) -> int:
-        """Commit a snapshot of these; returns how many changes were told at once."""
+        """Commit a snapshot, and return how many changes were reported immediately."""
         self.author.publish(*addresses)
         taken = self.remote.take(self.author.transfer(), FakeVerifier(), self.author.record)
         assert taken.outcome is ChunkOutcome.COMMITTED
@@ -31,55 +31,54 @@ class Large:
 
 
 def addresses(count: int) -> list[str]:
-    """So many."""
     return [f"10.20.{at >> 8}.{at & 255}" for at in range(count)]
 
 
-def test_large_commits_are_told_to_the_end_in_slices() -> None:
+def test_large_commits_are_reported_completely_in_batches() -> None:
     remotes: Remotes = {}
     pending_changes = PendingChanges(remotes)
     assert (pending_changes.has_more, pending_changes.more()) == (False, [])
     first, second = (
-        Large("mesa", remotes, pending_changes),
-        Large("fjord", remotes, pending_changes),
+        LargeOrigin("mesa", remotes, pending_changes),
+        LargeOrigin("fjord", remotes, pending_changes),
     )
     assert first.take(*addresses(SLICE + 50)) == SLICE
     assert second.take(*addresses(2 * SLICE + 50)) == SLICE
-    told = []
+    reported = []
     while pending_changes.has_more:
         (effect,) = pending_changes.more()
         assert isinstance(effect, Changed)
         assert (effect.services, effect.seconds) == ({CART}, None)
-        told.append((effect.origin, len(effect.changes)))
-    assert told == [("mesa", 51), ("fjord", SLICE), ("fjord", 51)]
+        reported.append((effect.origin, len(effect.changes)))
+    assert reported == [("mesa", 51), ("fjord", SLICE), ("fjord", 51)]
     assert (first.remote.changes, second.remote.changes) == (51, SLICE + 51)
 
 
-def test_a_slice_in_which_nothing_changed_has_no_effects() -> None:
+def test_batch_without_changes_produces_no_effects() -> None:
     remotes: Remotes = {}
     pending_changes = PendingChanges(remotes)
-    large = Large("mesa", remotes, pending_changes)
+    large = LargeOrigin("mesa", remotes, pending_changes)
     large.take(*addresses(3 * SLICE))
     while pending_changes.has_more:
         pending_changes.more()
     assert large.take(*addresses(3 * SLICE), "10.99.0.1") == 0
-    told = []
+    reported = []
     while pending_changes.has_more:
-        told.append(len(pending_changes.more()))
-    assert told == [0, 0, 1]
+        reported.append(len(pending_changes.more()))
+    assert reported == [0, 0, 1]
 
 
-def test_a_small_commit_leaves_nothing_to_tell() -> None:
+def test_small_commit_leaves_no_pending_changes() -> None:
     remotes: Remotes = {}
     pending_changes = PendingChanges(remotes)
-    assert Large("mesa", remotes, pending_changes).take("10.20.1.4") == 2
+    assert LargeOrigin("mesa", remotes, pending_changes).take("10.20.1.4") == 2
     assert not pending_changes.has_more
 
 
-def test_nothing_is_told_of_an_origin_that_was_forgotten() -> None:
+def test_pending_changes_of_a_forgotten_origin_are_dropped() -> None:
     remotes: Remotes = {}
     pending_changes = PendingChanges(remotes)
-    Large("mesa", remotes, pending_changes).take(*addresses(2 * SLICE))
+    LargeOrigin("mesa", remotes, pending_changes).take(*addresses(2 * SLICE))
     assert pending_changes.has_more
     remotes.clear()
     assert pending_changes.more() == []

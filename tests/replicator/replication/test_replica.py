@@ -1,4 +1,4 @@
-"""Replicas among each other: what is sent to whom, when, and what it leads to."""
+"""Replication between honest replicas: relaying, restarts, tombstones and heartbeats."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ FJORD = "fjord"
 
 
 def published(*names: str, **options: Any) -> World:
-    """A world whose nodes have all published their first head."""
+    """Return unlinked nodes that have published their first head."""
     world = World(*names, **options)
     for node in world.nodes.values():
         node.publish()
@@ -29,7 +29,7 @@ def published(*names: str, **options: Any) -> World:
 
 
 def meshed(*names: str) -> World:
-    """A full mesh at rest."""
+    """Return a converged full mesh."""
     world = published(*names)
     world.mesh()
     world.run(3.0)
@@ -38,7 +38,7 @@ def meshed(*names: str) -> World:
 
 
 def line(*names: str) -> World:
-    """Nodes in a row at rest."""
+    """Return a converged line of nodes."""
     world = published(*names)
     for one, other in pairwise(names):
         world.connect(one, other)
@@ -47,10 +47,10 @@ def line(*names: str) -> World:
     return world
 
 
-# ---- who gets what ------------------------------------------------------------------------------
+# ---- direct links and relays ---------------------------------------------------------------------
 
 
-def test_in_a_full_mesh_every_change_goes_to_every_cluster_exactly_once() -> None:
+def test_full_mesh_sends_each_change_to_each_cluster_once() -> None:
     world = meshed("fjord", "mesa", "tundra")
     for number in range(5):
         world["fjord"].publish(f"10.20.1.{number}")
@@ -65,9 +65,9 @@ def test_in_a_full_mesh_every_change_goes_to_every_cluster_exactly_once() -> Non
 
 
 @pytest.mark.parametrize("jitter", [0.0, 0.5])
-def test_a_slow_direct_link_is_not_taken_for_a_stalled_one(jitter: float) -> None:
-    # A relay hears of a change first and says so while the change is still on its way to us.  The
-    # origin had been idle for long, which is no reason to take its news twice.
+def test_slow_direct_link_is_not_treated_as_stalled(jitter: float) -> None:
+    # A relay advertises the change while it is still in flight on the direct link. The long idle
+    # time before it must not count towards a stall.
     world = published("fjord", "mesa", "tundra", jitter=jitter)
     world.connect("fjord", "tundra", delay=1.0)
     world.connect("fjord", "mesa", delay=0.001)
@@ -81,7 +81,7 @@ def test_a_slow_direct_link_is_not_taken_for_a_stalled_one(jitter: float) -> Non
     assert "source_stalled" not in world["tundra"].events()
 
 
-def test_where_a_link_is_missing_the_origins_own_bytes_are_relayed() -> None:
+def test_relay_forwards_entries_unchanged_including_unknown_kinds() -> None:
     world = line("fjord", "mesa", "tundra")
     newer = (pack([99, "fjord", "new kind"]), pack([1, {"x": None}]))
     world["fjord"].replica.own.state(None, dict([newer]), world["fjord"].wall_ns)
@@ -101,7 +101,7 @@ def test_where_a_link_is_missing_the_origins_own_bytes_are_relayed() -> None:
 
 
 @pytest.mark.parametrize("shape", ["line", "star", "ring"])
-def test_any_connected_shape_converges(shape: str) -> None:
+def test_any_connected_topology_converges(shape: str) -> None:
     names = ["a", "b", "c", "d", "e"]
     world = published(*names)
     links = {
@@ -119,7 +119,7 @@ def test_any_connected_shape_converges(shape: str) -> None:
         assert [world[name].sees(o) for o in names] == [[f"10.20.{at}.1"] for at in range(5)]
 
 
-def test_when_a_link_breaks_a_relay_takes_over_and_gives_way_again() -> None:
+def test_relay_is_used_only_while_the_direct_link_is_down() -> None:
     world = meshed("fjord", "mesa", "tundra")
     world.cut("fjord", "tundra")
     world["fjord"].publish("10.20.1.4")
@@ -134,7 +134,7 @@ def test_when_a_link_breaks_a_relay_takes_over_and_gives_way_again() -> None:
     assert [one.sender for one in world.transfers("tundra")] == ["fjord"]
 
 
-def test_a_change_is_encoded_once_for_all() -> None:
+def test_change_is_encoded_once_for_all_peers() -> None:
     world = meshed("a", "b", "c", "d")
     before = world["a"].replica.encoded_chunks
     world["a"].publish("10.20.1.4")
@@ -142,7 +142,7 @@ def test_a_change_is_encoded_once_for_all() -> None:
     assert world["a"].replica.encoded_chunks == before + 1
 
 
-def test_an_unchanged_service_costs_no_stamp_and_no_frame() -> None:
+def test_unchanged_service_does_not_advance_the_version() -> None:
     world = meshed("fjord", "mesa")
     world["fjord"].publish("10.20.1.4")
     world.run(3.0)
@@ -152,10 +152,10 @@ def test_an_unchanged_service_costs_no_stamp_and_no_frame() -> None:
     assert world["fjord"].replica.own.elements.version == version
 
 
-# ---- when it is sent ----------------------------------------------------------------------------
+# ---- when changes are sent -----------------------------------------------------------------------
 
 
-def test_nothing_of_a_batch_leaves_before_it_is_on_disk() -> None:
+def test_batch_is_not_sent_or_advertised_before_it_is_on_disk() -> None:
     world = meshed("fjord", "mesa")
     before = world["mesa"].version("fjord")
     old = set(world["fjord"].replica.own.elements.entries())
@@ -181,7 +181,7 @@ def test_nothing_of_a_batch_leaves_before_it_is_on_disk() -> None:
     assert any(isinstance(x, m.Transfer) for x in late.heard())
 
 
-def test_a_peer_that_comes_under_load_without_a_pause_gets_everything() -> None:
+def test_peer_that_joins_during_continuous_batches_gets_the_state() -> None:
     world = published("fjord", "mesa")
     busy = world["fjord"]
     busy.say("10.20.1.4", "10.20.1.5")
@@ -198,7 +198,7 @@ def test_a_peer_that_comes_under_load_without_a_pause_gets_everything() -> None:
     assert world["mesa"].version("fjord") > ZERO
 
 
-def test_a_change_made_while_a_batch_is_stored_waits_for_the_next() -> None:
+def test_change_made_while_a_batch_is_stored_goes_into_the_next_batch() -> None:
     world = meshed("fjord", "mesa")
     world["fjord"].say("10.20.1.4")
     world["fjord"].seal()
@@ -212,7 +212,7 @@ def test_a_change_made_while_a_batch_is_stored_waits_for_the_next() -> None:
     assert world["mesa"].sees("fjord") == ["10.20.1.5"]
 
 
-def test_other_origins_are_not_served_before_the_view_is_current() -> None:
+def test_restarted_agent_does_not_relay_until_its_view_is_current() -> None:
     world = World("fjord", "mesa", "steppe", "tundra")
     world["mesa"].publish()
     world["mesa"].gated = True
@@ -223,13 +223,13 @@ def test_other_origins_are_not_served_before_the_view_is_current() -> None:
     world.run(5.0)
     assert world["mesa"].sees("fjord") == ["10.20.1.4"]
     assert world["tundra"].version("fjord") == Version(0, 0)
-    # Its peers know already whom they will get it from.
+    # tundra has the advert already, but not the state.
     assert "fjord" in world["tundra"].replica.claimed
     world.run(6.0)
     assert world["tundra"].sees("fjord") == ["10.20.1.4"]
 
 
-def test_a_slow_reader_gets_the_present_state_and_costs_no_memory() -> None:
+def test_slow_reader_gets_the_latest_state_without_a_backlog() -> None:
     world = meshed("fjord", "mesa")
     world.window = 1000
     world.network.block(("fjord", "mesa"), dead=False)
@@ -249,8 +249,7 @@ def test_a_slow_reader_gets_the_present_state_and_costs_no_memory() -> None:
     assert world["mesa"].sees("fjord") == ["10.20.1.4"]
 
 
-def test_a_peer_that_does_not_read_is_told_nothing_more_until_it_does() -> None:
-    # Its adverts would otherwise pile up with every beat.
+def test_adverts_do_not_pile_up_for_a_peer_that_does_not_read() -> None:
     world = published("fjord")
     puppet = Puppet(world["fjord"], "mesa")
     puppet.hello()
@@ -261,7 +260,7 @@ def test_a_peer_that_does_not_read_is_told_nothing_more_until_it_does() -> None:
     assert len(puppet.heard()) < 10
 
 
-def test_a_bootstrap_is_interleaved_with_news() -> None:
+def test_bootstrap_does_not_block_changes_of_other_origins() -> None:
     world = published("fjord", "mesa", "tundra", chunk_bytes=300)
     world.window = 500
     world.connect("fjord", "mesa")
@@ -283,7 +282,7 @@ def test_a_bootstrap_is_interleaved_with_news() -> None:
 # ---- restarts and lost disks --------------------------------------------------------------------
 
 
-def test_a_restart_continues_with_deltas() -> None:
+def test_restarted_replica_resumes_with_deltas() -> None:
     world = meshed("fjord", "mesa")
     world["fjord"].publish("10.20.1.4")
     world.run(1.0)
@@ -298,7 +297,7 @@ def test_a_restart_continues_with_deltas() -> None:
     assert world.snapshots() == []
 
 
-def test_commits_that_were_not_stored_are_pulled_again() -> None:
+def test_commits_lost_in_a_crash_are_fetched_again() -> None:
     world = meshed("fjord", "mesa")
     world["mesa"].save()
     world["fjord"].publish("10.20.1.4")
@@ -311,8 +310,8 @@ def test_commits_that_were_not_stored_are_pulled_again() -> None:
     assert world["mesa"].sees("fjord") == ["10.20.1.4"]
 
 
-def test_a_restarted_idle_origin_signs_its_head_anew_at_once_and_goes_on_doing_so() -> None:
-    # With nothing to publish it would otherwise look dead to everybody behind a relay.
+def test_restarted_idle_origin_stays_fresh_behind_a_relay() -> None:
+    # The origin has nothing to publish, so it must re-sign its head periodically.
     world = line("fjord", "mesa", "tundra")
     world["mesa"].save()
     world["tundra"].save()
@@ -325,7 +324,7 @@ def test_a_restarted_idle_origin_signs_its_head_anew_at_once_and_goes_on_doing_s
     assert not world["fjord"].replica.own.dirty
 
 
-def test_a_restarted_origin_serves_its_head_only_with_a_record_that_fits() -> None:
+def test_origin_restarted_with_a_new_key_is_accepted_by_an_empty_peer() -> None:
     world = meshed("fjord", "mesa")
     world["fjord"].publish("10.20.1.4")
     world.run(1.0)
@@ -338,7 +337,7 @@ def test_a_restarted_origin_serves_its_head_only_with_a_record_that_fits() -> No
     assert "peer_rejected" not in world["mesa"].events()
 
 
-def test_after_a_lost_disk_a_higher_epoch_is_opened_and_nothing_flaps() -> None:
+def test_disk_loss_opens_a_higher_epoch_without_withdrawing_endpoints() -> None:
     world = meshed("fjord", "mesa", "tundra")
     world["fjord"].publish("10.20.1.4", "10.20.1.5")
     world.run(3.0)
@@ -366,7 +365,9 @@ def test_after_a_lost_disk_a_higher_epoch_is_opened_and_nothing_flaps() -> None:
 
 
 @pytest.mark.parametrize("minutes_behind", [0, 1])
-def test_a_lost_disk_is_noticed_even_when_no_peer_was_there_at_first(minutes_behind: int) -> None:
+def test_agent_converges_after_disk_loss_with_no_peer_reachable_at_startup(
+    minutes_behind: int,
+) -> None:
     world = meshed("fjord", "mesa")
     world["fjord"].publish("10.20.1.4", "10.20.1.5")
     world.run(3.0)
@@ -391,7 +392,7 @@ def test_a_lost_disk_is_noticed_even_when_no_peer_was_there_at_first(minutes_beh
 # ---- tombstones ---------------------------------------------------------------------------------
 
 
-def test_tombstones_go_once_every_member_has_acknowledged_them() -> None:
+def test_tombstones_are_collected_once_every_member_has_acknowledged() -> None:
     world = published("fjord", "mesa", "tundra")
     world["fjord"].replica.expect_members(["mesa", "tundra"], 0.0)
     world.connect("fjord", "mesa")
@@ -412,7 +413,7 @@ def test_tombstones_go_once_every_member_has_acknowledged_them() -> None:
     assert acknowledged["tundra"].version == own.elements.version
 
 
-def test_tombstones_go_while_changes_never_pause() -> None:
+def test_tombstones_are_collected_under_continuous_churn() -> None:
     world = published("fjord", "mesa")
     world["fjord"].replica.expect_members(["mesa"], 0.0)
     world.connect("fjord", "mesa")
@@ -425,7 +426,7 @@ def test_tombstones_go_while_changes_never_pause() -> None:
     assert world["mesa"].remote("fjord").elements.tombstone_count <= most
 
 
-def test_what_was_deleted_stays_deleted_whoever_returns_first() -> None:
+def test_stale_relay_cannot_permanently_resurrect_a_deleted_endpoint() -> None:
     world = meshed("fjord", "mesa", "tundra")
     world["fjord"].publish("10.20.1.4", "10.20.1.5")
     world.run(3.0)
@@ -448,10 +449,10 @@ def test_what_was_deleted_stays_deleted_whoever_returns_first() -> None:
     assert len(world.digests()) == 1
 
 
-# ---- beats --------------------------------------------------------------------------------------
+# ---- heartbeats ----------------------------------------------------------------------------------
 
 
-def test_beats_measure_round_trip_offset_and_agreement() -> None:
+def test_heartbeats_measure_rtt_clock_offset_and_digest_agreement() -> None:
     world = published("fjord", "mesa")
     world["mesa"].skew_ns = 3_000_000_000
     world.connect("fjord", "mesa", delay=0.05)
@@ -463,11 +464,11 @@ def test_beats_measure_round_trip_offset_and_agreement() -> None:
     world["mesa"].publish("10.40.1.4")
     world.run(1.0)
     remote = world["fjord"].remote("mesa")
-    # 50 ms on the way, measured across clocks that are three seconds apart.
+    # The one-way latency is 50 ms, although the clocks differ by three seconds.
     assert remote.commits.summary()["max"] == pytest.approx(50.0, abs=11.0)
 
 
-def test_a_directly_linked_origin_is_fresh_by_its_beats() -> None:
+def test_heartbeats_keep_a_directly_linked_origin_fresh() -> None:
     world = meshed("fjord", "mesa")
     remote = world["mesa"].remote("fjord")
     for _ in range(10):
@@ -476,7 +477,7 @@ def test_a_directly_linked_origin_is_fresh_by_its_beats() -> None:
         assert world.now - remote.fresh_at < 2.2
 
 
-def test_an_idle_origin_stays_fresh_through_a_relay_at_no_new_version() -> None:
+def test_idle_origin_stays_fresh_through_a_relay_without_new_versions() -> None:
     world = line("fjord", "mesa", "tundra")
     remote = world["tundra"].remote("fjord")
     version = remote.version
@@ -490,7 +491,7 @@ def test_an_idle_origin_stays_fresh_through_a_relay_at_no_new_version() -> None:
     assert told == []
 
 
-def test_a_key_that_changes_while_a_batch_is_stored_signs_right_after_it() -> None:
+def test_key_rotated_while_a_batch_is_stored_signs_the_head_afterwards() -> None:
     world = meshed("fjord", "mesa")
     fjord = world["fjord"]
     fjord.say("10.20.1.4")
@@ -505,7 +506,7 @@ def test_a_key_that_changes_while_a_batch_is_stored_signs_right_after_it() -> No
     assert head.key_id == FakeSigner("fjord", "2").key_id
 
 
-def test_a_new_key_signs_the_present_head_anew() -> None:
+def test_reissuing_a_head_changes_its_issue_time_but_not_its_state() -> None:
     world = World("fjord", "mesa")
     assert world["fjord"].replica.reissue_now(5) == []
     world.mesh()
@@ -525,7 +526,7 @@ def test_a_new_key_signs_the_present_head_anew() -> None:
     assert seen.same_state(head)
 
 
-def test_a_silent_link_is_closed_and_its_origins_are_taken_from_others() -> None:
+def test_silent_link_is_closed_and_its_origins_are_fetched_from_relays() -> None:
     world = meshed("fjord", "mesa", "tundra")
     for route in (("fjord", "tundra"), ("tundra", "fjord")):
         world.network.block(route, dead=False)
@@ -537,7 +538,7 @@ def test_a_silent_link_is_closed_and_its_origins_are_taken_from_others() -> None
     assert world.between("fjord", "tundra") == []
 
 
-def test_a_link_without_hello_is_closed_once() -> None:
+def test_link_without_a_hello_is_closed_once() -> None:
     world = published("fjord")
     puppet = Puppet(world["fjord"], "mesa")
     world.run(5.2)
@@ -552,7 +553,9 @@ def test_a_link_without_hello_is_closed_once() -> None:
 
 @pytest.mark.parametrize("first", ["fjord", "mesa"])
 @pytest.mark.parametrize("between", [0.0, 0.015, 1.0])
-def test_of_two_links_the_one_dialled_by_the_smaller_stays(first: str, between: float) -> None:
+def test_link_dialled_by_the_smaller_cluster_name_survives_a_mutual_dial(
+    first: str, between: float
+) -> None:
     second = "mesa" if first == "fjord" else "fjord"
     world = published("fjord", "mesa")
     world.connect(first, second)
@@ -568,7 +571,7 @@ def test_of_two_links_the_one_dialled_by_the_smaller_stays(first: str, between: 
     assert world["fjord"].sees("mesa") == ["10.40.1.4"]
 
 
-def test_of_two_links_dialled_by_one_side_the_newer_stays() -> None:
+def test_newer_of_two_links_from_the_same_dialer_survives() -> None:
     world = published("fjord", "mesa")
     world.connect("fjord", "mesa")
     world.run(1.0)
@@ -577,7 +580,7 @@ def test_of_two_links_dialled_by_one_side_the_newer_stays() -> None:
     assert world.links == [new]
 
 
-def test_a_message_to_a_session_that_is_gone_is_nothing() -> None:
+def test_calls_for_a_closed_session_are_ignored() -> None:
     world = published("fjord")
     replica = world["fjord"].replica
     assert replica.receive(77, encode(m.Stop(FJORD)), 0.0, 0) == []
@@ -585,7 +588,7 @@ def test_a_message_to_a_session_that_is_gone_is_nothing() -> None:
     assert replica.pull(77) == []
 
 
-def test_an_author_of_the_test_kit_is_what_a_node_is() -> None:
+def test_replica_accepts_state_served_by_a_scripted_peer() -> None:
     world = published("fjord")
     puppet = Puppet(world["fjord"], "mesa")
     puppet.hello()
@@ -596,25 +599,25 @@ def test_an_author_of_the_test_kit_is_what_a_node_is() -> None:
     assert author.own.elements.since(0, 1 << 20).entries[0][2] == ADD
 
 
-# ---- relays in a ring --------------------------------------------------------------------------
+# ---- relay loops ---------------------------------------------------------------------------------
 
 
 def source_of(world: World, name: str, cluster: str = "fjord") -> str | None:
-    """From whom a node takes an origin."""
+    """Return the peer from which a node receives an origin."""
     replica = world[name].replica
     session = replica.sessions.get(replica.remotes[cluster].source or 0)
     return None if session is None else session.cluster
 
 
-def unheard(world: World, name: str, cluster: str = "fjord") -> float:
-    """Seconds since a node last had a sign of life of an origin."""
+def heartbeat_age(world: World, name: str, cluster: str = "fjord") -> float:
+    """Return the seconds since a node last saw a heartbeat of an origin."""
     at = world[name].replica.remotes[cluster].fresh_at
     assert at is not None
     return world.now - at
 
 
-def test_two_that_lose_an_idle_origin_at_once_do_not_take_it_from_each_other() -> None:
-    """They are each other's nearest, and only the third, far away, still hears of it."""
+def test_peers_that_lose_an_origin_together_do_not_subscribe_to_each_other() -> None:
+    """The two are each other's nearest peer, and only a distant third still has a link to it."""
     world = World("fjord", "mesa", "steppe", "tundra", tick=0.25)
     for at, node in enumerate(world.nodes.values()):
         node.publish(f"10.{at}.0.1")
@@ -630,13 +633,11 @@ def test_two_that_lose_an_idle_origin_at_once_do_not_take_it_from_each_other() -
     assert {source_of(world, "mesa"), source_of(world, "tundra")} != {"mesa", "tundra"}
     for _ in range(6):
         world.run(10.0)
-        assert max(unheard(world, name) for name in ("mesa", "tundra")) <= 13.0
+        assert max(heartbeat_age(world, name) for name in ("mesa", "tundra")) <= 13.0
 
 
 @pytest.mark.parametrize(("source", "other"), [("fjord", "steppe"), ("steppe", "fjord")])
-def test_of_two_that_take_an_origin_from_each_other_the_larger_turns_elsewhere(
-    source: str, other: str
-) -> None:
+def test_larger_cluster_name_breaks_a_mutual_subscription(source: str, other: str) -> None:
     world = World("mesa")
     world["mesa"].publish("10.40.1.4")
     author = Author(world, "tundra")
@@ -653,7 +654,7 @@ def test_of_two_that_take_an_origin_from_each_other_the_larger_turns_elsewhere(
     assert [want.origin for want in asked] == ["tundra"] * (source == "fjord")
 
 
-def test_a_ring_of_relays_around_an_idle_origin_is_left_before_it_looks_lagging() -> None:
+def test_relay_loop_is_broken_before_the_idle_origin_appears_lagging() -> None:
     world = World("fjord", "steppe", "a", "b", "c", tick=0.25)
     for at, node in enumerate(world.nodes.values()):
         node.publish(f"10.{at}.0.1")
@@ -669,12 +670,12 @@ def test_a_ring_of_relays_around_an_idle_origin_is_left_before_it_looks_lagging(
     longest = 0.0
     for _ in range(40):
         world.run(1.0)
-        longest = max(longest, *(unheard(world, name) for name in ("a", "b", "c")))
+        longest = max(longest, *(heartbeat_age(world, name) for name in ("a", "b", "c")))
     assert 12.0 < longest < 25.0
-    assert max(unheard(world, name) for name in ("a", "b", "c")) <= 13.0
+    assert max(heartbeat_age(world, name) for name in ("a", "b", "c")) <= 13.0
 
 
-def test_a_relay_of_an_origin_that_is_gone_is_left_ever_more_seldom() -> None:
+def test_source_switching_for_a_dead_origin_backs_off() -> None:
     world = World("fjord", "mesa", "steppe", "tundra", tick=0.25)
     for at, node in enumerate(world.nodes.values()):
         node.publish(f"10.{at}.0.1")

@@ -1,4 +1,4 @@
-"""Heads that contradict what is held: our own origin ahead of us, and two states at one version."""
+"""Conflicting heads: a peer holds a newer head of our own origin, or a version has two states."""
 
 from __future__ import annotations
 
@@ -16,8 +16,7 @@ from tests.support.replicas import World
 FJORD, TUNDRA = "fjord", "tundra"
 
 
-def alone() -> tuple[World, Puppet]:
-    """A node with an empty disk, and a peer."""
+def empty_node_with_peer() -> tuple[World, Puppet]:
     world = World("fjord")
     puppet = Puppet(world["fjord"], "mesa")
     puppet.hello()
@@ -25,21 +24,21 @@ def alone() -> tuple[World, Puppet]:
     return world, puppet
 
 
-def former(world: World, *, epoch: int = 1) -> Author:
-    """The node in its former life."""
+def previous_writer(world: World, *, epoch: int = 1) -> Author:
+    """Return the writer of the node's origin from before its disk was lost."""
     author = Author(world, "fjord", epoch=epoch)
     author.publish("10.20.1.4")
     return author
 
 
 def head_only(author: Author) -> m.Transfer:
-    """What an enquiry is answered with."""
+    """Return a transfer with only the head, which answers a request for proof."""
     return author.transfer(author.head.stamp, snapshot=False)
 
 
-def test_our_own_head_ahead_of_us_opens_a_higher_epoch_once_it_is_proven() -> None:
-    world, puppet = alone()
-    author = former(world)
+def test_signed_newer_head_of_our_own_origin_opens_a_higher_epoch() -> None:
+    world, puppet = empty_node_with_peer()
+    author = previous_writer(world)
     own = world["fjord"].replica.own
     session = world["fjord"].replica.sessions[puppet.number]
     puppet.say(m.Heads((author.advert,)))
@@ -54,9 +53,9 @@ def test_our_own_head_ahead_of_us_opens_a_higher_epoch_once_it_is_proven() -> No
     assert own.head.epoch == 2
 
 
-def test_the_same_head_met_at_several_peers_opens_one_epoch() -> None:
-    world, puppet = alone()
-    author = former(world)
+def test_same_newer_head_from_several_peers_opens_only_one_epoch() -> None:
+    world, puppet = empty_node_with_peer()
+    author = previous_writer(world)
     other = Puppet(world["fjord"], "tundra")
     other.hello()
     for peer in (puppet, other):
@@ -69,9 +68,9 @@ def test_the_same_head_met_at_several_peers_opens_one_epoch() -> None:
 
 
 @pytest.mark.parametrize("epoch", [1, 2**62, 2**63 - 1])
-def test_a_claim_without_proof_moves_no_epoch(epoch: int) -> None:
-    # Believing it would let any peer drive the epoch to its end, after which no head can be sent.
-    world, puppet = alone()
+def test_unproven_advert_of_our_own_origin_does_not_change_the_epoch(epoch: int) -> None:
+    # Otherwise any peer could exhaust the epochs, after which no head can be published.
+    world, puppet = empty_node_with_peer()
     puppet.say(m.Heads((m.Advert(FJORD, Version(epoch, 2**62), 0, b""),)))
     assert world["fjord"].replica.own.epoch == 1
     forged = Author(world, "fjord", epoch=epoch)
@@ -81,22 +80,22 @@ def test_a_claim_without_proof_moves_no_epoch(epoch: int) -> None:
     puppet.say(forged.record, transfer)
     assert world["fjord"].replica.own.epoch == 1
     assert world["fjord"].events() == ["head_refused"]
-    # The peer has had its say, and nothing waits for it any longer.
+    # The peer counts as having answered, so startup does not wait for it.
     assert world["fjord"].replica.sessions[puppet.number].answered
     assert not world["fjord"].replica.sessions[puppet.number].closing
 
 
-def test_a_head_of_ours_without_its_record_proves_nothing() -> None:
-    world, puppet = alone()
-    author = former(world)
+def test_own_head_without_a_certificate_record_does_not_change_the_epoch() -> None:
+    world, puppet = empty_node_with_peer()
+    author = previous_writer(world)
     puppet.say(m.Heads((author.advert,)), head_only(author))
     assert world["fjord"].replica.own.epoch == 1
     assert world["fjord"].events() == ["head_refused"]
 
 
-def test_a_chunk_before_the_head_is_waited_through() -> None:
-    world, puppet = alone()
-    author = former(world)
+def test_chunk_before_the_proof_of_our_own_head_is_skipped() -> None:
+    world, puppet = empty_node_with_peer()
+    author = previous_writer(world)
     puppet.say(m.Heads((author.advert,)), author.record)
     stamp = author.head.stamp
     chunk = m.Transfer(FJORD, epoch=1, snapshot=True, start=0, to=stamp, entries=(), head=None)
@@ -105,9 +104,9 @@ def test_a_chunk_before_the_head_is_waited_through() -> None:
     assert world["fjord"].replica.own.epoch == 2
 
 
-def test_a_head_from_before_our_epoch_counts_though_we_have_passed_it() -> None:
-    world, puppet = alone()
-    author = former(world)
+def test_previous_writers_head_opens_an_epoch_even_if_our_stamp_is_higher() -> None:
+    world, puppet = empty_node_with_peer()
+    author = previous_writer(world)
     puppet.say(m.Heads((author.advert,)), author.record)
     world.run(1.0)
     world["fjord"].publish("10.20.1.4")
@@ -116,8 +115,8 @@ def test_a_head_from_before_our_epoch_counts_though_we_have_passed_it() -> None:
     assert world["fjord"].events() == ["own_origin_ahead"]
 
 
-def test_heads_that_we_published_ourselves_in_our_epoch_are_nothing() -> None:
-    world, puppet = alone()
+def test_adverts_of_heads_that_we_published_do_not_open_an_epoch() -> None:
+    world, puppet = empty_node_with_peer()
     heads = []
     for number in range(3):
         world["fjord"].publish(f"10.20.1.{number}")
@@ -133,8 +132,8 @@ def test_heads_that_we_published_ourselves_in_our_epoch_are_nothing() -> None:
     assert world["fjord"].events() == []
 
 
-def test_a_peer_that_holds_nothing_of_ours_has_answered_with_its_first_heads() -> None:
-    world, puppet = alone()
+def test_empty_heads_message_counts_as_the_peers_startup_answer() -> None:
+    world, puppet = empty_node_with_peer()
     session = world["fjord"].replica.sessions[puppet.number]
     assert not session.answered
     puppet.say(m.Heads(()))
@@ -142,8 +141,8 @@ def test_a_peer_that_holds_nothing_of_ours_has_answered_with_its_first_heads() -
 
 
 @pytest.mark.parametrize("which", ["root", "floor"])
-def test_another_state_of_our_very_version_opens_a_higher_epoch(which: str) -> None:
-    world, puppet = alone()
+def test_different_state_at_our_own_version_opens_a_higher_epoch(which: str) -> None:
+    world, puppet = empty_node_with_peer()
     node, author = world["fjord"], Author(world, "fjord")
     author.publish("10.20.1.4", "10.20.1.5")
     node.publish("10.20.1.9")
@@ -161,13 +160,13 @@ def test_another_state_of_our_very_version_opens_a_higher_epoch(which: str) -> N
     puppet.say(author.record, answer)
     assert own.epoch == 2
     assert node.events() == ["own_origin_ahead"]
-    # What is met again before the epoch is in effect opens no other.
+    # Seeing the same head again before the epoch is published does not open another.
     puppet.say(m.Heads((advert,)), answer)
     assert own.epoch == 2
 
 
-def test_our_own_state_shown_to_us_is_nothing_also_while_the_next_is_sealed() -> None:
-    world, puppet = alone()
+def test_our_own_state_opens_no_epoch_while_the_next_batch_is_sealed() -> None:
+    world, puppet = empty_node_with_peer()
     node = world["fjord"]
     node.publish("10.20.1.4")
     own = node.replica.own
@@ -181,7 +180,7 @@ def test_our_own_state_shown_to_us_is_nothing_also_while_the_next_is_sealed() ->
     assert puppet.heard() == []
     puppet.say(m.Heads((m.Advert(FJORD, former_head.version, 0, b"\xff" * 8),)))
     assert puppet.heard() == [m.Want(FJORD, former_head.version)]
-    # The answer turns out to be our own state: nothing to open an epoch for.
+    # The answer is our own state, so the epoch stays.
     span = (former_head.stamp, former_head.stamp)
     answer = m.Transfer(FJORD, 1, False, *span, (), former_head)  # noqa: FBT003
     assert own.record is not None
@@ -193,7 +192,7 @@ def test_our_own_state_shown_to_us_is_nothing_also_while_the_next_is_sealed() ->
 
 
 def forks(world: World) -> list[Author]:
-    """An origin twice, with two states signed for one version; the smaller root first."""
+    """Return two writers that signed different states for one version, smaller root first."""
     authors = [Author(world, "tundra"), Author(world, "tundra")]
     for author, address in zip(authors, ("10.60.1.4", "10.66.6.6"), strict=True):
         author.publish(address)
@@ -202,7 +201,7 @@ def forks(world: World) -> list[Author]:
 
 
 def two_relays(held: Author, world: World) -> tuple[Puppet, Puppet]:
-    """The node holds one state of tundra, from the first of two peers."""
+    """Link two peers, and let the first serve one state of tundra."""
     world["fjord"].publish()
     first, second = (Puppet(world["fjord"], name) for name in ("mesa", "steppe"))
     for puppet in (first, second):
@@ -213,7 +212,7 @@ def two_relays(held: Author, world: World) -> tuple[Puppet, Puppet]:
     return first, second
 
 
-def test_a_larger_root_signed_for_the_same_version_wins_with_both_heads_as_evidence() -> None:
+def test_equivocation_is_reported_with_both_heads_and_the_larger_root_wins() -> None:
     world = World("fjord")
     smaller, larger = forks(world)
     _, second = two_relays(smaller, world)
@@ -239,14 +238,14 @@ def test_a_larger_root_signed_for_the_same_version_wins_with_both_heads_as_evide
     assert world["fjord"].remote("tundra").equivocations == 1
 
 
-def test_who_signed_one_state_a_version_is_no_problem() -> None:
+def test_origin_with_one_state_per_version_is_not_reported() -> None:
     world = World("fjord")
     author, _ = forks(world)
     two_relays(author, world)
     assert world["fjord"].replica.writers.problems(world.now) == []
 
 
-def test_a_smaller_root_is_noted_and_nothing_else() -> None:
+def test_equivocation_with_a_smaller_root_is_logged_but_not_adopted() -> None:
     world = World("fjord")
     smaller, larger = forks(world)
     _, second = two_relays(larger, world)
@@ -256,7 +255,7 @@ def test_a_smaller_root_is_noted_and_nothing_else() -> None:
     assert world["fjord"].remote("tundra").source != second.number
 
 
-def test_a_mark_that_no_signature_stands_behind_moves_nothing() -> None:
+def test_advert_with_an_unsigned_root_does_not_change_the_source() -> None:
     world = World("fjord")
     author, _ = forks(world)
     first, second = two_relays(author, world)
@@ -271,7 +270,7 @@ def test_a_mark_that_no_signature_stands_behind_moves_nothing() -> None:
     assert world["fjord"].remote("tundra").source == first.number
 
 
-def test_the_source_itself_may_show_both_states() -> None:
+def test_equivocation_from_the_current_source_resolves_to_the_larger_root() -> None:
     world = World("fjord")
     smaller, larger = forks(world)
     first, _ = two_relays(smaller, world)
@@ -285,11 +284,12 @@ def test_the_source_itself_may_show_both_states() -> None:
     assert world["fjord"].remote("tundra").head == larger.head
 
 
+@pytest.mark.covers("C38")
 @pytest.mark.parametrize("order", list(permutations([0, 1, 0])))
-def test_c38_replicas_that_took_different_states_of_one_version_end_on_the_same(
+def test_replicas_with_different_states_of_one_version_converge(
     order: tuple[int, ...],
 ) -> None:
-    # Case C38 in our terms: one stamp with two payloads, a writer's defect or a forgery.
+    # One stamp with two payloads results from a faulty writer or a forgery.
     world = World("a", "b", "c")
     authors = forks(world)
     for node, which in zip(world.nodes.values(), order, strict=True):
@@ -308,7 +308,7 @@ def test_c38_replicas_that_took_different_states_of_one_version_end_on_the_same(
 
 
 def two_floors(world: World) -> tuple[Author, Author]:
-    """An origin twice at one version with one root, and two floors; the smaller floor first."""
+    """Return two writers with the same version and root but different floors, smaller first."""
     authors = Author(world, "tundra"), Author(world, "tundra")
     for author in authors:
         author.publish("10.60.1.4")
@@ -319,7 +319,7 @@ def two_floors(world: World) -> tuple[Author, Author]:
     return authors
 
 
-def test_one_root_with_two_floors_is_two_states() -> None:
+def test_same_root_with_a_different_floor_is_an_equivocation() -> None:
     world = World("fjord")
     smaller, larger = two_floors(world)
     _, second = two_relays(smaller, world)
@@ -332,7 +332,7 @@ def test_one_root_with_two_floors_is_two_states() -> None:
     assert world["fjord"].remote("tundra").elements.floor == larger.head.floor
 
 
-def test_a_larger_count_that_nothing_adds_up_to_is_never_taken() -> None:
+def test_head_with_an_inflated_count_is_never_committed() -> None:
     world = World("fjord")
     author, _ = two_floors(world)
     _, second = two_relays(author, world)
@@ -349,7 +349,7 @@ def test_a_larger_count_that_nothing_adds_up_to_is_never_taken() -> None:
 
 
 @pytest.mark.parametrize("order", list(permutations([0, 1, 0])))
-def test_replicas_that_took_two_floors_of_one_root_end_on_the_same(order: tuple[int, ...]) -> None:
+def test_replicas_with_different_floors_of_one_version_converge(order: tuple[int, ...]) -> None:
     world = World("a", "b", "c")
     authors = two_floors(world)
     for node, which in zip(world.nodes.values(), order, strict=True):

@@ -1,4 +1,4 @@
-"""Transfers whose source is lost and that another peer continues (rules C6, C7)."""
+"""Rules C6 and C7: resuming an interrupted transfer from another peer."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from tests.support.replicas import World
 FJORD, TUNDRA = "fjord", "tundra"
 ADDRESSES = [f"10.20.{number // 250}.{number % 250}" for number in range(400)]
 DELAY = 0.05
-either = pytest.mark.parametrize("known", [False, True], ids=["snapshot", "delta"])
+snapshot_and_delta = pytest.mark.parametrize("known", [False, True], ids=["snapshot", "delta"])
 
 
-def interrupted(*, floor: bool = False, known: bool = False) -> World:
-    """Mesa and steppe hold all of fjord; tundra has half of a transfer from mesa, which is gone.
+def half_transferred(*, floor: bool = False, known: bool = False) -> World:
+    """Let tundra stage half of fjord's state from mesa. The relay steppe also holds it.
 
-    ``floor``: tombstones above what is staged were collected.  ``known``: tundra had a state
-    before, so it takes a delta.
+    With ``floor``, tombstones above the staged part were collected. With ``known``, tundra has an
+    earlier state, so the transfer is a delta.
     """
     world = World("fjord", "mesa", "steppe", "tundra", chunk_bytes=2000)
     world.window = 2500
@@ -50,46 +50,48 @@ def interrupted(*, floor: bool = False, known: bool = False) -> World:
     return world
 
 
-def brought(world: World) -> tuple[int, int]:
-    """Bytes and entries of fjord that tundra was sent."""
+def sent_to_tundra(world: World) -> tuple[int, int]:
+    """Return the bytes and entries of fjord's origin that tundra was sent."""
     sent = [x for x in world.sent if x.receiver == "tundra" and isinstance(x.message, m.Transfer)]
     of_fjord = [x for x in sent if isinstance(x.message, m.Transfer) and x.message.origin == FJORD]
     return sum(len(x.frame) for x in of_fjord), sum(x.entries for x in of_fjord)
 
 
 def whole(world: World) -> int:
-    """How many entries there are to send."""
+    """Count the entries of fjord's origin."""
     return len(world["fjord"].replica.own.elements)
 
 
-@either
-def test_c6_what_was_staged_is_continued_from_another_peer(*, known: bool) -> None:
-    world = interrupted(known=known)
+@pytest.mark.covers("C6")
+@snapshot_and_delta
+def test_interrupted_transfer_resumes_from_another_peer(*, known: bool) -> None:
+    world = half_transferred(known=known)
     world.cut("mesa", "tundra")
     world.run(20.0)
     assert world["tundra"].version("fjord") == world["fjord"].replica.own.elements.version
     assert len(world["tundra"].sees("fjord")) == len(ADDRESSES)
-    size, entries = brought(world)
-    assert entries <= 1.15 * whole(world), "but for what was under way"
-    undisturbed = interrupted(known=known)
+    size, entries = sent_to_tundra(world)
+    assert entries <= 1.15 * whole(world), "only entries in flight may be sent twice"
+    undisturbed = half_transferred(known=known)
     undisturbed.run(20.0)
-    assert size <= 1.25 * brought(undisturbed)[0]
+    assert size <= 1.25 * sent_to_tundra(undisturbed)[0]
     assert world["tundra"].events() == []
 
 
-def test_c7_below_the_floor_an_interrupted_snapshot_begins_anew() -> None:
-    world = interrupted(floor=True)
+@pytest.mark.covers("C7")
+def test_snapshot_interrupted_below_the_floor_restarts() -> None:
+    world = half_transferred(floor=True)
     world.cut("mesa", "tundra")
     world.run(20.0)
     assert world["tundra"].version("fjord") == world["fjord"].replica.own.elements.version
     assert len(world["tundra"].sees("fjord")) == len(ADDRESSES) - 1
-    assert brought(world)[1] > 1.25 * whole(world)
+    assert sent_to_tundra(world)[1] > 1.25 * whole(world)
     assert world["tundra"].events() == []
 
 
-@either
-def test_what_changes_meanwhile_comes_with_the_rest(*, known: bool) -> None:
-    world = interrupted(known=known)
+@snapshot_and_delta
+def test_resumed_transfer_includes_changes_made_during_the_interruption(*, known: bool) -> None:
+    world = half_transferred(known=known)
     world.cut("mesa", "tundra")
     world["fjord"].publish(*ADDRESSES[3:], "10.99.0.9", ready=False)
     world.run(20.0)
@@ -98,7 +100,7 @@ def test_what_changes_meanwhile_comes_with_the_rest(*, known: bool) -> None:
     assert world["tundra"].events() == []
 
 
-def test_a_part_that_was_made_up_costs_one_transfer_and_shows_nothing() -> None:
+def test_forged_partial_transfer_is_never_visible_and_causes_one_retry() -> None:
     world = World("fjord")
     author = Author(world, "tundra")
     author.publish("10.60.1.4", "10.60.1.5")
@@ -119,8 +121,8 @@ def test_a_part_that_was_made_up_costs_one_transfer_and_shows_nothing() -> None:
     assert world["fjord"].sees("tundra") == ["10.60.1.4", "10.60.1.5"]
 
 
-def _scene() -> tuple[World, Puppet, Puppet, Author]:
-    """The node has taken a first state of tundra from the first of two relays."""
+def synced_through_relay() -> tuple[World, Puppet, Puppet, Author]:
+    """Link two relays, and commit a first state of tundra from the first."""
     world = World("fjord")
     world["fjord"].publish("10.20.1.4")
     author = Author(world, "tundra")
@@ -133,11 +135,12 @@ def _scene() -> tuple[World, Puppet, Puppet, Author]:
     return world, *puppets, author
 
 
+@pytest.mark.covers("C6")
 @pytest.mark.parametrize("how", ["gone", "refused", "stalled"])
-def test_c6_another_source_is_asked_from_the_committed_version(how: str) -> None:
-    # The first source has sent a part of what leads to a late head, in which an endpoint is newer
-    # than in the head that the second one holds.  Kept, that part would hide the older entry.
-    world, first, second, author = _scene()
+def test_new_source_that_is_behind_is_asked_from_the_committed_version(how: str) -> None:
+    # The first source sent part of a newer head than the second holds. Keeping that part would hide
+    # the older entry of an endpoint.
+    world, first, second, author = synced_through_relay()
     base = author.head
     author.publish("10.60.1.4", "10.60.1.5", ready=False)
     middle, held = author.transfer(base.stamp, snapshot=False), author.advert
@@ -166,10 +169,11 @@ def test_c6_another_source_is_asked_from_the_committed_version(how: str) -> None
     assert world["fjord"].sees("tundra") == ["10.60.1.4!", "10.60.1.5!"]
 
 
-def test_c6_who_has_an_earlier_state_continues_no_part_of_a_later_one() -> None:
-    # The part ends just where the second one's state does, but lacks an entry of that, for which
-    # the first one had a newer one.
-    world, first, second, author = _scene()
+@pytest.mark.covers("C6")
+def test_partial_transfer_of_a_newer_head_is_not_resumed_from_an_older_one() -> None:
+    # The part ends exactly at the second source's version, but lacks an entry that the first source
+    # had already superseded.
+    world, first, second, author = synced_through_relay()
     base = author.head
     author.publish("10.60.1.4", "10.60.1.5", "10.60.1.6", ready=False)
     held, middle = author.advert, author.transfer(base.stamp, snapshot=False)
@@ -188,9 +192,9 @@ def test_c6_who_has_an_earlier_state_continues_no_part_of_a_later_one() -> None:
     assert world["fjord"].version("tundra") == held.version
 
 
-def test_what_was_staged_is_let_go_with_its_source() -> None:
-    # Nobody else may be there for days, and a staged transfer may be large.
-    world, first, second, author = _scene()
+def test_staged_data_is_freed_when_the_only_source_disconnects() -> None:
+    # A staged transfer can be large, and another source may not appear for days.
+    world, first, second, author = synced_through_relay()
     base = author.head
     second.gone()
     author.publish("10.60.1.6")

@@ -1,4 +1,4 @@
-"""What a session is sent next, and how much of it."""
+"""The order and size of the messages that a session sends."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ FJORD, MESA, TUNDRA = "fjord", "mesa", "tundra"
 
 
 def served(origin: Origin, count: int, size: int = 60, *, first: int = 1) -> Served:
-    """An origin with so many entries of about so many bytes."""
+    """Return an origin with ``count`` entries of about ``size`` bytes."""
     elements = OriginSet()
     entries: list[Entry] = [
         (pack([99, origin, n]), n, 0, bytes(msgpack.packb("x" * size)))
@@ -29,7 +29,7 @@ def served(origin: Origin, count: int, size: int = 60, *, first: int = 1) -> Ser
 
 
 def session(**wants: Version) -> Session:
-    """A peer that wants origins from a version on."""
+    """Return a session that subscribes to the given origins from the given versions."""
     link = Session(1, "peer", dialled=True, now=0.0)
     for cluster, version in wants.items():
         link.cursors[cluster] = Cursor(version)
@@ -38,13 +38,13 @@ def session(**wants: Version) -> Session:
 
 
 def pulled(outflow: Outflow, link: Session, *states: Served) -> list[m.Message]:
-    """One pull."""
+    """Pull once and decode the frames."""
     by_origin = {state.head.origin: state for state in states}
     return [decode(frame) for frame in outflow.pull(link, by_origin.get)]
 
 
 def all_pulled(outflow: Outflow, link: Session, *states: Served) -> list[list[m.Message]]:
-    """Pulls until nothing is left."""
+    """Pull until nothing is left."""
     rounds = []
     while messages := pulled(outflow, link, *states):
         rounds.append(messages)
@@ -52,11 +52,10 @@ def all_pulled(outflow: Outflow, link: Session, *states: Served) -> list[list[m.
 
 
 def transfers(messages: list[m.Message]) -> list[m.Transfer]:
-    """The transfers among messages."""
     return [message for message in messages if isinstance(message, m.Transfer)]
 
 
-def test_what_a_peer_wants_is_sent_once_with_its_record_before_the_head() -> None:
+def test_requested_origin_is_sent_once_after_its_certificate_record() -> None:
     state, link, outflow = served(FJORD, 3), session(fjord=ZERO), Outflow()
     record, chunk = pulled(outflow, link, state)
     assert record == state.record
@@ -67,7 +66,7 @@ def test_what_a_peer_wants_is_sent_once_with_its_record_before_the_head() -> Non
     assert link.ready == {}
 
 
-def test_a_record_is_sent_once_for_each_want() -> None:
+def test_certificate_record_is_sent_once_per_subscription() -> None:
     state, link, outflow = served(FJORD, 3), session(fjord=ZERO), Outflow()
     pulled(outflow, link, state)
     later = served(FJORD, 2, first=4)
@@ -79,26 +78,26 @@ def test_a_record_is_sent_once_for_each_want() -> None:
     assert [type(x) for x in pulled(outflow, link, later)] == [m.Record, m.Transfer]
 
 
-def test_control_messages_go_first() -> None:
+def test_control_messages_are_sent_before_transfers() -> None:
     state, link, outflow = served(FJORD, 3), session(fjord=ZERO), Outflow()
     link.say(m.Stop(MESA))
     assert pulled(outflow, link, state)[0] == m.Stop(MESA)
 
 
-def test_a_closing_session_is_sent_its_last_words_only() -> None:
+def test_closing_session_sends_only_its_reject() -> None:
     state, link, outflow = served(FJORD, 3), session(fjord=ZERO), Outflow()
     link.close(m.Reject("code", "why"))
     assert all_pulled(outflow, link, state) == [[m.Reject("code", "why")]]
 
 
-def test_what_may_not_be_served_is_taken_off_the_list() -> None:
+def test_origins_that_cannot_be_served_leave_the_ready_queue() -> None:
     link, outflow = session(fjord=ZERO, mesa=ZERO), Outflow()
     del link.cursors[MESA]
     assert pulled(outflow, link) == []
     assert link.ready == {}
 
 
-def test_bulk_is_cut_into_chunks_of_which_one_goes_out_at_a_time() -> None:
+def test_bulk_transfer_is_sent_one_bounded_chunk_per_pull() -> None:
     state, link, outflow = served(FJORD, 3000, 200), session(fjord=ZERO), Outflow()
     rounds = all_pulled(outflow, link, state)
     chunks = [transfers(messages) for messages in rounds]
@@ -113,7 +112,7 @@ def test_bulk_is_cut_into_chunks_of_which_one_goes_out_at_a_time() -> None:
     assert sum(len(chunk.entries) for (chunk,) in chunks) == 3000
 
 
-def test_a_chunk_holds_no_more_entries_than_a_peer_takes() -> None:
+def test_chunk_never_exceeds_the_receivers_list_limit() -> None:
     state, link = served(FJORD, LIST_LIMIT + 10, 1), session(fjord=ZERO)
     outflow = Outflow(chunk_bytes=1 << 20)
     (first,), (second,) = map(transfers, all_pulled(outflow, link, state))
@@ -121,7 +120,7 @@ def test_a_chunk_holds_no_more_entries_than_a_peer_takes() -> None:
     assert (second.start, len(second.entries), second.head) == (LIST_LIMIT, 10, state.head)
 
 
-def test_live_deltas_overtake_bulk_and_only_one_bulk_transfer_moves_at_a_time() -> None:
+def test_live_deltas_go_first_and_bulk_transfers_take_turns() -> None:
     bulk, other, news = served(FJORD, 3000, 200), served(TUNDRA, 3000, 200), served(MESA, 5)
     link, outflow = session(fjord=ZERO, tundra=ZERO, mesa=Version(1, 3)), Outflow()
     first = transfers(pulled(outflow, link, bulk, other, news))
@@ -132,7 +131,7 @@ def test_live_deltas_overtake_bulk_and_only_one_bulk_transfer_moves_at_a_time() 
     assert [chunk.origin for chunk in third] == [FJORD]
 
 
-def test_a_pull_is_bounded_and_bulk_moves_on_even_under_load() -> None:
+def test_pull_size_is_bounded_and_bulk_transfers_progress_under_load() -> None:
     names = [f"c{number}" for number in range(30)]
     states = [served(name, 1001, 300) for name in names]
     bulk = served(FJORD, 3000, 200)
@@ -143,7 +142,7 @@ def test_a_pull_is_bounded_and_bulk_moves_on_even_under_load() -> None:
     origins = [chunk.origin for chunk in transfers([decode(f) for f in frames])]
     assert origins[-1] == "fjord"
     assert len(origins) < 30
-    # Whoever was not served waits in front of those who were.
+    # Origins that were not served come first in the next pull.
     again = transfers(pulled(outflow, link, bulk, *states))
     assert again[0].origin not in origins
 
@@ -159,7 +158,7 @@ def test_superseded_changes_collapse_while_a_peer_does_not_read() -> None:
     assert chunk.entries == ((element, 1999, 0, pack(1999)),)
 
 
-def test_a_chunk_is_encoded_once_for_all_peers_at_the_same_cursor() -> None:
+def test_chunk_is_encoded_once_for_all_peers_at_the_same_cursor() -> None:
     state, outflow = served(FJORD, 3000, 200), Outflow()
     links = [session(fjord=ZERO) for _ in range(5)]
     rounds = [all_pulled(outflow, link, state) for link in links]
@@ -170,7 +169,7 @@ def test_a_chunk_is_encoded_once_for_all_peers_at_the_same_cursor() -> None:
     assert outflow.encoded == len(rounds[0]) + 1
 
 
-def test_a_delta_and_a_snapshot_from_the_same_place_are_two_chunks() -> None:
+def test_delta_and_snapshot_at_the_same_position_are_cached_separately() -> None:
     state, outflow = served(FJORD, 3), Outflow()
     delta, snapshot = session(fjord=Version(1, 2)), session(fjord=ZERO)
     snapshot.cursors[FJORD].aim(state.head)
@@ -180,14 +179,14 @@ def test_a_delta_and_a_snapshot_from_the_same_place_are_two_chunks() -> None:
         assert (chunk.snapshot, chunk.start, chunk.to) == (replaces, 2, 3)
 
 
-def test_encoded_chunks_are_not_kept_for_ever() -> None:
+def test_cache_of_encoded_chunks_is_bounded() -> None:
     outflow = Outflow()
     for stamp in range(1, 300):
         pulled(outflow, session(fjord=ZERO), served(FJORD, stamp))
     assert len(outflow._cache) == 256
 
 
-def test_a_transfer_that_was_overtaken_goes_on_to_the_later_head() -> None:
+def test_transfer_in_progress_continues_to_a_newer_head() -> None:
     link, outflow = session(fjord=ZERO), Outflow(chunk_bytes=100)
     elements = OriginSet()
 

@@ -1,4 +1,4 @@
-"""One conversation: its outbox, its beats, its end."""
+"""The outbox, heartbeats and timeouts of one session."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ SECOND = 1_000_000_000
 
 
 def session(*, greeted: bool = True) -> Session:
-    """A link to mesa, opened at 100 s."""
+    """Return a session with mesa that opened at 100 s."""
     link = Session(1, "mesa", dialled=True, now=100.0)
     link.peer = HELLO if greeted else None
     return link
 
 
-def test_what_is_said_is_taken_once_in_order() -> None:
+def test_outbox_returns_each_message_once_in_order() -> None:
     link = session()
     assert not link.has_outbox
     link.say(m.Stop("a"))
@@ -39,9 +39,9 @@ def test_what_is_said_is_taken_once_in_order() -> None:
     assert link.take_outbox() == []
 
 
-def test_a_peer_that_does_not_read_is_given_up_and_costs_bounded_memory() -> None:
-    # Raising here would hit whoever happened to speak: the tick of the whole replica, or the
-    # session of an innocent peer whose news made us say something to this one.
+def test_session_with_a_full_outbox_drops_messages_and_becomes_overdue() -> None:
+    # An exception would hit the caller instead: the replica's tick, or the session of another peer
+    # whose change caused this message.
     link = session()
     for _ in range(10_000):
         link.say(m.Stop("a"))
@@ -51,20 +51,20 @@ def test_a_peer_that_does_not_read_is_given_up_and_costs_bounded_memory() -> Non
     assert len(link.take_outbox()) == 10_000
 
 
-def test_a_link_without_hello_is_given_up() -> None:
+def test_session_without_a_hello_times_out() -> None:
     link = session(greeted=False)
     assert link.overdue(100.0 + HELLO_SECONDS) is None
     assert link.overdue(100.1 + HELLO_SECONDS) == "no hello"
 
 
-def test_a_silent_link_is_given_up() -> None:
+def test_silent_session_times_out() -> None:
     link = session()
     link.heard_at = 107.0
     assert link.overdue(107.0 + SILENCE_SECONDS) is None
     assert link.overdue(107.1 + SILENCE_SECONDS) == "silent"
 
 
-def test_the_last_word_replaces_what_waits() -> None:
+def test_closing_with_a_reject_discards_queued_messages() -> None:
     link = session()
     link.say(m.Stop("a"))
     link.close(m.Reject("code", "why"))
@@ -73,14 +73,14 @@ def test_the_last_word_replaces_what_waits() -> None:
     assert [decode(frame) for frame in link.take_outbox()] == [m.Reject("code", "why")]
 
 
-def test_without_a_last_word_what_waits_is_still_sent() -> None:
+def test_closing_without_a_reject_keeps_queued_messages() -> None:
     link = session()
     link.say(m.Stop("a"))
     link.close()
     assert [decode(frame) for frame in link.take_outbox()] == [m.Stop("a")]
 
 
-def test_records_are_kept_for_what_was_asked_and_bounded() -> None:
+def test_session_keeps_only_requested_records_up_to_a_size_limit() -> None:
     link = session()
     link.keep_record(m.Record("a", b"k", (b"leaf",)))
     assert link.records == {}
@@ -94,14 +94,14 @@ def test_records_are_kept_for_what_was_asked_and_bounded() -> None:
     assert caught.value.code == "too_large"
 
 
-def test_beats_follow_each_other_in_two_seconds_when_idle() -> None:
+def test_idle_session_sends_heartbeats_at_the_idle_interval() -> None:
     link = session()
     assert link.beat_due == 100.0
     assert link.beat(b"d", 100.0, 5) == m.Beat(5, 0, 0, b"d")
     assert link.beat_due == 100.0 + BEAT_IDLE_SECONDS
 
 
-def test_a_beat_follows_the_first_commit_within_a_second() -> None:
+def test_heartbeat_follows_a_commit_within_a_second() -> None:
     link = session()
     link.beat(b"d", 100.0, 5)
     link.committed(100.5)
@@ -113,7 +113,7 @@ def test_a_beat_follows_the_first_commit_within_a_second() -> None:
     assert link.beat_due == 101.5 + BEAT_IDLE_SECONDS
 
 
-def test_under_lasting_traffic_a_beat_goes_out_every_second() -> None:
+def test_busy_session_sends_a_heartbeat_every_second() -> None:
     link = session()
     now, beats = 100.0, []
     while now < 110.0:
@@ -125,11 +125,11 @@ def test_under_lasting_traffic_a_beat_goes_out_every_second() -> None:
     assert 9 <= len(beats) <= 11
 
 
-def test_two_beats_measure_round_trip_and_offset() -> None:
+def test_heartbeat_exchange_measures_rtt_and_clock_offset() -> None:
     link = session()
     assert (link.rtt_ns, link.offset_ns) == (0, 0)
     there = 7 * SECOND
-    # Theirs of 1 s arrives here at 1.02 s, ours of 2 s there at 2.03 s; theirs of 3 s answers it.
+    # The peer's beat of 1 s arrives at 1.02 s, ours of 2 s at 2.03 s, and its beat of 3 s replies.
     link.heard_beat(m.Beat(1 * SECOND + there, 0, 0, b"a"), 101.02, 1_020_000_000)
     assert (link.rtt_ns, link.peer_digest, link.beat_heard_at) == (0, b"a", 101.02)
     ours = link.beat(b"d", 102.0, 2 * SECOND)
@@ -141,8 +141,9 @@ def test_two_beats_measure_round_trip_and_offset() -> None:
     assert link.peer_digest == b"b"
 
 
+@pytest.mark.covers("C45")
 @pytest.mark.parametrize("step_seconds", [3 * 3600, -27 * 3600])
-def test_c45_a_step_of_the_wall_clock_moves_no_wait(step_seconds: int) -> None:
+def test_wall_clock_step_does_not_affect_session_timers(step_seconds: int) -> None:
     link = session()
     wall = 1_764_655_200 * SECOND
     link.beat(b"d", 100.0, wall)

@@ -1,4 +1,4 @@
-"""When an agent may publish, relay and delete."""
+"""When a starting agent may publish, relay and delete."""
 
 from __future__ import annotations
 
@@ -8,19 +8,19 @@ from replicator.replication.startup import Start, is_current, may_publish
 
 
 def start(*configured: str, empty: bool = True) -> Start:
-    """A start at 100 s."""
+    """Return a start at 100 s with the given peers."""
     return Start(100.0, empty, frozenset(configured))
 
 
-def test_with_a_state_of_its_own_an_agent_publishes_at_once() -> None:
+def test_agent_with_stored_state_publishes_immediately() -> None:
     assert may_publish(start("mesa", empty=False), frozenset(), 100.0)
 
 
-def test_without_peers_an_agent_publishes_at_once() -> None:
+def test_agent_without_peers_publishes_immediately() -> None:
     assert may_publish(start(), frozenset(), 100.0)
 
 
-def test_with_an_empty_folder_an_agent_waits_for_every_peer_or_thirty_seconds() -> None:
+def test_agent_without_state_waits_for_every_peer_or_thirty_seconds() -> None:
     begun = start("mesa", "tundra")
     assert not may_publish(begun, frozenset({"mesa", "steppe"}), 129.9)
     assert may_publish(begun, frozenset({"mesa", "tundra", "steppe"}), 100.0)
@@ -38,7 +38,7 @@ def test_with_an_empty_folder_an_agent_waits_for_every_peer_or_thirty_seconds() 
         (("a", "b", "c"), ("a", "x", "y"), False),
     ],
 )
-def test_a_view_is_current_with_two_configured_peers_caught_up_or_all_there_are(
+def test_view_is_current_after_syncing_with_two_peers_or_all_or_a_timeout(
     configured: tuple[str, ...], caught_up: tuple[str, ...], *, current: bool
 ) -> None:
     begun = start(*configured, empty=False)

@@ -1,4 +1,4 @@
-"""When our own tombstones may go."""
+"""When an origin may garbage-collect its tombstones."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ KEPT_ALWAYS = 10_000
 
 
 def owned(live: int, dead: int, floor: int = 0) -> OriginSet:
-    """Live elements at stamps 1.., then tombstones at the stamps after them."""
+    """Return a set with ``live`` elements from stamp 1, followed by ``dead`` tombstones."""
     entries = [(pack([99, number]), number, ADD, b"v") for number in range(1, live + 1)]
     entries += [
         (pack([99, number]), number, REMOVE, NIL) for number in range(live + 1, live + dead + 1)
@@ -36,16 +36,16 @@ def owned(live: int, dead: int, floor: int = 0) -> OriginSet:
 
 
 def at(stamp: int, *, epoch: int = EPOCH, ago: float = 0.0) -> Acknowledged:
-    """A member that has committed up to ``stamp`` and said so ``ago`` seconds before now."""
+    """Return a member that acknowledged ``stamp`` ``ago`` seconds ago."""
     return Acknowledged(Version(epoch, stamp), NOW - ago)
 
 
-def test_without_tombstones_nothing_moves() -> None:
+def test_floor_does_not_move_without_tombstones() -> None:
     assert new_floor(OriginSet(), [], NOW) is None
     assert new_floor(owned(5, 0), [at(5)], NOW) is None
 
 
-def test_alone_there_is_nobody_to_keep_tombstones_for() -> None:
+def test_cluster_without_members_collects_all_tombstones() -> None:
     elements = owned(2, 3)
     assert new_floor(elements, [], NOW) == elements.version.stamp
 
@@ -61,32 +61,32 @@ def test_alone_there_is_nobody_to_keep_tombstones_for() -> None:
         ([at(0)], None),
     ],
 )
-def test_the_floor_follows_the_member_that_is_furthest_behind(
+def test_floor_follows_the_member_that_is_furthest_behind(
     members: list[Acknowledged], floor: int | None
 ) -> None:
     assert new_floor(owned(2, 3), members, NOW) == floor
 
 
-def test_a_floor_that_frees_nothing_stays() -> None:
+def test_floor_does_not_move_unless_it_frees_a_tombstone() -> None:
     elements = owned(2, 3, floor=4)
     assert elements.tombstone_count == 1
     assert new_floor(elements, [at(4)], NOW) is None
     assert new_floor(elements, [at(5)], NOW) == 5
 
 
-def test_what_was_acknowledged_of_another_epoch_counts_as_nothing() -> None:
+def test_acknowledgement_of_another_epoch_does_not_move_the_floor() -> None:
     assert new_floor(owned(2, 3), [at(6), at(6, epoch=EPOCH - 1)], NOW) is None
     assert new_floor(owned(2, 3), [at(6), at(6, epoch=EPOCH + 1)], NOW) is None
 
 
-def test_a_member_that_said_nothing_for_an_hour_is_not_waited_for() -> None:
+def test_member_silent_for_an_hour_does_not_hold_back_the_floor() -> None:
     elements = owned(2, 3)
     assert new_floor(elements, [at(6), at(1, ago=LAG_SECONDS - 1)], NOW) is None
     assert new_floor(elements, [at(6), at(1, ago=LAG_SECONDS)], NOW) == 6
     assert new_floor(elements, [at(1, ago=LAG_SECONDS)], NOW) == 6
 
 
-def test_ten_thousand_tombstones_are_kept_for_whoever_lags_and_no_more() -> None:
+def test_at_most_ten_thousand_tombstones_are_kept_for_a_lagging_member() -> None:
     behind = [at(0)]
     assert new_floor(owned(0, KEPT_ALWAYS), behind, NOW) is None
     elements = owned(0, KEPT_ALWAYS + 7)
@@ -95,7 +95,7 @@ def test_ten_thousand_tombstones_are_kept_for_whoever_lags_and_no_more() -> None
     assert new_floor(elements, [at(9)], NOW) == 9
 
 
-def test_a_fifth_of_the_live_elements_is_kept_where_that_is_more() -> None:
+def test_tombstone_limit_of_a_large_origin_is_a_fifth_of_its_elements() -> None:
     live = 5 * (KEPT_ALWAYS + 10)
     elements = owned(live, KEPT_ALWAYS + 13)
     assert new_floor(elements, [at(0)], NOW) == live + 3
@@ -103,7 +103,7 @@ def test_a_fifth_of_the_live_elements_is_kept_where_that_is_more() -> None:
     assert new_floor(elements, [at(0)], NOW) is None
 
 
-def test_many_tombstones_go_in_several_steps() -> None:
+def test_many_tombstones_are_collected_in_bounded_steps() -> None:
     elements = owned(0, 2 * COLLECTED_AT_ONCE + 5)
     left = []
     while (floor := new_floor(elements, [at(1 << 40)], NOW)) is not None:
@@ -112,7 +112,7 @@ def test_many_tombstones_go_in_several_steps() -> None:
     assert left == [COLLECTED_AT_ONCE + 5, 5, 0]
 
 
-def test_a_tombstones_that_leaves_many_goes_on_at_the_next_look() -> None:
+def test_unfinished_tombstone_collection_continues_at_the_next_tick() -> None:
     elements = owned(0, 2 * COLLECTED_AT_ONCE + 5)
     own = OwnOrigin(
         *("fjord", FakeSigner("fjord")), epoch=EPOCH, clock=StampClock(), elements=elements
@@ -138,7 +138,7 @@ members = st.builds(
 @given(
     live=st.integers(0, 10), dead=st.integers(0, 10), many=st.lists(members), kept=st.integers(0, 9)
 )
-def test_a_floor_only_rises_within_what_is_stated_and_passes_nobody_who_is_waited_for(
+def test_floor_only_rises_and_never_passes_an_active_member(
     live: int, dead: int, many: list[Acknowledged], kept: int
 ) -> None:
     elements = owned(live, dead, floor=kept)

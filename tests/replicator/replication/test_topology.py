@@ -1,4 +1,4 @@
-"""Whom to keep dialled: everybody up to 32 clusters, some near and far ones beyond; one whole."""
+"""Which peers an agent dials: all of them up to 32 clusters, and a connected subset beyond."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from replicator.replication.session import Session
 from replicator.replication.topology import FAR, MESH_CLUSTERS, NEAR, Overlay, chosen
 
 MOST = NEAR + FAR + 2
-"""Links one cluster dials when all answer: near, far, the next on the ring, and one to measure."""
+"""The most links that a cluster dials: near, far, its ring successor and one to measure."""
 
 
 def names(number: int) -> list[str]:
@@ -28,7 +28,7 @@ def others(me: str, everybody: Iterable[str]) -> list[str]:
 
 
 def reached(start: str, links: Mapping[str, Iterable[str]]) -> set[str]:
-    """All that links, whoever dialled them, lead to."""
+    """Return the clusters that are connected to ``start`` by links in either direction."""
     both: dict[str, set[str]] = {name: set() for name in links}
     for dialler, dialled in links.items():
         for name in dialled:
@@ -55,7 +55,7 @@ def test_a_small_clusterset_is_a_full_mesh(number: int) -> None:
     known=st.floats(0, 1),
 )
 @settings(max_examples=40, deadline=None)
-def test_beyond_it_few_links_connect_everybody_whatever_the_round_trips(
+def test_large_clusterset_is_connected_with_few_links_for_any_rtts(
     number: int, seed: int, known: float
 ) -> None:
     dice, everybody = Random(seed), names(number)
@@ -71,8 +71,8 @@ def test_beyond_it_few_links_connect_everybody_whatever_the_round_trips(
     assert reached("c0", links) == {*everybody}
 
 
-def test_everybody_dials_the_next_on_the_ring_and_two_that_a_hash_picks() -> None:
-    """Whatever is near: these are what connects those who are far from one another."""
+def test_each_cluster_dials_its_ring_successor_and_hash_chosen_peers() -> None:
+    """These links connect distant clusters, whichever peers are nearest."""
     everybody = names(60)
 
     def place(*told: str) -> bytes:
@@ -86,7 +86,7 @@ def test_everybody_dials_the_next_on_the_ring_and_two_that_a_hash_picks() -> Non
         assert chosen(me, rest, rtts) == {ring[(at + 1) % len(ring)], *far, *rest[:NEAR]}
 
 
-def test_islands_of_near_clusters_are_joined_by_the_far_ones_even_when_some_are_gone() -> None:
+def test_distant_groups_stay_connected_when_some_clusters_are_down() -> None:
     everybody = names(200)
     island = {name: at // 20 for at, name in enumerate(everybody)}
     gone = {name for at, name in enumerate(everybody) if at % 7 == 3}
@@ -99,7 +99,7 @@ def test_islands_of_near_clusters_are_joined_by_the_far_ones_even_when_some_are_
     assert reached("c0", up) == up.keys()
 
 
-def test_those_that_do_not_answer_are_dialled_still_and_others_beside_them() -> None:
+def test_unresponsive_peers_are_still_dialled_and_get_substitutes() -> None:
     rest = names(60)
     rtts = {name: at + 1 for at, name in enumerate(rest)}
     lost = rest[:NEAR]
@@ -108,13 +108,13 @@ def test_those_that_do_not_answer_are_dialled_still_and_others_beside_them() -> 
     assert chosen("me", rest, rtts, lost=rest) == chosen("me", rest, rtts)
 
 
-def test_the_choice_does_not_depend_on_the_order_of_names() -> None:
+def test_choice_of_peers_does_not_depend_on_their_order() -> None:
     rest = names(60)
     rtts = dict.fromkeys(rest[:20], 7)
     assert chosen("me", rest, rtts) == chosen("me", rest[::-1], rtts)
 
 
-def test_a_neighbour_gives_way_only_to_one_that_is_clearly_nearer() -> None:
+def test_neighbour_is_replaced_only_by_a_clearly_nearer_peer() -> None:
     rest = names(60)
     rtts = {name: 1 << at for at, name in enumerate(rest)}
     present, rival = rest[NEAR - 1], rest[NEAR]
@@ -127,7 +127,7 @@ def test_a_neighbour_gives_way_only_to_one_that_is_clearly_nearer() -> None:
 
 
 def linked(number: int, cluster: str, rtt_ns: int, *, dialled: bool = True) -> Session:
-    """A session with a peer that has said hello, measured unless ``rtt_ns`` is 0."""
+    """Return an established session, whose RTT is unmeasured if ``rtt_ns`` is 0."""
     session = Session(number, cluster, dialled=dialled, now=0.0)
     session.peer = m.Hello(0, "set", cluster, cluster, "", "", 0)
     if rtt_ns:
@@ -135,7 +135,7 @@ def linked(number: int, cluster: str, rtt_ns: int, *, dialled: bool = True) -> S
     return session
 
 
-def test_in_time_everybody_is_measured_and_the_nearest_stay() -> None:
+def test_overlay_measures_every_peer_and_keeps_the_nearest() -> None:
     rest = names(60)
     rtts = {name: 1000 + at for at, name in enumerate(rest)}
     overlay = Overlay("me", rest)
@@ -151,7 +151,7 @@ def test_in_time_everybody_is_measured_and_the_nearest_stay() -> None:
     assert len(overlay.chosen) <= MOST - 1
 
 
-def test_links_that_others_dialled_or_that_nobody_configured_are_kept() -> None:
+def test_inbound_links_and_links_to_unconfigured_peers_are_not_dropped() -> None:
     rest = names(60)
     near = [linked(at + 1, name, 10 + at) for at, name in enumerate(rest[:30])]
     unneeded = Overlay("me", rest).review(rest, near, ())
@@ -162,7 +162,7 @@ def test_links_that_others_dialled_or_that_nobody_configured_are_kept() -> None:
     assert Overlay("me", rest).review(rest, strangers, ()) == []
 
 
-def test_a_link_is_not_judged_before_it_is_measured_or_its_hello_has_come() -> None:
+def test_link_is_not_dropped_before_its_hello_and_first_rtt() -> None:
     rest = names(60)
     unmeasured = [linked(at + 1, name, 0) for at, name in enumerate(rest)]
     assert Overlay("me", rest).review(rest, unmeasured, ()) == []

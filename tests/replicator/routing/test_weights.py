@@ -48,7 +48,7 @@ def ready(view) -> set[tuple[str, str]]:
 
 
 @given(views, st.dictionaries(st.sampled_from(("fjord", "mesa", "tundra")), traffics))
-def test_nothing_but_ready_is_taken_away_and_never_the_last(
+def test_drains_and_weights_only_clear_readiness_and_leave_one_ready(
     view: dict[str, list[Endpoint]], found: dict[str, Traffic]
 ) -> None:
     shown = steer(view, found)
@@ -60,19 +60,19 @@ def test_nothing_but_ready_is_taken_away_and_never_the_last(
         assert [e.terminating for e in kept] == [e.terminating for e in stated]
 
 
-def test_without_a_decision_nothing_is_touched() -> None:
+def test_endpoints_are_unchanged_without_a_decision() -> None:
     view = {"fjord": [Endpoint("10.20.1.4", None)]}
     assert steer(view, {}) == view
 
 
-def test_where_our_own_endpoints_are_ready_none_of_the_others_is_the_last() -> None:
+def test_drained_cluster_is_a_last_resort_only_without_local_endpoints() -> None:
     view = {"fjord": [Endpoint("10.20.1.4", None)]}
     for traffic in (Traffic(drained=True), Traffic(weight=0)):
         assert ready(steer(view, {"fjord": traffic})) == {("fjord", "10.20.1.4")}
         assert ready(steer(view, {"fjord": traffic}, here=True)) == set()
 
 
-def test_weights_are_given_up_before_drains() -> None:
+def test_last_resort_prefers_zero_weight_to_a_drain_and_never_drain_last() -> None:
     view = {"fjord": [Endpoint("10.20.1.4", None)], "mesa": [Endpoint("10.30.1.4", None)]}
     found = {"fjord": Traffic(drained=True), "mesa": Traffic(weight=0)}
     assert ready(steer(view, found)) == {("mesa", "10.30.1.4")}
@@ -82,7 +82,7 @@ def test_weights_are_given_up_before_drains() -> None:
     assert ready(steer(view, none)) == set()
 
 
-def test_a_drain_that_is_given_up_leaves_the_weight() -> None:
+def test_drained_cluster_keeps_its_weight_as_a_last_resort() -> None:
     view = {"fjord": [Endpoint("10.20.1.4", None), Endpoint("10.20.1.5", None)]}
     weighed = steer(view, {"fjord": Traffic(weight=50)})
     assert len(ready(weighed)) == 1
@@ -90,13 +90,13 @@ def test_a_drain_that_is_given_up_leaves_the_weight() -> None:
 
 
 @given(st.sets(st.integers(1, 200), min_size=1, max_size=60), st.integers(1, 100))
-def test_a_weight_leaves_its_share_rounded_up(numbers: set[int], weight: int) -> None:
+def test_weight_selects_its_share_of_endpoints_rounded_up(numbers: set[int], weight: int) -> None:
     found = [Endpoint(f"10.20.1.{n}", None) for n in numbers]
     assert len(chosen(CART, "fjord", found, weight)) == -(-len(found) * weight // 100)
 
 
 @given(st.sets(st.integers(1, 200), min_size=2, max_size=60), st.integers(0, 100), st.data())
-def test_an_address_that_goes_moves_at_most_one_other(
+def test_removing_an_endpoint_changes_the_selection_of_at_most_one_other(
     numbers: set[int], weight: int, data: st.DataObject
 ) -> None:
     found = [Endpoint(f"10.20.1.{n}", None) for n in sorted(numbers)]
@@ -106,7 +106,7 @@ def test_an_address_that_goes_moves_at_most_one_other(
     assert len((before ^ after) - {gone.address}) <= 1
 
 
-def test_each_family_has_its_share() -> None:
+def test_weight_applies_to_each_address_family_separately() -> None:
     found = [
         *(Endpoint(f"10.20.1.{n}", None) for n in range(1, 5)),
         *(Endpoint(f"fd00:db8::{n}", None) for n in range(1, 3)),

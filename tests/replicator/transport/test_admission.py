@@ -23,12 +23,12 @@ from replicator.transport.log_limiter import QUIET_SECONDS, LogRateLimiter
 MESA, FJORD = PeerIdentity("prod", "mesa"), PeerIdentity("prod", "fjord")
 
 
-def test_a_peer_whose_headers_agree_with_its_certificate_is_let_in() -> None:
+def test_peer_whose_headers_match_its_certificate_is_admitted() -> None:
     assert judge(FJORD, own_headers("prod", "fjord"), MESA, "prod", admit_all) is None
 
 
 @pytest.mark.parametrize(
-    ("peer", "said", "status", "code"),
+    ("peer", "claimed", "status", "code"),
     [
         (FJORD, PeerIdentity("staging", "fjord"), 409, "clusterset_mismatch"),
         (PeerIdentity("staging", "fjord"), FJORD, 403, "no_cluster_identity"),
@@ -36,20 +36,20 @@ def test_a_peer_whose_headers_agree_with_its_certificate_is_let_in() -> None:
         (FJORD, PeerIdentity("prod", "tundra"), 403, "identity_mismatch"),
     ],
 )
-def test_what_does_not_agree_is_refused_and_the_owner_is_not_asked(
-    peer: PeerIdentity, said: PeerIdentity, status: int, code: str
+def test_identity_mismatch_is_rejected_before_the_admission_callback(
+    peer: PeerIdentity, claimed: PeerIdentity, status: int, code: str
 ) -> None:
     def never(_: PeerIdentity) -> Refusal | None:
-        pytest.fail("asked about a peer that was not who it said")
+        pytest.fail("the admission callback ran for a mismatched identity")
 
-    refusal = judge(peer, own_headers(said.trust_domain, said.cluster), MESA, "prod", never)
+    refusal = judge(peer, own_headers(claimed.trust_domain, claimed.cluster), MESA, "prod", never)
     assert refusal is not None
     assert (refusal.status, refusal.code) == (status, code)
     assert refusal.cure
 
 
 @given(st.text(), st.text(), st.text())
-def test_an_answer_reads_back_as_it_was_given(code: str, message: str, cure: str) -> None:
+def test_refusal_round_trips_through_its_http_response(code: str, message: str, cure: str) -> None:
     refusal = Refusal(403, code, message, cure)
     error = error_from(403, headers_of(refusal), body_of(refusal), "mesa")
     assert (error.status, error.code, error.cure) == (403, code[:64], cure[:1000])
@@ -57,7 +57,9 @@ def test_an_answer_reads_back_as_it_was_given(code: str, message: str, cure: str
 
 
 @given(st.binary(), st.dictionaries(st.just("Retry-After"), st.text()))
-def test_any_body_and_header_make_one_typed_error(body: bytes, headers: dict[str, str]) -> None:
+def test_arbitrary_error_response_becomes_a_peer_refused_error(
+    body: bytes, headers: dict[str, str]
+) -> None:
     error = error_from(500, headers, body, "mesa")
     assert isinstance(error, PeerRefusedError)
     assert error.retry_after is None or error.retry_after >= 0
@@ -66,13 +68,13 @@ def test_any_body_and_header_make_one_typed_error(body: bytes, headers: dict[str
 @pytest.mark.parametrize(
     "body", [b"[]", b"{}", b'{"error": null}', b'{"error": {"code": "x"}}', b"[" * 100_000]
 )
-def test_a_body_that_is_not_ours_is_told_by_its_status(body: bytes) -> None:
+def test_unrecognized_error_body_is_reported_by_its_http_status(body: bytes) -> None:
     error = error_from(418, {}, body, "mesa")
     assert error.code == "refused"
     assert "HTTP status 418" in error.message
 
 
-def test_the_json_is_sorted_and_ends_with_a_newline() -> None:
+def test_refusal_json_is_sorted_and_ends_with_a_newline() -> None:
     body = body_of(malformed("no"))
     assert body.endswith(b"}\n")
     assert list(json.loads(body)["error"]) == ["code", "cure", "message"]
@@ -85,18 +87,18 @@ def test_retry_after_is_whole_seconds_and_at_least_one() -> None:
     assert headers_of(malformed("no")) == {"Connection": "close"}
 
 
-def test_the_same_complaint_is_due_once_in_ten_minutes() -> None:
-    seldom = LogRateLimiter()
-    assert seldom.due("a", 0.0)
-    assert not seldom.due("a", QUIET_SECONDS - 1)
-    assert seldom.due("b", 1.0)
-    assert seldom.due("a", QUIET_SECONDS)
+def test_repeated_log_message_is_allowed_once_per_quiet_period() -> None:
+    limiter = LogRateLimiter()
+    assert limiter.due("a", 0.0)
+    assert not limiter.due("a", QUIET_SECONDS - 1)
+    assert limiter.due("b", 1.0)
+    assert limiter.due("a", QUIET_SECONDS)
 
 
-def test_complaints_are_remembered_in_bounded_space() -> None:
-    seldom = LogRateLimiter()
+def test_log_rate_limiter_uses_bounded_memory() -> None:
+    limiter = LogRateLimiter()
     for number in range(5000):
-        assert seldom.due(number, 0.0)
-    assert len(seldom._logged_at) <= 1024
-    assert not seldom.due(4999, 1.0)
-    assert seldom.due(0, 1.0)
+        assert limiter.due(number, 0.0)
+    assert len(limiter._logged_at) <= 1024
+    assert not limiter.due(4999, 1.0)
+    assert limiter.due(0, 1.0)

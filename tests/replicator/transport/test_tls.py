@@ -1,4 +1,4 @@
-"""TLS settings are ours on every Python, and the last judge of credentials is a real handshake."""
+"""TLS settings are the same on every Python version, and a real handshake validates credentials."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def credentials(ca: Authority, issued: Issued, *roots: Authority) -> Credentials
 
 
 @pytest.mark.parametrize("make", [server_context, client_context])
-def test_tls_1_3_with_certificates_on_both_sides_and_strict_checks(
+def test_contexts_require_tls_1_3_mutual_authentication_and_strict_checks(
     make: Callable[[Credentials], ssl.SSLContext],
 ) -> None:
     ca = authority()
@@ -38,12 +38,12 @@ def test_tls_1_3_with_certificates_on_both_sides_and_strict_checks(
     assert context.keylog_filename is None
 
 
-def test_nothing_can_be_resumed() -> None:
+def test_server_issues_no_session_tickets() -> None:
     ca = authority()
     assert server_context(credentials(ca, pair(ca))).num_tickets == 0
 
 
-def test_good_credentials_prove_themselves() -> None:
+def test_valid_credentials_pass_the_self_handshake() -> None:
     ca = authority()
     good = credentials(ca, pair(ca), authority(), ca)
     prove(server_context(good), client_context(good))
@@ -60,10 +60,10 @@ def _without(kind: type[x509.ExtensionType]) -> Callable[[Authority], Issued]:
         (lambda _: pair(authority()), "issuer"),
     ],
 )
-def test_credentials_that_strict_peers_refuse_do_not_prove_themselves(
+def test_credentials_that_strict_peers_reject_fail_the_self_handshake(
     make: Callable[[Authority], Issued], words: str
 ) -> None:
-    """C61: refused alike on every Python, also where the library's default would accept."""
+    """Case C61: this also holds on Python versions whose default settings accept them."""
     ca = authority()
     bad = credentials(ca, make(ca))
     with pytest.raises(PkiError, match=words) as caught:
@@ -72,7 +72,7 @@ def test_credentials_that_strict_peers_refuse_do_not_prove_themselves(
 
 
 @pytest.mark.parametrize("missing", [x509.KeyUsage, x509.SubjectKeyIdentifier])
-def test_an_authority_without_its_extensions_is_refused(
+def test_ca_without_required_extensions_fails_the_self_handshake(
     missing: type[x509.ExtensionType],
 ) -> None:
     good = authority()
@@ -82,14 +82,14 @@ def test_an_authority_without_its_extensions_is_refused(
         prove(server_context(bad), client_context(bad))
 
 
-def test_a_key_of_another_pair_is_refused_by_the_library_too() -> None:
+def test_key_that_does_not_match_the_certificate_fails_context_creation() -> None:
     ca = authority()
     mixed = replace(credentials(ca, pair(ca)), key=new_key())
     with pytest.raises(PkiError, match="rejected the certificate, key or trust bundle"):
         server_context(mixed)
 
 
-def test_two_sides_that_cannot_agree_are_not_proved() -> None:
+def test_tls_version_mismatch_fails_the_self_handshake() -> None:
     ca = authority()
     good = credentials(ca, pair(ca))
     client = client_context(good)
@@ -98,7 +98,7 @@ def test_two_sides_that_cannot_agree_are_not_proved() -> None:
         prove(server_context(good), client)
 
 
-def test_credentials_give_what_heads_need() -> None:
+def test_credentials_provide_a_signer_and_their_expiry() -> None:
     ca = authority()
     own = credentials(ca, pair(ca))
     assert own.signer().chain == own.chain_der

@@ -1,4 +1,4 @@
-"""Links on real sockets whose peer takes little or nothing."""
+"""WebSocket links on real sockets whose peer reads slowly or not at all."""
 
 from __future__ import annotations
 
@@ -26,8 +26,8 @@ UPGRADE = (
 )
 
 
-class Plain:
-    """A listener without TLS and one raw client, to look at the socket below."""
+class PlainConnection:
+    """A listener without TLS and one raw client socket."""
 
     def __init__(self, write_seconds: float) -> None:
         self._write_seconds = write_seconds
@@ -78,13 +78,13 @@ async def flood(link: Link) -> None:
         await link.send(b"x" * HIGH_WATER)
 
 
-async def read_on(client: socket.socket) -> None:
+async def read_until_closed(client: socket.socket) -> None:
     while await asyncio.get_running_loop().sock_recv(client, 1 << 20):
         pass
 
 
-async def test_a_peer_that_takes_nothing_loses_the_link_after_the_deadline() -> None:
-    async with Plain(write_seconds=0.3) as plain:
+async def test_peer_that_stops_reading_loses_the_link_after_the_deadline() -> None:
+    async with PlainConnection(write_seconds=0.3) as plain:
         link = await plain.link()
         with pytest.raises(LinkClosed, match="stopped reading"):
             async with asyncio.timeout(10):
@@ -93,9 +93,9 @@ async def test_a_peer_that_takes_nothing_loses_the_link_after_the_deadline() -> 
             await link.receive()
 
 
-async def test_a_slow_peer_keeps_the_link_as_long_as_it_takes_something() -> None:
-    """Each wait is longer than the deadline; what counts is progress."""
-    async with Plain(write_seconds=0.2) as plain:
+async def test_slow_reader_keeps_the_link_while_it_makes_progress() -> None:
+    """Each send waits longer than the deadline, which only applies while nothing is read."""
+    async with PlainConnection(write_seconds=0.2) as plain:
         link = await plain.link()
         loop = asyncio.get_running_loop()
         began = loop.time()
@@ -109,8 +109,8 @@ async def test_a_slow_peer_keeps_the_link_as_long_as_it_takes_something() -> Non
             await sending
 
 
-async def test_closing_does_not_wait_for_a_peer_that_takes_nothing() -> None:
-    async with Plain(write_seconds=60) as plain:
+async def test_closing_does_not_wait_for_a_peer_that_stopped_reading() -> None:
+    async with PlainConnection(write_seconds=60) as plain:
         link = await plain.link()
         with suppress(TimeoutError):
             async with asyncio.timeout(0.3):
@@ -121,13 +121,13 @@ async def test_closing_does_not_wait_for_a_peer_that_takes_nothing() -> None:
         assert loop.time() - began < 2.5
 
 
-async def test_a_cancelled_send_does_not_spoil_later_ones() -> None:
-    async with Plain(write_seconds=60) as plain:
+async def test_cancelled_send_does_not_break_later_sends() -> None:
+    async with PlainConnection(write_seconds=60) as plain:
         link = await plain.link()
         with suppress(TimeoutError):
             async with asyncio.timeout(0.2):
                 await flood(link)
-        reading = asyncio.create_task(read_on(plain.client))
+        reading = asyncio.create_task(read_until_closed(plain.client))
         async with asyncio.timeout(10):
             for _ in range(3):
                 await link.send(b"later")
@@ -135,7 +135,7 @@ async def test_a_cancelled_send_does_not_spoil_later_ones() -> None:
 
 
 async def test_a_cancelled_close_still_ends_the_link() -> None:
-    async with Plain(write_seconds=60) as plain:
+    async with PlainConnection(write_seconds=60) as plain:
         link = await plain.link()
         closing = asyncio.create_task(link.close(1001, "away"))
         await asyncio.sleep(0)
@@ -153,7 +153,7 @@ def test_sockets_are_tuned_for_small_frames_and_dead_peers() -> None:
         assert plain.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT) == 10_000
 
 
-def test_without_the_systems_word_nothing_is_known_of_what_arrived() -> None:
+def test_traffic_statistics_are_none_for_a_closed_or_missing_socket() -> None:
     closed = socket.socket()
     closed.close()
     assert traffic(closed) is traffic(None) is None

@@ -27,7 +27,7 @@ pytestmark = pytest.mark.timeout(60)
 CART, PAY = "cart.shop:grpc", "pay.shop:grpc"
 
 
-class Bed(contextlib.AsyncExitStack):
+class AdsHarness(contextlib.AsyncExitStack):
     def __init__(self):
         super().__init__()
         self.routes = Routes()
@@ -63,8 +63,8 @@ class Bed(contextlib.AsyncExitStack):
 
 
 @pytest.fixture
-async def bed():
-    async with Bed() as made:
+async def harness():
+    async with AdsHarness() as made:
         yield made
 
 
@@ -90,193 +90,195 @@ async def until(check):
         await asyncio.sleep(0.001)
 
 
-async def test_nothing_is_sent_before_the_routes_are_current(bed):
-    bed.routes.current = False
-    await bed.start()
-    client = await bed.client(CART)
-    await until(lambda: bed.server._streams)
-    bed.routes.current = True
-    bed.routes.set("cart", west=[pod("10.2.0.9")])
+async def test_nothing_is_sent_before_the_routes_are_current(harness):
+    harness.routes.current = False
+    await harness.start()
+    client = await harness.client(CART)
+    await until(lambda: harness.server._streams)
+    harness.routes.current = True
+    harness.routes.set("cart", west=[pod("10.2.0.9")])
     assert addresses(await client.receive()) == {CART: ["10.2.0.9"]}
 
 
-async def test_only_a_new_client_is_answered_while_a_peer_is_missing(bed, monkeypatch):
+async def test_only_a_new_client_is_answered_while_a_peer_is_missing(harness, monkeypatch):
     monkeypatch.setattr(cache, "PATIENCE_SECONDS", 0)
-    bed.routes.current = False
-    await bed.start()
-    running = await bed.connect()
+    harness.routes.current = False
+    await harness.start()
+    running = await harness.connect()
     running._names[EDS] = [CART]
     await running._write(EDS, version_info="7")
-    new = await bed.client(CART)
+    new = await harness.client(CART)
     assert addresses(await new.receive()) == {CART: ["10.1.0.1"]}
-    bed.routes.current = True
-    bed.routes.set("cart", west=[pod("10.2.0.9")])
+    harness.routes.current = True
+    harness.routes.set("cart", west=[pod("10.2.0.9")])
     for client in (running, new):
         assert addresses(await client.receive()) == {CART: ["10.2.0.9"]}
 
 
-async def test_a_name_without_a_namespace_uses_that_of_the_client(bed):
-    await bed.start()
-    client = await bed.connect()
+async def test_a_name_without_a_namespace_uses_that_of_the_client(harness):
+    await harness.start()
+    client = await harness.connect()
     client._names[EDS] = ["cart:50051"]
     await client._write(EDS, node={"metadata": {"NAMESPACE": "shop"}})
     assert addresses(await client.receive()) == {"cart:50051": ["10.1.0.1"]}
 
 
-async def test_envoy_sees_a_host_fail_before_it_is_removed(bed):
-    await bed.start()
-    client = await bed.connect()
+async def test_envoy_sees_a_host_fail_before_it_is_removed(harness):
+    await harness.start()
+    client = await harness.connect()
     client._names[EDS] = [CART]
     await client._write(EDS, node={"user_agent_name": "envoy"})
     await client.receive()
-    bed.routes.set("cart", west=[pod("10.2.0.9")])
+    harness.routes.set("cart", west=[pod("10.2.0.9")])
     step = ClusterLoadAssignment.FromString((await client.receive()).resources[0].value)
     health = [(one.priority, one.lb_endpoints[0].health_status) for one in step.endpoints]
     assert health == [(0, HEALTHY), (1, UNHEALTHY)]
     assert addresses(await client.receive()) == {CART: ["10.2.0.9"]}
-    await bed.settle(client)
+    await harness.settle(client)
 
 
-async def test_a_change_is_rendered_once_and_only_changed_resources_are_sent(bed):
-    await bed.start()
-    clients = [await bed.client(CART, PAY) for _ in range(3)]
+async def test_a_change_is_rendered_once_and_only_changed_resources_are_sent(harness):
+    await harness.start()
+    clients = [await harness.client(CART, PAY) for _ in range(3)]
     for client in clients:
         assert addresses(await client.receive()) == {CART: ["10.1.0.1"], PAY: ["10.2.0.1"]}
-    bed.routes.set("cart", east=[pod("10.1.0.1")])
-    bed.routes.set("pay")
+    harness.routes.set("cart", east=[pod("10.1.0.1")])
+    harness.routes.set("pay")
     for client in clients:
         assert addresses(await client.receive()) == {PAY: []}
-    assert bed.routes.reads == 4
+    assert harness.routes.reads == 4
 
 
-async def test_a_slow_client_skips_to_the_latest_state(bed):
-    await bed.start()
-    slow, fast = await bed.client(CART), await bed.client(CART)
+async def test_a_slow_client_skips_to_the_latest_state(harness):
+    await harness.start()
+    slow, fast = await harness.client(CART), await harness.client(CART)
     first = await slow.call.read()
     await fast.receive()
     for number in range(2, 6):
-        bed.routes.set("cart", east=[pod(f"10.1.0.{number}")])
+        harness.routes.set("cart", east=[pod(f"10.1.0.{number}")])
         await fast.receive()
     await slow.reply(first)
     assert addresses(await slow.receive()) == {CART: ["10.1.0.5"]}
 
 
-async def test_a_large_update_is_split(bed, monkeypatch):
+async def test_a_large_update_is_split(harness, monkeypatch):
     monkeypatch.setattr(subscription, "_BATCH_BYTES", 1)
-    await bed.start()
-    client = await bed.client(CART, PAY)
+    await harness.start()
+    client = await harness.client(CART, PAY)
     assert [[*addresses(await client.receive())] for _ in range(2)] == [[CART], [PAY]]
 
 
-async def test_a_rejected_resource_is_isolated_and_reported_until_accepted(bed):
-    await bed.start()
-    client = await bed.client(CART, PAY)
+async def test_a_rejected_resource_is_isolated_and_reported_until_accepted(harness):
+    await harness.start()
+    client = await harness.client(CART, PAY)
     await client.receive("bad cart")
     assert [*addresses(await client.receive("bad cart"))] == [CART]
     assert [*addresses(await client.receive())] == [PAY]
-    await bed.settle(client)
-    assert [one["message"] for one in bed.server.problems()] == [
+    await harness.settle(client)
+    assert [one["message"] for one in harness.server.problems()] == [
         f"xDS client 'test-client' rejected ClusterLoadAssignment {CART}: 'bad cart'"
     ]
-    bed.routes.set("cart", east=[pod("10.1.0.2")])
+    harness.routes.set("cart", east=[pod("10.1.0.2")])
     await client.receive()
-    await bed.settle(client)
-    assert bed.codes() == []
+    await harness.settle(client)
+    assert harness.codes() == []
 
 
-async def test_a_service_that_cannot_be_rendered_does_not_affect_others(bed):
-    await bed.start()
-    bed.routes.set("cart", east=[pod("10.1.0.1", zone="\ud800")])
-    client = await bed.client(CART, PAY)
+async def test_a_service_that_cannot_be_rendered_does_not_affect_others(harness):
+    await harness.start()
+    harness.routes.set("cart", east=[pod("10.1.0.1", zone="\ud800")])
+    client = await harness.client(CART, PAY)
     assert addresses(await client.receive()) == {PAY: ["10.2.0.1"]}
-    assert bed.codes() == ["xds_render_failed"]
+    assert harness.codes() == ["xds_render_failed"]
 
 
-async def test_wrong_requests_are_reported_until_the_client_leaves(bed):
-    await bed.start()
-    client = await bed.client("cart", "cart.shop:80", "new.shop:grpc")
+async def test_wrong_requests_are_reported_until_the_client_leaves(harness):
+    await harness.start()
+    client = await harness.client("cart", "cart.shop:80", "new.shop:grpc")
     assert addresses(await client.receive()) == {"cart.shop:80": [], "new.shop:grpc": []}
     await client.subscribe("secrets")
-    await bed.settle(client)
-    assert bed.codes() == [*["xds_unknown_resource"] * 3, "xds_unsupported_type"]
-    assert "use cart.shop:50051 (grpc)" in [one["cure"] for one in bed.server.problems()]
-    bed.routes.set("new", west=[pod("10.2.0.7")])
+    await harness.settle(client)
+    assert harness.codes() == [*["xds_unknown_resource"] * 3, "xds_unsupported_type"]
+    assert "use cart.shop:50051 (grpc)" in [one["cure"] for one in harness.server.problems()]
+    harness.routes.set("new", west=[pod("10.2.0.7")])
     assert addresses(await client.receive()) == {"new.shop:grpc": ["10.2.0.7"]}
     await client.call.done_writing()
     assert await client.call.code() is grpc.StatusCode.OK
-    assert (bed.codes(), bed.server._cache.watches) == ([], 0)
+    assert (harness.codes(), harness.server._cache.watches) == ([], 0)
 
 
-async def test_wildcard_clusters_follow_services_and_a_changed_one_gets_its_endpoints(bed):
-    await bed.start()
-    client = await bed.client(type_url=CDS)
+async def test_wildcard_clusters_follow_services_and_a_changed_one_gets_its_endpoints(harness):
+    await harness.start()
+    client = await harness.client(type_url=CDS)
     assert clusters(await client.receive()) == [CART, PAY]
     await client.subscribe(EDS, [CART])
     await client.receive()
-    bed.routes.set("pay", west=[pod("10.2.0.2")])
-    await bed.settle(client)
-    bed.routes.set("pay")
+    harness.routes.set("pay", west=[pod("10.2.0.2")])
+    await harness.settle(client)
+    harness.routes.set("pay")
     assert clusters(await client.receive()) == [CART]
-    bed.routes.set("cart", east=[pod("10.1.0.1", (Port("grpc", 50051, "TCP", "http"),))])
+    harness.routes.set("cart", east=[pod("10.1.0.1", (Port("grpc", 50051, "TCP", "http"),))])
     assert clusters(await client.receive()) == [CART]
     assert addresses(await client.receive()) == {CART: ["10.1.0.1"]}
 
 
-async def test_unsubscribing_from_all_names_is_not_a_wildcard(bed):
-    await bed.start()
-    client = await bed.client(CART, type_url=CDS)
+async def test_unsubscribing_from_all_names_is_not_a_wildcard(harness):
+    await harness.start()
+    client = await harness.client(CART, type_url=CDS)
     await client.call.read()
     await client.subscribe(CDS, [])
     await client.subscribe(CDS, [CART])
     assert clusters(await client.receive()) == [CART]
 
 
-async def test_limits_end_only_the_stream_that_exceeds_them(bed, monkeypatch):
+async def test_limits_end_only_the_stream_that_exceeds_them(harness, monkeypatch):
     monkeypatch.setattr(stream, "MAX_WATCHES", 2)
-    await bed.start(max_streams=2, max_resources=2)
-    first = await bed.client(CART)
+    await harness.start(max_streams=2, max_resources=2)
+    first = await harness.client(CART)
     await first.receive()
-    assert "xds.max_resources" in await (await bed.client(CART, PAY, "a.b")).call.details()
-    assert "all clients together" in await (await bed.client(CART, PAY)).call.details()
-    second = await bed.client(PAY)
+    assert "xds.max_resources" in await (await harness.client(CART, PAY, "a.b")).call.details()
+    assert "all clients together" in await (await harness.client(CART, PAY)).call.details()
+    second = await harness.client(PAY)
     await second.receive()
-    assert "xds.max_streams" in await (await bed.connect()).call.details()
-    assert bed.codes() == ["xds_limit"] * 3
-    bed.routes.set("cart")
+    assert "xds.max_streams" in await (await harness.connect()).call.details()
+    assert harness.codes() == ["xds_limit"] * 3
+    harness.routes.set("cart")
     assert addresses(await first.receive()) == {CART: []}
 
 
 @pytest.mark.parametrize("pods", [0, 1, 5000], ids=["no request", "no ack", "full window"])
-async def test_an_unresponsive_client_is_disconnected(bed, monkeypatch, pods):
+async def test_an_unresponsive_client_is_disconnected(harness, monkeypatch, pods):
     monkeypatch.setattr(stream, "REPLY_SECONDS", 0.1)
-    bed.routes.set("cart", east=[pod(f"10.1.{n >> 8}.{n & 255}") for n in range(pods)])
-    await bed.start()
-    client = await bed.connect()
+    harness.routes.set("cart", east=[pod(f"10.1.{n >> 8}.{n & 255}") for n in range(pods)])
+    await harness.start()
+    client = await harness.connect()
     if pods:
         with contextlib.suppress(grpc.RpcError, asyncio.InvalidStateError):
             await client.subscribe(EDS, [CART])
-    await until(bed.codes)
-    assert (bed.codes(), bed.server._streams) == (["xds_limit"], {})
+    await until(harness.codes)
+    assert (harness.codes(), harness.server._streams) == (["xds_limit"], {})
     while not client.call.done():
         with contextlib.suppress(grpc.RpcError):
             await client.call.read()
     assert await client.call.code() is grpc.StatusCode.RESOURCE_EXHAUSTED
 
 
-async def test_a_port_in_use_is_a_configuration_error(bed):
-    await bed.start()
+async def test_a_port_in_use_is_a_configuration_error(harness):
+    await harness.start()
     with pytest.raises(ConfigError, match="cannot listen"):
-        await bed.enter_async_context(XdsServer(Xds()).serving(bed.address, bed.routes))
+        await harness.enter_async_context(XdsServer(Xds()).serving(harness.address, harness.routes))
 
 
-async def test_mutual_tls_checks_clients_and_follows_its_files(bed, tmp_path):
+async def test_mutual_tls_checks_clients_and_follows_its_files(harness, tmp_path):
     def credentials(trusted, issuer=None):
         pair = issuer and certificates.pair(issuer)
         own = (key_pem(pair.key), certificates_pem([pair.certificate])) if pair else ()
         return grpc.ssl_channel_credentials(certificates_pem([trusted.certificate]), *own)
 
     async def is_served(ca):
-        return addresses(await (await bed.client(CART, credentials=credentials(ca, ca))).receive())
+        return addresses(
+            await (await harness.client(CART, credentials=credentials(ca, ca))).receive()
+        )
 
     old, new = certificates.authority(), certificates.authority()
     certificate = certificates.write(tmp_path, certificates.pair(old), [old.certificate])
@@ -285,19 +287,19 @@ async def test_mutual_tls_checks_clients_and_follows_its_files(bed, tmp_path):
         "key": tmp_path / "tls.key",
         "client_ca": tmp_path / "ca.crt",
     }
-    await bed.start(tls=tls)
+    await harness.start(tls=tls)
     for wrong in (None, credentials(old), credentials(old, new)):
-        assert await (await bed.connect(wrong)).call.code() is grpc.StatusCode.UNAVAILABLE
+        assert await (await harness.connect(wrong)).call.code() is grpc.StatusCode.UNAVAILABLE
 
     tls["key"].write_bytes(key_pem(certificates.new_key()))
     assert await is_served(old)
-    assert bed.codes() == ["xds_tls_reload_failed"]
+    assert harness.codes() == ["xds_tls_reload_failed"]
     with pytest.raises(PkiError, match="is not the key of"):
         XdsServer(Xds(tls=tls))
 
     certificates.write(tmp_path, certificates.pair(new), [new.certificate])
     assert await is_served(new)
-    assert bed.codes() == []
+    assert harness.codes() == []
 
 
 def test_a_client_ca_without_a_certificate_is_rejected():

@@ -1,4 +1,4 @@
-"""Property 48: the same seed gives the same bytes, whatever the process and its hash seed."""
+"""Property 48: a seed gives the same output in every process and with every hash seed."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ SHAPES = {
 }
 
 
-def output(folder: Path, hash_seed: int, arguments: list[str]) -> tuple[bytes, bytes]:
-    """Trace and document of one run in a process of its own."""
-    trace = folder / f"trace-{hash_seed}"
+def output(directory: Path, hash_seed: int, arguments: list[str]) -> tuple[bytes, bytes]:
+    """Return the trace and the JSON report of a run in a subprocess."""
+    trace = directory / f"trace-{hash_seed}"
     command = [sys.executable, "-m", "replicator", "simulate", *arguments]
     done = subprocess.run(
         [*command, "-o", "json", "--trace", str(trace)],
@@ -35,7 +35,7 @@ def output(folder: Path, hash_seed: int, arguments: list[str]) -> tuple[bytes, b
 
 
 @pytest.mark.parametrize("name", sorted(SHAPES))
-def test_two_processes_with_other_hash_seeds_write_the_same_bytes(
+def test_simulation_output_does_not_depend_on_the_python_hash_seed(
     tmp_path: Path, name: str
 ) -> None:
     first, second = (output(tmp_path, seed, SHAPES[name]) for seed in (1, 4242))
@@ -43,7 +43,7 @@ def test_two_processes_with_other_hash_seeds_write_the_same_bytes(
     assert first[0].count(b"\n") > 300
 
 
-def test_a_step_left_out_moves_nothing_before_it() -> None:
+def test_removing_a_step_does_not_change_the_trace_before_it() -> None:
     plan = make_plan(11, Shape(regions=3, seconds=6.0, steps=60, churn=0.0))
     traces: list[list[str]] = []
     for one in (plan, plan.only(range(len(plan.steps) - 1))):
@@ -55,18 +55,18 @@ def test_a_step_left_out_moves_nothing_before_it() -> None:
     assert traces[0][:until] == traces[1][:until]
 
 
-def test_other_seeds_give_other_plans() -> None:
+def test_each_seed_gives_its_own_reproducible_plan() -> None:
     shape = Shape(regions=3, seconds=6.0, steps=60, churn=0.0)
     assert len({make_plan(seed, shape) for seed in range(20)}) == 20
     assert make_plan(7, shape) == make_plan(7, shape)
 
 
-@pytest.mark.parametrize("looked", [True, False])
-def test_a_run_leaves_the_search_for_garbage_as_it_was(looked: bool) -> None:  # noqa: FBT001 - a parameter of the test
+@pytest.mark.parametrize("enabled", [True, False])
+def test_run_restores_the_garbage_collector_setting(enabled: bool) -> None:  # noqa: FBT001 - a parameter of the test
     before = gc.isenabled()
     try:
-        (gc.enable if looked else gc.disable)()
+        (gc.enable if enabled else gc.disable)()
         run(make_plan(1, Shape(regions=2, seconds=1.0, steps=0, churn=0.0)))
-        assert gc.isenabled() is looked
+        assert gc.isenabled() is enabled
     finally:
         (gc.enable if before else gc.disable)()

@@ -1,4 +1,4 @@
-"""Frames of a later minor version, and the signatures of the simulator."""
+"""The simulator's frames of a newer minor version, and its signatures."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ from replicator.protocol.codec import decode, encode
 R1 = "r1"
 
 
-def test_a_later_version_says_the_same_and_something_more() -> None:
+def test_frame_of_a_newer_version_differs_but_decodes_to_the_same_message() -> None:
     stop = m.Stop(R1)
     (frame,) = newer_frames(encode(stop))
     assert frame != encode(stop)
     assert decode(frame) == stop
 
 
-def test_a_beat_is_followed_by_a_message_unknown_here() -> None:
+def test_newer_version_sends_an_unknown_message_after_each_heartbeat() -> None:
     beat = m.Beat(1, 2, 3, bytes(8))
     frames = [decode(frame) for frame in newer_frames(encode(beat))]
     assert frames == [beat, m.Unknown(99)]
@@ -35,11 +35,11 @@ def signed(signer: KeyedSigner) -> tuple[Head, m.Record]:
     return head.signed(signer.sign(head.canonical())), record
 
 
-def test_a_head_verifies_by_its_own_record() -> None:
+def test_simulated_verifier_accepts_a_correctly_signed_head() -> None:
     KeyedVerifier().verify(*signed(KeyedSigner("r1")))
 
 
-def test_any_other_head_is_refused() -> None:
+def test_simulated_verifier_rejects_a_wrong_signature_key_or_identity() -> None:
     head, record = signed(KeyedSigner("r1"))
     wrong = {
         "bad_signature": (replace(head, stamp=6), record),

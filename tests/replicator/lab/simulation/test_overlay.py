@@ -1,4 +1,4 @@
-"""Property 46: beyond a full mesh every change reaches every cluster about once, over few links."""
+"""Property 46: beyond a full mesh, each change reaches each cluster about once over few links."""
 
 from __future__ import annotations
 
@@ -21,15 +21,16 @@ def plan_of(*steps: Step) -> Plan:
 
 
 def changes(number: int, begin: float, count: int = 50) -> list[Step]:
-    """Changes of regions all over the first ``count``, a tenth of a second apart."""
+    """Return changes spread over the first ``count`` regions, 0.1 s apart."""
     return [
         Step(begin + 0.1 * at, "change", REGIONS[7 * at % count], "cart", 0.0, READY_BIT | 1 + at)
         for at in range(number)
     ]
 
 
+@pytest.mark.covers("P46")
 @pytest.mark.parametrize("count", [MESH_CLUSTERS + 2, pytest.param(50, marks=pytest.mark.slow)])
-def test_p46_all_converge_with_hardly_more_than_one_copy_each(count: int) -> None:
+def test_overlay_converges_with_about_one_copy_of_each_change(count: int) -> None:
     steps = changes(20, 3.5, count)
     report = run(replace(plan_of(*steps), regions=REGIONS[:count]))
     assert report.found is None
@@ -39,8 +40,9 @@ def test_p46_all_converge_with_hardly_more_than_one_copy_each(count: int) -> Non
     assert report.rested_after <= 5.0
 
 
+@pytest.mark.covers("P46")
 @pytest.mark.slow
-def test_p46_links_are_few_and_lead_everywhere() -> None:
+def test_overlay_connects_fifty_regions_with_few_links() -> None:
     world = World(plan_of())
     world.run(SECONDS)
     assert rested(world)
@@ -49,8 +51,9 @@ def test_p46_links_are_few_and_lead_everywhere() -> None:
     assert len(REGIONS) > MESH_CLUSTERS
 
 
+@pytest.mark.covers("P46")
 @pytest.mark.slow
-def test_p46_a_cut_of_many_links_is_got_round_and_changes_arrive_once_again() -> None:
+def test_overlay_bypasses_many_cut_links_with_few_duplicates() -> None:
     cuts = [
         Step(3.5, "partition", one, other, 2.0, 1) for one in REGIONS[:5] for other in REGIONS[5:30]
     ]
@@ -60,8 +63,8 @@ def test_p46_a_cut_of_many_links_is_got_round_and_changes_arrive_once_again() ->
 
 
 @pytest.mark.slow
-def test_tombstones_go_within_a_minute_though_few_are_linked() -> None:
-    """While links are still chosen relays change; then all are spoken for, without any change."""
+def test_overlay_collects_tombstones_within_a_minute() -> None:
+    """Relays change while the overlay forms, but acknowledgements must still cover all."""
     few = REGIONS[: MESH_CLUSTERS + 4]
     world = World(replace(plan_of(), regions=few))
     for step in (
@@ -81,7 +84,7 @@ def test_tombstones_go_within_a_minute_though_few_are_linked() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, 2])
-def test_fifty_regions_lose_agents_and_disks_and_agree_again(seed: int) -> None:
+def test_fifty_regions_converge_after_crashes_and_disk_loss(seed: int) -> None:
     steps = [
         Step(3.0, "crash", "r9", "", 1.0, 0),
         Step(3.1, "crash", "r10", "silent", 0.5, 1000),

@@ -1,4 +1,4 @@
-"""Plans: their text, their cuts, their dice; and making failing ones small."""
+"""Generating, serializing and shrinking simulation plans."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ from replicator.lab.simulation.run import (
 SHAPE = Shape(regions=4, seconds=6.0, steps=60, churn=0.0)
 
 
-def test_a_plan_survives_its_text() -> None:
+def test_plan_round_trips_through_json() -> None:
     for seed in range(20):
         plan = make_plan(seed, SHAPE)
         assert load(plan.dump()) == plan
@@ -52,24 +52,24 @@ def test_a_plan_survives_its_text() -> None:
         Plan(1, ("r1",), 1.0, steps=(Step(0.0, "earthquake", "r1"),)).dump(),
     ],
 )
-def test_what_is_no_plan_is_refused(text: str) -> None:
+def test_invalid_plan_is_rejected(text: str) -> None:
     with pytest.raises(InputError, match="plan"):
         load(text)
 
 
 @given(st.sets(st.integers(0, 40)))
-def test_numbers_survive_their_text(numbers: set[int]) -> None:
+def test_step_number_list_round_trips(numbers: set[int]) -> None:
     assert set(numbers_of(list_of(numbers))) == numbers
 
 
-def test_a_list_of_numbers_is_short() -> None:
+def test_step_number_list_uses_ranges_and_rejects_non_numbers() -> None:
     assert list_of([9, 1, 2, 3, 5, 3]) == "1-3,5,9"
     assert numbers_of("") == []
     with pytest.raises(InputError, match="number"):
         numbers_of("1,x")
 
 
-def test_faults_are_named_or_refused() -> None:
+def test_fault_names_are_parsed_and_unknown_ones_rejected() -> None:
     assert faults_of("all") == tuple(FAULTS)
     assert faults_of("none") == ()
     assert faults_of("crash,oneway") == ("crash", "oneway")
@@ -77,7 +77,7 @@ def test_faults_are_named_or_refused() -> None:
         faults_of("earthquake")
 
 
-def test_only_the_faults_asked_for_come() -> None:
+def test_plan_contains_only_the_requested_faults() -> None:
     shape = Shape(regions=3, seconds=60.0, faults=("crash", "floor"))
     kinds = {step.kind for seed in range(20) for step in make_plan(seed, shape).steps}
     assert kinds == {"crash", "floor"}
@@ -85,20 +85,20 @@ def test_only_the_faults_asked_for_come() -> None:
     assert make_plan(1, calm).steps == ()
 
 
-def test_a_region_is_left_out_with_all_that_happens_to_it() -> None:
+def test_removing_a_region_removes_its_steps() -> None:
     plan = make_plan(1, SHAPE).without(["r2"])
     assert plan.regions == ("r1", "r3", "r4")
     assert not any("r2" in {step.region, step.other} for step in plan.steps)
     assert names_of(2) == ("r1", "r2")
 
 
-def test_a_step_says_what_it_is() -> None:
+def test_step_string_shows_its_time_kind_and_arguments() -> None:
     assert str(Step(1.5, "slow", "r1", "r2", 3.0, 200)) == "1.500 slow r1 r2 for 3 s amount 200"
     assert str(Step(0.0, "clock", "r1", amount=-5)) == "0.000 clock r1 amount -5"
 
 
 def runner(fails: Callable[[Plan], bool]) -> Callable[[Plan], SimulationReport]:
-    """A run that only looks at its plan."""
+    """Return a fake runner that reports a violation whenever ``fails`` is true for the plan."""
 
     def run(plan: Plan) -> SimulationReport:
         found = Found("12", "planted", 5.0) if fails(plan) else None
@@ -108,7 +108,7 @@ def runner(fails: Callable[[Plan], bool]) -> Callable[[Plan], SimulationReport]:
     return run
 
 
-def small(plan: Plan, fails: Callable[[Plan], bool]) -> Shrinker:
+def shrink_plan(plan: Plan, fails: Callable[[Plan], bool]) -> Shrinker:
     shrinker = Shrinker(plan, Found("12", "planted", 5.0), runner(fails))
     shrinker.shrink()
     assert fails(shrinker.cut.apply(plan))
@@ -116,43 +116,45 @@ def small(plan: Plan, fails: Callable[[Plan], bool]) -> Shrinker:
 
 
 @given(st.sets(st.integers(0, 45), min_size=1, max_size=4))
-def test_only_the_steps_that_matter_are_left(wanted: set[int]) -> None:
+def test_shrinker_keeps_only_the_steps_needed_to_fail(wanted: set[int]) -> None:
     plan = make_plan(3, SHAPE)
     needed = {plan.steps[number] for number in wanted if plan.steps[number].at <= 5.0}
-    cut = small(plan, lambda plan: needed <= {*plan.steps}).cut
+    cut = shrink_plan(plan, lambda plan: needed <= {*plan.steps}).cut
     assert {*cut.apply(plan).steps} == needed
     assert cut.same_version == bool(plan.newer)
 
 
-def test_regions_and_churn_that_do_not_matter_are_left_out() -> None:
+def test_shrinker_removes_irrelevant_regions_churn_and_jitter() -> None:
     plan = make_plan(4, Shape(regions=5, seconds=6.0))
-    cut = small(plan, lambda plan: {"r2", "r4"} <= {*plan.regions}).cut
+    cut = shrink_plan(plan, lambda plan: {"r2", "r4"} <= {*plan.regions}).cut
     assert cut.without == ("r5", "r3", "r1")
     assert cut.churn == 0.0
     assert cut.jitter == 0.0
     assert cut.apply(plan).steps == ()
 
 
-def test_what_matters_is_kept() -> None:
+def test_shrinker_keeps_churn_and_jitter_needed_to_fail() -> None:
     plan = make_plan(4, Shape(regions=2, seconds=6.0))
-    cut = small(plan, lambda plan: plan.churn > 0 and plan.jitter > 0 and plan.seconds > 1.0).cut
+    cut = shrink_plan(
+        plan, lambda plan: plan.churn > 0 and plan.jitter > 0 and plan.seconds > 1.0
+    ).cut
     assert (cut.churn, cut.jitter) == (None, None)
 
 
-def test_another_property_is_another_failure() -> None:
+def test_shrinker_ignores_violations_of_a_different_property() -> None:
     plan = make_plan(3, SHAPE)
     shrinker = Shrinker(plan, Found("13", "planted", 5.0), runner(lambda _: True))
     shrinker.shrink()
     assert shrinker.cut == Cut()
 
 
-def test_shrinking_costs_a_bounded_number_of_runs() -> None:
+def test_shrinker_makes_a_bounded_number_of_runs() -> None:
     plan = make_plan(3, Shape(regions=3, seconds=6.0, steps=2000, churn=0.0))
-    shrinker = small(plan, lambda plan: len(plan.steps) % 7 == 0)
+    shrinker = shrink_plan(plan, lambda plan: len(plan.steps) % 7 == 0)
     assert shrinker.runs <= MAX_RUNS
 
 
-def test_the_command_names_only_what_differs() -> None:
+def test_reproduction_command_omits_optional_flags_at_their_defaults() -> None:
     assert command_of(1, Shape(), Cut()) == "replicator simulate --seed 1 --regions 5 --seconds 60"
     shape = Shape(3, 6.0, 60, 0.0, ("crash",))
     cut = Cut((1, 2, 5), ("r3",), 2.5, None, 0.0, same_version=True)
@@ -164,7 +166,7 @@ def test_the_command_names_only_what_differs() -> None:
     assert calm.endswith("--churn 0 --faults none --only none")
 
 
-def test_a_cut_of_a_seed_that_was_cut_before_names_the_steps_of_the_seed() -> None:
+def test_shrinking_a_shrunk_plan_keeps_the_original_step_numbers() -> None:
     shape = Shape(regions=3, seconds=6.0, steps=60, churn=0.0)
     plan = make_plan(5, shape)
     wanted = plan.steps[30]

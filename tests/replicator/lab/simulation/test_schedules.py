@@ -1,4 +1,4 @@
-"""Seeded schedules with faults through the simulator; every property is checked after each step."""
+"""Seeded fault schedules in the simulator, with every property checked after each step."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ BLOCK = 100
 BLOCKS = 20
 
 
-def held(seed: int, shape: Shape) -> SimulationReport:
-    """Run one seed; when it fails, say the one command that shows it."""
+def run_checked(seed: int, shape: Shape) -> SimulationReport:
+    """Run one seed. On a violation, fail with the command that reproduces it."""
     report = run(make_plan(seed, shape))
     if report.found is not None:
         cut, found = shrunk(seed, shape, Cut(), report.found)
@@ -26,19 +26,19 @@ def held(seed: int, shape: Shape) -> SimulationReport:
 
 
 @pytest.mark.parametrize("part", range(PARTS))
-def test_a_part_of_a_hundred_schedules_holds_every_property(part: int) -> None:
-    reports = [held(seed, QUICK_SHAPES[seed % 2]) for seed in range(part, QUICK, PARTS)]
+def test_short_fault_schedules_satisfy_all_properties(part: int) -> None:
+    reports = [run_checked(seed, QUICK_SHAPES[seed % 2]) for seed in range(part, QUICK, PARTS)]
     assert min(report.checks for report in reports) > 50
     assert sum(report.commits for report in reports) > 5 * len(reports)
 
 
-def test_a_hundred_seeds_come_with_every_fault() -> None:
+def test_hundred_seeds_cover_every_fault_kind() -> None:
     plans = [make_plan(seed, SHAPES[0]) for seed in range(QUICK)]
     assert {step.kind for plan in plans for step in plan.steps} == {*KINDS}
 
 
-def test_five_regions_under_churn_hold_every_property() -> None:
-    report = held(7, Shape(seconds=4.0))
+def test_five_regions_under_churn_satisfy_all_properties() -> None:
+    report = run_checked(7, Shape(seconds=4.0))
     assert report.commits > 200
     assert report.rested_after is not None
 
@@ -46,23 +46,23 @@ def test_five_regions_under_churn_hold_every_property() -> None:
 @pytest.mark.sim
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("block", range(BLOCKS))
-def test_a_block_of_schedules_holds_every_property(block: int) -> None:
+def test_thousands_of_fault_schedules_satisfy_all_properties(block: int) -> None:
     for seed in range(QUICK + block * BLOCK, QUICK + (block + 1) * BLOCK):
-        held(seed, shape_of(seed))
+        run_checked(seed, shape_of(seed))
 
 
 @pytest.mark.sim
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("seed", range(6))
-def test_minutes_of_churn_and_faults_hold_every_property(seed: int) -> None:
-    held(seed, Shape(seconds=120.0, churn=2.0))
+def test_minutes_of_churn_and_faults_satisfy_all_properties(seed: int) -> None:
+    run_checked(seed, Shape(seconds=120.0, churn=2.0))
 
 
 @pytest.mark.parametrize("part", range(2))
-def test_clusters_forgotten_at_random_end_as_one_decision(part: int) -> None:
-    """Properties 24 and 27: two and three regions, so that a few forget each other."""
+def test_random_membership_decisions_converge(part: int) -> None:
+    """Properties 24 and 27. With only two or three regions, some forget each other."""
     shape = Shape(2 + part, 6.0, 40, 0.0, ("forget", "admit", "traffic", "crash", "break", "disk"))
-    reports = [held(seed, shape) for seed in range(30)]
+    reports = [run_checked(seed, shape) for seed in range(30)]
     notices = Counter[str]()
     for report in reports:
         notices.update(report.notices)

@@ -19,8 +19,8 @@ from replicator.replication.session import Self
 NAMES = ("r1", "r2", "r3")
 
 
-def storm(*steps: Step, newer: tuple[str, ...] = (), older: tuple[str, ...] = ()) -> Plan:
-    """Three regions that change something every second, and ``steps``."""
+def churning_plan(*steps: Step, newer: tuple[str, ...] = (), older: tuple[str, ...] = ()) -> Plan:
+    """Return a plan in which three regions change every second, plus ``steps``."""
     changes = tuple(
         Step(0.5 + second, "change", name, "cart", 0.0, READY_BIT * (second % 3 > 0) | second % 64)
         for second in range(20)
@@ -31,7 +31,7 @@ def storm(*steps: Step, newer: tuple[str, ...] = (), older: tuple[str, ...] = ()
 
 
 def world_of(**releases: Release) -> World:
-    """A world at rest in which each agent is of the release named."""
+    """Return converged agents that run the given releases."""
     newer = tuple(name for name in NAMES if releases.get(name) is Release.NEWER)
     older = tuple(name for name in NAMES if releases.get(name) is Release.OLDER)
     world = World(Plan(1, NAMES, 60.0, newer=newer, older=older))
@@ -45,23 +45,25 @@ def own(world: World, name: str) -> OwnOrigin:
     return world.processes[name].replica.own
 
 
-def test_each_version_is_one_minor_above_the_one_before() -> None:
+def test_simulated_releases_have_consecutive_minor_versions() -> None:
     selves = [me_of("r1", "r1.1", release) for release in Release]
     assert [me.minor - selves[0].minor for me in selves] == [0, 1, 2]
     assert all(isinstance(me, Self) for me in selves)
 
 
+@pytest.mark.covers("P47")
 @pytest.mark.parametrize("release", [Release.OLDER, Release.NEWER])
-def test_p47_a_rolling_upgrade_and_a_rollback_hold_every_property(release: Release) -> None:
+def test_rolling_upgrade_and_rollback_satisfy_all_properties(release: Release) -> None:
     there = [Step(2.0 + 2 * n, "version", name, amount=release) for n, name in enumerate(NAMES)]
     back = [Step(10.0 + 2 * n, "version", name, amount=1) for n, name in enumerate(NAMES)]
-    report = run(storm(*there, *back))
+    report = run(churning_plan(*there, *back))
     assert report.found is None, report.found
     assert report.starts == 9
     assert "peer_rejected" not in report.notices
 
 
-def test_p47_nothing_is_stamped_when_every_agent_goes_there_and_back() -> None:
+@pytest.mark.covers("P47")
+def test_upgrade_and_rollback_do_not_restamp_elements() -> None:
     world = world_of()
     before = {name: dict(_stamps(world, name)) for name in NAMES}
     for release in (Release.NEWER, Release.PRESENT, Release.OLDER, Release.PRESENT):
@@ -75,12 +77,13 @@ def test_p47_nothing_is_stamped_when_every_agent_goes_there_and_back() -> None:
 
 
 def _stamps(world: World, name: str) -> list[tuple[bytes, int]]:
-    """Stamps of the endpoints and the export that a region states."""
+    """Return the stamps of a region's endpoints and export."""
     live = own(world, name).elements.live()
     return [(element, stamp) for element, stamp, _ in live if unpack(element)[0] in {1, 2}]
 
 
-def test_p47_what_a_newer_version_says_stays_as_it_was_after_the_rollback() -> None:
+@pytest.mark.covers("P47")
+def test_rollback_keeps_appended_fields_and_removes_unknown_kinds() -> None:
     world = world_of(r1=Release.NEWER)
     appended = {element: value for element, _, value in own(world, "r1").elements.live()}
     assert [unpack(value)[-1] for value in appended.values()].count("later") == 4
@@ -95,23 +98,26 @@ def test_p47_what_a_newer_version_says_stays_as_it_was_after_the_rollback() -> N
         assert [unpack(value)[-1] for value in shown.values()].count("later") == 4
 
 
-def test_p47_two_that_are_too_far_apart_replicate_through_one_between() -> None:
+@pytest.mark.covers("P47")
+def test_incompatible_versions_replicate_through_a_compatible_relay() -> None:
     world = world_of(r1=Release.OLDER, r3=Release.NEWER)
     r1 = world.processes["r1"]
     assert not r1.connected("r3")
     assert r1.notices["peer_rejected"] > 0
-    world.run(35.0)  # an empty agent waits half a minute for who never answers
-    assert rested(world), "by the way of r2"
+    world.run(35.0)  # An agent without state waits 30 s for a peer that never answers.
+    assert rested(world), "r2 must relay between r1 and r3"
 
 
-def test_p47_those_that_are_too_old_are_upgraded_before_all_must_agree() -> None:
+@pytest.mark.covers("P47")
+def test_simulator_upgrades_incompatible_agents_before_checking_convergence() -> None:
     plan = Plan(1, ("r1", "r2"), 3.0, newer=("r1",), older=("r2",))
     report = run(plan)
     assert report.found is None, report.found
     assert report.starts == 3
 
 
-def test_p47_the_monitor_sees_a_stamp_that_says_nothing_new() -> None:
+@pytest.mark.covers("P47")
+def test_monitor_detects_a_restamped_unchanged_element() -> None:
     world = world_of()
     r1 = world.processes["r1"]
     element, _, value = min(r1.replica.own.elements.live())
@@ -123,14 +129,14 @@ def test_p47_the_monitor_sees_a_stamp_that_says_nothing_new() -> None:
     assert caught.value.rule == "47"
 
 
-def test_a_plan_that_knows_no_older_regions_is_read() -> None:
+def test_removing_a_region_removes_it_from_the_older_regions() -> None:
     plan = Plan(1, NAMES, 2.0, older=("r2",))
     assert plan.without(["r2"]).older == ()
 
 
 @pytest.mark.parametrize("seeds", [12, pytest.param(40, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("part", range(2))
-def test_versions_that_come_and_go_at_random_hold_every_property(part: int, seeds: int) -> None:
+def test_random_upgrades_and_rollbacks_satisfy_all_properties(part: int, seeds: int) -> None:
     faults = ("version", "crash", "break", "stop", "disk", "floor", "bulk", "twin")
     shape = Shape(3 + part, 6.0, 40, 0.0, faults if part else (*faults, "forget", "admit"))
     seen = Counter[int]()

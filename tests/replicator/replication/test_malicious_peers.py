@@ -1,4 +1,4 @@
-"""Peers that lie, break the protocol or flood: what it costs them, and that it costs us nothing."""
+"""Peers that forge data, violate the protocol or flood cannot corrupt a replica."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ FJORD, MESA, TUNDRA = "fjord", "mesa", "tundra"
 ZERO = Version(0, 0)
 
 
-def scene() -> tuple[World, Puppet, Author]:
-    """fjord, with a puppet of mesa as its peer that has served mesa's first state."""
+def synced_with_peer() -> tuple[World, Puppet, Author]:
+    """Return fjord, linked to a scripted mesa whose first state it has committed."""
     world = World("fjord")
     world["fjord"].publish("10.20.1.4")
     puppet, author = Puppet(world["fjord"], "mesa"), Author(world, "mesa")
@@ -39,7 +39,7 @@ def scene() -> tuple[World, Puppet, Author]:
 
 
 def closed(effects: list[Effect]) -> list[tuple[int, str]]:
-    """Code and reason of each close asked for."""
+    """Return the code and reason of each Close effect."""
     return [(effect.code, effect.reason) for effect in effects if isinstance(effect, Close)]
 
 
@@ -56,8 +56,10 @@ def closed(effects: list[Effect]) -> list[tuple[int, str]]:
         (b"\x01" + b"\x91" * 2000, "bad_frame"),
     ],
 )
-def test_garbage_closes_that_session_and_changes_nothing(frame: bytes, code: str) -> None:
-    world, puppet, author = scene()
+def test_malformed_frame_closes_only_its_session_and_changes_no_state(
+    frame: bytes, code: str
+) -> None:
+    world, puppet, author = synced_with_peer()
     bystander = Puppet(world["fjord"], "tundra")
     bystander.hello()
     digest = world["fjord"].replica.announcements.digest()
@@ -65,7 +67,7 @@ def test_garbage_closes_that_session_and_changes_nothing(frame: bytes, code: str
     assert [x.code for x in puppet.heard() if isinstance(x, m.Reject)] == [code]
     assert world["fjord"].events() == ["peer_rejected"]
     assert world["fjord"].replica.announcements.digest() == digest
-    # Nothing more is heard from it, good or bad, while its link is being closed.
+    # While the link closes, both valid and invalid frames are ignored.
     author.publish("10.66.6.6")
     assert puppet.say(author.transfer()) == []
     assert puppet.raw(b"\x01\xc1") == []
@@ -74,8 +76,8 @@ def test_garbage_closes_that_session_and_changes_nothing(frame: bytes, code: str
     assert not world["fjord"].replica.sessions[bystander.number].closing
 
 
-def test_a_session_that_is_being_closed_is_nobodys_source() -> None:
-    world, puppet, author = scene()
+def test_closing_session_is_replaced_as_a_source_immediately() -> None:
+    world, puppet, author = synced_with_peer()
     relay = Puppet(world["fjord"], "tundra")
     relay.hello()
     author.publish("10.40.1.5")
@@ -87,8 +89,8 @@ def test_a_session_that_is_being_closed_is_nobodys_source() -> None:
     assert world["fjord"].sees("mesa") == ["10.40.1.5"]
 
 
-def test_a_rejection_ends_the_session_and_is_told() -> None:
-    world, puppet, _ = scene()
+def test_reject_message_closes_the_session_and_is_logged() -> None:
+    world, puppet, _ = synced_with_peer()
     assert closed(puppet.say(m.Reject("some_code", "why"))) == [(1000, "some_code")]
     (notice,) = world["fjord"].notices
     assert notice.event == "rejected_by_peer"
@@ -107,18 +109,19 @@ def test_a_rejection_ends_the_session_and_is_told() -> None:
     ],
     ids=lambda message: type(message).__name__,
 )
-def test_nothing_is_heard_before_the_hello(message: m.Message) -> None:
+def test_message_before_the_hello_closes_the_session(message: m.Message) -> None:
     world = World("fjord")
     world["fjord"].publish()
     puppet = Puppet(world["fjord"], "mesa")
     assert closed(puppet.say(message)) == [(1008, "hello_expected")]
 
 
-def test_messages_of_a_newer_version_are_ignored() -> None:
-    _, puppet, _ = scene()
+def test_unknown_message_type_is_ignored() -> None:
+    _, puppet, _ = synced_with_peer()
     assert puppet.say(m.Unknown(99)) == []
 
 
+@pytest.mark.covers("C41", "C51", "C57")
 @pytest.mark.parametrize(
     ("fields", "code"),
     [
@@ -128,10 +131,10 @@ def test_messages_of_a_newer_version_are_ignored() -> None:
         ({"instance": "fjord.1"}, "peer_is_self_or_duplicate"),
     ],
 )
-def test_c41_c51_c57_a_hello_that_does_not_fit_exchanges_nothing(
+def test_hello_with_a_conflicting_identity_gets_only_a_reject(
     fields: dict[str, object], code: str
 ) -> None:
-    world, puppet, _ = scene()
+    world, puppet, _ = synced_with_peer()
     other = Puppet(world["fjord"], "mesa")
     other.heard()
     assert closed(other.hello(**fields)) == [(1008, code)]
@@ -141,18 +144,19 @@ def test_c41_c51_c57_a_hello_that_does_not_fit_exchanges_nothing(
     assert not world["fjord"].replica.sessions[puppet.number].closing
 
 
-# ---- forged, mixed and stolen -------------------------------------------------------------------
+# ---- forged and replayed data --------------------------------------------------------------------
 
 
-def test_c57_an_entry_under_another_clusters_key_is_refused() -> None:
-    world, puppet, author = scene()
+@pytest.mark.covers("C57")
+def test_transfer_with_an_element_of_another_cluster_is_rejected() -> None:
+    world, puppet, author = synced_with_peer()
     stolen = Author(world, "fjord")
     stolen.publish("10.20.1.4")
     author.publish("10.40.1.5")
     real = author.transfer()
     element = next(iter(stolen.own.elements.live()))[0]
     for op, value in ((1, b"\xc0"), (0, b"\xc0")):
-        world, puppet, author = scene()
+        world, puppet, author = synced_with_peer()
         author.publish("10.40.1.5")
         real = author.transfer()
         entries = (*real.entries, (element, real.to, op, value))
@@ -161,8 +165,8 @@ def test_c57_an_entry_under_another_clusters_key_is_refused() -> None:
         assert world["fjord"].sees("fjord") == ["10.20.1.4"]
 
 
-def test_what_breaks_the_schema_refuses_the_whole_transfer() -> None:
-    world, puppet, author = scene()
+def test_entry_that_violates_the_schema_rejects_the_whole_transfer() -> None:
+    world, puppet, author = synced_with_peer()
     author.publish("10.40.1.5")
     real = author.transfer()
     bad = (pack([1, "mesa", "shop"]), real.to, 0, pack([]))
@@ -171,8 +175,8 @@ def test_what_breaks_the_schema_refuses_the_whole_transfer() -> None:
     assert world["fjord"].sees("mesa") == ["10.40.1.4"]
 
 
-def test_an_origin_whose_own_head_does_not_verify_loses_its_link() -> None:
-    world, puppet, author = scene()
+def test_bad_signature_on_a_peers_own_head_closes_its_link() -> None:
+    world, puppet, author = synced_with_peer()
     author.publish("10.40.1.5")
     forged = replace(author.transfer(), head=author.head.signed(b"x" * 32))
     assert closed(puppet.say(forged)) == [(1008, "bad_signature")]
@@ -180,7 +184,7 @@ def test_an_origin_whose_own_head_does_not_verify_loses_its_link() -> None:
 
 
 def relayed(*relays: str) -> tuple[World, list[Puppet], Author]:
-    """The node takes tundra's origin from relays; the first one is asked."""
+    """Link relays that all advertise tundra. The node subscribes to the first."""
     world = World("fjord")
     world["fjord"].publish("10.20.1.4")
     puppets, author = [Puppet(world["fjord"], name) for name in relays], Author(world, "tundra")
@@ -193,7 +197,7 @@ def relayed(*relays: str) -> tuple[World, list[Puppet], Author]:
 
 
 def wants(puppet: Puppet) -> list[m.Want]:
-    """What a puppet is asked for."""
+    """Return the Want messages that a peer has received."""
     return [x for x in puppet.heard() if isinstance(x, m.Want)]
 
 
@@ -204,8 +208,9 @@ FORGED: dict[str, Callable[[Author], m.Transfer]] = {
 }
 
 
+@pytest.mark.covers("C57")
 @pytest.mark.parametrize("name", FORGED)
-def test_c57_a_relay_that_forges_a_head_is_left_for_another_and_keeps_its_link(name: str) -> None:
+def test_relay_with_a_forged_head_is_replaced_but_keeps_its_link(name: str) -> None:
     world, (liar, honest), author = relayed("mesa", "steppe")
     assert wants(liar) == [m.Want(TUNDRA, ZERO)]
     effects = liar.say(author.record, FORGED[name](author))
@@ -218,8 +223,8 @@ def test_c57_a_relay_that_forges_a_head_is_left_for_another_and_keeps_its_link(n
     assert world["fjord"].sees("tundra") == ["10.60.1.4"]
 
 
-def test_a_head_of_a_retired_authority_does_not_cost_an_honest_relay_its_link() -> None:
-    # A cut-off origin's last head may hang on a root that newcomers no longer trust.
+def test_head_from_an_untrusted_ca_backs_off_without_closing_the_relay() -> None:
+    # The last head of a disconnected origin can chain to a root that newer agents do not trust.
     world, (relay,), author = relayed("mesa")
     world["fjord"].verifier.untrusted.add("tundra")
     spent = []
@@ -235,14 +240,14 @@ def test_a_head_of_a_retired_authority_does_not_cost_an_honest_relay_its_link() 
     assert world["fjord"].version("tundra") == ZERO
 
 
-def test_entries_of_two_origins_cannot_be_mixed() -> None:
+def test_incomplete_transfer_is_retried_as_a_snapshot_then_from_another_relay() -> None:
     world, (relay, other), author = relayed("mesa", "steppe")
     real = author.transfer()
     mixed = replace(real, entries=real.entries[:-1])
     relay.heard()
     relay.say(author.record, mixed)
     assert world["fjord"].events() == ["mismatch"]
-    # First the same source may mend it with a snapshot, then another is taken.
+    # The same source gets one attempt with a snapshot before the node switches.
     assert wants(relay) == [m.Want(TUNDRA, ZERO, snapshot=True)]
     relay.say(mixed)
     assert wants(other) == [m.Want(TUNDRA, ZERO, snapshot=True)]
@@ -251,8 +256,8 @@ def test_entries_of_two_origins_cannot_be_mixed() -> None:
     assert world["fjord"].replica.receiving.mismatches == 2
 
 
-def test_a_source_that_never_adds_up_is_asked_ever_more_rarely() -> None:
-    world, puppet, author = scene()
+def test_source_with_repeated_digest_mismatches_is_retried_with_backoff() -> None:
+    world, puppet, author = synced_with_peer()
     author.publish("10.40.1.5")
     bad = replace(author.transfer(), entries=author.transfer().entries[:-1])
     asked = 0
@@ -269,7 +274,7 @@ def test_a_source_that_never_adds_up_is_asked_ever_more_rarely() -> None:
     world["fjord"].replica.sessions.clear()
 
 
-def test_a_relay_that_replays_an_old_head_rolls_nothing_back_and_is_left() -> None:
+def test_relay_that_replays_an_old_head_is_replaced() -> None:
     world, (liar, honest), author = relayed("mesa", "steppe")
     old = author.transfer()
     liar.say(author.record, old)
@@ -284,7 +289,7 @@ def test_a_relay_that_replays_an_old_head_rolls_nothing_back_and_is_left() -> No
     assert len(wants(liar)) == 1
     asked = []
     for _ in range(30):
-        # Junk that arrives in time is no progress.
+        # Old data does not count as progress, even if it arrives in time.
         liar.say(old, m.Beat(1, 0, 0, b""))
         honest.say(m.Beat(1, 0, 0, b""))
         world.run(0.1)
@@ -295,7 +300,7 @@ def test_a_relay_that_replays_an_old_head_rolls_nothing_back_and_is_left() -> No
     assert world["fjord"].sees("tundra") == ["10.60.1.5"]
 
 
-def test_chunks_beyond_a_gap_are_no_progress_either() -> None:
+def test_relay_that_sends_only_chunks_beyond_a_gap_is_replaced() -> None:
     world, (liar, honest), author = relayed("mesa", "steppe")
     stamp = author.head.stamp
     gap = m.Transfer(TUNDRA, epoch=1, snapshot=True, start=stamp, to=stamp, entries=(), head=None)
@@ -306,8 +311,8 @@ def test_chunks_beyond_a_gap_are_no_progress_either() -> None:
     assert len(wants(honest)) == 1
 
 
-def test_a_writer_of_a_former_epoch_is_refused_and_left_for_the_present_one() -> None:
-    world, zombie, old = scene()
+def test_writer_of_an_older_epoch_is_replaced_and_then_ignored() -> None:
+    world, zombie, old = synced_with_peer()
     old.publish("10.66.6.6")
     present = Author(world, "mesa", epoch=5)
     present.publish("10.40.1.5")
@@ -329,8 +334,8 @@ def test_a_writer_of_a_former_epoch_is_refused_and_left_for_the_present_one() ->
     assert world["fjord"].sees("mesa") == ["10.40.1.5"]
 
 
-def test_who_asks_again_is_given_the_record_again() -> None:
-    # It may have come while nothing was wanted, and been forgotten.
+def test_certificate_record_is_resent_for_each_subscription() -> None:
+    # The peer discards a record that arrives while it has no subscription.
     world = World("fjord")
     world["fjord"].publish("10.20.1.4")
     puppet = Puppet(world["fjord"], "mesa")
@@ -345,19 +350,19 @@ def test_who_asks_again_is_given_the_record_again() -> None:
 
 
 def adverts(count: int, first: int = 0) -> list[m.Heads]:
-    """Origins that nobody ever heard of, a thousand to a message."""
+    """Return adverts for nonexistent origins, a thousand per message."""
     rows = [m.Advert(f"c{n}", Version(1, 1), 0, b"") for n in range(first, first + count)]
     return [m.Heads(tuple(rows[at : at + 1000])) for at in range(0, count, 1000)]
 
 
-def test_origins_that_one_peer_names_are_bounded() -> None:
-    _, puppet, _ = scene()
+def test_peer_that_advertises_too_many_origins_is_disconnected() -> None:
+    _, puppet, _ = synced_with_peer()
     effects = puppet.say(*adverts(ORIGIN_LIMIT + 1))
     assert closed(effects) == [(1008, "too_large")]
 
 
-def test_wants_are_bounded_and_cost_no_work_while_there_is_nothing_to_send() -> None:
-    world, puppet, _ = scene()
+def test_subscriptions_to_unknown_origins_are_limited_and_queue_no_work() -> None:
+    world, puppet, _ = synced_with_peer()
     for number in range(ORIGIN_LIMIT):
         puppet.say(m.Want(f"c{number}", ZERO))
     puppet.heard()
@@ -366,16 +371,16 @@ def test_wants_are_bounded_and_cost_no_work_while_there_is_nothing_to_send() -> 
     assert closed(puppet.say(m.Want("more", ZERO))) == [(1008, "too_large")]
 
 
-def test_records_of_origins_that_were_not_asked_for_are_not_kept() -> None:
-    world, puppet, _ = scene()
+def test_unrequested_certificate_records_are_discarded() -> None:
+    world, puppet, _ = synced_with_peer()
     for number in range(100):
         puppet.say(m.Record(f"c{number}", b"key", (b"x" * 16_000,)))
     session = world["fjord"].replica.sessions[puppet.number]
     assert set(session.records) == {MESA}
 
 
-def test_a_peer_that_makes_us_talk_and_does_not_listen_is_given_up() -> None:
-    world, puppet, _ = scene()
+def test_peer_that_provokes_replies_without_reading_them_is_disconnected() -> None:
+    world, puppet, _ = synced_with_peer()
     gap = m.Transfer(MESA, epoch=9, snapshot=True, start=5, to=5, entries=(), head=None)
     for _ in range(10_100):
         puppet.say(gap)
@@ -383,23 +388,23 @@ def test_a_peer_that_makes_us_talk_and_does_not_listen_is_given_up() -> None:
     assert closed(effects) == [(1000, "does not read")]
 
 
-def test_transfers_nobody_asked_for_are_ignored() -> None:
-    world, puppet, _ = scene()
+def test_unrequested_transfer_is_ignored() -> None:
+    world, puppet, _ = synced_with_peer()
     author = Author(world, "tundra")
     author.publish("10.60.1.4")
     assert puppet.say(author.transfer()) == []
     assert "tundra" not in world["fjord"].replica.remotes
 
 
-def test_a_second_agent_of_our_own_cluster_is_refused() -> None:
-    world, _, _ = scene()
+def test_link_from_a_second_agent_of_our_own_cluster_is_rejected() -> None:
+    world, _, _ = synced_with_peer()
     sibling = Puppet(world["fjord"], "fjord")
     assert closed(sibling.hello(instance="another")) == [(1008, "peer_is_self_or_duplicate")]
     assert closed(sibling.hello(instance="another")) == []
 
 
-def test_many_origins_are_announced_in_several_messages_the_peers_own_first() -> None:
-    world, _, _ = scene()
+def test_many_adverts_are_split_into_frames_with_the_peers_origin_first() -> None:
+    world, _, _ = synced_with_peer()
     node = world["fjord"]
     for number in range(1500):
         author = Author(world, f"c{number}")
@@ -416,17 +421,17 @@ def test_many_origins_are_announced_in_several_messages_the_peers_own_first() ->
     assert all(len(encode(x)) < FRAME_LIMIT for x in told)
 
 
-class Liar:
-    """A peer that owns two clusters' keys, makes states, and says anything in any order."""
+class ErraticPeer:
+    """A peer that holds the keys of two clusters and sends arbitrary messages in any order."""
 
     def __init__(self) -> None:
-        self.world, self.puppet, self.author = scene()
+        self.world, self.puppet, self.author = synced_with_peer()
         self.second = Author(self.world, "tundra")
         self.second.publish("10.60.1.4")
         self.kept: list[m.Message] = []
 
     def step(self, roll: int, drawn: m.Message, part: int) -> None:
-        """One message, honest, stale, cut or invented."""
+        """Send a valid, stale, truncated or random message."""
         author = self.author if roll % 2 else self.second
         if roll < 4:
             author.publish(f"10.40.1.{part}")
@@ -458,12 +463,12 @@ class Liar:
 
 @settings(max_examples=60)
 @given(st.lists(st.tuples(st.integers(0, 30), messages, st.integers(0, 9)), max_size=25))
-def test_whatever_a_peer_says_in_whatever_order_every_view_is_one_that_was_signed(
+def test_arbitrary_message_sequences_expose_only_signed_states(
     script: list[tuple[int, m.Message, int]],
 ) -> None:
-    # Every message is followed by the world's check: no partial, mixed or older state, and no
-    # error but the typed one ever leaves the replica.
-    liar = Liar()
+    # After every message, the monitor checks that no partial, mixed or older state is visible. An
+    # unexpected exception also fails the test.
+    liar = ErraticPeer()
     for roll, drawn, part in script:
         liar.step(roll, drawn, part)
     assert liar.world["fjord"].sees("fjord") == ["10.20.1.4"]

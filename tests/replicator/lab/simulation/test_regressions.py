@@ -1,4 +1,4 @@
-"""What the simulator found in the core, each as the shortest schedule that shows it."""
+"""Minimal schedules for bugs that the simulator found."""
 
 from __future__ import annotations
 
@@ -19,12 +19,11 @@ def test_a_plan_that_failed_in_a_long_run_passes(name):
     assert run(load(json.dumps(REGRESSIONS[name]))).found is None
 
 
-def test_two_writers_that_end_on_one_version_do_not_leave_the_peers_with_the_wrong_one() -> None:
-    """A second agent and the restarted first go on from the same ceiling, so stamps collide.
+def test_peers_converge_when_two_writers_sign_the_same_version() -> None:
+    """A duplicate agent and the restarted original continue from the same stamp ceiling.
 
-    The restarted agent sees both changes at once and in another order: one version, two states.
-    The peer keeps the larger root, which is the other writer's, and the owner, at the same version,
-    once never asked; so as long as nothing changed, they differed.
+    The restarted agent sees both changes in a different order, which gives one version two states.
+    The peer keeps the duplicate's larger root, so the owner must notice that without a new change.
     """
     steps = (
         Step(3.0, "twin", "r1", seconds=6.0),
@@ -36,19 +35,17 @@ def test_two_writers_that_end_on_one_version_do_not_leave_the_peers_with_the_wro
     assert run(plan).found is None
 
 
-def test_a_clock_that_was_hours_ahead_at_the_start_is_got_over_by_all() -> None:
-    """All regions converge although r2's clock jumps two hours ahead during startup."""
+def test_regions_converge_after_a_clock_jumps_two_hours_at_startup() -> None:
     steps = (Step(0.16, "clock", "r2", amount=7_200_000_000_000),)
     names = ("r1", "r2", "r3")
     plan = Plan(seed=300, regions=names, seconds=1.16, tick=0.25, delay=0.03, steps=steps)
     assert run(plan).found is None
 
 
-def test_of_two_states_of_one_version_the_larger_stays_whenever_it_was_issued() -> None:
-    """The second agent and the restarted first sign one version, the first two hours "earlier".
+def test_larger_state_of_a_version_wins_even_if_issued_earlier() -> None:
+    """Two writers sign one version, and the clock of the one with the larger state is behind.
 
-    Its state is the larger, so it replaces the other's: a defect of the monitor, which took the
-    issue times of two states to rise like those of one.
+    The monitor must not require issue times to increase across two different states.
     """
     steps = (
         Step(0.16, "partition", "r2", "r1", 0.503, 1),
@@ -70,8 +67,8 @@ def test_of_two_states_of_one_version_the_larger_stays_whenever_it_was_issued() 
     assert run(plan).found is None
 
 
-def test_two_that_forgot_and_then_admitted_each_other_come_together_again() -> None:
-    """Each took only a higher epoch of the other, and learned from the other alone to open one."""
+def test_clusters_converge_after_forgetting_and_readmitting_each_other() -> None:
+    """Each accepts only a higher epoch of the other, and only the other can tell it to open one."""
     steps = (
         Step(4.537, "forget", "r1", "r2"),
         Step(4.871, "forget", "r2", "r1"),
@@ -82,11 +79,8 @@ def test_two_that_forgot_and_then_admitted_each_other_come_together_again() -> N
     assert report.notices["cluster_admitted"] >= 2
 
 
-def test_a_floor_of_former_stamps_does_not_outlive_them() -> None:
-    """A floor that was due while all was to be stated anew became one far above the new stamps.
-
-    No snapshot could then lead to the head: the sender began it over and over, without a pause.
-    """
+def test_clock_jump_does_not_leave_a_floor_that_restarts_snapshots_forever() -> None:
+    """No snapshot can reach a head whose floor is above its stamps."""
     steps = (
         Step(2.31, "change", "r1", "cart", amount=69),
         Step(2.318, "clock", "r1", amount=7_200_541_432_944),
@@ -100,7 +94,7 @@ def test_a_floor_of_former_stamps_does_not_outlive_them() -> None:
     assert report.frames < 1000
 
 
-def test_what_rotted_on_disk_is_found_at_the_start_and_fetched_anew() -> None:
+def test_regions_converge_after_disk_corruption() -> None:
     steps = (
         Step(1.0, "bulk", "r2", amount=100),
         Step(2.5, "stop", "r1", seconds=0.1),
@@ -111,10 +105,10 @@ def test_what_rotted_on_disk_is_found_at_the_start_and_fetched_anew() -> None:
     assert run(plan).found is None
 
 
-def test_two_decisions_about_one_member_made_apart_end_as_one_for_both() -> None:
-    """r1 was forgotten twice at r1 itself, and admitted at r2, which had heard of the first only.
+def test_concurrent_membership_decisions_about_one_cluster_converge() -> None:
+    """r1 forgets itself twice, and r2 admits it knowing only the first decision.
 
-    r2 took nothing of r1's origin, so it never learned that the second outdid its admission.
+    r2 accepts nothing from r1's origin, but must still learn that the second decision wins.
     """
     steps = (Step(2.498, "forget", "r1", "r1"), Step(4.773, "forget", "r1", "r1"))
     plan = Plan(seed=1783, regions=("r1", "r2"), seconds=5.773, tick=0.25, delay=0.03, steps=steps)

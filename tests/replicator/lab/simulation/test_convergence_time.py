@@ -1,4 +1,4 @@
-"""How soon simulated agents converge and how often they ask: properties 45 and 46."""
+"""Property 45: how soon simulated agents converge after faults end."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from replicator.lab.simulation.world import World
 from replicator.replication.session import BEAT_IDLE_SECONDS
 
 PERIOD = BEAT_IDLE_SECONDS
-"""Of anti-entropy: what a peer holds is told with its beat, at least so often."""
+"""The anti-entropy period: each heartbeat advertises the sender's versions."""
 NETWORK = ("break", "partition", "oneway", "slow", "dial")
 
 
-def stormy(seed: int, faults: tuple[str, ...]) -> World:
-    """Five agents after twenty seconds of changes and faults, just mended."""
+def healed_after_faults(seed: int, faults: tuple[str, ...]) -> World:
+    """Run five agents through twenty seconds of changes and faults, and end the faults."""
     plan = make_plan(seed, Shape(regions=5, seconds=20.0, steps=40, faults=faults))
     world = World(plan)
     for step in plan.steps:
@@ -29,7 +29,7 @@ def stormy(seed: int, faults: tuple[str, ...]) -> World:
 
 
 def links_up_at(world: World) -> float:
-    """When the last of the present links came up."""
+    """Return the time at which the newest link was established."""
     return max(
         session.opened_at - process.site.base
         for process in world.running()
@@ -37,8 +37,8 @@ def links_up_at(world: World) -> float:
     )
 
 
-def seconds_to_rest(world: World) -> float:
-    """Seconds from the heal until all agree: from the mending, or from when all links are up."""
+def seconds_to_converge(world: World) -> float:
+    """Measure from the end of the faults or from the last reconnection, whichever is later."""
     healed = world.now
     while not rested(world):
         assert world.now < healed + 60.0
@@ -46,6 +46,7 @@ def seconds_to_rest(world: World) -> float:
     return world.now - max(healed, links_up_at(world))
 
 
+@pytest.mark.covers("P45")
 @pytest.mark.parametrize(
     "seeds",
     [
@@ -53,13 +54,17 @@ def seconds_to_rest(world: World) -> float:
         *(pytest.param(r, marks=pytest.mark.slow) for r in (range(40), range(160, 170))),
     ],
 )
-def test_p45_after_a_heal_all_agree_within_three_periods(seeds: range) -> None:
-    taken = [seconds_to_rest(stormy(seed, NETWORK)) for seed in seeds]
+def test_agents_converge_within_three_heartbeats_after_network_faults(seeds: range) -> None:
+    taken = [seconds_to_converge(healed_after_faults(seed, NETWORK)) for seed in seeds]
     assert max(taken) <= 3 * PERIOD
     assert median(taken) <= PERIOD / 2
 
 
+@pytest.mark.covers("P45")
 @pytest.mark.slow
-def test_p45_so_they_do_after_agents_were_killed() -> None:
-    taken = [seconds_to_rest(stormy(seed, (*NETWORK, "crash", "stop"))) for seed in range(250, 270)]
+def test_agents_converge_within_three_heartbeats_after_crashes() -> None:
+    taken = [
+        seconds_to_converge(healed_after_faults(seed, (*NETWORK, "crash", "stop")))
+        for seed in range(250, 270)
+    ]
     assert max(taken) <= 3 * PERIOD

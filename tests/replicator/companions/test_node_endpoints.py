@@ -56,7 +56,7 @@ def tracking(*pods):
         (node("n", "203.0.113.1", kind="ExternalIP"), set(), "203.0.113.1"),
     ],
 )
-def test_the_address_of_a_node_and_whether_it_is_public(manifest, addresses, public):
+def test_node_address_is_selected_and_classified_as_public_or_private(manifest, addresses, public):
     nodes = Nodes(external=False)
     nodes.update("n", manifest)
     found = nodes.by_name["n"]
@@ -64,7 +64,7 @@ def test_the_address_of_a_node_and_whether_it_is_public(manifest, addresses, pub
     assert bool(found.fault) == (not addresses)
 
 
-def test_a_heartbeat_changes_nothing():
+def test_node_heartbeat_is_not_reported_as_a_change():
     nodes, manifest = Nodes(external=False), node("n", "10.0.0.1", cidr="10.244.0.0/24")
     assert nodes.update("n", manifest)
     test = nodes.in_pod_cidr

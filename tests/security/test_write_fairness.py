@@ -1,4 +1,4 @@
-"""T5, a member that changes more than can be written: others' changes are written as in calm."""
+"""T5: a cluster or namespace with more changes than can be written does not delay the others."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ from tests.integration.kubernetes_bed import bed_of
 from tests.support.routing import Remotes, planning_of
 from tests.support.virtual_loop import VirtualClock, VirtualLoop, in_virtual_time
 
-ANSWER = 0.1
+WRITE_SECONDS = 0.1
 """Seconds until an API server answers a write."""
 CART = ServiceKey("shop", "cart")
 CHURNED = [ServiceKey("flood", f"s{number}") for number in range(4000)]
 
 
-class Limited(SimulatedCluster):
+class SlowCluster(SimulatedCluster):
     """An API server with a fixed write latency."""
 
     def __init__(self, clock: Clock) -> None:
@@ -37,17 +37,17 @@ class Limited(SimulatedCluster):
         self.clock = clock
 
     async def apply(self, change: SliceChange) -> None:
-        await self.clock.sleep(ANSWER)
+        await self.clock.sleep(WRITE_SECONDS)
         await super().apply(change)
 
 
-class Town:
-    """fjord, which writes what mesa and tundra state."""
+class ImportingAgent:
+    """The importer of fjord, which writes the endpoints of mesa and tundra."""
 
     def __init__(self, planning: float) -> None:
         self.clock = VirtualClock()
         self.stated: dict[ServiceKey, dict[str, list[Endpoint]]] = {}
-        self.cluster = Limited(self.clock)
+        self.cluster = SlowCluster(self.clock)
         self.queue: WorkQueue[ServiceKey] = WorkQueue(self.clock, concurrency=Concurrency(8))
 
         def view(key):
@@ -63,7 +63,7 @@ class Town:
         return address
 
     async def flood(self, many: int, whose: str = "mesa") -> None:
-        """4,000 services a second are changed by mesa, or here, ``many`` with each commit."""
+        """Change 4,000 services per second, ``many`` per commit, queued for ``whose``."""
         number = 0
         while True:
             keys = [CHURNED[(number + one) % len(CHURNED)] for one in range(many)]
@@ -76,9 +76,9 @@ class Town:
     async def slowest(
         self, changes: int, cluster: str = "tundra", whose: str | None = None
     ) -> float:
-        """The longest that a change of ``cluster`` takes until it is written.
+        """Return the longest time until a change of ``cluster`` is written.
 
-        It is queued in the turn of ``whose``, if that is another one.
+        The change is queued for the cluster ``whose``, if that is given.
         """
         longest = 0.0
         for number in range(changes):
@@ -95,36 +95,38 @@ class Town:
         return longest
 
 
+@pytest.mark.covers("P58")
 @in_virtual_time
-async def test_p58_a_member_that_causes_thousands_of_problems_hides_none_of_another_kind() -> None:
-    town = Town(0)
+async def test_thousands_of_problems_of_one_kind_do_not_hide_another_kind() -> None:
+    fjord = ImportingAgent(0)
     for key in CHURNED:
-        town.importer.waiting[key] = "no_namespace"
-    town.importer.failing[CART] = "refused"
-    shown = readable(town.importer.problems())
+        fjord.importer.waiting[key] = "no_namespace"
+    fjord.importer.failing[CART] = "refused"
+    shown = readable(fjord.importer.problems())
     assert len(shown) < 30
     assert sum(problem["code"] == "write_refused" for problem in shown) == 1
     assert shown[-1]["message"].startswith("3980 more")
 
 
+@pytest.mark.covers("P58")
 @pytest.mark.parametrize("many", [40, 400])
 @pytest.mark.parametrize("planning", [0.0003, 0.005])
-def test_p58_a_member_that_changes_thousands_of_services_delays_nobody_elses_writes(
+def test_mass_churn_in_one_cluster_does_not_delay_writes_for_another(
     many: int, planning: float
 ) -> None:
-    """Whether the API server is the bottleneck or our own time is."""
+    """The bottleneck is either the API server or the planning time."""
 
     @in_virtual_time
     async def run() -> None:
-        town = Town(planning)
+        fjord = ImportingAgent(planning)
         async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(town.importer.run())]
-            calm = await town.slowest(3)
-            assert town.importer.problems() == []
-            tasks.append(group.create_task(town.flood(many)))
-            await town.clock.sleep(6)
-            assert await town.slowest(8) <= 2 * calm
-            found = town.importer.problems()
+            tasks = [group.create_task(fjord.importer.run())]
+            baseline = await fjord.slowest(3)
+            assert fjord.importer.problems() == []
+            tasks.append(group.create_task(fjord.flood(many)))
+            await fjord.clock.sleep(6)
+            assert await fjord.slowest(8) <= 2 * baseline
+            found = fjord.importer.problems()
             assert found
             assert all("mesa" in problem["message"] for problem in found)
             for task in tasks:
@@ -133,80 +135,84 @@ def test_p58_a_member_that_changes_thousands_of_services_delays_nobody_elses_wri
     run()
 
 
-@pytest.mark.parametrize("whose", ["mesa", ""], ids=["of another cluster", "of this one"])
-def test_p58_a_tenant_that_changes_thousands_of_services_delays_no_other_namespace(
+@pytest.mark.covers("P58")
+@pytest.mark.parametrize("whose", ["mesa", ""], ids=["remote", "local"])
+def test_mass_churn_in_one_namespace_does_not_delay_writes_for_another(
     whose: str,
 ) -> None:
-    """It was 79 seconds, also for a service that has just lost its last endpoint here."""
 
     @in_virtual_time
     async def run() -> None:
-        town = Town(0.0003)
+        fjord = ImportingAgent(0.0003)
         async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(town.importer.run())]
-            tasks.append(group.create_task(town.flood(40, whose)))
-            await town.clock.sleep(6)
+            tasks = [group.create_task(fjord.importer.run())]
+            tasks.append(group.create_task(fjord.flood(40, whose)))
+            await fjord.clock.sleep(6)
             for changes in (1, 8):
-                assert await town.slowest(changes, whose=whose) < 0.5
+                assert await fjord.slowest(changes, whose=whose) < 0.5
             for task in tasks:
                 task.cancel()
 
     run()
 
 
+@pytest.mark.covers("P58")
 @in_virtual_time
-async def test_p58_what_changes_during_a_first_sync_is_written_as_in_calm() -> None:
-    """Of one cluster thousands of services are new here, and one changes."""
-    town = Town(0.002)
+async def test_initial_sync_does_not_delay_live_changes() -> None:
+    """One service changes while thousands from the same cluster are written for the first time."""
+    fjord = ImportingAgent(0.002)
     async with asyncio.TaskGroup() as group:
-        task = group.create_task(town.importer.run())
-        calm = await town.slowest(3, "mesa")
+        task = group.create_task(fjord.importer.run())
+        baseline = await fjord.slowest(3, "mesa")
         for number, key in enumerate(CHURNED):
-            town.state("mesa", key, number)
-        town.queue.add_all(CHURNED, "mesa")
-        town.queue.add_all([CART, *CHURNED])
-        began = town.clock.monotonic()
-        assert await town.slowest(25, "mesa") <= calm + 0.02
-        seconds = town.clock.monotonic() - began
-        assert len(town.cluster.owned_services()) > 0.9 * 50 * seconds
+            fjord.state("mesa", key, number)
+        fjord.queue.add_all(CHURNED, "mesa")
+        fjord.queue.add_all([CART, *CHURNED])
+        began = fjord.clock.monotonic()
+        assert await fjord.slowest(25, "mesa") <= baseline + 0.02
+        seconds = fjord.clock.monotonic() - began
+        assert len(fjord.cluster.owned_services()) > 0.9 * 50 * seconds
         task.cancel()
 
 
+@pytest.mark.covers("P51")
 @in_virtual_time
-async def test_p51_what_one_service_makes_fail_keeps_no_other_from_being_written() -> None:
-    town = Town(0)
+async def test_exception_in_one_service_does_not_block_writes_of_others() -> None:
+    fjord = ImportingAgent(0)
     async with asyncio.TaskGroup() as group:
-        task = group.create_task(town.importer.run())
-        town.stated[CHURNED[0]] = {"mesa": cast("list[Endpoint]", [object()])}
-        town.queue.add_all(CHURNED[:1], "mesa")
-        assert await town.slowest(3) < 1
-        assert [one["code"] for one in town.importer.problems()] == ["write_refused"]
-        town.state("mesa", CHURNED[0], 1)
-        town.queue.add_all(CHURNED[:1], "mesa")
-        await town.clock.sleep(1)
-        assert town.importer.problems() == []
-        assert len(town.cluster.owned(CHURNED[0])) == 1
+        task = group.create_task(fjord.importer.run())
+        fjord.stated[CHURNED[0]] = {"mesa": cast("list[Endpoint]", [object()])}
+        fjord.queue.add_all(CHURNED[:1], "mesa")
+        assert await fjord.slowest(3) < 1
+        assert [one["code"] for one in fjord.importer.problems()] == ["write_refused"]
+        fjord.state("mesa", CHURNED[0], 1)
+        fjord.queue.add_all(CHURNED[:1], "mesa")
+        await fjord.clock.sleep(1)
+        assert fjord.importer.problems() == []
+        assert len(fjord.cluster.owned(CHURNED[0])) == 1
         task.cancel()
 
 
+@pytest.mark.covers("P58")
 @in_virtual_time
-async def test_p58_services_that_cannot_be_written_leave_nothing_when_they_are_gone() -> None:
-    """A member may name ever new ones, for days."""
-    town = Town(0)
+async def test_write_failures_of_deleted_services_are_not_retained() -> None:
+    """A peer can keep creating services with new names."""
+    fjord = ImportingAgent(0)
     refusals = cycle([WriteError("no", retryable=False), NamespaceUnavailableError("no")])
-    town.cluster.refuse = lambda _: next(refusals)
+    fjord.cluster.refuse = lambda _: next(refusals)
     for number in range(200):
         key = ServiceKey("flood", f"s{number}")
-        town.state("mesa", key, number)
-        await town.importer.reconcile(key)
-        del town.stated[key]
-        await town.importer.reconcile(key)
-        await town.clock.sleep(60)
-    assert town.importer.problems() == []
-    assert len(town.importer._refused) <= 10
+        fjord.state("mesa", key, number)
+        await fjord.importer.reconcile(key)
+        del fjord.stated[key]
+        await fjord.importer.reconcile(key)
+        await fjord.clock.sleep(60)
+    assert fjord.importer.problems() == []
+    assert len(fjord.importer._refused) <= 10
 
 
-async def test_p58_services_that_wait_for_a_namespace_take_no_room_in_the_cluster() -> None:
+@pytest.mark.covers("P58")
+async def test_writes_to_a_missing_namespace_retain_no_memory() -> None:
     async with bed_of() as bed:
         await bed.cluster.wait_synced()
 

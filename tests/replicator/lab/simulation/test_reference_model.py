@@ -1,4 +1,4 @@
-"""Property 49: the production core shows what the forty-line model shows, on the same events."""
+"""Property 49: the replication core and the reference model agree on the same events."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ NAMES = ("fjord", "mesa", "tundra")
 KEYS = (ServiceKey("shop", "cart"), ServiceKey("shop", "pay"))
 PAIRS = (("fjord", "mesa"), ("mesa", "tundra"), ("fjord", "tundra"))
 SETTLE_SECONDS = 4.0
-"""Two beats and a stalled source."""
+"""Long enough for two heartbeats and a stall timeout."""
 
 names, keys = st.sampled_from(NAMES), st.sampled_from(KEYS)
 addresses = st.sets(st.integers(1, 4), max_size=3).map(
@@ -35,15 +35,15 @@ EVENTS = st.lists(
 )
 
 
-class Both:
-    """The model and the core, told the same."""
+class ModelAndCore:
+    """Applies each event to both the model and the core."""
 
     def __init__(self) -> None:
         self.model = ModelNetwork(NAMES)
         self.core = World(*NAMES, tick=0.25, chunk_bytes=60)
 
-    def tell(self, event: tuple[object, ...]) -> None:
-        """One event, then compare everything."""
+    def apply(self, event: tuple[object, ...]) -> None:
+        """Apply one event and compare all views."""
         getattr(self, f"_{event[0]}")(*event[1:])
         for name in NAMES:
             for origin in NAMES:
@@ -60,7 +60,7 @@ class Both:
         self.core[name].say(*some, key=key)
 
     def _publish(self, name: str) -> None:
-        # In step with the model: nothing is under way when a state is published.
+        # The model has no messages in flight, so settle before and after publishing.
         self._settle()
         self.model.publish(name)
         self.core[name].publish()
@@ -77,7 +77,7 @@ class Both:
         self.core.cut(*pair)
 
     def _floor(self, name: str) -> None:
-        """The model knows no tombstones: collecting them must show nowhere."""
+        """The model has no tombstones, so collecting them must not change any view."""
         own = self.core[name].replica.own
         if own.head is not None:
             own.move_floor(own.head.stamp, self.core[name].wall_ns)
@@ -95,28 +95,28 @@ class Both:
         self.core.run(SETTLE_SECONDS)
 
 
-def agree(events: list[tuple[object, ...]]) -> None:
-    both = Both()
+def assert_core_matches_model(events: list[tuple[object, ...]]) -> None:
+    both = ModelAndCore()
     for event in events:
-        both.tell(event)
+        both.apply(event)
     for pair in PAIRS:
-        both.tell(("link", pair))
+        both.apply(("link", pair))
     for name in NAMES:
-        both.tell(("publish", name))
+        both.apply(("publish", name))
     assert len(both.core.digests()) == 1
 
 
 @settings(max_examples=20, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(EVENTS)
-def test_the_core_shows_what_the_model_shows(events: list[tuple[object, ...]]) -> None:
-    agree(events)
+def test_core_matches_the_reference_model(events: list[tuple[object, ...]]) -> None:
+    assert_core_matches_model(events)
 
 
 @pytest.mark.sim
 @pytest.mark.timeout(600)
 @settings(max_examples=300, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(EVENTS)
-def test_the_core_shows_what_the_model_shows_on_many_lists(
+def test_core_matches_the_reference_model_in_a_long_run(
     events: list[tuple[object, ...]],
 ) -> None:
-    agree(events)
+    assert_core_matches_model(events)

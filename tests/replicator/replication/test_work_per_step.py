@@ -1,8 +1,7 @@
-"""No step takes more work in a large set than in a small one (property 44), counted in calls.
+"""Property 44: the work of one event-loop step does not grow with the size of an origin.
 
-A call is what the interpreter reports to a profiler, Python's own functions and those in C: the
-same number on every machine, however busy.  Single calls that walk a whole table in C (a dictionary
-that grows) are not seen by it; ``bench/steps.py`` measures what they take.
+The test counts Python and C calls with a profiler, which gives the same number on every machine. It
+cannot see a single C call that walks a whole table, such as a dictionary resize.
 """
 
 from __future__ import annotations
@@ -26,28 +25,28 @@ FJORD = "fjord"
 SIGNER = FakeSigner("fjord", "1")
 RECORD = Record(FJORD, SIGNER.key_id, SIGNER.chain)
 SMALL, LARGE = 2 * SLICE, 4 * SLICE
-"""Both are told in more than one slice."""
-MORE = 1.5
-"""What a step may take in the large set, as a multiple of what it takes in the small one."""
+"""Both sizes need more than one batch."""
+MAX_GROWTH = 1.5
+"""The allowed ratio between a step's calls in the large and in the small origin."""
 T = TypeVar("T")
 
 
 def calls(work: Callable[[], T]) -> tuple[int, T]:
-    """How many functions ``work`` calls, and what it returns."""
+    """Return the number of calls that ``work`` makes, and its result."""
     profile = Profile()
     result = profile.runcall(work)
     return sum(entry.callcount for entry in profile.getstats()), result
 
 
-def said(number: int, turn: int) -> tuple[bytes, int, bytes]:
-    """Element, op and value of an endpoint; in turn 0 it is gone."""
+def endpoint_entry(number: int, turn: int) -> tuple[bytes, int, bytes]:
+    """Return the element, operation and value of an endpoint. Turn 0 removes it."""
     row = Endpoint(f"10.{number >> 8}.{number & 255}.1", (Port("http", 80),), ready=turn == 1)
     element = endpoint_element("fjord", ServiceKey("shop", f"cart-{number // 20}"), row)
     return (element, ADD, endpoint_value(row)) if turn else (element, REMOVE, NIL)
 
 
-class Taking:
-    """An owner, and a replica of whose steps the longest are kept, in calls."""
+class ProfiledReplica:
+    """An origin and its replica, with the highest call count of each kind of step."""
 
     def __init__(self, count: int) -> None:
         self.owner, self.stamp = OriginSet(), 0
@@ -57,34 +56,36 @@ class Taking:
         self.say(range(count), 1)
 
     def say(self, numbers: range, turn: int, floor: int = 0) -> None:
-        """The owner's next head."""
+        """Advance the owner to its next head."""
         entries = []
         for number in numbers:
             self.stamp += 1
-            entries.append((said(number, turn)[0], self.stamp, *said(number, turn)[1:]))
+            entries.append(
+                (endpoint_entry(number, turn)[0], self.stamp, *endpoint_entry(number, turn)[1:])
+            )
         self.stamp += 1
         floor = max(floor, self.owner.floor)
         self.owner.advance(entries, version=Version(1, self.stamp), floor=floor)
 
     def step(self, name: str, work: Callable[[], T]) -> T:
-        """One step of the event loop."""
+        """Run and measure one step of the event loop."""
         counted, result = calls(work)
         self.longest[name] = max(self.longest.get(name, 0), counted)
         return result
 
     def head(self) -> Head:
-        """The owner's present position, signed."""
+        """Return the owner's current signed head."""
         at, owner = self.stamp, self.owner
         state = (at, owner.floor, len(owner), owner.root(), at, at)
         head = Head(FJORD, 1, None, *state, SIGNER.key_id)
         return head.signed(SIGNER.sign(head.canonical()))
 
     def commit(self, chunk: Transfer) -> ChunkOutcome:
-        """Take one chunk."""
+        """Apply one chunk."""
         return self.remote.take(chunk, FakeVerifier(), RECORD).outcome
 
     def take(self, name: str, *, snapshot: bool) -> None:
-        """All that is new, chunk by chunk, and all of it told."""
+        """Transfer all changes chunk by chunk, and report them."""
         after = 0 if snapshot else self.remote.version.stamp
         complete = False
         while not complete:
@@ -100,11 +101,11 @@ class Taking:
             self.step("tell", self.pending_changes.more)
         assert self.remote.elements.root() == self.owner.root()
 
-    def live(self, count: int) -> None:
-        """Bootstrap, a long heal, many removes and their collection, and a snapshot again."""
+    def run_all_phases(self, count: int) -> None:
+        """Run a bootstrap, a large delta, removals, tombstone collection and a second snapshot."""
         self.take("bootstrap", snapshot=True)
-        some = range(0, count, 2)  # a slice at least
-        self.say(range(count), 2)  # several slices, so that both sizes report a delta in steps
+        some = range(0, count, 2)  # At least one batch.
+        self.say(range(count), 2)  # Several batches, so that both sizes report the delta in steps.
         self.take("heal", snapshot=False)
         self.say(some, 0)
         self.take("remove", snapshot=False)
@@ -119,9 +120,9 @@ class Taking:
         self.take("again", snapshot=True)
 
 
-def test_no_step_takes_more_work_in_a_larger_set() -> None:
-    small, large = Taking(SMALL), Taking(LARGE)
-    small.live(SMALL)
-    large.live(LARGE)
+def test_calls_per_replication_step_do_not_grow_with_the_origin() -> None:
+    small, large = ProfiledReplica(SMALL), ProfiledReplica(LARGE)
+    small.run_all_phases(SMALL)
+    large.run_all_phases(LARGE)
     growth = {name: calls / small.longest[name] for name, calls in large.longest.items()}
-    assert {name: ratio for name, ratio in growth.items() if ratio > MORE} == {}
+    assert {name: ratio for name, ratio in growth.items() if ratio > MAX_GROWTH} == {}

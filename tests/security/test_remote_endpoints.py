@@ -1,9 +1,10 @@
-"""T1 and T2, whatever a member states of its services: it is written, once, and ends no agent."""
+"""T1 and T2: any valid endpoints from a peer are written once and never crash the planner."""
 
 from __future__ import annotations
 
 from typing import Any
 
+import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
@@ -22,15 +23,15 @@ Row = tuple[bytes, bytes | None]
 HTTP, DNS = ["http", 80, "TCP", None], ["dns", 53, "UDP", None]
 
 
-def stated(address: str, ports: list[Any] | None, value: list[Any] | None) -> Row:
-    """What an endpoint comes as."""
+def endpoint_row(address: str, ports: list[Any] | None, value: list[Any] | None) -> Row:
+    """Encode an endpoint as an element and a value."""
     element = pack([ENDPOINT, "mesa", CART.namespace, CART.name, address, ports])
     return element, None if value is None else pack(value)
 
 
 ports = st.sampled_from([HTTP, [*HTTP, "of a newer version"], DNS, ["http", 81, "TCP", "x"]])
 rows = st.builds(
-    stated,
+    endpoint_row,
     st.sampled_from(["10.0.0.1", "10.0.0.2", "10.0.0.3", "fd00:db8::1"]),
     st.none() | st.lists(ports, min_size=1, max_size=3),
     st.none()
@@ -42,28 +43,29 @@ rows = st.builds(
 )
 
 
+@pytest.mark.covers("P62")
 @settings(max_examples=300, deadline=None)
 @given(st.lists(st.lists(rows, min_size=1, max_size=5), min_size=1, max_size=5))
 @example(
     [
         [
-            stated("10.0.0.1", [HTTP], [3, "a", None, None, None]),
-            stated("10.0.0.1", [[*HTTP, 1]], [3, "b", None, None, None]),
+            endpoint_row("10.0.0.1", [HTTP], [3, "a", None, None, None]),
+            endpoint_row("10.0.0.1", [[*HTTP, 1]], [3, "b", None, None, None]),
         ]
     ]
 )
 @example(
     [
         [
-            stated("10.0.0.1", [HTTP, DNS], [3, None, None, None, None]),
-            stated("10.0.0.1", [DNS, HTTP], [0, None, None, None, None]),
+            endpoint_row("10.0.0.1", [HTTP, DNS], [3, None, None, None, None]),
+            endpoint_row("10.0.0.1", [DNS, HTTP], [0, None, None, None, None]),
         ]
     ]
 )
-def test_p62_whatever_endpoints_a_member_states_they_are_written_once(
+def test_arbitrary_remote_endpoints_need_no_second_write(
     steps: list[list[Row]],
 ) -> None:
-    """A newer version may append to what tells endpoints apart, so two may be one here."""
+    """A newer version can append fields to a port, so two elements can decode to one endpoint."""
     elements = OriginSet()
     element, value = export_entry("mesa", CART, ExportedService())
     elements.advance([(element, 1, ADD, value)], version=Version(1, 1), floor=0)

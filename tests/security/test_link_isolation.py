@@ -1,4 +1,4 @@
-"""T1, a link ends a link: whatever a peer makes fail, the agent and its other links live on."""
+"""T1: an exception on one link closes that link, and the agent and its other links continue."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.support.parties import Party
 
 
 class Panic(BaseException):
-    """What compiled code raises when it gives up: no ``Exception``."""
+    """Like a panic in a compiled extension, this is not an ``Exception``."""
 
 
 RAISED = [
@@ -29,11 +29,11 @@ RAISED = [
     *(RecursionError, OverflowError, UnicodeError, OSError, EOFError, ssl.SSLError, TimeoutError),
     *(ProtocolError, JournalError, ReplicatorError, NotImplementedError, StopAsyncIteration, Panic),
 ]
-"""What reading a frame or a certificate might raise, by mistake or not."""
+"""Exceptions that parsing a frame or a certificate could raise."""
 
 
-class Town:
-    """fjord, which is linked with mesa and tundra, in time that stands still until told."""
+class LinkedAgents:
+    """The agent fjord, linked to mesa and tundra, on a fake clock."""
 
     def __init__(self, stack: AsyncExitStack) -> None:
         self.clock = FakeClock()
@@ -45,7 +45,7 @@ class Town:
         self.tasks: list[asyncio.Task[None]] = []
 
     async def start(self, *, dialled: bool, dialer: Dialer | None = None) -> None:
-        """Link fjord with the others, dialled by fjord or by them."""
+        """Link fjord to the others; ``dialled`` means that fjord opens the links."""
         ports = {}
         for name, party in self.parties.items():
             listener = self.network.listener(PeerIdentity("set", name))
@@ -58,9 +58,9 @@ class Town:
             through = dialer or self.network.dialer(PeerIdentity("set", by))
             work = self.parties[by].links.keep_dialled(peer, through)
             self.tasks.append(asyncio.create_task(work))
-        await self.live(3)
+        await self.run_for(3)
 
-    async def live(self, seconds: int) -> None:
+    async def run_for(self, seconds: int) -> None:
         for _ in range(seconds):
             for party in self.parties.values():
                 party.tick()
@@ -69,24 +69,24 @@ class Town:
             await self.clock.settle(30)
 
     def sessions(self, cluster: str) -> list[int]:
-        """The sessions of fjord with a cluster that said hello."""
+        """Return fjord's sessions with a cluster that have completed the handshake."""
         found = self.fjord.replica.sessions.items()
         return [number for number, one in found if one.cluster == cluster and one.peer]
 
 
 @pytest.fixture
-async def town() -> AsyncIterator[Town]:
+async def agents() -> AsyncIterator[LinkedAgents]:
     async with AsyncExitStack() as stack:
-        stack.enter_context(capture_logs())  # tracebacks in colour take their time
-        made = Town(stack)
+        stack.enter_context(capture_logs())  # Rendering coloured tracebacks is slow.
+        made = LinkedAgents(stack)
         yield made
         for task in made.tasks:
             task.cancel()
         await asyncio.gather(*made.tasks, return_exceptions=True)
 
 
-class Odd:
-    """A dialer whose first answers, and the links it makes, fail in whatever way is asked."""
+class FailingDialer:
+    """A dialer whose first dials to mesa raise the given exceptions."""
 
     def __init__(self, dialer: Dialer) -> None:
         self.dialer = dialer
@@ -98,49 +98,51 @@ class Odd:
         return await self.dialer.dial(url, cluster, timeout)
 
 
+@pytest.mark.covers("P51")
 @pytest.mark.parametrize("dialled", [True, False], ids=["dialled", "accepted"])
-async def test_p51_whatever_a_frame_makes_fail_ends_its_link_alone(
-    town: Town, *, dialled: bool
+async def test_exception_while_handling_a_frame_closes_only_that_link(
+    agents: LinkedAgents, *, dialled: bool
 ) -> None:
-    await town.start(dialled=dialled)
-    (good,) = town.sessions("tundra")
-    read, failures = town.fjord.replica.read, [kind("odd") for kind in RAISED]
+    await agents.start(dialled=dialled)
+    (good,) = agents.sessions("tundra")
+    read, failures = agents.fjord.replica.read, [kind("odd") for kind in RAISED]
 
-    def odd(frame: bytes) -> m.Message:
+    def failing(frame: bytes) -> m.Message:
         message = read(frame)
         if isinstance(message, m.Stop):
             raise failures.pop()
         return message
 
-    town.fjord.replica.read = odd  # type: ignore[method-assign]
-    mesa = town.parties["mesa"]
+    agents.fjord.replica.read = failing  # type: ignore[method-assign]
+    mesa = agents.parties["mesa"]
     while failures:
         before = len(failures)
-        (bad,) = town.sessions("mesa")
+        (bad,) = agents.sessions("mesa")
         (session,) = (s for s in mesa.replica.sessions.values() if s.cluster == "fjord")
-        session.say(m.Stop(town.fjord.replica.own.origin))
+        session.say(m.Stop(agents.fjord.replica.own.origin))
         mesa.links.wake(session.number)
-        await town.live(1)
+        await agents.run_for(1)
         assert len(failures) == before - 1
-        assert bad not in town.fjord.replica.sessions
-        while not town.sessions("mesa"):
-            await town.live(10)
-    assert town.sessions("tundra") == [good]
+        assert bad not in agents.fjord.replica.sessions
+        while not agents.sessions("mesa"):
+            await agents.run_for(10)
+    assert agents.sessions("tundra") == [good]
     mesa.publish("10.0.0.9")
-    await town.live(3)
-    assert town.fjord.sees("mesa") == ["10.0.0.9"]
-    assert not any(task.done() for task in town.tasks)
+    await agents.run_for(3)
+    assert agents.fjord.sees("mesa") == ["10.0.0.9"]
+    assert not any(task.done() for task in agents.tasks)
 
 
-async def test_p51_whatever_a_dial_makes_fail_is_one_more_dial_without_an_answer(
-    town: Town,
+@pytest.mark.covers("P51")
+async def test_exception_while_dialling_is_retried_and_spares_other_links(
+    agents: LinkedAgents,
 ) -> None:
-    odd = Odd(town.network.dialer(PeerIdentity("set", "fjord")))
-    odd.failures = [kind("odd") for kind in RAISED if issubclass(kind, Exception)]
-    await town.start(dialled=True, dialer=odd)
-    (good,) = town.sessions("tundra")
-    while odd.failures:
-        await town.live(1)
-    await town.live(3)
-    assert town.sessions("mesa")
-    assert town.sessions("tundra") == [good]
+    failing = FailingDialer(agents.network.dialer(PeerIdentity("set", "fjord")))
+    failing.failures = [kind("odd") for kind in RAISED if issubclass(kind, Exception)]
+    await agents.start(dialled=True, dialer=failing)
+    (good,) = agents.sessions("tundra")
+    while failing.failures:
+        await agents.run_for(1)
+    await agents.run_for(3)
+    assert agents.sessions("mesa")
+    assert agents.sessions("tundra") == [good]

@@ -1,8 +1,10 @@
-"""What comes and does not add up: the view stays, and a whole snapshot puts it right."""
+"""A delta that does not match the signed root is repaired with a snapshot."""
 
 from __future__ import annotations
 
 from itertools import pairwise
+
+import pytest
 
 from crdt.digest import key_hash
 from crdt.entries import stored_digest
@@ -11,7 +13,7 @@ from tests.support.replicas import World
 
 
 def linked(*names: str) -> World:
-    """A line of nodes that all know each other's state."""
+    """Return a converged line of nodes."""
     world = World(*names)
     for node in world.nodes.values():
         node.publish("10.20.1.4", "10.20.1.5")
@@ -21,17 +23,18 @@ def linked(*names: str) -> World:
     return world
 
 
-def collide(world: World, name: str, cluster: str) -> None:
-    """Have a node's digest of an origin stand for another entry than it holds."""
+def corrupt_digest(world: World, name: str, cluster: str) -> None:
+    """Make a node's digest of an origin disagree with one of its entries."""
     elements = world[name].remote(cluster).elements
     element, stored = min(elements._entries.items())
     digest = stored_digest(element, stored)
     elements._digest.replace(key_hash(element), lambda: digest, bytes(len(digest)))
 
 
-def test_p38_a_digest_that_collides_is_found_by_the_next_root_and_one_snapshot_mends_it() -> None:
+@pytest.mark.covers("P38")
+def test_corrupt_digest_is_detected_and_repaired_by_one_snapshot() -> None:
     world = linked("fjord", "mesa")
-    collide(world, "mesa", "fjord")
+    corrupt_digest(world, "mesa", "fjord")
     world.sent.clear()
     world["fjord"].publish("10.20.1.6")
     world.run(1.0)

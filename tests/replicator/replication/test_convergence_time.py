@@ -1,6 +1,6 @@
-"""How soon replicas converge: properties 18 and 45, in virtual time, to the millisecond.
+"""Properties 18 and 45: upper bounds on the convergence time, in virtual time.
 
-``DELAY`` is a link's one-way delay, ``WINDOW`` the least time between two heads of one origin.
+``DELAY`` is a link's one-way delay, and ``WINDOW`` the minimum time between two heads of an origin.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ from tests.support.replicas import Node, World
 DELAY = 0.08
 WINDOW = 0.010
 TICK = 0.1
-"""An agent looks at what is due so often."""
+"""The interval of an agent's timer."""
 PERIOD = BEAT_IDLE_SECONDS
-"""Of anti-entropy: what a peer holds is told with its beat, at least so often."""
+"""The anti-entropy period: each heartbeat advertises the sender's versions."""
 BYPASS_SECONDS = BEAT_BUSY_SECONDS + TICK + DELAY + STALL_SECONDS + TICK + DELAY
-"""Until a source that fell silent is left: another's beat, two beats' wait, and the asking."""
+"""The time to replace a silent source: another peer's heartbeat, the stall timeout and a Want."""
 NAMES = ("a", "b", "c", "d", "e", "f", "g")
 PAIRS = {
     "line": list(pairwise(NAMES)),
@@ -30,18 +30,18 @@ PAIRS = {
     "towards the middle": [*pairwise(NAMES[:4]), *pairwise(reversed(NAMES[3:]))],
     "from the middle": [*pairwise(reversed(NAMES[:4])), *pairwise(NAMES[3:])],
 }
-"""Who dials whom; of the last two shapes no link could be dialled from its other side."""
+"""The (dialer, listener) pairs of each topology. The last two model one-way reachability."""
 DIAMETERS = dict.fromkeys(PAIRS, 6) | {"star": 2, "ring": 3}
 
 
 class Writer:
-    """Publishes as an agent does: at once when idle, one head per window under load."""
+    """Publishes like an agent: immediately when idle, and one head per window under load."""
 
     def __init__(self, node: Node) -> None:
         self.node, self.busy = node, False
 
     def say(self, address: str, service: str = "cart") -> None:
-        """The cluster changed."""
+        """Change a service's endpoint."""
         self.node.say(address, key=ServiceKey("shop", service))
         if not self.busy:
             self._publish()
@@ -54,15 +54,14 @@ class Writer:
 
 
 def published(*names: str, jitter: float = 0.0) -> World:
-    """Nodes that have published their first head."""
+    """Return unlinked nodes that have published their first head."""
     world = World(*names, tick=TICK, jitter=jitter)
     for node in world.nodes.values():
         node.publish()
     return world
 
 
-def shaped(shape: str) -> World:
-    """Seven nodes at rest."""
+def converged_topology(shape: str) -> World:
     world = published(*NAMES)
     for dialler, listener in PAIRS[shape]:
         world.connect(dialler, listener, DELAY)
@@ -71,8 +70,8 @@ def shaped(shape: str) -> World:
     return world
 
 
-def busy(world: World, changes: int = 20) -> None:
-    """Every node says so many things, several within a window; ends with the last of them."""
+def publish_burst(world: World, changes: int = 20) -> None:
+    """Publish several changes per window on every node, ending with a known address."""
     writers = [Writer(node) for node in world.nodes.values()]
     for number in range(changes):
         for at, writer in enumerate(writers):
@@ -83,27 +82,29 @@ def busy(world: World, changes: int = 20) -> None:
 
 
 def assert_converged(world: World) -> None:
-    """Everybody shows what everybody said last."""
+    """Check that every node sees the last address of every origin."""
     assert len(world.digests()) == 1
     for at, origin in enumerate(world.nodes):
         for node in world.nodes.values():
             assert node.sees(origin) == [f"10.30.{at}.1"]
 
 
+@pytest.mark.covers("P18")
 @pytest.mark.parametrize("shape", PAIRS)
-def test_p18_a_change_takes_a_delay_and_a_window_for_each_hop(shape: str) -> None:
-    world = shaped(shape)
-    busy(world)
+def test_change_converges_within_one_delay_and_window_per_hop(shape: str) -> None:
+    world = converged_topology(shape)
+    publish_burst(world)
     world.run(DIAMETERS[shape] * (WINDOW + DELAY))
     assert_converged(world)
 
 
+@pytest.mark.covers("P18")
 @pytest.mark.parametrize("shape", PAIRS)
-def test_p18_a_cut_in_the_middle_costs_one_period_more_once_it_is_healed(shape: str) -> None:
-    world = shaped(shape)
+def test_healed_partition_adds_at_most_one_heartbeat_period_to_convergence(shape: str) -> None:
+    world = converged_topology(shape)
     dialler, listener = PAIRS[shape][2]
     world.cut(dialler, listener)
-    busy(world)
+    publish_burst(world)
     world.run(30.0)
     assert (len(world.digests()) == 1) is (shape == "ring")
     world.connect(dialler, listener, DELAY)
@@ -111,10 +112,11 @@ def test_p18_a_cut_in_the_middle_costs_one_period_more_once_it_is_healed(shape: 
     assert_converged(world)
 
 
+@pytest.mark.covers("P18")
 @pytest.mark.parametrize("shape", PAIRS)
-def test_p18_what_nobody_knew_takes_a_beat_and_a_round_trip_more_for_each_hop(shape: str) -> None:
+def test_first_sync_takes_at_most_a_heartbeat_and_three_delays_per_hop(shape: str) -> None:
     world = published(*NAMES)
-    busy(world)
+    publish_burst(world)
     world.run(1.0)
     for dialler, listener in PAIRS[shape]:
         world.connect(dialler, listener, DELAY)
@@ -123,7 +125,7 @@ def test_p18_what_nobody_knew_takes_a_beat_and_a_round_trip_more_for_each_hop(sh
 
 
 def meshed(delays: list[float], jitter: float = 0.0) -> World:
-    """Five nodes, each linked with each, over links of these delays in turn."""
+    """Return a full mesh of five nodes whose links cycle through ``delays``."""
     world = published(*NAMES[:5], jitter=jitter)
     for at, (one, other) in enumerate(combinations(NAMES[:5], 2)):
         world.connect(one, other, delays[at % len(delays)])
@@ -131,32 +133,35 @@ def meshed(delays: list[float], jitter: float = 0.0) -> World:
     return world
 
 
+@pytest.mark.covers("P45")
 @pytest.mark.parametrize("jitter", [0.0, 0.03])
-def test_p45_without_faults_the_last_write_is_everywhere_after_a_delay_and_two_windows(
+def test_full_mesh_converges_within_one_delay_and_two_windows(
     jitter: float,
 ) -> None:
     delays = [0.005, 0.035, 0.13, 0.08]
     world = meshed(delays, jitter)
-    busy(world)
+    publish_burst(world)
     world.run(max(delays) + jitter + 2 * WINDOW)
     assert_converged(world)
 
 
+@pytest.mark.covers("P18")
 @pytest.mark.parametrize("blocked", ["a", "b"])
-def test_p18_a_link_that_falls_silent_one_way_is_got_round_after_a_beat_and_a_stall(
+def test_link_blocked_one_way_is_bypassed_after_the_stall_timeout(
     blocked: str,
 ) -> None:
     world = meshed([DELAY])
     world.network.block(("b" if blocked == "a" else "a", blocked), dead=False)
-    busy(world)
+    publish_burst(world)
     world.run(BYPASS_SECONDS + 2 * (WINDOW + DELAY))
     assert_converged(world)
 
 
-def test_p18_in_a_ring_each_cluster_behind_a_silent_link_waits_as_long() -> None:
-    world = shaped("ring")
+@pytest.mark.covers("P18")
+def test_blocked_link_in_a_ring_costs_one_stall_timeout_per_hop() -> None:
+    world = converged_topology("ring")
     world.network.block(("a", "b"), dead=False)
-    busy(world)
+    publish_burst(world)
     behind = DIAMETERS["ring"]
     world.run(behind * (BYPASS_SECONDS + WINDOW + DELAY) + TICK)
     assert_converged(world)

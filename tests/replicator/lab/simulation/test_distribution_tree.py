@@ -1,8 +1,8 @@
-"""Property 46: every link of the tree that an origin goes along is lost once, under changes.
+"""Property 46: each link of an origin's distribution tree breaks once under churn.
 
-From whom each agent takes an origin makes a tree.  Of a link that is gone the receivers turn to
-others, and back once it is there again; nobody else asks for anything, and no entry is sent to
-speak of that its receiver has.
+The sources from which the agents receive an origin form a tree. When a link breaks, its receivers
+switch sources, and switch back when it returns. No other agent resubscribes, and few entries are
+sent twice.
 """
 
 from __future__ import annotations
@@ -25,8 +25,8 @@ _WANT = 4
 Edge = tuple[str, str]
 
 
-class Asked(Monitor):
-    """A monitor that also counts who asks for origins, in each virtual second."""
+class WantCountingMonitor(Monitor):
+    """A monitor that also counts Want messages per agent and virtual second."""
 
     def __init__(self, world: World) -> None:
         super().__init__()
@@ -34,27 +34,26 @@ class Asked(Monitor):
         self.wants: Counter[tuple[str, int]] = Counter()
 
     def sends(self, process: Process, number: int, frame: bytes) -> None:
-        """As ever, and count."""
         if frame[2] == _WANT:
             self.wants[process.name, int(self.world.now)] += 1
         super().sends(process, number, frame)
 
 
-class Tree:
-    """Agents at rest, then under changes all over."""
+class ChurningAgents:
+    """Agents that converge first and then change continuously."""
 
     def __init__(self, regions: int, rest: float) -> None:
         self.regions = names_of(regions)
         plan = Plan(seed=1, regions=self.regions, seconds=rest, tick=0.25, delay=0.2)
         self.world = World(plan)
-        self.asked = self.world.monitor = Asked(self.world)
+        self.asked = self.world.monitor = WantCountingMonitor(self.world)
         self.world.run(rest)
         assert rested(self.world)
         self.changes = 0
         self._change()
 
     def _change(self) -> None:
-        """Another change now, and ever again, ten a second."""
+        """Make one change and schedule the next in 0.1 s."""
         number = self.changes = self.changes + 1
         region = self.regions[7 * number % len(self.regions)]
         amount = READY_BIT * (number // len(self.regions) % 2) | 1 + number % 60
@@ -62,7 +61,7 @@ class Tree:
         self.world.at(0.1, self._change)
 
     def sources(self) -> Iterator[tuple[str, Origin, str]]:
-        """Who takes which origin from whom."""
+        """Yield the receiver, origin and source of every subscription."""
         for process in self.world.running():
             for origin, remote in process.replica.remotes.items():
                 session = process.replica.sessions.get(remote.source or 0)
@@ -70,24 +69,25 @@ class Tree:
                 yield process.cluster, origin, session.cluster
 
     def along(self, edge: Edge) -> int:
-        """How many origins go along a link, either way."""
+        """Count the origins that use a link in either direction."""
         return sum({one, other} == {*edge} for one, _, other in self.sources())
 
     def links_of(self, cluster: str) -> list[Edge]:
-        """The links of the tree of a cluster's origin."""
+        """Return the links of a cluster's distribution tree."""
         taken = [(a, b) for a, origin, b in self.sources() if origin == cluster]
         assert len(taken) == len(self.regions) - 1, "it is a tree"
         return taken
 
     def spent(self) -> tuple[int, int, int]:
-        """Entries that commits brought, entries sent, and requests, so far."""
+        """Return the totals of committed entries, sent entries and Want messages."""
         world = self.world
         brought = world.entries + sum(process.entries for process in world.running())
         return brought, self.asked.entries_sent, self.asked.wants.total()
 
 
-def test_p46_in_steady_state_nobody_asks_and_each_change_is_sent_once() -> None:
-    tree = Tree(5, 4.0)
+@pytest.mark.covers("P46")
+def test_steady_state_sends_each_change_once_without_resubscribing() -> None:
+    tree = ChurningAgents(5, 4.0)
     tree.world.run(6.0)
     brought, sent, wants = tree.spent()
     tree.world.run(16.0)
@@ -97,13 +97,14 @@ def test_p46_in_steady_state_nobody_asks_and_each_change_is_sent_once() -> None:
     assert later[2] == wants
 
 
+@pytest.mark.covers("P46")
 @pytest.mark.parametrize(
     ("regions", "rest", "at_once"), [(5, 4.0, 1), pytest.param(50, 6.0, 13, marks=pytest.mark.sim)]
 )
-def test_p46_each_link_of_a_tree_is_lost_once_and_every_change_is_sent_about_once(
+def test_breaking_each_tree_link_causes_few_duplicates_and_resubscriptions(
     regions: int, rest: float, at_once: int
 ) -> None:
-    tree = Tree(regions, rest)
+    tree = ChurningAgents(regions, rest)
     world = tree.world
     world.run(world.now + 0.5)
     edges = tree.links_of("r1")
@@ -118,7 +119,7 @@ def test_p46_each_link_of_a_tree_is_lost_once_and_every_change_is_sent_about_onc
     copies = (later[1] - sent) / (later[0] - brought)
     assert copies <= 1.1
     assert moved >= len(edges)
-    assert later[2] - wants <= 4 * moved, "those who lost a source, there and back"
+    assert later[2] - wants <= 4 * moved, "only agents that lost a source may resubscribe"
     window = max(0.010, 0.001 * regions)
     assert max(tree.asked.wants.values()) <= 2 * most / window
     world.run(world.now + 1.0)

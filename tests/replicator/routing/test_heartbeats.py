@@ -1,4 +1,4 @@
-"""The one record of when a cluster was heard."""
+"""Tracking when each cluster last sent a heartbeat."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ START, LIMIT = 1000.0, 60.0
 HEARD, UNSURE, SILENT = Liveness.HEARD, Liveness.UNSURE, Liveness.SILENT
 
 
-def test_a_stored_cluster_counts_as_heard_at_the_second_sign() -> None:
+def test_stored_cluster_is_heard_only_after_its_second_heartbeat() -> None:
     silence = Heartbeats(START, LIMIT, ["fjord"])
     assert silence.standing("fjord", LIMIT, START) is UNSURE
     assert silence.unheard == {"fjord"}
@@ -22,14 +22,14 @@ def test_a_stored_cluster_counts_as_heard_at_the_second_sign() -> None:
     assert silence.standing("fjord", LIMIT, START + 2) is HEARD
 
 
-def test_a_cluster_met_in_this_life_is_heard_from_its_first_sign() -> None:
+def test_new_cluster_is_heard_from_its_first_heartbeat() -> None:
     silence = Heartbeats(START, LIMIT)
     silence.note({"fjord": START + 500})
     assert silence.standing("fjord", LIMIT, START + 500) is HEARD
     assert silence.steady("fjord", 15.0, START + 500)
 
 
-def test_a_cluster_not_heard_after_a_start_is_silent_when_its_time_is_over() -> None:
+def test_stored_cluster_without_heartbeats_is_silent_after_the_limit() -> None:
     silence = Heartbeats(START, LIMIT, ["fjord"])
     assert silence.standing("fjord", LIMIT, START + LIMIT - 0.1) is UNSURE
     assert silence.standing("fjord", LIMIT, START + LIMIT) is SILENT
@@ -37,7 +37,8 @@ def test_a_cluster_not_heard_after_a_start_is_silent_when_its_time_is_over() -> 
     assert not silence.steady("fjord", 15.0, START + STATIC_SECONDS)
 
 
-def test_one_sign_after_a_silence_may_be_an_old_one_that_a_relay_had_kept() -> None:
+def test_one_heartbeat_after_a_silence_does_not_count_as_heard() -> None:
+    """A relay may have delivered an old heartbeat."""
     silence = Heartbeats(START, LIMIT)
     silence.note({"fjord": START})
     silence.note({"fjord": START + 100})
@@ -46,7 +47,7 @@ def test_one_sign_after_a_silence_may_be_an_old_one_that_a_relay_had_kept() -> N
     assert silence.standing("fjord", LIMIT, START + 102) is HEARD
 
 
-def test_a_cluster_that_is_gone_is_forgotten_with_its_silence() -> None:
+def test_removed_cluster_loses_its_heartbeat_history() -> None:
     silence = Heartbeats(START, LIMIT, ["fjord"])
     silence.note({})
     assert silence.clusters() == []
@@ -59,7 +60,7 @@ def test_a_cluster_that_is_gone_is_forgotten_with_its_silence() -> None:
     limit=st.sampled_from([60.0, 600.0]),
     stored=st.booleans(),
 )
-def test_silent_after_the_limit_heard_only_after_two_signs(
+def test_cluster_is_silent_after_the_limit_and_heard_after_two_heartbeats(
     steps: list[tuple[float, bool]], limit: float, *, stored: bool
 ) -> None:
     silence = Heartbeats(START, LIMIT, ["fjord"] if stored else [])
@@ -77,7 +78,7 @@ def test_silent_after_the_limit_heard_only_after_two_signs(
 
 
 @given(st.lists(st.floats(0.1, 100), max_size=30))
-def test_steady_means_heard_without_a_silence_for_that_long(gaps: list[float]) -> None:
+def test_cluster_is_steady_only_after_a_period_without_silence(gaps: list[float]) -> None:
     silence, now, since = Heartbeats(START, LIMIT), START, 0.0
     silence.note({"fjord": now})
     for gap in gaps:

@@ -1,4 +1,4 @@
-"""Two agents that write as one cluster: who prevails, and that it does not go unseen."""
+"""Two agents that write as the same cluster: which one wins, and how that is reported."""
 
 from __future__ import annotations
 
@@ -15,27 +15,29 @@ def problems(world: World) -> list[str]:
 
 
 def overtake(world: World, puppet: Puppet) -> None:
-    """Somebody else's head of the node, an epoch above its own."""
+    """Send the node a head of its own origin with a higher epoch."""
     author = Author(world, "fjord", epoch=world["fjord"].replica.own.epoch + 1)
     author.publish("10.20.1.4")
     head = author.transfer(author.head.stamp, snapshot=False)
     puppet.say(m.Heads((author.advert,)), author.record, head)
 
 
-def test_who_is_overtaken_again_and_again_says_that_another_agent_writes_as_it() -> None:
+def test_agent_overtaken_three_times_reports_a_rival_writer() -> None:
     world = World("fjord")
     puppet = Puppet(world["fjord"], "mesa")
     puppet.hello()
     world["fjord"].publish("10.20.1.5")
     for _ in range(2):
         overtake(world, puppet)
-        assert problems(world) == [], "a lost disk and a copied one are put right by an epoch"
+        assert problems(world) == [], "a lost or copied disk explains two overtakes"
     overtake(world, puppet)
     assert problems(world) == ["rival_writer"]
 
 
 @pytest.mark.parametrize(("pause", "shown"), [(29.0, True), (31.0, False)])
-def test_it_is_said_while_three_times_lie_within_a_minute(pause: float, *, shown: bool) -> None:
+def test_rival_writer_is_reported_only_for_three_overtakes_within_a_minute(
+    pause: float, *, shown: bool
+) -> None:
     world = World("fjord")
     puppet = Puppet(world["fjord"], "mesa")
     puppet.hello()
@@ -49,7 +51,8 @@ def test_it_is_said_while_three_times_lie_within_a_minute(pause: float, *, shown
     assert problems(world) == []
 
 
-def test_p32_who_took_the_heads_of_a_leader_that_lost_its_lease_ends_on_the_next_ones() -> None:
+@pytest.mark.covers("P32")
+def test_new_leaders_state_replaces_that_of_a_deposed_leader_everywhere() -> None:
     world = World("mesa", "tundra")
     former, leader = Author(world, "fjord"), Author(world, "fjord", epoch=2)
     leader.publish("10.1.0.3")

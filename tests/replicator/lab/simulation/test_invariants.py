@@ -1,4 +1,4 @@
-"""The monitor sees each lie it is there for: a sound world, one thing made wrong, one property."""
+"""The simulator's monitor detects each fault that is injected into a healthy run."""
 
 from __future__ import annotations
 
@@ -39,8 +39,8 @@ def world() -> World:
     return world
 
 
-def broken(rule: str, act: Callable[[], object]) -> str:
-    """What the monitor says of ``act``, which must break property ``rule``."""
+def violation(rule: str, act: Callable[[], object]) -> str:
+    """Check that ``act`` violates property ``rule``, and return the monitor's message."""
     with pytest.raises(Violation) as caught:
         act()
     assert caught.value.rule == rule
@@ -48,18 +48,18 @@ def broken(rule: str, act: Callable[[], object]) -> str:
 
 
 def change(process: Process, name: str = "r1") -> Change:
-    """A change that takes an element of ``name`` away from what consumers hold."""
+    """Return a change that removes one element of the origin ``name``."""
     remote = process.replica.remotes[name]
     element, stamp, value = min(remote.elements.live())
     return Change(element, value, None, stamp + 1)
 
 
-def told(process: Process, *changes: Change, origin: Origin = R1) -> None:
+def report_changes(process: Process, *changes: Change, origin: Origin = R1) -> None:
     process.changed.append(Changed(origin, frozenset(), changes, None))
 
 
 def transfer(process: Process, **fields: object) -> bytes:
-    """The last head of r1 as ``process`` would send it, with ``fields`` changed."""
+    """Encode r1's last head as ``process`` would relay it, with ``fields`` changed."""
     remote = process.replica.remotes[R1]
     head = remote.head
     assert head is not None
@@ -75,7 +75,7 @@ def transfer(process: Process, **fields: object) -> bytes:
     return encode(m.Transfer(**{**usual, **fields}))  # type: ignore[arg-type]
 
 
-def test_a_sound_world_is_left_alone(world: World) -> None:
+def test_monitor_accepts_a_healthy_run(world: World) -> None:
     for process in world.running():
         world.monitor.look(process)
         world.monitor.at_rest(world.processes)
@@ -84,122 +84,122 @@ def test_a_sound_world_is_left_alone(world: World) -> None:
     assert world.monitor.checks == before + 1
 
 
-def test_a_change_of_what_was_not_shown_is_seen(world: World) -> None:
+def test_monitor_detects_a_change_with_a_wrong_old_value(world: World) -> None:
     process = world.processes["r2"]
-    told(process, change(process)._replace(before=b"other"))
-    assert "wrong old value" in broken("12", lambda: world.monitor.look(process))
+    report_changes(process, change(process)._replace(before=b"other"))
+    assert "wrong old value" in violation("12", lambda: world.monitor.look(process))
 
 
-def test_a_view_that_is_not_the_owners_is_seen_at_the_next_head(world: World) -> None:
+def test_monitor_detects_a_view_that_the_owner_never_had(world: World) -> None:
     process = world.processes["r2"]
-    told(process, change(process))
+    report_changes(process, change(process))
     world.monitor.look(process)
     remote = process.replica.remotes[R1]
     assert remote.head is not None
     remote.head = replace(remote.head, issued_at=remote.head.issued_at + 1)
-    assert "never had" in broken("12", lambda: world.monitor.look(process))
+    assert "never had" in violation("12", lambda: world.monitor.look(process))
 
 
-def test_a_set_that_differs_from_what_was_told_is_seen(world: World) -> None:
+def test_monitor_detects_elements_that_differ_from_the_reported_changes(world: World) -> None:
     process = world.processes["r2"]
     remote = process.replica.remotes[R1]
     assert remote.head is not None
     remote.elements._entries.pop(change(process).element)
     remote.head = replace(remote.head, issued_at=remote.head.issued_at + 1)
-    assert "different states" in broken("12", lambda: world.monitor.look(process))
+    assert "different states" in violation("12", lambda: world.monitor.look(process))
 
 
-def test_a_head_that_was_never_sealed_is_seen(world: World) -> None:
+def test_monitor_detects_a_head_that_was_never_sealed(world: World) -> None:
     process = world.processes["r2"]
     remote = process.replica.remotes[R1]
     assert remote.head is not None
     remote.head = replace(remote.head, root=bytes(32))
-    assert "never sealed" in broken("12", lambda: world.monitor.look(process))
+    assert "never sealed" in violation("12", lambda: world.monitor.look(process))
 
 
-def test_a_set_moved_without_a_head_is_seen(world: World) -> None:
+def test_monitor_detects_a_version_change_without_a_head(world: World) -> None:
     process = world.processes["r2"]
     process.replica.remotes[R1].elements.version = GONE
-    assert "without a head" in broken("12", lambda: world.monitor.look(process))
+    assert "without a head" in violation("12", lambda: world.monitor.look(process))
 
 
-def test_a_version_that_moves_back_is_seen(world: World) -> None:
+def test_monitor_detects_a_head_that_goes_back_in_time(world: World) -> None:
     process = world.processes["r2"]
     remote = process.replica.remotes[R1]
     assert remote.head is not None
     remote.head = replace(remote.head, issued_at=remote.head.issued_at - 1)
-    assert "went back" in broken("13", lambda: world.monitor.look(process))
+    assert "went back" in violation("13", lambda: world.monitor.look(process))
 
 
-def test_an_advert_or_a_want_of_what_was_not_committed_is_seen(world: World) -> None:
+def test_monitor_detects_an_advert_or_want_for_an_uncommitted_version(world: World) -> None:
     process, number = world.processes["r2"], 1
     advert = m.Advert(R1, GONE, 0, bytes(8))
     for message in (m.Heads((advert,)), m.Want(R1, GONE)):
         frame = encode(message)
-        assert "claims" in broken("14", lambda f=frame: world.monitor.sends(process, number, f))
+        assert "claims" in violation("14", lambda f=frame: world.monitor.sends(process, number, f))
 
 
-def test_a_want_may_go_on_from_what_was_staged_of_what_its_owner_sent(world: World) -> None:
+def test_monitor_allows_a_want_but_no_advert_for_a_staged_version(world: World) -> None:
     process, number = world.processes["r2"], 1
     elements = process.replica.remotes[R1].elements
     sent, elements.version = elements.version, ZERO
     world.monitor.sends(process, number, encode(m.Want(R1, sent)))
     beyond = encode(m.Want(R1, sent._replace(stamp=sent.stamp + 1)))
-    assert "claims" in broken("14", lambda: world.monitor.sends(process, number, beyond))
+    assert "claims" in violation("14", lambda: world.monitor.sends(process, number, beyond))
     advert = encode(m.Heads((m.Advert(R1, sent, 0, bytes(8)),)))
-    assert "claims" in broken("14", lambda: world.monitor.sends(process, number, advert))
+    assert "claims" in violation("14", lambda: world.monitor.sends(process, number, advert))
 
 
-def test_a_head_of_our_own_that_is_not_on_disk_is_seen(world: World) -> None:
+def test_monitor_detects_an_advert_of_an_own_head_that_is_not_on_disk(world: World) -> None:
     process = world.processes["r1"]
     frame = encode(m.Heads((m.Advert(R1, GONE, 0, bytes(8)),)))
-    assert "not on disk" in broken("28", lambda: world.monitor.sends(process, 1, frame))
+    assert "not on disk" in violation("28", lambda: world.monitor.sends(process, 1, frame))
 
 
-def test_an_enquiry_after_our_own_origin_may_name_what_others_hold(world: World) -> None:
+def test_monitor_allows_a_want_for_proof_of_our_own_origin(world: World) -> None:
     process = world.processes["r1"]
     number = min(process.replica.sessions)
     process.replica.sessions[number].enquiries.add(R1)
     world.monitor.sends(process, number, encode(m.Want(R1, GONE)))
 
 
-def test_a_chunk_that_claims_more_than_it_carries_is_seen(world: World) -> None:
+def test_monitor_detects_a_chunk_with_missing_entries(world: World) -> None:
     process = world.processes["r2"]
     frame = transfer(process, start=0, to=5, head=None)
-    assert "but sent" in broken("14", lambda: world.monitor.sends(process, 1, frame))
+    assert "but sent" in violation("14", lambda: world.monitor.sends(process, 1, frame))
 
 
-def test_a_relay_of_what_was_not_committed_is_seen(world: World) -> None:
+def test_monitor_detects_relaying_of_uncommitted_state(world: World) -> None:
     process = world.processes["r2"]
     frame = transfer(process, epoch=9, head=None)
-    assert "before committing" in broken("14", lambda: world.monitor.sends(process, 1, frame))
+    assert "before committing" in violation("14", lambda: world.monitor.sends(process, 1, frame))
 
 
-def test_a_relay_before_the_view_is_current_is_seen(world: World) -> None:
+def test_monitor_detects_relaying_before_the_view_is_current(world: World) -> None:
     process = world.processes["r2"]
     process.replica.announcements.relaying = False
     frame = transfer(process)
-    assert "relays" in broken("13", lambda: world.monitor.sends(process, 1, frame))
+    assert "relays" in violation("13", lambda: world.monitor.sends(process, 1, frame))
 
 
-def test_a_batch_sent_before_it_is_on_disk_is_seen(world: World) -> None:
+def test_monitor_detects_a_batch_sent_before_it_is_on_disk(world: World) -> None:
     process = world.processes["r1"]
     head = process.seal(world.now).head
     frame = encode(
         m.Transfer(R1, head.epoch, snapshot=True, start=0, to=head.stamp + 1, entries=(), head=None)
     )
-    detail = broken("14", lambda: world.monitor.sends(process, 1, frame))
+    detail = violation("14", lambda: world.monitor.sends(process, 1, frame))
     assert "but sent" in detail
     frame = transfer(world.processes["r2"], start=head.stamp + 1, to=head.stamp + 1, head=None)
-    assert "before committing" in broken("28", lambda: world.monitor.sends(process, 1, frame))
+    assert "before committing" in violation("28", lambda: world.monitor.sends(process, 1, frame))
 
 
-def test_a_session_that_keeps_too_much_is_seen(world: World) -> None:
+def test_monitor_detects_a_session_that_tracks_too_many_origins(world: World) -> None:
     process = world.processes["r2"]
     number = min(process.replica.sessions)
     process.replica.sessions[number].wanting = {f"x{n}" for n in range(9)}
     frame = encode(m.Heads(()))
-    assert "tracks more" in broken("41", lambda: world.monitor.sends(process, number, frame))
+    assert "tracks more" in violation("41", lambda: world.monitor.sends(process, number, frame))
 
 
 def sealed(world: World, bits: int) -> tuple[Process, OwnBatch]:
@@ -208,52 +208,52 @@ def sealed(world: World, bits: int) -> tuple[Process, OwnBatch]:
     return process, process.seal(world.now)
 
 
-def test_a_stamp_above_the_ceiling_is_seen(world: World) -> None:
+def test_monitor_detects_a_stamp_above_the_ceiling(world: World) -> None:
     process, batch = sealed(world, 0b1)
     wrong = replace(batch, ceiling=1)
-    assert "ceiling" in broken("8", lambda: world.monitor.sealed(process, wrong))
+    assert "ceiling" in violation("8", lambda: world.monitor.sealed(process, wrong))
 
 
-def test_a_batch_that_is_not_what_the_cluster_says_is_seen(world: World) -> None:
+def test_monitor_detects_a_batch_that_differs_from_the_cluster(world: World) -> None:
     process, batch = sealed(world, 0b1)
     wrong = replace(batch, changes=())
-    assert "its cluster lacks" in broken("22", lambda: world.monitor.sealed(process, wrong))
+    assert "its cluster lacks" in violation("22", lambda: world.monitor.sealed(process, wrong))
 
 
-def test_a_state_that_is_not_its_changes_is_seen(world: World) -> None:
+def test_monitor_detects_a_state_that_differs_from_its_changes(world: World) -> None:
     process, batch = sealed(world, 0b1)
     process.replica.own.elements._entries.popitem()
-    detail = broken("22", lambda: world.monitor.sealed(process, batch))
+    detail = violation("22", lambda: world.monitor.sealed(process, batch))
     assert "does not match its state" in detail
 
 
-def test_a_stamp_that_was_used_before_is_seen(world: World) -> None:
+def test_monitor_detects_a_reused_stamp(world: World) -> None:
     process = world.processes["r1"]
     world.monitor.born(process)
     _, batch = sealed(world, 0b1)
     entries = tuple((e, 1, op, value) for e, _, op, value in batch.entries)
     wrong = replace(batch, entries=entries)
-    assert "sent before" in broken("28", lambda: world.monitor.sealed(process, wrong))
+    assert "sent before" in violation("28", lambda: world.monitor.sealed(process, wrong))
 
 
-def test_two_states_for_one_version_are_seen(world: World) -> None:
+def test_monitor_detects_two_states_for_one_version(world: World) -> None:
     process = world.processes["r1"]
     head = process.replica.own.head
     assert head is not None
     other = replace(head, root=bytes(32))
-    assert "two states" in broken("28", lambda: world.monitor.stored(process, other))
+    assert "two states" in violation("28", lambda: world.monitor.stored(process, other))
     world.monitor.forked.add("r1")
     world.monitor.stored(process, other)
 
 
-def test_rest_on_something_untrue_is_seen(world: World) -> None:
+def test_monitor_detects_convergence_on_a_wrong_state(world: World) -> None:
     process = world.processes["r2"]
     world.processes["r1"].stated_mark = (0, 0)
-    detail = broken("45", lambda: world.monitor.at_rest(world.processes))
+    detail = violation("45", lambda: world.monitor.at_rest(world.processes))
     assert detail == f"{process.name} differs from the state of r1"
 
 
-def test_what_is_never_mended_is_no_rest() -> None:
+def test_run_without_steps_reports_no_violation() -> None:
     plan = Plan(seed=1, regions=("r1", "r2"), seconds=1.0, tick=0.1)
     report = run(plan.only(()), None)
     assert report.found is None
@@ -266,56 +266,56 @@ FORGET_R1 = Decision(*ABOUT_R1, FORGOTTEN, 1, "kim", 1, epoch=9)
 ADMIT_R1 = Decision(*ABOUT_R1, ADMITTED, 2, "kim", 1, epoch=9)
 
 
-def test_a_decision_that_is_not_gone_by_is_seen(world: World) -> None:
+def test_monitor_detects_a_decision_that_is_not_applied(world: World) -> None:
     process = world.processes["r2"]
     process.decided.decide(ADMIT_R1)
-    assert "highest-ranked" in broken("27", lambda: world.monitor.look(process))
+    assert "highest-ranked" in violation("27", lambda: world.monitor.look(process))
 
 
-def test_what_is_kept_of_a_forgotten_cluster_is_seen(world: World) -> None:
+def test_monitor_detects_state_kept_from_before_a_readmission(world: World) -> None:
     process = world.processes["r2"]
     process.decided.decide(ADMIT_R1)
     process.replica.decisions.table[ABOUT_R1] = ADMIT_R1
-    assert "keeps" in broken("24", lambda: world.monitor.look(process))
+    assert "keeps" in violation("24", lambda: world.monitor.look(process))
     frame = transfer(process)
-    assert "not admitted" in broken("24", lambda: world.monitor.sends(process, 1, frame))
+    assert "not admitted" in violation("24", lambda: world.monitor.sends(process, 1, frame))
 
 
-def test_a_link_to_a_forgotten_cluster_is_seen(world: World) -> None:
+def test_monitor_detects_a_link_to_a_forgotten_cluster(world: World) -> None:
     process = world.processes["r2"]
     process.decided.decide(FORGET_R1)
     process.replica.decisions.table[ABOUT_R1] = FORGET_R1
     del process.replica.remotes[R1]
-    assert "forgotten r1" in broken("24", lambda: world.monitor.look(process))
+    assert "forgotten r1" in violation("24", lambda: world.monitor.look(process))
 
 
-def test_what_is_dropped_and_still_shown_is_seen(world: World) -> None:
+def test_monitor_detects_a_dropped_origin_that_is_still_visible(world: World) -> None:
     process = world.processes["r2"]
     process.dropped.append(R1)
-    assert "still exposes" in broken("24", lambda: world.monitor.look(process))
+    assert "still exposes" in violation("24", lambda: world.monitor.look(process))
 
 
-def test_a_decision_that_is_not_stated_again_is_seen(world: World) -> None:
+def test_monitor_detects_a_decision_that_is_not_republished(world: World) -> None:
     process, batch = sealed(world, 0b1)
     process.decided.decide(DRAINED)
-    assert "its cluster lacks" in broken("22", lambda: world.monitor.sealed(process, batch))
+    assert "its cluster lacks" in violation("22", lambda: world.monitor.sealed(process, batch))
 
 
-def test_claims_from_before_a_cluster_was_forgotten_may_be_on_their_way(world: World) -> None:
+def test_monitor_allows_in_flight_wants_for_a_just_forgotten_cluster(world: World) -> None:
     process = world.processes["r2"]
     version = process.replica.remotes[R1].version
     decide(world, process, ABOUT_R1, FORGOTTEN)
     assert R1 not in process.replica.remotes
     world.monitor.sends(process, 1, encode(m.Want(R1, version)))
     beyond = encode(m.Want(R1, GONE))
-    assert "claims" in broken("14", lambda: world.monitor.sends(process, 1, beyond))
+    assert "claims" in violation("14", lambda: world.monitor.sends(process, 1, beyond))
     world.run(world.now + 5.0)
-    assert rested(world)  # none is a member for the other, so nothing is asked of them
+    assert rested(world)  # Neither is a member for the other, so they need not agree.
     assert R2 in world.processes["r1"].replica.remotes
     world.monitor.at_rest(world.processes)
 
 
-def test_what_counts_at_a_start_is_what_the_disk_says() -> None:
+def test_ledger_restores_the_winning_decisions_from_disk() -> None:
     disk = Disk()
     for number, stated in enumerate((FORGET_R1, DRAINED)):
         element = stated.element("r3")
@@ -335,7 +335,7 @@ def test_what_counts_at_a_start_is_what_the_disk_says() -> None:
     assert found.takes("r1", 10)
 
 
-def test_an_exception_of_the_core_is_a_finding() -> None:
+def test_exception_in_the_core_is_reported_as_a_violation() -> None:
     jump = Step(0.6, "clock", "r1", amount=10**19)
     change = Step(0.7, "change", "r1", "cart", amount=READY_BIT | 1)
     plan = Plan(seed=1, regions=("r1", "r2"), seconds=2.0, tick=0.1, steps=(jump, change))
@@ -345,8 +345,7 @@ def test_an_exception_of_the_core_is_a_finding() -> None:
     assert report.found.detail.startswith("StampError: ")
 
 
-def test_a_link_that_is_slow_no_longer_brings_at_once_what_it_holds() -> None:
-    """Once a frame on a slow link kept its time of arrival when the link was fast again."""
+def test_queued_frames_arrive_promptly_when_a_slow_link_recovers() -> None:
     steps = (
         Step(2.0, "slow", "r1", "r2", 2.0, 200),
         Step(2.1, "bulk", "r1", amount=100),

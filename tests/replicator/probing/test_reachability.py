@@ -28,7 +28,7 @@ def many_services(number, **fields):
 
 
 @given(sizes, st.floats(5, 6), st.floats(0.001, 0.3), failures)
-def test_detection_and_recovery_times(size, start, rtt, result):
+def test_outage_and_recovery_are_detected_within_their_time_bounds(size, start, rtt, result):
     path = SimulatedPath({CART: pods(size)}, rtt=rtt).run(start)
     assert path.fail(result=result).run(1.5).state == "reachable"
     assert path.run(1 + 2.5 * rtt).state == "unreachable"
@@ -78,7 +78,7 @@ def test_recovery_time_resets_after_a_stable_period():
 
 
 @given(seeds, failures, st.sampled_from(["zone", "node"]))
-def test_dead_zone_or_node_still_published_as_ready(seed, result, domain):
+def test_dead_zone_or_node_does_not_make_the_cluster_unreachable(seed, result, domain):
     endpoints = pods(200, **{domain: "a"}) + pods(1, "10.2.0.", **{domain: "b"})
     path = SimulatedPath({CART: endpoints}, seed=seed).run(5)
     path.fail(lambda target: getattr(target, domain) == "a", result)
@@ -93,7 +93,7 @@ def test_search_finds_the_only_service_outside_a_dead_zone(seed):
 
 
 @given(seeds, sizes, st.floats(0, 1))
-def test_replacing_every_pod(seed, size, lag):
+def test_replacing_every_pod_is_not_an_outage(seed, size, lag):
     path = SimulatedPath({CART: pods(size)}, seed=seed).run(5)
     path.fail(lambda target: target.address.startswith("10.1.")).run(lag)
     path.publish(CART, pods(size, "10.2.0."))
@@ -110,14 +110,14 @@ def test_only_blocked_targets_left_is_not_an_outage(seed, result):
     assert path.monitor.path.detail == NO_ANSWER
 
 
-def test_blocked_from_the_start_until_one_service_opens():
+def test_cluster_blocked_from_the_start_has_no_verdict_until_a_service_opens():
     path = SimulatedPath(many_services(60) | {CART: pods(1)}).fail().run(60)
     assert (path.states, path.monitor.path.detail) == ([], NO_ANSWER)
     assert len(path.probes) <= 121
     assert path.fail(lambda target: target.kind.service != CART).run(60).state == "reachable"
 
 
-def test_nothing_left_to_probe_while_unreachable():
+def test_unreachable_cluster_without_probe_targets_becomes_unverified():
     path = SimulatedPath({CART: pods(2)}).run(5).fail().run(5)
     path.publish(CART, [])
     assert (path.run(10).state, path.monitor.path.detail) == ("unverified", NO_TARGETS)
@@ -143,20 +143,20 @@ def test_silent_cluster_stays_unreachable_with_nothing_to_probe():
 
 
 @pytest.mark.parametrize("result", [Result.NO_ROUTE, Result.LOCAL_ERROR])
-def test_ipv4_agent_probing_a_dual_stack_cluster(result):
+def test_unusable_ipv6_targets_neither_cause_nor_hide_an_outage(result):
     path = SimulatedPath({CART: pods(30, "fd00::") + pods(2)})
     assert path.fail(lambda target: ":" in target.address, result).run(30).states == ["reachable"]
     path.answer = lambda target: result if ":" in target.address else Result.TIMEOUT
     assert path.run(3).state == "unreachable"
 
 
-def test_local_errors_are_no_evidence():
+def test_local_errors_do_not_make_a_cluster_unreachable():
     path = SimulatedPath({CART: pods(3)}).run(5).fail(result=Result.LOCAL_ERROR)
     assert path.run(60).states == ["reachable"]
 
 
 @given(st.lists(st.tuples(st.floats(0, 1.4), st.floats(1.3, 30)), max_size=10))
-def test_timeouts_around_a_stalled_event_loop_are_no_evidence(turns):
+def test_timeouts_around_a_stalled_event_loop_are_not_an_outage(turns):
     path = SimulatedPath({CART: pods(3)}).run(5).fail()
     for running, stalled in turns:
         path.run(running).now += stalled
@@ -201,20 +201,20 @@ def test_idle_cost_does_not_depend_on_size(services):
     assert (path.source.reads - reads, len(path.probes) - probes) == (0, 200)
 
 
-def test_new_leader_finds_an_outage_sooner_with_the_inherited_distance():
+def test_new_leader_detects_an_outage_sooner_with_the_inherited_rtt():
     services = many_services(1)
     saved = SimulatedPath(services).run(20).monitor.state
     assert SimulatedPath(services, saved=saved).fail().run(1.9).state == "unreachable"
 
 
-def test_inherited_distance_that_is_too_short_causes_no_outage():
+def test_inherited_rtt_that_is_too_low_causes_no_outage():
     services = many_services(1)
     saved = SimulatedPath(services, rtt=0.001).run(20).monitor.state
     assert SimulatedPath(services, saved=saved, rtt=0.6).run(20).states == []
 
 
 @pytest.mark.parametrize("seconds_dark", [0, 5])
-def test_new_leader_continues_during_an_outage(seconds_dark):
+def test_new_leader_keeps_or_reaches_the_verdict_during_an_outage(seconds_dark):
     services = many_services(200)
     saved = SimulatedPath(services).run(20).fail().run(seconds_dark).monitor.state
     path = SimulatedPath(services, seed=7, saved=saved).fail()

@@ -1,4 +1,4 @@
-"""T6, what a session brought goes with it, unless it was committed under a signed head."""
+"""T6: data that no signed head covers is bounded, and is discarded when its session closes."""
 
 from __future__ import annotations
 
@@ -29,18 +29,18 @@ SMALL = Quota(state=5000)
 ENTRY = 2000
 
 
-def invented(count: int) -> list[m.Heads]:
-    """Origins that nobody ever heard of, a thousand to a message."""
+def forged_adverts(count: int) -> list[m.Heads]:
+    """Return adverts for nonexistent origins, a thousand per message."""
     rows = [m.Advert(f"a{number}", TOP, 0, b"") for number in range(count)]
     return [m.Heads(tuple(rows[at : at + 1000])) for at in range(0, count, 1000)]
 
 
-def test_thousands_of_invented_origins_exist_nowhere_and_take_nobodys_place() -> None:
+def test_flood_of_forged_origins_is_bounded_and_does_not_block_real_ones() -> None:
     world = World("fjord", "mesa")
     world["mesa"].publish("10.40.1.4")
     liar = Puppet(world["fjord"], "tundra")
     liar.hello()
-    liar.say(*invented(ORIGIN_LIMIT))
+    liar.say(*forged_adverts(ORIGIN_LIMIT))
     replica = world["fjord"].replica
     assert set(replica.remotes) == set()
     assert len(replica.claimed) == CLAIMS
@@ -53,7 +53,7 @@ def test_thousands_of_invented_origins_exist_nowhere_and_take_nobodys_place() ->
     assert replica.claimed == {}
 
 
-def test_a_relay_that_names_more_than_it_is_asked_for_at_once_is_asked_for_all() -> None:
+def test_relay_with_more_origins_than_the_claim_limit_is_fully_synced() -> None:
     world = World("fjord")
     relay = Puppet(world["fjord"], "mesa")
     relay.hello()
@@ -67,6 +67,7 @@ def test_a_relay_that_names_more_than_it_is_asked_for_at_once_is_asked_for_all()
     assert set(world["fjord"].replica.remotes) == set(authors)
 
 
+@pytest.mark.covers("P53")
 @settings(max_examples=30, deadline=None)
 @given(
     st.lists(
@@ -78,7 +79,7 @@ def test_a_relay_that_names_more_than_it_is_asked_for_at_once_is_asked_for_all()
         max_size=6,
     )
 )
-def test_p53_whatever_a_member_names_others_converge_as_if_it_had_said_nothing(
+def test_forged_adverts_do_not_affect_convergence(
     said: list[tuple[str, int, int]],
 ) -> None:
     world = World("fjord", "mesa", "ridge")
@@ -100,8 +101,9 @@ def test_p53_whatever_a_member_names_others_converge_as_if_it_had_said_nothing(
         assert remote.supply.highest == remote.version
 
 
+@pytest.mark.covers("P53")
 @pytest.mark.parametrize("ahead", [Version(1, 2**62), Version(7, 1)])
-def test_p53_a_source_that_works_is_not_left_for_what_a_member_only_says(ahead: Version) -> None:
+def test_unproven_advert_does_not_replace_a_working_source(ahead: Version) -> None:
     world = World("fjord", "mesa")
     world["mesa"].publish("10.40.1.4")
     world.mesh()
@@ -118,8 +120,8 @@ def test_p53_a_source_that_works_is_not_left_for_what_a_member_only_says(ahead: 
     assert "source_stalled" not in world["fjord"].events()
 
 
-class Inventor:
-    """mesa, which links with fjord as often as it likes and answers for origins that are none."""
+class OriginForger:
+    """A peer that opens several links to fjord and serves nonexistent origins."""
 
     def __init__(self, links: int) -> None:
         signer, clock = FakeSigner("fjord"), StampClock()
@@ -129,9 +131,9 @@ class Inventor:
         self.replica = Replica(me, own, FakeVerifier(), [], 0, new_remote)
         self.now, self.names = 0.0, count()
         self.kept: list[Effect] = []
-        """What was to be stored."""
+        """The effects that would write to the journal."""
         self.wanted: dict[int, list[str]] = {}
-        """What each session is asked for."""
+        """The origins that fjord has requested on each session."""
         for link in range(links):
             number, _ = self.replica.open_session("mesa", dialled=False, now=0.0)
             self.wanted[number] = []
@@ -148,12 +150,12 @@ class Inventor:
                 self.wanted[session] += [one.origin for one in told]
 
     def name(self, number: int, names: int) -> None:
-        """Name new origins."""
+        """Advertise new origins."""
         rows = [m.Advert(f"a{next(self.names)}", TOP, 0, b"") for _ in range(names)]
         self.say(number, m.Heads(tuple(rows)))
 
     def answer(self, number: int, *, head: bool) -> None:
-        """Send something of the origin that was asked for first: a part, or a forged head."""
+        """Send a chunk, with or without a forged head, of the origin that was requested first."""
         if not self.wanted[number]:
             return
         origin = self.wanted[number].pop(0)
@@ -165,7 +167,7 @@ class Inventor:
 
     @property
     def staged(self) -> int:
-        """Bytes that are kept of what it sent."""
+        """The bytes of its chunks that fjord has staged."""
         kept = (one.intake.staging for one in self.replica.claimed.values())
         return sum(ENTRY * len(one.entries) for one in kept if one is not None)
 
@@ -175,12 +177,13 @@ said = st.tuples(
 )
 
 
+@pytest.mark.covers("P60")
 @example(1, [(0, 40, 200, True)] * 5)
 @given(st.integers(1, 3), st.lists(said, min_size=1, max_size=5))
-def test_p60_what_is_kept_of_invented_origins_is_bounded_and_goes_with_its_links(
+def test_staged_data_of_forged_origins_is_bounded_and_freed_on_disconnect(
     links: int, script: list[tuple[int, int, int, bool]]
 ) -> None:
-    liar = Inventor(links)
+    liar = OriginForger(links)
     replica = liar.replica
     for turn, names, answers, head in script:
         number = 1 + turn % links
@@ -198,7 +201,8 @@ def test_p60_what_is_kept_of_invented_origins_is_bounded_and_goes_with_its_links
     assert replica.claimed == {}
 
 
-def test_p60_a_uid_that_was_only_said_in_a_hello_goes_with_its_link() -> None:
+@pytest.mark.covers("P60")
+def test_uid_from_a_hello_without_a_signed_head_is_not_pinned() -> None:
     world = World("fjord")
     node = world["fjord"]
     thief = Puppet(node, "mesa")

@@ -1,10 +1,12 @@
-"""T1 and C10: two agents with one certificate and one name, both at work."""
+"""T1 and C10: two running agents with the same cluster name and certificate."""
 
 from __future__ import annotations
 
 import asyncio
 from contextlib import AsyncExitStack
 from typing import cast
+
+import pytest
 
 from replicator.config import Peer
 from replicator.protocol.identity import PeerIdentity
@@ -14,12 +16,12 @@ from tests.support.parties import Party
 from tests.support.virtual_loop import VirtualClock, in_virtual_time
 
 HONEST = ("fjord", "tundra")
-PATIENCE = 0.1
-"""Seconds of a change between honest agents, twins or not."""
+CONVERGENCE_SECONDS = 0.1
+"""The deadline for a change between the honest agents."""
 
 
-class Town:
-    """fjord and tundra, linked with each other and with whoever says to be mesa."""
+class AgentMesh:
+    """fjord and tundra, linked to each other and to every agent that claims to be mesa."""
 
     def __init__(self, stack: AsyncExitStack, group: asyncio.TaskGroup) -> None:
         self.stack, self.group = stack, group
@@ -30,7 +32,7 @@ class Town:
         self.published = 0
 
     async def join(self, name: str, cluster: str) -> Party:
-        """An agent that dials all honest ones which are there."""
+        """Start an agent that dials every running honest agent."""
         party = Party(cast("FakeClock", self.clock), cluster, (*HONEST, "mesa"), life=name)
         self.parties[name] = party
         listener = self.network.listener(PeerIdentity("set", cluster))
@@ -58,37 +60,36 @@ class Town:
             await self.clock.sleep(0.1)
 
     async def converge(self) -> None:
-        """A change of each honest agent arrives at the other in time."""
+        """Check that a change on each honest agent reaches the other in time."""
         self.published += 1
         address = f"10.0.1.{self.published}"
         for name in HONEST:
             self.parties[name].publish(address)
-        await self.clock.sleep(PATIENCE)
+        await self.clock.sleep(CONVERGENCE_SECONDS)
         assert self.parties["fjord"].sees("tundra") == [address]
         assert self.parties["tundra"].sees("fjord") == [address]
 
 
+@pytest.mark.covers("P32")
 @in_virtual_time
-async def test_p32_two_agents_with_one_identity_are_told_and_the_one_that_stays_loses_nothing() -> (
-    None
-):
+async def test_duplicate_agents_report_a_rival_writer_and_the_survivor_wins() -> None:
     async with AsyncExitStack() as stack, asyncio.TaskGroup() as group:
-        town = Town(stack, group)
+        mesh = AgentMesh(stack, group)
         for name in HONEST:
-            await town.join(name, name)
-        twins = [await town.join(name, "mesa") for name in ("one", "two")]
-        await town.clock.sleep(12.0)
+            await mesh.join(name, name)
+        duplicates = [await mesh.join(name, "mesa") for name in ("one", "two")]
+        await mesh.clock.sleep(12.0)
         for number in range(30):
-            await town.converge()
-            twins[number % 2].publish(f"10.{number % 2 + 1}.0.{number + 1}")
-            await town.clock.sleep(1.0)
-        for twin in twins:
-            problems = twin.replica.writers.problems(town.clock.monotonic())
+            await mesh.converge()
+            duplicates[number % 2].publish(f"10.{number % 2 + 1}.0.{number + 1}")
+            await mesh.clock.sleep(1.0)
+        for duplicate in duplicates:
+            problems = duplicate.replica.writers.problems(mesh.clock.monotonic())
             assert [problem["code"] for problem in problems] == ["rival_writer"]
-        await town.end("one")
-        await town.clock.sleep(10.0)
-        await town.converge()
+        await mesh.end("one")
+        await mesh.clock.sleep(10.0)
+        await mesh.converge()
         stated = ["10.2.0.30"]
-        assert [town.parties[name].sees("mesa") for name in HONEST] == [stated, stated]
-        for name in list(town.tasks):
-            await town.end(name)
+        assert [mesh.parties[name].sees("mesa") for name in HONEST] == [stated, stated]
+        for name in list(mesh.tasks):
+            await mesh.end(name)

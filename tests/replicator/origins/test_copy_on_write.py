@@ -1,4 +1,4 @@
-"""Layers and blocks answer like the plain collections they stand for."""
+"""Layers and blocks behave like a dictionary and a sorted list."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ steps = st.lists(st.tuples(keys, st.none() | st.integers()), max_size=20)
 
 
 @given(st.dictionaries(keys, st.integers()), steps)
-def test_a_layer_is_a_dictionary_and_changes_the_one_below_only_when_settled(
+def test_layer_acts_as_a_dict_and_changes_its_base_only_when_settled(
     before: dict[int, int], changes: list[tuple[int, int | None]]
 ) -> None:
     under, plain = dict(before), dict(before)

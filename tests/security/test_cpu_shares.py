@@ -1,4 +1,4 @@
-"""T5, a member that costs more than its share of CPU waits: it keeps an agent from nobody else."""
+"""T5: a peer that exceeds its share of CPU time is throttled, so it cannot starve other peers."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import asyncio
 from contextlib import AsyncExitStack, suppress
 from typing import cast
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -21,15 +22,15 @@ from tests.support.memory_transport import MemoryNetwork
 from tests.support.parties import Party
 from tests.support.virtual_loop import VirtualClock, VirtualLoop, in_virtual_time
 
-DEAR = b"\x01" + pack([99, b"x" * 4096])
-"""A frame of a newer version; what it costs is up to the test."""
+EXPENSIVE_FRAME = b"\x01" + pack([99, b"x" * 4096])
+"""A frame of an unknown type, whose handling time the test sets."""
 COST = 0.02
-"""Seconds of CPU to handle one."""
+"""Seconds of CPU time per expensive frame."""
 LINKS = 8
 
 
 @given(st.lists(st.tuples(st.floats(0, 1), st.floats(0, 0.5)), max_size=50))
-def test_a_cluster_gets_its_share_and_a_little_ahead_whatever_it_sends(
+def test_cluster_cpu_time_is_limited_to_its_share_plus_a_burst(
     frames: list[tuple[float, float]],
 ) -> None:
     shares, now, worked = CpuShares(), 0.0, 0.0
@@ -44,8 +45,8 @@ def test_a_cluster_gets_its_share_and_a_little_ahead_whatever_it_sends(
 
 
 @given(st.lists(st.floats(0, 1), min_size=1, max_size=LINKS))
-def test_a_cluster_gets_no_more_on_many_links_whatever_its_frames_cost(costs: list[float]) -> None:
-    """Each link waits by itself, for what all took: also where a frame takes a second."""
+def test_cluster_cpu_share_does_not_grow_with_its_number_of_links(costs: list[float]) -> None:
+    """Each link waits for the time that all links used, even if one frame takes a second."""
     shares, now, worked = CpuShares(), 0.0, 0.0
     due = dict.fromkeys(range(len(costs)), 0.0)
     for _ in range(100):
@@ -56,7 +57,7 @@ def test_a_cluster_gets_no_more_on_many_links_whatever_its_frames_cost(costs: li
         assert worked <= SHARE * (now + AHEAD) + sum(costs)
 
 
-def test_a_process_that_was_stopped_for_an_hour_holds_nobody_back_for_long() -> None:
+def test_throttling_after_an_hour_long_process_pause_is_capped() -> None:
     shares = CpuShares()
     assert shares.took("mesa", 0, 3600) == LONGEST
     assert shares.took("mesa", 3610, 3611) == 0
@@ -64,8 +65,8 @@ def test_a_process_that_was_stopped_for_an_hour_holds_nobody_back_for_long() -> 
     assert shares.problems(3611) == []
 
 
-class Crowded:
-    """fjord, linked with tundra, which is well, and many times with mesa, which never pauses."""
+class FloodedAgents:
+    """fjord has one link to an honest tundra, and several on which mesa sends continuously."""
 
     def __init__(self, stack: AsyncExitStack, group: asyncio.TaskGroup) -> None:
         self.stack, self.group = stack, group
@@ -94,18 +95,18 @@ class Crowded:
                 party.tick()
             await self.clock.sleep(0.1)
 
-    async def flood(self, number: int, frame: bytes = DEAR) -> None:
-        """One link of mesa, on which dear frames come without end, and all is read that is sent."""
+    async def flood(self, number: int, frame: bytes = EXPENSIVE_FRAME) -> None:
+        """Open a link as mesa, send ``frame`` endlessly and discard all responses."""
         dialer = self.network.dialer(PeerIdentity("set", "mesa"))
         link = await dialer.dial(self.url, "fjord", 1.0)
         hello = m.Hello(0, "set", "mesa", f"i-{number}", "uid-mesa", "test", 1 << 20)
         await link.send(encode(hello))
-        self.tasks.append(self.group.create_task(swallow(link)))
+        self.tasks.append(self.group.create_task(discard_frames(link)))
         while True:
             await link.send(frame)
 
     async def slowest(self, changes: int) -> float:
-        """The longest that fjord takes to see a change of tundra."""
+        """Return the longest time that a change of tundra takes to reach fjord."""
         longest = 0.0
         for number in range(changes):
             address, began = f"10.0.1.{number + 1}", self.clock.monotonic()
@@ -117,23 +118,24 @@ class Crowded:
         return longest
 
 
-async def swallow(link: Link) -> None:
+async def discard_frames(link: Link) -> None:
     with suppress(LinkClosed):
         while True:
             await link.receive()
 
 
+@pytest.mark.covers("P58")
 @in_virtual_time
-async def test_p58_a_peer_that_asks_without_end_delays_no_change_of_others_for_long() -> None:
-    """Eight links, on each one question after the other whose answer takes 20 ms to make."""
+async def test_flood_of_snapshot_requests_barely_delays_other_peers() -> None:
+    """Eight links send requests continuously, and each response takes 20 ms to build."""
     async with AsyncExitStack() as stack, asyncio.TaskGroup() as group:
-        town = Crowded(stack, group)
-        await town.start()
-        loop, replica = cast("VirtualLoop", asyncio.get_running_loop()), town.fjord.replica
+        agents = FloodedAgents(stack, group)
+        await agents.start()
+        loop, replica = cast("VirtualLoop", asyncio.get_running_loop()), agents.fjord.replica
         pull = replica.pull
         made = 0.0
 
-        def dear(number: int) -> list[bytes]:
+        def expensive(number: int) -> list[bytes]:
             nonlocal made
             frames = pull(number)
             if frames and replica.sessions[number].cluster == "mesa":
@@ -141,39 +143,40 @@ async def test_p58_a_peer_that_asks_without_end_delays_no_change_of_others_for_l
                 made += COST
             return frames
 
-        replica.pull = dear  # type: ignore[method-assign]
+        replica.pull = expensive  # type: ignore[method-assign]
         want = encode(m.Want("fjord", ZERO, snapshot=True))
-        town.tasks += [group.create_task(town.flood(number, want)) for number in range(LINKS)]
-        await town.clock.sleep(2 * AHEAD)
-        began, made = town.clock.monotonic(), 0.0
-        assert await town.slowest(12) < 2 * LINKS * COST
-        assert made < (SHARE + 0.1) * (town.clock.monotonic() - began)
-        (problem,) = town.fjord.links.shares.problems(town.clock.monotonic())
+        agents.tasks += [group.create_task(agents.flood(number, want)) for number in range(LINKS)]
+        await agents.clock.sleep(2 * AHEAD)
+        began, made = agents.clock.monotonic(), 0.0
+        assert await agents.slowest(12) < 2 * LINKS * COST
+        assert made < (SHARE + 0.1) * (agents.clock.monotonic() - began)
+        (problem,) = agents.fjord.links.shares.problems(agents.clock.monotonic())
         assert "mesa" in problem["message"]
-        for task in town.tasks:
+        for task in agents.tasks:
             task.cancel()
 
 
+@pytest.mark.covers("P58")
 @in_virtual_time
-async def test_p58_a_peer_that_sends_without_end_delays_no_change_of_others_for_long() -> None:
-    """Eight links, on each of them one frame after the other that takes 20 ms."""
+async def test_flood_of_expensive_frames_barely_delays_other_peers() -> None:
+    """Eight links send frames continuously, and each frame takes 20 ms to handle."""
     async with AsyncExitStack() as stack, asyncio.TaskGroup() as group:
-        town = Crowded(stack, group)
-        await town.start()
-        loop, read = cast("VirtualLoop", asyncio.get_running_loop()), town.fjord.replica.read
+        agents = FloodedAgents(stack, group)
+        await agents.start()
+        loop, read = cast("VirtualLoop", asyncio.get_running_loop()), agents.fjord.replica.read
 
-        def dear(frame: bytes) -> m.Message:
-            if frame == DEAR:
+        def expensive(frame: bytes) -> m.Message:
+            if frame == EXPENSIVE_FRAME:
                 loop.jump(COST)
             return read(frame)
 
-        town.fjord.replica.read = dear  # type: ignore[method-assign]
-        town.tasks += [group.create_task(town.flood(number)) for number in range(LINKS)]
-        await town.clock.sleep(2 * AHEAD)
-        assert await town.slowest(12) < LINKS * COST + 0.01
-        shares = town.fjord.links.shares
+        agents.fjord.replica.read = expensive  # type: ignore[method-assign]
+        agents.tasks += [group.create_task(agents.flood(number)) for number in range(LINKS)]
+        await agents.clock.sleep(2 * AHEAD)
+        assert await agents.slowest(12) < LINKS * COST + 0.01
+        shares = agents.fjord.links.shares
         assert shares.waited.keys() == {"mesa"}
-        (problem,) = shares.problems(town.clock.monotonic())
+        (problem,) = shares.problems(agents.clock.monotonic())
         assert "mesa" in problem["message"]
-        for task in town.tasks:
+        for task in agents.tasks:
             task.cancel()

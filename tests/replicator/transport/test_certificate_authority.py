@@ -1,4 +1,4 @@
-"""Certificates: ours pass strict verification, and each defect that check names does not (C61)."""
+"""Case C61: issued certificates pass strict verification, and the check reports each defect."""
 
 from __future__ import annotations
 
@@ -64,15 +64,15 @@ GOOD_URI = uri(f"spiffe://{CLUSTERSET}/cluster/{CLUSTER}")
 
 
 def codes(certificate: Path) -> list[str]:
-    """What check finds in a folder as ``write`` lays it out."""
+    """Return the finding codes for a certificate in a directory that ``write`` created."""
     key, bundle = certificate.with_suffix(".key"), certificate.with_name("ca.crt")
     return [finding.code for finding in check(certificate, now(), key=key, bundle=bundle).findings]
 
 
-# ---- what we make ------------------------------------------------------------------------------
+# ---- issuing -------------------------------------------------------------------------------------
 
 
-def test_a_certificate_of_ours_is_good_and_passes_a_strict_handshake(tmp_path: Path) -> None:
+def test_issued_certificate_passes_the_check_and_a_strict_handshake(tmp_path: Path) -> None:
     issuer = authority()
     roots = [issuer.certificate]
     fjord = write(tmp_path / "fjord", pair(issuer), roots)
@@ -84,7 +84,7 @@ def test_a_certificate_of_ours_is_good_and_passes_a_strict_handshake(tmp_path: P
     assert handshake(fjord.parent, mesa.parent) is None
 
 
-def test_a_certificate_of_ours_carries_what_was_promised() -> None:
+def test_issued_certificate_has_the_required_sans_and_extensions() -> None:
     issuer = authority()
     leaf = issue(issuer, CLUSTER, [HOST, "10.0.0.1", "::1"], now()).certificate
 
@@ -107,14 +107,14 @@ def test_a_certificate_of_ours_carries_what_was_promised() -> None:
     assert not extension(x509.SubjectKeyIdentifier).critical
 
 
-def test_every_certificate_has_a_serial_number_and_key_of_its_own() -> None:
+def test_each_issued_certificate_has_a_unique_serial_number_and_key() -> None:
     issuer = authority()
     issued = [pair(issuer) for _ in range(3)]
     assert len({one.certificate.serial_number for one in issued}) == 3
     assert len({key_pem(one.key) for one in issued}) == 3
 
 
-def test_a_certificate_is_valid_an_hour_back_and_never_outlives_its_authority() -> None:
+def test_certificate_is_backdated_an_hour_and_never_outlives_its_ca() -> None:
     moment = now()
     issuer = create_ca(CLUSTERSET, moment, days=5)
     long = issue(issuer, CLUSTER, [HOST], moment, days=365).certificate
@@ -125,21 +125,21 @@ def test_a_certificate_is_valid_an_hour_back_and_never_outlives_its_authority() 
 
 
 @pytest.mark.parametrize("name", ["", "Prod", "a..b", "-", "a" * 64, "a b", "a/b"])
-def test_only_dns_labels_are_names(name: str) -> None:
+def test_invalid_clusterset_or_cluster_name_is_rejected(name: str) -> None:
     with pytest.raises(InputError):
         create_ca(name, now())
     with pytest.raises(InputError):
         issue(authority(), name, [HOST], now())
 
 
-def test_the_longest_names_fit(tmp_path: Path) -> None:
+def test_names_of_maximum_length_give_a_valid_certificate(tmp_path: Path) -> None:
     issuer = create_ca(".".join(["s" * 63] * 3), now())
     issued = issue(issuer, "c" * 63, [HOST], now())
     assert codes(write(tmp_path, issued, [issuer.certificate])) == []
 
 
 @pytest.mark.parametrize("host", ["a", "a.b-c.example", "A.Example.", "10.1.2.3", "::1", "fd00::1"])
-def test_a_host_is_a_dns_name_or_an_ip_address(host: str) -> None:
+def test_dns_names_and_ip_addresses_are_valid_hosts(host: str) -> None:
     shown = str(parse_host(host).value)
     assert shown == host.lower().removesuffix(".")
 
@@ -151,26 +151,26 @@ def test_a_host_is_a_dns_name_or_an_ip_address(host: str) -> None:
         *("[::1]", "a:1", "caf\u00e9", "a" * 64, ".".join(["a"] * 130)),
     ],
 )
-def test_anything_else_is_no_host(host: str) -> None:
+def test_invalid_host_is_rejected_with_a_fix(host: str) -> None:
     with pytest.raises(InputError) as caught:
         parse_host(host)
     assert caught.value.cure
 
 
-# ---- each defect: found by name, and refused by OpenSSL ----------------------------------------
+# ---- defects that both the check and OpenSSL reject ----------------------------------------------
 
 SERVER_ONLY = (x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), False)
 CLIENT_ONLY = (x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH]), False)
 
 
 def usage(*, signature: bool = False, authority: bool = False) -> tuple[x509.ExtensionType, bool]:
-    """A key usage that allows what is named; encipherment always."""
+    """Return a key usage with encipherment and the selected flags."""
     flags = [signature, False, True, False, False, authority, False, False, False]
     return x509.KeyUsage(*flags), True
 
 
 def foreign_id() -> tuple[x509.ExtensionType, bool]:
-    """An authority key identifier of nobody's."""
+    """Return an authority key identifier that matches no CA."""
     return x509.AuthorityKeyIdentifier(b"\1" * 20, None, None), False
 
 
@@ -189,7 +189,7 @@ LEAF_DEFECTS: list[tuple[str | None, Defect]] = [
 
 
 @pytest.mark.parametrize(("code", "defect"), LEAF_DEFECTS)
-def test_what_strict_peers_refuse_about_a_certificate_is_found_and_nothing_else(
+def test_check_reports_exactly_the_leaf_defects_that_fail_a_handshake(
     tmp_path: Path, code: str | None, defect: Defect
 ) -> None:
     issuer = authority()
@@ -203,7 +203,7 @@ def test_what_strict_peers_refuse_about_a_certificate_is_found_and_nothing_else(
 
 
 @pytest.mark.parametrize("name", [x509.DNSName(HOST), uri("https://x")])
-def test_a_certificate_that_names_no_cluster_is_found(
+def test_check_reports_a_certificate_without_a_cluster_identity(
     tmp_path: Path, name: x509.GeneralName
 ) -> None:
     issuer = authority()
@@ -224,7 +224,7 @@ AUTHORITY_DEFECTS: list[tuple[str, Callable[[Authority], Authority]]] = [
 
 
 @pytest.mark.parametrize(("code", "defect"), AUTHORITY_DEFECTS)
-def test_what_strict_peers_refuse_about_the_authority_is_found_through_the_certificate(
+def test_check_reports_ca_defects_that_fail_a_handshake(
     tmp_path: Path, code: str, defect: Callable[[Authority], Authority]
 ) -> None:
     issuer = authority()
@@ -235,7 +235,8 @@ def test_what_strict_peers_refuse_about_the_authority_is_found_through_the_certi
     assert handshake(fjord.parent, mesa.parent) is not None
 
 
-def test_c61_each_missing_extension_is_named_with_a_trust_bundle_and_without(
+@pytest.mark.covers("C61")
+def test_check_names_each_missing_extension_with_or_without_a_bundle(
     tmp_path: Path,
 ) -> None:
     issuer = authority()
@@ -247,13 +248,13 @@ def test_c61_each_missing_extension_is_named_with_a_trust_bundle_and_without(
         findings = check(file, now(), key=None, bundle=bundle).findings
         return [finding.message.partition("lacks the extension ")[2] for finding in findings]
 
-    authoritys = ["Key Usage", "Subject Key Identifier"]
+    missing_in_ca = ["Key Usage", "Subject Key Identifier"]
     assert lacking(path, None) == ["Authority Key Identifier"]
-    assert lacking(path.with_name("ca.crt"), None) == authoritys
-    assert lacking(path, path.with_name("ca.crt")) == ["Authority Key Identifier", *authoritys]
+    assert lacking(path.with_name("ca.crt"), None) == missing_in_ca
+    assert lacking(path, path.with_name("ca.crt")) == ["Authority Key Identifier", *missing_in_ca]
 
 
-def test_an_authority_that_ends_soon_is_told_with_the_certificate_and_the_bundle(
+def test_expiring_ca_is_reported_for_the_certificate_and_the_bundle(
     tmp_path: Path,
 ) -> None:
     issuer = changed_authority(authority(), start=soon(-1000), end=soon(71))
@@ -263,24 +264,24 @@ def test_an_authority_that_ends_soon_is_told_with_the_certificate_and_the_bundle
     assert [finding.code for finding in bundle.findings] == ["expires_soon"]
 
 
-def test_another_key_is_a_mismatch(tmp_path: Path) -> None:
+def test_check_reports_a_key_that_does_not_match_the_certificate(tmp_path: Path) -> None:
     issuer = authority()
     fjord = write(tmp_path, pair(issuer), [issuer.certificate])
     fjord.with_suffix(".key").write_bytes(key_pem(new_key()))
     assert codes(fjord) == ["key_mismatch"]
 
 
-def test_an_authority_that_the_bundle_lacks_is_an_untrusted_chain(tmp_path: Path) -> None:
+def test_check_reports_an_issuer_that_is_not_in_the_bundle(tmp_path: Path) -> None:
     # Same name, other key: the name alone proves nothing.
     fjord = write(tmp_path, pair(authority()), [authority().certificate])
     assert codes(fjord) == ["untrusted_chain"]
 
 
-def test_a_chain_over_an_authority_in_between_is_followed(tmp_path: Path) -> None:
+def test_chain_is_valid_only_with_its_intermediate_ca(tmp_path: Path) -> None:
     root = changed_authority(
         authority(), instead=[(x509.BasicConstraints(ca=True, path_length=1), True)]
     )
-    middle = between(root)
+    middle = intermediate_ca(root)
     fjord = write(tmp_path / "fjord", pair(middle), [root.certificate])
     mesa = write(tmp_path / "mesa", pair(middle, "mesa"), [root.certificate])
     assert codes(fjord) == ["untrusted_chain"]
@@ -290,9 +291,9 @@ def test_a_chain_over_an_authority_in_between_is_followed(tmp_path: Path) -> Non
     assert handshake(fjord.parent, mesa.parent) is None
 
 
-def test_more_authorities_than_the_root_allows_are_found(tmp_path: Path) -> None:
+def test_check_reports_a_chain_longer_than_the_root_allows(tmp_path: Path) -> None:
     root = authority()
-    middle = between(root)
+    middle = intermediate_ca(root)
     fjord = write(tmp_path / "fjord", pair(middle), [root.certificate])
     mesa = write(tmp_path / "mesa", pair(middle, "mesa"), [root.certificate])
     for certificate in (fjord, mesa):
@@ -301,8 +302,8 @@ def test_more_authorities_than_the_root_allows_are_found(tmp_path: Path) -> None
     assert handshake(fjord.parent, mesa.parent) is not None
 
 
-def between(root: Authority) -> Authority:
-    """An authority of the same clusterset whose certificate ``root`` issued."""
+def intermediate_ca(root: Authority) -> Authority:
+    """Return a CA of the same clusterset that ``root`` issued."""
     key = new_key()
     own = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
     above = root.certificate.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
@@ -328,7 +329,7 @@ def between(root: Authority) -> Authority:
 # ---- bundles: overlap and quirks (C62) ---------------------------------------------------------
 
 
-def test_either_of_two_authorities_in_a_bundle_is_trusted(tmp_path: Path) -> None:
+def test_both_cas_in_a_bundle_are_trusted(tmp_path: Path) -> None:
     old, new = authority(), authority()
     both = [old.certificate, new.certificate]
     fjord = write(tmp_path / "fjord", pair(old), both)
@@ -337,7 +338,7 @@ def test_either_of_two_authorities_in_a_bundle_is_trusted(tmp_path: Path) -> Non
     assert handshake(fjord.parent, mesa.parent) is None
 
 
-def test_an_expired_authority_beside_a_good_one_does_not_harm_those_of_the_good_one(
+def test_expired_ca_in_a_bundle_is_reported_only_if_no_valid_one_remains(
     tmp_path: Path,
 ) -> None:
     old, new = changed_authority(authority(), end=soon(-0.1)), authority()
@@ -361,13 +362,15 @@ def test_an_expired_authority_beside_a_good_one_does_not_harm_those_of_the_good_
         lambda a, b: a.replace(b"\n", b"\n  ").replace(b"  -----", b"-----") + b,
     ],
 )
-def test_quirks_of_pem_files_are_no_trouble(quirk: Callable[[bytes, bytes], bytes]) -> None:
+def test_pem_parser_tolerates_whitespace_comments_and_duplicates(
+    quirk: Callable[[bytes, bytes], bytes],
+) -> None:
     first, second = authority().certificate, authority().certificate
     data = quirk(certificates_pem([first]), certificates_pem([second]))
     assert parse_certificates(data, "bundle") == [first, second]
 
 
-def test_a_cluster_certificate_in_a_bundle_is_refused_with_its_subject(tmp_path: Path) -> None:
+def test_leaf_certificate_in_a_bundle_is_reported_with_its_subject(tmp_path: Path) -> None:
     issuer = authority()
     leaf = pair(issuer, "mesa").certificate
     fjord = write(tmp_path, pair(issuer), [issuer.certificate, leaf])
@@ -401,10 +404,10 @@ def test_a_report_counts_whole_days_and_warns_below_72_hours(
 
 
 @pytest.mark.parametrize(("left", "found"), [(30, []), (7, []), (5, ["expires_soon"])])
-def test_of_a_certificate_for_an_hour_it_is_told_when_a_tenth_is_left(
+def test_one_hour_certificate_is_reported_when_a_tenth_of_its_life_is_left(
     tmp_path: Path, left: int, found: list[str]
 ) -> None:
-    """Whoever issues those renews them when a half or a third is left."""
+    """Issuers of short-lived certificates renew them when a half or a third is left."""
     issuer, moment = authority(), now()
     start, end = moment - timedelta(minutes=60 - left), moment + timedelta(minutes=left)
     hourly = changed(pair(issuer), issuer, start=start, end=end)
@@ -414,7 +417,7 @@ def test_of_a_certificate_for_an_hour_it_is_told_when_a_tenth_is_left(
     ] == found
 
 
-def test_a_certificate_that_is_over_has_negative_days_left(tmp_path: Path) -> None:
+def test_expired_certificate_is_fatal_and_has_negative_days_left(tmp_path: Path) -> None:
     issuer, moment = authority(), now()
     end = moment - timedelta(minutes=5)
     fjord = write(tmp_path, changed(pair(issuer), issuer, end=end), [issuer.certificate])
@@ -424,7 +427,7 @@ def test_a_certificate_that_is_over_has_negative_days_left(tmp_path: Path) -> No
     assert any(finding["fatal"] for finding in document["findings"])
 
 
-def test_a_file_of_authorities_is_reported_as_a_bundle(tmp_path: Path) -> None:
+def test_file_of_ca_certificates_is_reported_as_a_bundle(tmp_path: Path) -> None:
     first, second = authority(days=30), authority(days=20)
     path = tmp_path / "ca.crt"
     path.write_bytes(certificates_pem([first.certificate, second.certificate]))
@@ -435,7 +438,7 @@ def test_a_file_of_authorities_is_reported_as_a_bundle(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("name", ["tls.key", "ca.crt"])
 @pytest.mark.parametrize("data", [None, b"", b"nonsense"])
-def test_a_key_or_bundle_that_cannot_be_read_is_a_finding(
+def test_unreadable_key_or_bundle_is_a_finding(
     tmp_path: Path, name: str, data: bytes | None
 ) -> None:
     issuer = authority()
@@ -449,7 +452,7 @@ def test_a_key_or_bundle_that_cannot_be_read_is_a_finding(
 
 
 def damaged(data: bytes) -> bytes:
-    """One letter of the base64 text exchanged."""
+    """Replace one character of the base64 text."""
     middle = len(data) // 2
     return (
         data[:middle] + (b"A" if data[middle : middle + 1] != b"A" else b"B") + data[middle + 1 :]
@@ -469,7 +472,7 @@ def damaged(data: bytes) -> bytes:
         b"-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n",
     ],
 )
-def test_what_is_no_certificate_is_one_error_naming_the_file(data: bytes) -> None:
+def test_invalid_pem_raises_an_error_that_names_the_file(data: bytes) -> None:
     with pytest.raises(PkiError) as caught:
         parse_certificates(data, "tls.crt")
     assert "tls.crt" in caught.value.message
@@ -478,14 +481,14 @@ def test_what_is_no_certificate_is_one_error_naming_the_file(data: bytes) -> Non
         parse_key(data, "tls.key")
 
 
-def test_a_cut_certificate_is_one_error() -> None:
+def test_truncated_certificate_is_reported_as_damaged() -> None:
     lines = certificates_pem([authority().certificate]).splitlines(keepends=True)
     with pytest.raises(PkiError) as caught:
         parse_certificates(b"".join([*lines[:3], lines[-1]]), "tls.crt")
     assert "damaged" in caught.value.message
 
 
-def test_all_kinds_of_key_are_read_and_written(tmp_path: Path) -> None:
+def test_supported_key_types_round_trip_through_a_file(tmp_path: Path) -> None:
     for name, key in (
         ("a", new_key()),
         ("b", ec.generate_private_key(ec.SECP384R1())),
@@ -495,7 +498,7 @@ def test_all_kinds_of_key_are_read_and_written(tmp_path: Path) -> None:
         assert load_key(tmp_path / name).public_key() == key.public_key()
 
 
-def test_other_kinds_of_key_are_named_as_such() -> None:
+def test_unsupported_key_type_is_rejected_with_its_own_code() -> None:
     for key in (ec.generate_private_key(ec.SECP521R1()), ed25519.Ed25519PrivateKey.generate()):
         data = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
         with pytest.raises(PkiError) as caught:
@@ -503,7 +506,7 @@ def test_other_kinds_of_key_are_named_as_such() -> None:
         assert caught.value.code == "unsupported_key"
 
 
-def test_a_locked_key_is_named_as_such() -> None:
+def test_encrypted_key_error_mentions_the_password() -> None:
     data = new_key().private_bytes(
         Encoding.PEM, PrivateFormat.PKCS8, BestAvailableEncryption(b"secret")
     )
@@ -512,30 +515,30 @@ def test_a_locked_key_is_named_as_such() -> None:
     assert "password" in caught.value.message
 
 
-def test_a_file_that_exists_is_never_overwritten(tmp_path: Path) -> None:
+def test_existing_file_is_never_overwritten(tmp_path: Path) -> None:
     path, other = tmp_path / "tls.key", tmp_path / "tls.crt"
     write_new({path: b"one"})
     with pytest.raises(PkiError) as caught:
         write_new({other: b"two", path: b"two"})
     assert caught.value.code == "exists"
     assert path.read_bytes() == b"one"
-    assert not other.exists(), "all are looked at before the first is written"
+    assert not other.exists(), "all paths are checked before the first write"
 
 
-def test_a_link_is_not_followed_when_writing(tmp_path: Path) -> None:
+def test_writing_a_key_does_not_follow_a_symlink(tmp_path: Path) -> None:
     (tmp_path / "tls.key").symlink_to(tmp_path / "elsewhere")
     with pytest.raises(PkiError):
         write_new({tmp_path / "tls.key": b"x"})
     assert not (tmp_path / "elsewhere").exists()
 
 
-def test_a_folder_that_is_not_there_is_one_error(tmp_path: Path) -> None:
+def test_writing_to_a_missing_directory_raises_a_pki_error(tmp_path: Path) -> None:
     with pytest.raises(PkiError) as caught:
         write_new({tmp_path / "no" / "tls.key": b"x"})
     assert caught.value.code == "not_written"
 
 
-def test_a_file_too_large_or_missing_is_one_error(tmp_path: Path) -> None:
+def test_oversized_or_missing_certificate_file_is_named_in_the_error(tmp_path: Path) -> None:
     large = tmp_path / "large"
     large.write_bytes(b"x" * ((1 << 20) + 1))
     for path in (large, tmp_path / "missing", tmp_path):
@@ -544,7 +547,7 @@ def test_a_file_too_large_or_missing_is_one_error(tmp_path: Path) -> None:
         assert str(path) in caught.value.message
 
 
-def test_keys_are_readable_only_to_their_owner(tmp_path: Path) -> None:
+def test_saved_keys_are_readable_only_by_their_owner(tmp_path: Path) -> None:
     issuer = authority()
     save_authority(issuer, tmp_path / "ca")
     save_pair(pair(issuer), issuer, tmp_path / "fjord")
@@ -559,10 +562,10 @@ def test_keys_are_readable_only_to_their_owner(tmp_path: Path) -> None:
     assert stat.S_IMODE((tmp_path / "ca").stat().st_mode) == 0o700
 
 
-# ---- the authority's folder --------------------------------------------------------------------
+# ---- the CA directory ----------------------------------------------------------------------------
 
 
-def test_an_authority_reads_back_with_its_clusterset(tmp_path: Path) -> None:
+def test_saved_ca_loads_with_its_clusterset(tmp_path: Path) -> None:
     made = authority()
     save_authority(made, tmp_path)
     found = load_authority(tmp_path, now())
@@ -570,14 +573,14 @@ def test_an_authority_reads_back_with_its_clusterset(tmp_path: Path) -> None:
     assert found.key.public_key() == made.key.public_key()
 
 
-def test_an_authority_of_another_clusterset_is_refused(tmp_path: Path) -> None:
+def test_loading_a_ca_of_another_clusterset_is_rejected(tmp_path: Path) -> None:
     save_authority(authority(), tmp_path)
     with pytest.raises(InputError) as caught:
         load_authority(tmp_path, now(), "dev")
     assert "prod" in caught.value.message
 
 
-def test_an_authority_made_elsewhere_needs_the_name_of_its_clusterset(tmp_path: Path) -> None:
+def test_ca_without_a_san_needs_an_explicit_clusterset(tmp_path: Path) -> None:
     made = changed_authority(authority(), without=[x509.SubjectAlternativeName])
     save_authority(made, tmp_path)
     with pytest.raises(InputError) as caught:
@@ -586,32 +589,32 @@ def test_an_authority_made_elsewhere_needs_the_name_of_its_clusterset(tmp_path: 
     assert load_authority(tmp_path, now(), "dev").trust_domain == "dev"
 
 
-def test_an_authority_whose_names_are_others_needs_the_name_too(tmp_path: Path) -> None:
+def test_ca_with_unrelated_uris_loads_with_an_explicit_clusterset(tmp_path: Path) -> None:
     made = changed_authority(authority(), instead=[names(uri("https://x"), uri("spiffe://A"))])
     save_authority(made, tmp_path)
     assert load_authority(tmp_path, now(), "dev").trust_domain == "dev"
 
 
-def test_an_authority_with_another_key_is_refused(tmp_path: Path) -> None:
+def test_loading_a_ca_with_the_wrong_key_is_rejected(tmp_path: Path) -> None:
     save_authority(Authority(CLUSTERSET, authority().certificate, new_key()), tmp_path)
     with pytest.raises(PkiError) as caught:
         load_authority(tmp_path, now())
     assert caught.value.code == "key_mismatch"
 
 
-def test_an_authority_that_is_over_is_refused(tmp_path: Path) -> None:
+def test_loading_an_expired_ca_is_rejected(tmp_path: Path) -> None:
     save_authority(changed_authority(authority(), end=soon(-0.1)), tmp_path)
     with pytest.raises(PkiError) as caught:
         load_authority(tmp_path, now())
     assert caught.value.code == "expired"
 
 
-def test_an_authority_that_ends_soon_still_issues(tmp_path: Path) -> None:
+def test_ca_that_expires_soon_still_loads(tmp_path: Path) -> None:
     save_authority(changed_authority(authority(), end=soon(10)), tmp_path)
     assert load_authority(tmp_path, now()).trust_domain == CLUSTERSET
 
 
-def test_an_authority_with_an_rsa_key_issues(tmp_path: Path) -> None:
+def test_ca_with_an_rsa_key_issues_valid_certificates(tmp_path: Path) -> None:
     old, key = authority(), rsa.generate_private_key(65537, 2048)
     identifier = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
     builder = (

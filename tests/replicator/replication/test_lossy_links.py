@@ -1,8 +1,8 @@
-"""Property 17: messages lost, repeated and out of order within a link, below whole replicas.
+"""Property 17: replicas stay safe when a link loses, duplicates or reorders messages.
 
-No link of ours does that (TCP keeps order, and loses all or nothing); the core must be safe even
-so: the simulator's monitor looks after every event.  A link on which something was lost may be of
-no more use, which its ends cannot know, so in the end all links are made anew and must do.
+TCP does none of this, but the core must not depend on that. The simulator's monitor checks every
+event. A link that lost a message can be stuck without its ends knowing, so the test reconnects all
+links before it checks convergence.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from tests.support.replicas import Node, World
 NAMES = ("fjord", "mesa", "steppe", "tundra")
 
 
-class Lossy(World):
-    """Links that lose, repeat and swap what they carry, but for the first hello."""
+class LossyNetwork(World):
+    """Links that lose, duplicate and reorder every message except Hello."""
 
     def __init__(self, share: float, seed: int) -> None:
-        """Each message is lost, repeated or swapped with probability ``share``, each by itself."""
+        """Each fault affects each message independently with probability ``share``."""
         self.share = share
         self.lost = self.repeated = self.swapped = 0
         self.dice = random.Random(seed)
@@ -50,8 +50,8 @@ class Lossy(World):
                 self.swapped += 1
                 queue[-1], queue[other] = (late[0], early[1]), (early[0], late[1])
 
-    def mend(self) -> None:
-        """Nothing is lost any more, and every link is another."""
+    def heal(self) -> None:
+        """Stop the faults and reconnect every link."""
         self.share = 0.0
         for name in NAMES:
             self.cut(name)
@@ -59,22 +59,23 @@ class Lossy(World):
 
 
 def churn(world: World, node: Node) -> None:
-    """Some endpoints come or go."""
+    """Publish a random set of endpoints."""
     numbers = world.dice.sample(range(1, 9), world.dice.randrange(9))
     node.publish(*(f"10.20.1.{number}" for number in sorted(numbers)))
 
 
 def commits(world: World) -> int:
-    """How often any node took a state of another."""
+    """Count the remote states that all nodes have committed."""
     return sum(len(node.changed) for node in world.nodes.values())
 
 
+@pytest.mark.covers("P17")
 @pytest.mark.parametrize("share", [0.05, 0.5])
 @pytest.mark.parametrize("seed", range(4))
-def test_p17_what_links_lose_repeat_and_swap_shows_nothing_wrong_and_all_agree_in_the_end(
+def test_replicas_converge_after_lost_duplicated_and_reordered_messages(
     seed: int, share: float
 ) -> None:
-    world = Lossy(0.0, seed)
+    world = LossyNetwork(0.0, seed)
     for node in world.nodes.values():
         node.publish(*(f"10.20.1.{number}" for number in range(1, 9)))
     world.mesh()
@@ -90,8 +91,8 @@ def test_p17_what_links_lose_repeat_and_swap_shows_nothing_wrong_and_all_agree_i
     assert world.lost > 20
     assert world.repeated > 10
     assert world.swapped > 0
-    assert commits(world) >= before + 3, "something came through"
-    world.mend()
+    assert commits(world) >= before + 3, "some commits must succeed despite the faults"
+    world.heal()
     world.run(15.0)
     assert len(world.digests()) == 1
     for name in NAMES:

@@ -1,6 +1,6 @@
-"""Any frame, from what honest peers say to what nobody would: it is taken, or its link ends.
+"""Any frame, valid or corrupted, is either accepted or closes only its own link.
 
-Work is counted in calls and memory in bytes that are held, which no other load changes.
+The test counts calls and retained bytes, which do not depend on the load of the machine.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from itertools import count
 from typing import Any
 
 import msgpack
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -28,12 +29,12 @@ from tests.support.replicas import World
 
 CALLS, CALLS_PER_BYTE = 3000, 8
 HELD, HELD_PER_BYTE = 1 << 18, 60
-NAMED = 300
-"""Origins that one frame invents."""
+UNKNOWN_ORIGINS = 300
+"""The number of nonexistent origins that one frame advertises."""
 DEEP: list[Any] = []
 for _ in range(500):
     DEEP = [DEEP]
-ODD: list[Any] = [
+ODD_VALUES: list[Any] = [
     *(None, True, 0, 1, -1, 2**31, 2**63 - 1, 2**63, 2**64 - 1, 1.5, float("nan")),
     *("", "mesa", "fjord", "delta", "x" * 5000, b"", b"\xc0", b"x" * 300, b"x" * 70_000),
     *(
@@ -47,17 +48,17 @@ ODD: list[Any] = [
         msgpack.ExtType(5, b"x"),
     ),
 ]
-"""Values of every type and size, to be put anywhere."""
-RAW = [
+"""Values of every type and size, to substitute for any field."""
+MALFORMED_BYTES = [
     *(b"\xdd\xff\xff\xff\xff", b"\xdc\xff\xff", b"\x9f", b"\x90", b"\xdf\xff\xff\xff\xff", b"\x8f"),
     *(b"\xc6\xff\xff\xff\xff", b"\xdb\xff\xff\xff\xff", b"\xc9\xff\xff\xff\xff\x05", b"\xc1"),
     *(b"\x82\x01\x01\x01\x01", b"\xcf" + b"\xff" * 8, b"\xd3\x80" + bytes(7), b"\xa2\xff\xff", b""),
 ]
-"""Counts that lie, keys that come twice, numbers that are too large, bytes that mean nothing."""
+"""Wrong lengths, duplicate keys, oversized numbers and invalid bytes."""
 
 
 def places(value: Any) -> list[tuple[list[Any], int]]:
-    """Every item of a list and of the lists in it."""
+    """Return the position of every item in a nested list."""
     found = []
     if isinstance(value, list):
         for at, item in enumerate(value):
@@ -69,7 +70,7 @@ Damage = Callable[[bytes], bytes]
 
 
 def with_items(frame: bytes, change: Callable[[list[tuple[list[Any], int]]], None]) -> bytes:
-    """The frame with its fields changed."""
+    """Return the frame after applying ``change`` to its decoded fields."""
     try:
         fields = msgpack.unpackb(frame[1:], strict_map_key=False)
     except (ValueError, TypeError):
@@ -120,15 +121,15 @@ def cut(where: int) -> Damage:
 anywhere = st.integers(0, 400)
 damages = st.one_of(
     st.builds(swapped, anywhere, anywhere),
-    st.builds(replaced, anywhere, st.sampled_from(ODD)),
+    st.builds(replaced, anywhere, st.sampled_from(ODD_VALUES)),
     st.builds(repeated, anywhere, st.sampled_from([1, 50, 2040])),
-    st.builds(spliced, anywhere, st.sampled_from(RAW), st.integers(0, 9)),
+    st.builds(spliced, anywhere, st.sampled_from(MALFORMED_BYTES), st.integers(0, 9)),
     st.builds(cut, anywhere),
 )
 
 
 def refusal(frame: bytes) -> str | None:
-    """The code of the protocol error that reading the frame makes, if it does."""
+    """Return the code of the error that decoding the frame raises, or None."""
     try:
         decode(frame)
     except ProtocolError as error:
@@ -136,8 +137,8 @@ def refusal(frame: bytes) -> str | None:
     return None
 
 
-class Scene:
-    """fjord, linked with tundra; mesa says whatever is wanted."""
+class FuzzedAgent:
+    """The agent fjord, linked to an honest tundra and to mesa, which sends arbitrary frames."""
 
     def __init__(self) -> None:
         self.world = World("fjord", "tundra")
@@ -156,10 +157,10 @@ class Scene:
         puppet.hello()
         return puppet
 
-    def honest(self) -> list[m.Message]:
-        """One message of every type, as mesa might say it; and many names."""
+    def valid_messages(self) -> list[m.Message]:
+        """Return a valid message of every type, and adverts for many unknown origins."""
         author, drained = self.author, decision(DRAIN, Subject("mesa"), DRAINED)
-        invented = range(self.named, self.named + NAMED)
+        invented = range(self.named, self.named + UNKNOWN_ORIGINS)
         return [
             m.Heads((author.advert, m.Advert("delta", Version(1, 5), 0, b"12345678"))),
             author.record,
@@ -178,9 +179,9 @@ class Scene:
         ]
 
     def say(self, frame: bytes) -> None:
-        """Send a frame; whoever breaks the protocol is told so, and loses this link alone."""
+        """Deliver a frame, and check its cost and that a protocol error closes only this link."""
         replica, puppet = self.node.replica, self.puppet
-        self.named += NAMED
+        self.named += UNKNOWN_ORIGINS
         calls = count()
 
         def profile(_: object, event: str, __: object) -> None:
@@ -208,27 +209,28 @@ class Scene:
 steps = st.tuples(st.integers(0, 14), messages, st.lists(damages, max_size=3))
 
 
+@pytest.mark.covers("P58")
 @given(st.lists(steps, max_size=8))
-def test_p58_any_frame_is_taken_or_ends_its_link_and_costs_what_its_bytes_allow(
+def test_corrupted_frame_has_bounded_cost_and_closes_only_its_own_link(
     script: list[tuple[int, m.Message, list[Damage]]],
 ) -> None:
-    scene, said = Scene(), 0
+    target, said = FuzzedAgent(), 0
     tracemalloc.start()
     try:
         before, _ = tracemalloc.get_traced_memory()
         for turn, drawn, damaged in script:
-            message = [*scene.honest(), drawn, drawn, drawn][turn]
+            message = [*target.valid_messages(), drawn, drawn, drawn][turn]
             frame = encode(message)
             for damage in damaged:
                 frame = damage(frame)
-            scene.say(frame)
+            target.say(frame)
             said += len(frame)
         after, _ = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()
     assert after - before < HELD + HELD_PER_BYTE * said
-    scene.world["tundra"].publish("10.60.1.9")
-    scene.node.publish("10.20.1.9")
-    scene.world.run(0.5)
-    assert scene.node.sees("tundra") == ["10.60.1.9"]
-    assert scene.world["tundra"].sees("fjord") == ["10.20.1.9"]
+    target.world["tundra"].publish("10.60.1.9")
+    target.node.publish("10.20.1.9")
+    target.world.run(0.5)
+    assert target.node.sees("tundra") == ["10.60.1.9"]
+    assert target.world["tundra"].sees("fjord") == ["10.20.1.9"]

@@ -1,6 +1,6 @@
-"""T5, work is bounded by bytes received: nothing that a member says costs more than its share.
+"""T5: the work and memory that a peer can cause are bounded by the bytes it sends.
 
-Costs are counted in what is allocated and copied, which no other load on the machine changes.
+The tests count allocations and calls, which do not depend on the load of the machine.
 """
 
 from __future__ import annotations
@@ -77,8 +77,8 @@ def endpoint(number: int) -> tuple[bytes, bytes]:
 
 
 def allocated(work: Callable[[], object]) -> tuple[int, int]:
-    """Bytes that are held after ``work``, and at the worst moment in it."""
-    work()  # what is made once, by us or by what counts the lines
+    """Return the bytes that ``work`` retains, and its peak allocation."""
+    work()  # Exclude one-time allocations, including those of the coverage tracer.
     tracemalloc.start()
     try:
         kept = work()
@@ -89,9 +89,12 @@ def allocated(work: Callable[[], object]) -> tuple[int, int]:
     return held, peak
 
 
+@pytest.mark.covers("P58")
 @given(st.sampled_from([b"\x90", b"\x80", b"\x01", b"\xa0", b"\x91\x01"]), st.integers(1, 60))
 @settings(max_examples=60, deadline=None)
-def test_p58_no_value_becomes_much_larger_than_it_came(item: bytes, thousands: int) -> None:
+def test_validating_an_entry_allocates_in_proportion_to_its_size(
+    item: bytes, thousands: int
+) -> None:
     row = b"\xdc" + (1000).to_bytes(2, "big") + item * 1000
     value = b"\xdc" + thousands.to_bytes(2, "big") + row * thousands
     element = pack([99, "mesa"])
@@ -105,8 +108,9 @@ def test_p58_no_value_becomes_much_larger_than_it_came(item: bytes, thousands: i
     assert peak < 32 * len(value) + (1 << 19)
 
 
-def test_p58_of_a_certificate_that_comes_with_others_only_that_one_is_kept() -> None:
-    """A member may send its own with each head, every time in company of others."""
+@pytest.mark.covers("P58")
+def test_trust_store_does_not_retain_extra_certificates_of_a_chain() -> None:
+    """A peer can pad the chain of every head with different certificates."""
     root = authority()
     issued = pair(root, "mesa")
     own, key = der(issued.certificate), new_key()
@@ -115,14 +119,14 @@ def test_p58_of_a_certificate_that_comes_with_others_only_that_one_is_kept() -> 
     head = head.signed(signer.sign(head.canonical()))
     padding = x509.UnrecognizedExtension(x509.ObjectIdentifier("1.2.3"), bytes(15_000)), False
     padded = changed(Issued(issued.certificate, key), root, instead=[padding])
-    company = [der(padded.certificate)] * 5
+    padding_certificates = [der(padded.certificate)] * 5
     others = [der(changed(padded, root).certificate) for _ in range(20)]
     store = TrustStore([root.certificate], CLUSTERSET, time.time_ns)
     store.verify(head, Record("mesa", signer.key_id, (own,)))
 
     def flood() -> None:
         for other in others:
-            chain = (own, other, *(bytes(bytearray(one)) for one in company))
+            chain = (own, other, *(bytes(bytearray(one)) for one in padding_certificates))
             store.verify(head, Record("mesa", signer.key_id, chain))
 
     tracemalloc.start()
@@ -134,8 +138,9 @@ def test_p58_of_a_certificate_that_comes_with_others_only_that_one_is_kept() -> 
     assert held < len(others) * 8192
 
 
-def test_p58_a_change_costs_the_same_in_an_origin_of_any_size() -> None:
-    """A transfer of two chunks prepares its index beside the one that is shown."""
+@pytest.mark.covers("P58")
+def test_one_change_to_a_large_origin_does_not_copy_its_index() -> None:
+    """A multi-chunk transfer prepares its changes in a fork of the visible index."""
     elements = OriginSet()
     rows = [(*endpoint(number), number) for number in range(20_000)]
     entries = [(element, number + 1, ADD, value) for element, value, number in rows]
@@ -154,20 +159,21 @@ def test_p58_a_change_costs_the_same_in_an_origin_of_any_size() -> None:
     assert element in set(index.elements(CART))
 
 
-class Counted(ServiceKey):
-    """A service that counts how often any is compared with another."""
+class CountingKey(ServiceKey):
+    """A service key that counts equality comparisons."""
 
     compared = 0
 
     def __eq__(self, other: object) -> bool:
-        Counted.compared += 1
+        CountingKey.compared += 1
         return super().__eq__(other)
 
     __hash__ = ServiceKey.__hash__
 
 
-def test_p58_a_withdrawal_that_is_held_back_costs_the_same_among_any_number() -> None:
-    """A member that was silent and takes thousands of services away keeps no agent from others."""
+@pytest.mark.covers("P58")
+def test_checking_a_held_withdrawal_does_not_scan_the_others() -> None:
+    """A stale cluster can withdraw thousands of services at once."""
     silence = Heartbeats(0.0, 60.0, ["mesa"])
     silence.note({"mesa": 100.0})
     withdrawals = Withdrawals(Guard(), silence)
@@ -178,16 +184,17 @@ def test_p58_a_withdrawal_that_is_held_back_costs_the_same_among_any_number() ->
         "endpoints": [{"addresses": ["10.40.1.4"]}],
     }
     for number in range(1000):
-        kept = withdrawals.kept(Counted("shop", f"s{number}"), {}, [written], ())
+        kept = withdrawals.kept(CountingKey("shop", f"s{number}"), {}, [written], ())
         assert kept == {"mesa"}
     assert len(withdrawals.held) == 1000
-    Counted.compared = 0
-    withdrawals.kept(Counted("shop", "s500"), {}, [written], ())
-    assert Counted.compared < 20
+    CountingKey.compared = 0
+    withdrawals.kept(CountingKey("shop", "s500"), {}, [written], ())
+    assert CountingKey.compared < 20
 
 
-def test_p58_a_change_that_comes_out_of_order_costs_no_more_than_it_brings() -> None:
-    """A member may begin a transfer with what is later than the head that it then sends."""
+@pytest.mark.covers("P58")
+def test_out_of_order_chunk_does_not_rebuild_the_origin() -> None:
+    """A peer can start a transfer with entries that are newer than the head it sends next."""
     world = World("fjord")
     mesa, remote, verifier = Author(world, "mesa"), RemoteOrigin("mesa"), FakeVerifier()
     addresses = [f"10.0.{number >> 8}.{number & 255}" for number in range(3000)]
@@ -208,8 +215,9 @@ def test_p58_a_change_that_comes_out_of_order_costs_no_more_than_it_brings() -> 
     assert sorted(seen) == sorted([*addresses, "10.1.0.1"])
 
 
-def test_p60_the_latest_changes_are_kept_as_long_as_there_is_room() -> None:
-    """A member may change the largest elements there are, again and again."""
+@pytest.mark.covers("P60")
+def test_watch_feed_memory_is_bounded_under_large_changes() -> None:
+    """A peer can change elements of the maximum size repeatedly."""
     feed = Feed(FakeClock())
     element = pack([99, "mesa"])
     place = feed.place
@@ -228,8 +236,9 @@ def test_p60_the_latest_changes_are_kept_as_long_as_there_is_room() -> None:
     assert [told["op"] for _, told in feed.after(now) if told] == ["add"]
 
 
-def test_p60_of_sessions_that_are_over_no_numbers_are_kept() -> None:
-    """A member may link anew without end."""
+@pytest.mark.covers("P60")
+def test_session_byte_gauges_drop_closed_sessions_and_keep_the_total() -> None:
+    """A peer can reconnect any number of times."""
     sessions: dict[int, Any] = {}
     link = SimpleNamespace(bytes_sent=5, bytes_received=7)
     links = SimpleNamespace(link_of=lambda _: link, shares=CpuShares())
@@ -249,7 +258,7 @@ def test_p60_of_sessions_that_are_over_no_numbers_are_kept() -> None:
 
 
 def calls(work: Callable[[], object]) -> int:
-    """How many functions ``work`` calls, those of compiled code included."""
+    """Count the Python and C function calls that ``work`` makes."""
     count = 0
 
     def note(_: FrameType, event: str, __: object) -> None:
@@ -264,8 +273,9 @@ def calls(work: Callable[[], object]) -> int:
     return count
 
 
-def test_p58_of_one_service_others_plan_no_more_than_takes_half_a_second() -> None:
-    """A member may put all that its quota allows into one; who comes first in order is shown."""
+@pytest.mark.covers("P58")
+def test_visible_endpoints_per_service_are_capped_in_sort_order() -> None:
+    """A peer can spend its whole quota on one service."""
     elements, last = OriginSet(), Read()
     rows = [(*endpoint(number), number + 1) for number in range(MOST_SHOWN + 2)]
     export = export_entry("mesa", CART, ExportedService())
@@ -284,8 +294,9 @@ def test_p58_of_one_service_others_plan_no_more_than_takes_half_a_second() -> No
     assert len(after) == MOST_SHOWN
 
 
-def test_p58_to_explain_an_address_looks_at_no_others() -> None:
-    """Any member may ask for one, of a service that it has made as large as can be."""
+@pytest.mark.covers("P58")
+def test_explaining_one_address_does_not_scan_the_service() -> None:
+    """Any peer can send this query about a service of the maximum size."""
     elements = OriginSet()
     rows = [(*endpoint(number), number + 1) for number in range(6000)]
     entries = [(element, stamp, ADD, value) for element, value, stamp in rows]
@@ -298,8 +309,9 @@ def test_p58_to_explain_an_address_looks_at_no_others() -> None:
         assert calls(lambda which=address: list(of_service(origin, CART, which))) < 100
 
 
-def test_p58_to_index_an_endpoint_copies_one_block_however_many_there_are() -> None:
-    """So 200,000 endpoints of one service take about ten times as long as 20,000."""
+@pytest.mark.covers("P58")
+def test_indexing_an_endpoint_copies_at_most_two_blocks() -> None:
+    """Indexing time therefore grows linearly with the size of a service."""
     items = [endpoint(number)[0] for number in range(6000)]
     random.Random(1).shuffle(items)
     blocks: Blocks = ()
@@ -313,18 +325,20 @@ def test_p58_to_index_an_endpoint_copies_one_block_however_many_there_are() -> N
     assert blocks == ()
 
 
-def test_p58_of_a_list_no_more_is_made_for_others_than_a_link_carries() -> None:
-    class Differing(FakeViews):
+@pytest.mark.covers("P58")
+def test_answer_to_a_remote_query_stops_growing_at_the_size_limit() -> None:
+    class EndlessViews(FakeViews):
         def shadow(self) -> Iterator[dict[str, Any]]:
             row = {"namespace": "a", "service": "b", "name": "b.a.svc", "address": "10.0.0.1"}
             return repeat(row | {"port": "80", "side": "ours", "seconds": 0.0, "reason": ""})
 
-    status, body = Queries(Differing()).answer_remote("shadow")
+    status, body = Queries(EndlessViews()).answer_remote("shadow")
     assert status == 200
     assert ANSWER_LIMIT < len(body) < 2 * ANSWER_LIMIT
 
 
-def test_p58_questions_whose_answers_nobody_reads_fill_no_memory() -> None:
+@pytest.mark.covers("P58")
+def test_unread_answers_to_remote_queries_use_bounded_memory() -> None:
     world = World("fjord")
     asker = Puppet(world["fjord"], "mesa")
     asker.hello()
@@ -338,8 +352,9 @@ def test_p58_questions_whose_answers_nobody_reads_fill_no_memory() -> None:
     assert sum(map(len, session.take_outbox())) < 5 << 20
 
 
-def test_p58_a_slice_that_only_looks_like_ours_costs_no_more_than_one_of_ours() -> None:
-    """Beside 1,000 sets of ports an agent looked for its place for a minute, at every change."""
+@pytest.mark.covers("P58")
+def test_stray_slice_with_our_labels_adds_little_planning_memory() -> None:
+    """Matching the stray slice against every port set must not multiply the cost of a plan."""
     stated = [Endpoint("10.0.0.1", (Port("http", number),)) for number in range(1, 201)]
     labels = {LABEL_MANAGED_BY: MANAGED_BY, LABEL_SOURCE_CLUSTER: "mesa"}
     stray = {"kind": "EndpointSlice", "metadata": {"name": "x", "labels": labels}}
@@ -353,8 +368,9 @@ def test_p58_a_slice_that_only_looks_like_ours_costs_no_more_than_one_of_ours() 
     assert peak < 1.5 * usual
 
 
-def test_p58_of_one_service_few_sets_of_ports_are_planned_and_always_the_same() -> None:
-    """A slice each: 20,000 of them took five seconds of the event loop."""
+@pytest.mark.covers("P58")
+def test_port_sets_per_service_are_capped_and_chosen_deterministically() -> None:
+    """Each port set needs its own slice, so thousands of them would block the event loop."""
     stated = [Endpoint(f"10.0.{n >> 8}.{n & 255}", (Port("http", 9000 - n),)) for n in range(400)]
     written = [
         change.manifest for change in plan(CART, {"mesa": stated}, [], deletable=lambda _: True)

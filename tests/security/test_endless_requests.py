@@ -1,6 +1,6 @@
-"""T1, T5 and T9 on real sockets: requests without end, and links that dribble or say nothing.
+"""T1, T5 and T9 on real sockets: endless requests, and links that are idle or send slowly.
 
-Two honest agents replicate meanwhile, and afterwards as fast as before, in as much memory.
+Two honest agents must keep replicating at normal speed, and memory use must stay bounded.
 """
 
 from __future__ import annotations
@@ -32,8 +32,8 @@ from tests.support.network import eventually, live_tls, url_of
 from tests.support.parties import Party
 
 MIB = 1 << 20
-PATIENCE = 1.0
-"""Seconds in which a change arrives, attack or not; in calm it takes some milliseconds."""
+CONVERGENCE_SECONDS = 1.0
+"""The deadline for a change during an attack. It normally takes a few milliseconds."""
 UPGRADE = (
     f"GET {SESSION_PATH} HTTP/1.1\r\nHost: fjord\r\nUpgrade: websocket\r\n"
     "Connection: Upgrade\r\nSec-WebSocket-Version: 13\r\n"
@@ -43,9 +43,9 @@ UPGRADE = (
 
 
 def endless(first: bytes, then: Callable[[int], bytes]) -> Callable[[], Iterator[bytes]]:
-    """64 MiB that begin with ``first``."""
+    """Return a generator function for 64 MiB that start with ``first``."""
 
-    def said() -> Iterator[bytes]:
+    def stream() -> Iterator[bytes]:
         yield first
         sent = number = 0
         while sent < 64 * MIB:
@@ -53,7 +53,7 @@ def endless(first: bytes, then: Callable[[int], bytes]) -> Callable[[], Iterator
             sent, number = sent + len(part), number + 64
             yield part
 
-    return said
+    return stream
 
 
 START = b"GET / HTTP/1.1\r\n"
@@ -72,15 +72,15 @@ REQUESTS = {
 }
 
 
-class Town:
-    """fjord and tundra, which replicate over TLS; mesa's certificate is in wrong hands."""
+class TlsAgents:
+    """fjord and tundra replicate over TLS, and the attacker holds mesa's certificate."""
 
-    def __init__(self, stack: AsyncExitStack, folder: Path) -> None:
+    def __init__(self, stack: AsyncExitStack, directory: Path) -> None:
         self.stack = stack
         self.clock = cast("FakeClock", SystemClock())
         issuer = authority()
         names = ("fjord", "tundra", "mesa")
-        self.tls = {name: live_tls(folder / name, issuer, name) for name in names}
+        self.tls = {name: live_tls(directory / name, issuer, name) for name in names}
         self.fjord, self.tundra = (Party(self.clock, name, names[:2]) for name in names[:2])
         self.listener = TlsListener("127.0.0.1", 0, self.tls["fjord"], admit=self.fjord.links.admit)
         self.published = 0
@@ -111,13 +111,13 @@ class Town:
             await asyncio.sleep(0.1)
 
     async def converge(self) -> None:
-        """A change of either arrives at the other in time."""
+        """Check that a change on each agent reaches the other in time."""
         self.published += 1
         address = f"10.0.1.{self.published}"
         self.fjord.publish(address)
         self.tundra.publish(address)
-        await eventually(lambda: self.fjord.sees("tundra") == [address], PATIENCE)
-        await eventually(lambda: self.tundra.sees("fjord") == [address], PATIENCE)
+        await eventually(lambda: self.fjord.sees("tundra") == [address], CONVERGENCE_SECONDS)
+        await eventually(lambda: self.tundra.sees("fjord") == [address], CONVERGENCE_SECONDS)
 
     async def connect(self, to: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         tls = self.tls["mesa"].state.client if to == "peers" else None
@@ -131,19 +131,19 @@ class Town:
 
 
 @pytest.fixture
-async def town(tmp_path: Path) -> AsyncIterator[Town]:
+async def agents(tmp_path: Path) -> AsyncIterator[TlsAgents]:
     async with AsyncExitStack() as stack:
-        made = Town(stack, tmp_path)
+        made = TlsAgents(stack, tmp_path)
         await made.start()
         await made.converge()
         yield made
 
 
-async def say(writer: asyncio.StreamWriter, said: Iterator[bytes]) -> int:
-    """Send until the other side has had enough; returns how much it took."""
+async def send_until_closed(writer: asyncio.StreamWriter, stream: Iterator[bytes]) -> int:
+    """Send until the server closes the connection, and return the bytes sent."""
     taken = 0
     with suppress(OSError):
-        for part in said:
+        for part in stream:
             writer.write(part)
             await writer.drain()
             taken += len(part)
@@ -152,17 +152,20 @@ async def say(writer: asyncio.StreamWriter, said: Iterator[bytes]) -> int:
     return taken
 
 
+@pytest.mark.covers("P61")
 @pytest.mark.parametrize("to", ["peers", "health", "operators"])
-async def test_p61_requests_without_end_are_cut_and_cost_nobody_else_anything(
-    town: Town, caplog: pytest.LogCaptureFixture, to: str
+async def test_endless_requests_are_cut_off_without_delaying_replication(
+    agents: TlsAgents, caplog: pytest.LogCaptureFixture, to: str
 ) -> None:
     gc.collect()
     tracemalloc.start()
     try:
-        callers = [(await town.connect(to), said()) for said in REQUESTS.values()]
+        callers = [(await agents.connect(to), stream()) for stream in REQUESTS.values()]
         before = tracemalloc.get_traced_memory()[0]
-        attack = asyncio.gather(*(say(writer, said) for (_, writer), said in callers))
-        await town.converge()
+        attack = asyncio.gather(
+            *(send_until_closed(writer, stream) for (_, writer), stream in callers)
+        )
+        await agents.converge()
         taken = await asyncio.wait_for(attack, 20)
         peak = tracemalloc.get_traced_memory()[1] - before
         del callers
@@ -172,18 +175,18 @@ async def test_p61_requests_without_end_are_cut_and_cost_nobody_else_anything(
     finally:
         tracemalloc.stop()
     assert caplog.records == []
-    await town.converge()
+    await agents.converge()
     assert max(taken) < 2 * MIB, dict(zip(REQUESTS, taken, strict=True))
     assert peak < 2 * MIB * len(REQUESTS)
     assert left < MIB
 
 
 def frame(opcode: int, size: int, *, final: bool = True) -> bytes:
-    """The head of a masked WebSocket frame of ``size`` bytes; the mask changes nothing."""
+    """Return the header of a WebSocket frame of ``size`` bytes, with an all-zero mask."""
     return bytes([opcode | final << 7, 0xFF]) + size.to_bytes(8, "big") + bytes(4)
 
 
-BINARY, GO_ON = 2, 0
+BINARY, CONTINUATION = 2, 0
 PING = b"\x89\x81" + bytes(4) + b"x"
 
 
@@ -193,47 +196,48 @@ def repeated(first: bytes, again: bytes) -> Iterator[bytes]:
         yield again
 
 
-DRIBBLES: dict[str, Callable[[], Iterator[bytes]]] = {
+SLOW_STREAMS: dict[str, Callable[[], Iterator[bytes]]] = {
     "silence": lambda: repeated(b"", b""),
     "a frame, byte by byte": lambda: repeated(frame(BINARY, 1000), b"x"),
     "fragments": lambda: repeated(
-        frame(BINARY, 1, final=False) + b"x", frame(GO_ON, 1, final=False) + b"x"
+        frame(BINARY, 1, final=False) + b"x", frame(CONTINUATION, 1, final=False) + b"x"
     ),
     "empty fragments": lambda: repeated(
-        frame(BINARY, 0, final=False), frame(GO_ON, 0, final=False)
+        frame(BINARY, 0, final=False), frame(CONTINUATION, 0, final=False)
     ),
     "pings": lambda: repeated(b"", PING),
 }
 
 
+@pytest.mark.covers("P61")
 @pytest.mark.slow
 @pytest.mark.parametrize("greets", [False, True])
-async def test_p61_a_link_that_says_nothing_whole_is_closed_whatever_dribbles_in(
-    town: Town, *, greets: bool
+async def test_link_that_never_completes_a_message_is_closed_on_time(
+    agents: TlsAgents, *, greets: bool
 ) -> None:
-    """All kinds at once, over as many links as one cluster may have."""
-    sessions = town.fjord.replica.sessions
+    """All slow streams run at the same time, each on its own link."""
+    sessions = agents.fjord.replica.sessions
 
-    async def dribble(what: str) -> float:
-        _, writer = await town.upgraded()
+    async def send_slowly(what: str) -> float:
+        _, writer = await agents.upgraded()
         if greets:
             hello = encode(m.Hello(0, "set", "mesa", what, "uid-mesa", "test", MIB))
             writer.write(frame(BINARY, len(hello)) + hello)
-        began = town.clock.monotonic()
+        began = agents.clock.monotonic()
         with suppress(OSError):
-            for part in DRIBBLES[what]():
+            for part in SLOW_STREAMS[what]():
                 writer.write(part)
                 await writer.drain()
                 await asyncio.sleep(0.05)
                 if writer.transport.is_closing():
                     break
         writer.transport.abort()
-        return town.clock.monotonic() - began
+        return agents.clock.monotonic() - began
 
     async with asyncio.timeout(20), asyncio.TaskGroup() as group:
-        ends = [group.create_task(dribble(what)) for what in DRIBBLES]
+        ends = [group.create_task(send_slowly(what)) for what in SLOW_STREAMS]
         while not all(end.done() for end in ends):
-            await town.converge()
+            await agents.converge()
             await asyncio.sleep(0.5)
     most = 10 if greets else 5
     assert all(most - 1 < end.result() < most + 3 for end in ends), [end.result() for end in ends]

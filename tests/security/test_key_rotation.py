@@ -1,4 +1,4 @@
-"""T7, keys succeed each other: what signed once, and does not count now, changes no view."""
+"""T7: a superseded, expired or revoked key cannot change replicated state or decisions."""
 
 from __future__ import annotations
 
@@ -32,8 +32,8 @@ ORDER_OF_P256 = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC6325
 DRAINED_MESA = (DRAIN, Subject("mesa"))
 
 
-def known(old: str = "1", new: str = "2") -> tuple[World, Author]:
-    """What mesa signed with its old key and then its new one is known to fjord; mesa is down."""
+def after_key_rotation(old: str = "1", new: str = "2") -> tuple[World, Author]:
+    """Let fjord commit heads signed with mesa's old and then its new key, and disconnect mesa."""
     world = World("fjord")
     world["fjord"].publish()
     mesa, author = Puppet(world["fjord"], "mesa"), Author(world, "mesa", key=old)
@@ -48,8 +48,8 @@ def known(old: str = "1", new: str = "2") -> tuple[World, Author]:
     return world, author
 
 
-def test_who_still_signs_with_the_former_key_is_told_the_cure() -> None:
-    world, _ = known()
+def test_head_signed_with_a_superseded_key_is_rejected_with_a_fix() -> None:
+    world, _ = after_key_rotation()
     late, mesa = Author(world, "mesa", epoch=2), Puppet(world["fjord"], "mesa")
     late.publish("10.40.1.5")
     mesa.hello()
@@ -59,6 +59,7 @@ def test_who_still_signs_with_the_former_key_is_told_the_cure() -> None:
     assert "; give all agents of that cluster the same" in refusal.detail
 
 
+@pytest.mark.covers("P56")
 @settings(max_examples=40, deadline=None)
 @given(
     st.sampled_from(["key_succeeded", "certificate_ended", "key_refused"]),
@@ -66,10 +67,10 @@ def test_who_still_signs_with_the_former_key_is_told_the_cure() -> None:
     st.integers(0, TOP),
     st.sets(st.sampled_from(["restarted", "relayed"])),
 )
-def test_p56_a_key_that_does_not_count_changes_no_view_whatever_it_states(
+def test_superseded_expired_or_revoked_key_cannot_change_the_view(
     why: str, epoch: int, issued_at: int, how: set[str]
 ) -> None:
-    world, _ = known() if why == "key_succeeded" else known("1", "1")
+    world, _ = after_key_rotation() if why == "key_succeeded" else after_key_rotation("1", "1")
     if why != "key_succeeded":
         world["fjord"].verifier.outlived["mesa/1"] = why
     if "restarted" in how:
@@ -84,7 +85,7 @@ def test_p56_a_key_that_does_not_count_changes_no_view_whatever_it_states(
     assert world["fjord"].sees("mesa") == ["10.40.1.4"]
 
 
-def test_who_holds_nothing_of_a_cluster_whose_certificate_ended_takes_nothing_and_says_so() -> None:
+def test_origin_with_an_expired_certificate_is_rejected_until_renewed() -> None:
     world = World("fjord")
     world["fjord"].publish()
     relay, author = Puppet(world["fjord"], "tundra"), Author(world, "mesa")
@@ -105,7 +106,7 @@ def test_who_holds_nothing_of_a_cluster_whose_certificate_ended_takes_nothing_an
     assert receiving.problems() == []
 
 
-def test_an_owner_goes_above_what_its_stolen_key_signed_while_that_counted() -> None:
+def test_owner_with_a_new_key_overrides_state_signed_with_its_stolen_key() -> None:
     world = World("fjord", "mesa")
     thief = Author(world, "mesa", epoch=7)
     thief.publish("10.66.6.6")
@@ -127,7 +128,7 @@ def test_an_owner_goes_above_what_its_stolen_key_signed_while_that_counted() -> 
     assert world["fjord"].remote("mesa").version > Version(7, TOP)
 
 
-def test_an_operators_key_that_ended_decides_nothing_whatever_time_it_states() -> None:
+def test_expired_operator_key_cannot_sign_a_backdated_decision() -> None:
     world = World("fjord", "mesa")
     for node in world.nodes.values():
         node.publish("10.20.1.4")
@@ -151,7 +152,7 @@ def test_an_operators_key_that_ended_decides_nothing_whatever_time_it_states() -
         assert node.replica.decisions.table == {made.topic: made}
 
 
-def test_a_decision_ends_everywhere_with_the_certificate_of_its_operator() -> None:
+def test_decision_expires_everywhere_with_its_operator_certificate() -> None:
     world = World("fjord", "mesa")
     for node in world.nodes.values():
         node.publish("10.20.1.4")
@@ -166,48 +167,53 @@ def test_a_decision_ends_everywhere_with_the_certificate_of_its_operator() -> No
     assert all(node.replica.decisions.table == {} for node in world.nodes.values())
 
 
-def test_it_is_told_a_month_before_which_decisions_end_with_their_operators_certificate() -> None:
+def test_decisions_expiring_with_their_certificate_are_reported_a_month_ahead() -> None:
     world, day = World("fjord", "mesa"), 86400 * 10**9
     world.connect("fjord", "mesa")
     world.run(1.0)
     node = world["fjord"]
-    now, known = node.wall_ns, node.replica.decisions
+    now, decisions = node.wall_ns, node.replica.decisions
     node.verifier.spans |= {"kim": Span(0, now + 40 * day), "lee": Span(0, now + 90 * day)}
     drained = bring(node, *DRAINED_MESA, DRAINED)
     short = bring(node, WEIGHT, Subject("mesa"), 50, until=now + 3 * day)
     without = bring(node, WEIGHT, Subject("fjord"), 100)
     other = bring(node, DRAIN, Subject("fjord"), DRAINED, by="lee", until=now + 99 * day)
     made = (drained, short, without, other)
-    assert [(known.ends(one) - now) // day for one in made] == [40, 3, 40, 90]
-    assert [known.is_cut_short(one, now) for one in made] == [False, False, False, True]
-    assert known.problems(now) == []
-    (problem,) = known.problems(now + 12 * day)
+    assert [(decisions.ends(one) - now) // day for one in made] == [40, 3, 40, 90]
+    assert [decisions.is_cut_short(one, now) for one in made] == [
+        False,
+        False,
+        False,
+        True,
+    ]
+    assert decisions.problems(now) == []
+    (problem,) = decisions.problems(now + 12 * day)
     assert problem["code"] == "decisions_end"
     assert "decisions by kim (1 in force)" in problem["message"]
     assert "in 28 days" in problem["message"]
 
 
-def test_it_is_told_too_when_what_was_taken_back_would_outlive_who_took_it_back() -> None:
+def test_undrain_that_expires_before_the_drain_it_replaced_is_reported() -> None:
     world, day = World("fjord"), 86400 * 10**9
     node = world["fjord"]
-    now, known = node.wall_ns, node.replica.decisions
+    now, decisions = node.wall_ns, node.replica.decisions
     node.verifier.spans |= {"kim": Span(0, now + 900 * day), "lee": Span(0, now + 20 * day)}
     about = (DRAIN, Subject("fjord"))
     bring(node, *about, DRAINED)
     bring(node, *about, UNDRAINED, by="lee")
-    (problem,) = known.problems(now)
+    (problem,) = decisions.problems(now)
     assert "decisions by lee (1 in force)" in problem["message"]
     bring(node, *about, UNDRAINED)
-    assert known.problems(now) == []
+    assert decisions.problems(now) == []
 
 
 @pytest.mark.parametrize("first", ["tundra", "mesa"])
-def test_an_authority_above_a_cluster_may_be_renewed_whoever_gave_its_chain_first(
+def test_renewed_intermediate_ca_replaces_the_cached_chain(
     first: str,
 ) -> None:
-    """The key stays, and with it the leaf; only what stands above it is another certificate."""
+    """The key and the leaf certificate stay the same; only the CA certificate changes."""
 
-    class Dated(FakeVerifier):
+    class ExpiringVerifier(FakeVerifier):
         def __init__(self) -> None:
             super().__init__()
             self.ended = b""
@@ -217,7 +223,7 @@ def test_an_authority_above_a_cluster_may_be_renewed_whoever_gave_its_chain_firs
             if self.ended in record.chain:
                 raise ProtocolError("an authority has ended", code="certificate_ended")
 
-    world, verifier = World("fjord"), Dated()
+    world, verifier = World("fjord"), ExpiringVerifier()
     node, author = world["fjord"], Author(world, "mesa")
     node.verifier = node.replica.verifier = verifier
     former, present = (
@@ -237,8 +243,8 @@ def test_an_authority_above_a_cluster_may_be_renewed_whoever_gave_its_chain_firs
     assert node.sees("mesa") == ["10.40.1.5"]
 
 
-def test_a_refused_key_stays_refused_under_a_certificate_written_in_another_way() -> None:
-    """Of an ECDSA signature (r, s) anybody can make (r, n - s), which is as good."""
+def test_revoked_key_cannot_evade_revocation_by_signature_malleability() -> None:
+    """Anyone can turn a valid ECDSA signature (r, s) into the valid signature (r, n - s)."""
     root = authority()
     stolen = pair(root, "mesa")
     raw, signature = der(stolen.certificate), stolen.certificate.signature
@@ -261,7 +267,7 @@ def test_a_refused_key_stays_refused_under_a_certificate_written_in_another_way(
             assert caught.value.code == "key_refused"
 
 
-def test_of_two_certificates_the_later_succeeds_the_earlier_and_never_the_other_way_round() -> None:
+def test_later_certificate_supersedes_the_earlier_and_never_the_reverse() -> None:
     root = authority()
     store = TrustStore([root.certificate], root.trust_domain, time.time_ns)
     first = pair(root, "mesa")

@@ -1,4 +1,4 @@
-"""Cases from practice, told as schedules."""
+"""Replication edge cases: flapping endpoints, reused identities and clock steps."""
 
 from __future__ import annotations
 
@@ -10,14 +10,15 @@ from tests.support.replicas import CART, World, live
 
 
 def started(*names: str) -> World:
-    """Nodes that have published; nobody is linked."""
+    """Return unlinked nodes that have published their first head."""
     world = World(*names)
     for node in world.nodes.values():
         node.publish()
     return world
 
 
-def test_c40_a_flapping_endpoint_during_a_cut_healed_through_a_third_party() -> None:
+@pytest.mark.covers("C40")
+def test_endpoint_flapping_during_a_partition_converges_without_snapshots() -> None:
     world = started("fjord", "mesa", "tundra")
     fjord, mesa, tundra = world.nodes.values()
     world.mesh()
@@ -32,11 +33,11 @@ def test_c40_a_flapping_endpoint_during_a_cut_healed_through_a_third_party() -> 
     world.run(2.0)
     world.cut("fjord")
     fjord.withdraw()
-    # t9: tundra never talks to fjord, and shows what mesa knew.
+    # tundra has no link to fjord, so it gets the state that mesa holds.
     world.connect("tundra", "mesa")
     world.run(5.0)
     assert mesa.sees("fjord") == tundra.sees("fjord") == ["10.20.1.4!"]
-    # t10: everybody with everybody.
+    # Restore the full mesh.
     world.connect("fjord", "mesa")
     world.connect("fjord", "tundra")
     world.run(5.0)
@@ -45,7 +46,8 @@ def test_c40_a_flapping_endpoint_during_a_cut_healed_through_a_third_party() -> 
     assert world.snapshots() == []
 
 
-def test_c41_a_second_cluster_with_the_same_id_is_refused_and_the_first_keeps_its_own() -> None:
+@pytest.mark.covers("C41")
+def test_second_cluster_with_the_same_id_is_rejected_and_the_first_is_kept() -> None:
     world = started("mesa")
     mesa = world["mesa"]
     first, second = Puppet(mesa, "fjord"), Puppet(mesa, "fjord")
@@ -58,7 +60,7 @@ def test_c41_a_second_cluster_with_the_same_id_is_refused_and_the_first_keeps_it
     second.serve(theirs)
     (refusal,) = [x for x in second.heard() if isinstance(x, m.Reject)]
     assert refusal.code == "cluster_id_conflict"
-    assert "restore .replicator-uid" in refusal.detail, "who is refused hears the cure"
+    assert "restore .replicator-uid" in refusal.detail, "the rejection must include the fix"
     assert mesa.sees("fjord") == ["10.20.1.4"]
     assert mesa.facts == {"uid/fjord": b"uid-a"}
     assert mesa.events() == ["peer_rejected"]
@@ -69,7 +71,8 @@ def test_c41_a_second_cluster_with_the_same_id_is_refused_and_the_first_keeps_it
     assert [x.code for x in again.heard() if isinstance(x, m.Reject)] == ["cluster_id_conflict"]
 
 
-def test_c51_a_recycled_address_of_another_clusterset_exchanges_no_entry() -> None:
+@pytest.mark.covers("C51")
+def test_peer_from_another_clusterset_is_rejected_before_any_data_is_sent() -> None:
     world = started("fjord")
     fjord = world["fjord"]
     stranger = Puppet(fjord, "mesa", dialled=True)
@@ -82,8 +85,9 @@ def test_c51_a_recycled_address_of_another_clusterset_exchanges_no_entry() -> No
     assert len(fjord.notices) == 1
 
 
+@pytest.mark.covers("C45")
 @pytest.mark.parametrize("step_hours", [3, -27])
-def test_c45_a_step_of_the_wall_clock_suspects_nobody_and_collects_nothing(step_hours: int) -> None:
+def test_wall_clock_step_causes_no_staleness_and_no_tombstone_collection(step_hours: int) -> None:
     world = started("fjord", "mesa")
     fjord, mesa = world.nodes.values()
     fjord.replica.expect_members(["mesa", "tundra"], 0.0)
@@ -108,7 +112,8 @@ def test_c45_a_step_of_the_wall_clock_suspects_nobody_and_collects_nothing(step_
     assert len(world.digests()) == 1
 
 
-def test_c57_a_relayed_entry_counts_only_under_its_owners_signed_head() -> None:
+@pytest.mark.covers("C57")
+def test_relay_cannot_delete_an_element_of_another_origin() -> None:
     world = started("steppe")
     steppe = world["steppe"]
     relay = Puppet(steppe, "mesa")
@@ -132,7 +137,7 @@ def test_c57_a_relayed_entry_counts_only_under_its_owners_signed_head() -> None:
     assert steppe.version("mesa") == (0, 0)
 
 
-def test_no_stamp_of_another_cluster_moves_our_clock() -> None:
+def test_stamps_of_another_cluster_do_not_advance_the_local_clock() -> None:
     world = World("fjord", "mesa")
     world["mesa"].skew_ns = 3600 * 10**9
     for node in world.nodes.values():
@@ -148,7 +153,7 @@ def test_no_stamp_of_another_cluster_moves_our_clock() -> None:
     assert head.stamp < world["fjord"].version("mesa").stamp
 
 
-def test_a_restart_with_the_clock_a_day_back_still_wins() -> None:
+def test_changes_replicate_after_a_restart_with_the_clock_a_day_behind() -> None:
     world = World("fjord", "mesa")
     for node in world.nodes.values():
         node.publish()
@@ -166,9 +171,9 @@ def test_a_restart_with_the_clock_a_day_back_still_wins() -> None:
     assert world["mesa"].sees("fjord") == ["10.20.1.5"]
 
 
-def test_a_head_of_a_former_epoch_of_ours_opens_no_other() -> None:
-    # A peer that was long away still shows what we signed before we lost our disk.  It may lie
-    # above a head that we have not published yet, never above our epoch.
+def test_advert_of_our_own_older_epoch_does_not_open_a_new_one() -> None:
+    # A peer that was offline still advertises a head from before our disk was lost. That head can
+    # be above our last published head, but not above our epoch.
     world = World("fjord")
     node = world["fjord"]
     old = Author(world, "fjord")

@@ -1,4 +1,4 @@
-"""Whoever has a cluster's key can sign any epoch, and cannot take its name away by that."""
+"""A stolen cluster key can sign any epoch, but cannot lock the real cluster out permanently."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from tests.support.puppets import Author, Puppet
 from tests.support.replicas import World
 
 LEASE_LIMIT = 2**31
-"""Kubernetes counts the holders of a Lease, which are the epochs, in 32 bits with a sign."""
+"""Epochs follow a Lease's transition count, which is a signed 32-bit integer."""
 
 
 def settle(world: World, seconds: float = 5.0) -> None:
-    """Let time pass; whoever has something to publish does so."""
+    """Advance the time, publishing pending changes."""
     end = world.now + seconds
     while world.now < end:
         for node in world.nodes.values():
@@ -30,8 +30,8 @@ def settle(world: World, seconds: float = 5.0) -> None:
         world.run(0.25)
 
 
-def started() -> World:
-    """Three clusters that know one another."""
+def connected_clusters() -> World:
+    """Return three clusters in a full mesh."""
     world = World("fjord", "mesa", "tundra", tick=0.25)
     for at, node in enumerate(world.nodes.values()):
         node.publish(f"10.{at}.0.1")
@@ -40,8 +40,8 @@ def started() -> World:
     return world
 
 
-def stolen(world: World, epoch: int) -> Author:
-    """While mesa is away a thief with its key signs a state in ``epoch``, and all take it."""
+def publish_with_stolen_key(world: World, epoch: int) -> Author:
+    """Disconnect mesa, and commit a state that its stolen key signed in ``epoch``."""
     world.cut("mesa")
     thief = Author(world, "mesa", epoch=epoch)
     thief.publish("10.66.6.6")
@@ -50,23 +50,23 @@ def stolen(world: World, epoch: int) -> Author:
     link.serve(thief)
     settle(world)
     link.gone()
-    assert shown(world) == [["10.66.6.6"]] * 2
+    assert views_of_mesa(world) == [["10.66.6.6"]] * 2
     return thief
 
 
-def shown(world: World) -> list[list[str]]:
-    """What the others show of mesa."""
+def views_of_mesa(world: World) -> list[list[str]]:
+    """Return the addresses of mesa that each other cluster sees."""
     return [world[name].sees("mesa") for name in ("fjord", "tundra")]
 
 
 def decide(world: World, *settings: str) -> None:
-    """An operator decides about mesa at fjord."""
+    """Submit membership decisions about mesa to fjord."""
     for setting in settings:
         bring(world["fjord"], MEMBER, Subject("mesa"), setting)
 
 
 def problems(world: World) -> list[str]:
-    """Codes of what mesa's status says of who else writes as mesa."""
+    """Return the problem codes in which mesa reports another writer."""
     return [found["code"] for found in world["mesa"].replica.writers.problems(world.now)]
 
 
@@ -76,36 +76,34 @@ LAST = last_epoch(0)
 @pytest.mark.parametrize(
     "epoch", [2, LAST - 1, LAST, LAST + 1, last_epoch(LAST) + 1, MOST_NUMBER + 1, 2**63 - 1]
 )
-def test_a_cluster_is_itself_again_once_it_was_forgotten_and_admitted(epoch: int) -> None:
-    # Decisions once named no epoch above 2^62, so that there always was one to go on in.  What was
-    # signed above that counted on after the admission, and below it no Lease could follow.
-    world = started()
-    thief = stolen(world, epoch)
-    # mesa meets what was signed in its name, and goes above it if it can.
+def test_forget_and_admit_restores_a_cluster_after_any_forged_epoch(epoch: int) -> None:
+    world = connected_clusters()
+    thief = publish_with_stolen_key(world, epoch)
+    # mesa learns of the forged head, and opens a higher epoch if one is available.
     world.connect("mesa", "fjord")
     settle(world)
     reached = epoch < LAST
     assert world["fjord"].sees("mesa") == ["10.1.0.1" if reached else "10.66.6.6"]
     assert problems(world) == ([] if reached else ["epoch_out_of_reach"])
     world.cut("mesa")
-    # tundra learns of both decisions at once: it never was without a state of mesa.
+    # tundra receives both decisions together, so it never sees mesa as forgotten.
     world.cut("tundra")
     decide(world, FORGOTTEN, ADMITTED)
     world.connect("fjord", "tundra")
     settle(world)
-    assert shown(world) == [[], []]
+    assert views_of_mesa(world) == [[], []]
     relay = Puppet(world["fjord"], "steppe")
     relay.hello()
     relay.serve(thief)
-    assert shown(world) == [[], []]
-    returned(world)
+    assert views_of_mesa(world) == [[], []]
+    assert_mesa_recovers(world)
 
 
-def returned(world: World) -> None:
-    """Have mesa back: all show what it says, also after a restart of everybody."""
+def assert_mesa_recovers(world: World) -> None:
+    """Reconnect mesa and check that its real state is visible, also after all agents restart."""
     world.mesh()
     settle(world)
-    assert shown(world) == [["10.1.0.1"]] * 2
+    assert views_of_mesa(world) == [["10.1.0.1"]] * 2
     assert problems(world) == []
     assert world["mesa"].replica.own.epoch < LEASE_LIMIT
     for node in world.nodes.values():
@@ -113,17 +111,17 @@ def returned(world: World) -> None:
         world.crash(node.name)
     world.mesh()
     settle(world)
-    assert shown(world) == [["10.1.0.1"]] * 2
+    assert views_of_mesa(world) == [["10.1.0.1"]] * 2
     assert len(world.digests()) == 1
 
 
-def test_a_thief_who_signs_the_last_epoch_each_time_is_ended_each_time() -> None:
-    world = started()
+def test_forget_and_admit_works_after_repeated_forgeries_of_the_last_epoch() -> None:
+    world = connected_clusters()
     after = 0
     for _ in range(3):
-        stolen(world, last_epoch(after))
+        publish_with_stolen_key(world, last_epoch(after))
         decide(world, FORGOTTEN, ADMITTED)
         settle(world)
-        returned(world)
+        assert_mesa_recovers(world)
         after = world["fjord"].replica.decisions.table[MEMBER, Subject("mesa")].epoch
     assert after == last_epoch(last_epoch(LAST))
