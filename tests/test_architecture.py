@@ -1,4 +1,4 @@
-"""What neither import-linter nor ruff looks at: size of modules, purity of crdt, packaging."""
+"""Checks that import-linter and ruff lack: module size, the purity of crdt, and packaging."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def test_no_module_is_too_long() -> None:
     assert [name for name, count in lines.items() if count > LONGEST_MODULE] == []
 
 
-def test_crdt_needs_nothing_but_the_standard_library_and_not_its_test_kit() -> None:
+def test_crdt_imports_only_the_standard_library_and_not_its_test_kit() -> None:
     core = [path for path in MODULES if name_of(path).startswith("crdt")]
     core = [path for path in core if not name_of(path).startswith("crdt.testing")]
     names = {name for path in core for name in imported(path)}
@@ -58,7 +58,7 @@ def test_each_folder_with_modules_is_a_package() -> None:
     assert [folder for folder in folders if not (folder / "__init__.py").exists()] == []
 
 
-def test_what_is_imported_is_a_declared_dependency_and_the_other_way_round() -> None:
+def test_declared_dependencies_equal_imported_packages() -> None:
     declared = {distribution(text) for text in (*PROJECT["project"]["dependencies"], *XDS)}
     declared.remove("protobuf")  # Listed for its lower bound; only xds-protos imports it.
     modules = [path for path in MODULES if not name_of(path).startswith("crdt.testing")]
@@ -67,7 +67,7 @@ def test_what_is_imported_is_a_declared_dependency_and_the_other_way_round() -> 
     assert {DISTRIBUTIONS.get(top, top) for top in used} == declared
 
 
-def test_every_dependency_has_a_lower_bound_and_a_place_in_the_lock() -> None:
+def test_every_dependency_has_a_lower_bound_and_is_locked() -> None:
     dev = PROJECT["project"]["optional-dependencies"]["dev"]
     testing = KIT["project"]["optional-dependencies"]["testing"]
     texts = [*PROJECT["project"]["dependencies"], *XDS, *dev, *testing]
@@ -77,7 +77,7 @@ def test_every_dependency_has_a_lower_bound_and_a_place_in_the_lock() -> None:
     assert [text for text in texts if re.fullmatch(r"[A-Za-z0-9-]+>=[0-9.]+", text) is None] == []
 
 
-def test_no_file_names_a_place_on_one_machine() -> None:
+def test_no_file_contains_a_machine_specific_path() -> None:
     patterns = ("*.md", "*.toml", "*.yml", "Makefile", ".ci/run", "*.lock", "Dockerfile")
     paths = [*MODULES, *(path for pattern in patterns for path in ROOT.glob(pattern))]
     place = re.compile(r"(?<![\w.])/(?:home/\w+|root|work|Users)/|\.\./(?:shared|\.library)")

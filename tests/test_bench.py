@@ -1,4 +1,4 @@
-"""The pure parts of the benchmarks, and that a page of the manual is what its raw results say."""
+"""The benchmarks' calculations, and their generated pages."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from replicator.lab.harness.relay import REGIONS, one_way_ms
 DOCS = Path(__file__).parent.parent / "docs" / "results"
 
 
-def test_pages_and_pictures_are_made_from_the_raw_results_beside_them() -> None:
+def test_benchmark_pages_match_their_raw_results() -> None:
     kept = sorted(DOCS.glob("benchmarks*.json"))
     assert kept
     for path in kept:
@@ -58,7 +58,7 @@ def test_rerunning_a_part_updates_only_that_part(name, part, result, tmp_path, m
 
 
 def way(origin: str, over_delay: float, *, without: str = "") -> Way:
-    """A change that every region but one sees so many milliseconds after it could at best."""
+    """Return a change that arrives ``over_delay`` ms later than the network allows."""
     seen = {
         to: 1.0 + (one_way_ms(origin, to) + over_delay) / 1e3 for to in REGIONS if to != without
     }
@@ -79,7 +79,7 @@ def test_a_change_is_seen_everywhere_when_the_farthest_region_sees_it() -> None:
     assert {(one["from"], one["count"]) for one in found["pairs"]} == {("us-east-1", 2)}
 
 
-def test_a_change_that_one_region_never_saw_is_counted_as_such_not_as_quick() -> None:
+def test_a_change_that_one_region_never_saw_is_excluded_from_the_latency() -> None:
     found = figures([way("us-east-1", 10.0, without="sa-east-1")])
     assert found["not_seen_everywhere"] == 1
     assert found["everywhere_ms"]["p50"] is None
@@ -107,21 +107,21 @@ def test_a_lost_change_fails_the_run(monkeypatch, capsys):
     assert "2 changes were lost" in capsys.readouterr().err
 
 
-def test_ratios_are_our_times_as_shares_of_the_others() -> None:
+def test_ratios_divide_replicator_latency_by_the_other_systems() -> None:
     ours, other = ({"at_1": figures([way("us-east-1", over)])} for over in (5.0, 85.0))
     assert ratios({"replicator": ours, "etcd": other}) == {
         "etcd": {"at_1": {"p50": 0.5, "p90": 0.5, "p99": 0.5}}
     }
 
 
-def test_percentiles_are_values_that_were_measured() -> None:
+def test_percentiles_are_not_interpolated() -> None:
     found = spread([float(value) for value in range(200, 0, -1)])
     assert found == {"count": 200, "p50": 100.0, "p90": 180.0, "p99": 198.0, "max": 200.0}
     assert spread([7.0]) == {"count": 1, "p50": 7.0, "p90": 7.0, "p99": 7.0, "max": 7.0}
     assert spread([]) == {"count": 0, "p50": None, "p90": None, "p99": None, "max": None}
 
 
-def test_a_change_is_visible_with_the_first_slice_that_has_it_or_a_later_one() -> None:
+def test_a_change_is_sighted_by_the_first_slice_with_it_or_a_later_change() -> None:
     seen = Sightings()
     assert [seen.ask("cart", now) for now in (1.0, 2.0, 3.0)] == [0, 1, 2]
     assert seen.ask("till", 4.0) == 0

@@ -1,4 +1,4 @@
-"""docker-compose.yml says what the command does: its own lines are run here, without Docker."""
+"""Checks docker-compose.yml by running its commands without Docker."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ AGENTS = {name: entry for name, entry in SERVICES.items() if "agent" in entry.ge
 
 
 def mounts(service: str) -> dict[str, str]:
-    """Where a service has its volumes and files, by their names."""
+    """Return a service's mount paths by volume or file name."""
     return dict(mount.split(":")[:2] for mount in SERVICES[service]["volumes"])
 
 
 @pytest.fixture
 def volumes(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> dict[str, Path]:
-    """What ``certificates`` leaves in each volume, all of which are empty folders at first."""
+    """Run the ``certificates`` service on empty volumes, and return their directories."""
     folders = {name: tmp_path / at.lstrip("/") for name, at in mounts("certificates").items()}
     for folder in folders.values():
         folder.mkdir(parents=True)
@@ -35,7 +35,7 @@ def volumes(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> dict[str, Pat
     return folders
 
 
-def test_five_regions_make_five_agents_each_with_its_own_configuration(
+def test_compose_gives_each_of_five_agents_its_own_config(
     volumes: dict[str, Path],
 ) -> None:
     assert len(AGENTS) == 5
@@ -52,24 +52,24 @@ def test_five_regions_make_five_agents_each_with_its_own_configuration(
         assert str(config.operator) == "127.0.0.1:7480"
 
 
-def test_an_agent_has_no_key_but_its_own(volumes: dict[str, Path]) -> None:
+def test_each_compose_agent_mounts_only_its_own_key(volumes: dict[str, Path]) -> None:
     for name in AGENTS:
         assert mounts(name) == {name: "/mesh"}
         assert list(volumes[name].rglob("*.key")) == [volumes[name] / "tls.key"]
 
 
-def test_the_operator_signs_with_the_key_that_was_made(volumes: dict[str, Path]) -> None:
+def test_the_compose_operator_mounts_the_generated_operator_key(volumes: dict[str, Path]) -> None:
     folder = SERVICES["operator"]["environment"]["REPLICATOR_OPERATOR"]
     assert mounts("operator") == {"operator": folder}
     assert {path.name for path in volumes["operator"].iterdir()} == {"ca.crt", "tls.crt", "tls.key"}
 
 
-def test_every_region_changes_in_its_own_way() -> None:
+def test_each_compose_agent_has_a_distinct_churn_seed() -> None:
     seeds = {entry["environment"]["REPLICATOR_SOURCE_SEED"] for entry in AGENTS.values()}
     assert len(seeds) == len(AGENTS)
 
 
-def test_prometheus_asks_every_agent_and_has_the_rules_of_the_chart() -> None:
+def test_compose_prometheus_scrapes_every_agent_and_loads_the_rules() -> None:
     files = {at: ROOT / name for name, at in mounts("prometheus").items()}
     config = yaml.safe_load(files["/etc/prometheus/prometheus.yml"].read_text(encoding="utf-8"))
     [job] = config["scrape_configs"]
@@ -78,7 +78,7 @@ def test_prometheus_asks_every_agent_and_has_the_rules_of_the_chart() -> None:
     assert yaml.safe_load(files[f"/etc/prometheus/{rules}"].read_text(encoding="utf-8"))["groups"]
 
 
-def test_grafana_finds_prometheus_and_the_dashboard_of_the_chart() -> None:
+def test_compose_grafana_provisions_prometheus_and_the_dashboard() -> None:
     files = {at: ROOT / name for name, at in mounts("grafana").items()}
     folder = "/etc/grafana/provisioning"
     [source], [provider] = (

@@ -1,4 +1,4 @@
-"""What the image and the chart say of the project is so.  The chart itself: tests/e2e."""
+"""The image, chart schema and version tooling agree with the project. See also tests/e2e."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ def read(path: Path) -> Any:
     return yaml.safe_load(path.read_text("utf-8"))
 
 
-def test_the_image_copies_only_what_exists() -> None:
+def test_the_dockerfile_copies_only_existing_paths() -> None:
     lines = (ROOT / "Dockerfile").read_text("utf-8").splitlines()
     copied = [line.split()[1:-1] for line in lines if re.match(r"COPY (?!--from)", line)]
     assert copied
     assert [name for names in copied for name in names if not (ROOT / name).exists()] == []
 
 
-def test_one_version_stands_in_every_file_that_names_it() -> None:
+def test_every_versioned_file_has_the_current_version() -> None:
     found = {
         (name, place): (ROOT / name).read_text("utf-8").count(place.format(replicator.__version__))
         for name, places in version.PLACES.items()
@@ -41,7 +41,7 @@ def test_one_version_stands_in_every_file_that_names_it() -> None:
     assert {place for place, count in found.items() if count != 1} == set()
 
 
-def test_a_new_version_is_written_into_every_file_that_names_it(tmp_path: Path) -> None:
+def test_a_version_bump_updates_every_versioned_file_and_the_changelog(tmp_path: Path) -> None:
     for name in version.PLACES:
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(ROOT / name, tmp_path / name)
@@ -55,24 +55,24 @@ def test_a_new_version_is_written_into_every_file_that_names_it(tmp_path: Path) 
     assert changes.read_text() == f"# Changes\n\n{released}"
 
 
-def test_a_version_of_which_the_changelog_says_nothing_is_refused(tmp_path: Path) -> None:
+def test_a_version_bump_needs_an_unreleased_changelog_section(tmp_path: Path) -> None:
     (tmp_path / "CHANGELOG.md").write_text("# Changelog\n\n## [0.0.1] - 2025-01-01\n")
     with pytest.raises(SystemExit, match=r"no section \[Unreleased\]; add one that lists"):
         version.change(tmp_path, "0.0.1", "0.0.2", date(2026, 1, 2))
 
 
-def test_the_image_has_the_versions_that_are_tested_each_with_its_hashes() -> None:
+def test_the_image_lock_pins_the_tested_versions_with_hashes() -> None:
     image = (ROOT / "requirements.lock").read_text("utf-8")
     tested = (ROOT / "requirements-dev.lock").read_text("utf-8")
     assert {*_PINNED.findall(image)} <= {*_PINNED.findall(tested)}
     assert all("--hash=sha256:" in part for part in re.split(r"\n(?=\w)", image)[1:])
 
 
-def test_helm_checks_values_by_the_schema_of_the_configuration() -> None:
+def test_the_charts_values_schema_is_current() -> None:
     assert schema.FILE.read_text("utf-8") == schema.text(), "run `python -m deploy.schema`"
 
 
-def test_the_values_have_every_key_of_their_schema_and_configure_an_agent() -> None:
+def test_default_values_match_their_schema_and_give_a_valid_config() -> None:
     values = read(CHART / "values.yaml")
     schema.Values.model_validate({key: values[key] for key in values if key != "config"})
     names = read(ROOT / "deploy" / "example.yaml")["config"]

@@ -10,7 +10,7 @@ from deploy import release
 
 
 def pack(path: Path, names: list[str], time: int) -> None:
-    """Write a ``.tar.gz`` as some builder at some time does."""
+    """Write a ``.tar.gz`` whose member order, times and owner vary with the arguments."""
     with tarfile.open(path, "w:gz") as archive:
         for name in names:
             member = tarfile.TarInfo(name)
@@ -18,7 +18,7 @@ def pack(path: Path, names: list[str], time: int) -> None:
             archive.addfile(member, io.BytesIO(b"text"))
 
 
-def test_archives_with_the_same_files_get_the_same_bytes_whoever_packed_them(
+def test_normalized_archives_with_the_same_files_are_byte_identical(
     tmp_path: Path,
 ) -> None:
     first, second = tmp_path / "first.tar.gz", tmp_path / "second.tar.gz"
@@ -37,7 +37,7 @@ def test_archives_with_the_same_files_get_the_same_bytes_whoever_packed_them(
         assert {member.mtime for member in archive} == {1_600_000_000}
 
 
-def test_the_page_of_a_release_names_the_files_that_are_there_and_no_others(tmp_path: Path) -> None:
+def test_the_release_page_lists_only_existing_files(tmp_path: Path) -> None:
     (tmp_path / release.MANIFESTS).write_text("")
     text = release.page(tmp_path, release.Commit("1234", 0), "Tried on nothing.")
     assert [name for name in release.MEANINGS if f"`{name}` |" in text] == [release.MANIFESTS]

@@ -1,9 +1,9 @@
-"""Runs in a pod: asks a Service every 20 ms, and prints when it was answered by whom.
+"""Runs in a pod: connects to a Service every 20 ms, and prints which cluster replied and when.
 
-``python3 client.py NAME CLUSTERS TIMES`` asks port 80 of ``NAME`` until so many answers in a row
-were from one of ``CLUSTERS`` (with commas between); exit status 1 after a minute.  Each request is
-a line once it has ended: the seconds of a clock, and the answer or ``-``.  It does not wait for the
-one before, and fails after a second.  Standard library alone.
+``python3 client.py NAME CLUSTERS TIMES`` connects to port 80 of ``NAME`` until ``TIMES``
+consecutive replies come from the comma-separated ``CLUSTERS``, or exits with 1 after a minute.
+Requests overlap and time out after a second. Each prints a line when it ends: the time in seconds,
+and the reply or ``-``. Uses only the standard library.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ LIMIT = 60.0
 
 
 async def ask(name: str) -> str:
-    """One request on a connection of its own; an empty answer if it failed."""
+    """Make one request on a new connection. Return an empty reply if it fails."""
     try:
         async with asyncio.timeout(LONGEST):
             reader, writer = await asyncio.open_connection(name, 80)
@@ -30,7 +30,7 @@ async def ask(name: str) -> str:
 
 
 async def main(name: str, clusters: str, times: str) -> None:
-    """Ask until the wanted ones answer."""
+    """Send requests until the expected clusters reply."""
     wanted, missing = clusters.split(","), int(times)
 
     async def one() -> None:

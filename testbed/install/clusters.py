@@ -167,12 +167,12 @@ class Cluster:
             self.run(*enter, str(ctr), "--namespace=k8s.io", "images", "import", str(archive))
 
     def agree(self) -> None:
-        """Wait until its agents are connected to all clusters, and all hold the same."""
+        """Wait until the agents are connected to all clusters and their state has converged."""
         status = f'until "$0" -m replicator --context {self.name} status; do sleep 0.2; done'
         self.run("timeout", str(RECOVERY), "sh", "-c", status, sys.executable)
 
     def run(self, *command: str) -> str:
-        """Run something that uses the contexts of all clusters."""
+        """Run a command with the kubeconfig of all clusters."""
         return run(["env", f"KUBECONFIG={self.kubeconfig}", *command], ROOT)
 
 
@@ -194,7 +194,7 @@ def in_parallel(action: Callable[[Cluster], object], clusters: Iterable[Cluster]
 def build_image(source: Path, name: str) -> None:
     """Build the Dockerfile of ``source`` on the nodes' own image, since none can be pulled."""
     base = image.ensure(build.cache_folder() / "node-image")
-    # The certificates are this machine's: the index of packages may be behind a proxy of its own.
+    # Use the host's CA certificates, because the package index may be behind a TLS proxy.
     options = ["--isolation=chroot", "--network=host", "--volume=/etc/ssl/certs:/etc/ssl/certs:ro"]
     made = [f"--build-arg=BASE=docker-archive:{base}:{image.PAUSE}", f"--tag={name}"]
     run(["buildah", "bud", "--layers", *options, *made, "."], source)

@@ -45,7 +45,7 @@ async def request(target: str, port: int) -> str:
 
 
 async def main(seconds: str, *targets: str) -> None:
-    """Send requests for that long."""
+    """Send requests for the given number of seconds."""
     assert len(targets) <= MAX_SERVICES
     pending: deque[asyncio.Task[str]] = deque()
     end, tick = time.monotonic() + float(seconds), 0

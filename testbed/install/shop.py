@@ -15,18 +15,18 @@ from .clusters import READY, Cluster
 
 SHOP = ("--namespace", "shop")
 NAME = "cart.shop.svc"
-"""What a client always used."""
+"""The Service's ordinary DNS name."""
 SOURCE = "multicluster.kubernetes.io/source-cluster"
 ADDRESSES = "endpoints[*].addresses[0]"
 IMAGE = "docker.io/nicolaka/netshoot:v0.15"
 CLIENT = Path(__file__).with_name("client.py").read_text(encoding="utf-8")
 
 Answer = tuple[float, str]
-"""When it came, by the client's clock, and the name of the cluster that answered, or ``-``."""
+"""The time of a reply on the client's clock, and the replying cluster or ``-``."""
 
 
 def open_shop(cluster: Cluster) -> None:
-    """Make it, or bring back what a test changed."""
+    """Create the workload, or revert a test's changes to it."""
     said = f"TCP-LISTEN:8080,fork,reuseaddr SYSTEM:'echo {cluster.name}'"
     annotations = {"replicator.dev/global": "true", "replicator.dev/affinity": "local"}
     port = {"name": "http", "port": 80, "targetPort": 8080}
@@ -44,7 +44,7 @@ def open_shop(cluster: Cluster) -> None:
 
 
 def is_open(cluster: Cluster) -> None:
-    """Wait for its pods."""
+    """Wait until the workload has rolled out."""
     cluster.kubectl(*SHOP, "rollout", "status", "deployment", f"--timeout={READY}")
 
 
@@ -66,13 +66,13 @@ def _deployment(name: str, command: str) -> dict[str, object]:
 
 
 def set_affinity(cluster: Cluster, affinity: str) -> None:
-    """Say whether endpoints of others always count."""
+    """Set the Service's affinity annotation."""
     told = f"replicator.dev/affinity={affinity}"
     cluster.kubectl(*SHOP, "annotate", "service", "cart", "--overwrite", told)
 
 
 def answered(cluster: Cluster, *by: str, times: int = 1, name: str = NAME) -> list[Answer]:
-    """Ask in a cluster until so many answers in a row are from these; returns all answers."""
+    """Send requests until ``times`` consecutive replies come from ``by``; return all replies."""
     with asking(cluster, *by, times=times, name=name) as answers:
         pass
     return answers
@@ -80,7 +80,7 @@ def answered(cluster: Cluster, *by: str, times: int = 1, name: str = NAME) -> li
 
 @contextmanager
 def asking(cluster: Cluster, *by: str, times: int = 1, name: str = NAME) -> Iterator[list[Answer]]:
-    """The same, while something else is done: the answers are there on leaving."""
+    """Run :func:`answered` during the block. The yielded list is filled when the block ends."""
     command = "exec", "deployment/client", "--", "python3", "-c", CLIENT, name, ",".join(by)
     client_program = cluster.command(*SHOP, *command, str(times))
     answers: list[Answer] = []
@@ -95,19 +95,19 @@ def asking(cluster: Cluster, *by: str, times: int = 1, name: str = NAME) -> Iter
 
 
 def joined(cluster: Cluster) -> dict[str, list[dict[str, Any]]]:
-    """Endpoints that came from elsewhere, by the uid that a slice keeps while nobody deletes it."""
+    """Return the endpoints of each imported slice, by the slice's UID."""
     found = cluster.kubectl(*SHOP, "get", "endpointslices", "-l", SOURCE, "-o", "json")
     return {item["metadata"]["uid"]: item["endpoints"] for item in json.loads(found)["items"]}
 
 
 def address(cluster: Cluster, app: str = "cart") -> str:
-    """Where the newest pod is."""
+    """Return the IP address of the app's newest pod."""
     newest = "--sort-by=.metadata.creationTimestamp", "-o", "jsonpath={.items[-1:].status.podIP}"
     return cluster.kubectl(*SHOP, "get", "pods", "-l", f"app={app}", *newest)
 
 
 def shows(cluster: Cluster, of: str, path: str, wanted: str, seconds: int = 60) -> None:
-    """Wait until the slices with the label ``of`` say ``wanted`` there; without any it is empty."""
+    """Wait until the JSONPath ``path`` of the slices with the label ``of`` equals ``wanted``."""
     said = f"jsonpath={{.items[*].{path}}}"
     get = cluster.command(*SHOP, "get", "endpointslices", "-l", of, "-o", said)
     until = 'until [ "$("$@")" = "$0" ]; do sleep 0.2; done'
@@ -115,12 +115,12 @@ def shows(cluster: Cluster, of: str, path: str, wanted: str, seconds: int = 60) 
 
 
 def scale(cluster: Cluster, replicas: int) -> None:
-    """Have so many pods of the Service."""
+    """Scale the Service's Deployment."""
     cluster.kubectl(*SHOP, "scale", "deployment", "cart", f"--replicas={replicas}")
 
 
 def renew(cluster: Cluster) -> str:
-    """Replace its pods; returns where the new one is."""
+    """Restart the Service's pods, and return the new pod's IP address."""
     cluster.kubectl(*SHOP, "rollout", "restart", "deployment", "cart")
     is_open(cluster)
     return address(cluster)

@@ -98,7 +98,7 @@ class Traffic:
             assert follows(window, routes), f"at {offset:.1f} s: {count(window)}, not {routes}"
 
     def holds(self, routes: Routes, seconds: float) -> None:
-        """Assert that traffic follows ``routes`` for so long."""
+        """Assert that traffic follows ``routes`` for the given duration."""
         with self.stays(routes, then=seconds):
             pass
 

@@ -1,10 +1,9 @@
-"""``python -m tests.conformance --suite BINARY``: the suite against our agents, then a table.
+"""``python -m tests.conformance --suite BINARY``: runs the suite and prints a results table.
 
-It starts control planes of its own, without kubelets, and runs the specs that execute nothing in
-pods.  With ``--nodes`` (root) it starts whole clusters and runs all specs; with ``--kubeconfig`` it
-runs all specs against clusters that run already.
-The agents run here, as processes, with the rights of ``testbed/kube/rbac.yaml``; with ``--chart``
-(root) they are pods that the chart installed.
+By default it starts control planes without kubelets, and runs the specs that execute nothing in
+pods. ``--nodes`` (root) starts complete clusters and ``--kubeconfig`` uses existing ones; both run
+all specs. The agents are local processes with the RBAC of ``testbed/kube/rbac.yaml``, or with
+``--chart`` (root) pods that the chart installs.
 """
 
 from __future__ import annotations
@@ -55,15 +54,15 @@ def _options() -> argparse.Namespace:
     parser.add_argument("--dual", action="store_true", help="with IPv4 and IPv6")
     where = parser.add_mutually_exclusive_group()
     where.add_argument("--nodes", action="store_true", help="with nodes and pods; needs root")
-    where.add_argument("--chart", action="store_true", help="the same, agents being pods")
-    where.add_argument("--kubeconfig", type=Path, help="clusters with pods that run already")
+    where.add_argument("--chart", action="store_true", help="like --nodes, with agents as pods")
+    where.add_argument("--kubeconfig", type=Path, help="use existing clusters with nodes")
     parser.add_argument(
         "--cut", action="store_true", help="with --chart: one cluster more, which is cut off"
     )
-    parser.add_argument("--contexts", default="", help="which of its contexts, with commas between")
+    parser.add_argument("--contexts", default="", help="comma-separated contexts to use")
     parser.add_argument("--focus", default="", help="pattern over names and labels of specs")
-    parser.add_argument("--jobs", type=int, default=4, help="shares at once (default: 4)")
-    parser.add_argument("--out", type=Path, help="where a folder with logs and reports is made")
+    parser.add_argument("--jobs", type=int, default=4, help="parallel jobs (default: 4)")
+    parser.add_argument("--out", type=Path, help="parent directory for logs and reports")
     return parser.parse_args()
 
 
@@ -80,7 +79,7 @@ async def _run(options: argparse.Namespace, program: Path) -> int:
 
 @asynccontextmanager
 async def _agents(options: argparse.Namespace, out: Path) -> AsyncIterator[tuple[Path, list[str]]]:
-    """Have clusters with an agent each; yields a kubeconfig of all, and its contexts."""
+    """Provide clusters with one agent each; yield their kubeconfig and contexts."""
     if options.chart:
         count = options.clusters
         async with installed(out, Setup(Topology(count + options.cut, options.dual))) as clusters:
@@ -120,7 +119,7 @@ async def _clusters(
 
 
 def _fresh(parent: Path | None) -> Path:
-    """A folder that is empty: etcd's data of an earlier run must not be met again."""
+    """Create an empty directory, so that no etcd data of an earlier run is reused."""
     if parent is not None:
         parent.mkdir(parents=True, exist_ok=True)
     return Path(tempfile.mkdtemp(prefix="conformance-", dir=parent)).absolute()

@@ -1,6 +1,6 @@
-"""Clusters without kubelets: real control planes, and a stand-in that marks every pod as running.
+"""Real control planes with a fake kubelet that marks every pod as running.
 
-That is enough for every spec that executes nothing in a pod.  Pods get addresses nobody answers on.
+This is enough for specs that execute nothing in a pod. Nothing listens on the pod addresses.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ MORE_CONTROLLERS = ("deployment-controller", "replicaset-controller", "statefuls
 async def bare_clusters(
     count: int, folder: Path, *, dual: bool
 ) -> AsyncIterator[dict[str, ControlPlane]]:
-    """Start ``c1`` ... ``cN`` with the API's CRDs; all of them are ended on leaving."""
+    """Run the clusters ``c1`` to ``cN``, with the MCS CRDs, for the duration of the block."""
     programs, crds = build.ensure(), multicluster_crds()
     made = {
         f"c{number}": ControlPlane(
@@ -47,19 +47,19 @@ async def bare_clusters(
         for number, plane in enumerate(made.values(), 1):
             await apply_crds(plane, crds)
             await plane.admin.create(NODES, {"metadata": {"name": NODE}})
-            stand_in = asyncio.create_task(stand_in_for_kubelet(plane.admin, number, dual=dual))
-            stack.push_async_callback(_ended, stand_in)
+            stand_in = asyncio.create_task(fake_kubelet(plane.admin, number, dual=dual))
+            stack.push_async_callback(_cancel, stand_in)
         yield made
 
 
-async def _ended(task: asyncio.Task[None]) -> None:
+async def _cancel(task: asyncio.Task[None]) -> None:
     task.cancel()
     with suppress(asyncio.CancelledError):
         await task
 
 
-async def stand_in_for_kubelet(api: Api, cluster: int, *, dual: bool) -> None:
-    """Bind every pod and say that it runs; let a pod that is to go, go.  For ever."""
+async def fake_kubelet(api: Api, cluster: int, *, dual: bool) -> None:
+    """Bind new pods and mark them running, and finish deleting terminating pods."""
     addresses = _addresses(cluster, dual=dual)
     seen: set[tuple[str, bool]] = set()
     async for pods in api.states(PODS):
@@ -69,7 +69,7 @@ async def stand_in_for_kubelet(api: Api, cluster: int, *, dual: bool) -> None:
             if mark in seen:
                 continue
             seen.add(mark)
-            # The pod or its namespace may just have gone.
+            # The pod or its namespace may have just been deleted.
             with suppress(ApiError):
                 await _serve(api, pod, [] if going else next(addresses))
 

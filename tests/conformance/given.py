@@ -1,6 +1,6 @@
-"""Clusters that run already, given by a kubeconfig: CRDs and the agent's account are made there.
+"""Prepares existing clusters by installing the CRDs and the agent's service account.
 
-For clusters with nodes and pods, whoever made them.  Users with a token or a client certificate.
+The kubeconfig's users must authenticate with a token or a client certificate.
 """
 
 from __future__ import annotations
@@ -23,8 +23,8 @@ from tests.e2e.multicluster import RBAC, wait_for_crds
 TOKEN_SECONDS = 24 * 3600
 
 
-class Given:
-    """One context of a kubeconfig; ``folder`` takes the files made for it."""
+class ExistingCluster:
+    """One context of a kubeconfig. Generated files go to ``folder``."""
 
     def __init__(self, config: dict[str, Any], context: str, folder: Path) -> None:
         named = _named(config, "contexts", context)["context"]
@@ -43,7 +43,7 @@ class Given:
         )
 
     async def prepare(self, crds: tuple[Path, ...]) -> Path:
-        """Make what agents need, as far as it is missing; returns a kubeconfig of theirs."""
+        """Create the missing CRDs and RBAC, and return a kubeconfig for the agent."""
         for manifest in (*crds, RBAC):
             for item in yaml.safe_load_all(manifest.read_text("utf-8")):
                 namespace = item["metadata"].get("namespace", "")
@@ -73,13 +73,13 @@ class Given:
 async def given_clusters(
     config: dict[str, Any], contexts: list[str], folder: Path
 ) -> AsyncIterator[dict[str, Path]]:
-    """Prepare each context of a kubeconfig, all if none is named; yields the agents' own."""
+    """Prepare the named contexts, or all of them; yield the agents' kubeconfigs."""
     wanted = contexts or [one["name"] for one in config["contexts"]]
     crds = multicluster_crds()
     made = {}
     async with AsyncExitStack() as stack:
         for context in wanted:
-            given = Given(config, context, folder / context)
+            given = ExistingCluster(config, context, folder / context)
             await stack.enter_async_context(given.admin)
             made[context] = await given.prepare(crds)
         yield made
@@ -94,7 +94,7 @@ def _named(config: dict[str, Any], part: str, name: str) -> dict[str, Any]:
 
 
 def _file(path: Path, where: dict[str, Any], field: str) -> Path | None:
-    """A file that a kubeconfig names, or the one made of what stands in it."""
+    """Return the file that a kubeconfig field names, writing inline data to ``path``."""
     if f"{field}-data" in where:
         write_private(path, base64.b64decode(where[f"{field}-data"]))
         return path

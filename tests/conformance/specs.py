@@ -1,7 +1,4 @@
-"""Specs of the suite and how they ended, from the JSON reports that ginkgo writes.
-
-Pure: reports come as parsed JSON.
-"""
+"""Selects the suite's specs and evaluates Ginkgo's JSON reports. No I/O."""
 
 from __future__ import annotations
 
@@ -12,17 +9,17 @@ from typing import Any
 
 _NEEDS_PODS = frozenset({"DNS", "Connectivity"})
 _EXECUTES_UNLABELLED = "Connectivity to a service that is not exported"
-"""Executes in pods without a label that says so; it passes with whatever pods do."""
+"""This spec executes in pods but lacks the label, and would pass vacuously without them."""
 
 
 @dataclass(frozen=True, slots=True)
 class Spec:
-    """One spec, or one step around the specs."""
+    """One spec, or one setup or teardown step."""
 
     name: str
     labels: frozenset[str]
     state: str
-    """``passed``, ``failed``, ``skipped`` ... as ginkgo says."""
+    """Ginkgo's state, such as ``passed``, ``failed`` or ``skipped``."""
     seconds: float = 0.0
     message: str = ""
     is_spec: bool = True
@@ -66,7 +63,7 @@ def chosen(listed: Iterable[Spec], *, pods: bool, focus: str = "") -> list[Spec]
 
 
 def shares(specs: Iterable[Spec], count: int) -> list[list[Spec]]:
-    """Specs in as many shares of about the same length as asked for; none of them is empty."""
+    """Split specs into at most ``count`` non-empty shares of similar duration."""
     costs = [0.0] * count
     made: list[list[Spec]] = [[] for _ in range(count)]
     for one in sorted(specs, key=lambda spec: (-_cost(spec), spec.name)):
@@ -77,12 +74,12 @@ def shares(specs: Iterable[Spec], count: int) -> list[list[Spec]]:
 
 
 def _cost(spec: Spec) -> float:
-    """About how many seconds it takes: connections are tried until they are refused."""
+    """Estimate the duration in seconds. Connectivity specs retry until they are refused."""
     return 60.0 if "onnectivity" in " ".join((spec.name, *spec.labels)) else 8.0
 
 
 def focus_of(specs: Sequence[Spec]) -> str:
-    """An expression by which ginkgo runs just these."""
+    """Return a Ginkgo focus expression that matches exactly these specs."""
     return "|".join(f"{_escaped(one.name)}$" for one in specs)
 
 
@@ -91,7 +88,7 @@ def _escaped(text: str) -> str:
 
 
 def outcome(wanted: Iterable[Spec], ended: Iterable[Spec]) -> list[Spec]:
-    """How each wanted spec ended, with what failed around them; a spec nobody ran is ``lost``."""
+    """Return each wanted spec's result, and failed setup steps. An unreported spec is ``lost``."""
     reported = list(ended)
     by_name = {one.name: one for one in reported if one.is_spec and _counts(one)}
     found = [
@@ -106,7 +103,7 @@ _GOOD = ("passed", "skipped")
 
 
 def _counts(spec: Spec) -> bool:
-    """Whether a spec was really run: what was only filtered out is skipped without a word."""
+    """Return whether a spec ran. Filtered specs are skipped without a message."""
     return spec.state != "skipped" or bool(spec.message)
 
 
@@ -116,7 +113,7 @@ def passed(specs: Sequence[Spec]) -> bool:
 
 
 def table(specs: Sequence[Spec]) -> str:
-    """One line a spec, those that did not pass with why, and the sum."""
+    """Format one line per spec, the failure messages and the total."""
     lines = []
     for one in sorted(specs, key=lambda spec: (sorted(spec.labels), spec.name)):
         lines.append(

@@ -14,7 +14,7 @@ LIMIT = "60m"
 
 
 class SuiteError(Exception):
-    """The suite cannot be run; one line that says why."""
+    """The suite cannot run."""
 
 
 def executable(path: Path) -> Path:
@@ -36,11 +36,11 @@ class Suite:
         self._out = out
 
     async def specs(self) -> list[Spec]:
-        """All specs there are, none of them run."""
+        """List all specs without running them."""
         return await self._ran("list", "--ginkgo.dry-run")
 
     async def run(self, shares: Sequence[Sequence[Spec]]) -> list[Spec]:
-        """Run these specs, the shares at once; returns all that the reports say."""
+        """Run the shares concurrently, and return all reported entries."""
         ended = await asyncio.gather(
             *(
                 self._ran(f"share-{number}", "--ginkgo.v", "--ginkgo.focus", focus_of(share))
@@ -62,7 +62,7 @@ class Suite:
                 f"--ginkgo.timeout={LIMIT}",
                 f"--ginkgo.json-report={report}",
                 *options,
-                cwd=folder,  # it writes a report of its own beside itself
+                cwd=folder,  # the suite also writes a report to its working directory
                 stdin=asyncio.subprocess.DEVNULL,
                 stdout=log,
                 stderr=asyncio.subprocess.STDOUT,

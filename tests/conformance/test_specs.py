@@ -1,4 +1,4 @@
-"""Which specs of the suite are run, in which shares, and what their reports come to."""
+"""Selecting and sharding conformance specs, and evaluating their reports."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ REPORT: list[dict[str, Any]] = [
 ]
 
 
-def test_specs_are_read_with_their_labels_and_why_they_failed() -> None:
+def test_a_report_is_parsed_into_specs_with_labels_and_failure_messages() -> None:
     found = specs_of(REPORT)
     assert [one.name for one in found][:2] == ["a (b) [c]", "by name"]
     assert found[0].labels == {"Optional", "Required"}
@@ -45,14 +45,14 @@ def test_specs_are_read_with_their_labels_and_why_they_failed() -> None:
     assert [one.is_spec for one in found] == [True, True, True, True, False]
 
 
-def test_without_pods_what_executes_in_pods_is_left_out() -> None:
+def test_specs_that_need_pods_are_skipped_without_pods() -> None:
     listed = specs_of(REPORT)
     assert [one.name for one in chosen(listed, pods=False)] == ["a (b) [c]"]
     assert len(chosen(listed, pods=True)) == 3
     assert [one.name for one in chosen(listed, pods=True, focus="DNS")] == ["by name"]
 
 
-def test_every_spec_is_in_one_share_and_its_focus_finds_it_alone() -> None:
+def test_shares_partition_the_specs_and_each_focus_matches_only_its_share() -> None:
     specs = [Spec(f"does (x) {number}.", frozenset(), "passed") for number in range(10)]
     made = shares(specs, 3)
     assert sorted(one.name for share in made for one in share) == [one.name for one in specs]
@@ -63,7 +63,7 @@ def test_every_spec_is_in_one_share_and_its_focus_finds_it_alone() -> None:
         assert hit == {one.name for one in share}
 
 
-def test_what_nobody_ran_is_lost_and_what_failed_around_the_specs_counts() -> None:
+def test_an_unreported_spec_or_failed_setup_fails_the_run() -> None:
     wanted = [Spec("a", frozenset(), "passed"), Spec("b", frozenset(), "passed")]
     filtered = Spec("b", frozenset(), "skipped")
     setup = Spec("", frozenset(), "failed", message="no cluster", is_spec=False)

@@ -1,8 +1,8 @@
-"""Fixtures of the end-to-end tests: control planes for the whole run, and the name of a test.
+"""Fixtures for the end-to-end tests: shared control planes and agents, and unique names.
 
-``REPLICATOR_E2E_KUBE=1.34.4`` runs everything on another Kubernetes release (built at first use).
-When a test fails, the last lines of every program's log are part of its report; the whole logs
-stay in the run's temporary folder, which the report names.
+``REPLICATOR_E2E_KUBE=1.34.4`` selects another Kubernetes release, which is built on first use. A
+failed test's report includes the end of every program's log and names the directory with the full
+logs.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ Planes = dict[str, ControlPlane]
 
 @pytest.fixture(scope="session")
 def run_folder(tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest) -> Path:
-    """Folder of this run, with all logs."""
+    """The directory that holds all logs of this run."""
     folder = tmp_path_factory.mktemp("e2e")
     request.config.stash[LOGS] = folder
     return folder
@@ -44,7 +44,7 @@ def run_folder(tmp_path_factory: pytest.TempPathFactory, request: pytest.Fixture
 
 @pytest.fixture(scope="session")
 def programs() -> build.Programs:
-    """Return the real Kubernetes programs, built if they are not."""
+    """Return the Kubernetes binaries, building them if necessary."""
     version = build.selected_version()
     try:
         return build.ensure(version)
@@ -70,14 +70,14 @@ async def planes(programs: build.Programs, run_folder: Path) -> AsyncIterator[Pl
 
 @pytest_asyncio.fixture(scope="session", loop_scope="session")
 async def agent_account(planes: Planes) -> str:
-    """Create the agent's service account and rights everywhere; its namespace/name."""
+    """Create the agent's service account and RBAC in every cluster; return namespace/name."""
     await asyncio.gather(*(plane.create_from(RBAC) for plane in planes.values()))
     return "/".join(ACCOUNT)
 
 
 @pytest_asyncio.fixture(scope="session", loop_scope="session")
 async def running_mesh(planes: Planes, agent_account: str, run_folder: Path) -> AsyncIterator[Mesh]:
-    """Return an agent for each control plane; for ``mesh`` only."""
+    """One agent per control plane. Tests use ``mesh`` instead."""
     assert agent_account == "/".join(ACCOUNT)
     async with Mesh(planes, run_folder / "agents") as made:
         yield made
@@ -85,7 +85,7 @@ async def running_mesh(planes: Planes, agent_account: str, run_folder: Path) -> 
 
 @pytest_asyncio.fixture(loop_scope="session")
 async def mesh(running_mesh: Mesh) -> Mesh:
-    """Return the agents, all of them running and ready whatever the test before left."""
+    """Return the agents, restarting any that an earlier test stopped."""
     await running_mesh.start_all()
     return running_mesh
 
@@ -121,14 +121,14 @@ async def multicluster_planes(
 async def running_multicluster(
     multicluster_planes: Planes, run_folder: Path
 ) -> AsyncIterator[MulticlusterMesh]:
-    """Return an agent for each of them; for ``mcs`` only."""
+    """One agent per MCS control plane. Tests use ``mcs`` instead."""
     async with MulticlusterMesh(multicluster_planes, run_folder / "agents-mcs") as made:
         yield made
 
 
 @pytest_asyncio.fixture(loop_scope="session")
 async def mcs(running_multicluster: MulticlusterMesh) -> MulticlusterMesh:
-    """Return the agents where the CRDs are, all of them running and ready."""
+    """Return the agents of the MCS clusters, restarting any that an earlier test stopped."""
     await running_multicluster.start_all()
     return running_multicluster
 

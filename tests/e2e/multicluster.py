@@ -1,6 +1,6 @@
-"""Agents where the CRDs are, and the objects of the Multi-Cluster Services API as tests see them.
+"""Agents and object helpers for the Multi-Cluster Services tests.
 
-What is expected is stated from the API's own documents (KEP-1645), not from the agent's code.
+The expectations come from KEP-1645, not from the agent's code.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ RBAC = Path(__file__).parents[2] / "testbed" / "kube" / "rbac.yaml"
 GROUP = "multicluster.x-k8s.io"
 CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 REMOVED_SECONDS = 20.0
-"""What the conformance suite allows between the last unexport and the end of the import."""
+"""The conformance suite's time limit for deleting an import after the last export."""
 
 
 def exports_in(namespace: str = NAMESPACE) -> str:
@@ -57,7 +57,7 @@ def of_service(name: str) -> Mapping[str, str]:
 
 
 def ours_of(name: str) -> Mapping[str, str]:
-    """Query for our slices of a service: the controllers' own copy a Service's labels."""
+    """Query for the agent's slices. Kubernetes' own slices also copy the Service's labels."""
     labels = f"{IMPORTED_SERVICE_LABEL}={name},{MANAGER_LABEL}={OUR_MANAGER}"
     return {"labelSelector": labels}
 
@@ -80,10 +80,10 @@ def conditions(one: Object) -> dict[str, tuple[str, str]]:
 def has_conditions(
     wanted: Mapping[str, tuple[str, str]], said: Collection[str] = ()
 ) -> Callable[[Objects], bool]:
-    """Condition on objects: there is one, with these conditions and in its conflict these words.
+    """Return a predicate: the object has these conditions, and ``said`` is in its Conflict message.
 
-    The same reasons may stand for what was there before: who waits for an answer to the last
-    change names what only that brings.
+    A reason can be left over from an earlier state, so pass text that only the latest change
+    produces.
     """
 
     def met(found: Objects) -> bool:
@@ -95,7 +95,7 @@ def has_conditions(
 
 
 def conflict_of(export: Object) -> str:
-    """What its condition Conflict says; nothing without one."""
+    """Return the message of the Conflict condition, or an empty string."""
     told = export.get("status", {}).get("conditions") or ()
     return "".join(str(one["message"]) for one in told if one["type"] == "Conflict")
 
@@ -105,12 +105,12 @@ VALID = {
     "Ready": ("True", "Exported"),
     "Conflict": ("False", "NoConflicts"),
 }
-"""Conditions of an export with which nothing is wrong."""
+"""The conditions of a healthy export."""
 
 
 @dataclass(frozen=True)
 class Imported:
-    """All that a cluster holds of one imported service that has an address."""
+    """The ServiceImport, derived Service and slices of one imported service."""
 
     service_import: Object
     derived: Object
@@ -118,7 +118,7 @@ class Imported:
 
     @property
     def written(self) -> dict[str, tuple[str, str]]:
-        """Uid and version of each object by kind and name: equal before and after, not written."""
+        """The UID and version of each object. They are unchanged if nothing was written."""
         metadata = {
             f"{kind}/{one['metadata']['name']}": one["metadata"]
             for kind, found in (
@@ -144,7 +144,7 @@ class MulticlusterMesh(Mesh):
         wanted: Mapping[str, tuple[str, str]] = VALID,
         said: Collection[str] = (),
     ) -> Object:
-        """Watch until the export in ``cluster`` has these conditions, and its conflict says so."""
+        """Wait until the export in ``cluster`` has these conditions and this conflict text."""
         found = await self.planes[cluster].admin.wait_for(
             exports_in(),
             has_conditions(wanted, said),
@@ -191,7 +191,7 @@ class MulticlusterMesh(Mesh):
     async def expect_none(
         self, cluster: str, name: str, *, namespace: str = NAMESPACE, seconds: float
     ) -> None:
-        """Watch until ``cluster`` holds nothing of an imported service any more."""
+        """Wait until ``cluster`` has no object of the imported service."""
         for path, query in (
             (imports_in(namespace), called(name)),
             (slices_in(namespace), of_service(name)),
@@ -217,7 +217,7 @@ class MulticlusterMesh(Mesh):
     async def expect_nowhere(
         self, name: str, *, namespace: str = NAMESPACE, seconds: float = REMOVED_SECONDS
     ) -> None:
-        """Expect nothing of a service in any cluster, within the time the suite allows."""
+        """Wait until no cluster has the import, within the conformance suite's time limit."""
         await asyncio.gather(
             *(
                 self.expect_none(one, name, namespace=namespace, seconds=seconds)
@@ -249,7 +249,7 @@ class MulticlusterMesh(Mesh):
 
 
 def is_of_sentinel(one: Object) -> bool:
-    """Whether an object of ours is for a sentinel; tells by its label."""
+    """Return whether the object's label names a sentinel Service."""
     service: str = one["metadata"]["labels"][IMPORTED_SERVICE_LABEL]
     return service.startswith(SENTINEL)
 
@@ -288,7 +288,7 @@ async def wait_for_crds(admin: Api) -> None:
         what="the CRDs are established",
     )
     for version in ("v1beta1", "v1alpha1"):
-        # A list is refused for a moment after that; waiting goes on until one is answered.
+        # Lists are briefly rejected after the CRDs are established, so retry until they succeed.
         await admin.wait_for(imports_in(version=version), lambda _: True, what="imports are listed")
     await admin.wait_for(exports_in(), lambda _: True, what="exports are listed")
 

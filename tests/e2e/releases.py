@@ -1,4 +1,4 @@
-"""The former release beside this one: agents take each other's places on the same state.
+"""Swaps agents between the former release and this one, on the same state.
 
 ``REPLICATOR_FORMER=COMMIT`` overrides the former release.
 """
@@ -25,9 +25,11 @@ from replicator.lab.chaos.script import Fault, Script, parse
 from replicator.lab.chaos.world import ChaosWorld
 
 FORMER = ("git", "rev-parse", "--verify", "--quiet", "fbdcfeb^{commit}")
-NONE = "git knows no former release here: fetch all commits, or name one in REPLICATOR_FORMER"
-RAISED = "eu-west-1"
-"""Where the newer release is taken to have raised the schema of the journal."""
+NO_FORMER_RELEASE = (
+    "git knows no former release here: fetch all commits, or name one in REPLICATOR_FORMER"
+)
+NEWER_SCHEMA_REGION = "eu-west-1"
+"""The region in which the test bumps the journal schema before the rollback."""
 SCRIPT = b"""
 changes: 4
 faults:
@@ -37,10 +39,10 @@ faults:
   - {fault: kill, region: us-east-1, for: 1s}
   - {fault: kill, region: eu-west-1, for: 1s}
 """
-"""Each is replaced by the newer release; then two go back, one after the other."""
+"""Upgrades each region in turn, and then rolls two back."""
 
 Program = Sequence[str]
-"""What runs an agent of one release."""
+"""The command that runs an agent of one release."""
 
 
 def former_commit() -> str:
@@ -51,11 +53,11 @@ def former_commit() -> str:
     if named:
         return run("git", "rev-parse", "--verify", f"{named}^{{commit}}").strip()
     found = subprocess.run(FORMER, cwd=ROOT, capture_output=True, text=True, check=False)
-    return found.stdout.strip() or pytest.skip(NONE)
+    return found.stdout.strip() or pytest.skip(NO_FORMER_RELEASE)
 
 
 class Releases(ChaosWorld):
-    """Agents of the former release; a fault replaces one by the other release, on its state."""
+    """Starts agents of the former release. Each fault switches one to the other release."""
 
     def __init__(self, folder: Path, script: Script, former: Program, newer: Program) -> None:
         super().__init__(folder, script, SystemClock())
@@ -78,7 +80,7 @@ class Releases(ChaosWorld):
         region = fault.region
         self.signal(region, signal.SIGTERM)
         assert await self._processes[region].wait() == 0
-        if region == RAISED and region in self._newer:
+        if region == NEWER_SCHEMA_REGION and region in self._newer:
             with closing(sqlite3.connect(self.home(region) / "state" / "own.db")) as journal:
                 journal.execute("UPDATE meta SET value = value + 1 WHERE name = 'schema'")
                 journal.commit()
@@ -87,19 +89,19 @@ class Releases(ChaosWorld):
         yield
 
     async def _launch(self, region: str) -> None:
-        """Do before what an agent said that refused its journal."""
+        """Move a rejected journal aside first, as the agent's error message advises."""
         if self.refused(region) and not (aside := self.home(region) / "aside").exists():
             (self.home(region) / "state").rename(aside)
         await super()._launch(region)
 
     def refused(self, region: str) -> bool:
-        """Whether the agent of a region met a journal that is too new for it."""
+        """Return whether the region's agent rejected a journal as too new."""
         log = self.home(region) / "agent.log"
         return log.exists() and "that wrote it, or move the state" in log.read_text("utf-8")
 
 
 async def upgrade_and_go_back(folder: Path, former: Program, newer: Program) -> None:
-    """Fails if an endpoint is lost, comes back or is there twice meanwhile."""
+    """Upgrade and roll back, and fail if an endpoint is lost, resurrected or duplicated."""
     script = parse(SCRIPT, "the upgrade")
     world = Releases(folder, script, former, newer)
     try:
@@ -109,4 +111,4 @@ async def upgrade_and_go_back(folder: Path, former: Program, newer: Program) -> 
         await world.stop()
     broken = [result.broken for result in results]
     assert broken == [()] * len(script.faults), broken
-    assert world.refused(RAISED)
+    assert world.refused(NEWER_SCHEMA_REGION)

@@ -1,7 +1,7 @@
-"""Each alert fires in a mesh that has its fault, and none in a busy healthy one.
+"""Each fault fires exactly its alerts, and a busy, healthy clusterset fires none.
 
-Whole agents run in virtual time; what they show to Prometheus every 15 seconds is handed to
-promtool, which evaluates the rules of the chart.
+Complete agents run in virtual time. Their metrics are scraped every 15 seconds, and promtool
+evaluates the chart's rules against them.
 """
 
 from __future__ import annotations
@@ -27,12 +27,11 @@ pytestmark = [pytest.mark.e2e, pytest.mark.timeout(300, func_only=True)]
 RULES = Path(__file__).parents[2] / "deploy" / "chart" / "files" / "alerts.yaml"
 NAMES = ("fjord-a", "mesa-a")
 STEP, MINUTES = 15, 12
-"""Seconds between two scrapes, and for how long."""
+"""The scrape interval in seconds, and the duration in minutes."""
 
 
 @pytest.fixture(scope="module")
-def checker() -> Path:
-    """Return promtool."""
+def promtool() -> Path:
     found = programs()
     if found is None:
         pytest.skip("Debian's package of Prometheus cannot be fetched here")
@@ -40,7 +39,7 @@ def checker() -> Path:
 
 
 def samples(text: bytes) -> dict[str, float]:
-    """What one scrape shows, by series."""
+    """Parse one scrape into values by series."""
     found = {}
     for family in text_string_to_metric_families(text.decode()):
         for sample in family.samples:
@@ -51,7 +50,7 @@ def samples(text: bytes) -> dict[str, float]:
 
 
 async def scraped(bed: Bed, fault: Fault) -> list[dict[str, Any]]:
-    """Series of fjord's agent while both clusters change, with ``fault`` after a minute."""
+    """Scrape fjord's agent under churn, injecting ``fault`` after a minute."""
     rows: list[dict[str, float]] = []
     for number in range(60 * MINUTES // STEP):
         if number * STEP == 60:
@@ -67,8 +66,8 @@ async def scraped(bed: Bed, fault: Fault) -> list[dict[str, Any]]:
     ]
 
 
-def firing(checker: Path, folder: Path, series: list[dict[str, Any]]) -> set[str]:
-    """Names of the alerts that fire at the end, by promtool."""
+def firing(promtool: Path, folder: Path, series: list[dict[str, Any]]) -> set[str]:
+    """Return the alerts that promtool finds firing at the end."""
     groups = yaml.safe_load(RULES.read_text())["groups"]
     names = [rule["alert"] for group in groups for rule in group["rules"]]
     found = set()
@@ -83,7 +82,7 @@ def firing(checker: Path, folder: Path, series: list[dict[str, Any]]) -> set[str
         path = folder / "test.yaml"
         path.write_text(yaml.safe_dump(document))
         done = subprocess.run(
-            [checker, "test", "rules", path], capture_output=True, text=True, check=False
+            [promtool, "test", "rules", path], capture_output=True, text=True, check=False
         )
         assert done.returncode == 0 or "got:" in done.stderr + done.stdout, done.stderr
         if done.returncode:
@@ -108,10 +107,10 @@ FAULTS: dict[Fault, set[str]] = {
     faults.full_disk: {"ReplicatorNotReady"},
     faults.wrong_state: {"ReplicatorStateRefused"},
 }
-"""The alerts of each."""
+"""The alerts that each fault must fire."""
 
 
-def test_each_alert_has_a_fault() -> None:
+def test_every_alert_is_covered_by_a_fault() -> None:
     groups = yaml.safe_load(RULES.read_text())["groups"]
     names = {rule["alert"] for group in groups for rule in group["rules"]}
     assert set().union(*FAULTS.values()) == names
@@ -119,9 +118,7 @@ def test_each_alert_has_a_fault() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", FAULTS)
-def test_the_alerts_of_a_fault_fire_and_no_others(
-    checker: Path, tmp_path: Path, fault: Fault
-) -> None:
+def test_a_fault_fires_exactly_its_alerts(promtool: Path, tmp_path: Path, fault: Fault) -> None:
     found: list[dict[str, Any]] = []
 
     @in_virtual_time
@@ -131,11 +128,11 @@ def test_the_alerts_of_a_fault_fire_and_no_others(
             found.extend(await scraped(bed, fault))
 
     run()
-    assert firing(checker, tmp_path, found) == FAULTS[fault]
+    assert firing(promtool, tmp_path, found) == FAULTS[fault]
 
 
-def test_rules_and_metrics_are_as_prometheus_wants_them(checker: Path, tmp_path: Path) -> None:
-    done = subprocess.run([checker, "check", "rules", RULES], capture_output=True, check=False)
+def test_alert_rules_and_metrics_pass_promtool_checks(promtool: Path, tmp_path: Path) -> None:
+    done = subprocess.run([promtool, "check", "rules", RULES], capture_output=True, check=False)
     assert done.returncode == 0, done.stderr
     text = b""
 
@@ -148,12 +145,12 @@ def test_rules_and_metrics_are_as_prometheus_wants_them(checker: Path, tmp_path:
 
     run()
     linted = subprocess.run(
-        [checker, "check", "metrics"], input=text, capture_output=True, check=False
+        [promtool, "check", "metrics"], input=text, capture_output=True, check=False
     )
     assert (linted.returncode, linted.stdout + linted.stderr) == (0, b"")
 
 
-def test_rules_and_dashboard_ask_for_metrics_that_exist() -> None:
+def test_alert_rules_and_dashboard_query_only_existing_metrics() -> None:
     text = Metrics("fjord", ["mesa"]).exposition().decode()
     shown = {line.split()[2] for line in text.splitlines() if line.startswith("# TYPE")}
     parts = re.compile(r"\b((?:replicator|process)_[a-z_]+?)(?:_bucket)?\b")

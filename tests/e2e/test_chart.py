@@ -1,4 +1,4 @@
-"""The chart as Helm renders it, and as a real API server takes it."""
+"""The Helm chart: rendering it, and applying it to a real API server."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ pytestmark = [pytest.mark.e2e, pytest.mark.timeout(900, func_only=True)]
 
 DEPLOY = Path(__file__).parents[2] / "deploy"
 CHART, EXAMPLE = DEPLOY / "chart", DEPLOY / "example.yaml"
-RIGHTS = Path(__file__).parents[2] / "testbed" / "kube" / "rbac.yaml"
+TESTED_RBAC = Path(__file__).parents[2] / "testbed" / "kube" / "rbac.yaml"
 KINDS = {
     "": "ConfigMap Deployment PodDisruptionBudget Service ServiceAccount "
     "ClusterRole ClusterRoleBinding Role RoleBinding FlowSchema",
@@ -38,7 +38,7 @@ KINDS = {
     "networkPolicy=true,config.discovery=[::]:7482": "NetworkPolicy",
     "config.source.kind=simulated,config.target.mode=none,config.lease.enabled=false": "Service",
 }
-"""Values that change what there is, and kinds that are there then."""
+"""The chart variants, as Helm values, and kinds that each must render."""
 Objects = list[dict[str, Any]]
 
 
@@ -67,34 +67,34 @@ def only(kind: str, found: Objects) -> dict[str, Any]:
     return one
 
 
-def unknown(value: Any, kind: str, place: str) -> Iterator[str]:
-    """Places of keys that Kubernetes' own model of ``kind`` does not have."""
+def unknown_fields(value: Any, kind: str, place: str) -> Iterator[str]:
+    """Yield the paths of fields that the Kubernetes client's model of ``kind`` lacks."""
     inner = re.fullmatch(r"(?:list\[|dict\(str, )(.+)[\])]", kind)
     if inner and isinstance(value, list | dict):
         parts = enumerate(value) if isinstance(value, list) else value.items()
         for key, part in parts:
-            yield from unknown(part, inner[1], f"{place}.{key}")
+            yield from unknown_fields(part, inner[1], f"{place}.{key}")
     elif (model := getattr(client, kind, None)) is not None:
         names = {there: here for here, there in model.attribute_map.items()}
         for key, part in value.items():
             if key in names:
-                yield from unknown(part, model.openapi_types[names[key]], f"{place}.{key}")
+                yield from unknown_fields(part, model.openapi_types[names[key]], f"{place}.{key}")
             else:
                 yield f"{place}.{key}"
 
 
 @pytest.mark.parametrize("values", KINDS)
-def test_every_choice_gives_objects_that_kubernetes_knows(values: str) -> None:
+def test_every_chart_variant_lints_and_renders_only_known_fields(values: str) -> None:
     lint = run("lint", "--strict", CHART, "--values", EXAMPLE, "--set", values)
     assert lint.returncode == 0, lint.stdout
     found = objects(render(values))
     assert {*KINDS[values].split()} <= {one["kind"] for one in found}
-    faults = [x for one in found for x in unknown(one, f"V1{one['kind']}", one["kind"])]
+    faults = [x for one in found for x in unknown_fields(one, f"V1{one['kind']}", one["kind"])]
     assert faults == []
 
 
 @pytest.mark.parametrize("values", KINDS)
-def test_pods_pass_the_restricted_standard(values: str) -> None:
+def test_pods_meet_the_restricted_pod_security_standard(values: str) -> None:
     pod = only("Deployment", objects(render(values)))["spec"]["template"]["spec"]
     assert (
         pod["securityContext"].items()
@@ -115,7 +115,7 @@ def test_pods_pass_the_restricted_standard(values: str) -> None:
 
 
 @pytest.mark.parametrize("values", KINDS)
-def test_the_configuration_is_one_that_the_agent_takes(values: str, tmp_path: Path) -> None:
+def test_the_rendered_agent_config_passes_config_check(values: str, tmp_path: Path) -> None:
     clusters = "--cluster=east=127.0.0.1:7443", "--cluster=west=127.0.0.1:7444"
     assert main(["init", str(tmp_path / "mesh"), "--clusterset=prod", *clusters]) == 0
     agent = tmp_path / "mesh" / "east" / "agent.yaml"
@@ -124,8 +124,8 @@ def test_the_configuration_is_one_that_the_agent_takes(values: str, tmp_path: Pa
     assert main(["config", "check", str(agent)]) == 0
 
 
-def rights(kind: str, found: Objects) -> set[tuple[str, str, str]]:
-    """Group, resource and verb of everything that the one role of a kind allows."""
+def permissions(kind: str, found: Objects) -> set[tuple[str, str, str]]:
+    """Return the group, resource and verb of each permission of the only role of this kind."""
     return {
         (group, resource, verb)
         for rule in only(kind, found)["rules"]
@@ -135,21 +135,21 @@ def rights(kind: str, found: Objects) -> set[tuple[str, str, str]]:
     }
 
 
-def test_the_rights_are_those_that_agents_are_tested_with() -> None:
-    tested = objects(RIGHTS.read_text("utf-8"))
+def test_the_charts_rbac_equals_the_rbac_that_tests_use() -> None:
+    tested = objects(TESTED_RBAC.read_text("utf-8"))
     given = objects(render())
     openshift = ("discovery.k8s.io", "endpointslices/restricted", "create")
-    assert rights("ClusterRole", given) - {openshift} == rights("ClusterRole", tested)
-    assert rights("Role", given) == rights("Role", tested)
+    assert permissions("ClusterRole", given) - {openshift} == permissions("ClusterRole", tested)
+    assert permissions("Role", given) == permissions("Role", tested)
     shadow = objects(render("config.target.mode=shadow"))
-    tested = objects(RIGHTS.with_name("rbac-shadow.yaml").read_text("utf-8"))
-    assert rights("ClusterRole", shadow) == rights("ClusterRole", tested)
+    tested = objects(TESTED_RBAC.with_name("rbac-shadow.yaml").read_text("utf-8"))
+    assert permissions("ClusterRole", shadow) == permissions("ClusterRole", tested)
     canary = objects(render("config.target.mode=shadow,config.target.canary={shop}"))
-    assert rights("ClusterRole", canary) == rights("ClusterRole", given)
+    assert permissions("ClusterRole", canary) == permissions("ClusterRole", given)
 
 
-def test_no_lease_but_that_of_the_agents_is_read_or_changed() -> None:
-    """In their namespace may be those by which others elect their leaders."""
+def test_the_role_allows_access_only_to_the_agents_own_lease() -> None:
+    """Other controllers may keep their Leases in the same namespace."""
     role, name = only("Role", objects(render(""))), "replicator-east"
     leases = [rule for rule in role["rules"] if rule["resources"] == ["leases"]]
     verbs = {
@@ -158,7 +158,7 @@ def test_no_lease_but_that_of_the_agents_is_read_or_changed() -> None:
     assert verbs == {"create"}
 
 
-def test_the_service_for_peers_leads_to_the_leader_before_it_is_ready() -> None:
+def test_the_peer_service_selects_the_leader_even_before_it_is_ready() -> None:
     for values, role in (("", "leader"), ("config.lease.enabled=false", None)):
         found = objects(render(values))
         [service] = [one for one in found if one["metadata"]["name"] == "replicator-peers"]
@@ -170,7 +170,7 @@ def test_the_service_for_peers_leads_to_the_leader_before_it_is_ready() -> None:
 
 
 @pytest.mark.parametrize(
-    ("values", "said"),
+    ("values", "expected"),
     [
         ("config.stale.polcy=keep", "polcy"),
         ("config.cluster=null", "cluster"),
@@ -181,30 +181,30 @@ def test_the_service_for_peers_leads_to_the_leader_before_it_is_ready() -> None:
         ("stateClaim=replicator", "single agent"),
     ],
 )
-def test_a_mistake_is_told_before_anything_is_installed(values: str, said: str) -> None:
+def test_invalid_values_fail_at_render_time(values: str, expected: str) -> None:
     done = run("template", CHART, "--values", EXAMPLE, "--set", values)
     assert done.returncode != 0
-    assert said in done.stderr
+    assert expected in done.stderr
 
 
 @pytest.mark.parametrize("name", ["7", "7th", "my.mesh"])
-def test_a_release_whose_name_no_service_can_have_is_refused(name: str) -> None:
-    """Helm takes such names; half of the release was there when Kubernetes did not."""
+def test_a_release_name_that_is_invalid_for_a_service_is_rejected(name: str) -> None:
+    """Helm accepts such names, so Kubernetes would reject the release halfway through."""
     done = run("template", name, CHART, "--values", EXAMPLE)
     assert done.returncode != 0
     assert "begin its name with a letter" in done.stderr
 
 
 @pytest.mark.asyncio(loop_scope="session")
-async def test_every_choice_can_be_applied_over_every_other(planes: Planes, name: str) -> None:
-    """Defaults of a Deployment with a Lease stayed, and were refused in one without."""
+async def test_chart_variants_can_be_applied_over_each_other(planes: Planes, name: str) -> None:
+    """Server-side defaults of one variant's Deployment must not invalidate the next."""
     api = planes["a"].admin
     await planes["a"].create_namespace(name)
     with_lease = [values for values in KINDS if "lease.enabled=false" not in values]
     without = [values for values in KINDS if values not in with_lease]
     for values in [*with_lease, *without, *with_lease]:
         for one in objects(render(values, "--namespace", name)):
-            if one["kind"] in COLLECTIONS:  # not those of operators that are not installed
+            if one["kind"] in COLLECTIONS:  # skips CRDs that are not installed
                 path = COLLECTIONS[one["kind"]].format(namespace=name)
                 await api.apply(f"{path}/{one['metadata']['name']}", one)
 
@@ -222,7 +222,7 @@ def test_flow_schemas_are_rendered_unless_disabled_or_useless(values: str, count
 
 
 def test_releases_in_two_namespaces_have_no_object_in_common() -> None:
-    """The second one took the first one's rights when its manifests were applied."""
+    """Otherwise the second release would take over the first one's RBAC."""
     here, there = (
         {
             (one["kind"], one["metadata"].get("namespace"), one["metadata"]["name"])
@@ -233,8 +233,8 @@ def test_releases_in_two_namespaces_have_no_object_in_common() -> None:
     assert not here & there
 
 
-def test_what_the_chart_says_of_pods_and_service_is_refused_in_the_values() -> None:
-    """Kubernetes takes the last of two: a `pod.securityContext` ended the restricted standard."""
+def test_values_cannot_override_pod_and_service_fields_that_the_chart_sets() -> None:
+    """The last duplicate key wins, so `pod.securityContext` would undo the hardening."""
     found = objects(render("spread=false"))
     pod = only("Deployment", found)["spec"]["template"]["spec"]
     [service] = [one for one in found if one["metadata"]["name"] == "replicator-peers"]
@@ -245,9 +245,9 @@ def test_what_the_chart_says_of_pods_and_service_is_refused_in_the_values() -> N
         assert place.rpartition(".")[2] in done.stderr
 
 
-def test_the_custom_resources_are_those_of_the_multi_cluster_services_api() -> None:
+def test_the_charts_crds_match_the_upstream_mcs_crds() -> None:
     def shape(value: Any) -> Any:
-        """``value`` without the order of lists and without what is written for people."""
+        """Return ``value`` with sorted lists and without descriptions."""
         if isinstance(value, dict):
             texts = "description" if isinstance(value.get("description"), str) else None
             return {key: shape(part) for key, part in value.items() if key != texts}
@@ -262,7 +262,7 @@ def test_the_custom_resources_are_those_of_the_multi_cluster_services_api() -> N
         assert ours["metadata"]["labels"] == theirs["metadata"]["labels"]
 
 
-def test_the_plain_manifests_are_the_chart_with_the_example() -> None:
+def test_the_plain_manifests_equal_the_rendered_chart() -> None:
     plain = (DEPLOY / "manifests.yaml").read_text("utf-8")
     assert plain == render(), "run `make manifests`"
 

@@ -22,8 +22,8 @@ from testbed.objects import (
     service,
 )
 
-from .companion_bed import NODE_ADDRESSES, SYSTEM, hub_and_edge, node_ports, node_status
 from .consumers.cluster import eventually
+from .node_port_clusters import NODE_ADDRESSES, SYSTEM, hub_and_edge, node_ports, node_status
 from .test_chart import objects, only, render
 
 pytestmark = [pytest.mark.e2e, pytest.mark.asyncio(loop_scope="session")]
@@ -205,7 +205,7 @@ async def test_the_node_annotation_overrides_the_address(hub, edge, name):
     await edge.imports(name, {N1: "rs"})
 
 
-async def test_a_headless_service_exports_nothing_and_says_so(hub, edge, name):
+async def test_a_headless_service_is_not_exported_and_gets_an_event(hub, edge, name):
     await join(edge.api, name)
     await hub.deploy(name, clusterIP="None")
     await hub.run_pod(f"{name}-0", name, "n1", "10.244.1.1")

@@ -20,7 +20,7 @@ from .consumers import INSIDE, OLD_CRDS, POD_RANGES
 @pytest.mark.timeout(900)
 @pytest.mark.usefixtures("programs", "crds")
 @pytest.mark.parametrize("marks", ["not slow", pytest.param("slow", marks=pytest.mark.slow)])
-def test_consumers(tmp_path, marks):
+def test_the_consumer_tests_pass_in_an_isolated_namespace(tmp_path, marks):
     # Nothing can be downloaded from inside the namespace.
     tools.traefik()
     tools.haproxy()

@@ -1,4 +1,4 @@
-"""The test bed itself: what the replication tests take for granted about the control planes."""
+"""The testbed's control planes behave as the replication tests assume."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from .conftest import Planes
 pytestmark = [
     pytest.mark.e2e,
     pytest.mark.asyncio(loop_scope="session"),
-    # What a test waits for has its own deadlines, which explain themselves; this one does not.
+    # The individual waits have shorter timeouts with better messages; this is only a backstop.
     pytest.mark.timeout(600, func_only=True),
 ]
 
@@ -44,13 +44,13 @@ async def test_three_control_planes_are_separate(planes: Planes, name: str) -> N
             await planes[other].admin.get(f"{SERVICES}/{name}")
 
 
-async def test_the_version_asked_for_is_the_one_that_answers(planes: Planes) -> None:
+async def test_the_api_server_runs_the_requested_version(planes: Planes) -> None:
     for plane in planes.values():
         answer = await plane.admin.get("/version")
         assert answer["gitVersion"] == f"v{plane.built.version}"
 
 
-async def test_the_controller_manager_follows_pods_with_slices(planes: Planes, name: str) -> None:
+async def test_the_controller_manager_maintains_slices_for_pods(planes: Planes, name: str) -> None:
     api = planes["a"].admin
     await api.create(SERVICES, service(name, selects_pods=True))
     await api.create(PODS, pod(name, name))
@@ -90,7 +90,7 @@ async def test_the_controller_manager_follows_pods_with_slices(planes: Planes, n
         ("controller_manager", "stopped"),
     ],
 )
-async def test_a_program_restarts_with_its_data(
+async def test_objects_survive_a_restart_of_a_control_plane_component(
     planes: Planes, name: str, program: str, how: str
 ) -> None:
     plane = planes["b"]
@@ -104,7 +104,7 @@ async def test_a_program_restarts_with_its_data(
     assert versions(after) == before
 
 
-async def test_waiting_goes_on_over_a_restart_of_the_api_server(planes: Planes, name: str) -> None:
+async def test_wait_for_survives_an_api_server_restart(planes: Planes, name: str) -> None:
     plane = planes["c"]
     async with asyncio.TaskGroup() as tasks:
         waiting = tasks.create_task(
@@ -116,7 +116,7 @@ async def test_waiting_goes_on_over_a_restart_of_the_api_server(planes: Planes, 
     assert readiness(waiting.result()) == {"10.1.0.3": True}
 
 
-async def test_a_condition_that_never_holds_is_told_with_what_was_there(
+async def test_a_wait_for_timeout_shows_the_last_observed_objects(
     planes: Planes, name: str
 ) -> None:
     await planes["c"].admin.create(SERVICES, service(name))
@@ -154,7 +154,7 @@ async def test_the_audit_log_counts_the_writes_of_one_user(
     assert [call.verb for call in calls if not call.is_write] == ["get"]
 
 
-async def test_the_agents_account_may_read_endpoints_and_nothing_private(
+async def test_the_agents_account_can_read_endpoints_but_not_secrets_or_pods(
     planes: Planes, agent_account: str
 ) -> None:
     async with await planes["a"].service_account_api(*agent_account.split("/")) as api:
@@ -175,7 +175,7 @@ async def test_the_agents_account_may_read_endpoints_and_nothing_private(
                 await api.get(path)
 
 
-async def test_nothing_is_left_running_after_a_control_plane_is_left(
+async def test_leaving_a_control_plane_stops_all_its_processes(
     planes: Planes, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     folder = tmp_path_factory.mktemp("plane")

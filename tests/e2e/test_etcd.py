@@ -19,7 +19,7 @@ faults:
 """
 
 
-def test_members_that_are_cut_off_take_no_writes_and_one_without_data_is_replaced(
+def test_chaos_reports_the_outages_of_a_partitioned_or_wiped_etcd_member(
     programs: Programs,
     tmp_path: Path,
     capsys: pytest.CaptureFixture[str],

@@ -1,4 +1,4 @@
-"""A Service that is there already, served by the endpoints of all clusters; no CRD is installed."""
+"""Global Services on real clusters, without any CRD."""
 
 from __future__ import annotations
 
@@ -14,9 +14,11 @@ pytestmark = [
 ]
 
 
-async def test_others_stand_in_while_no_endpoint_here_is_ready(mesh: Mesh, name: str) -> None:
-    ours, theirs = mesh.planes["a"].admin, mesh.planes["b"].admin
-    for api, address in ((ours, "10.1.60.1"), (theirs, "10.2.60.1")):
+async def test_remote_endpoints_become_ready_while_no_local_endpoint_is(
+    mesh: Mesh, name: str
+) -> None:
+    local_api, remote_api = mesh.planes["a"].admin, mesh.planes["b"].admin
+    for api, address in ((local_api, "10.1.60.1"), (remote_api, "10.2.60.1")):
         await api.create(SERVICES, service(name, affinity="local"))
         await offer(api, name, {address: True})
     await mesh.expect("a", name, {"10.2.60.1": False}, source="b")
@@ -24,13 +26,13 @@ async def test_others_stand_in_while_no_endpoint_here_is_ready(mesh: Mesh, name:
     marks = await mesh.marks()
 
     for ready in (False, True):
-        await change(ours, name, {"10.1.60.1": ready})
+        await change(local_api, name, {"10.1.60.1": ready})
         await mesh.expect("a", name, {"10.2.60.1": not ready}, source="b")
 
     await mesh.flush()
     writes = await mesh.writes_since(marks, "a")
     assert [write.verb for write in writes if write.resource != "events"] == ["update", "update"]
-    events = await ours.wait_for(
+    events = await local_api.wait_for(
         "/api/v1/namespaces/shop/events",
         lambda found: len(found) == 2,
         what="the Service has an Event for the failover and one for the recovery",
@@ -39,16 +41,16 @@ async def test_others_stand_in_while_no_endpoint_here_is_ready(mesh: Mesh, name:
     assert {event["reason"] for event in events} == {"Failover", "Recovered"}
 
 
-async def test_a_standby_copy_of_an_address_in_use_is_unlisted_until_it_is_needed(
+async def test_a_remote_duplicate_of_a_local_address_is_omitted_until_failover(
     mesh: Mesh, name: str
 ) -> None:
-    ours, theirs = mesh.planes["a"].admin, mesh.planes["b"].admin
-    await ours.create(SERVICES, service(name, affinity="local"))
-    for api in (ours, theirs):
+    local_api, remote_api = mesh.planes["a"].admin, mesh.planes["b"].admin
+    await local_api.create(SERVICES, service(name, affinity="local"))
+    for api in (local_api, remote_api):
         await offer(api, name, {"10.9.60.1": True})
 
     async def omitted() -> None:
-        [standby] = await ours.wait_for(
+        [standby] = await local_api.wait_for(
             SLICES,
             lambda found: bool(found) and not found[0].get("endpoints"),
             what="the standby slice lists no endpoint",
@@ -59,27 +61,29 @@ async def test_a_standby_copy_of_an_address_in_use_is_unlisted_until_it_is_neede
     await omitted()
     await mesh.flush()
     marks = await mesh.marks()
-    await change(ours, name, {"10.9.60.1": False})
+    await change(local_api, name, {"10.9.60.1": False})
     await mesh.expect("a", name, {"10.9.60.1": True}, source="b")
-    await change(ours, name, {"10.9.60.1": True})
+    await change(local_api, name, {"10.9.60.1": True})
     await omitted()
     await mesh.flush()
     writes = await mesh.writes_since(marks, "a")
     assert [write.verb for write in writes if write.resource != "events"] == ["update", "update"]
 
 
-async def test_a_port_that_the_service_lacks_is_said_on_it(mesh: Mesh, name: str) -> None:
-    ours, theirs = mesh.planes["a"].admin, mesh.planes["b"].admin
+async def test_a_remote_port_that_the_service_lacks_is_reported_in_an_event(
+    mesh: Mesh, name: str
+) -> None:
+    local_api, remote_api = mesh.planes["a"].admin, mesh.planes["b"].admin
     other = service(name, affinity="none")
     other["spec"]["ports"][0]["name"] = "web"
-    created = await ours.create(SERVICES, other)
-    await offer(theirs, name, {"10.2.61.1": True})
+    created = await local_api.create(SERVICES, other)
+    await offer(remote_api, name, {"10.2.61.1": True})
 
-    about = f"involvedObject.uid={created['metadata']['uid']}"  # of which others may say something
-    found = await ours.wait_for(
+    about = f"involvedObject.uid={created['metadata']['uid']}"  # by UID, as the name may be reused
+    found = await local_api.wait_for(
         "/api/v1/namespaces/shop/events",
         bool,
-        what="an event tells of the port",
+        what="an Event reports the port",
         query={"fieldSelector": f"{about},reason=PortsLeftOut"},
     )
 

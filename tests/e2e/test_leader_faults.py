@@ -20,7 +20,7 @@ from testbed.objects import SERVICES, SLICES, endpoint, pod, readiness, service
 
 from .multicluster import RBAC
 from .test_xds import get
-from .xds_bed import PODS, Bed, isolated, output, until
+from .xds_testbed import PODS, XdsTestbed, isolated, output, until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(900, func_only=True)]
 FIRST, WEST, SECOND = 7480, 7482, 7484
@@ -30,7 +30,7 @@ WEBHOOKS = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfiguration
 _PORTS = [{"name": "http", "port": 8080}, {"name": "grpc", "port": 50051}]
 
 
-class East(Bed):
+class LeaderTestbed(XdsTestbed):
     """East has an API server, two agents and the global Service cart. West has one agent."""
 
     async def begin(self, programs, affinity="none"):
@@ -97,7 +97,7 @@ class East(Bed):
     async def avoids_west(self):
         return await self.uses_west() is False
 
-    async def darken_west(self):
+    async def black_hole_west(self):
         os.kill(self.west.pid, signal.SIGSTOP)
         rule = f"ip daddr {PODS['west']} drop"
         await output(
@@ -140,12 +140,12 @@ class East(Bed):
 
 @isolated
 async def test_a_standby_fails_over_when_the_leader_dies_with_a_region(tmp_path, programs):
-    async with East(tmp_path) as east:
+    async with LeaderTestbed(tmp_path) as east:
         await east.begin(programs)
         await east.start_pair()
         await until(east.uses_west)
         former = await east.holder()
-        await east.darken_west()
+        await east.black_hole_west()
         await east.agents[FIRST].kill()
         await east.measure_takeover(former, east.avoids_west)
         await east.start(FIRST)
@@ -154,7 +154,7 @@ async def test_a_standby_fails_over_when_the_leader_dies_with_a_region(tmp_path,
 
 @isolated
 async def test_a_standby_fails_over_when_the_leader_freezes_as_the_pods_die(tmp_path, programs):
-    async with East(tmp_path) as east:
+    async with LeaderTestbed(tmp_path) as east:
         await east.begin(programs, affinity="local")
         await east.start_pair()
         await until(east.avoids_west)
@@ -176,13 +176,13 @@ async def test_a_standby_fails_over_when_the_leader_freezes_as_the_pods_die(tmp_
 async def test_a_leader_is_elected_and_fails_over_when_every_write_takes_ten_seconds(
     tmp_path, programs
 ):
-    async with East(tmp_path) as east:
+    async with LeaderTestbed(tmp_path) as east:
         await east.begin(programs)
         await east.delay_writes(10)
         await east.start_pair()
         await until(east.uses_west)
         former = await east.holder()
-        await east.darken_west()
+        await east.black_hole_west()
         await east.measure(failover=east.avoids_west)
         assert await east.reports(FIRST, "lease_slow")
         assert await east.holder() == former
@@ -192,7 +192,7 @@ async def test_a_leader_is_elected_and_fails_over_when_every_write_takes_ten_sec
 
 @isolated
 async def test_a_leader_serves_xds_through_an_api_server_outage(tmp_path, programs):
-    async with East(tmp_path) as east:
+    async with LeaderTestbed(tmp_path) as east:
         await east.begin(programs)
         await east.start_pair(xds={"listen": "127.0.0.1:18000"})
         client = await east.grpc("xds:///cart.shop:50051")
@@ -208,7 +208,7 @@ async def test_a_leader_serves_xds_through_an_api_server_outage(tmp_path, progra
         await until(disconnected)
         await east.decide(FIRST, "weight", "west", "50")  # West confirms it.
         assert not client.failures
-        await east.darken_west()
+        await east.black_hole_west()
 
         async def only_east():
             with contextlib.suppress(TimeoutError):

@@ -1,4 +1,4 @@
-"""The Lease of a real API server: what the store says of it, and two agents that share one."""
+"""The lease store and leader takeover on a real API server."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ from .conftest import Planes
 pytestmark = [
     pytest.mark.e2e,
     pytest.mark.asyncio(loop_scope="session"),
-    # What a test waits for has its own deadlines, which explain themselves; this one does not.
+    # The individual waits have shorter timeouts with better messages; this is only a backstop.
     pytest.mark.timeout(600, func_only=True),
 ]
 
@@ -41,7 +41,7 @@ LEASES = f"/apis/coordination.k8s.io/v1/namespaces/{ACCOUNT[0]}/leases"
 
 
 async def cluster_of(plane: ControlPlane) -> KubernetesCluster:
-    """The cluster as an agent's account sees it."""
+    """Connect to the cluster with the agent's service account."""
     return await KubernetesCluster.from_kubeconfig(
         str(await plane.service_account_kubeconfig(*ACCOUNT)),
         None,
@@ -92,7 +92,7 @@ async def test_the_contact_of_an_earlier_holder_is_ignored(planes: Planes, agent
     await admin.delete(path)
 
 
-async def test_what_is_missing_for_a_lease_is_named(
+async def test_missing_lease_rbac_is_reported_with_the_verb_and_namespace(
     planes: Planes, agent_account: str, name: str
 ) -> None:
     assert agent_account == "/".join(ACCOUNT)
@@ -108,8 +108,8 @@ async def test_what_is_missing_for_a_lease_is_named(
 CLAIM = LeaseClaim("one", 1, 15.0)
 
 
-class Pair:
-    """Two agents of one cluster and a watcher of another, over one API server."""
+class LeaderAndStandby:
+    """Two agents of one cluster, and an agent of another cluster that observes them."""
 
     def __init__(self, folder: Path, plane: ControlPlane) -> None:
         self.folder, self.plane = folder, plane
@@ -164,7 +164,7 @@ class Pair:
             return str(status["agent"]["role"])
         return ""
 
-    async def writer(self) -> str:
+    async def wait_for_leader(self) -> str:
         """Wait until exactly one of the two leads."""
         for _ in range(600):
             roles = {name: await self.role(name) for name in ("one", "two")}
@@ -172,7 +172,7 @@ class Pair:
             if len(leading) == 1:
                 return leading[0]
             await asyncio.sleep(0.05)
-        pytest.fail("nobody leads")
+        pytest.fail("no single leader was elected")
 
     def seen(self, service: str) -> list[str]:
         """Addresses that the watcher has written of a service."""
@@ -195,37 +195,36 @@ class Pair:
 
 
 @asynccontextmanager
-async def pair_of(folder: Path, plane: ControlPlane) -> AsyncIterator[Pair]:
-    """Run a pair."""
+async def leader_and_standby(folder: Path, plane: ControlPlane) -> AsyncIterator[LeaderAndStandby]:
     async with AsyncExitStack() as stack:
-        made = Pair(folder, plane)
+        made = LeaderAndStandby(folder, plane)
         await made.start(stack)
         yield made
 
 
-async def test_of_two_agents_one_writes_and_the_other_takes_over(
+async def test_the_standby_takes_over_when_the_leader_is_killed_or_stopped(
     planes: Planes, agent_account: str, run_folder: Path, name: str
 ) -> None:
     assert agent_account == "/".join(ACCOUNT)
     plane = planes["a"]
     await offer(plane.admin, name, {"10.1.30.1": True})
-    async with pair_of(run_folder / "lease", plane) as pair:
-        await pair.expect(name, "10.1.30.1")
-        first = await pair.writer()
+    async with leader_and_standby(run_folder / "lease", plane) as replicas:
+        await replicas.expect(name, "10.1.30.1")
+        first = await replicas.wait_for_leader()
         second = "two" if first == "one" else "one"
-        assert await pair.role(second) == "standby"
+        assert await replicas.role(second) == "standby"
 
-        await pair.agents[first].kill()
+        await replicas.agents[first].kill()
         await change(plane.admin, name, {"10.1.30.1": True, "10.1.30.2": True})
-        await pair.expect(name, "10.1.30.1", "10.1.30.2")
+        await replicas.expect(name, "10.1.30.1", "10.1.30.2")
         lease = f"{LEASES}/replicator-one"
         transitions = (await plane.admin.get(lease))["spec"]["leaseTransitions"]
 
-        await pair.agents[first].start()
-        assert await pair.role(first) == "standby"
-        assert await pair.agents[second].stop() == 0
-        assert await pair.writer() == first
+        await replicas.agents[first].start()
+        assert await replicas.role(first) == "standby"
+        assert await replicas.agents[second].stop() == 0
+        assert await replicas.wait_for_leader() == first
         await change(plane.admin, name, {"10.1.30.2": True})
-        await pair.expect(name, "10.1.30.2")
+        await replicas.expect(name, "10.1.30.2")
         spec = (await plane.admin.get(lease))["spec"]
         assert spec["leaseTransitions"] > transitions

@@ -1,6 +1,6 @@
-"""The Multi-Cluster Services API on real clusters: exports, imports and what they say.
+"""The Multi-Cluster Services API on real clusters: exports, imports and their conditions.
 
-Every test has a Service name of its own, so the tests share the clusters and run in any order.
+Every test has its own Service name, so the tests share the clusters and run in any order.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from .multicluster import (
 pytestmark = [
     pytest.mark.e2e,
     pytest.mark.asyncio(loop_scope="session"),
-    # What a test waits for has its own deadlines, which explain themselves; this one does not.
+    # The individual waits have shorter timeouts with better messages; this is only a backstop.
     pytest.mark.timeout(600, func_only=True),
 ]
 
@@ -43,7 +43,7 @@ NO_SERVICE = {"Valid": ("False", "NoService"), "Ready": ("False", "Failed")}
 PORT_CONFLICT = {"Valid": ("True", "Valid"), "Conflict": ("True", "PortConflict")}
 
 
-async def test_an_export_becomes_an_import_in_every_cluster_and_goes_with_it(
+async def test_an_export_is_imported_everywhere_until_it_is_deleted(
     mcs: MulticlusterMesh, name: str
 ) -> None:
     await mcs.offer("east", name, {"10.3.1.1": True, "10.3.1.2": False})
@@ -71,7 +71,7 @@ async def test_an_export_becomes_an_import_in_every_cluster_and_goes_with_it(
     await mcs.expect_nowhere(name)
 
 
-async def test_of_two_exporters_both_are_reached_and_the_last_takes_the_import_with_it(
+async def test_an_import_merges_two_exporters_and_is_deleted_with_the_last(
     mcs: MulticlusterMesh, name: str
 ) -> None:
     await mcs.offer("east", name, {"10.3.2.1": True})
@@ -91,7 +91,7 @@ async def test_of_two_exporters_both_are_reached_and_the_last_takes_the_import_w
     await mcs.expect_nowhere(name)
 
 
-async def test_conflicting_ports_are_told_on_both_exports_and_disturb_no_traffic(
+async def test_a_port_conflict_is_reported_on_both_exports_and_spares_the_older(
     mcs: MulticlusterMesh, name: str
 ) -> None:
     await mcs.offer("east", name, {"10.3.3.1": True})
@@ -124,7 +124,7 @@ async def test_conflicting_ports_are_told_on_both_exports_and_disturb_no_traffic
         assert await mcs.slices(cluster, name, "east") == agreed[cluster]
 
 
-async def test_an_export_without_a_service_says_so_and_imports_nothing(
+async def test_an_export_without_a_service_is_invalid_and_not_imported(
     mcs: MulticlusterMesh, name: str
 ) -> None:
     admin = mcs.planes["east"].admin
@@ -137,7 +137,7 @@ async def test_an_export_without_a_service_says_so_and_imports_nothing(
         assert (await plane.admin.get(imports_in(), called(name)))["items"] == []
 
 
-async def test_a_service_deleted_and_made_again_is_unexported_and_exported(
+async def test_a_recreated_service_is_unexported_and_exported_again(
     mcs: MulticlusterMesh, name: str
 ) -> None:
     admin = mcs.planes["east"].admin
@@ -174,7 +174,7 @@ async def test_an_import_is_written_once_its_namespace_exists(
     await mcs.expect_import("west", name, {"east"}, namespace=name, seconds=REMOVED_SECONDS)
 
 
-async def test_a_namespace_deleted_with_live_exports_can_be_made_anew(
+async def test_exports_work_in_a_namespace_that_was_deleted_and_recreated(
     mcs: MulticlusterMesh, name: str
 ) -> None:
     for plane in mcs.planes.values():
@@ -204,9 +204,7 @@ async def test_a_namespace_deleted_with_live_exports_can_be_made_anew(
         )
 
 
-async def test_conditions_of_others_on_an_export_are_left_alone(
-    mcs: MulticlusterMesh, name: str
-) -> None:
+async def test_foreign_conditions_on_an_export_are_kept(mcs: MulticlusterMesh, name: str) -> None:
     admin = mcs.planes["west"].admin
     await mcs.offer("west", name, {"10.4.7.1": True})
     export = await mcs.expect_export("west", name)

@@ -1,6 +1,6 @@
-"""Mode ``mcs`` when agents, CRDs or other people's hands come and go: nothing lost, nothing extra.
+"""Mode ``mcs`` under agent restarts, CRD removal and external edits.
 
-What was written and when is taken from the API servers' audit logs.
+Writes are read from the API servers' audit logs.
 """
 
 from __future__ import annotations
@@ -24,18 +24,18 @@ from .multicluster import (
 pytestmark = [
     pytest.mark.e2e,
     pytest.mark.asyncio(loop_scope="session"),
-    # What a test waits for has its own deadlines, which explain themselves; this one does not.
+    # The individual waits have shorter timeouts with better messages; this is only a backstop.
     pytest.mark.timeout(600, func_only=True),
 ]
 
 
-def meaning(one: Imported) -> tuple[object, ...]:
-    """What consumers go by, without uids and versions."""
+def consumer_view(one: Imported) -> tuple[object, ...]:
+    """Return the fields that consumers use, without UIDs and versions."""
     spec, derived = one.service_import["spec"], one.derived["spec"]
     return spec["ports"], spec["type"], derived["ports"], readiness(one.slices)
 
 
-async def test_the_second_pass_writes_nothing_of_what_imports_are_made_of(
+async def test_restarting_all_agents_rewrites_no_import_object(
     mcs: MulticlusterMesh, name: str
 ) -> None:
     await mcs.offer("east", name, {"10.3.20.1": True, "10.3.20.2": False})
@@ -46,14 +46,14 @@ async def test_the_second_pass_writes_nothing_of_what_imports_are_made_of(
     await mcs.expect_export("west", name)
     marks = await mcs.marks()
 
-    # Each agent lists everything anew and looks at every Service again.
+    # Each agent relists and reconciles every Service.
     await asyncio.gather(*(agent.restart() for agent in mcs.agents.values()))
 
     await mcs.flush()
     for cluster in mcs.planes:
         calls = await mcs.calls_since(marks, cluster)
         assert any(call.verb == "list" and call.resource == "serviceimports" for call in calls)
-        # What the API server refused of another test's service is tried again after a restart.
+        # A restart also retries the rejected writes of other tests' services.
         writes = await mcs.writes_since(marks, cluster)
         assert [call for call in writes if call.name in made or name in str(call.name)] == []
 
@@ -67,7 +67,7 @@ async def test_agents_restarted_twice_while_cut_off_delete_nothing(
 
     await asyncio.gather(*(mcs.agents[other].kill() for other in mcs.others("west")))
     for _ in range(2):
-        # Ready means that it has waited in vain for its peers and acts on what it knows.
+        # The agent becomes ready once its wait for peers has timed out.
         await mcs.agents["west"].restart(kill=True)
         own = f"{name}-own-{mcs.agents['west'].pid}"
         await mcs.offer("west", own, {"10.4.21.1": True})
@@ -82,7 +82,9 @@ async def test_agents_restarted_twice_while_cut_off_delete_nothing(
     assert (await mcs.expect_import("west", name, {"east"})).written == before
 
 
-async def test_what_others_change_or_delete_is_restored(mcs: MulticlusterMesh, name: str) -> None:
+async def test_edited_or_deleted_import_objects_are_restored(
+    mcs: MulticlusterMesh, name: str
+) -> None:
     admin = mcs.planes["west"].admin
     await mcs.offer("east", name, {"10.3.22.1": True})
     wanted = (await mcs.expect_everywhere(name, {"east"}))["west"]
@@ -99,16 +101,16 @@ async def test_what_others_change_or_delete_is_restored(mcs: MulticlusterMesh, n
     for path, edit in edits:
         changed = await admin.patch(path, edit)
         one = await _restored(mcs, name, path, changed["metadata"]["resourceVersion"])
-        assert meaning(one) == meaning(wanted)
+        assert consumer_view(one) == consumer_view(wanted)
     for path in (f"{SLICES}/{slice_name}", f"{services_in()}/{derived}", f"{imports_in()}/{name}"):
         uid = (await admin.get(path))["metadata"]["uid"]
         await admin.delete(path)
         one = await _restored(mcs, name, path, uid)
-        assert meaning(one) == meaning(wanted)
+        assert consumer_view(one) == consumer_view(wanted)
 
 
 async def _restored(mcs: MulticlusterMesh, name: str, path: str, mark: str) -> Imported:
-    """Watch until the object at ``path`` has neither this uid nor version, and all is finished."""
+    """Wait until the object has a UID and version other than ``mark``, and the import is ready."""
     collection, _, own = path.removesuffix("/status").rpartition("/")
     await mcs.planes["west"].admin.wait_for(
         collection,
@@ -122,7 +124,7 @@ async def _restored(mcs: MulticlusterMesh, name: str, path: str, mark: str) -> I
     return await mcs.expect_import("west", name, {"east"})
 
 
-async def test_crds_may_be_removed_and_applied_again(
+async def test_imports_return_after_the_crds_are_removed_and_reinstalled(
     mcs: MulticlusterMesh, name: str, crds: tuple[object, ...]
 ) -> None:
     west = mcs.planes["west"]
@@ -134,7 +136,7 @@ async def test_crds_may_be_removed_and_applied_again(
     await apply_crds(west, crds)
 
     again = await mcs.expect_import("west", name, {"east"})
-    assert meaning(again) == meaning(before["west"])
+    assert consumer_view(again) == consumer_view(before["west"])
     assert (
         again.service_import["metadata"]["uid"] != before["west"].service_import["metadata"]["uid"]
     )

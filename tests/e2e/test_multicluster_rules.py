@@ -1,6 +1,6 @@
-"""Rules of the Multi-Cluster Services API on three real clusters: who decides, what is said of it.
+"""Conflict resolution, headless services and IP families of the MCS API on real clusters.
 
-Two of the clusters have IPv4 and IPv6, the third has IPv4 alone.
+Two of the clusters are dual-stack, and the third has only IPv4.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from .multicluster import (
 pytestmark = [
     pytest.mark.e2e,
     pytest.mark.asyncio(loop_scope="session"),
-    # What a test waits for has its own deadlines, which explain themselves; this one does not.
+    # The individual waits have shorter timeouts with better messages; this is only a backstop.
     pytest.mark.timeout(600, func_only=True),
 ]
 
@@ -66,10 +66,10 @@ async def import_of(mcs: MulticlusterMesh, cluster: str, name: str, **wanted: ob
     return found[0]
 
 
-async def second_after(mcs: MulticlusterMesh, cluster: str, name: str) -> None:
-    """Return once the API server would give a new object a later second than this export has.
+async def wait_for_next_second(mcs: MulticlusterMesh, cluster: str, name: str) -> None:
+    """Wait until new objects get a later creation time than this export.
 
-    Creation times are whole seconds, and within one the name of the cluster decides.
+    Creation times are whole seconds, and ties are broken by cluster name.
     """
     admin = mcs.planes[cluster].admin
     first = (await admin.get(f"{exports_in()}/{name}"))["metadata"]["creationTimestamp"]
@@ -81,17 +81,15 @@ async def second_after(mcs: MulticlusterMesh, cluster: str, name: str) -> None:
         await admin.delete(f"/api/v1/namespaces/shop/configmaps/{made['metadata']['name']}")
 
 
-async def test_the_oldest_export_decides_and_the_next_one_when_it_goes(
-    mcs: MulticlusterMesh, name: str
-) -> None:
-    # By name north would come before west: it is age that counts.
+async def test_the_oldest_remaining_export_wins_conflicts(mcs: MulticlusterMesh, name: str) -> None:
+    # North sorts before west, so this shows that age decides.
     sticky = {"sessionAffinity": "ClientIP"}
     await export(mcs, "west", name, ports=[HTTP], **sticky)
     await mcs.expect_export("west", name)
-    await second_after(mcs, "west", name)
+    await wait_for_next_second(mcs, "west", name)
     await export(mcs, "north", name, ports=[HTTP, GRPC])
     await mcs.expect_export("north", name, {"Valid": ("True", "Valid")})
-    await second_after(mcs, "north", name)
+    await wait_for_next_second(mcs, "north", name)
     await export(mcs, "east", name, ports=[{**HTTP, "port": 81}, GRPC])
 
     reasons = "PortConflict,SessionAffinityConflict"
@@ -129,7 +127,7 @@ async def test_the_oldest_export_decides_and_the_next_one_when_it_goes(
         assert found["spec"]["type"] == "ClusterSetIP"
 
 
-async def test_a_headless_service_has_no_address_and_keeps_host_names(
+async def test_a_headless_import_has_no_ip_and_keeps_hostnames(
     mcs: MulticlusterMesh, name: str
 ) -> None:
     admin = mcs.planes["east"].admin
@@ -147,7 +145,7 @@ async def test_a_headless_service_has_no_address_and_keeps_host_names(
         assert derived["items"] == []
 
 
-async def test_both_families_are_imported_where_there_are_both(
+async def test_a_dual_stack_export_gets_an_ip_for_each_supported_family(
     mcs: MulticlusterMesh, name: str
 ) -> None:
     admin = mcs.planes["east"].admin
@@ -171,7 +169,7 @@ async def test_both_families_are_imported_where_there_are_both(
     await mcs.expect_export("east", name)
 
 
-async def test_a_family_that_a_cluster_lacks_is_said_there_and_nowhere_else(
+async def test_an_unsupported_ip_family_is_reported_only_in_that_cluster(
     mcs: MulticlusterMesh, name: str
 ) -> None:
     await export(mcs, "west", name, ipFamilies=["IPv6"], ports=[HTTP])
@@ -188,5 +186,5 @@ async def test_a_family_that_a_cluster_lacks_is_said_there_and_nowhere_else(
         query=called(name),
     )
     assert "ips" not in found[0]["spec"]
-    # Other services go on there.
+    # Other services still replicate to north.
     await mcs.flush()

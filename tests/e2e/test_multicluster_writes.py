@@ -1,6 +1,6 @@
-"""Mode ``mcs`` by its writes: none when idle, just those a change needs, none to what is not ours.
+"""Mode ``mcs`` makes only the writes that a change needs, and none to unmanaged objects.
 
-What was written is taken from the API servers' audit logs, all users and all verbs of change.
+Writes are read from the API servers' audit logs.
 """
 
 from __future__ import annotations
@@ -36,17 +36,17 @@ from .multicluster import (
 pytestmark = [
     pytest.mark.e2e,
     pytest.mark.asyncio(loop_scope="session"),
-    # What a test waits for has its own deadlines, which explain themselves; this one does not.
+    # The individual waits have shorter timeouts with better messages; this is only a backstop.
     pytest.mark.timeout(600, func_only=True),
 ]
 
 IDLE_SECONDS = int(os.environ.get("REPLICATOR_E2E_IDLE_SECONDS", "30"))
-"""How long an idle system is watched; the API servers measure the time."""
+"""How long the idle system is observed."""
 WRITTEN = (SLICES, services_in(), imports_in(), exports_in())
 
 
 async def writes(mcs: MulticlusterMesh, marks: dict[str, int], cluster: str) -> Counter[str]:
-    """What the cluster's agent wrote since, as ``verb resource``, with ``/status`` where it is."""
+    """Count the agent's writes since ``marks``, by ``verb resource[/status]``."""
     return Counter(
         f"{call.verb} {call.resource}{'/status' if call.path.endswith('/status') else ''}"
         for call in await mcs.writes_since(marks, cluster)
@@ -91,7 +91,7 @@ async def test_each_change_makes_the_writes_it_needs_and_no_more(
             "create services": 1,
             "create endpointslices": 1,
             "update serviceimports": 1,  # the address of the derived Service
-            "update serviceimports/status": 2,  # that it waits for that, and that it is ready
+            "update serviceimports/status": 2,  # first Pending, then Ready
         }
         if cluster == "east":
             wanted["update serviceexports/status"] = 1
@@ -119,7 +119,7 @@ async def test_each_change_makes_the_writes_it_needs_and_no_more(
         }
 
 
-async def test_what_was_deleted_while_agents_were_down_stays_deleted(
+async def test_deletions_during_an_agent_outage_are_not_resurrected(
     mcs: MulticlusterMesh, name: str
 ) -> None:
     east, gone = mcs.planes["east"].admin, f"{name}-gone"
@@ -133,7 +133,7 @@ async def test_what_was_deleted_while_agents_were_down_stays_deleted(
     await change(east, name, {"10.3.43.2": True})
     await east.delete(f"{exports_in()}/{gone}")
     await mcs.expect_none("north", gone, seconds=20.0)
-    # Now nobody who knows of the deletes but north's agent is up when west's comes back.
+    # When west's agent returns, only north's can tell it of the deletions.
     await mcs.agents["east"].kill()
     marks = await mcs.marks(settled=False)
     await mcs.agents["west"].start()
@@ -150,7 +150,9 @@ async def test_what_was_deleted_while_agents_were_down_stays_deleted(
         await mcs.expect_none(cluster, gone, seconds=20.0)
 
 
-async def test_objects_of_others_are_left_alone(mcs: MulticlusterMesh, name: str) -> None:
+async def test_unmanaged_objects_with_the_imports_name_are_left_alone(
+    mcs: MulticlusterMesh, name: str
+) -> None:
     west = mcs.planes["west"].admin
     service_import: Object = {
         "apiVersion": "multicluster.x-k8s.io/v1beta1",
@@ -191,10 +193,10 @@ async def test_objects_of_others_are_left_alone(mcs: MulticlusterMesh, name: str
     assert len(asked) <= 2 + (time.monotonic() - began) // 50
 
 
-async def test_an_own_service_beside_the_import_keeps_its_endpoints(
+async def test_a_local_service_with_the_imports_name_keeps_only_local_endpoints(
     mcs: MulticlusterMesh, name: str
 ) -> None:
-    """The derived Service is another one: what ``cluster.local`` names stays local."""
+    """The derived Service is separate, so ``cluster.local`` names stay local."""
     west = mcs.planes["west"].admin
     await mcs.offer("west", name, {"10.4.46.1": True})
     await mcs.offer("east", name, {"10.3.46.1": True})

@@ -1,6 +1,6 @@
-"""The agent's page in a real Chromium: of real agents whose links are cut, and of very many.
+"""The agent's status page in a real Chromium.
 
-``REPLICATOR_E2E_PICTURES=docs`` also writes the pictures of the documentation there.
+``REPLICATOR_E2E_PICTURES=docs`` also writes the manual's screenshots to that directory.
 """
 
 from __future__ import annotations
@@ -30,8 +30,8 @@ CUT = "document.querySelector('#map line.bad')"
 
 
 @pytest.fixture
-async def world(tmp_path: Path) -> AsyncIterator[World]:
-    """Five regions that change all the time."""
+async def five_regions(tmp_path: Path) -> AsyncIterator[World]:
+    """Five regions under constant churn."""
     clock = SystemClock()
     found = World(tmp_path, REGIONS, Churn(20, 6, 3.0, 1, 0.0), one_way_ms, clock, AGENT)
     try:
@@ -43,15 +43,17 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
 
 
 async def picture(tab: Tab, scheme: str) -> None:
-    """Save what is seen now, if anybody asked for it."""
+    """Save a screenshot if ``REPLICATOR_E2E_PICTURES`` is set."""
     folder = os.environ.get("REPLICATOR_E2E_PICTURES")
     if folder:
         await tab.picture(Path(folder) / f"page-{scheme}.png", 1200, 800, scheme)
 
 
-async def test_the_page_tells_what_happens_while_it_happens(world: World, tmp_path: Path) -> None:
+async def test_the_page_shows_changes_and_a_partition_live(
+    five_regions: World, tmp_path: Path
+) -> None:
     async with browsing(tmp_path / "browser") as tab:
-        await tab.open(f"http://{world.address(REGIONS[0])}/")
+        await tab.open(f"http://{five_regions.address(REGIONS[0])}/")
         await tab.until(GOOD)
         await tab.until("document.querySelectorAll('#map line').length == 10")
         # These agents have no target, so they route only the services that a client requests.
@@ -79,7 +81,7 @@ async def test_the_page_tells_what_happens_while_it_happens(world: World, tmp_pa
         await tab.value("document.activeElement.blur()")
         assert tab.errors == []
 
-        world.relays.cut(REGIONS[-1])
+        five_regions.relays.cut(REGIONS[-1])
         assert await tab.until(CUT, 3.0) < 3.0
         assert REGIONS[-1] in await tab.value("document.getElementById('sentence').textContent")
         await tab.until("document.querySelectorAll('#map line.bad').length == 4")
@@ -88,11 +90,11 @@ async def test_the_page_tells_what_happens_while_it_happens(world: World, tmp_pa
         )
         await tab.until("document.getElementById('rows').textContent.includes('silent')")
         await picture(tab, "dark")
-        world.relays.heal(REGIONS[-1])
+        five_regions.relays.heal(REGIONS[-1])
         await tab.until(f"{GOOD} && !{CUT}")
 
 
-async def test_twenty_clusters_and_ten_thousand_services_are_drawn_as_far_as_they_are_seen(
+async def test_the_page_renders_only_the_visible_rows_of_ten_thousand_services(
     tmp_path: Path,
 ) -> None:
     names = [f"region-{number:02}" for number in range(20)]

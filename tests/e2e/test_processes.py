@@ -1,4 +1,4 @@
-"""Programs of the test bed never outlive the test run, however it ends."""
+"""Testbed processes never outlive the test run."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ sys.stdin.read()
 """
 
 
-def test_a_program_dies_with_the_run_that_started_it(tmp_path: Path) -> None:
+def test_a_testbed_process_dies_when_the_test_run_is_killed(tmp_path: Path) -> None:
     with subprocess.Popen(
         [sys.executable, "-c", RUN, str(tmp_path / "log")],
         cwd=ROOT,

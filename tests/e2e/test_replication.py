@@ -1,8 +1,8 @@
-"""Services of one real cluster, seen in the slices of the others.
+"""Replication of Services between real clusters.
 
-Every test has a Service name of its own, so the tests share the clusters and run in any order.
-Nothing here waits for an amount of time: ``expect`` watches the API until a thing is so, and
-``flush`` lets later changes push earlier ones through before "nothing was written" is claimed.
+Every test has its own Service name, so the tests share the clusters and run in any order. No test
+sleeps: ``expect`` watches the API, and ``flush`` sends a later change through before a test asserts
+that nothing was written.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from testbed.objects import (
 pytestmark = [
     pytest.mark.e2e,
     pytest.mark.asyncio(loop_scope="session"),
-    # What a test waits for has its own deadlines, which explain themselves; this one does not.
+    # The individual waits have shorter timeouts with better messages; this is only a backstop.
     pytest.mark.timeout(600, func_only=True),
 ]
 
@@ -58,7 +58,7 @@ async def test_a_service_appears_in_every_other_cluster(mesh: Mesh, name: str) -
     assert await mesh.slices("a", name) == []
 
 
-async def test_pods_of_a_service_are_followed_through_their_life(mesh: Mesh, name: str) -> None:
+async def test_pod_creation_readiness_and_deletion_are_replicated(mesh: Mesh, name: str) -> None:
     api = mesh.planes["a"].admin
     first, second = f"{name}-1", f"{name}-2"
     await api.create(SERVICES, service(name, selects_pods=True))
@@ -77,7 +77,7 @@ async def test_pods_of_a_service_are_followed_through_their_life(mesh: Mesh, nam
     await mesh.expect_in_others(name, {}, source="a")
 
 
-async def test_an_endpoint_added_changed_and_removed_arrives(mesh: Mesh, name: str) -> None:
+async def test_added_changed_and_removed_endpoints_are_replicated(mesh: Mesh, name: str) -> None:
     api = mesh.planes["b"].admin
     await offer(api, name, {"10.1.3.1": True})
     await mesh.expect_in_others(name, {"10.1.3.1": True}, source="b")
@@ -114,7 +114,7 @@ async def test_one_change_is_one_write_in_each_other_cluster(mesh: Mesh, name: s
     assert await mesh.writes_since(marks, "a") == []
 
 
-async def test_the_same_service_of_two_clusters_stays_apart(mesh: Mesh, name: str) -> None:
+async def test_two_clusters_endpoints_for_one_service_stay_separate(mesh: Mesh, name: str) -> None:
     await offer(mesh.planes["a"].admin, name, {"10.1.5.1": True})
     await offer(mesh.planes["b"].admin, name, {"10.2.5.1": True})
     await mesh.expect("c", name, {"10.1.5.1": True}, source="a")
@@ -131,7 +131,7 @@ async def test_the_same_service_of_two_clusters_stays_apart(mesh: Mesh, name: st
     assert readiness(own["items"]) == {"10.2.5.1": True}
 
 
-async def test_what_somebody_else_did_to_our_slices_is_put_right(mesh: Mesh, name: str) -> None:
+async def test_edited_or_deleted_imported_slices_are_restored(mesh: Mesh, name: str) -> None:
     await offer(mesh.planes["a"].admin, name, {"10.1.6.1": True})
     wanted = {"10.1.6.1": True}
     found = await mesh.expect_in_others(name, wanted, source="a")
@@ -148,7 +148,7 @@ async def test_what_somebody_else_did_to_our_slices_is_put_right(mesh: Mesh, nam
     await mesh.expect("b", name, wanted, source="a")
 
 
-async def test_a_change_that_carries_nothing_is_not_written(mesh: Mesh, name: str) -> None:
+async def test_an_unrelated_annotation_causes_no_write(mesh: Mesh, name: str) -> None:
     api = mesh.planes["a"].admin
     await offer(api, name, {"10.1.7.1": True})
     await mesh.expect_in_others(name, {"10.1.7.1": True}, source="a")
@@ -161,7 +161,7 @@ async def test_a_change_that_carries_nothing_is_not_written(mesh: Mesh, name: st
         assert await mesh.writes_since(marks, cluster) == []
 
 
-async def test_a_namespace_that_comes_later_gets_its_slices(mesh: Mesh, name: str) -> None:
+async def test_a_namespace_created_later_gets_its_slices(mesh: Mesh, name: str) -> None:
     await mesh.planes["a"].create_namespace(name)
     await offer(mesh.planes["a"].admin, name, {"10.1.8.1": True}, namespace=name)
     await mesh.flush()
@@ -175,7 +175,7 @@ async def test_a_namespace_that_comes_later_gets_its_slices(mesh: Mesh, name: st
     await asyncio.gather(*arriving)
 
 
-async def test_every_call_of_an_agent_is_within_its_rights(mesh: Mesh, name: str) -> None:
+async def test_agents_make_no_request_that_rbac_denies(mesh: Mesh, name: str) -> None:
     marks = await mesh.marks()
     await offer(mesh.planes["c"].admin, name, {"10.3.9.1": True})
     await mesh.expect_in_others(name, {"10.3.9.1": True}, source="c")

@@ -1,7 +1,7 @@
-"""Agents and API servers that go away and come back: nothing lost, nothing raised from the dead.
+"""Restarts of agents and API servers neither lose nor resurrect endpoints.
 
-Beside what the tests change there is always a Service that they do not: it must come through with
-the same resource versions and without one write, which the API server's audit log attests.
+A Service that a test does not change must keep its resource versions, and the audit log must show
+no write to it.
 """
 
 from __future__ import annotations
@@ -17,32 +17,32 @@ from testbed.objects import SERVICES, SLICES, change, names, offer, readiness, v
 pytestmark = [
     pytest.mark.e2e,
     pytest.mark.asyncio(loop_scope="session"),
-    # What a test waits for has its own deadlines, which explain themselves; this one does not.
+    # The individual waits have shorter timeouts with better messages; this is only a backstop.
     pytest.mark.timeout(600, func_only=True),
 ]
 
 
 def touched(writes: list[Call]) -> set[str]:
-    """Names of the slices that writes were about."""
+    """Return the names of the written objects."""
     return {write.name for write in writes}
 
 
-async def test_the_second_pass_writes_nothing(mesh: Mesh, name: str) -> None:
+async def test_restarting_all_agents_rewrites_no_slice(mesh: Mesh, name: str) -> None:
     await offer(mesh.planes["a"].admin, name, {"10.1.20.1": True, "10.1.20.2": False})
     await mesh.expect_in_others(name, {"10.1.20.1": True, "10.1.20.2": False}, source="a")
     marks = await mesh.marks()
 
-    # Each agent lists everything anew and looks at every Service again.
+    # Each agent relists and reconciles every Service.
     await asyncio.gather(*(agent.restart() for agent in mesh.agents.values()))
 
     await mesh.flush()
     for cluster in mesh.planes:
-        # What an Event says is said once in each life of an agent.
+        # An agent emits its Events again after a restart.
         writes = await mesh.writes_since(marks, cluster)
         assert [write for write in writes if write.resource != "events"] == []
 
 
-async def test_a_killed_importer_catches_up_with_what_it_missed(mesh: Mesh, name: str) -> None:
+async def test_a_killed_importer_catches_up_after_its_restart(mesh: Mesh, name: str) -> None:
     kept, changed, gone, made = (f"{name}-{what}" for what in ("kept", "changed", "gone", "made"))
     api = mesh.planes["a"].admin
     for each in (kept, changed, gone):
@@ -68,7 +68,9 @@ async def test_a_killed_importer_catches_up_with_what_it_missed(mesh: Mesh, name
     assert [await mesh.slices(cluster, gone) for cluster in mesh.planes] == [[], [], []]
 
 
-async def test_a_killed_exporter_tells_what_happened_meanwhile(mesh: Mesh, name: str) -> None:
+async def test_a_killed_exporter_publishes_missed_changes_after_its_restart(
+    mesh: Mesh, name: str
+) -> None:
     kept, changed, gone, made = (f"{name}-{what}" for what in ("kept", "changed", "gone", "made"))
     api = mesh.planes["a"].admin
     for each in (kept, changed, gone):
@@ -92,7 +94,7 @@ async def test_a_killed_exporter_tells_what_happened_meanwhile(mesh: Mesh, name:
         assert not touched(await mesh.writes_since(marks, cluster)) & set(unchanged)
 
 
-async def test_what_was_removed_and_made_again_while_all_slept_is_the_new_one(
+async def test_a_service_recreated_while_all_agents_are_down_has_only_new_endpoints(
     mesh: Mesh, name: str
 ) -> None:
     api = mesh.planes["a"].admin
@@ -112,7 +114,7 @@ async def test_what_was_removed_and_made_again_while_all_slept_is_the_new_one(
         assert found == {"10.1.23.2": False, "10.1.23.3": True}
 
 
-async def test_a_stopped_agent_takes_nothing_back(mesh: Mesh, name: str) -> None:
+async def test_stopping_an_agent_withdraws_no_endpoints(mesh: Mesh, name: str) -> None:
     await offer(mesh.planes["a"].admin, name, {"10.1.24.1": True})
     found = await mesh.expect_in_others(name, {"10.1.24.1": True}, source="a")
     marks = await mesh.marks()
@@ -128,7 +130,7 @@ async def test_a_stopped_agent_takes_nothing_back(mesh: Mesh, name: str) -> None
 
 
 @pytest.mark.parametrize("how", ["stopped", "killed"])
-async def test_agents_outlive_a_restart_of_their_api_server(
+async def test_agents_survive_a_restart_of_their_api_server(
     mesh: Mesh, name: str, how: str
 ) -> None:
     kept, changed = f"{name}-kept", f"{name}-changed"

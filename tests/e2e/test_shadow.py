@@ -1,4 +1,4 @@
-"""An agent that only compares, beside agents of another clusterset that write."""
+"""Shadow-mode agents beside the writing agents of another clusterset."""
 
 from __future__ import annotations
 
@@ -26,8 +26,8 @@ pytestmark = [
 ACCOUNT = ("replicator-system", "replicator-shadow")
 
 
-class Asked:
-    """What a shadow says of one service."""
+class ShadowClient:
+    """Queries a shadow agent about one service."""
 
     def __init__(self, config: Path, name: str) -> None:
         settings = yaml.safe_load(config.read_text("utf-8"))
@@ -35,23 +35,23 @@ class Asked:
         self._name = name
 
     def differences(self) -> list[tuple[str, str]]:
-        """Side and address of each."""
+        """Return the side and address of each difference."""
         rows = self._client.items("shadow")
         return [(row["side"], row["address"]) for row in rows if row["service"] == self._name]
 
     def would_write(self) -> bool:
-        """Whether it has something to compare with."""
+        """Return whether the shadow would write a ready endpoint."""
         told = self._client.explain("shop", self._name, None)["endpoints"]
         return any("would be written as ready" in line for one in told for line in one["told"])
 
     async def until(self, condition: Callable[[], Any]) -> None:
-        """Ask until it says so."""
+        """Poll until the condition holds."""
         async with asyncio.timeout(EXPECT_SECONDS):
             while not await asyncio.to_thread(condition):  # noqa: ASYNC110 - another process
                 await asyncio.sleep(0.1)
 
 
-async def test_a_shadow_agrees_with_who_writes_and_names_what_somebody_changed(
+async def test_a_shadow_reports_only_real_differences_and_writes_nothing(
     mcs: MulticlusterMesh, run_folder: Path, name: str
 ) -> None:
     planes = {cluster: mcs.planes[cluster] for cluster in ("east", "west")}
@@ -65,10 +65,10 @@ async def test_a_shadow_agrees_with_who_writes_and_names_what_somebody_changed(
     async with Agents(kubeconfigs, folder, export=mcs.export, target={"mode": "shadow"}):
         await mcs.offer("west", name, {"10.4.77.1": True, "10.4.77.2": True})
         imported = await mcs.expect_import("east", name, {"west"})
-        shadow = Asked(folder / "east" / "agent.yaml", name)
+        shadow = ShadowClient(folder / "east" / "agent.yaml", name)
         await shadow.until(lambda: shadow.would_write() and not shadow.differences())
 
-        await mcs.agents["east"].kill()  # or it would mend the slice at once
+        await mcs.agents["east"].kill()  # or it would repair the slice at once
         (written,) = imported.slices
         path = f"{SLICES}/{written['metadata']['name']}"
         changed = [endpoint("10.4.77.1"), endpoint("10.4.77.9")]

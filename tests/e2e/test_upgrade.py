@@ -1,4 +1,4 @@
-"""The wheels of the former release, run with the libraries that are here, beside this one."""
+"""Upgrades from the former release's wheels, which run with the current dependencies."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ pytestmark = pytest.mark.e2e
 
 
 def python(release: Path) -> Sequence[str]:
-    """What runs Python with the modules of a release before those that are here."""
+    """Return a Python command that imports the modules of ``release`` first."""
     return ("env", f"PYTHONPATH={release}", sys.executable, "-P")
 
 
 @pytest.fixture(scope="session")
 def former() -> Path:
-    """Both wheels of the former release, installed in a folder of their own; built once."""
+    """Build both wheels of the former release once, and install them in their own directory."""
     commit = former_commit()
     home = cache_folder() / f"release-{commit}"
     if not home.exists():
@@ -35,11 +35,13 @@ def former() -> Path:
             install = ("pip", "install", "--no-deps", "--no-build-isolation", "--target", made)
             run(sys.executable, "-m", *install, source / "kit", source)
             made.rename(home)
-    run(*python(home), "-m", "pip", "check")  # says which of its libraries is missing or too old
+    run(*python(home), "-m", "pip", "check")  # names missing or outdated dependencies
     used = run(*python(home), "-c", "import replicator; print(replicator.__file__)")
     assert Path(used).is_relative_to(home)
     return home
 
 
-async def test_agents_are_upgraded_one_by_one_and_go_back(former: Path, tmp_path: Path) -> None:
+async def test_a_rolling_upgrade_and_rollback_lose_no_endpoint(
+    former: Path, tmp_path: Path
+) -> None:
     await upgrade_and_go_back(tmp_path, (*python(former), "-m", "replicator", "agent"), AGENT)

@@ -159,7 +159,7 @@ async def restrict(stack, api):
         pytest.param(3, False, 0.0, 500, id="dead webhook"),
     ],
 )
-async def test_failover_overtakes_a_tenant_and_nothing_is_lost(
+async def test_failover_overtakes_a_tenants_write_backlog_and_no_write_is_lost(
     pair, generation, throttled, seconds, status
 ):
     plane, name, remote = pair.planes[TARGET], f"cart-{generation}", f"10.2.0.{generation}"

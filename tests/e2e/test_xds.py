@@ -16,7 +16,7 @@ from testbed.kube.control_plane import ControlPlane
 from testbed.objects import SERVICES, SLICES, service
 
 from .multicluster import RBAC
-from .xds_bed import EXAMPLES, Bed, isolated, output, until
+from .xds_testbed import EXAMPLES, XdsTestbed, isolated, output, until
 
 pytestmark = pytest.mark.e2e
 EAST, WEST, SUCCESSOR = 7480, 7482, 7484
@@ -49,11 +49,11 @@ async def reach(clients, *clusters):
     await asyncio.gather(*(client.reaches(*clusters) for client in clients))
 
 
-async def east_on_kubernetes(bed, programs):
+async def east_on_kubernetes(env, programs):
     """Start an API server with the global Service cart; return the settings of its agents."""
-    plane = await bed.enter_async_context(ControlPlane("east", 0, programs, bed.directory / "kube"))
+    plane = await env.enter_async_context(ControlPlane("east", 0, programs, env.directory / "kube"))
     await plane.create_namespace("shop")
-    rbac = bed.directory / "rbac.yaml"
+    rbac = env.directory / "rbac.yaml"
     rbac.write_text(RBAC.read_text().replace("replicator-one", "replicator-east"))
     await plane.create_from(rbac)
     cart = service("cart", affinity="none")
@@ -71,40 +71,40 @@ async def east_on_kubernetes(bed, programs):
 
 @isolated
 async def test_clients_follow_weights_a_drain_and_a_leader_change(tmp_path, envoy, programs):
-    async with Bed(tmp_path) as bed:
-        settings = await east_on_kubernetes(bed, programs)
+    async with XdsTestbed(tmp_path) as env:
+        settings = await east_on_kubernetes(env, programs)
         leader, *_ = await asyncio.gather(
-            bed.agent("east", EAST, **settings), bed.agent("west", WEST), bed.backends()
+            env.agent("east", EAST, **settings), env.agent("west", WEST), env.backends()
         )
         clients = [
-            await bed.envoy(envoy, EXAMPLES / "envoy-ads.yaml", 10000),
-            await bed.grpc("xds:///cart.shop:grpc"),
-            await bed.grpc("127.0.0.1:10000"),
+            await env.envoy(envoy, EXAMPLES / "envoy-ads.yaml", 10000),
+            await env.grpc("xds:///cart.shop:grpc"),
+            await env.grpc("127.0.0.1:10000"),
         ]
         # Only the leader binds the shared xDS address, which therefore acts like the Service.
-        await bed.agent("east", SUCCESSOR, listen="127.0.0.1:7445", **settings)
+        await env.agent("east", SUCCESSOR, listen="127.0.0.1:7445", **settings)
         await reach(clients, "east", "west")
 
-        await bed.decide(EAST, "weight", "east", "70")
-        await bed.decide(EAST, "weight", "west", "30")
+        await env.decide(EAST, "weight", "east", "70")
+        await env.decide(EAST, "weight", "west", "30")
         for client in clients[:2]:
             # gRPC picks at random; 5 points are 5.5 standard deviations of this sample.
             share = (await client.sample(2500))["east"] / 25
             sys.stdout.write(f"east received {share}% of the calls\n")
             assert share == pytest.approx(70, abs=5)
 
-        await bed.decide(EAST, "drain", "west")
+        await env.decide(EAST, "drain", "west")
         await reach(clients, "east")
         marks = [len(client.answers) for client in clients]
         assert await leader.stop() == 0
-        latecomer = await bed.grpc("xds:///cart.shop:50051")
+        latecomer = await env.grpc("xds:///cart.shop:50051")
         await reach([*clients, latecomer], "east")
         for client, mark in zip(clients, marks, strict=True):
             assert set(client.answers[mark:]) == {"east"}
-        await bed.decide(SUCCESSOR, "undrain", "west")
+        await env.decide(SUCCESSOR, "undrain", "west")
         await reach(clients, "east", "west")
 
-        await bed.decide(SUCCESSOR, "weight", "east", "0")
+        await env.decide(SUCCESSOR, "weight", "east", "0")
         await reach(clients, "west")
         _, status = await get(SUCCESSOR, "/v1/status")
         assert [one for one in status["problems"] if one["code"].startswith("xds")] == []
@@ -112,14 +112,14 @@ async def test_clients_follow_weights_a_drain_and_a_leader_change(tmp_path, envo
 
 @isolated
 async def test_rest_eds_follows_a_drain_and_no_client_is_emptied_by_a_restart(tmp_path, envoy):
-    async with Bed(tmp_path) as bed:
+    async with XdsTestbed(tmp_path) as env:
         east, west, _ = await asyncio.gather(
-            bed.agent("east", EAST), bed.agent("west", WEST), bed.backends()
+            env.agent("east", EAST), env.agent("west", WEST), env.backends()
         )
         await until(lambda: has_routes(EAST))
-        polling = await bed.envoy(envoy, EXAMPLES / "envoy-rest.yaml", 10001)
+        polling = await env.envoy(envoy, EXAMPLES / "envoy-rest.yaml", 10001)
         await polling.reaches("east")
-        await bed.decide(EAST, "drain", "east")
+        await env.decide(EAST, "drain", "east")
         await polling.reaches("west")
         counts = json.loads(await output(sys.executable, EXAMPLES / "client.py"))
         assert set(counts) == {"east", "west"}, "a plain drain leaves local xDS clients alone"
@@ -132,17 +132,17 @@ async def test_rest_eds_follows_a_drain_and_no_client_is_emptied_by_a_restart(tm
         source = {"path_config_source": {"path": str(exported)}}
         document["static_resources"]["clusters"][1]["eds_cluster_config"]["eds_config"] = source
         config.write_text(yaml.safe_dump(document))
-        await (await bed.envoy(envoy, config, 10002)).reaches("west")
+        await (await env.envoy(envoy, config, 10002)).reaches("west")
 
         (tmp_path / "east" / "source" / "cart-east.yaml").unlink()
         clients = [
             polling,
-            await bed.envoy(envoy, EXAMPLES / "envoy-ads.yaml", 10000),
-            await bed.grpc("xds:///cart.shop:grpc"),
+            await env.envoy(envoy, EXAMPLES / "envoy-ads.yaml", 10000),
+            await env.grpc("xds:///cart.shop:grpc"),
         ]
         await reach(clients, "west")
         await asyncio.gather(east.kill(), west.kill())
-        await bed.agent("east", SUCCESSOR, target={"mode": "none"})
+        await env.agent("east", SUCCESSOR, target={"mode": "none"})
         await asyncio.sleep(3)  # Traffic continues while Envoy polls and reconnects.
         assert (await get(SUCCESSOR, "/v1/routed"))[0] == 503
         assert (await get(18001, "/prometheus"))[0] == 503
@@ -172,28 +172,28 @@ def health_checked(directory, port, name, eds_config):
 
 @isolated
 async def test_envoy_with_active_health_checks_follows_a_drain(tmp_path, envoy):
-    async with Bed(tmp_path) as bed:
-        await asyncio.gather(bed.agent("east", EAST), bed.agent("west", WEST), bed.backends())
+    async with XdsTestbed(tmp_path) as env:
+        await asyncio.gather(env.agent("east", EAST), env.agent("west", WEST), env.backends())
         await until(lambda: has_routes(EAST))
         ads = health_checked(tmp_path, 10002, "cart.shop.svc:http", {"ads": {}})
-        streaming = await bed.envoy(envoy, ads, 10002)
-        polling = await bed.envoy(envoy, health_checked(tmp_path, 10003, "", None), 10003)
-        short = await bed.grpc("xds:///cart:50051")
+        streaming = await env.envoy(envoy, ads, 10002)
+        polling = await env.envoy(envoy, health_checked(tmp_path, 10003, "", None), 10003)
+        short = await env.grpc("xds:///cart:50051")
         await asyncio.gather(reach([streaming, short], "east", "west"), polling.reaches("east"))
-        await bed.decide(EAST, "drain", "west")
+        await env.decide(EAST, "drain", "west")
         await reach([streaming, polling, short], "east")
-        await bed.decide(EAST, "undrain", "west")
+        await env.decide(EAST, "undrain", "west")
         await streaming.reaches("east", "west")
-        await bed.decide(EAST, "drain", "east")
+        await env.decide(EAST, "drain", "east")
         await polling.reaches("west")
 
 
 @isolated
 async def test_a_new_grpc_client_is_served_while_the_leader_waits_for_a_peer(tmp_path):
-    async with Bed(tmp_path) as bed:
-        await bed.backends()
-        await bed.agent("east", EAST)
-        client = await bed.grpc("xds:///cart.shop.svc:50051")
+    async with XdsTestbed(tmp_path) as env:
+        await env.backends()
+        await env.agent("east", EAST)
+        client = await env.grpc("xds:///cart.shop.svc:50051")
         assert await client.sample(5) == {"east": 5}
         assert (await get(EAST, "/v1/routed"))[0] == 503, "the wait for west has not ended"
 
@@ -212,9 +212,9 @@ async def test_draining_hosts_get_no_traffic_even_if_they_are_the_majority(tmp_p
     assignment = {"cluster_name": "cart", "endpoints": endpoints}
     document["static_resources"]["clusters"] = [{"name": "cart", "load_assignment": assignment}]
     (tmp_path / "envoy.yaml").write_text(yaml.safe_dump(document))
-    async with Bed(tmp_path) as bed:
-        await bed.backends()
-        client = await bed.envoy(envoy, tmp_path / "envoy.yaml", 10001)
+    async with XdsTestbed(tmp_path) as env:
+        await env.backends()
+        client = await env.envoy(envoy, tmp_path / "envoy.yaml", 10001)
         assert await client.sample(100) == {"east": 100}
 
 
@@ -226,9 +226,9 @@ async def test_prometheus_discovers_the_pods_of_both_clusters(tmp_path, promethe
         found = sorted((one["cluster"], one["instance"]) for one in labels)
         return found == [("east", "10.1.0.1:8080"), ("west", "10.2.0.1:8080")]
 
-    async with Bed(tmp_path) as bed:
-        await asyncio.gather(bed.agent("east", EAST), bed.agent("west", WEST))
+    async with XdsTestbed(tmp_path) as env:
+        await asyncio.gather(env.agent("east", EAST), env.agent("west", WEST))
         config, data = EXAMPLES / "prometheus.yaml", tmp_path / "data"
         options = f"--config.file={config}", f"--storage.tsdb.path={data}"
-        await bed.program("127.0.0.1", 9090, prometheus, *options)
+        await env.program("127.0.0.1", 9090, prometheus, *options)
         await until(discovered)

@@ -1,7 +1,7 @@
-"""``make fuzz``: searches with atheris, each target in turn, and keeps what reached new code.
+"""``make fuzz``: fuzzes each target with atheris, and keeps the inputs that reach new code.
 
-``python -m tests.fuzz [--seconds 60] [TARGET ...]``.  An input that a target ends badly with stays
-in ``tests/fuzz/found/``; put it into the corpus with the mend, and it is a test.
+Usage: ``python -m tests.fuzz [--seconds 60] [TARGET ...]``. A failing input is saved in
+``tests/fuzz/found/``. Move it to the corpus along with the fix to make it a regression test.
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ _LONGEST = 8192
 
 
 def search(name: str, options: list[str]) -> None:
-    """One target in this process, which libFuzzer ends."""
-    import atheris  # noqa: PLC0415 - only here, since it is there for searches alone
+    """Fuzz one target in this process. libFuzzer exits the process."""
+    import atheris  # noqa: PLC0415 - needed only for fuzzing
 
     with atheris.instrument_imports(include=["crdt", "clusters", "replicator"]):
         from tests.fuzz.targets import TARGETS  # noqa: PLC0415 - instrumented as it is imported
@@ -28,7 +28,7 @@ def search(name: str, options: list[str]) -> None:
 
 
 def main() -> int:
-    """Search through each target for its share of the time."""
+    """Fuzz each target for an equal share of the time."""
     if sys.argv[1:2] == ["--target"]:
         search(sys.argv[2], sys.argv[3:])
     parser = argparse.ArgumentParser(prog="python -m tests.fuzz")
@@ -45,7 +45,7 @@ def main() -> int:
         if subprocess.run([*command, *options], check=False).returncode != 0:
             failed.append(name)
     for name in failed:
-        sys.stdout.write(f"{name}: ended badly; the input is in {FOUND}\n")
+        sys.stdout.write(f"{name}: failed; the input is in {FOUND}\n")
     return 1 if failed else 0
 
 

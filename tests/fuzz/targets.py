@@ -1,7 +1,6 @@
-"""What is fuzzed: each target takes any bytes and lets nothing but the typed errors pass.
+"""Fuzz targets. Each takes arbitrary bytes and suppresses only the expected typed errors.
 
-A target that ends in any other way has found a defect.  What was read must be written the same way
-again where a format is canonical.
+Any other exception is a defect. Canonical formats must also survive a round trip.
 """
 
 from __future__ import annotations
@@ -35,7 +34,7 @@ _HEAD = Head("fjord", 1, None, 1, 0, 0, bytes(32), _NOW, _NOW, b"", b"signature"
 
 
 def frame(data: bytes) -> None:
-    """A frame of a peer, and the entries in it."""
+    """Decode a peer's frame and check its entries."""
     with suppress(ProtocolError):
         message = decode(data)
         if not isinstance(message, m.Unknown):
@@ -46,14 +45,14 @@ def frame(data: bytes) -> None:
 
 
 def head(data: bytes) -> None:
-    """A head as it is stored."""
+    """Decode a stored head."""
     with suppress(ProtocolError):
         found = decode_head(data)
         assert decode_head(encode_head(found)) == found
 
 
 def certificate(data: bytes) -> None:
-    """A certificate in front of a chain to a root that is trusted."""
+    """Verify a leaf certificate against a trusted root."""
     record = m.Record("fjord", key_id_of(data), (data, der(_ROOT)))
     signed = replace(_HEAD, key_id=record.key_id)
     with suppress(ProtocolError):
@@ -61,7 +60,7 @@ def certificate(data: bytes) -> None:
 
 
 def decision(data: bytes) -> None:
-    """What an operator may have decided: a byte with the element's length, element and value."""
+    """Parse a decision. The input is one length byte, the element and the value."""
     length = data[0] if data else 0
     element, value = data[1 : 1 + length], data[1 + length :]
     with suppress(ProtocolError):
@@ -75,7 +74,7 @@ def _catalog() -> ServiceCatalog:
 
 
 def watch(data: bytes) -> None:
-    """A watch stream in chunks, and what its objects mean."""
+    """Decode a watch stream in chunks, and read its objects into a catalog."""
     decoder, catalog = WatchDecoder(4096), _catalog()
     size = 1 + (data[0] if data else 0)
     events = [e for at in range(0, len(data), size) for e in decoder.feed(data[at : at + size])]
@@ -88,7 +87,7 @@ def watch(data: bytes) -> None:
 
 
 def manifest(data: bytes) -> None:
-    """A file of manifests, and what they mean."""
+    """Parse and validate a manifest file, and read it into a catalog."""
     catalog = _catalog()
     with suppress(ClusterError):
         found = parse_manifests(data, "a file")
@@ -100,7 +99,7 @@ def manifest(data: bytes) -> None:
 
 
 def config(data: bytes) -> None:
-    """A settings file."""
+    """Parse a settings file."""
     with suppress(ReplicatorError):
         parse_config(data, Path("/etc/agent.yaml"), {})
 

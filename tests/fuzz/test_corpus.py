@@ -1,4 +1,4 @@
-"""Whatever the search for unread paths came upon is read, or refused with the typed error."""
+"""Replays the fuzzing corpus."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ CORPUS = Path(__file__).parent / "corpus"
 
 
 @pytest.mark.parametrize("name", TARGETS)
-def test_every_input_that_was_kept_ends_well(name: str) -> None:
+def test_every_corpus_input_is_parsed_or_rejected_with_a_typed_error(name: str) -> None:
     inputs = sorted((CORPUS / name).iterdir())
     assert inputs
     for path in inputs:

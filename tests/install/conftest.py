@@ -1,4 +1,4 @@
-"""The clusters of all tests here, and the shop in them."""
+"""The clusters and workloads that the installation tests share."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ async def regions(
 
 @pytest.fixture
 def clusters(regions: Installed) -> Installed:
-    """The same, with the shop open in each, whatever the test before left."""
+    """The clusters, with the shop workload restored in each."""
     for step in (open_shop, is_open):
         in_parallel(step, regions.values())
     return regions

@@ -22,11 +22,11 @@ pytestmark = [
 ]
 
 Installed = dict[str, Cluster]
-SLOWLY = "while kill -STOP $0; do sleep 0.4; kill -CONT $0; sleep 0.1; done"
+THROTTLE = "while kill -STOP $0; do sleep 0.4; kill -CONT $0; sleep 0.1; done"
 
 
 def chaos(clusters: Installed, folder: Path, *faults: dict[str, Any]) -> Any:
-    """Do all this to the installation; returns the report."""
+    """Run these faults against the installation, and return the report."""
     script = folder / "script.yaml"
     script.write_text(yaml.safe_dump({"faults": list(faults)}), encoding="utf-8")
     contexts = (f"--context={name}" for name in clusters)
@@ -46,16 +46,15 @@ def chaos(clusters: Installed, folder: Path, *faults: dict[str, Any]) -> Any:
 async def test_nothing_is_lost_while_agents_and_api_servers_are_down_or_slow(
     regions: Installed, tmp_path: Path
 ) -> None:
-    """Clients keep what they have, and afterwards all is even."""
     server = str(regions["west"].api_server_pid())
-    goes_on = ["kill", "-CONT", server]
-    about = {"fault": "command", "region": "west", "mend": goes_on, "healthy": "60s"}
+    resume = ["kill", "-CONT", server]
+    about = {"fault": "command", "region": "west", "mend": resume, "healthy": "60s"}
     found = chaos(
         regions,
         tmp_path,
         {"fault": "kill", "region": "east", "for": "2s", "healthy": "60s"},
         about | {"break": ["kill", "-STOP", server], "for": "10s", "degraded": "5s"},
-        about | {"break": ["sh", "-c", SLOWLY, server], "for": "10s"},
+        about | {"break": ["sh", "-c", THROTTLE, server], "for": "10s"},
     )
     assert found["passed"], found
     assert (found["victim"], found["regions"]) == ("installation", [*regions])

@@ -1,4 +1,4 @@
-"""The image of the former release beside this one's, each with its own libraries."""
+"""Upgrades between the former release's image and this one's, each with its own libraries."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ ENTER = """
 for seen in /dev /proc "$1"; do mkdir -p "$0$seen"; mount --rbind "$seen" "$0$seen"; done
 shift; exec chroot "$0" /opt/replicator/bin/replicator agent "$@"
 """
-"""Not ``buildah run``, which makes a SIGKILL of every signal."""
+"""Avoids ``buildah run``, which turns every signal into SIGKILL."""
 
 
 @contextmanager
 def agent_of(source: Path, tag: str, folder: Path) -> Iterator[Program]:
-    """The agent in the image of ``source``; it sees ``folder``."""
+    """Yield a command that runs the agent in the image of ``source``, with ``folder`` mounted."""
     build_image(source, f"{IMAGE}:{tag}")
     container = run("buildah", "from", "--pull=never", f"{IMAGE}:{tag}").split()[-1]
     try:
@@ -33,7 +33,7 @@ def agent_of(source: Path, tag: str, folder: Path) -> Iterator[Program]:
         run("buildah", "rm", container)
 
 
-async def test_images_are_upgraded_one_by_one_and_go_back(tmp_path: Path) -> None:
+async def test_a_rolling_image_upgrade_and_rollback_lose_no_endpoint(tmp_path: Path) -> None:
     source, mesh = export(Commit(former_commit(), 0), tmp_path / "former"), tmp_path / "mesh"
     with agent_of(source, "former", mesh) as former, agent_of(ROOT, "newer", mesh) as newer:
         await upgrade_and_go_back(mesh, former, newer)

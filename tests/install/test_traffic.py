@@ -1,4 +1,4 @@
-"""What clients see while pods, exports and whole regions come and go."""
+"""What clients see when pods, exports and regions are added and removed."""
 
 from __future__ import annotations
 
@@ -37,10 +37,10 @@ Installed = dict[str, Cluster]
 MULTICLUSTER = "multicluster.kubernetes.io/service-name=cart"
 TERMINATING = "endpoints[?(@.conditions.terminating==true)].addresses[0]"
 SOON = 20
-"""Seconds within which all clusters let go of what is not exported any more."""
+"""Seconds within which all clusters must delete an unexported service."""
 
 
-async def test_another_region_answers_once_all_pods_here_are_gone(clusters: Installed) -> None:
+async def test_clients_fail_over_when_all_local_pods_are_gone(clusters: Installed) -> None:
     west = clusters["west"]
     answered(west, "west", times=50)
 
@@ -60,7 +60,7 @@ async def test_another_region_answers_once_all_pods_here_are_gone(clusters: Inst
     answered(west, "west", times=50)
 
 
-async def test_the_name_of_the_clusterset_is_answered_by_who_exports(clusters: Installed) -> None:
+async def test_the_clusterset_name_reaches_only_exporting_clusters(clusters: Installed) -> None:
     exporters = clusters["east"], clusters["north"]
     for cluster in exporters:
         _export(cluster)
@@ -77,7 +77,7 @@ async def test_the_name_of_the_clusterset_is_answered_by_who_exports(clusters: I
         shows(cluster, MULTICLUSTER, "metadata.name", "", SOON)
 
 
-async def test_what_is_offered_no_more_is_gone_everywhere(clusters: Installed) -> None:
+async def test_removing_the_global_annotation_deletes_remote_slices(clusters: Installed) -> None:
     east, *others = clusters.values()
     for cluster in others:
         shows(cluster, f"{SOURCE}=east", ADDRESSES, address(east))
@@ -88,8 +88,8 @@ async def test_what_is_offered_no_more_is_gone_everywhere(clusters: Installed) -
         shows(cluster, f"{SOURCE}=east", "metadata.name", "", SOON)
 
 
-async def test_an_endpoint_that_terminates_arrives_as_terminating(clusters: Installed) -> None:
-    """The client's pod ignores the signal to end, and so is there until its time is over."""
+async def test_a_terminating_endpoint_is_imported_as_terminating(clusters: Installed) -> None:
+    """The client pod ignores SIGTERM, so it stays until its grace period ends."""
     east, west = clusters["east"], clusters["west"]
     set_affinity(west, "none")  # a fallback endpoint would look terminating in any case
     pod = east.kubectl(*SHOP, "get", "pods", "-l", "app=client", "-o", "name").strip()
@@ -104,8 +104,10 @@ async def test_an_endpoint_that_terminates_arrives_as_terminating(clusters: Inst
     east.kubectl(*SHOP, "delete", pod, "--grace-period=0", "--force")
 
 
-async def test_a_region_cut_off_keeps_what_it_knows(clusters: Installed) -> None:
-    """Its agents start twice with nobody to ask and nothing on disk, and go on with their work."""
+async def test_a_partitioned_cluster_keeps_its_imports_across_agent_restarts(
+    clusters: Installed,
+) -> None:
+    """The agents restart twice without peers or stored state, and still fail over."""
     west, north = clusters["west"], clusters["north"]
     for name in ("east", "west"):
         shows(north, f"{SOURCE}={name}", ADDRESSES, address(clusters[name]))

@@ -20,7 +20,7 @@ for name, module in sys.modules.items():
 """
 
 
-def test_every_module_that_a_run_loads_is_covered():
+def test_the_code_hash_covers_every_module_that_a_simulation_loads():
     loaded = subprocess.check_output([sys.executable, "-c", LOADED], cwd=ROOT, text=True)
     files = set(loaded.splitlines())
     assert str(ROOT / "replicator/routing/decide.py") in files

@@ -1,4 +1,4 @@
-"""The ledger of long searches: parts put together, what is missing, and the page made of it."""
+"""The long simulation's ledger: merging parts, finding missing seeds and rendering the page."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def part(first: int, last: int, code: str = "c0de") -> Run:
     )
 
 
-def test_parts_that_follow_one_another_become_one() -> None:
+def test_adjacent_runs_of_the_same_code_are_merged() -> None:
     whole = merged([part(10, 19), part(0, 9), part(40, 49), part(20, 29, "other")])
     assert [(run.first, run.last, run.code) for run in whole] == [
         (0, 19, "c0de"),
@@ -50,7 +50,7 @@ def test_a_seed_that_was_run_twice_is_refused() -> None:
         merged([part(0, 9), part(9, 12)])
 
 
-def test_only_what_was_not_run_on_this_code_is_missing() -> None:
+def test_seeds_not_run_on_the_current_code_are_missing() -> None:
     runs = [part(0, 4), part(6, 7), part(0, 9, "other")]
     assert missing(range(10), runs, "c0de") == [5, 8, 9]
     assert blocks(missing(range(20), runs, "c0de"), 5) == [
@@ -61,7 +61,7 @@ def test_only_what_was_not_run_on_this_code_is_missing() -> None:
     ]
 
 
-def test_a_ledger_survives_its_file(tmp_path: Path) -> None:
+def test_a_ledger_round_trips_through_its_file(tmp_path: Path) -> None:
     path = tmp_path / "ledger.json"
     assert read(path) == []
     broken = replace(part(20, 29), violations=({"seed": 20, "rule": "12"},))
@@ -69,7 +69,7 @@ def test_a_ledger_survives_its_file(tmp_path: Path) -> None:
     assert read(path) == [part(0, 9), broken]
 
 
-def test_a_search_goes_on_where_it_stopped_and_takes_others_in(tmp_path: Path) -> None:
+def test_a_search_resumes_and_merges_other_ledgers(tmp_path: Path) -> None:
     ledger, other = tmp_path / "ledger.json", tmp_path / "other.json"
     write(other, [part(0, 249)])
     words = ["--seeds", "240..251", "--ledger", str(ledger), "--take", str(other)]
@@ -102,7 +102,7 @@ def test_results_for_other_code_are_replaced_and_never_merged(tmp_path):
     assert [(run.code, run.schedules) for run in read(ledger)] == [(CODE.code, 1)]
 
 
-def test_what_a_block_came_to_is_counted() -> None:
+def test_a_block_totals_its_events_faults_and_violations() -> None:
     def runner(plan: Plan) -> SimulationReport:
         found = Found("12", "planted", 1.0) if plan.seed == 7 else None
         return SimulationReport(plan, found, None, 6.0, 1, 2, 3, 4, 5, 6, copies=0.0, digest="")
@@ -122,7 +122,7 @@ def test_what_a_block_came_to_is_counted() -> None:
     assert "- seed 7, property 12: planted; `again`" in page
 
 
-def test_the_page_of_the_manual_is_what_its_ledger_says() -> None:
+def test_the_results_page_matches_its_ledger() -> None:
     page = LEDGER.with_suffix(".md").read_text("utf-8")
     assert page == page_of(read(LEDGER))
     assert page.count("## ") == 3

@@ -10,13 +10,13 @@ from tests.soak.trends import MEASURES, Sample, sections, trends
 
 
 def samples(memory: Callable[[float], float], process: float = 1.0) -> list[Sample]:
-    """An hour, each minute."""
+    """Return one sample per minute for an hour."""
     used = dict.fromkeys(MEASURES, 30.0)
     seconds = (60.0 * minute for minute in range(61))
     return [Sample(at, process, used | {"memory": memory(at)}) for at in seconds]
 
 
-def test_what_grows_all_the_time_fails_with_its_slope() -> None:
+def test_steady_memory_growth_fails_and_reports_its_slope() -> None:
     memory, *others = trends("eu", samples(lambda at: 90 + at / 360))
     assert memory.slope == pytest.approx(10)
     assert (memory.passed, {one.passed for one in others}) == (False, {True})
@@ -25,24 +25,24 @@ def test_what_grows_all_the_time_fails_with_its_slope() -> None:
     )
 
 
-def test_what_grows_while_it_warms_up_and_then_no_more_is_flat() -> None:
+def test_growth_during_warm_up_is_ignored() -> None:
     (memory, *_) = trends("eu", samples(lambda at: min(90 + at / 10, 150)))
     assert (memory.slope, memory.passed) == (0.0, True)
 
 
-def test_in_a_short_run_as_much_growth_passes_as_in_half_an_hour() -> None:
+def test_a_short_run_gets_the_growth_allowance_of_half_an_hour() -> None:
     for grown, passes in ((3.9, True), (4.1, False)):
         minutes = samples(lambda at, grown=grown: 90 + grown * at / 300)[:11]
         (memory, *_) = trends("eu", minutes)
         assert (memory.seconds, memory.passed) == (300.0, passes)
 
 
-def test_a_region_whose_process_was_ended_again_and_again_has_no_trend() -> None:
+def test_a_repeatedly_restarted_agent_has_no_trend() -> None:
     each = [samples(lambda _: 90.0, process=float(number))[:20] for number in range(3)]
     assert list(trends("eu", [sample for one in each for sample in one])) == []
 
 
-def test_only_the_process_that_ran_longest_counts() -> None:
+def test_a_trend_uses_only_the_longest_running_process() -> None:
     short = samples(lambda _: 500.0, process=2.0)[:20]
     (memory, *_) = trends("eu", [*short, *samples(lambda _: 90.0)])
     assert {value for _, value in memory.points} == {90.0}
@@ -56,7 +56,7 @@ def test_the_page_draws_each_trend_and_says_whether_it_passed() -> None:
     assert text.count(">failed<") == 1
 
 
-def test_a_seed_chooses_the_faults_and_only_one_region_loses_its_process() -> None:
+def test_the_fault_script_is_seeded_and_kills_only_the_last_region() -> None:
     script = script_of(7, 3600)
     assert script == script_of(7, 3600) != script_of(8, 3600)
     ended = {one.region for one in script.faults if one.fault in {Kind.KILL, Kind.STATE_LOST}}

@@ -19,7 +19,7 @@ collect_ignore_glob = [] if os.environ.get(INSIDE) else ["test_*.py"]
 
 
 @pytest_asyncio.fixture(scope="session", loop_scope="session")
-async def pair(programs, crds, run_folder):
+async def shared_mesh(programs, crds, run_folder):
     assert os.environ.get(INSIDE), "run these tests through tests/e2e/test_consumers.py"
 
     async def start(name, index):
@@ -37,11 +37,11 @@ async def pair(programs, crds, run_folder):
 
 
 @pytest_asyncio.fixture(loop_scope="session")
-async def both(pair, run_folder):
-    await pair.start_all()
+async def both(shared_mesh, run_folder):
+    await shared_mesh.start_all()
     clusters = [
-        Cluster(plane, pair.agents[name], run_folder / "agents")
-        for name, plane in pair.planes.items()
+        Cluster(plane, shared_mesh.agents[name], run_folder / "agents")
+        for name, plane in shared_mesh.planes.items()
     ]
     yield clusters
     await asyncio.gather(*(cluster.clear() for cluster in clusters))

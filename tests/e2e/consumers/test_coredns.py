@@ -21,8 +21,8 @@ LOCAL, REMOTE = "10.20.0.1", "10.40.0.1"
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="session", autouse=True)
-async def coredns(pair):
-    plane = pair.planes["fjord"]
+async def coredns(shared_mesh):
+    plane = shared_mesh.planes["fjord"]
     await plane.create_from(Path(__file__).with_name("coredns-account.yaml"))
     await plane.create_from(EXAMPLES / "rbac.yaml")
     kubeconfig = await plane.service_account_kubeconfig("kube-system", "coredns")
@@ -53,7 +53,9 @@ async def resolves(name, *addresses, zone="cluster.local"):
 
 
 @pytest.mark.parametrize(("affinity", "used"), [("none", [LOCAL, REMOTE]), ("local", [LOCAL])])
-async def test_a_statefulset_member_never_resolves_to_its_twin(fjord, mesa, name, affinity, used):
+async def test_a_statefulset_hostname_never_resolves_to_a_remote_pod(
+    fjord, mesa, name, affinity, used
+):
     await fjord.deploy(name, LOCAL, affinity=affinity, clusterIP="None")
     await fjord.routes(name, LOCAL)
     await mesa.deploy(name, REMOTE, affinity=affinity, clusterIP="None")
@@ -80,9 +82,9 @@ async def test_fallback_endpoints_change_no_dns_answer(fjord, mesa, name):
     await resolves(headless, REMOTE)
 
 
-async def test_an_import_resolves_to_its_clusterset_ip(pair, mesa, name):
+async def test_an_import_resolves_to_its_clusterset_ip(shared_mesh, mesa, name):
     await mesa.export(name, REMOTE)
-    imported = await pair.expect_import("fjord", name, {"mesa"})
+    imported = await shared_mesh.expect_import("fjord", name, {"mesa"})
     await resolves(name, imported.derived["spec"]["clusterIP"], zone="clusterset.local")
 
 

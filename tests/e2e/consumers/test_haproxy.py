@@ -42,7 +42,7 @@ listen internet
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="session", autouse=True)
-async def internet(pair, run_folder):
+async def internet(shared_mesh, run_folder):
     async def answer(_):
         return web.Response(text="ok")
 
@@ -59,7 +59,7 @@ async def internet(pair, run_folder):
         runner = web.ServerRunner(web.Server(answer))
         await runner.setup()
         stack.push_async_callback(runner.cleanup)
-        for name, plane in pair.planes.items():
+        for name, plane in shared_mesh.planes.items():
             await web.TCPSite(runner, PODS[name], 8080).start()
             command = [
                 str(tools.traefik()),
@@ -93,7 +93,7 @@ async def shop(both, name):
         await cluster.api.create(INGRESSES, {"metadata": {"name": name}, "spec": {"rules": rules}})
     await both[0].routes(name, PODS["fjord"], off=[PODS["mesa"]])
     await both[1].routes(name, PODS["mesa"], off=[PODS["fjord"]])
-    await enters("fjord", "mesa")
+    await wait_for_regions("fjord", "mesa")
     yield name
     for cluster in both:
         await cluster.api.delete(f"{INGRESSES}/{name}")
@@ -109,73 +109,75 @@ async def regions():
     return found
 
 
-async def enters(*wanted):
+async def wait_for_regions(*wanted):
     await eventually(regions, lambda found: found == set(wanted))
 
 
-async def stays(*wanted):
+async def assert_regions_stay(*wanted):
     """Observe for many check intervals."""
     for _ in range(15):
         assert await regions() == set(wanted)
         await asyncio.sleep(0.2)
 
 
-async def says(cluster, *arguments):
+async def cli_output(cluster, *arguments):
     return " ".join((await cluster._cli(*arguments))[1].split())
 
 
 async def test_haproxy_follows_a_drain_and_the_loss_of_the_pods(fjord, mesa, shop):
     only = f"--service={NAMESPACE}/{shop}"
-    assert "via health-service" in await says(mesa, "drain", "fjord", only, "--dry-run")
+    assert "via health-service" in await cli_output(mesa, "drain", "fjord", only, "--dry-run")
     await mesa.decide("drain", "fjord", only, "--wait")
     written = await fjord.api.get(f"{SERVICES}/{shop}-health")
     assert len(written["spec"]["selector"]) == 2
-    await enters("mesa")
-    assert "mesa can take the clients" in await says(fjord, "explain", f"{NAMESPACE}/{shop}")
+    await wait_for_regions("mesa")
+    assert "mesa can take the clients" in await cli_output(fjord, "explain", f"{NAMESPACE}/{shop}")
     await mesa.set_pod(f"{shop}-0", PODS["mesa"], ready=False)
-    await enters("fjord")
+    await wait_for_regions("fjord")
     await mesa.set_pod(f"{shop}-0", PODS["mesa"], ready=True)
-    await enters("mesa")
+    await wait_for_regions("mesa")
     await mesa.decide("undrain", "fjord", only)
-    await enters("fjord", "mesa")
+    await wait_for_regions("fjord", "mesa")
     await fjord.set_pod(f"{shop}-0", PODS["fjord"], ready=False)
-    await enters("mesa")
+    await wait_for_regions("mesa")
 
 
 @pytest.mark.slow
 async def test_haproxy_keeps_both_regions_when_every_cluster_is_drained(fjord, shop):
     only, operator = f"--service={NAMESPACE}/{shop}", f"--operator={fjord._operator}"
     await fjord.decide("weight", "mesa", "0", only)
-    await enters("fjord")
+    await wait_for_regions("fjord")
     await fjord.decide("weight", "mesa", "100", only)
     await fjord.decide("drain", "fjord", only)
-    await enters("mesa")
-    assert "keeps passing" in await says(fjord, "drain", "mesa", only, operator)
-    await enters("fjord", "mesa")
-    await stays("fjord", "mesa")
-    await says(fjord, "drain", "fjord", only, "--last", operator)
-    await enters("mesa")
+    await wait_for_regions("mesa")
+    assert "keeps passing" in await cli_output(fjord, "drain", "mesa", only, operator)
+    await wait_for_regions("fjord", "mesa")
+    await assert_regions_stay("fjord", "mesa")
+    await cli_output(fjord, "drain", "fjord", only, "--last", operator)
+    await wait_for_regions("mesa")
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("wanted", [("fjord", "mesa"), ("mesa",)], ids=["normal", "drained"])
-async def test_haproxy_does_not_move_when_agents_and_api_servers_die(pair, fjord, shop, wanted):
+async def test_haproxy_does_not_move_when_agents_and_api_servers_die(
+    shared_mesh, fjord, shop, wanted
+):
     if "fjord" not in wanted:
         await fjord.decide("drain", "fjord", f"--service={NAMESPACE}/{shop}", "--wait")
-    await enters(*wanted)
+    await wait_for_regions(*wanted)
     written = await fjord.api.get(f"{SERVICES}/{shop}-health")
-    await asyncio.gather(*(agent.kill() for agent in pair.agents.values()))
-    await stays(*wanted)
+    await asyncio.gather(*(agent.kill() for agent in shared_mesh.agents.values()))
+    await assert_regions_stay(*wanted)
     await fjord.plane.apiserver.kill()
     try:
-        await stays(*wanted)
+        await assert_regions_stay(*wanted)
     finally:
-        await pair.start_all()
-    await stays(*wanted)
+        await shared_mesh.start_all()
+    await assert_regions_stay(*wanted)
     assert await fjord.api.get(f"{SERVICES}/{shop}-health") == written
 
 
-async def test_bad_values_give_events_and_no_service_is_taken_over(fjord, name):
+async def test_invalid_or_taken_health_service_names_produce_events(fjord, name):
     foreign = await fjord.api.create(SERVICES, service(f"{name}-taken"))
     await fjord.deploy(name, annotations={HEALTH: f"{name}-taken"})
     await fjord.event(name, "CompanionNameTaken", f"{name}-taken")

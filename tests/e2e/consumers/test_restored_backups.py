@@ -57,10 +57,14 @@ async def serves(cluster, name, owner, address):
     )
 
 
-async def test_slices_of_an_unknown_cluster(pair, fjord, mesa, name):
+async def test_slices_of_an_unknown_cluster_can_be_drained_and_forgotten(
+    shared_mesh, fjord, mesa, name
+):
     await fjord.deploy(name, "10.20.0.1", affinity="none")
     await mesa.export("pay", "10.40.0.1")
-    derived = (await pair.expect_import("fjord", "pay", {"mesa"})).derived["metadata"]["name"]
+    derived = (await shared_mesh.expect_import("fjord", "pay", {"mesa"})).derived["metadata"][
+        "name"
+    ]
     joined, imported = SliceOwner(proxied=name, joined=True), SliceOwner(proxied=derived)
     await fjord.api.create(SLICES, slice_of("atoll", name, "10.60.0.1", joined))
     await fjord.api.create(SLICES, slice_of("atoll", "pay", "10.60.0.2", imported))
@@ -75,7 +79,9 @@ async def test_slices_of_an_unknown_cluster(pair, fjord, mesa, name):
 
 
 @pytest.mark.parametrize("first", ["agent", "garbage-collector"])
-async def test_restored_imports(pair, fjord, mesa, name, first):
+async def test_restored_imports_are_repaired_and_unexported_ones_are_deleted(
+    shared_mesh, fjord, mesa, name, first
+):
     """With the agent first, mesa is down too, so the backup is all that fjord knows."""
     cases = {
         f"{name}-stale": {"keep_owners": True},
@@ -85,8 +91,8 @@ async def test_restored_imports(pair, fjord, mesa, name, first):
     unexported, backups = f"{name}-gone", {}
     for one in (*cases, unexported):
         await mesa.export(one, "10.40.0.1")
-        await pair.expect("fjord", one, {"10.40.0.1": True}, source="mesa")
-        backups[one] = await pair.expect_import("fjord", one, {"mesa"})
+        await shared_mesh.expect("fjord", one, {"10.40.0.1": True}, source="mesa")
+        backups[one] = await shared_mesh.expect_import("fjord", one, {"mesa"})
     collector = fjord.plane.controller_manager
     await asyncio.gather(fjord.agent.kill(), collector.kill())
     try:
@@ -102,9 +108,9 @@ async def test_restored_imports(pair, fjord, mesa, name, first):
         fjord.agent.launch()  # Repairs must not wait for readiness, which waits for mesa.
         for one, owner in owners.items():
             await serves(fjord, one, owner, "10.40.0.1")
-        await pair.start_all()
+        await shared_mesh.start_all()
         await fjord.agent.wait_ready()
-        await pair.expect_none("fjord", unexported, seconds=60)
+        await shared_mesh.expect_none("fjord", unexported, seconds=60)
     finally:
         if not collector.running:
             await collector.start()
@@ -112,10 +118,10 @@ async def test_restored_imports(pair, fjord, mesa, name, first):
         await serves(fjord, one, owner, "10.40.0.1")
 
 
-async def test_copies_in_another_namespace_are_deleted(pair, fjord, mesa, name):
+async def test_imports_restored_into_another_namespace_are_deleted(shared_mesh, fjord, mesa, name):
     await mesa.export(name, "10.40.0.1")
-    await pair.expect("fjord", name, {"10.40.0.1": True}, source="mesa")
-    backup, copy = await pair.expect_import("fjord", name, {"mesa"}), f"copy-{name}"[:63]
+    await shared_mesh.expect("fjord", name, {"10.40.0.1": True}, source="mesa")
+    backup, copy = await shared_mesh.expect_import("fjord", name, {"mesa"}), f"copy-{name}"[:63]
     await fjord.plane.create_namespace(copy)
     objects = [(SERVICES, backup.derived), (imports_in(), backup.service_import)]
     objects += [(SLICES, one) for one in backup.slices]

@@ -26,13 +26,15 @@ async def test_slice_names_have_the_prefix_that_ingress_nginx_needs(fjord, mesa,
     await fjord.event(service, "Failover", "mesa")
 
 
-async def test_import_slices_are_named_after_the_derived_service(pair, fjord, mesa, name):
+async def test_import_slices_are_named_after_the_derived_service(shared_mesh, fjord, mesa, name):
     await mesa.export(name, "10.40.0.1")
-    derived = (await pair.expect_import("fjord", name, {"mesa"})).derived["metadata"]["name"]
+    derived = (await shared_mesh.expect_import("fjord", name, {"mesa"})).derived["metadata"]["name"]
     assert all(one.startswith(derived) for one in names(await fjord.routes(derived, "10.40.0.1")))
 
 
-async def test_crds_that_serve_only_v1alpha1(pair, fjord, mesa, name, crds):
+async def test_imports_work_with_crds_that_serve_only_v1alpha1(
+    shared_mesh, fjord, mesa, name, crds
+):
     async def downgrade(cluster):
         await cluster.agent.stop()
         await remove_crds(cluster.plane)
@@ -48,7 +50,7 @@ async def test_crds_that_serve_only_v1alpha1(pair, fjord, mesa, name, crds):
 
     try:
         await asyncio.gather(downgrade(fjord), downgrade(mesa))
-        await pair.start_all()
+        await shared_mesh.start_all()
         await mesa.export(name, "10.40.0.1")
         [imported] = await fjord.api.wait_for(
             imports_in(version="v1alpha1"),

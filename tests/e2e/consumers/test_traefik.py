@@ -32,8 +32,8 @@ async def backends():
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="session", autouse=True)
-async def traefik(pair):
-    plane = pair.planes["fjord"]
+async def traefik(shared_mesh):
+    plane = shared_mesh.planes["fjord"]
     options = [
         "--entrypoints.web.address=127.0.0.1:8000",
         "--ping.entrypoint=web",
@@ -74,7 +74,7 @@ async def reaches(name, *pods):
     await eventually(lambda: answers(name), lambda found: found == set(pods))
 
 
-async def test_local_affinity_failover_and_failback(fjord, mesa, name):
+async def test_traefik_follows_failover_and_failback(fjord, mesa, name):
     await fjord.deploy(name, LOCAL)
     await fjord.routes(name, LOCAL)
     await mesa.deploy(name, *REMOTE)
@@ -106,7 +106,7 @@ async def test_fallback_endpoints_get_no_request_until_the_agent_promotes_them(f
     await reaches(name, LOCAL)
 
 
-async def test_drain_and_weight(fjord, mesa, name):
+async def test_traefik_follows_a_drain_and_a_weight(fjord, mesa, name):
     await fjord.deploy(name, LOCAL, affinity="none")
     await mesa.deploy(name, *REMOTE)
     await expose(fjord, name)
@@ -125,8 +125,8 @@ async def test_drain_and_weight(fjord, mesa, name):
     await reaches(name, LOCAL, *REMOTE)
 
 
-async def test_an_ingress_for_a_derived_service(pair, fjord, mesa, name):
+async def test_an_ingress_for_a_derived_service_reaches_remote_pods(shared_mesh, fjord, mesa, name):
     await mesa.export(name, *REMOTE)
-    derived = (await pair.expect_import("fjord", name, {"mesa"})).derived["metadata"]["name"]
+    derived = (await shared_mesh.expect_import("fjord", name, {"mesa"})).derived["metadata"]["name"]
     await expose(fjord, derived)
     await reaches(derived, *REMOTE)

@@ -88,7 +88,7 @@ class Traffic:
         await until(settled)
 
 
-class Bed(contextlib.AsyncExitStack):
+class XdsTestbed(contextlib.AsyncExitStack):
     """The clusters east and west. East serves xDS and REST discovery."""
 
     def __init__(self, directory):
