@@ -1,4 +1,4 @@
-"""Each rule of the product taken out makes a test fail: ``make mutants``."""
+"""Mutation tests: disabling any marked rule must fail a test. Run with ``make mutants``."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ MUTANTS = {
     "::after_a_write_that_failed_an_origin_is_stored_whole",
     "C12/always": f"{START}::agent_without_state_waits_for_every_peer_or_thirty_seconds",
     "C13/never": f"{OWN}::moving_the_floor_publishes_a_new_head_and_drops_tombstones",
-    # who may say what
+    # authorization
     "owner/never": "replicator/replication/test_malicious_peers"
     "::transfer_with_an_element_of_another_cluster_is_rejected",
     "operator/skip": "replicator/replication/test_decisions"
@@ -74,7 +74,7 @@ MUTANTS = {
     "refused/never": "security/test_key_rotation"
     "::revoked_key_cannot_evade_revocation_by_signature_malleability",
     "quota/skip": "security/test_quotas::replica_never_commits_state_that_exceeds_the_quota",
-    # what consumers lose
+    # withdrawal of endpoints
     "silence/always": f"{GUARD}::withdrawal_is_held_only_after_the_cluster_was_silent",
     "silence/never": f"{GUARD}::withdrawal_is_held_if_total_or_over_half_and_at_least_the_minimum",
     "current/always": f"{START}::view_is_current_after_syncing_with_two_peers_or_all_or_a_timeout",
@@ -107,7 +107,7 @@ def run(tests: list[str], **environment: str) -> subprocess.CompletedProcess[str
     )
 
 
-def test_each_marked_rule_has_a_mutant_and_each_mutant_a_rule_and_a_test() -> None:
+def test_marked_rules_mutants_and_their_tests_correspond() -> None:
     rules = marked()
     assert {mutant.partition("/")[0] for mutant in MUTANTS} == rules.keys()
     for mutant, test in MUTANTS.items():
@@ -120,13 +120,13 @@ def test_each_marked_rule_has_a_mutant_and_each_mutant_a_rule_and_a_test() -> No
 
 
 @pytest.mark.slow
-def test_without_a_mutant_all_pass() -> None:
+def test_the_mutation_tests_pass_without_a_mutant() -> None:
     done = run(sorted(set(MUTANTS.values())))
     assert done.returncode == 0, done.stdout
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("mutant", MUTANTS)
-def test_a_mutant_is_noticed(mutant: str) -> None:
+def test_a_mutant_fails_its_test(mutant: str) -> None:
     done = run([MUTANTS[mutant]], MUTANT=mutant)
     assert done.returncode == 1, done.stdout + done.stderr
