@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from tests.replicator.api.snapshot_bed import Bed
+from tests.replicator.api.signed_snapshots import SignedClusterset
 from tests.replicator.cli.command import Done, run
 
 Capture = pytest.CaptureFixture[str]
@@ -26,7 +26,7 @@ def run_diff(capsys: Capture, folder: Path, one: object, other: object) -> Done:
 def test_diff_compares_signed_bytes_and_ignores_descriptive_fields(
     capsys: Capture, tmp_path: Path
 ) -> None:
-    original = Bed().document()
+    original = SignedClusterset().document()
     edited = copy.deepcopy(original)
     for row in edited["origins"]:
         row |= {"epoch": "9", "root": "ab", "stamp": None}
@@ -41,9 +41,9 @@ def test_diff_compares_signed_bytes_and_ignores_descriptive_fields(
 def test_diff_names_a_damaged_file_and_suggests_snapshot_verify(
     capsys: Capture, tmp_path: Path, place: str
 ) -> None:
-    document: dict[str, Any] = Bed().document()
+    document: dict[str, Any] = SignedClusterset().document()
     document[place][0] |= {"raw": "kQE=", "head": "kQE="}
-    done = run_diff(capsys, tmp_path, Bed().document(), document)
+    done = run_diff(capsys, tmp_path, SignedClusterset().document(), document)
     assert done.status == 2
     assert "other.json is damaged: " in done.error
     assert "snapshot verify" in done.error

@@ -23,11 +23,11 @@ from replicator.protocol import codec
 from replicator.protocol.messages import Record
 from replicator.protocol.signatures import Verifier, key_id_of
 from replicator.transport.certificate_authority import Issued
-from tests.replicator.api.snapshot_bed import (
+from tests.replicator.api.signed_snapshots import (
     CART,
     HTTP,
     STAMP,
-    Bed,
+    SignedClusterset,
     entries_of,
     fjord_entries,
     head_of,
@@ -45,13 +45,13 @@ Json = dict[str, Any]
 
 
 @pytest.fixture(scope="module")
-def bed() -> Bed:
-    return Bed()
+def fleet() -> SignedClusterset:
+    return SignedClusterset()
 
 
 @pytest.fixture
-def document(bed: Bed) -> Json:
-    return bed.document()
+def document(fleet: SignedClusterset) -> Json:
+    return fleet.document()
 
 
 def verdicts_of(document: Json, verifier: Verifier | None = None) -> list[Verdict]:
@@ -70,8 +70,8 @@ def codes(document: Json, verifier: Verifier | None = None) -> dict[str, list[st
 # ---- valid files ---------------------------------------------------------------------------------
 
 
-def test_exported_snapshot_verifies_as_trusted(bed: Bed, document: Json) -> None:
-    verdicts = verdicts_of(document, bed.trust())
+def test_exported_snapshot_verifies_as_trusted(fleet: SignedClusterset, document: Json) -> None:
+    verdicts = verdicts_of(document, fleet.trust())
     assert verdicts == [
         Verdict("fjord", len(fjord_entries()), "trusted"),
         Verdict("mesa", len(mesa_entries()), "trusted"),
@@ -84,18 +84,18 @@ def test_signatures_are_intact_but_not_trusted_without_a_bundle(document: Json) 
     assert [verdict.signature for verdict in verdicts_of(document)] == ["intact"] * 3
 
 
-def test_verification_does_not_modify_the_document(bed: Bed, document: Json) -> None:
+def test_verification_does_not_modify_the_document(fleet: SignedClusterset, document: Json) -> None:
     before = copy.deepcopy(document)
-    verdicts_of(document, bed.trust())
+    verdicts_of(document, fleet.trust())
     assert document == before
 
 
 def test_order_of_entries_items_and_origins_does_not_affect_verification(
-    bed: Bed, document: Json
+    fleet: SignedClusterset, document: Json
 ) -> None:
     for name in ("entries", "items", "origins"):
         document[name].reverse()
-    verdicts = verdicts_of(document, bed.trust())
+    verdicts = verdicts_of(document, fleet.trust())
     assert [verdict.cluster for verdict in verdicts] == ["tundra", "mesa", "fjord"]
     assert all(verdict.good for verdict in verdicts)
 
@@ -123,15 +123,15 @@ def test_snapshot_without_origins_has_no_verdicts() -> None:
     assert verdicts_of({**empty, **lists, "taken_at": "now"}) == []
 
 
-def test_head_signed_with_a_p384_key_verifies(bed: Bed) -> None:
+def test_head_signed_with_a_p384_key_verifies(fleet: SignedClusterset) -> None:
     key = ec.generate_private_key(ec.SECP384R1())
-    state = signed(_certified(bed, key), "mesa", mesa_entries())
-    assert codes(bed.document(mesa=state)) == {}
+    state = signed(_certified(fleet, key), "mesa", mesa_entries())
+    assert codes(fleet.document(mesa=state)) == {}
 
 
-def _certified(bed: Bed, key: Any) -> Issued:
+def _certified(fleet: SignedClusterset, key: Any) -> Issued:
     """The certificate of mesa for another key."""
-    old = bed.pairs["mesa"].certificate
+    old = fleet.pairs["mesa"].certificate
     builder = x509.CertificateBuilder(
         subject_name=old.subject,
         issuer_name=old.issuer,
@@ -141,7 +141,7 @@ def _certified(bed: Bed, key: Any) -> Issued:
         not_valid_after=old.not_valid_after_utc,
         extensions=list(old.extensions),
     )
-    return Issued(builder.sign(bed.authority.key, old.signature_hash_algorithm), key)  # type: ignore[arg-type]  # of a good certificate
+    return Issued(builder.sign(fleet.authority.key, old.signature_hash_algorithm), key)  # type: ignore[arg-type]  # of a good certificate
 
 
 # ---- flipped bits --------------------------------------------------------------------------------
@@ -184,9 +184,9 @@ def test_flipped_bit_in_a_head_is_detected(document: Json) -> None:
 
 
 def test_flipped_bit_in_a_certificate_is_detected_without_a_bundle(
-    bed: Bed, document: Json
+    fleet: SignedClusterset, document: Json
 ) -> None:
-    der = bed.states["mesa"].record.chain[0]
+    der = fleet.states["mesa"].record.chain[0]
     part = only(document, "mesa")
     for bit in range(0, 8 * len(der), 41):
         origin(part, "mesa")["record"]["chain"] = [pem(flipped(der, bit))]
@@ -208,11 +208,11 @@ def pem(der: bytes) -> str:
     ],
 )
 def test_signed_head_that_does_not_match_its_entries_is_detected(
-    bed: Bed, change: Json, code: str
+    fleet: SignedClusterset, change: Json, code: str
 ) -> None:
-    state = bed.states["mesa"]
-    wrong = signed_again(bed.pairs["mesa"], state, replace(state.head, **change))
-    assert codes(bed.document(mesa=wrong), bed.trust()) == {"mesa": [code]}
+    state = fleet.states["mesa"]
+    wrong = signed_again(fleet.pairs["mesa"], state, replace(state.head, **change))
+    assert codes(fleet.document(mesa=wrong), fleet.trust()) == {"mesa": [code]}
 
 
 @pytest.mark.parametrize(
@@ -235,26 +235,26 @@ def test_modified_head_has_a_bad_signature(document: Json, change: Json, more: l
 # ---- signers -------------------------------------------------------------------------------------
 
 
-def test_chain_from_an_untrusted_ca_is_detected_only_with_a_bundle(bed: Bed) -> None:
+def test_chain_from_an_untrusted_ca_is_detected_only_with_a_bundle(fleet: SignedClusterset) -> None:
     stranger = signed(pair(authority(), "mesa"), "mesa", mesa_entries())
-    document = bed.document(mesa=stranger)
-    assert codes(document, bed.trust()) == {"mesa": ["untrusted_chain"]}
-    assert [verdict.signature for verdict in verdicts_of(document, bed.trust())][1] == "bad"
+    document = fleet.document(mesa=stranger)
+    assert codes(document, fleet.trust()) == {"mesa": ["untrusted_chain"]}
+    assert [verdict.signature for verdict in verdicts_of(document, fleet.trust())][1] == "bad"
     assert codes(document) == {}
 
 
-def test_head_signed_with_another_clusters_certificate_is_detected(bed: Bed) -> None:
-    forged = signed(bed.pairs["fjord"], "mesa", mesa_entries())
-    document = bed.document(mesa=forged)
-    assert codes(document, bed.trust()) == {"mesa": ["identity_mismatch"]}
+def test_head_signed_with_another_clusters_certificate_is_detected(fleet: SignedClusterset) -> None:
+    forged = signed(fleet.pairs["fjord"], "mesa", mesa_entries())
+    document = fleet.document(mesa=forged)
+    assert codes(document, fleet.trust()) == {"mesa": ["identity_mismatch"]}
 
 
 def test_record_of_another_cluster_is_detected_with_or_without_a_bundle(
-    bed: Bed, document: Json
+    fleet: SignedClusterset, document: Json
 ) -> None:
     origin(document, "mesa")["record"] = copy.deepcopy(origin(document, "fjord")["record"])
     assert codes(document) == {"mesa": ["unknown_key"]}
-    assert codes(document, bed.trust()) == {"mesa": ["unknown_key"]}
+    assert codes(document, fleet.trust()) == {"mesa": ["unknown_key"]}
 
 
 def test_key_id_that_does_not_match_the_certificate_is_detected(document: Json) -> None:
@@ -262,33 +262,37 @@ def test_key_id_that_does_not_match_the_certificate_is_detected(document: Json) 
     assert codes(document) == {"mesa": ["unknown_key"]}
 
 
-def test_replaced_certificate_under_the_old_key_id_is_detected(bed: Bed, document: Json) -> None:
-    other = pair(bed.authority, "mesa").certificate
+def test_replaced_certificate_under_the_old_key_id_is_detected(
+    fleet: SignedClusterset, document: Json
+) -> None:
+    other = pair(fleet.authority, "mesa").certificate
     row = origin(document, "mesa")["record"]
     row["chain"] = [other.public_bytes(Encoding.PEM).decode()]
     assert codes(document) == {"mesa": ["unknown_key"]}
 
 
-def test_snapshot_of_another_clusterset_is_not_trusted(bed: Bed, document: Json) -> None:
-    found = codes(document, bed.trust("staging"))
+def test_snapshot_of_another_clusterset_is_not_trusted(
+    fleet: SignedClusterset, document: Json
+) -> None:
+    found = codes(document, fleet.trust("staging"))
     assert found == {name: ["identity_mismatch"] for name in ("fjord", "mesa", "tundra")}
 
 
-def test_key_on_an_unknown_curve_is_reported_as_an_untrusted_chain(bed: Bed) -> None:
-    der = bed.states["mesa"].record.chain[0]
+def test_key_on_an_unknown_curve_is_reported_as_an_untrusted_chain(fleet: SignedClusterset) -> None:
+    der = fleet.states["mesa"].record.chain[0]
     known, unknown = bytes.fromhex("2a8648ce3d030107"), bytes.fromhex("2a8648ce3d03017f")
     assert known in der
-    document = _with_certificate(bed, der.replace(known, unknown))
+    document = _with_certificate(fleet, der.replace(known, unknown))
     assert codes(document) == {"mesa": ["untrusted_chain"]}
-    assert codes(document, bed.trust()) == {"mesa": ["untrusted_chain"]}
+    assert codes(document, fleet.trust()) == {"mesa": ["untrusted_chain"]}
 
 
-def _with_certificate(bed: Bed, der: bytes) -> Json:
+def _with_certificate(fleet: SignedClusterset, der: bytes) -> Json:
     """Return the document with mesa's head under a certificate that did not sign it."""
-    state = bed.states["mesa"]
+    state = fleet.states["mesa"]
     head = replace(state.head, key_id=key_id_of(der))
     record = Record(head.origin, head.key_id, (der,))
-    return bed.document(mesa=OriginSnapshot(head, record, state.entries))
+    return fleet.document(mesa=OriginSnapshot(head, record, state.entries))
 
 
 # ---- heads and records that cannot be read -------------------------------------------------------
@@ -337,10 +341,10 @@ def test_head_of_another_origin_is_reported_as_wrong_origin(document: Json) -> N
 # ---- missing, repeated and foreign entries -------------------------------------------------------
 
 
-def test_missing_entry_changes_the_count_and_root(bed: Bed, document: Json) -> None:
+def test_missing_entry_changes_the_count_and_root(fleet: SignedClusterset, document: Json) -> None:
     gone = next(row for row in entries_of(document, "fjord") if row["op"] == "remove")
     document["entries"].remove(gone)
-    assert codes(document, bed.trust()) == {"fjord": ["count_differs", "root_differs"]}
+    assert codes(document, fleet.trust()) == {"fjord": ["count_differs", "root_differs"]}
 
 
 def test_origin_with_all_entries_missing_is_detected(document: Json) -> None:
@@ -409,17 +413,17 @@ def test_duplicate_origin_is_reported_as_repeated(document: Json) -> None:
     ],
 )
 def test_entry_that_violates_the_schema_is_detected_even_if_signed(
-    bed: Bed, entry: Entry, code: str
+    fleet: SignedClusterset, entry: Entry, code: str
 ) -> None:
-    document = bed.document()
+    document = fleet.document()
     rows = [*stamped([]), entry]
-    state = signed(bed.pairs["mesa"], "mesa", rows)
-    other = bed.document(mesa=OriginSnapshot(state.head, state.record, []))
+    state = signed(fleet.pairs["mesa"], "mesa", rows)
+    other = fleet.document(mesa=OriginSnapshot(state.head, state.record, []))
     document["origins"] = other["origins"]
     document["entries"] = entries_of(document, "fjord")
     raw = b64encode(entry_bytes(*entry)).decode()
     document["entries"].append({"element": ["export", "mesa"], "raw": raw})
-    assert codes(document, bed.trust()) == {"mesa": [code]}
+    assert codes(document, fleet.trust()) == {"mesa": [code]}
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""Snapshot documents for tests: three clusters with real certificates, signed as an agent signs."""
+"""Snapshot documents of three clusters, signed with real certificates."""
 
 from __future__ import annotations
 
@@ -41,13 +41,13 @@ def service(key: ServiceKey, *endpoints: Endpoint, **properties: object) -> Loca
 
 
 def stamped(statements: Iterable[tuple[bytes, int, bytes]]) -> list[Entry]:
-    """Entries of (element, op, value) with stamps that count up from :data:`STAMP`."""
+    """Turn (element, op, value) tuples into entries with stamps from :data:`STAMP` upward."""
     rows = enumerate(statements, STAMP)
     return [(element, stamp, op, value) for stamp, (element, op, value) in rows]
 
 
 def fjord_entries() -> list[Entry]:
-    """One of everything a snapshot can hold."""
+    """Return one entry of every kind that a snapshot can hold."""
     endpoints = (
         Endpoint("10.20.1.4", HTTP, zone="fjord-a", node="worker-1", pod="cart-7d9f"),
         Endpoint("10.20.1.10", None, ready=False, serving=True, terminating=True),
@@ -57,7 +57,7 @@ def fjord_entries() -> list[Entry]:
     live = Projector("fjord").elements_of(service(CART, *endpoints, type="ClusterSetIP", ports=[1]))
     hidden = endpoint_element("fjord", PAY, Endpoint("10.20.1.5", HTTP))
     statements = [
-        (*_itself("fjord"),),
+        (*_cluster_statement("fjord"),),
         *((element, ADD, value) for element, value in live.items()),
         (hidden, ADD, pack([7, None, None, None, None])),
         (endpoint_element("fjord", CART, GONE), REMOVE, NIL),
@@ -67,7 +67,7 @@ def fjord_entries() -> list[Entry]:
     return stamped(statements)
 
 
-def _itself(cluster: str) -> tuple[bytes, int, bytes]:
+def _cluster_statement(cluster: str) -> tuple[bytes, int, bytes]:
     element, value = cluster_element(cluster, ClusterInfo("eu-north-1", f"uid-{cluster}", "0.1.0"))
     return element, ADD, value
 
@@ -75,7 +75,9 @@ def _itself(cluster: str) -> tuple[bytes, int, bytes]:
 def mesa_entries() -> list[Entry]:
     """One service of one endpoint."""
     live = Projector("mesa").elements_of(service(CART, Endpoint("10.40.0.1", HTTP)))
-    return stamped([_itself("mesa"), *((element, ADD, value) for element, value in live.items())])
+    return stamped(
+        [_cluster_statement("mesa"), *((element, ADD, value) for element, value in live.items())]
+    )
 
 
 def signed(
@@ -86,7 +88,7 @@ def signed(
     chain: Sequence[x509.Certificate] = (),
     floor: int = 0,
 ) -> OriginSnapshot:
-    """What ``cluster`` committed, its head signed with the key of ``issued``."""
+    """Return a snapshot of ``entries`` whose head is signed with the key of ``issued``."""
     signer = CertificateSigner(issued.key, [der(item) for item in (issued.certificate, *chain)])
     last = max((entry[1] for entry in entries), default=STAMP)
     elements = OriginSet.restored(Version(1, last), floor, entries)
@@ -111,15 +113,15 @@ def signed(
 
 
 def signed_again(issued: Issued, state: OriginSnapshot, head: Head) -> OriginSnapshot:
-    """The same entries under ``head``, signed for."""
+    """Return the same entries under ``head``, with a new signature."""
     signer = CertificateSigner(issued.key, state.record.chain)
     fresh = head.signed(signer.sign(head.canonical()))
     return OriginSnapshot(fresh, state.record, state.entries)
 
 
 @dataclass(slots=True)
-class Bed:
-    """An authority, three clusters of it, and what each of them committed."""
+class SignedClusterset:
+    """A CA, three clusters and the signed state of each."""
 
     authority: Authority = field(default_factory=authority)
     pairs: dict[str, Issued] = field(default_factory=dict)
@@ -133,7 +135,7 @@ class Bed:
         self.states["tundra"] = signed(self.pairs["tundra"], "tundra", [])
 
     def document(self, **states: OriginSnapshot) -> Json:
-        """The document as read from a file, with ``states`` in the place of those of their name."""
+        """Return the parsed snapshot document. ``states`` overrides origins by name."""
         origins = (self.states | states).values()
         return reread(
             build(
@@ -146,11 +148,11 @@ class Bed:
         )
 
     def restated(self, cluster: str, entries: Sequence[Entry]) -> Json:
-        """The document when ``cluster`` itself signed for ``entries``."""
+        """Return the document in which ``cluster`` has signed ``entries``."""
         return self.document(**{cluster: signed(self.pairs[cluster], cluster, entries)})
 
     def trust(self, clusterset: str = CLUSTERSET) -> TrustStore:
-        """The authority as the only root."""
+        """Return a trust store whose only root is the CA."""
         return TrustStore([self.authority.certificate], clusterset, time.time_ns)
 
     def bundle(self) -> bytes:
@@ -159,18 +161,18 @@ class Bed:
 
 
 def reread(document: Json) -> Json:
-    """The document after a way through a file."""
+    """Round-trip a document through JSON."""
     copied: Json = parse_json(json.dumps(document, allow_nan=False), "the file")
     return copied
 
 
 def origin(document: Json, cluster: str) -> Json:
-    """The row of one origin, to be changed."""
+    """Return the mutable row of one origin."""
     return next(row for row in document["origins"] if row["cluster"] == cluster)
 
 
 def entries_of(document: Json, cluster: str) -> list[Json]:
-    """The rows of one cluster's entries, to be changed."""
+    """Return the mutable entry rows of one cluster."""
     return [row for row in document["entries"] if row["element"][1] == cluster]
 
 
