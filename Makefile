@@ -44,7 +44,7 @@ $(STAMP): pyproject.toml requirements-dev.lock
 	$(PY) -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation --editable .
 	@touch "$(STAMP)"
 
-demo: $(STAMP) ## Run five local agents through a partition and recovery (ARGS="--seconds 20")
+demo: $(STAMP) ## Watch clients fail over between five local regions (ARGS=--keep for a playground)
 	$(PY) -m replicator demo $(ARGS)
 
 test: $(STAMP) ## Run the quick tests

@@ -28,7 +28,7 @@ from replicator.lab.chaos.phases import Result
 from replicator.lab.chaos.report import document
 from replicator.lab.chaos.run import Run
 from replicator.lab.chaos.script import Fault, Kind, Script
-from replicator.lab.demo.story import Interruption
+from replicator.lab.harness.interruption import Interruption
 from replicator.lab.harness.relay import REGIONS
 from tests.soak.trends import Sample, sections, trends
 

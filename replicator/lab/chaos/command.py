@@ -23,7 +23,7 @@ from replicator.lab.chaos.report import TITLES, document, failover, outages, row
 from replicator.lab.chaos.run import Run
 from replicator.lab.chaos.script import Script
 from replicator.lab.chaos.systems_under_test import DEFAULT, Choice, Make, installed, started_here
-from replicator.lab.demo.story import Interruption
+from replicator.lab.harness.interruption import Interruption
 
 _SIGNALLED = 128
 

@@ -1,1 +1,1 @@
-"""A local demo of up to five regions with realistic latencies."""
+"""A local demo in which up to five regions serve requests and fail over."""

@@ -1,4 +1,4 @@
-"""``replicator demo``: run local agents through a network partition."""
+"""``replicator demo``: send requests through local regions while they fail."""
 
 from __future__ import annotations
 
@@ -19,29 +19,32 @@ def demo(
     *,
     seconds: Annotated[
         float, typer.Option(min=10, max=3600, help="Approximate duration after startup.")
-    ] = 40.0,
+    ] = 60.0,
     regions: Annotated[int, typer.Option(min=2, max=5, help="Number of regions.")] = 5,
     seed: Annotated[
-        int, typer.Option(min=0, max=2**32 - 1, help="Random seed of the endpoint changes.")
+        int, typer.Option(min=0, max=2**32 - 1, help="Random seed of the clients' choices.")
     ] = 1,
     no_wan: Annotated[
         bool, typer.Option("--no-wan", help="Add no latency between regions.")
     ] = False,
     keep: Annotated[
-        bool, typer.Option("--keep", help="Skip the partition and run until Ctrl-C.")
+        bool,
+        typer.Option("--keep", help="Run until Ctrl-C, and print commands that inject faults."),
     ] = False,
     picture: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="Save the convergence chart as SVG.")
+        Path | None, typer.Option(metavar="FILE", help="Save the chart of requests as SVG.")
     ] = None,
 ) -> None:
-    """Run local agents through a network partition and show how they converge.
+    """Show clients failing over between regions on this machine.
 
-    The agents are real processes linked by mutual TLS. Exits with 0 if all regions converge,
-    otherwise 1. All processes and temporary files are removed at exit.
+    Pods die, a region goes dark and returns, and an operator drains it. Real agents probe real HTTP
+    servers on loopback. Exits with 1 if a failover does not happen, the replicas do not converge or
+    the drain fails a request. All processes and temporary files are removed at exit.
     """
     # Imported lazily to keep other commands fast.
     from clusters.clock import SystemClock  # noqa: PLC0415
-    from replicator.lab.demo.story import Plan, run  # noqa: PLC0415
+    from replicator.lab.demo.run import run  # noqa: PLC0415
+    from replicator.lab.demo.stage import Plan  # noqa: PLC0415
     from replicator.lab.harness.processes import AgentFailedError  # noqa: PLC0415
 
     if picture is not None:

@@ -1,100 +1,32 @@
-"""Prints the demo's narration, with a live table below it on a terminal.
-
-The content is computed from a :class:`View`; the screen only displays it.
-"""
+"""Prints the demo's narration. On a terminal, a live chart stays below it."""
 
 from __future__ import annotations
 
 import sys
-from collections.abc import Mapping
-from dataclasses import dataclass
+import textwrap
 from types import TracebackType
-from typing import TYPE_CHECKING, Self, TextIO
+from typing import Self, TextIO
 
-from replicator.lab.harness import summary
-from replicator.lab.harness.lag import Delay, Spread
-from replicator.lab.harness.summary import Reading
+from rich.console import Console
+from rich.live import Live
+from rich.text import Text
 
-if TYPE_CHECKING:
-    from rich.console import RenderableType
-    from rich.live import Live
+from replicator.lab.demo import picture
 
-RECENT_SECONDS = 10
-"""The window of the displayed latencies."""
-
-
-@dataclass(frozen=True, slots=True)
-class View:
-    """A snapshot of the demo."""
-
-    seconds: float
-    """The time since all agents became ready."""
-    reading: Reading
-    lags: Mapping[tuple[str, str], Spread]
-    """Recent latencies, by (origin, reader)."""
-    over: Spread | None
-    """Recent latency beyond the one-way delay, across all pairs."""
-    cut: str | None
-    """The partitioned region."""
-
-
-def _ms(value: float) -> str:
-    return f"{value:.0f}"
-
-
-def _age(seconds: float | None) -> str:
-    return "-" if seconds is None else f"{seconds:.1f}s"
-
-
-def rows(view: View, delay: Delay) -> list[list[str]]:
-    """Return two-line table cells, with a row per reader and a column per origin."""
-    found = []
-    for reader, status in view.reading.items():
-        cells = [f"{reader}\n{status['digest'][:10]}"]
-        held, age = (
-            summary.elements(view.reading, reader),
-            summary.oldest_head(view.reading, reader),
-        )
-        cells.append(f"{held}\n{_age(age)}")
-        for origin in view.reading:
-            if origin == reader:
-                cells.append("")
-                continue
-            lag = view.lags.get((origin, reader))
-            if lag is not None:
-                took = f"{_ms(lag.p50)}/{_ms(lag.p99)}"
-            else:
-                took = "cut off" if view.cut in {origin, reader} else "-"
-            cells.append(f"{took}\n({delay(origin, reader):g})")
-        found.append(cells)
-    return found
-
-
-def note(view: View) -> str:
-    """Return the summary line below the table."""
-    made = summary.changes(view.reading)
-    return f"{made} changes made; digests {summary.agreement(view.reading, view.cut)}"
+_WIDTH = 80
 
 
 class Screen:
-    """Displays narration and snapshots."""
+    """Displays narration and charts. A file or a pipe gets plain, permanent lines only."""
 
-    def __init__(self, delay: Delay, out: TextIO | None = None) -> None:
-        """``delay`` gives one-way delays in milliseconds. ``out`` defaults to stdout."""
-        self._delay = delay
+    def __init__(self, out: TextIO | None = None) -> None:
+        """``out`` defaults to stdout."""
         self._out = sys.stdout if out is None else out
         self._live: Live | None = None
 
-    @property
-    def encoding(self) -> str:
-        return self._out.encoding or "utf-8"
-
     def __enter__(self) -> Self:
         if self._out.isatty():
-            from rich.console import Console  # noqa: PLC0415 - only terminals need it
-            from rich.live import Live  # noqa: PLC0415
-
-            console = Console(file=self._out, highlight=False, markup=False)
+            console = Console(file=self._out, highlight=False, markup=False, emoji=False)
             self._live = Live(console=console, auto_refresh=False, transient=True)
             self._live.start()
         return self
@@ -109,37 +41,29 @@ class Screen:
             self._live.stop()
             self._live = None
 
-    def say(self, text: str) -> None:
-        """Print a permanent line above the live table."""
-        if self._live is None:
-            print(text, file=self._out, flush=True)
-        else:
-            self._live.console.print(text, soft_wrap=True)
+    def say(self, *lines: str | Text) -> None:
+        """Print permanent lines without wrapping them, so that commands can be pasted."""
+        for line in lines:
+            if self._live is None:
+                print(line, file=self._out, flush=True)
+            else:
+                self._live.console.print(line, soft_wrap=True)
+
+    def narrate(self, seconds: float, text: str, style: str = "") -> None:
+        """Print a paragraph after the time since the clients started."""
+        stamp = f"{seconds:3.0f} s  "
+        lines = textwrap.wrap(
+            stamp + text, _WIDTH, subsequent_indent=" " * len(stamp), break_on_hyphens=False
+        )
+        self.say(*(Text(line, style) for line in lines))
 
     def progress(self, text: str) -> None:
         """Show startup progress, on a terminal only."""
         if self._live is not None:
             self._live.update(text, refresh=True)
 
-    def show(self, view: View) -> None:
-        """Update the live table, on a terminal only."""
+    def show(self, shown: picture.Picture) -> None:
+        """Update the live chart, on a terminal only."""
         if self._live is not None:
-            self._live.update(self._table(view), refresh=True)
-
-    def _table(self, view: View) -> RenderableType:
-        from rich.console import Group  # noqa: PLC0415 - only terminals need it
-        from rich.table import Table  # noqa: PLC0415
-        from rich.text import Text  # noqa: PLC0415
-
-        heading = (
-            f"{view.seconds:.0f} s  lag of the last {RECENT_SECONDS} s: p50/p99 ms (one-way delay)"
-        )
-        table = Table(box=None, padding=(0, 1, 0, 0), pad_edge=False, header_style="bold")
-        table.add_column("REGION\nDIGEST", no_wrap=True)
-        table.add_column("ELEMENTS\nHEAD AGE", justify="right")
-        for origin in view.reading:
-            table.add_column(f"FROM\n{origin}", justify="right", overflow="fold")
-        for cells in rows(view, self._delay):
-            table.add_row(*(Text(cell, style="red" if "cut off" in cell else "") for cell in cells))
-        equal = len(summary.digests(view.reading)) == 1
-        return Group(Text(heading), table, Text(note(view), style="green" if equal else "yellow"))
+            chart = Text("\n", no_wrap=True, overflow="crop").join([Text(), *picture.lines(shown)])
+            self._live.update(chart, refresh=True)

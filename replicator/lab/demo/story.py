@@ -1,294 +1,187 @@
-"""The demo scenario: churn, a partition, recovery, convergence and a chart.
-
-The churn duration is configured before the agents start, when their startup time is still unknown.
-It therefore includes an allowance, and the scenario is scaled to the time that remains once all
-agents are ready.
-"""
+"""The demo's four acts. Each waits for its effect on the clients and reports how long it took."""
 
 from __future__ import annotations
 
-import asyncio
-import shlex
-import signal
-import sys
-import tempfile
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-from dataclasses import dataclass
-from datetime import UTC, datetime
-from pathlib import Path
+from itertools import takewhile
 
-from clusters.clock import Clock
 from replicator.console.output import write_file
 from replicator.errors import CheckFailedError
 from replicator.lab.demo import picture
-from replicator.lab.demo.screen import RECENT_SECONDS, Screen, View
-from replicator.lab.harness import summary
-from replicator.lab.harness.lag import Delay, Phases, Watchers, by_pair, over_the_delay
-from replicator.lab.harness.processes import AGENT, AgentFailedError, Churn, World
-from replicator.lab.harness.relay import PLACES, REGIONS, one_way_ms
-from replicator.lab.harness.summary import Reading
+from replicator.lab.demo.clients import Client, moved_at
+from replicator.lab.demo.stage import Stage, named
+from replicator.lab.demo.workload import CART, zones_of
+from replicator.lab.demo.world import READINESS_SECONDS
+from replicator.lab.harness.relay import PLACES
+from replicator.probing.evidence import RECOVERY_SECONDS
+from replicator.units import plural
 
-SERVICES, ENDPOINTS, CHANGES_PER_SECOND = 20, 10, 10.0
-"""The workload of each region."""
-_READY_SECONDS = 90.0
-_ALLOWANCE_SECONDS = 5.0
-"""Startup time that does not shorten the scenario."""
-_MIN_SECONDS = 5.0
-_CHURN_SHARE = 0.85
-"""The fraction of the demo that has churn."""
-_CUT, _HEAL = 0.4, 0.7
-"""The start and end of the partition, as fractions of the churn left after startup."""
-_CATCH_UP_SECONDS = 30.0
-_POLL_SECONDS = 1.0
-_FAST_POLL_SECONDS = 0.1
-_NO_TIME = 0.001
-"""Shorter waits are skipped."""
-_RECENT_NS = RECENT_SECONDS * 10**9
-_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+_ACTS = ("pods die", "goes dark", "returns", "drain")
+_CUES = (0.07, 0.22, 0.4, 0.85, 0.97)
+"""The earliest start of each act, and of the end, as fractions of the planned duration."""
+_DWELL = 0.05
+"""The fraction of the planned duration for which each result stays before the next act."""
+_TWO = 2
 
 
-@dataclass(frozen=True, slots=True)
-class Plan:
-    """The options of the demo command."""
+class Story:
+    """One run of the acts. The first region loses its pods, and the second takes over."""
 
-    seconds: float
-    regions: int
-    seed: int
-    wan: bool
-    keep: bool
-    picture: Path | None = None
-    """The output path of the SVG chart."""
-
-    def churn(self) -> Churn:
-        seconds = 0.0 if self.keep else self.seconds * _CHURN_SHARE + _ALLOWANCE_SECONDS
-        return Churn(SERVICES, ENDPOINTS, CHANGES_PER_SECOND, self.seed, seconds)
-
-
-def no_delay(_: str, __: str) -> float:
-    return 0.0
-
-
-def calm_at(reading: Reading, churn_seconds: float) -> float:
-    """Return the Unix time in seconds at which the first agent's churn ends."""
-    started = (status["agent"]["started_at"] for status in reading.values())
-    first = min(datetime.fromisoformat(text) for text in started)
-    return first.timestamp() + churn_seconds
-
-
-class Demo:
-    """One run of the demo."""
-
-    def __init__(self, plan: Plan, clock: Clock, screen: Screen, world: World) -> None:
-        self._plan = plan
-        self._clock = clock
-        self._screen = screen
-        self._world = world
-        self._watchers = Watchers(world.clients)
-        self._began = 0.0
-        self._polled_at = 0.0
-        self._cut: str | None = None
+    def __init__(self, stage: Stage) -> None:
+        self._stage, self._world, self._now = stage, stage.world, stage.clock.monotonic
+        self._home, self._backup = stage.world.regions[:2]
+        self._acts: list[float] = []
+        self._results: list[str] = []
 
     async def run(self) -> None:
-        """Run the scenario. Raise :class:`CheckFailedError` unless all regions converge."""
-        ready = await self._start()
-        if self._plan.keep:
-            await self._keep()
-        else:
-            self._summarize(await self._story(ready))
-
-    def _announce(self, text: str) -> None:
-        """Print a line of narration with the time since all agents became ready."""
-        self._screen.say(f"{self._seconds():3.0f} s  {text}")
-
-    async def _start(self) -> Reading:
-        plan, screen, world = self._plan, self._screen, self._world
-        links = "WAN latency" if plan.wan else "no added latency"
-        screen.say(f"Starting {plan.regions} regions, one agent each, with {links} between them.")
-        await world.start(datetime.now(UTC))
-        deadline = self._clock.monotonic() + _READY_SECONDS
-        ready = await world.wait_ready(deadline, screen.progress)
-        self._watchers.start()
-        self._began = self._clock.monotonic()
-        screen.say(f"Status page: http://{world.address(world.regions[0])}/")
-        self._announce(
-            f"All regions are in sync. Each changes {CHANGES_PER_SECOND:g} endpoints per second."
-        )
-        return ready
-
-    async def _keep(self) -> None:
-        """Print commands that can be pasted into another terminal, and run until cancelled."""
-        first, second = self._world.regions[:2]
-        agent, operator = self._world.address(first), shlex.quote(str(self._world.operator))
-        for line in (
-            "The agents run until Ctrl-C. In another terminal:",
-            f"  export PATH={shlex.quote(str(Path(sys.executable).parent))}:$PATH",
-            f"  export REPLICATOR_AGENT={agent} REPLICATOR_OPERATOR={operator}",
-            "  replicator status",
-            "  replicator explain shop/cart",
-            f"  replicator drain {second} --for 10m",
-            "Then check that clients no longer use the drained region's endpoints:",
-            "  replicator export envoy shop/cart",
-        ):
-            self._screen.say(line)
-        await self._watch(float("inf"))
-
-    async def _story(self, ready: Reading) -> Phases:
-        world, wall_ns = self._world, self._clock.wall_ns
-        calm = calm_at(ready, self._plan.churn().seconds) - wall_ns() / 1e9
-        if calm < _MIN_SECONDS:
-            message = "the agents took too long to start, leaving too little time for the demo"
-            raise CheckFailedError(
-                message, cure="increase --seconds or reduce the load on this machine"
-            )
-        began = wall_ns()
-        await self._watch(calm * _CUT)
-        victim = self._cut = world.regions[-1]
-        cut = wall_ns()
-        world.relays.cut(victim)
-        self._announce(f"{PLACES[victim]} ({victim}) is cut off; the others keep replicating.")
-        await self._watch(calm * _HEAL)
-        wanted = summary.own_versions(await world.everyone())
-        heal = wall_ns()
-        world.relays.heal(victim)
-        self._cut = None
-        self._announce(f"{PLACES[victim]} is back. Remote changes received during the partition:")
-        phases = Phases(victim, began, cut, heal)
-        samples = self._watchers.samples()
-        self._screen.say(f"       {summary.meanwhile(world.regions, samples, phases)}.")
-        await self._until_reached(wanted)
-        self._announce("All regions have caught up.")
-        await self._watch(calm)
-        self._announce("Endpoint changes have stopped.")
-        final = await self._converge()
-        held = summary.elements(final, victim)
-        self._announce(f"All digests are equal: each region holds the same {held} elements.")
-        return phases
-
-    def _seconds(self) -> float:
-        return self._clock.monotonic() - self._began
-
-    async def _observe(self) -> Reading:
-        """Read every agent's status, and refresh the screen about once a second."""
-        reading = await self._world.everyone()
-        self._watchers.check()
-        now = self._clock.monotonic()
-        if now - self._polled_at >= _POLL_SECONDS - _FAST_POLL_SECONDS:
-            self._polled_at = now
-            recent = self._watchers.since(self._clock.wall_ns() - _RECENT_NS)
-            over = over_the_delay(recent, self._delay)
-            self._screen.show(View(self._seconds(), reading, by_pair(recent), over, self._cut))
-        return reading
-
-    @property
-    def _delay(self) -> Delay:
-        return delay_of(self._plan)
-
-    async def _watch(self, until: float) -> None:
-        """Keep refreshing the screen until ``until`` seconds into the demo."""
-        while (left := until - self._seconds()) > _NO_TIME:
-            before = self._clock.monotonic()
-            await self._observe()
-            spent = self._clock.monotonic() - before
-            await self._clock.sleep(min(max(0.0, _POLL_SECONDS - spent), left))
-
-    async def _until_reached(self, wanted: summary.Versions) -> None:
-        deadline = self._clock.monotonic() + _CATCH_UP_SECONDS
-        while not summary.reached(await self._observe(), wanted):
-            if self._clock.monotonic() > deadline:
-                message = f"not caught up {_CATCH_UP_SECONDS:.0f} s after the partition ended"
-                raise CheckFailedError(message)
-            await self._clock.sleep(_FAST_POLL_SECONDS)
-
-    async def _converge(self) -> Reading:
-        """Wait for equal, unchanged digests in two polls one second apart."""
-        deadline = self._clock.monotonic() + _CATCH_UP_SECONDS
-        before: tuple[int, list[str]] = (-1, [])
-        while True:
-            reading = await self._observe()
-            now = (summary.changes(reading), summary.digests(reading))
-            if now == before and len(now[1]) == 1:
-                return reading
-            if self._clock.monotonic() > deadline:
-                message = f"not converged: {len(now[1])} different digests"
-                raise CheckFailedError(f"{message} {_CATCH_UP_SECONDS:.0f} s after the last change")
-            before = now
-            await self._clock.sleep(_POLL_SECONDS)
-
-    def _summarize(self, phases: Phases) -> None:
-        """Print the convergence chart and the latency summary."""
-        samples, end = self._watchers.samples(), self._clock.wall_ns()
-        shown = picture.picture(self._world.regions, samples, phases, end, self._delay)
-        for line in ("", *picture.lines(shown, self._screen.encoding), ""):
-            self._screen.say(line)
-        self._screen.say(summary.beyond(phases.before(samples), self._delay))
-        if self._plan.picture is not None:
-            write_file(self._plan.picture, picture.svg(shown))
-
-
-def delay_of(plan: Plan) -> Delay:
-    return one_way_ms if plan.wan else no_delay
-
-
-class Interruption:
-    """The first signal cancels the current task. A second one kills the agents."""
-
-    def __init__(self) -> None:
-        self.number: int | None = None
-
-    def taken(self) -> bool:
-        """Return whether a signal caused the cancellation, and if so, clear it."""
-        task = asyncio.current_task()
-        if self.number is None or task is None:
-            return False
-        task.uncancel()
-        return True
-
-    @contextmanager
-    def watching(self, kill: Callable[[], None]) -> Iterator[None]:
-        """Handle termination signals within the context. Ignored signals stay ignored."""
-        loop, task = asyncio.get_running_loop(), asyncio.current_task()
-        assert task is not None  # noqa: S101 - called within a task
-
-        def received(number: int) -> None:
-            if self.number is not None:
-                kill()
-                return
-            self.number = number
-            task.cancel()
-
-        caught = [n for n in _SIGNALS if signal.getsignal(n) is not signal.SIG_IGN]
-        for number in caught:
-            loop.add_signal_handler(number, received, number)
+        """Play the acts and print the chart. Raise :class:`CheckFailedError` if an act fails."""
+        stage = self._stage
         try:
-            yield
+            await stage.play(self._play(), self._chart)
         finally:
-            for number in caught:
-                loop.remove_signal_handler(number)
+            stage.screen.say("", *picture.lines(self._chart()))
+            if stage.plan.picture is not None:
+                write_file(stage.plan.picture, picture.svg(self._chart(), _ACTS))
+        stage.screen.say("", *self._results)
 
+    def _chart(self) -> picture.Picture:
+        stage = self._stage
+        step = max(stage.plan.seconds * _CUES[-1], stage.seconds) / picture.COLUMNS
+        return picture.picture(stage.clients, stage.began, step, self._acts)
 
-async def run(plan: Plan, clock: Clock) -> int | None:
-    """Run the demo and return the signal that interrupted it, if any.
+    async def _play(self) -> None:
+        for act in (self._pods_die, self._region_goes_dark, self._region_returns, self._drain):
+            await self._pause()
+            await act()
+        await self._pause()
+        if failed := self._failures(self._stage.clients[:-1]):
+            raise CheckFailedError(f"{plural(failed, 'request')} failed during the drain")
 
-    Raises :class:`CheckFailedError` on failure. Always removes its processes and temporary files.
-    """
-    interruption = Interruption()
-    with tempfile.TemporaryDirectory(prefix="replicator-demo-") as folder:
-        regions = REGIONS[: plan.regions]
-        world = World(Path(folder), regions, plan.churn(), delay_of(plan), clock, AGENT)
-        with interruption.watching(world.kill):
-            statuses: dict[str, int] = {}
-            try:
-                with Screen(delay_of(plan)) as screen:
-                    await Demo(plan, clock, screen, world).run()
-            except asyncio.CancelledError:
-                if not interruption.taken():
-                    raise
-            finally:
-                statuses = await world.stop()
-        bad = {region: status for region, status in statuses.items() if status != 0}
-        if bad and interruption.number is None:
-            region, status = next(iter(bad.items()))
-            message = f"the agent of {region} exited with status {status} during shutdown"
-            raise AgentFailedError(message, world.tail(region))
-    return interruption.number
+    async def _pause(self) -> None:
+        stage = self._stage
+        seconds = stage.plan.seconds
+        cue = _CUES[len(self._acts)] * seconds
+        await stage.clock.sleep(max(cue - stage.seconds, _DWELL * seconds))
+
+    def _begin(self, text: str) -> None:
+        self._acts.append(self._now())
+        self._stage.narrate(f"{len(self._acts)}. {text}", "bold")
+
+    def _report(self, act: str, result: str, detail: str) -> None:
+        self._results.append(f"{len(self._acts)}. {act:<19}{result}")
+        self._stage.narrate(f"{result.capitalize()}. {detail}", "green")
+
+    # ---- the acts ------------------------------------------------------------------------------
+
+    async def _pods_die(self) -> None:
+        home, world = self._home, self._world
+        self._begin(
+            f"The pods in {PLACES[home]} ({home}) die. "
+            f"Kubernetes takes {READINESS_SECONDS:g} s to notice."
+        )
+        await world.set_stopped([home])
+        await self._failover("Pods die", self._stage.clients[:1], home)
+        if len(world.regions) == _TWO:
+            await world.set_stopped(zones_of(home)[1:])
+            self._stage.narrate(
+                "One pod restarts, because no third region could take over. "
+                f"With min-ready 2, {PLACES[self._backup]} keeps serving too."
+            )
+
+    async def _region_goes_dark(self) -> None:
+        backup = self._backup
+        clients = await self._users_of_backup()
+        self._begin(f"{PLACES[backup]} ({backup}) goes dark. Only probes can tell.")
+        self._world.set_cut([backup])
+        await self._failover("Region goes dark", clients, backup)
+        await self._world.add_pods([(CART, backup, zones_of(backup)[0])])
+        await self._stage.until(self._undivided, "the replicas did not diverge")
+        self._stage.narrate(f"{PLACES[backup]} adds a pod while cut off, so the replicas differ.")
+
+    async def _region_returns(self) -> None:
+        stage, place = self._stage, PLACES[self._backup]
+        self._begin(f"{place} returns.")
+        self._world.set_cut([])
+        await stage.until(self._divided, "the replicas did not converge")
+        self._report(
+            "Region returns",
+            f"replicas converged in {self._now() - self._acts[-1]:.1f} s",
+            f"All digests are equal. Traffic waits until probes have passed for "
+            f"{RECOVERY_SECONDS:.0f} s.",
+        )
+        await self._users_of_backup()
+        stage.narrate(f"Clients use {place} again.")
+
+    async def _drain(self) -> None:
+        backup = self._backup
+        clients = await self._users_of_backup()
+        self._begin(f"An operator drains {PLACES[backup]}: replicator drain {backup}")
+        await self._world.drain(backup)
+        await self._failover("Drain", clients, backup, "traffic moved")
+
+    # ---- measurements --------------------------------------------------------------------------
+
+    async def _divided(self) -> str:
+        digests = {status["digest"] for status in (await self._world.everyone()).values()}
+        return f"there are {len(digests)} different digests" if len(digests) > 1 else ""
+
+    async def _undivided(self) -> str:
+        return "" if await self._divided() else "all digests are equal"
+
+    async def _users_of_backup(self) -> list[Client]:
+        """Wait until the clients that lack local pods use the second region, and return them."""
+        stage, backup = self._stage, self._backup
+        clients = [
+            one
+            for one in stage.clients[:-1]
+            if one.region == self._home or not self._world.endpoints(one.region, remote=False)
+        ]
+
+        async def absent() -> str:
+            missing = (one.region for one in clients if backup not in stage.targets(one.region))
+            return next((f"the client in {region} does not use it" for region in missing), "")
+
+        await stage.until(absent, f"traffic did not reach {backup}")
+        return clients
+
+    async def _failover(
+        self, act: str, clients: list[Client], away_from: str, what: str = "failover"
+    ) -> None:
+        """Wait until no other region routes to ``away_from`` and ``clients`` get answers again.
+
+        The reported time runs from the fault to the slowest client's first answer after its last
+        request that failed or went to that region.
+        """
+        stage, began = self._stage, self._acts[-1]
+        regions = {one.region for one in clients} | (set(self._world.regions) - {away_from})
+        clear_since: float | None = None
+        moves: list[float] = []
+
+        async def obstacle() -> str:
+            nonlocal clear_since
+            for region in sorted(regions):
+                if away_from in stage.targets(region):
+                    clear_since = None
+                    return f"{region} still sends requests to {away_from}"
+            clear_since = self._now() if clear_since is None else clear_since
+            moves.clear()
+            for client in clients:
+                ended = list(takewhile(lambda one: one.ended is not None, client.since(began)))
+                moment = moved_at(ended, away_from)
+                if moment is None or ended[-1].sent < clear_since:
+                    return f"the client in {client.region} gets no answer from another region"
+                moves.append(moment)
+            return ""
+
+        await stage.until(obstacle, "no failover")
+        failed = self._failures(clients)
+        now_using = {region for one in clients for region in stage.targets(one.region)}
+        who = named({one.region for one in clients})
+        self._report(
+            act,
+            f"{what} in {max(moves) - began:.1f} s, {plural(failed, 'failed request')}",
+            f"Requests from {who} go to {named(now_using)}.",
+        )
+
+    def _failures(self, clients: list[Client]) -> int:
+        """Count the failed requests of the current act."""
+        return sum(one.failed for client in clients for one in client.since(self._acts[-1]))

@@ -1,308 +1,160 @@
-from __future__ import annotations
+"""The acts and the playground in virtual time, with routes that fail as real agents do not."""
 
 import asyncio
 import io
-import os
-import signal
-import threading
-from collections.abc import AsyncIterator, Callable, Iterator
-from dataclasses import replace
-from datetime import UTC, datetime
+import re
 from pathlib import Path
-from typing import Any
 
 import pytest
 
-from replicator.errors import CheckFailedError, UnreachableError
+from replicator.errors import CheckFailedError
+from replicator.lab.demo.network import Pod
+from replicator.lab.demo.playground import Playground
 from replicator.lab.demo.screen import Screen
-from replicator.lab.demo.story import Demo, Interruption, Plan, calm_at, delay_of
-from replicator.lab.harness.lag import Watchers
-from replicator.lab.harness.relay import one_way_ms
-from tests.replicator.lab.demo.readings import STARTED_AT, cluster, status
+from replicator.lab.demo.stage import Plan, Stage
+from replicator.lab.demo.story import Story
 from tests.support.clock import FakeClock
-from tests.support.network import eventually
 
-REGIONS = ("us-east-1", "us-west-2", "eu-west-1")
-PLAN = Plan(seconds=40, regions=3, seed=1, wan=True, keep=False)
-CHANGING = PLAN.churn().seconds
-START_NS = round(datetime.fromisoformat(STARTED_AT).timestamp() * 1e9)
-S = 1_000_000_000
+HOME, BACKUP, THIRD = REGIONS = ("us-east-1", "us-west-2", "eu-west-1")
+DETECTION_SECONDS = 2.0
 
 
-class FakeClient:
-    """A watch that says what it is given, and then nothing until it is let go."""
+class ScriptedWorld:
+    regions = REGIONS
+    operator = Path("/a demo/operator")
 
-    def __init__(self, changes: list[dict[str, Any]]) -> None:
-        self._changes = changes
-        self.over = threading.Event()
+    def __init__(self, clock, defect=""):
+        self.clock, self.defect = clock, defect
+        self.stopped, self.unready, self.cut, self.excluded = [], [], [], set()
+        self.diverged = False
 
-    def watch(self, _: object) -> Iterator[dict[str, Any]]:
-        yield from self._changes
-        self.over.wait()
-        message = "the stream has ended"
-        raise UnreachableError(message)
+    def address(self, _):
+        return "127.0.0.1:7480"
 
+    def check_alive(self):
+        pass
 
-class FakeRelays:
-    def __init__(self, clock: FakeClock) -> None:
-        self._clock = clock
-        self.events: list[tuple[str, str, float]] = []
+    async def everyone(self):
+        return {name: {"digest": name if self.diverged else "same"} for name in REGIONS}
 
-    def cut(self, region: str) -> None:
-        self.events.append(("cut", region, self._clock.monotonic()))
+    async def set_stopped(self, places):
+        self.stopped = places
+        await self.clock.sleep(1.0)
+        self.unready = places
 
-    def heal(self, region: str) -> None:
-        self.events.append(("heal", region, self._clock.monotonic()))
+    def set_cut(self, places):
+        self.cut = places
+        if not places:
+            self.diverged = self.defect == "replicas stay apart"
+        if self.defect != ("outage is missed" if places else "recovery is missed"):
+            self.clock.call_later(DETECTION_SECONDS, lambda: setattr(self, "excluded", {*places}))
 
+    async def add_pods(self, _):
+        self.diverged = True
 
-class FakeWorld:
-    """Three regions that change as long as told and need a while to catch up after a heal."""
+    async def drain(self, region):
+        if self.defect == "drain drops requests":
+            self.stopped = [*self.stopped, region]
+        await self.clock.sleep(0.3)
+        if self.defect != "drain is ignored":
+            self.excluded = {region}
 
-    def __init__(self, clock: FakeClock, changes: list[dict[str, Any]]) -> None:
-        self.clock = clock
-        self.regions = REGIONS
-        self.operator = Path("/a demo/operator")
-        self.relays = FakeRelays(clock)
-        self.clients = {region: FakeClient(changes) for region in REGIONS}
-        self.changing = CHANGING
-        self.start_seconds = 2.0
-        self.heal_seconds = 1.5
-        self.agrees = True
-        self.began = clock.monotonic()
+    def endpoints(self, region, *, local=True, remote=True):
+        usable = [region] if local and region not in self.unready else []
+        if remote and self.defect != "no remote endpoints":
+            usable += [one for one in (BACKUP, THIRD) if one not in self.excluded]
+        return [Pod("cart", one, f"{one}a", "") for one in usable[:1]]
 
-    def address(self, region: str) -> str:
-        return f"127.0.0.1:{region}"
-
-    async def start(self, _: datetime) -> None:
-        await self.clock.sleep(self.start_seconds)
-
-    async def wait_ready(self, _: float, progress: Callable[[str], None]) -> dict[str, Any]:
-        progress("all answer")
-        return await self.everyone()
-
-    async def everyone(self) -> dict[str, Any]:
-        return {region: self._status(region) for region in REGIONS}
-
-    def _status(self, region: str) -> dict[str, Any]:
-        spent = self.clock.monotonic() - self.began
-        own = round(10 * min(spent, self.changing))
-        held = round(10 * min(self._heard_until() - self.began, self.changing))
-        rows = [
-            cluster(other, own=other == region, stamp=own if other == region else held)
-            for other in REGIONS
-        ]
-        same = self.agrees and spent > self.changing
-        return status(region, *rows, digest="same" if same else region, changes=own)
-
-    def _heard_until(self) -> float:
-        """Up to when regions have heard of each other."""
-        now, since = self.clock.monotonic(), None
-        for what, _, at in self.relays.events:
-            if what == "cut":
-                since = at
-            elif now - at >= self.heal_seconds:
-                since = None
-        return now if since is None else since
+    async def get(self, region, pod):
+        if pod.region != region and pod.region in self.cut:
+            return await self.clock.sleep(1.0)
+        return None if pod.region in self.stopped else pod.region
 
 
-def change(origin: str, made: float, committed: float) -> dict[str, Any]:
-    """A watched change; seconds after the start."""
-    return {
-        "item": {"tag": f"{origin}:{START_NS + round(made * S)}"},
-        "origin": origin,
-        "committed_at": str(START_NS + round(committed * S)),
-    }
+class Terminal(io.StringIO):
+    def isatty(self):
+        return True
 
 
-class Stage:
-    """A demonstration on a clock that the test moves."""
-
-    def __init__(self, plan: Plan = PLAN, changes: list[dict[str, Any]] | None = None) -> None:
-        self.clock = FakeClock(wall_ns=START_NS)
-        self.world = FakeWorld(self.clock, changes or [])
-        self.out = io.StringIO()
-        self.screen = Screen(delay_of(plan), self.out)
-        self.demo = Demo(plan, self.clock, self.screen, self.world)  # type: ignore[arg-type]
-
-    async def play(self, seconds: float = 200.0) -> None:
-        """Run it for so long at most; raises what it raises."""
-        running = asyncio.ensure_future(self.demo.run())
-        try:
-            await self.clock.run_for(seconds)
-            if running.done():
-                running.result()
-        finally:
-            running.cancel()
-            await asyncio.gather(running, return_exceptions=True)
-
-    def told(self) -> list[str]:
-        return self.out.getvalue().splitlines()
-
-    def close(self) -> None:
-        for client in self.world.clients.values():
-            client.over.set()
+def stage_of(out, defect="", picture=None):
+    clock = FakeClock()
+    plan = Plan(10, len(REGIONS), 1, wan=False, keep=False, picture=picture)
+    return Stage(plan, clock, Screen(out), ScriptedWorld(clock, defect))
 
 
-@pytest.fixture
-async def stages() -> AsyncIterator[Callable[..., Stage]]:
-    made: list[Stage] = []
-
-    def make(*args: Any, **kwargs: Any) -> Stage:
-        made.append(Stage(*args, **kwargs))
-        return made[-1]
-
-    yield make
-    for stage in made:
-        stage.close()
+async def play(stage):
+    running = asyncio.ensure_future(Story(stage).run())
+    while not running.done():
+        await stage.clock.run_for(1.0)
+    running.result()
 
 
-Make = Callable[..., Stage]
+async def test_story_reports_the_duration_and_failed_requests_of_each_act(tmp_path):
+    out = io.StringIO()
+    await play(stage_of(out, picture=tmp_path / "demo.svg"))
+    lines = out.getvalue().splitlines()
+    results = [[float(n) for n in re.findall(r" ([\d.]+) ", line)] for line in lines[-4:]]
+    expected = [[1.0, 10], [DETECTION_SECONDS, 20], [0.0], [0.3, 0]]
+    assert results == [pytest.approx(one, rel=0.11, abs=0.11) for one in expected]
+    rows = {line[:15].strip(): line[15:] for line in lines}
+    assert re.match(r"V+x+O+x+I+O+I+ ", rows[HOME])
+    assert re.match(r"V+x+ ", rows["local only"])
+    assert rows[THIRD].endswith(" 100.0%")
+    assert all(len(line) <= 80 and line.isascii() and line.isprintable() for line in lines)
+    assert "| goes dark" in (tmp_path / "demo.svg").read_text()
 
 
-async def test_the_story_cuts_the_last_region_heals_it_and_ends_when_all_are_equal(
-    stages: Make,
-) -> None:
-    stage = stages(changes=[change("us-east-1", 5.0, 5.040)])
-    began = stage.clock.monotonic()
-    await stage.play()
-    told = stage.told()
-    (cut, cut_off, cut_at), (heal, healed, heal_at) = stage.world.relays.events
-    assert (cut, cut_off, heal, healed) == ("cut", "eu-west-1", "heal", "eu-west-1")
-    left = CHANGING - 2.0
-    assert cut_at - began == pytest.approx(2.0 + 0.4 * left, abs=0.01)
-    assert heal_at - began == pytest.approx(2.0 + 0.7 * left, abs=0.01)
-    happened = [line.partition(" s  ")[2] for line in told if " s  " in line[:7]]
-    assert happened == [
-        "All regions are in sync. Each changes 10 endpoints per second.",
-        "Ireland (eu-west-1) is cut off; the others keep replicating.",
-        "Ireland is back. Remote changes received during the partition:",
-        "All regions have caught up.",
-        "Endpoint changes have stopped.",
-        "All digests are equal: each region holds the same 30 elements.",
-    ]
-    assert "       us-east-1 0, us-west-2 0 and eu-west-1 0." in told
-    # It was read by two other regions.
-    assert told[-1].startswith("Latency beyond the network delay, over 2 changes: p50 5 ms")
+@pytest.mark.parametrize(
+    ("defect", "message"),
+    [
+        ("no remote endpoints", "no failover within 3 s: the client in us-east-1 gets no answer"),
+        ("outage is missed", "no failover within 3 s: us-east-1 still sends requests to us-west-2"),
+        ("replicas stay apart", "did not converge within 3 s: there are 3 different digests"),
+        ("recovery is missed", "traffic did not reach us-west-2 within 3 s"),
+        ("drain is ignored", "no failover within 3 s: us-east-1 still sends requests"),
+        ("drain drops requests", r"\d requests failed during the drain"),
+    ],
+)
+async def test_story_fails_with_the_cause_and_the_chart_if_an_act_has_no_effect(
+    defect, message, monkeypatch
+):
+    monkeypatch.setattr("replicator.lab.demo.stage.PATIENCE_SECONDS", 3.0)
+    out = io.StringIO()
+    with pytest.raises(CheckFailedError, match=message):
+        await play(stage_of(out, defect))
+    assert "SUCCESS" in out.getvalue()
 
 
-async def test_the_story_names_the_page_before_it_begins(stages: Make) -> None:
-    stage = stages()
-    await stage.play(10.0)
-    assert stage.told()[1] == "Status page: http://127.0.0.1:us-east-1/"
+async def test_terminal_shows_the_chart_while_the_story_runs(monkeypatch):
+    monkeypatch.setenv("TERM", "xterm")
+    out = Terminal()
+    stage = stage_of(out)
+    with stage.screen:
+        running = asyncio.ensure_future(Story(stage).run())
+        await stage.clock.run_for(1.2)
+        shown = out.getvalue()
+        running.cancel()
+        await asyncio.gather(running, return_exceptions=True)
+    assert "1. The pods in Virginia" in shown
+    assert "local only" in shown
 
 
-async def test_the_picture_is_written_when_it_is_asked_for(stages: Make, tmp_path: Path) -> None:
-    stage = stages(replace(PLAN, picture=tmp_path / "story.svg"))
-    await stage.play()
-    assert "eu-west-1 was partitioned" in (tmp_path / "story.svg").read_text()
-
-
-async def test_regions_that_stay_different_are_not_good(stages: Make) -> None:
-    stage = stages()
-    stage.world.agrees = False
-    with pytest.raises(CheckFailedError, match="not converged: 3 different digests 30 s after"):
-        await stage.play()
-
-
-async def test_a_region_that_does_not_catch_up_is_not_good(stages: Make) -> None:
-    stage = stages()
-    stage.world.heal_seconds = 1000.0
-    with pytest.raises(CheckFailedError, match="not caught up 30 s after the partition ended"):
-        await stage.play()
-
-
-async def test_agents_that_start_too_slowly_for_the_story_are_not_good(stages: Make) -> None:
-    stage = stages()
-    stage.world.start_seconds = CHANGING - 4.0
-    with pytest.raises(CheckFailedError, match="too long to start"):
-        await stage.play()
-
-
-async def test_a_watch_that_ends_early_is_not_good(stages: Make) -> None:
-    stage = stages()
-    running = asyncio.ensure_future(stage.demo.run())
-    await stage.clock.run_for(5.0)
-    stage.close()
-    for thread in threading.enumerate():
-        if thread.name.startswith("watch-"):
-            thread.join(10.0)
-    await stage.clock.run_for(5.0)
-    with pytest.raises(
-        CheckFailedError, match="the watch of eu-west-1 has ended: the stream has ended"
-    ):
-        await running
-
-
-async def test_kept_running_it_shows_what_to_type_and_neither_cuts_nor_ends(stages: Make) -> None:
-    plan = Plan(seconds=40, regions=3, seed=1, wan=False, keep=True)
-    stage = stages(plan)
-    await stage.play(300.0)
-    told = stage.told()
-    agent = f"REPLICATOR_AGENT=127.0.0.1:{REGIONS[0]}"
-    assert f"  export {agent} REPLICATOR_OPERATOR='/a demo/operator'" in told
-    assert stage.world.relays.events == []
-    assert f"  replicator drain {REGIONS[1]} --for 10m" in told
-    assert told[-1] == "  replicator export envoy shop/cart", "there a drain is seen"
-    assert plan.churn().seconds == 0.0
-
-
-def test_the_delays_are_those_of_the_matrix_or_none() -> None:
-    assert delay_of(PLAN) is one_way_ms
-    assert delay_of(Plan(40, 5, 1, wan=False, keep=False))("us-east-1", "us-west-2") == 0.0
-
-
-def test_calm_begins_when_the_first_agent_stops_changing() -> None:
-    later = status("mesa")
-    later["agent"]["started_at"] = "2025-12-02T08:00:03.000Z"
-    began = datetime(2025, 12, 2, 8, tzinfo=UTC).timestamp()
-    assert calm_at({"mesa": later, "fjord": status("fjord")}, 30.0) == began + 30.0
-
-
-# ---- watching and signals ----------------------------------------------------------------------
-
-
-async def test_watchers_keep_what_came_from_other_regions_and_find_the_recent() -> None:
-    changes = [change("us-east-1", 1.0, 2.0), change("us-west-2", 1.0, 5.0)]
-    client = FakeClient(changes)
-    watchers = Watchers({"us-east-1": client})  # type: ignore[dict-item]
-    watchers.start()
-    try:
-        await eventually(lambda: len(watchers.samples()) == 1)
-        watchers.check()
-        assert [found.origin for found in watchers.samples()] == ["us-west-2"]
-        assert watchers.since(START_NS + 5 * S) == watchers.samples()
-        assert watchers.since(START_NS + 5 * S + 1) == []
-    finally:
-        client.over.set()
-
-
-class Killable:
-    def __init__(self) -> None:
-        self.kills = 0
-
-    def kill(self) -> None:
-        self.kills += 1
-
-
-async def test_the_first_signal_cancels_and_the_second_kills() -> None:
-    interruption, world = Interruption(), Killable()
-    before = signal.getsignal(signal.SIGTERM)
-    with interruption.watching(world.kill):
-        assert not interruption.taken()
-        os.kill(os.getpid(), signal.SIGTERM)
-        with pytest.raises(asyncio.CancelledError):
-            await asyncio.Event().wait()
-        assert interruption.taken()
-        assert interruption.number == signal.SIGTERM
-        os.kill(os.getpid(), signal.SIGTERM)
-        await eventually(lambda: world.kills == 1)
-    assert signal.getsignal(signal.SIGTERM) == before
-
-
-async def test_a_signal_that_was_ignored_stays_ignored() -> None:
-    before = signal.signal(signal.SIGHUP, signal.SIG_IGN)
-    try:
-        with Interruption().watching(Killable().kill):
-            assert signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
-    finally:
-        signal.signal(signal.SIGHUP, before)
+async def test_playground_follows_fault_files_and_reports_unknown_ones(tmp_path):
+    out, faults = io.StringIO(), tmp_path / "my faults"
+    stage = stage_of(out)
+    running = asyncio.ensure_future(Playground(stage, faults).run())
+    await stage.clock.settle()
+    for name in (f"stop-{HOME}", f"cut-{THIRD}b", "cut-mars"):
+        (faults / name).touch()
+    await stage.clock.run_for(2.0)
+    assert (stage.world.stopped, stage.world.cut) == ([HOME], [f"{THIRD}b"])
+    for path in faults.iterdir():
+        path.unlink()
+    await stage.clock.run_for(2.0)
+    running.cancel()
+    await asyncio.gather(running, return_exceptions=True)
+    assert (stage.world.stopped, stage.world.cut) == ([], [])
+    text = out.getvalue()
+    assert f"FAULTS='{faults}'" in text
+    assert text.count("'cut-mars' is not a fault") == 1
+    assert re.findall(r"Requests from Virginia go to (\w+)", text) == ["Oregon", "Virginia"]
