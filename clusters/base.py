@@ -10,7 +10,7 @@ sent to the matching :class:`KeySink`. Notifications may be redundant but are ne
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -20,6 +20,9 @@ from clusters.names import Reference
 
 KeySink = Callable[[ServiceKey], None]
 """A callback for changed service keys, such as ``WorkQueue.add``. It must not block or raise."""
+
+Apply = Callable[[SliceChange], Awaitable[None]]
+"""Sends one write, as :meth:`Cluster.apply` does."""
 
 NamespaceSink = Callable[[str], None]
 """A callback for namespace names. It must not block or raise."""
@@ -53,6 +56,8 @@ class ClusterHealth:
     resources: tuple[ResourceHealth, ...] = ()
     totals: dict[Series, int] = field(default_factory=dict)
     """Running totals since the cluster was opened."""
+    failed_tasks: tuple[str, ...] = ()
+    """The watch tasks that keep crashing, which makes ``/healthz`` return 500."""
 
     @property
     def counters(self) -> dict[str, int]:
@@ -101,6 +106,10 @@ class Cluster(Protocol):
 
     async def wait_synced(self) -> None:
         """Wait until every watched resource has completed its initial list."""
+        ...
+
+    def retry_now(self) -> None:
+        """End the backoff of failing watches, because an outage has ended."""
         ...
 
     async def uid(self) -> str:

@@ -163,6 +163,9 @@ class SimulatedCluster:
             endpoints[at] = replace(endpoints[at], ready=ready, serving=ready)
         return key
 
+    def retry_now(self) -> None:
+        """Do nothing, because a simulated cluster has no watches."""
+
     async def wait_synced(self) -> None:
         """Return immediately, because a simulated cluster is always synced."""
 

@@ -92,6 +92,9 @@ class DirectoryCluster:
         for key in sorted(touched.owned):
             self._owned_sink(key)
 
+    def retry_now(self) -> None:
+        """Do nothing, because directories are read without backoff."""
+
     async def wait_synced(self) -> None:
         for directory in (self._source, self._target):
             if directory is not None:

@@ -240,7 +240,7 @@ class KubernetesCluster:
 
         After a 401 or 403, a resource is reported as not synced but keeps its cached objects.
         """
-        now, failed = self._clock.monotonic(), self.failed_tasks()
+        now, failed = self._clock.monotonic(), self._supervisor.failed()
         counters = self._counters + Counter(
             {Series(Count.TASK_RESTARTS): self._supervisor.restarts}
         )
@@ -249,11 +249,8 @@ class KubernetesCluster:
         return ClusterHealth(
             resources=tuple(_health(one.machine, now, failed) for one in self._reflectors),
             totals=counters,
+            failed_tasks=failed,
         )
-
-    def failed_tasks(self) -> tuple[str, ...]:
-        """Return the watch tasks that keep crashing, which makes ``/healthz`` return 500."""
-        return self._supervisor.failed()
 
     # ---- watching ------------------------------------------------------------------------------
 

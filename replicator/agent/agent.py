@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Callable, Collection
-from functools import partial
 
 import structlog
 
@@ -18,7 +17,6 @@ from clusters.model import ServiceKey
 from crdt import Change
 from replicator.agent.journal import Journal
 from replicator.agent.leader_election import Leadership
-from replicator.agent.leader_fence import fenced_write
 from replicator.agent.links import Links
 from replicator.agent.local_cluster import LocalCluster
 from replicator.agent.publisher import Publisher
@@ -92,20 +90,12 @@ class Agent:
         )
         if leadership is not None:
             leadership.on_change = self._wake_workers
-            leadership.on_reconnect = self._retry_now
-            if importer := local.imports.importer:
-                importer.apply = partial(fenced_write, leadership, importer.apply)
+            leadership.on_reconnect = local.retry_now
 
     @property
     def leads(self) -> bool:
         """Whether this agent is its cluster's leader, as far as it knows."""
         return self.leadership is None or self.leadership.leads
-
-    def _retry_now(self) -> None:
-        """End the backoff of watches and writes, because the API server responds again."""
-        if retry_watches := getattr(self._local.source, "retry_now", None):
-            retry_watches()
-        self._local.imports.queue.retry_now()
 
     def _may_publish(self) -> bool:
         elected = self.leadership is None or self.leadership.may_publish(self.replica.own.epoch)

@@ -20,11 +20,12 @@ from replicator.agent.local_cluster import LocalCluster
 from replicator.agent.restore import restore
 from replicator.agent.views.clusters import ClusterViews
 from replicator.agent.views.decisions import Operations
+from replicator.agent.views.drains import DrainViews
 from replicator.agent.views.explain import Explanations
 from replicator.agent.views.gauges import Gauges
 from replicator.agent.views.health import Health
 from replicator.agent.views.peers import PeerViews
-from replicator.agent.views.views import Views
+from replicator.agent.views.status import Views
 from replicator.api.queries import Queries
 from replicator.api.watch import Feed
 from replicator.config import Config
@@ -83,7 +84,7 @@ async def build(
         clock,
         metrics,
         changed=lambda: agent.publisher.wake(),  # noqa: PLW0108 - agent is defined below
-        writes=lambda: agent.leads,
+        leadership=leadership,
     )
     agent = Agent(
         replica,
@@ -137,27 +138,28 @@ def _views(  # noqa: PLR0913
 ) -> Views:
     """Create the views that back the operator API and health checks."""
     replica, links, publisher = agent.replica, agent.links, agent.publisher
-    sessions, leadership = replica.sessions, agent.leadership
-    clusters = ClusterViews(config, replica.own, replica.remotes, sessions, others, clock)
+    sessions, leadership, imports = replica.sessions, agent.leadership, local.imports
+    clusters = ClusterViews(
+        config, replica.own, replica.remotes, sessions, others, imports.router, clock
+    )
     ignored = IgnoredInputs(config, local, replica, tls, failover.settings)
     health = Health(
         local, replica, publisher, agent.recorder, links, leadership, tls, clock, failover, ignored
     )
-    if local.imports.companions is not None:
-        health.reporters.append(local.imports.companions.problems)
+    if imports.companions is not None:
+        health.reporters.append(imports.companions.problems)
+    gauges = Gauges(metrics, clusters.clusters, replica, others, links, local, health, tls, clock)
     return Views(
         settings=config,
         started_ns=clock.wall_ns(),
         replica=replica,
         leadership=leadership,
         local=local,
-        of_clusters=clusters,
-        of_peers=PeerViews(config.cluster, links, sessions, agent.agreement, others, clock),
-        explanations=Explanations(config, replica, local, clock, agent.feed),
         health=health,
-        gauges=Gauges(
-            metrics, clusters.clusters, replica, others, links, local, health, tls, clock
-        ),
+        state=clusters,
+        connections=PeerViews(replica, links, agent.remote_queries, agent.agreement, others, clock),
+        explanations=Explanations(config, replica, local, clock, agent.feed, failover.settings),
+        drains=DrainViews(imports, replica.decisions),
         operations=Operations(
             replica,
             others,
@@ -166,9 +168,9 @@ def _views(  # noqa: PLR0913
             agent.learn,
             failover.save,
             clock,
-            local.imports.router,
+            imports.planning,
             leadership=leadership,
         ),
         feed=agent.feed,
-        remote_queries=agent.remote_queries,
+        metrics=gauges.exposition,
     )

@@ -7,12 +7,14 @@ from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, cast
 
-from clusters.base import Cluster
+from clusters.base import Apply, Cluster
 from clusters.clock import Clock
 from clusters.concurrency import Concurrency
 from clusters.model import Endpoints, Priority, ServiceKey, SliceChange
 from clusters.settings import NamespaceFilter
 from clusters.work_queue import WorkQueue
+from replicator.agent.leader_election import Leadership
+from replicator.agent.leader_fence import fenced_write
 from replicator.companions.controller import Companions, companion_in
 from replicator.config import Config
 from replicator.controllers.importer import Importer
@@ -45,9 +47,9 @@ class Imports:
         clock: Clock,
         metrics: Metrics,
         *,
-        writes: Callable[[], bool],
+        leadership: Leadership | None,
     ) -> None:
-        """``clusters`` are the source and target. ``writes`` is checked before each write."""
+        """``clusters`` are the source and target. With ``leadership``, only a leader writes."""
         self._source, self._target = clusters
         self._mode = config.target.form
         self._others = others
@@ -82,16 +84,23 @@ class Imports:
             )
             cast("KubernetesCluster", self._source).observe(self.companions)
         if self._target is not None or self.companions is not None:
+            apply: Apply = self._apply
+            if self.companions is not None:
+                apply = partial(self.companions.apply, apply)
+            if leadership is not None:
+                apply = partial(fenced_write, leadership, apply)
             self.importer = Importer(
                 self._target or self._source,
                 self.queue,
                 self._plan,
                 clock,
-                writes=writes,
+                apply=apply,
+                writes=lambda: leadership is None or leadership.leads,
                 timed=metrics.observe_write,
             )
-            if self.companions is not None:
-                self.importer.apply = partial(self.companions.apply, self.importer.apply)
+
+    async def _apply(self, change: SliceChange) -> None:
+        await (self._target or self._source).apply(change)
 
     def _plan(
         self, key: ServiceKey, refusal: str, again: Callable[[], None] | None

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Mapping
 
+from clusters.base import Apply
 from clusters.errors import ClusterUnavailableError, WriteError
 from clusters.model import SliceChange
 from replicator.agent.leader_election import Leadership
@@ -26,9 +27,7 @@ async def _confirmed(leadership: Leadership) -> None:
     raise error
 
 
-async def fenced_write(
-    leadership: Leadership, apply: Callable[[SliceChange], Awaitable[None]], change: SliceChange
-) -> None:
+async def fenced_write(leadership: Leadership, apply: Apply, change: SliceChange) -> None:
     """Apply a change. A conflict may come from a successor, so it causes a read of the Lease."""
     await _confirmed(leadership)
     try:

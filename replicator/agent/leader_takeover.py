@@ -12,9 +12,7 @@ import asyncio
 import contextlib
 import random
 from collections.abc import Awaitable, Callable, Mapping
-from datetime import UTC, datetime
 from functools import partial
-from typing import Never, cast
 
 import structlog
 
@@ -22,22 +20,17 @@ from clusters.clock import Clock, race
 from clusters.errors import ClusterUnavailableError
 from clusters.lease.election import Elector
 from clusters.lease.store import LeaseStore
-from replicator import __version__
 from replicator.agent.build import Parts, build, new_instance, unless
 from replicator.agent.leader_check import ask_leader, own_contact
 from replicator.agent.leader_election import Ask, Leadership
 from replicator.agent.leader_labels import LEADER, STANDBY, LabelPod, Roles
 from replicator.agent.run import run
 from replicator.agent.servers import serving
-from replicator.agent.views.gauges import set_certificate
-from replicator.agent.views.health import problem
+from replicator.agent.views.standby import StandByViews
 from replicator.api.address import Address
 from replicator.api.listeners import HealthServer
-from replicator.api.schema.common import ErrorText
-from replicator.api.schema.status import SideRow, Status
 from replicator.config import Config
-from replicator.errors import CheckFailedError, TransportError
-from replicator.metrics import Metrics
+from replicator.errors import TransportError
 from replicator.transport.admission import STANDING_BY
 from replicator.transport.base import Admit, Dialer, Link, Listener
 from replicator.transport.tls import LiveTls
@@ -167,70 +160,3 @@ async def _first(*works: Awaitable[None]) -> None:
 
 async def _no_link(_: Link) -> None:
     """Do nothing: a standby rejects every peer before a link is established."""
-
-
-def _unknown(kind: str | None) -> SideRow:
-    return {"kind": kind, "synced": None, "resources": [], "counters": {}}
-
-
-class StandByViews:
-    """A standby's API views: they report its status and refer other requests to the leader."""
-
-    def __init__(self, config: Config, clock: Clock, leadership: Leadership, tls: LiveTls) -> None:
-        self._config, self._clock, self._tls = config, clock, tls
-        self._leadership = leadership
-        self._began = datetime.fromtimestamp(clock.wall_ns() * 1e-9, UTC)
-        self._metrics = Metrics(config.cluster, [])
-
-    def status(self) -> Status:
-        config = self._config
-        ready, reasons = self.ready()
-        problems = [*self._tls.problems(), *map(problem, self._leadership.problems())]
-        return {
-            "agent": {
-                "cluster": config.cluster,
-                "clusterset": config.clusterset,
-                "region": config.region,
-                "instance": self._leadership.me,
-                "version": __version__,
-                "role": STANDBY,
-                "lease_holder": self._leadership.holder,
-                "epoch": None,
-                "started_at": f"{self._began:%Y-%m-%dT%H:%M:%SZ}",
-                "ready": ready,
-                "reasons": reasons,
-            },
-            "converged": None,
-            "digest": "",
-            "clusters": [],
-            "peers": [],
-            "forgotten": [],
-            "withdrawals_held": [],
-            "source": _unknown(config.source.kind),
-            "target": _unknown(config.target.mode),
-            "shadow": None,
-            "routing": None,
-            "problems": cast("list[ErrorText]", problems),
-        }
-
-    def ready(self) -> tuple[bool, list[str]]:
-        """Report ready once a leader is known, so a rollout without Lease access stalls."""
-        led = bool(self._leadership.holder)
-        return led, [] if led else ["nobody_leads"]
-
-    def healthy(self) -> tuple[bool, list[str]]:
-        return True, []
-
-    def metrics(self) -> bytes:
-        self._metrics.ready.set(float(self.ready()[0]))
-        set_certificate(self._metrics, self._tls, self._clock)
-        return self._metrics.exposition()
-
-    def _ask_the_leader(self, *_: object, **__: object) -> Never:
-        cure = f"query the leader: instance {self._leadership.holder or 'not elected yet'}"
-        raise CheckFailedError("this agent is a standby", cure=cure, code="standing_by")
-
-    peers = clusters = services = endpoints = impact = drain_progress = snapshot = explain = (
-        shadow
-    ) = routed = changes = ask = _ask_the_leader
-    probe = decide = decisions = history = release = config = news = _ask_the_leader

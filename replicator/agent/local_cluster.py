@@ -12,6 +12,7 @@ from clusters.work_queue import WorkQueue
 from crdt import Change
 from replicator import __version__
 from replicator.agent.imports import Imports
+from replicator.agent.leader_election import Leadership
 from replicator.config import Config
 from replicator.controllers.exporter import Exporter
 from replicator.controllers.remote_view import RemoteView
@@ -35,9 +36,9 @@ class LocalCluster:
         metrics: Metrics,
         *,
         changed: Callable[[], None],
-        writes: Callable[[], bool],
+        leadership: Leadership | None = None,
     ) -> None:
-        """``changed`` is called when the local origin changes; ``writes`` gates each write."""
+        """``changed`` is called when the local origin changes; ``leadership`` fences writes."""
         self.source, self.target = clusters
         self._others = others
         self._metrics = metrics
@@ -54,7 +55,7 @@ class LocalCluster:
         )
         self.imports = Imports(
             *(config, clusters, replica, others, clock, metrics),
-            writes=writes,
+            leadership=leadership,
         )
         if self.imports.companions is not None:
             self.imports.companions.connect(self.exporter)
@@ -80,6 +81,11 @@ class LocalCluster:
     def _local_changed(self, key: ServiceKey) -> None:
         self.exports.add(key)
         self.imports.local_changed(key)
+
+    def retry_now(self) -> None:
+        """End the backoff of watches and writes, because the API server responds again."""
+        self.source.retry_now()
+        self.imports.queue.retry_now()
 
     @property
     def waiting(self) -> int:

@@ -124,7 +124,7 @@ class DiscoveryServer(Site):
 
     async def _prometheus(self, request: web.Request) -> web.StreamResponse:
         chosen = Selection(request.query.get("namespace"), request.query.get("service"))
-        return await self._rows.send(request, prometheus(self._views.routed(chosen)))
+        return await self._rows.send(request, prometheus(self._views.state.routed(chosen)))
 
     async def _envoy(self, request: web.Request) -> web.Response:
         try:
@@ -164,7 +164,7 @@ class DiscoveryServer(Site):
 
     def _assignments(self, chosen: Selection, resources: Iterable[str]) -> Iterator[Json]:
         """Render the resources of one service, reading its route only once."""
-        items = list(self._views.routed(chosen))
+        items = list(self._views.state.routed(chosen))
         hosts, default = routed_hosts(items, self._cluster), default_port(items, self._cluster)
         ports = {"", *port_names(hosts)}
         for resource in resources:

@@ -24,7 +24,7 @@ from aiohttp.typedefs import Handler
 from clusters.lease.steps import Answer
 from replicator.api.address import Address, TcpAddress, UnixAddress
 from replicator.api.queries import error_document
-from replicator.api.views import AgentViews
+from replicator.api.views import HealthViews
 from replicator.errors import ConfigError
 from replicator.metrics import CONTENT_TYPE
 from replicator.transport.log_limiter import LogRateLimiter
@@ -243,7 +243,7 @@ class HealthServer(Site):
     """
 
     def __init__(
-        self, views: AgentViews, address: Address, answer: Callable[[], Answer] | None = None
+        self, views: HealthViews, address: Address, answer: Callable[[], Answer] | None = None
     ) -> None:
         self.views = views
         """Replaced when a standby becomes the leader."""
@@ -256,10 +256,10 @@ class HealthServer(Site):
         super().__init__(app, address, grace=_GRACE_SECONDS)
 
     async def _healthz(self, _: web.Request) -> web.Response:
-        return _verdict(*self.views.healthy(), bad_status=500)
+        return _verdict(*self.views.health.healthy(), bad_status=500)
 
     async def _readyz(self, _: web.Request) -> web.Response:
-        return _verdict(*self.views.ready(), bad_status=503)
+        return _verdict(*self.views.health.ready(), bad_status=503)
 
     async def _metrics(self, _: web.Request) -> web.Response:
         return web.Response(body=self.views.metrics(), headers={"Content-Type": CONTENT_TYPE})

@@ -194,76 +194,76 @@ def _status(views: AgentViews, _: Params) -> AssessedStatus:
 
 def _peers(views: AgentViews, _: Params) -> Rows[PeerRow]:
     """List the peers and their connection status."""
-    return {"items": views.peers()}
+    return {"items": views.connections.peers()}
 
 
 def _clusters(views: AgentViews, params: Params) -> Rows[ClusterRow]:
     """List the clusters and the freshness of their state."""
-    return {"items": views.clusters(int(params["within"]) if "within" in params else None)}
+    return {"items": views.state.clusters(int(params["within"]) if "within" in params else None)}
 
 
 def _services(views: AgentViews, params: Params) -> Page[ServiceRow]:
     """List the services and the clusters that export them."""
     most = int(params["most"]) if "most" in params else None
-    return views.services(params.get("search", ""), int(params.get("first", 0)), most)
+    return views.state.services(params.get("search", ""), int(params.get("first", 0)), most)
 
 
 def _endpoints(views: AgentViews, params: Params) -> Iterator[EndpointItem]:
     """List the visible endpoints as their clusters export them."""
-    return views.endpoints(Selection(**params))
+    return views.state.endpoints(Selection(**params))
 
 
 def _routed(views: AgentViews, params: Params) -> Iterator[EndpointItem]:
     """List the endpoints after applying failover, drains and weights."""
-    return views.routed(Selection(**params))
+    return views.state.routed(Selection(**params))
 
 
 def _shadow(views: AgentViews, _: Params) -> Iterator[Difference]:
     """List the differences between shadow-mode output and the existing EndpointSlices."""
-    return views.shadow()
+    return views.explanations.shadow()
 
 
 def _explain(views: AgentViews, params: Params) -> Explanation:
     """Explain which endpoints of a service local clients get, and why."""
     address = str(ip_address(params["address"])) if "address" in params else None
-    return views.explain(ServiceKey(params["namespace"], params["service"]), address)
+    return views.explanations.explain(ServiceKey(params["namespace"], params["service"]), address)
 
 
 def _changes(views: AgentViews, params: Params) -> StatedChanges:
     """List a cluster's locally committed changes after a timestamp."""
-    return views.changes(params["cluster"], int(params["after"]))
+    return views.state.changes(params["cluster"], int(params["after"]))
 
 
 def _decisions(views: AgentViews, _: Params) -> Rows[DecisionRow]:
     """List the current operator decisions."""
-    return {"items": views.decisions()}
+    return {"items": views.operations.decisions()}
 
 
 def _history(views: AgentViews, _: Params) -> Rows[FormerDecision]:
     """List current and recently replaced operator decisions, newest last."""
-    return {"items": views.history()}
+    return {"items": views.operations.history()}
 
 
 def _policies(views: AgentViews, _: Params) -> Rows[compat.PolicyRow]:
     """Deprecated: the current drains, weights and stale policies. Use /v1/history."""
-    return {"items": compat.policies(views.history())}
+    return {"items": compat.policies(views.operations.history())}
 
 
 def _impact(views: AgentViews, params: Params) -> Impact:
     """The services whose clients in this cluster would be affected by an outage or drain."""
     scenario, last = params.get("scenario", OUTAGE), bool(int(params.get("last", 0)))
     what = WhatIf(params["cluster"], scenario, params.get("service", ""), last)
-    return views.impact(what, params.get("after", ""))
+    return views.drains.impact(what, params.get("after", ""))
 
 
 def _drain_progress(views: AgentViews, params: Params) -> DrainProgress:
     """The progress of this agent in writing a drain."""
-    return views.drain_progress(params["cluster"], params.get("service", ""), int(params["order"]))
+    return views.drains.progress(params["cluster"], params.get("service", ""), int(params["order"]))
 
 
 def _snapshot(views: AgentViews, _: Params) -> SnapshotDocument:
     """Export all committed state with each origin's signature and certificate chain."""
-    return views.snapshot()
+    return views.state.snapshot()
 
 
 def _config(views: AgentViews, _: Params) -> Json:

@@ -45,7 +45,7 @@ from replicator.api.schema.explain_probe import ProbeReport, ProbeRequest
 from replicator.api.views import AgentViews, Json, Selection
 from replicator.api.watch import PLACE, EventStream
 from replicator.errors import ConfigError, InputError, ReplicatorError
-from replicator.origins.decisions import STALE, Decision, parse, subject_of
+from replicator.origins.decisions import STALE, parse, subject_of
 
 _BODY_LIMIT, _BODY_SECONDS = 8192, 5.0
 _DECISION_CURE = "send a decision signed with an operator key, or use the replicator CLI"
@@ -56,8 +56,6 @@ _RELEASE_KEYS = ("cluster", "service")
 _RELEASE_CURE = 'send {"cluster", "service"}, null for every cluster or service'
 _PROBE_CURE = 'send {"namespace", "service", "address"}, with a null address for all endpoints'
 
-Decide = Callable[[Decision], Awaitable[object]]
-Release = Callable[[str | None, ServiceKey | None], object]
 Handler = Callable[[web.Request], Awaitable[web.Response]]
 
 _GRACE_SECONDS = 2.0
@@ -155,7 +153,7 @@ def _guarded(answer: Callable[[web.Request], Awaitable[object]]) -> Handler:
     return handler
 
 
-def decision_handler(decide: Decide) -> Handler:
+def decision_handler(views: AgentViews) -> Handler:
     """Return the handler for ``POST /v1/decisions``."""
 
     async def answer(request: web.Request) -> object:
@@ -164,12 +162,12 @@ def decision_handler(decide: Decide) -> Handler:
             decision = parse(body)
         except InputError as error:
             raise BadRequestError(error.message, cure=error.cure, code="bad_body") from error
-        return await decide(decision)
+        return await views.operations.decide(decision)
 
     return _guarded(answer)
 
 
-def release_handler(release: Release) -> Handler:
+def release_handler(views: AgentViews) -> Handler:
     """Return the handler for ``POST /v1/release``."""
 
     async def answer(request: web.Request) -> object:
@@ -178,7 +176,7 @@ def release_handler(release: Release) -> Handler:
             cluster, key = released(body["cluster"], body["service"])
         except InputError as error:
             raise BadRequestError(error.message, cure=error.cure, code="bad_body") from error
-        return {"released": release(cluster, key)}
+        return {"released": views.operations.release(cluster, key)}
 
     return _guarded(answer)
 
@@ -194,8 +192,9 @@ def probe_handler(views: AgentViews) -> Handler:
             raise BadRequestError("a value is not a string", cure=_PROBE_CURE, code="bad_body")
         params = QUERIES["explain"].read(given.items())
         address = str(ip_address(params["address"])) if "address" in params else None
+        key = ServiceKey(params["namespace"], params["service"])
         async with limiter.turn():
-            return await views.probe(ServiceKey(params["namespace"], params["service"]), address)
+            return await views.explanations.probe(key, address)
 
     return _guarded(answer)
 
@@ -256,7 +255,7 @@ class OperatorServer(Site):
             yield of_query(f"/v1/{name}", query, self._document)
             if query.remote_allowed:
                 yield of_query(f"/v1/at/{{{AT.name}}}/{name}", query, self._forward)
-        decide, release = decision_handler(self._views.decide), release_handler(self._views.release)
+        decide, release = decision_handler(self._views), release_handler(self._views)
         summary = "Stream committed endpoint changes as server-sent events."
         follow = Operation("/v1/watch", self._watch, summary, ChangeEvent, SELECTION)
         yield replace(follow, media="text/event-stream", headers=(PLACE,))
@@ -295,7 +294,7 @@ class OperatorServer(Site):
         document = self._queries.answer(name, request.query.items())
         if isinstance(document, Iterator):
             # A watch that resumes from this event ID misses no change after the list.
-            headers = {**_HEADERS, PLACE: self._views.news().place}
+            headers = {**_HEADERS, PLACE: self._views.feed.place}
             return await self._rows.send(request, document, headers)
         if name == "snapshot":
             return _json_response(200, await asyncio.to_thread(encoded, document))
@@ -306,14 +305,14 @@ class OperatorServer(Site):
         cluster = request.match_info["cluster"]
         read((AT,), [(AT.name, cluster)])
         path = f"{request.path.rpartition('/')[2]}?{request.query_string}"
-        return _json_response(*await self._views.ask(cluster, path))
+        return _json_response(*await self._views.connections.ask(cluster, path))
 
     async def _watch(self, request: web.Request) -> web.StreamResponse:
         chosen = Selection(**read(SELECTION, request.query.items()))
-        news = self._views.news()
+        feed = self._views.feed
         stream = EventStream(
-            news,
-            request.headers.get(PLACE, news.place),
+            feed,
+            request.headers.get(PLACE, feed.place),
             chosen,
             heartbeat=self._heartbeat,
             write=self._write,

@@ -1,4 +1,4 @@
-"""The interface between the HTTP servers and the agent.
+"""The interfaces between the HTTP servers and the agent, implemented in ``agent/views``.
 
 Each response is a new JSON-serializable value that the caller may keep or modify. Integers fit in
 53 bits; timestamps, epochs and nanosecond times are decimal strings. Synchronous methods show the
@@ -51,141 +51,81 @@ class Selection:
         )
 
 
-class AgentViews(Protocol):
-    """The queries and operations that a running agent supports."""
+class HealthChecks(Protocol):
+    """Readiness and liveness, each with the reasons for a failure."""
 
-    def status(self) -> Status:
-        """Return the ``/v1/status`` document.
+    def ready(self) -> tuple[bool, list[str]]: ...
+    def healthy(self) -> tuple[bool, list[str]]: ...
 
-        States are compared at equal versions, so churn does not look like divergence. A peer's
-        ``digest_equal`` is false if it has a different state for the same version, and null until
-        it has reported one. ``converged`` is false if any peer differs or is late.
-        """
-        ...
 
-    def peers(self) -> list[PeerRow]:
-        """Return one row per configured or connected peer, sorted by cluster."""
-        ...
+class StateQueries(Protocol):
+    """The replicated state. Iterators read each service when they reach it."""
 
-    def clusters(self, within: float | None = None) -> list[ClusterRow]:
-        """Return one row per known or expected cluster, sorted by name.
+    def clusters(self, within: float | None) -> list[ClusterRow]: ...
+    def services(self, search: str, first: int, most: int | None) -> Page[ServiceRow]: ...
+    def endpoints(self, chosen: Selection) -> Iterator[EndpointItem]: ...
+    def routed(self, chosen: Selection) -> Iterator[EndpointItem]: ...
+    def changes(self, cluster: str, after: int) -> StatedChanges: ...
+    def snapshot(self) -> SnapshotDocument: ...
 
-        Latencies cover the last thousand changes, or those of the last ``within`` seconds.
-        """
-        ...
 
-    def services(
-        self, search: str = "", first: int = 0, most: int | None = None
-    ) -> Page[ServiceRow]:
-        """Return the services whose names contain every word of ``search``.
+class PeerQueries(Protocol):
+    """Peer connections, and queries sent over them."""
 
-        The page has up to ``most`` rows from offset ``first``, sorted by namespace and name.
-        """
-        ...
+    def peers(self) -> list[PeerRow]: ...
+    async def ask(self, cluster: str, path: str) -> tuple[int, bytes]: ...
 
-    def endpoints(self, chosen: Selection) -> Iterator[EndpointItem]:
-        """Yield the visible endpoints in canonical order.
 
-        Each service is read when the iterator reaches it, so the list is never buffered.
-        """
-        ...
+class ExplainQueries(Protocol):
+    """Why local clients get, or do not get, an endpoint."""
 
-    def routed(self, chosen: Selection) -> Iterator[EndpointItem]:
-        """Like :meth:`endpoints`, with readiness after failover, drains and weights."""
-        ...
+    def explain(self, key: ServiceKey, address: str | None) -> Explanation: ...
+    async def probe(self, key: ServiceKey, address: str | None) -> ProbeReport: ...
+    def shadow(self) -> Iterator[Difference]: ...
 
-    def explain(self, key: ServiceKey, address: str | None) -> Explanation:
-        """Explain how a service's endpoints, or one address, reach local clients.
 
-        Each endpoint lists where it is committed and written, or why it is not. Its ``told`` field
-        gives the same facts as sentences; the top-level ``told`` summarizes all endpoints.
-        """
-        ...
+class DrainQueries(Protocol):
+    """The predicted effect of a drain, and its progress."""
 
-    async def probe(self, key: ServiceKey, address: str | None) -> ProbeReport:
-        """Connect once to a sample of a service's imported endpoints, without affecting routes."""
-        ...
+    def impact(self, what: WhatIf, after: str) -> Impact: ...
+    def progress(self, cluster: str, service: str, order: int) -> DrainProgress: ...
 
-    def shadow(self) -> Iterator[Difference]:
-        """Yield the differences between planned and existing slices, service by service."""
-        ...
 
-    def changes(self, cluster: str, after: int) -> StatedChanges:
-        """Return a cluster's locally committed changes after ``after``, in timestamp order."""
-        ...
+class DecisionOperations(Protocol):
+    """Operator decisions and deferred withdrawals. Only these operations change state."""
 
-    async def ask(self, cluster: str, path: str) -> tuple[int, bytes]:
-        """Send ``NAME?QUERY`` to the agent of ``cluster`` and return its status and body.
+    def decisions(self) -> list[DecisionRow]: ...
+    def history(self) -> list[FormerDecision]: ...
+    async def decide(self, decision: Decision) -> TakenDecision: ...
+    def release(self, cluster: str | None, key: ServiceKey | None) -> list[Withdrawn]: ...
 
-        Raises :class:`~replicator.errors.UnreachableError` without a direct link, and
-        :class:`~replicator.errors.NotFoundError` for an unknown cluster.
-        """
-        ...
 
-    def impact(self, what: WhatIf, after: str) -> Impact:
-        """Predict the effect of an outage or drain on one page of services."""
-        ...
+class HealthViews(Protocol):
+    """What the health server needs."""
 
-    def drain_progress(self, cluster: str, service: str, order: int) -> DrainProgress:
-        """Report how far this agent is with writing a drain."""
-        ...
+    @property
+    def health(self) -> HealthChecks: ...
+    def metrics(self) -> bytes: ...
 
-    def snapshot(self) -> SnapshotDocument:
-        """Return the committed state as a snapshot (:mod:`replicator.formats.snapshot`)."""
-        ...
 
-    def decisions(self) -> list[DecisionRow]:
-        """Return the current operator decisions.
+class AgentViews(HealthViews, Protocol):
+    """What the operator API needs.
 
-        ``holds`` is false once a decision has expired, and ``in_force`` is true if it changes the
-        default behaviour. ``ends`` is its expiry, no later than that of its certificate.
-        """
-        ...
+    A standby raises ``standing_by`` for every component except ``health``, so a handler must look
+    up its component for each request.
+    """
 
-    def history(self) -> list[FormerDecision]:
-        """Return current and recently replaced decisions, newest last."""
-        ...
-
-    async def decide(self, decision: Decision) -> TakenDecision:
-        """Apply a decision; return once it is on disk and peers have had time to confirm it.
-
-        ``about`` describes the local effect. ``told`` lists the clusters that confirmed it,
-        ``untold`` the rest except the decision's subject, and ``late`` those in ``untold`` that are
-        connected.
-
-        Raises:
-            RefusedError: The decision has no valid operator signature.
-            CheckFailedError: The current state does not allow the decision.
-            InputError: The cluster is unknown.
-        """
-        ...
-
-    def release(self, cluster: str | None, key: ServiceKey | None) -> list[Withdrawn]:
-        """Apply and return this agent's matching deferred withdrawals. None matches everything.
-
-        A forgotten or unknown cluster raises the same errors as in :meth:`decide`.
-        """
-        ...
-
-    def config(self) -> Json:
-        """Return the effective configuration, without secrets."""
-        ...
-
-    def news(self) -> EventBuffer[Any]:
-        """Return the buffer of recent endpoint changes.
-
-        Applying the events after the current ID to a list started now keeps that list up to date.
-        """
-        ...
-
-    def ready(self) -> tuple[bool, list[str]]:
-        """Return whether the agent is ready, regardless of its peers, and the reasons if not."""
-        ...
-
-    def healthy(self) -> tuple[bool, list[str]]:
-        """Return whether the process passes its liveness check, and the reasons if not."""
-        ...
-
-    def metrics(self) -> bytes:
-        """Return the metrics in the Prometheus text format."""
-        ...
+    def status(self) -> Status: ...
+    def config(self) -> Json: ...
+    @property
+    def state(self) -> StateQueries: ...
+    @property
+    def connections(self) -> PeerQueries: ...
+    @property
+    def explanations(self) -> ExplainQueries: ...
+    @property
+    def drains(self) -> DrainQueries: ...
+    @property
+    def operations(self) -> DecisionOperations: ...
+    @property
+    def feed(self) -> EventBuffer[Any]: ...

@@ -11,7 +11,7 @@ spinning. Events are queued separately and tried once; they never delay or fail 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from hashlib import blake2b
@@ -22,7 +22,7 @@ from typing import Any, NamedTuple
 import orjson
 import structlog
 
-from clusters.base import Cluster
+from clusters.base import Apply, Cluster
 from clusters.clock import Clock, Deadline, give_way
 from clusters.errors import (
     ClusterError,
@@ -127,17 +127,17 @@ class Importer:
         plan: Plan,
         clock: Clock,
         *,
+        apply: Apply | None = None,
         writes: Callable[[], bool] = lambda: True,
         timed: Callable[[float], None] = lambda _: None,
     ) -> None:
-        """Execute the changes that ``plan`` returns.
+        """Execute the changes that ``plan`` returns, with ``apply`` or else ``cluster.apply``.
 
         While ``writes()`` is false, keys are discarded; the caller must requeue them when it
         becomes true. ``timed`` receives each reconcile's duration in seconds, including writes.
         """
         self._cluster = cluster
-        self.apply: Callable[[SliceChange], Awaitable[None]] = lambda change: cluster.apply(change)  # noqa: PLW0108 - bound late
-        """Sends one write. A leader wraps this in its check of the Lease."""
+        self._send = apply or cluster.apply
         self._queue = queue
         self._plan = plan
         self._clock = clock
@@ -333,7 +333,7 @@ class Importer:
     async def _apply(self, change: SliceChange) -> None:
         try:
             async with Deadline(self._clock, self._clock.monotonic() + _WRITE_SECONDS):
-                await self.apply(change)
+                await self._send(change)
         except TimeoutError as error:
             message = f"no response within {_WRITE_SECONDS:.0f} s"
             raise ClusterUnavailableError(message, code="timeout") from error

@@ -132,7 +132,7 @@ class Running:
         parts = self.agent
         return (
             parts is not None
-            and parts.views.ready()[0]
+            and parts.views.health.ready()[0]
             and parts.agent.replica.announcements.relaying
         )
 

@@ -30,7 +30,7 @@ async def test_addresses_outside_networks_are_relayed_but_not_written_or_listed(
     world.network.firewall("tundra", "fjord")
     world.network.firewall("fjord", "tundra")
     world.network.sever("fjord", "tundra")
-    feed = world["mesa"].views.news()
+    feed = world["mesa"].views.feed
     place = feed.place
     world.write("tundra", "10.50.1.4")
     world.write("tundra", "10.40.1.4", name="cart-bb2")
@@ -45,7 +45,7 @@ async def test_addresses_outside_networks_are_relayed_but_not_written_or_listed(
     await world.until(lambda: mesa.views.status()["converged"])
     assert (hidden(mesa, "fjord"), hidden(mesa, "tundra")) == (1, 1)
     assert (hidden(tundra, "fjord"), hidden(tundra, "tundra")) == (0, 0)
-    shown = {row["address"] for row in mesa.views.endpoints(Selection())}
+    shown = {row["address"] for row in mesa.views.state.endpoints(Selection())}
     assert shown == {"10.20.1.4", "10.40.1.4"}
     assert b'replicator_addresses_hidden{origin="fjord"} 1.0' in mesa.views.metrics()
 
@@ -71,7 +71,9 @@ async def test_a_cluster_outside_accept_is_relayed_but_not_written(
     await world.until(lambda: world.written("mesa") == {"tundra": ["10.40.1.4"]})
     await world.until(lambda: world.written("tundra") == {"fjord": ["10.20.1.4"]})
     assert (hidden(world["mesa"], "fjord"), hidden(world["mesa"], "tundra")) == (1, 0)
-    assert {row["address"] for row in world["mesa"].views.endpoints(Selection())} == {"10.40.1.4"}
+    assert {row["address"] for row in world["mesa"].views.state.endpoints(Selection())} == {
+        "10.40.1.4"
+    }
 
 
 async def test_an_overloaded_agent_rejects_new_peers_and_keeps_existing_ones(

@@ -55,7 +55,7 @@ async def test_a_graceful_restart_changes_no_remote_slice(world: World) -> None:
     views, ending = world["fjord"].views, asyncio.create_task(world.running.pop("fjord").end())
     for _ in range(5):
         await asyncio.sleep(0)
-    assert (views.ready(), ending.done()) == ((False, ["draining"]), False), "at once"
+    assert (views.health.ready(), ending.done()) == ((False, ["draining"]), False), "at once"
     await ending
     await world.until(lambda: not world["mesa"].agent.links.connected("fjord"))
     assert world.written("mesa") == {"fjord": ["10.20.1.4"]}
@@ -177,11 +177,11 @@ async def test_a_journal_write_failure_delays_a_change_without_losing_it(world: 
     fjord.journal.persist_own = refuse_once  # type: ignore[method-assign]  # a fault, not a fake
     world.write("fjord", "10.20.1.4")
     await world.until(lambda: fjord.agent.publisher.failing)
-    assert fjord.views.ready() == (False, ["journal_failing"])
+    assert fjord.views.health.ready() == (False, ["journal_failing"])
     assert fjord.views.health.problems()[0]["code"] == "journal_failing"
     assert world.written("mesa") == {}
     await world.everybody_sees("fjord", "10.20.1.4")
-    assert fjord.views.ready() == (True, [])
+    assert fjord.views.health.ready() == (True, [])
 
 
 async def test_a_remote_commit_that_failed_to_persist_is_stored_on_retry(world: World) -> None:
@@ -249,11 +249,11 @@ async def test_a_stale_cluster_is_written_not_ready_and_restored_when_it_returns
     assert world.contents("mesa", "fjord").keys() == before.keys()
     remote = world["mesa"].agent.replica.remotes["fjord"]
     assert (remote.version, remote.elements.tombstone_count) == (version, 0)
-    endpoints = list(world["mesa"].views.endpoints(Selection(cluster="fjord")))
+    endpoints = list(world["mesa"].views.state.endpoints(Selection(cluster="fjord")))
     assert [item["ready"] for item in endpoints] == [True, True]
-    discovered = world["mesa"].views.routed(Selection(cluster="fjord"))
+    discovered = world["mesa"].views.state.routed(Selection(cluster="fjord"))
     assert [item["ready"] for item in discovered] == [False, False]
-    row = next(row for row in world["mesa"].views.clusters() if row["cluster"] == "fjord")
+    row = next(row for row in world["mesa"].views.state.clusters() if row["cluster"] == "fjord")
     assert (row["policy"], row["state"]) == ("not-ready", "stale")
 
     # Neither a restart nor a relay's copy of its state makes it ready again.
@@ -318,13 +318,13 @@ async def test_the_api_reports_status_snapshot_endpoints_and_metrics(world: Worl
     assert status["problems"] == []
     snapshot = await world.ask("mesa", "snapshot")
     assert [row["cluster"] for row in snapshot["origins"]] == list(CLUSTERS)
-    rows = list(world["mesa"].views.endpoints(Selection("shop", "cart", "fjord")))
+    rows = list(world["mesa"].views.state.endpoints(Selection("shop", "cart", "fjord")))
     assert [row["address"] for row in rows] == ["10.20.1.4"]
-    assert list(world["mesa"].views.endpoints(Selection(cluster="mesa"))) == []
-    assert world["mesa"].views.services()["items"][0]["clusters"][0]["ready"] == 1
+    assert list(world["mesa"].views.state.endpoints(Selection(cluster="mesa"))) == []
+    assert world["mesa"].views.state.services()["items"][0]["clusters"][0]["ready"] == 1
     assert world["mesa"].views.config()["cluster"] == "mesa"
     assert b"replicator_ready 1.0" in world["mesa"].views.metrics()
-    assert world["mesa"].views.healthy() == (True, [])
+    assert world["mesa"].views.health.healthy() == (True, [])
 
 
 async def test_every_latency_histogram_has_samples_after_changes(world: World) -> None:
@@ -344,7 +344,7 @@ async def test_every_latency_histogram_has_samples_after_changes(world: World) -
 
 async def test_watchers_see_own_and_remote_changes_as_they_are_committed(world: World) -> None:
     await world.start_all()
-    feeds = [world[cluster].views.news() for cluster in ("fjord", "mesa")]
+    feeds = [world[cluster].views.feed for cluster in ("fjord", "mesa")]
     places = [feed.place for feed in feeds]
 
     def seen() -> list[list[dict[str, Any]]]:
@@ -398,7 +398,7 @@ async def test_a_forgotten_cluster_is_removed_everywhere_until_it_is_admitted(wo
         status = world[cluster].views.status()
         assert status["forgotten"] == ["mesa"]
         assert "mesa" not in [row["cluster"] for row in status["clusters"] + status["peers"]]
-        assert world[cluster].views.ready() == (True, [])
+        assert world[cluster].views.health.ready() == (True, [])
         metrics = world[cluster].views.metrics()
         assert b'"mesa"' not in metrics
         assert b'="tundra"' in metrics
@@ -446,14 +446,14 @@ async def test_forgetting_a_cluster_lost_before_a_restart_keeps_agents_ready(
     await world.running.pop("mesa").end()
     await world.running.pop("tundra").end()
     tundra = await world.start("tundra")
-    await world.until(lambda: tundra.views.ready()[0])
+    await world.until(lambda: tundra.views.health.ready()[0])
     fjord = world["fjord"]
     await world.until(lambda: not fjord.agent.links.connected("mesa"))
     await world.decide("fjord", MEMBER, "mesa", FORGOTTEN)
     for cluster in ("fjord", "tundra"):
         await world.until(lambda c=cluster: world[c].agent.replica.decisions.forgotten("mesa"))
         await world.until(lambda c=cluster: "mesa" not in world.written(c))
-    assert tundra.views.ready() == (True, [])
+    assert tundra.views.health.ready() == (True, [])
     assert (await world.ask("tundra", "status"))["forgotten"] == ["mesa"]
 
 
@@ -593,7 +593,7 @@ async def test_a_drain_applies_in_every_cluster_and_any_agent_can_undo_it(
         assert result["notes"] == [f"still ready in shop/cart: {kept}"]
     await world.decide("tundra", DRAIN, "fjord", "undrained")
     await world.until(lambda: drained("mesa", ready=True))
-    (row,) = world["fjord"].views.decisions()
+    (row,) = world["fjord"].views.operations.decisions()
     assert (row["cluster"], row["setting"], row["by"]) == ("fjord", "undrained", "kim")
 
 

@@ -127,7 +127,7 @@ async def test_an_operator_of_another_clusterset_or_ca_is_rejected_with_the_reas
     await cli("drain", "fjord")
     assert "is for the clusterset staging, but this agent is in prod" in await refusal(staging)
     assert "the operator directory is from another CA" in await refusal(namesake)
-    assert len(world["mesa"].views.history()) == 1
+    assert len(world["mesa"].views.operations.history()) == 1
 
 
 async def test_only_a_misspelled_service_gets_a_suggestion(world, cli):

@@ -170,7 +170,7 @@ async def test_report_is_bounded_and_keeps_rare_warnings(tmp_path):
         assert len(json.dumps(routing)) < 10_000
         assert "not listed: 2000" in notices_of(status)[0].message
         assert "shop/cart: Invalid policy" in map(str, assess(status))
-        assert parts.views.explain(CART, None)["warnings"] == ["Invalid policy."]
+        assert parts.views.explanations.explain(CART, None)["warnings"] == ["Invalid policy."]
 
 
 def test_every_alert_has_a_runbook():

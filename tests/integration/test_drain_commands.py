@@ -56,7 +56,7 @@ async def test_predictions_cover_every_reachable_cluster_and_change_nothing(worl
     assert "No traffic would move for clients in fjord, tundra" in (await cli("impact", "mesa")).out
     assert "did you mean fjord" in (await cli("impact", "fjrod")).error
     assert (await cli("impact", "fjord", "--service", "shop/crat")).status == 2
-    assert world["mesa"].views.history() == []
+    assert world["mesa"].views.operations.history() == []
 
     await world.running.pop("tundra").end()
     await world.until(lambda: not world["mesa"].agent.links.connected("tundra"))
@@ -81,7 +81,7 @@ async def test_an_evacuation_lasts_only_as_long_as_its_drain(world, cli):
     assert (preview.status, "because:    they use the Service's own" in preview.out) == (0, True)
     assert local_clients() == ("tundra",)
     assert b"ready: false" in b"".join(world.contents("tundra", "fjord").values())
-    (row,) = world["tundra"].views.decisions()
+    (row,) = world["tundra"].views.operations.decisions()
     assert (row["kind"], row["setting"], row["evacuated"]) == ("drain", "drained", True)
     await cli("drain", "fjord", "--wait")
     assert local_clients() == ("fjord", "tundra")
@@ -90,7 +90,7 @@ async def test_an_evacuation_lasts_only_as_long_as_its_drain(world, cli):
     await cli("undrain", "fjord")
     await world.until(lambda: "fjord" in local_clients())
     assert " ended " in (await cli("history")).out
-    assert not any(row["in_force"] for row in world["fjord"].views.history())
+    assert not any(row["in_force"] for row in world["fjord"].views.operations.history())
 
 
 async def test_waiting_fails_and_names_a_cluster_that_cannot_write(world, cli, monkeypatch):
@@ -113,7 +113,7 @@ async def test_a_service_that_no_other_cluster_serves_is_listed_as_unmoved(world
     assert (done.status, "fjord is drained" in done.out) == (0, False)
     assert "cannot move the clients of shop/pay in mesa: no other cluster" in done.err
     assert "shop/cart" not in done.err
-    assert world["mesa"].views.decisions()[0]["in_force"]
+    assert world["mesa"].views.operations.decisions()[0]["in_force"]
 
 
 async def test_a_weight_that_rounds_up_to_all_endpoints_is_noted(cli):
@@ -147,7 +147,7 @@ async def test_a_cluster_in_shadow_mode_does_not_confirm_a_drain(world, cli):
 
 async def test_a_new_agent_does_not_confirm_a_drain_before_it_can_write(world, cli, monkeypatch):
     await cli("drain", "fjord", "--wait")
-    order = int(world["mesa"].views.decisions()[0]["order"])
+    order = int(world["mesa"].views.operations.decisions()[0]["order"])
     await world.running.pop("tundra").end()
     restored = asyncio.Event()
     monkeypatch.setattr("replicator.agent.failover.Failover.restored", lambda _: restored.wait())

@@ -3,7 +3,6 @@
 import aiohttp
 import pytest
 
-from replicator.agent.views import views
 from replicator.errors import CheckFailedError
 from replicator.probing.prober import Scope
 from replicator.probing.reachability import Result
@@ -24,7 +23,7 @@ def dialed(monkeypatch):
         addresses.append(address)
         return Result.ACCEPTED if address == "10.40.1.1" else Result.TIMEOUT, 0.012
 
-    monkeypatch.setattr(views, "dial_tcp", dial)
+    monkeypatch.setattr("replicator.agent.views.explain.dial_tcp", dial)
     # Virtual time stands still while the CLI runs in its thread.
     monkeypatch.setattr("replicator.api.probe_limiter.PAUSE_SECONDS", 0.0)
     return addresses
@@ -89,7 +88,7 @@ async def test_browsers_peers_and_invalid_bodies_trigger_no_probe(tmp_path, dial
                     assert answer.status == status
             async with session.get("/openapi.json") as answer:
                 assert list((await answer.json())["paths"]["/v1/probe"]) == ["post"]
-        status, _ = await bed.agent("mesa-a").views.ask("fjord", "probe?namespace=shop")
+        status, _ = await bed.agent("mesa-a").views.connections.ask("fjord", "probe?namespace=shop")
         assert (status, dialed) == (403, [])
 
 

@@ -115,9 +115,13 @@ async def test_decisions_survive_the_loss_of_all_agents(
         assert (await harness.decide(kind, setting, 2))["durable"]
         await asyncio.sleep(3)
         assert harness.ready() == ready
-        before = bed.stats("mesa"), harness.writes, bed.agent(MESA).views.history()
+        before = bed.stats("mesa"), harness.writes, bed.agent(MESA).views.operations.history()
         await harness.replace_agents()
-        assert (bed.stats("mesa"), harness.writes, bed.agent(MESA).views.history()) == before
+        assert (
+            bed.stats("mesa"),
+            harness.writes,
+            bed.agent(MESA).views.operations.history(),
+        ) == before
 
 
 @pytest.mark.parametrize("write_error", [None, OUTAGE])
@@ -231,7 +235,7 @@ async def test_edited_decision_is_reported_and_kept_but_not_applied(harness, tmp
         edited = replace(harness.signed("drain", "undrained"), setting="drained")
         harness.entries = encode(Checkpoint((edited,), (edited,)), OWNER)
         await harness.replace_agents()
-        assert (harness.ready(), bed.agent(MESA).views.history()) == (2, [])
+        assert (harness.ready(), bed.agent(MESA).views.operations.history()) == (2, [])
         assert "checkpoint_unverified" in harness.problems()
         assert decode(harness.entries, OWNER).decisions == (edited,)
         await harness.decide("drain", "undrained")

@@ -469,7 +469,7 @@ async def test_a_crashed_watch_task_is_restarted_and_resumes() -> None:
             "endpointslices"
         ]
         assert bed.counter("watch_task_restarts_total") == 1
-        assert bed.cluster.failed_tasks() == ()
+        assert bed.cluster.health().failed_tasks == ()
 
 
 @pytest.mark.covers("C16")
@@ -479,10 +479,10 @@ async def test_three_watch_crashes_in_five_minutes_mark_the_task_as_failed() -> 
     async with bed_of("endpointslices", connection=connection) as bed:
         await bed.listed("10")
         await bed.watched("10")
-        assert bed.cluster.failed_tasks() == ("endpointslices",)
+        assert bed.cluster.health().failed_tasks == ("endpointslices",)
         assert "watch_task_failed: the endpointslices watch" in bed.error()
         bed.clock.advance(301)
-        assert bed.cluster.failed_tasks() == ()
+        assert bed.cluster.health().failed_tasks == ()
 
 
 class CrashingConnection(PlainConnection):

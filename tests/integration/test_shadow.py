@@ -80,7 +80,7 @@ async def test_listing_differences_costs_a_bounded_number_of_calls_per_row(
     await world.until(lambda: world.agrees)
     await world.running.pop("mesa").end()
     world.write("fjord", *present)
-    shadow = world["tundra"].views.shadow
+    shadow = world["tundra"].views.explanations.shadow
     await world.until(lambda: len([*shadow()]) == 400)
 
     with Profile() as profile:

@@ -85,9 +85,9 @@ async def test_an_agent_without_reachable_peers_becomes_ready_and_reports_them(
         await bed.start("mesa-a")
         await bed.until(lambda: bed.running["mesa-a"].agent)
         agent = bed.agent("mesa-a")
-        assert not agent.views.ready()[0]
-        assert await bed.until(lambda: agent.views.ready()[0]) < 31
-        assert agent.views.ready() == (True, [])
+        assert not agent.views.health.ready()[0]
+        assert await bed.until(lambda: agent.views.health.ready()[0]) < 31
+        assert agent.views.health.ready() == (True, [])
         codes = {finding.code for finding in assess(agent.views.status())}
         assert codes == {"never_connected"}
 

@@ -160,7 +160,7 @@ async def test_a_leader_without_its_api_server_replicates_but_goes_stale_until_i
         assert bed.written("fjord", "mesa") == [M]
         status = await bed.ask(leader, "status")
         assert status["agent"]["ready"]
-        assert bed.agent(leader).views.healthy()[0]
+        assert bed.agent(leader).views.health.healthy()[0]
         faults = {one["code"]: one["exit_status"] for one in status["findings"]}
         assert faults["leader_cut_off"] == 1
         assert "stale" in {one["code"] for one in (await bed.ask("mesa-a", "status"))["findings"]}
@@ -200,7 +200,10 @@ async def test_an_unreachable_peer_does_not_keep_a_successor_unready(tmp_path):
         await bed.kill("mesa-a")
         await bed.kill(leader)
         successor = bed.running[other]
-        assert await bed.until(lambda: successor.agent and successor.agent.views.ready()[0]) <= 6
+        assert (
+            await bed.until(lambda: successor.agent and successor.agent.views.health.ready()[0])
+            <= 6
+        )
 
 
 @pytest.mark.parametrize("code", ["api_unreachable", "api_forbidden"])

@@ -154,7 +154,10 @@ class World:
 
     def current(self, cluster: str) -> bool:
         """Whether an agent is ready and holds what its peers have."""
-        return self[cluster].views.ready()[0] and self[cluster].agent.replica.announcements.relaying
+        return (
+            self[cluster].views.health.ready()[0]
+            and self[cluster].agent.replica.announcements.relaying
+        )
 
     async def start_all(self) -> None:
         """Start all and wait until they are ready and know each other."""

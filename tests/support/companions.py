@@ -205,7 +205,6 @@ class Site:
             *(config, (api, None if mode == "none" else api), replica),
             *(RemoteView(replica, peers, clock.monotonic), clock, Metrics(self.name, peers)),
             changed=lambda: None,
-            writes=lambda: True,
         )
         self.imports, self.companions = self.local.imports, self.local.imports.companions
         self.companions.node_ports.known_ports.store = self.store

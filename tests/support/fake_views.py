@@ -13,13 +13,11 @@ from replicator.api.address import Address, TcpAddress
 from replicator.api.event_buffer import EventBuffer
 from replicator.api.queries import Queries
 from replicator.api.server import OperatorServer
-from replicator.api.views import Selection
+from replicator.api.views import Json, Selection
 from replicator.errors import UnreachableError
 from replicator.metrics import Metrics
 from replicator.origins.decisions import Decision
 from tests.support.decisions import shown
-
-Json = dict[str, Any]
 
 
 def item(address: str = "10.20.1.4", **changes: Any) -> Json:
@@ -142,10 +140,12 @@ def good_status() -> Json:
 
 
 class FakeViews:
-    """Implements :class:`replicator.api.views.AgentViews` from what a test puts into it."""
+    """Serves the documents that a test assigns. It is also each component of ``AgentViews``."""
 
     def __init__(self, *, watch_limit: int = 64) -> None:
-        """A good agent without services; a watcher may fall ``watch_limit`` changes behind."""
+        """A healthy agent without services; a watcher may fall ``watch_limit`` changes behind."""
+        self.health = self.state = self.connections = self
+        self.explanations = self.drains = self.operations = self
         self.status_document = good_status()
         self.service_rows: list[Json] = []
         self.items: list[Json] = []
@@ -166,39 +166,31 @@ class FakeViews:
         self.releases: list[tuple[str | None, ServiceKey | None]] = []
 
     def status(self) -> Json:
-        """The scripted document, or the scripted failure."""
         if self.failure is not None:
             raise self.failure
         return copy.deepcopy(self.status_document)
 
     def peers(self) -> list[Json]:
-        """Those of the status."""
         return list(self.status()["peers"])
 
     def clusters(self, within: float | None = None) -> list[Json]:
-        """Those of the status, however old."""
-        del within
         return list(self.status()["clusters"])
 
     def services(self, search: str = "", first: int = 0, most: int | None = None) -> Json:
-        """As scripted, searched for one word."""
         names = [(f"{row['namespace']}/{row['service']}", row) for row in self.service_rows]
         found = [row for name, row in names if search in name]
         told = found[first : None if most is None else first + most]
         return {"items": copy.deepcopy(told), "total": len(found)}
 
     def endpoints(self, chosen: Selection) -> Iterator[Json]:
-        """The scripted items that are asked for."""
         self.asked.append(chosen)
         found = [row for row in self.items if chosen.admits(row, row["tag"].partition(":")[0])]
         return iter(copy.deepcopy(found))
 
     def routed(self, chosen: Selection) -> Iterator[Json]:
-        """The scripted items."""
         return self.endpoints(chosen)
 
     def explain(self, key: ServiceKey, address: str | None) -> Json:
-        """One endpoint, if there is one, in two sentences."""
         rows = self.endpoints(Selection(key.namespace, key.name))
         found = [row for row in rows if address in {None, row["address"]}]
         told = [{"item": row, "told": [f"{row['address']} is here.", "So it is."]} for row in found]
@@ -208,39 +200,31 @@ class FakeViews:
         return about | {"endpoints": told, "notes": ["all is well"]}
 
     def shadow(self) -> Iterator[Json]:
-        """As scripted."""
         return iter(copy.deepcopy(self.difference_rows))
 
     def changes(self, cluster: str, after: int) -> Json:
-        """The scripted items of that cluster that are younger."""
         rows = [row | {"op": "add"} for row in self.endpoints(Selection(cluster=cluster))]
         young = [row for row in rows if int(row["tag"].partition(":")[2]) > after]
         return {"items": young, "to": str(after), "complete": True}
 
     async def ask(self, cluster: str, path: str) -> tuple[int, bytes]:
-        """As that cluster would, which has the same views."""
         if cluster in self.unlinked:
             raise UnreachableError(f"there is no link to {cluster}", cure="", code="no_link")
         return Queries(self).answer_remote(path)
 
     def impact(self, *_: object) -> Json:
-        """No service is affected."""
         return {"items": [], "next": None, "automatic": True}
 
     def snapshot(self) -> Json:
-        """As scripted."""
         return copy.deepcopy(self.snapshot_document)
 
     def decisions(self) -> list[Json]:
-        """As scripted."""
         return copy.deepcopy(self.decision_rows)
 
     def history(self) -> list[Json]:
-        """The same."""
         return self.decisions()
 
     async def decide(self, decision: Decision) -> Json:
-        """It holds, as far as :attr:`told`; or the scripted failure."""
         self.decided.append(decision)
         if self.failure is not None:
             raise self.failure
@@ -260,7 +244,6 @@ class FakeViews:
         return shown(decision) | reach | {"about": "shop/cart", "notes": ["hm"]}
 
     def release(self, cluster: str | None, key: ServiceKey | None) -> list[Json]:
-        """One of the cluster asked for, or of mesa; of tundra nothing is held back."""
         self.releases.append((cluster, key))
         if cluster == "tundra":
             return []
@@ -269,28 +252,23 @@ class FakeViews:
         return [{"service": service, "cluster": cluster or "mesa", **counts}]
 
     def config(self) -> Json:
-        """As scripted."""
         return copy.deepcopy(self.config_document)
 
-    def news(self) -> EventBuffer[Json]:
-        """What was published; somebody asked for it."""
+    @property
+    def feed(self) -> EventBuffer[Json]:
         self.watched = True
         return self.latest
 
     def publish(self, *changes: Json) -> None:
-        """Have these happen."""
         self.latest.publish(changes, len(changes))
 
     def ready(self) -> tuple[bool, list[str]]:
-        """Ready unless reasons were given."""
         return not self.reasons_not_ready, list(self.reasons_not_ready)
 
     def healthy(self) -> tuple[bool, list[str]]:
-        """Healthy unless reasons were given."""
         return not self.reasons_not_healthy, list(self.reasons_not_healthy)
 
     def metrics(self) -> bytes:
-        """Of :attr:`numbers`."""
         return self.numbers.exposition()
 
 

@@ -83,6 +83,7 @@ class ClusterViews:
     remotes: Mapping[Origin, RemoteOrigin]
     sessions: Mapping[int, Session]
     others: RemoteView
+    routes: RouteSource
     clock: Clock
 
     def _origins(self) -> list[OwnOrigin | RemoteOrigin]:
@@ -182,19 +183,19 @@ class ClusterViews:
         for key, by_cluster in self._visible(chosen):
             yield from _sorted_items(key, chain.from_iterable(by_cluster.values()))
 
-    def routed(self, chosen: Selection, routes: RouteSource) -> Iterator[EndpointItem]:
+    def routed(self, chosen: Selection) -> Iterator[EndpointItem]:
         """Like :meth:`endpoints`, with routed conditions.
 
         An endpoint that is known only from our own slices has timestamp 0.
         """
-        if not routes.current:
+        if not self.routes.current:
             raise UnreachableError(
                 "routes are not available yet: the agent is still loading endpoints",
                 cure="retry shortly; if this lasts over 30 s, run `replicator doctor`",
                 code="routes_not_current",
             )
-        for key in _selected(chosen, routes.services):
-            route = routes.route(key, Output.DISCOVERY)
+        for key in _selected(chosen, self.routes.services):
+            route = self.routes.route(key, Output.DISCOVERY)
             items: list[EndpointItem] = []
             for name, part in route.clusters.items():
                 if chosen.cluster in {None, name} and part.reason is not Reason.WITHDRAWN:

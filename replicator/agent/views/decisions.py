@@ -22,9 +22,10 @@ from replicator.api.schema.decisions import (
     FormerDecision,
     SignedDecision,
     TakenDecision,
+    Withdrawn,
 )
+from replicator.controllers.planning import Planning
 from replicator.controllers.remote_view import RemoteView
-from replicator.controllers.router import Router
 from replicator.errors import CheckFailedError, ReplicatorError
 from replicator.origins.decisions import (
     ADMITTED,
@@ -60,13 +61,17 @@ class Operations:
     checkpoint: Callable[[Decision], Awaitable[str]]
     """Saves a decision outside the pod; returns why that failed, or an empty string."""
     clock: Clock
-    router: Router
+    planning: Planning
     stored_seconds: float = _STORED_SECONDS
     """Timeout for writing a decision to the journal."""
     leadership: Leadership | None = None
 
     def decisions(self) -> list[DecisionRow]:
-        """Return the current decisions with their validity and expiry."""
+        """Return the current decisions.
+
+        ``holds`` is false once a decision has expired, and ``in_force`` is true if it changes the
+        default behaviour. ``ends`` is its expiry, no later than that of its certificate.
+        """
         # The CLI of version 1.0 cannot parse evacuations, so only the history lists them.
         known = self.replica.decisions.table
         return [self._described(known[topic]) for topic in sorted(known) if topic[0] != EVACUATE]
@@ -95,6 +100,9 @@ class Operations:
 
     async def decide(self, decision: Decision) -> TakenDecision:
         """Apply a decision, persist it, and wait briefly for reachable clusters to confirm it.
+
+        ``told`` lists the clusters that confirmed it, ``untold`` the rest except the decision's
+        subject, and ``late`` those in ``untold`` that are connected.
 
         Raises the errors of :meth:`~replicator.replication.decisions.Decisions.accept`, and
         ``decision_not_stored`` or ``decision_unconfirmed``.
@@ -135,6 +143,12 @@ class Operations:
             "durable": not not_durable,
             "checkpoint_error": not_durable or None,
         }
+
+    def release(self, cluster: str | None, key: ServiceKey | None) -> list[Withdrawn]:
+        """Apply and return the matching deferred withdrawals. None matches everything."""
+        if cluster is not None:
+            self.replica.decisions.check_cluster(cluster)
+        return cast("list[Withdrawn]", self.planning.release(cluster, key))
 
     async def _require_lease(self) -> None:
         """Fail unless this agent still leads. If it does not, the decision may end with it."""
@@ -209,7 +223,8 @@ class Operations:
         serving = {name for name in indexes.keys() - {cluster} if indexes[name].count(key)[1]}
         if serving >= {me, *self.others.expected()} - {cluster}:
             return False
-        inputs, _ = self.router.inputs.of(self.router.read(key), Output.DISCOVERY)
+        router = self.planning.router
+        inputs, _ = router.inputs.of(router.read(key), Output.DISCOVERY)
         return cluster in route(replace(inputs, policy=IMPORT_DEFAULT)).active
 
     async def _until(self, condition: Callable[[], bool], seconds: float) -> bool:

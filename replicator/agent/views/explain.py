@@ -5,10 +5,11 @@ Written state is read from the target's objects, and the reasons for it from the
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
+from functools import cache
 from itertools import groupby, islice
-from operator import itemgetter
+from operator import attrgetter, itemgetter
 from typing import NamedTuple
 
 from clusters.clock import Clock
@@ -16,12 +17,17 @@ from clusters.model import Endpoint, ExportValidity, ServiceKey
 from clusters.names import source_cluster_of
 from clusters.slices.plan import MOST_PORT_SETS
 from crdt import Stamp, Version
+from replicator.agent.failover import ProbeSettings
 from replicator.agent.local_cluster import LocalCluster
+from replicator.agent.views.explain_probe import probe_service
 from replicator.agent.views.explain_routes import ServiceRoutes
 from replicator.agent.views.routing_report import RoutingReport
 from replicator.api.schema.explain import ExplainedEndpoint, Explanation
+from replicator.api.schema.explain_probe import ProbeReport
+from replicator.api.schema.status import Difference
 from replicator.api.watch import Feed, Removed
 from replicator.config import Config
+from replicator.controllers.shadow import OURS, ShadowDifference
 from replicator.formats.items import item_of
 from replicator.origins.elements import (
     address_of,
@@ -31,6 +37,7 @@ from replicator.origins.elements import (
 from replicator.origins.own_origin import OwnOrigin
 from replicator.origins.remote_origin import RemoteOrigin
 from replicator.origins.service_index import MOST_SHOWN
+from replicator.probing.dialer import dial_tcp
 from replicator.protocol.signatures import signing_key
 from replicator.replication.replica import Replica
 from replicator.units import moment, spoken
@@ -65,6 +72,7 @@ class Explanations:
     local: LocalCluster
     clock: Clock
     feed: Feed
+    probes: ProbeSettings
 
     @property
     def routing(self) -> RoutingReport:
@@ -115,7 +123,23 @@ class Explanations:
                 found.setdefault(cluster, []).append(written)
         return found
 
-    def absences(
+    async def probe(self, key: ServiceKey, address: str | None) -> ProbeReport:
+        """Connect once to a sample of a service's imported endpoints, without affecting routes."""
+        router = self.local.imports.router
+        return await probe_service(router, self.probes.scope(), dial_tcp, key, address)
+
+    def shadow(self) -> Iterator[Difference]:
+        """Yield the differences between planned and existing slices, service by service."""
+        shadow = self.local.imports.shadow
+        removed = cache(self.feed.removed)
+        differences = () if shadow is None else shadow.differences()
+        for key, rows in groupby(differences, key=attrgetter("key")):
+            found = list(rows)
+            absent = {one.way.address for one in found if one.side != OURS and not one.elsewhere}
+            absences = self._absences(key, absent, removed()) if absent else {}
+            yield from [_difference(one, absences) for one in found]
+
+    def _absences(
         self, key: ServiceKey, addresses: Collection[str], removed: Removed
     ) -> dict[str, str]:
         """Say why each address is not written as ready, or would not be in shadow mode."""
@@ -434,3 +458,23 @@ def _commit_status(regions: dict[str, bool | None]) -> Iterator[str]:
         names = [cluster for cluster, has in regions.items() if has is state]
         if names:
             yield f"{words} {', '.join(names)}."
+
+
+def _difference(one: ShadowDifference, absences: Mapping[str, str]) -> Difference:
+    key, way = one.key, one.way
+    if one.elsewhere:
+        reason = f"{'existing' if one.side == OURS else 'planned'} slices list it {one.elsewhere}"
+    elif one.side == OURS:
+        reason = "no existing slice lists it"
+    else:
+        reason = absences[way.address]
+    return {
+        "namespace": key.namespace,
+        "service": key.name,
+        "name": way.name,
+        "address": way.address,
+        "port": way.port,
+        "side": one.side,
+        "seconds": round(one.seconds, 3),
+        "reason": reason,
+    }

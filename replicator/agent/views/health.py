@@ -101,8 +101,7 @@ class Health:
 
     def healthy(self) -> tuple[bool, list[str]]:
         """Return whether the process is healthy, and the reasons if not."""
-        failed = getattr(self.local.source, "failed_tasks", None)
-        names = [] if failed is None else [f"watch_task_failed: {name}" for name in failed()]
+        names = [f"watch_task_failed: {name}" for name in self.local.source.health().failed_tasks]
         return not names, names
 
     def problems(self) -> list[Problem]:

@@ -5,7 +5,6 @@ Every response is a new object, so callers may keep it.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import cast
 
@@ -13,10 +12,12 @@ from clusters.clock import Clock
 from replicator.agent.links import Links
 from replicator.agent.views.clusters import milliseconds
 from replicator.agent.views.health import problem
+from replicator.agent.views.remote_query import RemoteQueries
 from replicator.api.schema.common import ErrorText
 from replicator.api.schema.status import LinkRow, PeerRow
 from replicator.controllers.remote_view import RemoteView
 from replicator.replication.agreement import Agreement
+from replicator.replication.replica import Replica
 from replicator.replication.session import Session
 
 _UNLINKED: LinkRow = {
@@ -38,10 +39,9 @@ _UNLINKED: LinkRow = {
 class PeerViews:
     """Views of all peers that are configured or connected."""
 
-    me: str
-    """Name of the local cluster."""
+    replica: Replica
     links: Links
-    sessions: Mapping[int, Session]
+    remote_queries: RemoteQueries
     agreement: Agreement
     others: RemoteView
     clock: Clock
@@ -51,14 +51,25 @@ class PeerViews:
         now = self.clock.monotonic()
         self.agreement.look(now)
         sessions: dict[str, Session] = {}
-        for session in self.sessions.values():
+        for session in self.replica.sessions.values():
             if session.peer is not None:
                 sessions.setdefault(session.cluster, session)
-        configured = self.others.expected() | ({self.me} & self.links.peers.keys())
+        configured = self.others.expected() | ({self.replica.me.cluster} & self.links.peers.keys())
         return [
             self._peer(cluster, sessions.get(cluster), now)
             for cluster in sorted(configured | sessions.keys())
         ]
+
+    async def ask(self, cluster: str, path: str) -> tuple[int, bytes]:
+        """Send ``NAME?QUERY`` to the agent of ``cluster`` and return its status and body.
+
+        Raises ``UnreachableError`` without a direct link and ``NotFoundError`` for an unknown name.
+        """
+        if cluster == self.replica.me.cluster:
+            return self.remote_queries.answering(path)
+        if cluster not in self.others.expected():
+            self.replica.decisions.check_known(cluster)
+        return await self.remote_queries.ask(cluster, path)
 
     def _peer(self, cluster: str, session: Session | None, now: float) -> PeerRow:
         status = self.links.peers.get(cluster)
@@ -73,7 +84,7 @@ class PeerViews:
         if session is not None:
             row["state"] = "connected"
             return row
-        closing = (one for one in self.sessions.values() if one.cluster == cluster)
+        closing = (one for one in self.replica.sessions.values() if one.cluster == cluster)
         heard = [one.heard_at for one in closing if one.beat_heard_at is not None]
         if heard:
             row["state"], row["unreachable_seconds"] = "connecting", round(now - max(heard), 3)

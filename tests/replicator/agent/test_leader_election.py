@@ -19,7 +19,7 @@ from replicator.agent.leader_check import ask_leader, own_contact
 from replicator.agent.leader_election import Leadership
 from replicator.agent.leader_fence import FencedStore, fenced_write
 from replicator.agent.leader_labels import Roles
-from replicator.agent.leader_takeover import StandByViews
+from replicator.agent.views.standby import StandByViews
 from replicator.api.address import TcpAddress
 from replicator.api.listeners import HealthServer
 from replicator.config import parse_config

@@ -1,0 +1,88 @@
+"""The views of a standby, which serves only its status and health."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import Any, Never, Self, cast
+
+from clusters.clock import Clock
+from replicator import __version__
+from replicator.agent.leader_election import Leadership
+from replicator.agent.leader_labels import STANDBY
+from replicator.agent.views.gauges import set_certificate
+from replicator.agent.views.health import problem
+from replicator.api.schema.common import ErrorText
+from replicator.api.schema.status import SideRow, Status
+from replicator.config import Config
+from replicator.errors import CheckFailedError
+from replicator.metrics import Metrics
+from replicator.transport.tls import LiveTls
+
+
+def _unknown(kind: str | None) -> SideRow:
+    return {"kind": kind, "synced": None, "resources": [], "counters": {}}
+
+
+class StandByViews:
+    """Reports a standby's status, and refers other requests to the leader."""
+
+    def __init__(self, config: Config, clock: Clock, leadership: Leadership, tls: LiveTls) -> None:
+        self._config, self._clock, self._tls = config, clock, tls
+        self._leadership = leadership
+        self._began = datetime.fromtimestamp(clock.wall_ns() * 1e-9, UTC)
+        self._metrics = Metrics(config.cluster, [])
+
+    def status(self) -> Status:
+        config = self._config
+        ready, reasons = self.ready()
+        problems = [*self._tls.problems(), *map(problem, self._leadership.problems())]
+        return {
+            "agent": {
+                "cluster": config.cluster,
+                "clusterset": config.clusterset,
+                "region": config.region,
+                "instance": self._leadership.me,
+                "version": __version__,
+                "role": STANDBY,
+                "lease_holder": self._leadership.holder,
+                "epoch": None,
+                "started_at": f"{self._began:%Y-%m-%dT%H:%M:%SZ}",
+                "ready": ready,
+                "reasons": reasons,
+            },
+            "converged": None,
+            "digest": "",
+            "clusters": [],
+            "peers": [],
+            "forgotten": [],
+            "withdrawals_held": [],
+            "source": _unknown(config.source.kind),
+            "target": _unknown(config.target.mode),
+            "shadow": None,
+            "routing": None,
+            "problems": cast("list[ErrorText]", problems),
+        }
+
+    def ready(self) -> tuple[bool, list[str]]:
+        """Report ready once a leader is known, so a rollout without Lease access stalls."""
+        led = bool(self._leadership.holder)
+        return led, [] if led else ["nobody_leads"]
+
+    def healthy(self) -> tuple[bool, list[str]]:
+        return True, []
+
+    def metrics(self) -> bytes:
+        self._metrics.ready.set(float(self.ready()[0]))
+        set_certificate(self._metrics, self._tls, self._clock)
+        return self._metrics.exposition()
+
+    @property
+    def health(self) -> Self:
+        return self
+
+    def config(self) -> Never:
+        cure = f"query the leader: instance {self._leadership.holder or 'not elected yet'}"
+        raise CheckFailedError("this agent is a standby", cure=cure, code="standing_by")
+
+    state: Any = property(config)
+    connections = explanations = drains = operations = feed = state

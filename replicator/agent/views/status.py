@@ -1,0 +1,129 @@
+"""The views of a leading agent, and its ``/v1/status`` document."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Any, cast
+
+from clusters.base import Cluster
+from replicator import __version__
+from replicator.agent.leader_election import Leadership
+from replicator.agent.local_cluster import LocalCluster
+from replicator.agent.views.clusters import ClusterViews
+from replicator.agent.views.decisions import Operations
+from replicator.agent.views.drains import DrainViews
+from replicator.agent.views.explain import Explanations
+from replicator.agent.views.health import Health
+from replicator.agent.views.peers import PeerViews, converged
+from replicator.api.schema.common import ErrorText
+from replicator.api.schema.decisions import Withdrawn
+from replicator.api.schema.status import (
+    AgentRow,
+    ResourceRow,
+    ShadowRow,
+    SideRow,
+    Status,
+)
+from replicator.api.watch import Feed
+from replicator.config import Config
+from replicator.replication.replica import Replica
+from replicator.routing.withdrawals import described
+
+Json = dict[str, Any]
+
+
+@dataclass(frozen=True, slots=True)
+class Views:
+    """The API views of a leading agent."""
+
+    settings: Config
+    started_ns: int
+    replica: Replica
+    leadership: Leadership | None
+    local: LocalCluster
+    health: Health
+    state: ClusterViews
+    connections: PeerViews
+    explanations: Explanations
+    drains: DrainViews
+    operations: Operations
+    feed: Feed
+    metrics: Callable[[], bytes]
+
+    def status(self) -> Status:
+        """Return the status. States are compared at equal versions, so churn is not divergence."""
+        peers, local = self.connections.peers(), self.local
+        held = local.imports.planning.withdrawals.held
+        source = _health(self.settings.source.kind, local.source)
+        target = _health(self.settings.target.mode or "", local.target)
+        if local.target is local.source:  # one report covers both sides, so split it
+            resources = source["resources"]
+            source["resources"] = [row for row in resources if row["name"] != "target"]
+            target["resources"] = [row for row in resources if row["name"] == "target"]
+        return {
+            "agent": self._agent(),
+            "converged": converged(peers),
+            "digest": self.replica.announcements.digest().hex(),
+            "clusters": self.state.clusters(),
+            "peers": peers,
+            "forgotten": self.replica.decisions.all_forgotten(),
+            "withdrawals_held": cast("list[Withdrawn]", [described(one) for one in held]),
+            "source": source,
+            "target": target,
+            "shadow": self._shadow(),
+            "routing": self.explanations.routing.status(),
+            "problems": cast("list[ErrorText]", self.health.problems()),
+        }
+
+    def _agent(self) -> AgentRow:
+        ready, reasons = self.health.ready()
+        started = datetime.fromtimestamp(self.started_ns / 1e9, tz=UTC)
+        return {
+            "cluster": self.settings.cluster,
+            "clusterset": self.settings.clusterset,
+            "region": self.settings.region,
+            "instance": self.replica.me.instance,
+            "version": __version__,
+            "role": "leader",
+            "lease_holder": None if self.leadership is None else self.leadership.holder,
+            "epoch": str(self.replica.own.epoch),
+            "started_at": started.isoformat(timespec="milliseconds").replace("+00:00", "Z"),
+            "ready": ready,
+            "reasons": reasons,
+        }
+
+    def _shadow(self) -> ShadowRow | None:
+        shadow = self.local.imports.shadow
+        if shadow is None:
+            return None
+        services, agree = shadow.counts
+        return {
+            "services": services,
+            "agree": agree,
+            "canary": [] if shadow.ended else [*self.settings.target.canary],
+            "delay_ms": {side: one.summary() for side, one in shadow.delays.items()},
+        }
+
+    def config(self) -> Json:
+        """Return the effective configuration, without secrets."""
+        reloaded = {"probes": self.health.failover.settings.current}
+        return self.settings.model_copy(update=reloaded).model_dump(mode="json")
+
+
+def _health(kind: str, cluster: Cluster | None) -> SideRow:
+    if cluster is None:
+        return {"kind": kind, "synced": True, "resources": [], "counters": {}}
+    health = cluster.health()
+    resources: list[ResourceRow] = [
+        {
+            "name": resource.name,
+            "synced": resource.synced,
+            "last_event_age_seconds": resource.last_event_age,
+            "error": resource.error,
+        }
+        for resource in health.resources
+    ]
+    counters = dict(sorted(health.counters.items()))
+    return {"kind": kind, "synced": health.synced, "resources": resources, "counters": counters}
