@@ -98,7 +98,7 @@ PARTS = {
     ),
     "shedding": (
         "Load shedding",
-        """A listener with a fixed load score receives 5,000 abandoned TLS handshakes
+        """A listener with a fixed reading of CPU use receives 5,000 abandoned TLS handshakes
         from 32 loopback addresses, 20 at a time. Meanwhile a configured peer connects 1,000 times,
         without retries. Clients and listener share one event loop.""",
     ),

@@ -77,14 +77,14 @@ async def _dial(dialer: TlsDialer, port: int, latencies: list[float]) -> None:
         await link.close(NORMAL, "")
 
 
-async def _burst(score: float) -> dict[str, Any]:
-    """Run the burst at a fixed load score. A failed dial is not retried."""
+async def _burst(busy: float) -> dict[str, Any]:
+    """Run the burst at a fixed reading of CPU use. A failed dial is not retried."""
     with tempfile.TemporaryDirectory(prefix="replicator-bench-") as name:
         directory, ca = Path(name), create_ca("bench", _now())
         listener = TlsListener(_HOST, 0, _tls(directory, ca, "server"))
         dialer = TlsDialer(_tls(directory, ca, "peer"), _now)
     load, latencies, hello = Load(), list[float](), _client_hello()
-    load.score, listener.load = score, load
+    load.cpu, listener.load = busy, load
     await listener.start(_hold)
     port, cpu = listener.address[1], time.process_time()
     try:
@@ -105,6 +105,6 @@ async def _burst(score: float) -> dict[str, Any]:
 
 
 def measure() -> dict[str, Any]:
-    """Run the burst at a low and at a high load score."""
+    """Run the burst at a low and at a high reading of CPU use."""
     structlog.configure(logger_factory=structlog.PrintLoggerFactory(sys.stderr))
-    return {"low_load": asyncio.run(_burst(0.0)), "high_load": asyncio.run(_burst(100.0))}
+    return {"low_load": asyncio.run(_burst(0.0)), "high_load": asyncio.run(_burst(1.0))}

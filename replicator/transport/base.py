@@ -148,9 +148,9 @@ OnLink = Callable[[Link], Awaitable[None]]
 
 
 class ListenerLoad(Protocol):
-    """The load score that a listener reads, and the count of shed connections that it updates."""
+    """The CPU use that a listener reads, and the count of shed connections that it updates."""
 
-    score: float
+    cpu: float
     connections_shed: int
 
 

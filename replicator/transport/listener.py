@@ -208,12 +208,12 @@ class TlsListener:
 
     def _shed(self, remote: str) -> bool:
         now = asyncio.get_running_loop().time()
-        if self._budget.take(sender(remote), self.load.score, now):
+        if self._budget.take(sender(remote), self.load.cpu, now):
             return False
         self.load.connections_shed += 1
         if self._log_limiter.due("connection_shed", now):
             cure = "restrict the peer port to member clusters, or give the agent more CPU"
-            _log.warning("connection_shed", remote=remote, load=round(self.load.score), cure=cure)
+            _log.warning("connection_shed", remote=remote, cpu=round(self.load.cpu, 2), cure=cure)
         return True
 
     async def _handshake(self, caller: Caller) -> None:

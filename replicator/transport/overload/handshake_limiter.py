@@ -1,4 +1,4 @@
-"""Rate-limits TLS handshakes while the load score is high.
+"""Rate-limits TLS handshakes while CPU use is high.
 
 Before the handshake only the source address is known, and NAT makes it differ from a peer's
 configured URL. Addresses from which a peer has authenticated are therefore exempt. Other addresses
@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from collections import Counter, deque
 
-LIMIT_FROM = 50.0
-"""Load score at which the limit applies. Handshakes use only CPU, which alone scores at most 60."""
+LIMIT_FROM = 0.8
+"""Share of one core at which the limit applies. Handshakes cost CPU time and fill no queue."""
 PER_SECOND = 64
 PER_ADDRESS_PER_SECOND = 4
 ADDRESSES_PER_CLUSTER = 8
@@ -33,9 +33,9 @@ class HandshakeBudget:
         recent.append(address)
         self._exempt = set().union(*self._peers.values())
 
-    def take(self, address: str, score: float, now: float) -> bool:
+    def take(self, address: str, cpu: float, now: float) -> bool:
         """Return whether a handshake may start, and charge it to the budget if one applies."""
-        if score < LIMIT_FROM or address in self._exempt:
+        if cpu < LIMIT_FROM or address in self._exempt:
             return True
         if int(now) != self._second:
             self._second, self._started = int(now), Counter()

@@ -65,10 +65,6 @@ class LinkLimiter:
 
     def give_back(self, cluster: str) -> None:
         """Release a link reserved with :meth:`take`."""
-        _decrement(self._links, cluster)
-
-
-def _decrement(counts: Counter[str], key: str) -> None:
-    counts[key] -= 1
-    if not counts[key]:
-        del counts[key]
+        self._links[cluster] -= 1
+        if not self._links[cluster]:
+            del self._links[cluster]

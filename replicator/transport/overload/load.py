@@ -1,4 +1,4 @@
-"""The load score, at which the agent rejects unknown clusters. No I/O."""
+"""Measures CPU use and the load score, which start load shedding. No I/O."""
 
 from __future__ import annotations
 
@@ -18,6 +18,8 @@ class Load:
     """
 
     def __init__(self) -> None:
+        self.cpu = 0.0
+        """Moving average of CPU use, as a share of one core."""
         self.score = 0.0
         """Moving average from 0 to 100. It is 0 until the second sample."""
         self.shedding = False
@@ -42,5 +44,7 @@ class Load:
         self._last = now, cpu_seconds
         cpu = min(1.0, max(0.0, cpu_seconds - used) / elapsed)
         score = _CPU * cpu + _QUEUES * min(1.0, waiting / FULL_QUEUES)
-        self.score += (score - self.score) * min(1.0, elapsed / _SMOOTHING_SECONDS)
+        weight = min(1.0, elapsed / _SMOOTHING_SECONDS)
+        self.cpu += (cpu - self.cpu) * weight
+        self.score += (score - self.score) * weight
         self.shedding = self.score >= (SHED_UNTIL if self.shedding else SHED_FROM)

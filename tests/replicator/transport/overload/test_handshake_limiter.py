@@ -6,18 +6,27 @@ from replicator.errors import TransportError
 from replicator.transport.base import NORMAL
 from replicator.transport.overload import handshake_limiter as shedding
 from replicator.transport.overload.handshake_limiter import HandshakeBudget
+from replicator.transport.overload.load import FULL_QUEUES, Load
 from tests.support.network import TlsWire, echo, url_of
 
 
-def allowed(budget, address, score=100, now=0):
-    return sum(budget.take(address, score, now) for _ in range(100))
+def allowed(budget, address, cpu=1.0, now=0):
+    return sum(budget.take(address, cpu, now) for _ in range(100))
 
 
 def test_the_limit_applies_per_address_and_second_and_only_under_load():
     budget = HandshakeBudget()
-    assert allowed(budget, "a", score=49) == 100
+    assert allowed(budget, "a", cpu=0.79) == 100
     assert [allowed(budget, "a"), allowed(budget, "a"), allowed(budget, "b")] == [4, 0, 4]
     assert allowed(budget, "a", now=1) == 4
+
+
+@pytest.mark.parametrize(("cpu", "waiting", "handshakes"), [(0.9, 0, 4), (0.5, FULL_QUEUES, 100)])
+def test_cpu_use_starts_the_limit_and_a_full_queue_does_not(cpu, waiting, handshakes):
+    load = Load()
+    for second in range(60):
+        load.note(second, cpu * second, waiting)
+    assert allowed(HandshakeBudget(), "a", load.cpu) == handshakes
 
 
 def test_a_peer_is_exempt_after_other_addresses_exhaust_the_budget():
@@ -42,11 +51,11 @@ async def test_the_listener_sheds_before_tls_until_the_address_is_known(tmp_path
     listener, dialer = wire.listener("mesa"), wire.dialer("fjord")
     await listener.start(echo)
     try:
-        listener.load.score = 100
+        listener.load.cpu = 1.0
         with pytest.raises(TransportError):
             await dialer.dial(url_of(listener), "mesa", 10)
-        for score in (0, 100):
-            listener.load.score = score
+        for cpu in (0.0, 1.0):
+            listener.load.cpu = cpu
             link = await dialer.dial(url_of(listener), "mesa", 10)
             await link.close(NORMAL, "")
         assert (listener.load.connections_shed, listener.handshake_errors) == (1, 0)
