@@ -18,7 +18,7 @@ from typing import Any, cast
 from urllib.parse import urlencode
 
 from replicator.api.address import DEFAULT_AGENT, Address, UnixAddress
-from replicator.api.views import Json, Selection
+from replicator.api.views import Selection
 from replicator.errors import (
     CheckFailedError,
     InputError,
@@ -27,6 +27,7 @@ from replicator.errors import (
     ReplicatorError,
     UnreachableError,
 )
+from replicator.formats import Json
 
 _CONNECT_SECONDS = 3.0
 _RESPONSE_SECONDS = 30.0

@@ -29,7 +29,8 @@ from replicator.api.eds import (
 from replicator.api.listeners import Site
 from replicator.api.rows import BARE, Rows
 from replicator.api.server import json_errors
-from replicator.api.views import AgentViews, Json, Selection
+from replicator.api.views import AgentViews, Selection
+from replicator.formats import Json
 
 _PATHS = "/prometheus, or POST to /v3/discovery:endpoints"
 _GRACE_SECONDS, _WRITE_SECONDS = 1.0, 10.0

@@ -6,11 +6,11 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from clusters.model import Endpoint
+from replicator.formats import Json
 from replicator.formats.items import parse_endpoint
 from replicator.routing.model import Route, State
 
 EDS = "type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment"
-Json = dict[str, Any]
 Target = tuple[str, int]
 """An address and a port."""
 

@@ -11,11 +11,11 @@ from collections.abc import Iterator, Mapping
 from dataclasses import asdict, dataclass, replace
 from typing import Any
 
+from replicator.formats import Json
 from replicator.units import moment, spoken
 
 CHECK_FAILED = 1
 REFUSED = 4
-Json = dict[str, Any]
 
 WATCH_DEADLINE_SECONDS = 330.0
 """The watch timeout of 300 s plus a grace period."""

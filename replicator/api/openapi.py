@@ -15,7 +15,7 @@ from pydantic import TypeAdapter
 from replicator import __version__
 from replicator.api.queries import AT, Parameter, Query
 from replicator.api.schema.common import Failure, Rows
-from replicator.api.views import Json
+from replicator.formats import Json
 
 JSON = "application/json"
 _REF = "#/components/schemas/{model}"

@@ -26,7 +26,7 @@ from replicator.api.schema.endpoints import ServiceRow, StatedChanges
 from replicator.api.schema.explain import Explanation
 from replicator.api.schema.impact import OUTAGE, SCENARIOS, DrainProgress, Impact, WhatIf
 from replicator.api.schema.status import AssessedStatus, ClusterRow, Difference, PeerRow
-from replicator.api.views import AgentViews, Json, Selection
+from replicator.api.views import AgentViews, Selection
 from replicator.errors import (
     CheckFailedError,
     InputError,
@@ -34,6 +34,7 @@ from replicator.errors import (
     RefusedError,
     ReplicatorError,
 )
+from replicator.formats import Json
 from replicator.formats.items import EndpointItem
 from replicator.formats.snapshot import SnapshotDocument
 from replicator.protocol.codec import ANSWER_LIMIT

@@ -42,9 +42,10 @@ from replicator.api.rows import Rows
 from replicator.api.schema.decisions import Released, ReleaseOrder, SignedDecision, TakenDecision
 from replicator.api.schema.endpoints import ChangeEvent
 from replicator.api.schema.explain_probe import ProbeReport, ProbeRequest
-from replicator.api.views import AgentViews, Json, Selection
+from replicator.api.views import AgentViews, Selection
 from replicator.api.watch import PLACE, EventStream
 from replicator.errors import ConfigError, InputError, ReplicatorError
+from replicator.formats import Json
 from replicator.origins.decisions import STALE, parse, subject_of
 
 _BODY_LIMIT, _BODY_SECONDS = 8192, 5.0

@@ -11,6 +11,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Protocol
 
+from replicator.formats import Json
+
 if TYPE_CHECKING:  # keeps CLI startup fast
     from clusters.model import ServiceKey
     from replicator.api.event_buffer import EventBuffer
@@ -29,9 +31,6 @@ if TYPE_CHECKING:  # keeps CLI startup fast
     from replicator.formats.items import EndpointItem
     from replicator.formats.snapshot import SnapshotDocument
     from replicator.origins.decisions import Decision
-
-Json = dict[str, Any]
-"""A decoded JSON object."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,8 +20,9 @@ from clusters.clock import Clock, race
 from clusters.model import ServiceKey
 from crdt import Change, Origin, Stamp
 from replicator.api.event_buffer import DEFAULT_LIMIT, EventBuffer
-from replicator.api.views import Json, Selection
+from replicator.api.views import Selection
 from replicator.errors import LaggedError
+from replicator.formats import Json
 from replicator.formats.items import item_of
 from replicator.origins.elements import endpoint_of, may_be_visible, place_of
 from replicator.origins.schema import ENDPOINT

@@ -13,7 +13,6 @@ from typing import Annotated
 import typer
 
 from replicator.api.schema.impact import WhatIf
-from replicator.api.views import Json
 from replicator.cli.drain_wait import wait_for
 from replicator.cli.impact import predict, report, require_evacuation, unmoved_notes
 from replicator.cli.signing import DecisionOutcome, Options, parse_seconds, submit
@@ -33,6 +32,7 @@ from replicator.console.output import (
 )
 from replicator.console.tables import in_force, moment
 from replicator.errors import CheckFailedError, InputError, ReplicatorError
+from replicator.formats import Json
 from replicator.origins.decisions import (
     ADMITTED,
     DRAIN,

@@ -16,7 +16,6 @@ import typer
 from clusters.names import is_dns_label
 from crdt import Stamp
 from replicator.api.client import AgentClient
-from replicator.api.views import Json
 from replicator.console import tables as c
 from replicator.console.output import (
     DEFAULT_ADDRESS,
@@ -30,6 +29,7 @@ from replicator.console.output import (
     show_rows,
 )
 from replicator.errors import InputError, ProtocolError
+from replicator.formats import Json
 
 _LATE_SECONDS = 5.0
 Side = Annotated[str, typer.Argument(metavar="CLUSTER|FILE", help="Cluster name or snapshot file.")]

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 import typer
 
 from replicator.api.findings import CLIENT_IMPACT, Finding, exit_status, findings_of, notices_of
-from replicator.api.views import Json, Selection
+from replicator.api.views import Selection
 from replicator.cli.all_agents import query_all
 from replicator.console.cluster_checks import check_addresses, check_cluster
 from replicator.console.output import (
@@ -23,6 +23,7 @@ from replicator.console.output import (
     show_document,
 )
 from replicator.errors import ReplicatorError
+from replicator.formats import Json
 
 _MAX_NAMES = 3
 """Longer lists of clusters are abbreviated."""

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import time
 
-from replicator.api.views import Json
 from replicator.cli.impact import is_too_old, why_unanswered
 from replicator.console.output import connect, show_note
 from replicator.errors import ReplicatorError
+from replicator.formats import Json
 from replicator.units import plural
 
 _POLL_SECONDS = 0.2

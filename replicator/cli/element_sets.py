@@ -18,9 +18,9 @@ from typing import Any
 from clusters.encoding import as_utf8
 from clusters.folder.manifests import GivenTwice, unique
 from crdt import CanonicalError, LWWElementSet, LWWEntry, Stamp, StampError, pack
-from replicator.api.views import Json
 from replicator.console.output import read_file, shown_name
 from replicator.errors import InputError
+from replicator.formats import Json
 from replicator.formats.snapshot import Snapshot, parse
 
 _OPS = {"add": False, "remove": True}

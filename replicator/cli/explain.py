@@ -7,7 +7,6 @@ from typing import Annotated
 
 import typer
 
-from replicator.api.views import Json
 from replicator.cli.explain_probe import check_probes, show_probes
 from replicator.console import tables
 from replicator.console.output import (
@@ -25,6 +24,7 @@ from replicator.console.output import (
 )
 from replicator.console.suggestions import no_endpoint
 from replicator.errors import InputError
+from replicator.formats import Json
 
 _Subject = Annotated[
     str, typer.Argument(metavar="NAMESPACE/SERVICE[/ADDRESS]", help="The service or endpoint.")

@@ -7,10 +7,10 @@ from itertools import groupby
 from operator import itemgetter
 
 from replicator.api.address import TcpAddress
-from replicator.api.views import Json
 from replicator.console import tables as c
 from replicator.console.output import Format, say, show_rows
 from replicator.errors import CheckFailedError
+from replicator.formats import Json
 
 _ACCEPTED = "accepted"
 _ZONES = (

@@ -9,7 +9,6 @@ from typing import Annotated
 
 import typer
 
-from replicator.api.views import Json
 from replicator.console.output import (
     DEFAULT_ADDRESS,
     AgentOption,
@@ -20,6 +19,7 @@ from replicator.console.output import (
     warn,
 )
 from replicator.errors import InputError
+from replicator.formats import Json
 
 
 class Reader(StrEnum):

@@ -10,7 +10,6 @@ import typer
 
 from replicator.api.client import nonsense
 from replicator.api.schema.impact import OUTAGE, WhatIf
-from replicator.api.views import Json
 from replicator.console.output import (
     DEFAULT_ADDRESS,
     PEOPLE,
@@ -27,6 +26,7 @@ from replicator.console.output import (
 )
 from replicator.console.suggestions import suggesting_services
 from replicator.errors import InputError, ReplicatorError
+from replicator.formats import Json
 from replicator.units import plural
 
 _EFFECTS = {

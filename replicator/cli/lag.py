@@ -6,7 +6,6 @@ from typing import Annotated
 
 import typer
 
-from replicator.api.views import Json
 from replicator.cli.all_agents import query_all
 from replicator.console import tables as c
 from replicator.console.numbers import minutes
@@ -21,6 +20,7 @@ from replicator.console.output import (
     show_rows,
 )
 from replicator.errors import ReplicatorError
+from replicator.formats import Json
 
 _SINCE = typer.Option(
     "--since",

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 import typer
 
 from replicator.api.client import AgentClient
-from replicator.api.views import Json, Selection
+from replicator.api.views import Selection
 from replicator.console import tables as c
 from replicator.console.output import (
     DEFAULT_ADDRESS,
@@ -34,6 +34,7 @@ from replicator.console.output import (
 )
 from replicator.console.suggestions import no_endpoint
 from replicator.errors import CheckFailedError, LaggedError
+from replicator.formats import Json
 
 _SIGNS = {"add": "+", "remove": "-"}
 

@@ -17,9 +17,9 @@ from clusters.folder.validation import validation_errors
 from clusters.multicluster.conditions import instant
 from crdt import Stamp, StampError
 from crdt.stamp import parse_nanotime
-from replicator.api.views import Json
 from replicator.console.output import DocumentFormat, emit, read_file, shown_name, warn
 from replicator.errors import InputError
+from replicator.formats import Json
 from replicator.formats.items import Item
 from replicator.formats.plan_input import PublishedExport, read_exports, read_items, read_known
 from replicator.offline.encode import Encoder, StreamEncoder, encode_objects

@@ -9,13 +9,13 @@ from pathlib import Path
 from typing import NamedTuple
 
 from replicator.api.client import AgentClient
-from replicator.api.views import Json
 from replicator.console.output import (
     Format,
     connect,
 )
 from replicator.console.suggestions import suggesting_services
 from replicator.errors import InputError, PkiError, ProtocolError, RefusedError
+from replicator.formats import Json
 from replicator.origins.decisions import (
     EVACUATE,
     EVACUATED,

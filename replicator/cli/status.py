@@ -18,7 +18,6 @@ from replicator.api.findings import (
     findings_of,
     notices_of,
 )
-from replicator.api.views import Json
 from replicator.console import tables as c
 from replicator.console.output import (
     DEFAULT_ADDRESS,
@@ -38,6 +37,7 @@ from replicator.console.output import (
     show_note,
     show_rows,
 )
+from replicator.formats import Json
 from replicator.units import plural
 
 

@@ -8,9 +8,9 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from ipaddress import IPv4Network, IPv6Network, ip_network
 
-from replicator.api.views import Json
 from replicator.console.cluster_access import kubectl
 from replicator.errors import UnreachableError
+from replicator.formats import Json
 
 Network = IPv4Network | IPv6Network
 _ADDRESS_ANNOTATION = "replicator.dev/address"

@@ -10,11 +10,12 @@ import json
 import re
 from collections.abc import Iterable, Iterator
 
-from replicator.api.findings import Finding, Json
+from replicator.api.findings import Finding
 from replicator.console.address_ranges import overlaps, read_ranges
 from replicator.console.cluster_access import kubectl
 from replicator.console.tables import tag_cluster
 from replicator.errors import UnreachableError
+from replicator.formats import Json
 
 _GROUP = "multicluster.x-k8s.io"
 _IMPORTS, _EXPORTS = f"serviceimports.{_GROUP}", f"serviceexports.{_GROUP}"

@@ -7,8 +7,8 @@ from contextlib import contextmanager, suppress
 from difflib import get_close_matches
 
 from replicator.api.client import AgentClient
-from replicator.api.views import Json
 from replicator.errors import CheckFailedError, InputError, did_you_mean
+from replicator.formats import Json
 
 _LIST = "see replicator services"
 

@@ -7,7 +7,7 @@ is strict about the tag and identity, and uses defaults for absent conditions.
 
 from __future__ import annotations
 
-from typing import Any, Literal, NamedTuple, NotRequired, cast
+from typing import Literal, NamedTuple, NotRequired, cast
 
 from typing_extensions import TypedDict
 
@@ -15,13 +15,12 @@ from clusters.endpoint_attributes import ATTRIBUTES
 from clusters.model import Endpoint, Port, PortSet, ServiceKey
 from crdt import Stamp, StampError
 from replicator.errors import InputError
+from replicator.formats import Json
 
 _LONGEST_ADDRESS = 64
 _LONGEST_NAME = 253
 _MAX_PORT = 65535
 _CURE = "use a file written by `replicator encode` or `replicator snapshot export`"
-
-Json = dict[str, Any]
 
 
 class PortItem(TypedDict):

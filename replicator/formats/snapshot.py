@@ -26,6 +26,7 @@ from crdt import CrdtError, Entry, Head, OriginSet, Stamp, pack
 from crdt.entries import ADD, REMOVE, entry_bytes
 from crdt.stamp import MAX_NANOTIME
 from replicator.errors import InputError, ProtocolError
+from replicator.formats import Json
 from replicator.formats.items import EndpointItem, item_of
 from replicator.origins.compat import KIND_NAMES
 from replicator.origins.elements import cluster_info, endpoint_of, export_of
@@ -37,8 +38,6 @@ from replicator.protocol.messages import Record
 
 FORMAT = "replicator.snapshot/1"
 _OPS = {ADD: "add", REMOVE: "remove"}
-
-Json = dict[str, Any]
 
 
 class SnapshotDocument(TypedDict):

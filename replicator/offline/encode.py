@@ -11,7 +11,6 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Any
 
 from clusters.encoding import as_utf8
 from clusters.errors import ManifestError
@@ -36,9 +35,9 @@ from clusters.reading.objects import order_of, skipped_key
 from clusters.settings import ExportMode, NamespaceFilter
 from crdt import Stamp, StampError
 from replicator.errors import InputError
+from replicator.formats import Json
 from replicator.formats.items import EndpointItem, item_of
 
-Json = dict[str, Any]
 _STREAM_CURE = (
     "pass one JSON event per line, as `jq -c .` prints them; omit --events for plain objects"
 )

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any
 
 from clusters import names
 from clusters.addresses import opt_in_range
@@ -25,12 +24,11 @@ from clusters.settings import ExportMode, NamespaceFilter
 from clusters.slices.plan import ENDPOINTS, MOST_ENDPOINTS, Plan, full_plan
 from crdt import Stamp
 from replicator.errors import InputError
+from replicator.formats import Json
 from replicator.formats.items import Item
 from replicator.formats.plan_input import PublishedExport
 from replicator.origins.elements import endpoint_value, may_be_visible
 from replicator.units import plural
-
-Json = dict[str, Any]
 
 
 @dataclass(slots=True)

@@ -17,8 +17,8 @@ from typing import Any
 from crdt import Entry, Head, OriginSet
 from crdt.stamp import is_label
 from replicator.errors import ProtocolError
+from replicator.formats import Json
 from replicator.formats.snapshot import (
-    Json,
     Snapshot,
     StatedOrigin,
     decode_origin,

@@ -19,7 +19,8 @@ from envoy.extensions.filters.network.http_connection_manager.v3 import http_con
 from envoy.extensions.upstreams.http.v3.http_protocol_options_pb2 import HttpProtocolOptions
 
 from clusters.model import Port
-from replicator.api.eds import EDS, Json, Target, assignment, departures, weighted_hosts
+from replicator.api.eds import EDS, Target, assignment, departures, weighted_hosts
+from replicator.formats import Json
 from replicator.routing.model import Route
 from replicator.routing.ports import home_ports, served_ports
 from replicator.xds.names import Name, selected

@@ -13,8 +13,9 @@ from replicator.api.address import Address, TcpAddress
 from replicator.api.event_buffer import EventBuffer
 from replicator.api.queries import Queries
 from replicator.api.server import OperatorServer
-from replicator.api.views import Json, Selection
+from replicator.api.views import Selection
 from replicator.errors import UnreachableError
+from replicator.formats import Json
 from replicator.metrics import Metrics
 from replicator.origins.decisions import Decision
 from tests.support.decisions import shown

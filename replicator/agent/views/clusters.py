@@ -10,7 +10,6 @@ from dataclasses import dataclass
 from enum import StrEnum
 from itertools import chain
 from operator import attrgetter, itemgetter
-from typing import Any
 
 from clusters.clock import Clock
 from clusters.model import Endpoint, ServiceKey
@@ -40,7 +39,6 @@ from replicator.routing.model import Output, Reason, Route
 from replicator.routing.ports import first_port
 from replicator.routing.source import RouteSource
 
-Json = dict[str, Any]
 _ITEM_ORDER = itemgetter("address", "tag")
 _MS = 1e-6
 _CHANGES_BYTES = 64 << 10

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Any, cast
+from typing import cast
 
 from clusters.base import Cluster
 from replicator import __version__
@@ -28,10 +28,9 @@ from replicator.api.schema.status import (
 )
 from replicator.api.watch import Feed
 from replicator.config import Config
+from replicator.formats import Json
 from replicator.replication.replica import Replica
 from replicator.routing.withdrawals import described
-
-Json = dict[str, Any]
 
 
 @dataclass(frozen=True, slots=True)

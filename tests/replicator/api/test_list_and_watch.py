@@ -7,9 +7,9 @@ from hypothesis import strategies as st
 
 from clusters.model import ServiceKey
 from crdt import OriginSet, Stamp, StampClock
-from replicator.api.views import Json
 from replicator.api.watch import Feed
 from replicator.errors import LaggedError
+from replicator.formats import Json
 from replicator.formats.items import item_of
 from replicator.origins.elements import Projector
 from replicator.origins.own_origin import OwnOrigin
