@@ -28,8 +28,8 @@ NamespaceSink = Callable[[str], None]
 """A callback for namespace names. It must not block or raise."""
 
 
-def nobody_waits(_: str) -> None:
-    """Discard a namespace notification."""
+def discard(_: object) -> None:
+    """Discard a notification: the sink of a caller that needs none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,9 +89,7 @@ class Observer(Protocol):
 class Cluster(Protocol):
     """A source of local endpoints and a target for imported endpoints."""
 
-    async def run(
-        self, local: KeySink, owned: KeySink, usable: NamespaceSink = nobody_waits
-    ) -> None:
+    async def run(self, local: KeySink, owned: KeySink, usable: NamespaceSink = discard) -> None:
         """Watch the cluster until cancelled.
 
         ``local`` receives a service key when its local endpoints, export state or skipped list may

@@ -14,7 +14,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from hashlib import blake2b
 
-from clusters.base import ClusterHealth, KeySink, NamespaceSink, ResourceHealth, nobody_waits
+from clusters.base import ClusterHealth, KeySink, NamespaceSink, ResourceHealth, discard
 from clusters.clock import Clock
 from clusters.counters import Count, Series
 from clusters.errors import ManifestError, WriteError
@@ -45,10 +45,6 @@ _PORTS = ((Port("http", 8080),), (Port("grpc", 9090), Port("metrics", 9100)))
 _ADDRESSES = 1 << 24
 _ADD_BELOW, _REMOVE_BELOW = 0.25, 0.5
 _IDLE_SECONDS = 3600.0
-
-
-def _ignore(_: ServiceKey) -> None:
-    """Discard notifications until ``run`` installs the real callbacks."""
 
 
 class SimulatedCluster:
@@ -89,8 +85,8 @@ class SimulatedCluster:
         self._catalog = ServiceCatalog(
             cluster=cluster, export=ExportMode.ALL, namespaces=NamespaceFilter()
         )
-        self._local_sink: KeySink = _ignore
-        self._owned_sink: KeySink = _ignore
+        self._local_sink: KeySink = discard
+        self._owned_sink: KeySink = discard
         self._last_event = clock.monotonic()
         self.refuse: Callable[[SliceChange], WriteError | None] = lambda _: None
         """A test hook that returns the error to raise for a write, or None to allow it."""
@@ -120,9 +116,7 @@ class SimulatedCluster:
 
     # ---- watching ------------------------------------------------------------------------------
 
-    async def run(
-        self, local: KeySink, owned: KeySink, usable: NamespaceSink = nobody_waits
-    ) -> None:
+    async def run(self, local: KeySink, owned: KeySink, usable: NamespaceSink = discard) -> None:
         """Generate changes until cancelled. Every namespace is treated as existing."""
         del usable
         self._local_sink, self._owned_sink = local, owned

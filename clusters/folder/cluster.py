@@ -13,7 +13,7 @@ import os
 from collections.abc import Mapping
 from pathlib import Path
 
-from clusters.base import ClusterHealth, KeySink, NamespaceSink, ResourceHealth, nobody_waits
+from clusters.base import ClusterHealth, KeySink, NamespaceSink, ResourceHealth, discard
 from clusters.clock import Clock
 from clusters.counters import Count, Series
 from clusters.errors import WriteError
@@ -24,10 +24,6 @@ from clusters.model import LocalService, Manifest, ServiceKey, SliceChange
 from clusters.names import Reference
 from clusters.reading.catalog import ServiceCatalog, Touched
 from clusters.settings import ExportMode, NamespaceFilter
-
-
-def _ignore(_: ServiceKey) -> None:
-    """Discard notifications until ``run`` installs the real callbacks."""
 
 
 class DirectoryCluster:
@@ -55,8 +51,8 @@ class DirectoryCluster:
         if not self._directories:
             message = "a directory cluster needs a source or a target directory"
             raise ValueError(message)
-        self._local_sink: KeySink = _ignore
-        self._owned_sink: KeySink = _ignore
+        self._local_sink: KeySink = discard
+        self._owned_sink: KeySink = discard
 
         def catalog() -> ServiceCatalog:
             return ServiceCatalog(cluster=cluster, export=export, namespaces=namespaces)
@@ -70,9 +66,7 @@ class DirectoryCluster:
                 target, catalog(), clock, self._touched_owned, belongs=self._files.belongs
             )
 
-    async def run(
-        self, local: KeySink, owned: KeySink, usable: NamespaceSink = nobody_waits
-    ) -> None:
+    async def run(self, local: KeySink, owned: KeySink, usable: NamespaceSink = discard) -> None:
         """Watch the directories until cancelled. Every namespace is treated as existing."""
         del usable
         self._local_sink, self._owned_sink = local, owned

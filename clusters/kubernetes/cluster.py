@@ -25,7 +25,7 @@ from clusters.base import (
     NamespaceSink,
     Observer,
     ResourceHealth,
-    nobody_waits,
+    discard,
 )
 from clusters.clock import Clock, give_way
 from clusters.counters import Count, Series
@@ -65,10 +65,6 @@ _NOT_READY = frozenset({"api_forbidden", "api_unauthorized"})
 _log = structlog.get_logger()
 
 
-def _ignore(_: ServiceKey) -> None:
-    """Discard notifications while the cluster is not running."""
-
-
 class KubernetesCluster:
     """Implements :class:`~clusters.base.Cluster` for one API server."""
 
@@ -101,9 +97,9 @@ class KubernetesCluster:
         self._counters: Counter[Series] = Counter()
         self._lists = asyncio.Lock()
         self._synced = asyncio.Event()
-        self._local: KeySink = _ignore
-        self._owned: KeySink = _ignore
-        self._usable: NamespaceSink = nobody_waits
+        self._local: KeySink = discard
+        self._owned: KeySink = discard
+        self._usable: NamespaceSink = discard
         self._uid: str | None = None
         server = BackOff(settings.watch, rng)
         self._reflectors = tuple(
@@ -180,9 +176,7 @@ class KubernetesCluster:
 
     # ---- Cluster -------------------------------------------------------------------------------
 
-    async def run(
-        self, local: KeySink, owned: KeySink, usable: NamespaceSink = nobody_waits
-    ) -> None:
+    async def run(self, local: KeySink, owned: KeySink, usable: NamespaceSink = discard) -> None:
         self._local, self._owned, self._usable = local, owned, usable
         try:
             async with asyncio.TaskGroup() as group:
@@ -198,7 +192,7 @@ class KubernetesCluster:
                     )
                 group.create_task(self._writer.run())
         finally:
-            self._local, self._owned, self._usable = _ignore, _ignore, nobody_waits
+            self._local = self._owned = self._usable = discard
 
     async def wait_synced(self) -> None:
         await self._synced.wait()

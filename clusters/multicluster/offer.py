@@ -12,6 +12,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
+from clusters.json_values import is_encodable, mapping
 from clusters.model import ExportedService, Port
 from clusters.reading.objects import parse_time, read_ports
 from clusters.slices.manifest import is_label_value, is_qualified_name, refusal
@@ -106,12 +107,8 @@ def fits(port: Port, others: list[Port]) -> bool:
     )
 
 
-def _mapping(value: object) -> dict[Any, Any]:
-    return value if isinstance(value, dict) else {}
-
-
 def _seconds(fields: dict[str, Any]) -> int:
-    config = _mapping(_mapping(fields.get("sessionAffinityConfig")).get("clientIP"))
+    config = mapping(mapping(fields.get("sessionAffinityConfig")).get("clientIP"))
     seconds = config.get("timeoutSeconds")
     if type(seconds) is int and 0 < seconds <= _MAX_AFFINITY_SECONDS:
         return seconds
@@ -128,20 +125,11 @@ def _texts(value: object, *, labels: bool) -> Texts:
     return tuple(
         sorted(
             (name, text)
-            for name, text in _mapping(value).items()
+            for name, text in mapping(value).items()
             if isinstance(name, str)
             and isinstance(text, str)
             and is_qualified_name(name)
             and not name.startswith(RESERVED)
-            and (is_label_value(text) if labels else _is_unicode(text))
+            and (is_label_value(text) if labels else is_encodable(text))
         )
     )
-
-
-def _is_unicode(text: str) -> bool:
-    """Return whether ``text`` encodes as UTF-8. JSON can contain lone surrogates."""
-    try:
-        text.encode()
-    except UnicodeEncodeError:
-        return False
-    return True

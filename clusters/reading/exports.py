@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from clusters.companion_marks import companion_of
+from clusters.json_values import is_encodable, mapping
 from clusters.model import ExportedService, GlobalService, Manifest, Port, Skipped
 from clusters.names import Reference, texts
 from clusters.policy import allows_probes, policy_names
@@ -60,10 +61,6 @@ class ExportFacts:
     misplaced: tuple[str, ...] = ()
 
 
-def _mapping(value: object) -> Manifest:
-    return value if isinstance(value, dict) else {}
-
-
 def _short_text(value: object) -> str | None:
     """Return ``value`` if it is a non-empty printable string within the length limit."""
     if not isinstance(value, str) or not 0 < len(value) <= LONGEST_TEXT:
@@ -71,17 +68,8 @@ def _short_text(value: object) -> str | None:
     return value if value.isprintable() else None
 
 
-def _is_encodable(text: str) -> bool:
-    """Return whether ``text`` encodes as UTF-8. JSON can contain lone surrogates."""
-    try:
-        text.encode()
-    except UnicodeEncodeError:
-        return False
-    return True
-
-
 def _created_at(manifest: Manifest) -> str | None:
-    return _short_text(_mapping(manifest.get("metadata")).get("creationTimestamp"))
+    return _short_text(mapping(manifest.get("metadata")).get("creationTimestamp"))
 
 
 def _sorted(properties: dict[str, Any]) -> Properties:
@@ -102,10 +90,10 @@ def service_facts(
     manifest: Manifest, reference: Reference, last: ServiceFacts | None = None
 ) -> ServiceFacts:
     """Read a Service object; ``last`` is the result for its previous version."""
-    spec = _mapping(manifest.get("spec"))
+    spec = mapping(manifest.get("spec"))
     faults: list[Skipped] = []
     ports = read_ports(spec.get("ports") or None, str(reference), faults)
-    affinity = _mapping(_mapping(spec.get("sessionAffinityConfig")).get("clientIP"))
+    affinity = mapping(mapping(spec.get("sessionAffinityConfig")).get("clientIP"))
     timeout = affinity.get("timeoutSeconds")
     families = spec.get("ipFamilies")
     properties: dict[str, Any] = {name: _short_text(spec.get(name)) for name in _POLICIES}
@@ -138,7 +126,7 @@ def service_facts(
 
 def _target_ports(ports: Any) -> tuple[Port, ...]:  # noqa: ANN401 - a list that read_ports accepted
     targets = [
-        one | {"port": one.get("targetPort", one.get("port"))} for one in map(_mapping, ports)
+        one | {"port": one.get("targetPort", one.get("port"))} for one in map(mapping, ports)
     ]
     return tuple(port for port in read_ports(targets, "", []) or () if port.port)
 
@@ -147,8 +135,8 @@ def _exported_texts(value: object) -> dict[str, str] | None:
     """Return the labels or annotations to export, or None if empty or over the size limit."""
     found = {
         name: text
-        for name, text in _mapping(value).items()
-        if _short_text(name) and isinstance(text, str) and _is_encodable(text)
+        for name, text in mapping(value).items()
+        if _short_text(name) and isinstance(text, str) and is_encodable(text)
     }
     size = sum(len(name.encode()) + len(text.encode()) for name, text in found.items())
     return found if found and size <= _MAX_EXPORTED_BYTES else None
@@ -156,7 +144,7 @@ def _exported_texts(value: object) -> dict[str, str] | None:
 
 def export_facts(manifest: Manifest) -> ExportFacts:
     """Read a ServiceExport object."""
-    spec = _mapping(manifest.get("spec"))
+    spec = mapping(manifest.get("spec"))
     properties = {
         name: _exported_texts(spec.get(name)) for name in ("exportedLabels", "exportedAnnotations")
     }

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any
 
-from clusters.base import Cluster, nobody_waits
+from clusters.base import Cluster, discard
 from clusters.clock import Clock
 from clusters.model import ServiceKey
 from clusters.work_queue import WorkQueue
@@ -72,11 +72,11 @@ class LocalCluster:
     def watches(self) -> Works:
         """Return the watch coroutines that notify the controllers of cluster changes."""
         importer = self.imports.importer
-        written = self.imports.owned_changed, nobody_waits if importer is None else importer.usable
+        written = self.imports.owned_changed, discard if importer is None else importer.usable
         if self.target is self.source:
             return [self.source.run(self._local_changed, *written)]
-        works: Works = [self.source.run(self._local_changed, _ignore)]
-        return works if self.target is None else [*works, self.target.run(_ignore, *written)]
+        works: Works = [self.source.run(self._local_changed, discard)]
+        return works if self.target is None else [*works, self.target.run(discard, *written)]
 
     def _local_changed(self, key: ServiceKey) -> None:
         self.exports.add(key)
@@ -97,7 +97,3 @@ class LocalCluster:
         added = (element for element, before, _, _ in changes if before is None)
         if shared := self._others.count_shared(added):
             self._metrics.encode_suspect_loop.inc(shared)
-
-
-def _ignore(_: ServiceKey) -> None:
-    """Discard a change notification."""

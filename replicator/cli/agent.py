@@ -11,7 +11,6 @@ import signal
 import sys
 from contextlib import ExitStack
 from datetime import UTC, datetime
-from enum import StrEnum
 from pathlib import Path
 from typing import Annotated
 
@@ -29,6 +28,7 @@ from replicator.console.output import (
     DEFAULT_ADDRESS,
     AgentOption,
     DocumentFormat,
+    ReportFormat,
     connect,
     emit,
     say,
@@ -132,14 +132,6 @@ def stop_on_signals(stop: asyncio.Event) -> None:
         loop.add_signal_handler(number, received, number)
 
 
-class CheckFormat(StrEnum):
-    """Output formats of ``config check``."""
-
-    TABLE = "table"
-    JSON = "json"
-    YAML = "yaml"
-
-
 def check_certificate(config: Config, now: datetime) -> CertificateReport:
     """Check that the certificate is valid, identifies this cluster and chains to the bundle.
 
@@ -181,8 +173,8 @@ def _warn_of_ignored_inputs(config: Config) -> None:
 def check_config(
     file: Annotated[Path, typer.Argument(metavar="FILE", help="The agent.yaml to validate.")],
     output: Annotated[
-        CheckFormat, typer.Option("--output", "-o", help="Output format.")
-    ] = CheckFormat.TABLE,
+        ReportFormat, typer.Option("--output", "-o", help="Output format.")
+    ] = ReportFormat.TABLE,
 ) -> None:
     """Validate a configuration, its environment overrides, source directory and certificate.
 
@@ -198,7 +190,7 @@ def check_config(
     for finding in report.findings:
         warn(f"warning: {report.file}: {finding.message}; {finding.cure}")
     _warn_of_ignored_inputs(config)
-    if output is CheckFormat.TABLE:
+    if output is ReportFormat.TABLE:
         peers = ", ".join(sorted(peer.cluster for peer in config.peers)) or "none"
         member = f"cluster {config.cluster} in clusterset {config.clusterset}"
         say(f"{file} is valid: {member}, peers: {peers}")

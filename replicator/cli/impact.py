@@ -24,7 +24,7 @@ from replicator.console.output import (
     show_document,
     table,
 )
-from replicator.console.suggestions import suggesting_services
+from replicator.console.suggestions import service_name, suggesting_services
 from replicator.errors import InputError, ReplicatorError
 from replicator.formats import Json
 from replicator.units import plural
@@ -146,11 +146,6 @@ def unmoved_notes(unmoved: list[Json], cluster: str) -> list[str]:
         else f"cannot move the clients of {', '.join(names)} in {place}: {cause}"
         for (place, cause), names in groups.items()
     ]
-
-
-def service_name(row: Json) -> str:
-    """Return ``NAMESPACE/SERVICE`` of a row."""
-    return f"{row['namespace']}/{row['service']}"
 
 
 def _order(row: Json) -> tuple[int, str, str]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-from dataclasses import dataclass, field
 from enum import StrEnum
 from itertools import islice
 from typing import Annotated
@@ -20,8 +19,9 @@ from crdt.stamp import parse_nanotime
 from replicator.console.output import DocumentFormat, emit, read_file, shown_name, warn
 from replicator.errors import InputError
 from replicator.formats import Json
-from replicator.formats.items import Item
-from replicator.formats.plan_input import PublishedExport, read_exports, read_items, read_known
+from replicator.formats.plan_input import (
+    PlanInput,
+)
 from replicator.offline.encode import Encoder, StreamEncoder, encode_objects
 from replicator.offline.plan import plan_multicluster, plan_objects
 
@@ -107,22 +107,8 @@ class PlanMode(StrEnum):
     MCS = "mcs"
 
 
-@dataclass(slots=True)
-class _Inputs:
-    """The endpoints and exports read from the input files."""
-
-    items: list[Item] = field(default_factory=list)
-    exports: list[PublishedExport] = field(default_factory=list)
-    complete: list[frozenset[str] | None] = field(default_factory=list)
-    """For each document, the clusters that it describes completely."""
-
-    def knows(self, cluster: str) -> bool:
-        """Return whether some input describes the cluster completely."""
-        return any(clusters is None or cluster in clusters for clusters in self.complete)
-
-
-def _read_inputs(files: list[str]) -> _Inputs:
-    inputs = _Inputs()
+def _read_inputs(files: list[str]) -> PlanInput:
+    inputs = PlanInput()
     for name in files:
         source = shown_name(name)
         try:
@@ -134,9 +120,7 @@ def _read_inputs(files: list[str]) -> _Inputs:
             message = f"{source}: the file is empty"
             raise InputError(message, cure="pass the output of `encode` or `snapshot export`")
         for document, _ in documents:
-            inputs.items += read_items(document, source)
-            inputs.exports += read_exports(document, source)
-            inputs.complete.append(read_known(document))
+            inputs.read(document, source)
     return inputs
 
 

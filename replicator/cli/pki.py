@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime
-from enum import StrEnum
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
-from replicator.console.output import emit, say, warn
+from replicator.console.output import ReportFormat, emit, say, warn
 from replicator.errors import CheckFailedError, InputError
 from replicator.transport.certificate_authority import (
     AUTHORITY_DAYS,
@@ -28,14 +27,6 @@ from replicator.transport.certificate_check import CertificateReport, check, rfc
 from replicator.units import plural, spoken
 
 _LONGEST_DAYS = 36500
-
-
-class ReportFormat(StrEnum):
-    """Output formats of ``pki check``."""
-
-    TABLE = "table"
-    JSON = "json"
-    YAML = "yaml"
 
 
 _VALID = f"Validity in days. Defaults to {CLUSTER_DAYS}, or {OPERATOR_DAYS} for an operator."

@@ -7,6 +7,7 @@ from sys import intern
 from typing import Any, NamedTuple
 
 from clusters.companion_marks import Companion, companion_of
+from clusters.json_values import mapping
 from clusters.model import Manifest, ServiceKey
 from clusters.names import texts
 from clusters.policy import PREFIX
@@ -40,11 +41,6 @@ class Shape(NamedTuple):
     deleting: bool
     annotations: tuple[tuple[str, str], ...]
     """Those under ``replicator.dev/``."""
-
-
-def mapping(value: object) -> Manifest:
-    """Return ``value``, or an empty mapping if it is missing or malformed."""
-    return value if isinstance(value, dict) else {}
 
 
 def ports_of(manifest: Manifest) -> tuple[ServicePort, ...]:

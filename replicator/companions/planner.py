@@ -19,10 +19,11 @@ from clusters.companion_marks import (
     is_node_companion_name,
     is_service_owner,
 )
+from clusters.json_values import mapping
 from clusters.model import ChangeOp, Manifest, Port, Remark, SliceChange
 from clusters.names import owners, texts
 from clusters.policy import HEALTH_SERVICE
-from replicator.companions.index import ServicePort, Shape, mapping, ports_of, shape_of
+from replicator.companions.index import ServicePort, Shape, ports_of, shape_of
 
 FAILING = "replicator.dev/health-check", "failing"
 """The selector label that fails a health companion's check, because no pod has it."""

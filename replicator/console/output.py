@@ -131,6 +131,14 @@ def _rich_table(titles: Sequence[str], rows: Sequence[Sequence[str]], right: Seq
     Console(file=sys.stdout).print(shown)
 
 
+class ReportFormat(StrEnum):
+    """Output formats of commands that check a file."""
+
+    TABLE = "table"
+    JSON = "json"
+    YAML = "yaml"
+
+
 class DocumentFormat(StrEnum):
     """Output formats of commands that have no table view."""
 

@@ -13,7 +13,8 @@ from replicator.formats import Json
 _LIST = "see replicator services"
 
 
-def _name(row: Json) -> str:
+def service_name(row: Json) -> str:
+    """Return ``NAMESPACE/SERVICE`` of a row."""
     return f"{row['namespace']}/{row['service']}"
 
 
@@ -21,8 +22,8 @@ def _similar(service: str, rows: Iterable[Json]) -> str:
     """Suggest a service with a similar name. A shared namespace alone is no similarity."""
     name = service.partition("/")[2][:100]
     near = [row for row in rows if get_close_matches(name, [row["service"]])]
-    namesakes = (f"did you mean {_name(row)}?" for row in near if row["service"] == name)
-    return did_you_mean(service, map(_name, near)) or next(namesakes, "")
+    namesakes = (f"did you mean {service_name(row)}?" for row in near if row["service"] == name)
+    return did_you_mean(service, map(service_name, near)) or next(namesakes, "")
 
 
 def no_endpoint(
@@ -40,7 +41,7 @@ def no_endpoint(
             explanation = client.explain(namespace, name, None)
     if not explanation.get("service_exists"):
         rows = client.items("services")
-        known = any(_name(row) == service for row in rows)
+        known = any(service_name(row) == service for row in rows)
         cure = _LIST if known else _similar(service, rows) or _LIST
     return CheckFailedError(f"no endpoints found for {subject}", cure=cure)
 
@@ -55,7 +56,10 @@ def suggesting_services(client: AgentClient, service: str | None) -> Iterator[No
             raise
         rows = client.items("services")
         owners = [
-            one["cluster"] for row in rows if _name(row) == service for one in row["clusters"]
+            one["cluster"]
+            for row in rows
+            if service_name(row) == service
+            for one in row["clusters"]
         ]
         cure = f"name a cluster that has it: {', '.join(owners)}" if owners else ""
         cure = cure or _similar(service, rows) or error.cure

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Iterator
+from dataclasses import dataclass, field
 from typing import Any
 
+from clusters.json_values import mapping
 from clusters.model import Endpoint, ExportedService, ServiceKey
 from crdt import Stamp
 from replicator.errors import InputError
+from replicator.formats import Json
 from replicator.formats.items import Item, parse_endpoint, parse_item, parse_tag
 
 _CURE = "pass the output of `encode` or `snapshot export`"
@@ -15,98 +18,88 @@ _ELEMENT_FIELDS = 4
 """Length of the prefix of a service's elements: kind, cluster, namespace and service."""
 
 
-def read_items(document: object, source: str) -> list[Item]:
-    """Return the endpoints in a document's ``items``, or else the visible ones in its ``entries``.
+@dataclass(frozen=True, slots=True)
+class PublishedExport:
+    """A service export, published by the cluster named in ``stamp``."""
 
-    Raises :class:`InputError` with the location; see :func:`parse_item` for the codes.
-    """
-    if not isinstance(document, dict):
-        message = f"{source}: the document is not a JSON object"
-        raise InputError(message, cure=_CURE)
-    for name, read in (("items", _from_items), ("entries", _from_entries)):
-        rows = document.get(name)
-        if isinstance(rows, list):
-            return read(rows, source)
-    message = f"{source}: the document has no list of items"
-    raise InputError(message, cure=_CURE)
+    key: ServiceKey
+    export: ExportedService
+    stamp: Stamp
 
 
-def _from_items(rows: list[Any], source: str) -> list[Item]:
-    _reject_manifests(rows, source)
-    return [
-        parse_item(row, f"{source}: items[{index}]")
-        for index, row in enumerate(rows)
-        if not _is_another_kind(row)
-    ]
+@dataclass(slots=True)
+class PlanInput:
+    """The endpoints and exports of all documents read so far."""
 
+    items: list[Item] = field(default_factory=list)
+    exports: list[PublishedExport] = field(default_factory=list)
+    _complete: list[frozenset[str] | None] = field(default_factory=list)
 
-def _is_another_kind(row: object) -> bool:
-    """Return whether the item is not an endpoint, such as a kind added by a newer version."""
-    kind = row.get("kind") if isinstance(row, dict) else None
-    return isinstance(kind, str) and kind != "endpoint"
+    def knows(self, cluster: str) -> bool:
+        """Return whether a document describes ``cluster`` fully, so that absence means deletion."""
+        return any(clusters is None or cluster in clusters for clusters in self._complete)
 
+    def read(self, document: object, source: str) -> None:
+        """Add a document's exports and its ``items``, or else the endpoints in its ``entries``.
 
-def _reject_manifests(rows: list[Any], source: str) -> None:
-    """Raise :class:`InputError` if the rows are Kubernetes objects rather than encoded items."""
-    for index, row in enumerate(rows):
-        if isinstance(row, dict) and "apiVersion" in row and "metadata" in row:
-            message = f"{source}: items[{index}] is a Kubernetes object, not an element"
-            raise InputError(message, cure="run `replicator encode` on it first")
-
-
-def _from_entries(rows: list[Any], source: str) -> list[Item]:
-    """Return the endpoints that snapshot entries add to exported services."""
-    found: list[Item] = []
-    exported: set[tuple[str, ServiceKey]] = set()
-    for index, row in enumerate(rows):
-        where = f"{source}: entries[{index}]"
-        stamp, element = _entry(row, where)
-        if element[0] not in ("endpoint", "export") or row.get("op") != "add":
-            continue
-        key = _entry_key(element, where)
-        if element[0] == "export":
-            exported.add((stamp.cluster, key))
-        else:
-            found.append(Item(key, _entry_endpoint(element, row.get("value"), where), stamp))
-    return [item for item in found if (item.stamp.cluster, item.key) in exported]
-
-
-def read_exports(document: object, source: str) -> list[PublishedExport]:
-    """Return the exports added by a document's ``entries``, if it has any.
-
-    Raises :class:`InputError` with the location of an invalid entry.
-    """
-    rows = document.get("entries") if isinstance(document, dict) else None
-    found: list[PublishedExport] = []
-    for index, row in enumerate(rows if isinstance(rows, list) else []):
-        where = f"{source}: entries[{index}]"
-        stamp, element = _entry(row, where)
-        if element[0] != "export" or row.get("op") != "add":
-            continue
-        value = row.get("value")
-        fields = value if isinstance(value, dict) else {}
-        properties, created_at = fields.get("properties", {}), fields.get("created_at")
-        if not isinstance(properties, dict) or not isinstance(created_at, str | None):
-            message = f"{where}: the value is not a valid export state"
+        Raises :class:`InputError` with the location; see :func:`parse_item` for the codes.
+        """
+        if not isinstance(document, dict):
+            message = f"{source}: the document is not a JSON object"
             raise InputError(message, cure=_CURE)
-        export = ExportedService(created_at, tuple(sorted(properties.items())))
-        found.append(PublishedExport(_entry_key(element, where), export, stamp))
-    return found
+        items, entries = document.get("items"), document.get("entries")
+        if not isinstance(items, list) and not isinstance(entries, list):
+            message = f"{source}: the document has no list of items"
+            raise InputError(message, cure=_CURE)
+        if isinstance(items, list):
+            self.items += _items(items, source)
+        if isinstance(entries, list):
+            self._read_entries(entries, source, endpoints=not isinstance(items, list))
+        self._complete.append(_complete_clusters(document))
+
+    def _read_entries(self, rows: list[Any], source: str, *, endpoints: bool) -> None:
+        found, exported = list[Item](), set[tuple[str, ServiceKey]]()
+        for index, row in enumerate(rows):
+            where = f"{source}: entries[{index}]"
+            stamp, element = _entry(row, where)
+            value = mapping(row.get("value"))
+            if row.get("op") == "add" and element[0] == "export":
+                key = _entry_key(element, where)
+                self.exports.append(PublishedExport(key, _entry_export(value, where), stamp))
+                exported.add((stamp.cluster, key))
+            elif row.get("op") == "add" and element[0] == "endpoint" and endpoints:
+                key = _entry_key(element, where)
+                found.append(Item(key, _entry_endpoint(element, value, where), stamp))
+        self.items += (item for item in found if (item.stamp.cluster, item.key) in exported)
 
 
-def read_known(document: object) -> frozenset[str] | None:
-    """Return the clusters that a document describes completely, or None if unspecified.
+def _items(rows: list[Any], source: str) -> Iterator[Item]:
+    """Yield the endpoints, skipping other kinds, which a newer version may have added."""
+    for index, row in enumerate(rows):
+        where, fields = f"{source}: items[{index}]", mapping(row)
+        if "apiVersion" in fields and "metadata" in fields:
+            message = f"{where} is a Kubernetes object, not an element"
+            raise InputError(message, cure="run `replicator encode` on it first")
+        if not isinstance(fields.get("kind"), str) or fields["kind"] == "endpoint":
+            yield parse_item(row, where)
 
-    An absent endpoint counts as deleted only for these clusters.
-    """
-    if not isinstance(document, dict):
-        return None
+
+def _complete_clusters(document: Json) -> frozenset[str] | None:
+    """Return the clusters that a document describes completely, or None if it names none."""
     origins = document.get("origins")
     if isinstance(origins, list):
-        named = (row.get("cluster") for row in origins if isinstance(row, dict))
+        named = (mapping(row).get("cluster") for row in origins)
         return frozenset(name for name in named if isinstance(name, str))
     cluster = document.get("cluster")
     return frozenset({cluster}) if isinstance(cluster, str) else None
+
+
+def _entry_export(value: Json, where: str) -> ExportedService:
+    properties, created_at = value.get("properties", {}), value.get("created_at")
+    if not isinstance(properties, dict) or not isinstance(created_at, str | None):
+        message = f"{where}: the value is not a valid export state"
+        raise InputError(message, cure=_CURE)
+    return ExportedService(created_at, tuple(sorted(properties.items())))
 
 
 def _entry(row: object, where: str) -> tuple[Stamp, list[Any]]:
@@ -126,7 +119,7 @@ def _entry_key(element: list[Any], where: str) -> ServiceKey:
     return ServiceKey(element[2], element[3])
 
 
-def _entry_endpoint(element: list[Any], value: object, where: str) -> Endpoint:
+def _entry_endpoint(element: list[Any], value: Json, where: str) -> Endpoint:
     *_, address, ports = element
     names = ("name", "port", "protocol", "app_protocol")
     if isinstance(ports, list):
@@ -134,14 +127,4 @@ def _entry_endpoint(element: list[Any], value: object, where: str) -> Endpoint:
             dict(zip(names, port, strict=False)) if isinstance(port, list) else port
             for port in ports
         ]
-    state = value if isinstance(value, dict) else {}
-    return parse_endpoint({**state, "address": address, "ports": ports}, where)
-
-
-@dataclass(frozen=True, slots=True)
-class PublishedExport:
-    """A service export, published by the cluster named in ``stamp``."""
-
-    key: ServiceKey
-    export: ExportedService
-    stamp: Stamp
+    return parse_endpoint({**value, "address": address, "ports": ports}, where)

@@ -18,7 +18,7 @@ from clusters.names import derived_name
 from crdt import Stamp
 from replicator.errors import InputError
 from replicator.formats.items import Item, item_of, parse_item
-from replicator.formats.plan_input import read_items
+from replicator.formats.plan_input import PlanInput
 from replicator.offline.plan import plan_objects
 from tests.clusters.makers import (
     CART,
@@ -411,7 +411,9 @@ def test_an_invalid_cluster_name_or_existing_file_is_rejected(
 
 
 def test_items_of_an_unknown_kind_are_ignored() -> None:
-    assert read_items({"items": [{"kind": "weight"}, item()]}, "f")[0].key == CART
+    found = PlanInput()
+    found.read({"items": [{"kind": "weight"}, item()]}, "f")
+    assert found.items[0].key == CART
 
 
 def test_entries_of_a_snapshot_are_visible_if_added_and_exported() -> None:
@@ -430,8 +432,9 @@ def test_entries_of_a_snapshot_are_visible_if_added_and_exported() -> None:
         row("export", "mesa", "shop", "till", op="remove"),
         row("cluster", "mesa", value={}),
     ]
-    found = read_items({"entries": rows}, "f")
-    assert [entry.endpoint for entry in found] == [
+    found = PlanInput()
+    found.read({"entries": rows}, "f")
+    assert [entry.endpoint for entry in found.items] == [
         Endpoint("10.40.1.4", HTTP, ready=False, serving=False),
         Endpoint("10.40.1.5", (Port("", 80),)),
     ]
