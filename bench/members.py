@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import os
 import re
 from collections.abc import Sequence
@@ -11,7 +10,8 @@ from pathlib import Path
 
 import aiohttp
 
-_STOP_SECONDS = 10.0
+from replicator.lab.harness.child_process import ChildProcess, last_lines
+
 _TICKS = os.sysconf("SC_CLK_TCK")
 
 
@@ -48,7 +48,7 @@ class Processes:
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
-        self._running: dict[str, asyncio.subprocess.Process] = {}
+        self._running: dict[str, ChildProcess] = {}
 
     def home(self, region: str) -> Path:
         """Return a region's working directory."""
@@ -59,22 +59,14 @@ class Processes:
     async def launch(self, region: str, command: Sequence[str]) -> None:
         """Start a command, with its output in the file ``log`` in its directory."""
         home = self.home(region)
-        with (home / "log").open("ab") as log:
-            self._running[region] = await asyncio.create_subprocess_exec(
-                *command,
-                cwd=home,
-                stdin=asyncio.subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                start_new_session=True,
-            )
+        self._running[region] = ChildProcess(command, home / "log", directory=home)
 
     def check_alive(self) -> None:
         """Raise :class:`RuntimeError` with the log's last lines if a process has exited."""
         for region, process in self._running.items():
             if process.returncode is not None:
-                lines = (self.home(region) / "log").read_text(errors="replace").splitlines()
-                message = f"the program of {region} ended by itself: {' / '.join(lines[-3:])}"
+                lines = last_lines(process.log, 3)
+                message = f"the program of {region} ended by itself: {' / '.join(lines)}"
                 raise RuntimeError(message)
 
     def cpu_seconds(self) -> float:
@@ -83,15 +75,4 @@ class Processes:
 
     async def stop(self) -> None:
         """Terminate all processes, and kill them after a timeout."""
-        for process in self._running.values():
-            with contextlib.suppress(ProcessLookupError):
-                process.terminate()
-        try:
-            async with asyncio.timeout(_STOP_SECONDS):
-                for process in self._running.values():
-                    await process.wait()
-        except TimeoutError:
-            for process in self._running.values():
-                with contextlib.suppress(ProcessLookupError):
-                    process.kill()
-                await process.wait()
+        await asyncio.gather(*(process.stop() for process in self._running.values()))

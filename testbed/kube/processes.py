@@ -2,9 +2,6 @@
 
 Invariants: only processes started here are signalled, by PID. A process never outlives the test run
 (``guard.py``). All its output is appended to one log file across restarts.
-
-Each process has its own session, so Ctrl-C reaches only the test run, which then stops the
-processes in order.
 """
 
 from __future__ import annotations
@@ -12,10 +9,11 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
-import subprocess
 import sys
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
+
+from replicator.lab.harness.child_process import ChildProcess, last_lines
 
 GUARD = Path(__file__).with_name("guard.py")
 READY_SECONDS = 90.0
@@ -48,12 +46,12 @@ class Program:
         self._command = list(command)
         self._ready = ready
         self._environment = dict(os.environ if environment is None else environment)
-        self._process: subprocess.Popen[bytes] | None = None
+        self._process: ChildProcess | None = None
 
     @property
     def running(self) -> bool:
         """Whether the process is alive, ready or not."""
-        return self._process is not None and self._process.poll() is None
+        return self._process is not None and self._process.returncode is None
 
     @property
     def pid(self) -> int:
@@ -75,24 +73,16 @@ class Program:
         """Start without waiting.  Must be called from the main thread (see ``guard.py``)."""
         if self.running:
             raise ProgramError(f"{self.name} is already running as process {self.pid}")
-        self.log.parent.mkdir(parents=True, exist_ok=True)
         guard = [sys.executable, "-I", "-S", str(GUARD), str(os.getpid())]
-        with self.log.open("ab") as log:
-            self._process = subprocess.Popen(
-                [*guard, *self._command],
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=subprocess.STDOUT,
-                env=self._environment,
-                start_new_session=True,
-            )
+        command = [*guard, *self._command]
+        self._process = ChildProcess(command, self.log, environment=self._environment)
 
     async def wait_ready(self, seconds: float = READY_SECONDS) -> None:
         """Wait for readiness; ProgramError at once if the process ends, or after ``seconds``."""
         try:
             async with asyncio.timeout(seconds):
                 while not await self._is_ready():
-                    if self._process is None or self._process.poll() is not None:
+                    if not self.running:
                         raise ProgramError(f"{self.name} ended by itself\n{tail(self.log)}")
                     await asyncio.sleep(POLL_SECONDS)
         except TimeoutError:
@@ -119,33 +109,13 @@ class Program:
         await self.start()
 
     async def _end(self, how: signal.Signals) -> int:
-        process = self._process
-        if process is None:
+        if self._process is None:
             return 0
-        if process.poll() is None:
-            process.send_signal(how)
-            if not await _ended(process, STOP_SECONDS):
-                process.kill()
-                await _ended(process, STOP_SECONDS)
+        status = await self._process.stop(how, STOP_SECONDS)
         self._process = None
-        return process.wait()
+        return status
 
 
-async def _ended(process: subprocess.Popen[bytes], seconds: float) -> bool:
-    try:
-        await asyncio.to_thread(process.wait, seconds)
-    except subprocess.TimeoutExpired:
-        return False
-    return True
-
-
-def tail(log: Path, lines: int = 15, width: int = 400) -> str:
-    """Return a log's name and last lines, truncated to ``width``, for failure messages."""
-    try:
-        with log.open("rb") as file:
-            file.seek(max(0, log.stat().st_size - 2 * lines * width))
-            text = file.read().decode(errors="replace")
-    except FileNotFoundError:
-        text = "(never written)"
-    last = [line[:width] for line in text.splitlines()[-lines:]]
-    return "\n".join([f"--- {log.name} ---", *last])
+def tail(log: Path) -> str:
+    """Return a log's name and last lines, for failure messages."""
+    return "\n".join([f"--- {log.name} ---", *last_lines(log, 15)])

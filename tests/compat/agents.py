@@ -1,5 +1,6 @@
 """Runs real agents of any release in directory mode, over loopback, and reads their APIs."""
 
+import asyncio
 import http.client
 import json
 import os
@@ -12,6 +13,7 @@ from pathlib import Path
 
 import yaml
 
+from replicator.lab.harness.child_process import ChildProcess, last_lines
 from testbed.kube.ports import free_ports
 
 ROOT = Path(__file__).parents[2]
@@ -92,32 +94,38 @@ class Agents:
         }
         (self.directory / name / "agent.yaml").write_text(yaml.safe_dump(config))
 
-    def python(self, *arguments, **options):
+    def _environment(self):
         path = os.pathsep.join(filter(None, (str(self.tree), os.environ.get("PYTHONPATH"))))
-        environ = {**os.environ, "PYTHONPATH": path}
-        command = [sys.executable, *arguments]
-        return subprocess.Popen(command, cwd=self.directory, env=environ, text=True, **options)
+        return {**os.environ, "PYTHONPATH": path}
 
     def output(self, *arguments):
-        with self.python(*arguments, stdout=subprocess.PIPE) as process:
-            text = process.stdout.read()
-        assert process.returncode == 0, text
-        return text
+        command = [sys.executable, *arguments]
+        return subprocess.check_output(
+            command, cwd=self.directory, env=self._environment(), text=True
+        )
 
     def start(self, *names):
         for name in names:
-            config = f"{name}/agent.yaml"
-            self.running[name] = self.python("-m", "replicator", "agent", "--config", config)
+            command = [
+                sys.executable,
+                "-m",
+                "replicator",
+                "agent",
+                "--config",
+                f"{name}/agent.yaml",
+            ]
+            options = {"environment": self._environment(), "directory": self.directory}
+            self.running[name] = ChildProcess(command, self.directory / f"{name}.log", **options)
         eventually(lambda: all(self._ready(name) for name in names))
 
     def _ready(self, name):
-        assert self.running[name].poll() is None, f"the agent of {name} exited"
+        process = self.running[name]
+        assert process.returncode is None, f"{name} exited: {last_lines(process.log, 15)}"
         return self.get(name, "status")["agent"]["ready"]
 
     def stop(self, *names):
         for name in names or list(self.running):
-            with self.running.pop(name) as process:
-                process.terminate()
+            asyncio.run(self.running.pop(name).stop(grace=60))
 
     def address(self, name):
         return f"127.0.0.1:{self.ports[name][1]}"

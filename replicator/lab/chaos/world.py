@@ -7,7 +7,6 @@ directory, which outlives the agent. Like a kubelet, it restarts an agent that e
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import json
 import shutil
 import signal
@@ -131,8 +130,7 @@ class ChaosWorld(World):
 
     def signal(self, region: str, number: signal.Signals) -> None:
         """Signal a region's agent, unless it has already exited."""
-        with contextlib.suppress(ProcessLookupError):
-            self._processes[region].send_signal(number)
+        self._processes[region].send_signal(number)
 
     async def kill_agent(self, region: str) -> None:
         """Kill a region's agent and suspend automatic restarts."""
@@ -164,13 +162,11 @@ class ChaosWorld(World):
         document = json.loads((home / "agent.yaml").read_text(encoding="utf-8"))
         own = {name: f"127.0.0.1:{self._port()}" for name in ("listen", "operator")}
         replace(home / "twin.yaml", json.dumps({**document, **own, "state": "twin"}))
-        process = await self._run(region, "twin")
+        process = self._run(region, "twin")
         try:
             yield
         finally:
-            with contextlib.suppress(ProcessLookupError):
-                process.terminate()
-            await process.wait()
+            await process.stop()
 
     async def forget(self, region: str) -> None:
         """Run ``replicator forget`` for a region, as an operator would."""

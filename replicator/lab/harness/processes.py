@@ -24,6 +24,7 @@ from replicator.api.address import TcpAddress
 from replicator.api.client import AgentClient
 from replicator.errors import CheckFailedError, ReplicatorError
 from replicator.lab.harness import summary
+from replicator.lab.harness.child_process import ChildProcess, last_lines
 from replicator.lab.harness.relay import RelayMesh
 from replicator.lab.harness.summary import Reading
 from replicator.transport.certificate_authority import (
@@ -39,7 +40,6 @@ AGENT = (sys.executable, "-m", "replicator", "agent")
 _CLUSTERSET = "demo"
 _HOST = "127.0.0.1"
 _POLL_SECONDS = 0.2
-_STOP_SECONDS = 10.0
 _TIMEOUT_SECONDS = 20.0
 _LOG_LINES = 12
 
@@ -104,7 +104,7 @@ class World:
         self._operator = {region: TcpAddress(_HOST, self._port()) for region in regions}
         targets = {region: (_HOST, port) for region, port in self._listen.items()}
         self.relays = RelayMesh(targets, one_way_ms, clock)
-        self._processes: dict[str, asyncio.subprocess.Process] = {}
+        self._processes: dict[str, ChildProcess] = {}
         self.clients = {
             region: AgentClient(address, patience=_TIMEOUT_SECONDS)
             for region, address in self._operator.items()
@@ -187,21 +187,14 @@ class World:
         return self._program
 
     async def _launch(self, region: str) -> None:
-        self._processes[region] = await self._run(region, "agent")
+        self._processes[region] = self._run(region, "agent")
 
-    async def _run(self, region: str, name: str) -> asyncio.subprocess.Process:
+    def _run(self, region: str, name: str) -> ChildProcess:
         """Start an agent with ``NAME.yaml`` and ``NAME.log`` in the region's directory."""
         home = self.home(region)
         environ = {k: v for k, v in os.environ.items() if not k.startswith("REPLICATOR_")}
-        with (home / f"{name}.log").open("ab") as log:
-            return await asyncio.create_subprocess_exec(
-                *(*self.program(region), "--config", str(home / f"{name}.yaml")),
-                stdin=asyncio.subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                env=environ,
-                start_new_session=True,
-            )
+        command = (*self.program(region), "--config", str(home / f"{name}.yaml"))
+        return ChildProcess(command, home / f"{name}.log", environment=environ)
 
     async def wait_ready(self, deadline: float, progress: Callable[[str], None]) -> Reading:
         """Wait until all agents are ready, connected and synchronized."""
@@ -226,8 +219,7 @@ class World:
     def tail(self, region: str) -> list[str]:
         """Return the last lines of a region's log."""
         log = self.home(region) / "agent.log"
-        text = log.read_text(encoding="utf-8", errors="replace") if log.exists() else ""
-        return [f"{region}: {line}" for line in text.splitlines()[-_LOG_LINES:]]
+        return [f"{region}: {line}" for line in last_lines(log, _LOG_LINES)]
 
     def check_alive(self) -> None:
         """Raise :class:`AgentFailedError` if an agent exited unexpectedly."""
@@ -262,25 +254,13 @@ class World:
         return {region: answers[region] for region in self.regions if region in answers}
 
     def kill(self) -> None:
-        self._signal(signal.SIGKILL)
-
-    def _signal(self, number: signal.Signals) -> None:
         for process in self._processes.values():
-            if process.returncode is None:
-                with contextlib.suppress(ProcessLookupError):
-                    # send_signal polls first, which would consume the exit status.
-                    os.kill(process.pid, number)
+            process.send_signal(signal.SIGKILL)
 
     async def stop(self) -> dict[str, int]:
         """Stop the agents gracefully, then the relays. Return the agents' exit statuses."""
-        self._signal(signal.SIGTERM)
-        try:
-            async with asyncio.timeout(_STOP_SECONDS):
-                for process in self._processes.values():
-                    await process.wait()
-        except TimeoutError:
-            self.kill()
-        statuses = {region: await process.wait() for region, process in self._processes.items()}
+        stopping = (process.stop() for process in self._processes.values())
+        statuses = dict(zip(self._processes, await asyncio.gather(*stopping), strict=True))
         await self.relays.stop()
         self._release()
         return statuses

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import resource
+import signal
 from collections.abc import AsyncIterator, Callable, Sequence
 from pathlib import Path
 
@@ -92,8 +93,7 @@ async def test_kill_restarts_the_agent_and_only_state_lost_deletes_its_state(
 
 async def test_an_agent_that_exits_unexpectedly_is_restarted(agents: IdleAgents) -> None:
     before = agents.pid(HERE)
-    agents._processes[HERE].kill()
-    await agents._processes[HERE].wait()
+    await agents._processes[HERE].stop(signal.SIGKILL)
     await agents.look()
     assert agents.pid(HERE) != before
 
