@@ -141,6 +141,24 @@ def name(request: pytest.FixtureRequest) -> str:
     return f"{words[:40].strip('-')}-{digest}"
 
 
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """With ``--dist loadgroup``, run the users of a set of control planes on one worker.
+
+    The other tests are grouped by file. The longest groups start first: those with shared control
+    planes, then those with the longest timeout.
+    """
+    if not config.getoption("loadgroup", default=False):
+        return
+    ranks = {}
+    for item in items:
+        shared = [one for one in ("multicluster_planes", "planes") if one in item.fixturenames]
+        item.add_marker(pytest.mark.xdist_group(shared[0] if shared else item.path.stem))
+        timeout = item.get_closest_marker("timeout")
+        ranks[item] = not shared, -timeout.args[0] if timeout else 0
+    items.sort(key=ranks.__getitem__)
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(
     item: pytest.Item,
