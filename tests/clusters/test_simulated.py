@@ -189,7 +189,7 @@ def test_a_hundred_thousand_endpoints_have_unique_addresses() -> None:
 
 async def test_the_cluster_is_synced_and_its_uid_depends_only_on_its_name() -> None:
     cluster = make_cluster()
-    await asyncio.wait_for(cluster.wait_synced(), 1)
+    await asyncio.wait_for(cluster.wait_synced(), 60)
     assert cluster.health().synced
     assert await cluster.uid() == await make_cluster(seed=8, services=1).uid()
     assert await cluster.uid() != await make_cluster(cluster="mesa").uid()

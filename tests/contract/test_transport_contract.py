@@ -36,6 +36,7 @@ from tests.support.network import (
     identity,
     url_of,
 )
+from tests.support.virtual_loop import in_virtual_time
 
 
 class TransportHarness:
@@ -237,17 +238,21 @@ async def test_stopping_closes_links_with_1001_and_ends_their_handlers(
         await harness.dial(listener)
 
 
-async def test_stopping_takes_no_longer_than_the_grace_period(harness: TransportHarness) -> None:
+@pytest.mark.parametrize("kind", ["memory", "tls"])
+@in_virtual_time
+async def test_stopping_takes_no_longer_than_the_grace_period(kind: str, tmp_path: Path) -> None:
     """Neither a peer that never reads nor a handler that never ends delays it."""
-    meeting = Meeting()
-    listener = await harness.listen(meeting)
-    await harness.dial(listener)
-    await meeting.link()
-    loop = asyncio.get_running_loop()
-    began = loop.time()
-    await listener.stop(0.5)
-    assert loop.time() - began < 1.0
-    await eventually(lambda: meeting.ended == 1)
+    loop, meeting = asyncio.get_running_loop(), Meeting()
+    async with AsyncExitStack() as stack:
+        harness = TransportHarness(MemoryWire() if kind == "memory" else TlsWire(tmp_path), stack)
+        with loop.paused():
+            listener = await harness.listen(meeting)
+            await harness.dial(listener)
+            await meeting.link()
+        began = loop.time()
+        await listener.stop(0.5)
+        assert loop.time() - began <= 0.5
+        await eventually(lambda: meeting.ended == 1)
 
 
 async def test_a_draining_listener_rejects_new_links_and_keeps_existing_ones(

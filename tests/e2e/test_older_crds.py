@@ -8,6 +8,7 @@ from clusters.multicluster.merge import merge
 from clusters.multicluster.service_import import import_change
 from testbed.agent_programs import Agents
 from testbed.agents import ACCOUNT, ACCOUNT_USER
+from testbed.kube.api import ApiError
 from testbed.kube.control_plane import ControlPlane
 from testbed.kube.crds import multicluster_crds
 from testbed.objects import NAMESPACE, change, offer, readiness, slices_in
@@ -101,7 +102,7 @@ async def test_a_dual_stack_import_gets_one_ip_under_the_oldest_crd(plane):
         manifest["apiVersion"] = f"{GROUP}/v1alpha1"
         return await plane.admin.create(imports_in(version="v1alpha1"), manifest)
 
-    with pytest.raises(Exception, match=r"spec\.ips") as rejected:
+    with pytest.raises(ApiError, match=r"spec\.ips") as rejected:
         await create("")
     stored = await create(str(rejected.value))
     assert stored["spec"]["ips"] == ["10.96.0.7"]

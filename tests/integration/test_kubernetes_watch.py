@@ -540,10 +540,13 @@ async def test_mirrored_endpoints_are_not_counted_twice() -> None:
         bed.memory.put("endpoints", backend)
         await eventually(lambda: bed.addresses(ledger) == both)
         bed.memory.put("endpointslices", mirror)
-        await eventually(lambda: bed.memory.version)
+        # A watch is ordered, so a later slice shows that the mirror's event has been applied.
+        bed.memory.put("endpointslices", cart_slice(None, "10.20.1.4"))
+        await bed.sees("10.20.1.4")
         assert bed.addresses(ledger) == both
         bed.memory.remove("endpointslices", "shop", "ledger-m5x2q")
-        await bed.api.nothing_for(0.5)
+        bed.memory.put("endpointslices", cart_slice(None, "10.20.1.5"))
+        await bed.sees("10.20.1.5")
         assert bed.addresses(ledger) == both
 
 

@@ -35,7 +35,17 @@ from replicator.transport.listener import HANDSHAKES, TlsListener
 from replicator.transport.tls import LiveTls
 from replicator.transport.websocket import Peer, WebSocketLink
 from tests.support.certificates import authority, changed, names, now, pair, uri
-from tests.support.network import DIAL_SECONDS, echo, eventually, identity, live_tls, url_of
+from tests.support.network import (
+    DIAL_SECONDS,
+    Meeting,
+    echo,
+    eventually,
+    fail_dns_lookups,
+    identity,
+    live_tls,
+    url_of,
+)
+from tests.support.virtual_loop import in_virtual_time
 
 UPGRADE = {
     "Host": "mesa",
@@ -540,7 +550,7 @@ async def test_a_connection_without_a_complete_request_times_out(harness: TlsHar
     listener = await harness.listen(handshake_seconds=0.2)
     context = client_context(harness.unchecked(pair(harness.ca, "fjord")))
     for raw in (b"", request()[:-10]):
-        with suppress(OSError):
+        with suppress(ConnectionError):  # OSError would also hide the TimeoutError of exchange()
             assert await exchange(listener, raw, context) == b""
 
 
@@ -613,7 +623,6 @@ async def test_an_unexpected_upgrade_response_raises_a_typed_error(
 @pytest.mark.parametrize(
     ("url", "code"),
     [
-        ("https://nowhere.invalid:7443", "unreachable"),
         ("https://127.0.0.1:1", "unreachable"),
         ("ftp://127.0.0.1:7443", "bad_url"),
         ("https://:7443", "bad_url"),
@@ -625,6 +634,13 @@ async def test_an_invalid_or_unreachable_url_raises_a_typed_error(
 ) -> None:
     dialer = TlsDialer(harness.live("fjord"), now)
     assert (await dial_error(dialer.dial(url, "mesa", DIAL_SECONDS))).code == code
+
+
+async def test_an_unknown_peer_hostname_is_unreachable(harness: TlsHarness, monkeypatch) -> None:
+    lookups = fail_dns_lookups(monkeypatch)
+    dial = TlsDialer(harness.live("fjord"), now).dial("https://mesa.invalid", "mesa", DIAL_SECONDS)
+    assert (await dial_error(dial)).code == "unreachable"
+    assert lookups == ["mesa.invalid"]
 
 
 async def test_a_plaintext_port_is_reported_as_not_supporting_tls(harness: TlsHarness) -> None:
@@ -645,9 +661,20 @@ async def test_the_dialer_ignores_proxy_environment_variables(
     harness: TlsHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     listener = await harness.listen()
-    for name in ("HTTPS_PROXY", "https_proxy", "ALL_PROXY", "WSS_PROXY"):
-        monkeypatch.setenv(name, "http://127.0.0.1:1")
-    await harness.dial(listener, harness.live("fjord"))
+    proxied = []
+
+    def record(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        proxied.append(writer)
+        writer.close()
+
+    async with await asyncio.start_server(record, "127.0.0.1", 0) as proxy:
+        for name in ("HTTPS_PROXY", "https_proxy", "ALL_PROXY", "WSS_PROXY"):
+            monkeypatch.setenv(name, f"http://127.0.0.1:{proxy.sockets[0].getsockname()[1]}")
+        for name in ("NO_PROXY", "no_proxy"):  # these often exempt loopback
+            monkeypatch.delenv(name, raising=False)
+        link = await harness.dial(listener, harness.live("fjord"))
+    assert link.identity == identity("mesa")
+    assert proxied == []
 
 
 @pytest.mark.covers("C54")
@@ -855,14 +882,17 @@ async def test_a_link_can_be_aborted_after_its_transport_was_closed_twice(
             assert await reader.read() == b""
 
 
-async def test_closing_a_link_waits_at_most_two_seconds_for_the_peer(harness: TlsHarness) -> None:
-    listener = await harness.listen()
-    await raw_session(harness, listener)
-    await eventually(lambda: bool(harness.links))
-    loop = asyncio.get_running_loop()
-    began = loop.time()
-    await harness.links[0].close(1008, "enough")
-    assert loop.time() - began < 2.5
+@in_virtual_time
+async def test_closing_a_link_waits_at_most_two_seconds_for_the_peer(tmp_path: Path) -> None:
+    loop, meeting = asyncio.get_running_loop(), Meeting()
+    async with AsyncExitStack() as stack:
+        harness = TlsHarness(tmp_path, stack)
+        with loop.paused():
+            await raw_session(harness, await harness.listen(on_link=meeting))
+            link = await meeting.link()
+        began = loop.time()
+        await link.close(1008, "enough")
+        assert 0 < loop.time() - began <= 2
 
 
 async def test_a_failed_dial_checks_certificate_expiry_with_the_injected_clock(

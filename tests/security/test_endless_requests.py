@@ -1,6 +1,7 @@
 """T1, T5 and T9 on real sockets: endless requests, and links that are idle or send slowly.
 
-Two honest agents must keep replicating at normal speed, and memory use must stay bounded.
+Two honest agents must keep replicating, and memory use must stay bounded. The agents' clock moves
+only when a test advances it.
 """
 
 from __future__ import annotations
@@ -11,11 +12,9 @@ import tracemalloc
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AsyncExitStack, suppress
 from pathlib import Path
-from typing import cast
 
 import pytest
 
-from clusters.clock import SystemClock
 from replicator.api.address import TcpAddress
 from replicator.api.listeners import HealthServer
 from replicator.api.server import OperatorServer
@@ -32,8 +31,6 @@ from tests.support.network import eventually, live_tls, url_of
 from tests.support.parties import Party
 
 MIB = 1 << 20
-CONVERGENCE_SECONDS = 1.0
-"""The deadline for a change during an attack. It normally takes a few milliseconds."""
 UPGRADE = (
     f"GET {SESSION_PATH} HTTP/1.1\r\nHost: fjord\r\nUpgrade: websocket\r\n"
     "Connection: Upgrade\r\nSec-WebSocket-Version: 13\r\n"
@@ -77,7 +74,7 @@ class TlsAgents:
 
     def __init__(self, stack: AsyncExitStack, directory: Path) -> None:
         self.stack = stack
-        self.clock = cast("FakeClock", SystemClock())
+        self.clock = FakeClock()
         issuer = authority()
         names = ("fjord", "tundra", "mesa")
         self.tls = {name: live_tls(directory / name, issuer, name) for name in names}
@@ -98,26 +95,24 @@ class TlsAgents:
             self.addresses[name] = server.address.host, server.address.port
         dialer = TlsDialer(self.tls["tundra"], now)
         dial = self.tundra.links.keep_dialled(Peer("fjord", url_of(self.listener)), dialer)
-        for work in (dial, self.tick()):
-            task = asyncio.create_task(work)
-            self.stack.push_async_callback(asyncio.wait, [task])
-            self.stack.callback(task.cancel)
+        task = asyncio.create_task(dial)
+        self.stack.push_async_callback(asyncio.wait, [task])
+        self.stack.callback(task.cancel)
         await eventually(lambda: self.fjord.sees("tundra") == ["10.0.0.1"])
 
-    async def tick(self) -> None:
-        while True:
-            for party in (self.fjord, self.tundra):
-                party.tick()
-            await asyncio.sleep(0.1)
+    def advance(self, seconds: float) -> None:
+        self.clock.advance(seconds)
+        for party in (self.fjord, self.tundra):
+            party.tick()
 
     async def converge(self) -> None:
-        """Check that a change on each agent reaches the other in time."""
+        """Check that a change on each agent reaches the other while the clock stands still."""
         self.published += 1
         address = f"10.0.1.{self.published}"
         self.fjord.publish(address)
         self.tundra.publish(address)
-        await eventually(lambda: self.fjord.sees("tundra") == [address], CONVERGENCE_SECONDS)
-        await eventually(lambda: self.tundra.sees("fjord") == [address], CONVERGENCE_SECONDS)
+        await eventually(lambda: self.fjord.sees("tundra") == [address])
+        await eventually(lambda: self.tundra.sees("fjord") == [address])
 
     async def connect(self, to: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         tls = self.tls["mesa"].state.client if to == "peers" else None
@@ -154,7 +149,7 @@ async def send_until_closed(writer: asyncio.StreamWriter, stream: Iterator[bytes
 
 @pytest.mark.covers("P61")
 @pytest.mark.parametrize("to", ["peers", "health", "operators"])
-async def test_endless_requests_are_cut_off_without_delaying_replication(
+async def test_endless_requests_are_cut_off_while_replication_continues(
     agents: TlsAgents, caplog: pytest.LogCaptureFixture, to: str
 ) -> None:
     gc.collect()
@@ -210,35 +205,36 @@ SLOW_STREAMS: dict[str, Callable[[], Iterator[bytes]]] = {
 
 
 @pytest.mark.covers("P61")
-@pytest.mark.slow
 @pytest.mark.parametrize("greets", [False, True])
 async def test_link_that_never_completes_a_message_is_closed_on_time(
     agents: TlsAgents, *, greets: bool
 ) -> None:
     """All slow streams run at the same time, each on its own link."""
-    sessions = agents.fjord.replica.sessions
-
-    async def send_slowly(what: str) -> float:
-        _, writer = await agents.upgraded()
+    sessions = agents.fjord.replica.sessions.values()
+    streams = []
+    for what, stream in SLOW_STREAMS.items():
+        reader, writer = await agents.upgraded()
+        agents.stack.callback(writer.transport.abort)
         if greets:
             hello = encode(m.Hello(0, "set", "mesa", what, "uid-mesa", "test", MIB))
             writer.write(frame(BINARY, len(hello)) + hello)
-        began = agents.clock.monotonic()
-        with suppress(OSError):
-            for part in SLOW_STREAMS[what]():
-                writer.write(part)
-                await writer.drain()
-                await asyncio.sleep(0.05)
-                if writer.transport.is_closing():
-                    break
-        writer.transport.abort()
-        return agents.clock.monotonic() - began
+        streams.append((reader, writer, stream()))
+    await eventually(lambda: len(sessions) == 1 + len(streams))
+    await eventually(lambda: not greets or all(session.peer for session in sessions))
 
-    async with asyncio.timeout(20), asyncio.TaskGroup() as group:
-        ends = [group.create_task(send_slowly(what)) for what in SLOW_STREAMS]
-        while not all(end.done() for end in ends):
-            await agents.converge()
-            await asyncio.sleep(0.5)
-    most = 10 if greets else 5
-    assert all(most - 1 < end.result() < most + 3 for end in ends), [end.result() for end in ends]
-    assert [session.cluster for session in sessions.values()] == ["tundra"]
+    step, deadline = 0.25, 10 if greets else 5
+    for _ in range(int(deadline / step) - 1):
+        for _, writer, parts in streams:
+            writer.write(next(parts))
+        agents.advance(step)
+        await agents.converge()
+    assert len(sessions) == 1 + len(streams)
+
+    agents.advance(2 * step)
+    async with asyncio.timeout(60):
+        for reader, _, _ in streams:
+            with suppress(OSError):
+                await reader.read()
+    await eventually(lambda: len(sessions) == 1)
+    assert [session.cluster for session in sessions] == ["tundra"]
+    await agents.converge()

@@ -14,7 +14,8 @@ import contextvars
 import functools
 import selectors
 import time
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Any
 
@@ -32,7 +33,7 @@ class _Selector(selectors.DefaultSelector):
         found = super().select(0)
         if found or (timeout is not None and timeout <= 0):
             return found
-        if timeout is None or self.loop.threads:
+        if timeout is None or self.loop.threads or self.loop.pauses:
             return super().select(_THREAD_SECONDS)
         self.loop.jump(timeout)
         return found
@@ -47,6 +48,8 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         selector.loop = self
         self.threads = 0
         """Calls that threads are busy with."""
+        self.pauses = 0
+        """The number of open :meth:`paused` blocks."""
         self._now = 1000.0
         self._frozen: set[str] = set()
         self._held: list[tuple[str, asyncio.Handle]] = []
@@ -59,6 +62,15 @@ class VirtualLoop(asyncio.SelectorEventLoop):
     def jump(self, seconds: float) -> None:
         """Nothing is left to do before that."""
         self._now += seconds
+
+    @contextmanager
+    def paused(self) -> Iterator[None]:
+        """Stop time while the block waits for real sockets. The block must not wait for a timer."""
+        self.pauses += 1
+        try:
+            yield
+        finally:
+            self.pauses -= 1
 
     def run_in_executor(self, executor: Any, func: Callable[..., Any], *args: Any) -> Any:
         """As the base does; time waits for it."""

@@ -238,7 +238,8 @@ async def test_a_plugins_certificate_is_used_and_leaves_no_file(
     connection = connect(write(tmp_path / "c", config), clock)
     route = await connection.route()
 
-    assert route.tls is not None
+    shown = presented_certificate(route.tls, authority, tmp_path)
+    assert shown == ssl.PEM_cert_to_DER_cert(certificate.decode())
     assert not route.headers
     assert list(temporary.iterdir()) == []
 
@@ -258,8 +259,14 @@ async def test_an_invalid_plugin_certificate_is_reported_without_its_content(
     assert "s3cr3t" not in str(raised.value)
 
 
-def presented_certificate(server: ssl.SSLContext, client: ssl.SSLContext) -> bytes | None:
+def presented_certificate(client: ssl.SSLContext, authority, directory: Path) -> bytes | None:
     """Return the certificate that the client presents in an in-memory handshake."""
+    (directory / "server.pem").write_bytes(b"".join(authority.issue("server")))
+    server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    server.load_cert_chain(directory / "server.pem")
+    server.load_verify_locations(cadata=authority.pem.decode())
+    server.verify_mode = ssl.CERT_REQUIRED
+    server.verify_flags &= ~ssl.VERIFY_X509_STRICT
     there, back = ssl.MemoryBIO(), ssl.MemoryBIO()
     ends = [
         client.wrap_bio(back, there, server_hostname="127.0.0.1"),
@@ -301,13 +308,7 @@ async def test_an_inline_client_certificate_is_presented_without_temp_files(
     assert (await connection.route()) is route
     assert list(temporary.iterdir()) == []
     assert route.tls is not None
-    (tmp_path / "server.pem").write_bytes(b"".join(authority.issue("server")))
-    server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    server.load_cert_chain(tmp_path / "server.pem")
-    server.load_verify_locations(cadata=authority.pem.decode())
-    server.verify_mode = ssl.CERT_REQUIRED
-    server.verify_flags &= ~ssl.VERIFY_X509_STRICT
-    shown = presented_certificate(server, route.tls)
+    shown = presented_certificate(route.tls, authority, tmp_path)
     assert shown == ssl.PEM_cert_to_DER_cert(pair["certificate"].decode())
     assert list(temporary.iterdir()) == []
 

@@ -89,5 +89,6 @@ def test_no_proxy_matches_domains_ports_addresses_and_cidrs(
 
 
 @given(st.text(), st.text())
-def test_arbitrary_no_proxy_values_never_raise(host: str, no_proxy: str) -> None:
-    assert is_exempt(host, 443, no_proxy) in {True, False}
+def test_arbitrary_no_proxy_entries_do_not_hide_a_later_match(host: str, no_proxy: str) -> None:
+    assert is_exempt(host, 443, f"{no_proxy},*")
+    assert is_exempt("api.test", 443, f"{no_proxy},api.test")

@@ -268,5 +268,6 @@ def test_decoding_byte_by_byte_gives_the_same_events(stream: bytes) -> None:
 
 
 @given(st.binary(max_size=300))
-def test_arbitrary_bytes_never_raise(data: bytes) -> None:
-    assert isinstance(decode(data, limit=50), list)
+def test_an_event_after_arbitrary_bytes_is_still_decoded(data: bytes) -> None:
+    bookmark = line("BOOKMARK", resourceVersion="7")
+    assert decode(data, b"\n", bookmark, limit=len(bookmark))[-1] == one(bookmark)

@@ -246,7 +246,8 @@ async def test_stopping_does_not_wait_for_a_hanging_lease_store(candidate: Candi
     candidate.store.fault = hang
     stopping = asyncio.create_task(candidate.leadership.release(1.0))
     await candidate.clock.run_for(1.1)
-    await asyncio.wait_for(stopping, 1)
+    assert stopping.done()
+    await stopping
     assert not candidate.leadership.leads
 
 

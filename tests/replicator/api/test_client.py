@@ -25,6 +25,7 @@ from replicator.errors import (
     UnreachableError,
 )
 from tests.support.fake_views import FakeViews, ServedViews, change, item
+from tests.support.network import fail_dns_lookups
 
 
 @contextmanager
@@ -210,10 +211,16 @@ def test_an_address_without_a_listener_raises_unreachable(tmp_path: Path) -> Non
         UnixAddress(str(gone)),
         UnixAddress(str(tmp_path / "missing.sock")),
         UnixAddress("x" * 300),
-        TcpAddress("no-such-host.invalid", 7480),
     ):
         with pytest.raises(UnreachableError, match="cannot reach an agent on"):
             AgentClient(address).status()
+
+
+def test_an_unknown_host_name_raises_unreachable(monkeypatch) -> None:
+    lookups = fail_dns_lookups(monkeypatch)
+    with pytest.raises(UnreachableError, match="cannot reach an agent on"):
+        AgentClient(TcpAddress("no-such-host.invalid", 7480)).status()
+    assert lookups == ["no-such-host.invalid"]
 
 
 def test_the_endpoint_list_is_streamed() -> None:

@@ -12,6 +12,7 @@ import pytest
 from replicator.api.address import TcpAddress
 from replicator.api.server import OperatorServer
 from tests.support.fake_views import FakeViews, change
+from tests.support.virtual_loop import in_virtual_time
 
 
 async def line_of(answer: aiohttp.ClientResponse, start: bytes) -> bytes:
@@ -130,8 +131,9 @@ async def test_heartbeats_advance_the_event_id_of_a_filtered_watch(
 ) -> None:
     async with http.get(f"http://{operator.address}/v1/watch?cluster=mesa") as answer:
         views.publish(change(), change())
-        while await line_of(answer, b"id: ") != b"1-2":
+        while (event_id := await line_of(answer, b"id: ")) == b"1-0":
             pass
+        assert event_id == b"1-2"
 
 
 async def test_a_filtered_watch_gets_heartbeats_during_unrelated_changes(
@@ -161,14 +163,17 @@ async def test_an_expired_event_id_gets_a_dropped_event_with_an_id_to_resume_fro
         assert json.loads(await line_of(answer, b"data: "))["item"]["address"] == "10.0.0.9"
 
 
-async def test_stopping_the_server_ends_the_streams(views: FakeViews) -> None:
+@in_virtual_time
+async def test_stopping_the_server_ends_the_streams_without_waiting(views: FakeViews) -> None:
+    loop = asyncio.get_running_loop()
     server = OperatorServer(views, TcpAddress("127.0.0.1", 0))
     await server.start()
-    async with (
-        aiohttp.ClientSession() as http,
-        http.get(f"http://{server.address}/v1/watch") as answer,
-    ):
-        await answer.content.readline()
-        async with asyncio.timeout(1.5):
-            await server.stop()
-        assert await answer.content.read() == b"id: 1-0\n\n"
+    async with aiohttp.ClientSession() as http:
+        with loop.paused():
+            answer = await http.get(f"http://{server.address}/v1/watch")
+            await answer.content.readline()
+        began = loop.time()
+        await server.stop()
+        assert loop.time() == began
+        with loop.paused():
+            assert await answer.content.read() == b"id: 1-0\n\n"

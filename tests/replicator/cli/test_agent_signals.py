@@ -26,8 +26,9 @@ async def test_sigterm_sigint_and_sighup_request_a_graceful_stop(number: int) ->
     signal.signal(signal.SIGHUP, signal.SIG_DFL)  # these tests themselves may run under nohup
     stop = asyncio.Event()
     stop_on_signals(stop)
+    assert not stop.is_set()
     os.kill(os.getpid(), number)
-    await asyncio.wait_for(stop.wait(), 10)
+    assert await asyncio.wait_for(stop.wait(), 10)
 
 
 async def test_sighup_stays_ignored_under_nohup() -> None:

@@ -3,7 +3,7 @@
 import shlex
 
 import pytest
-from typer import BadParameter, Context
+from typer import BadParameter, Context, TyperException
 from typer.main import get_command
 
 from replicator.cli.examples import EXAMPLES, examples_of
@@ -48,7 +48,7 @@ def test_examples_parse_as_their_command(path):
 
 @pytest.mark.parametrize("arguments", ["drain east --nope", "drain", "weight east 101"])
 def test_a_wrong_example_does_not_parse(arguments):
-    with pytest.raises(Exception, match=r"No such option|Missing|100"):
+    with pytest.raises(TyperException, match=r"No such option|Missing|100"):
         parse(f"replicator {arguments}")
 
 

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import random
-import time
 from contextlib import suppress
-from itertools import repeat
 from typing import Any
 
 import msgpack
@@ -29,9 +27,8 @@ from replicator.origins.schema import (
 )
 from replicator.protocol.codec import LIST_LIMIT
 from tests.crdt.strategies import MAX_U64
+from tests.support.work import measure_work
 
-BUDGET_SECONDS = 0.5
-"""Several times the duration under coverage tracing."""
 PORT = ["http", 8080, "TCP", None]
 ENDPOINT_KEY = [ENDPOINT, "fjord", "shop", "cart", "10.20.1.4", [PORT]]
 ENDPOINT_VALUE = [3, None, "zone-1", "worker", "pod-1"]
@@ -74,9 +71,10 @@ def rejection_code(
 
 
 @pytest.mark.parametrize(("key", "value"), GOOD)
-def test_valid_entries_of_every_kind_are_accepted(key: list[Any], value: list[Any]) -> None:
-    check_entry("fjord", pack(key), ADD, pack(value))
-    check_entry("fjord", pack(key), REMOVE, NIL)
+def test_valid_entries_of_every_kind_are_accepted_only_from_their_owner(key, value) -> None:
+    for op, content in ((ADD, pack(value)), (REMOVE, NIL)):
+        check_entry("fjord", pack(key), op, content)
+        assert rejection_code(key, content, op, cluster="other") == "not_owner"
 
 
 @pytest.mark.parametrize(("key", "value"), GOOD)
@@ -283,17 +281,15 @@ COSTLY = {
 
 
 @pytest.mark.parametrize("name", COSTLY)
-def test_validating_a_pathological_entry_takes_bounded_cpu_time(name: str) -> None:
+def test_validating_a_pathological_entry_takes_bounded_calls_and_memory(name: str) -> None:
     value, code = COSTLY[name]
-    spent = []
-    for _ in repeat(None, 3):
-        began = time.process_time()
+    with measure_work() as work:
         if code is None:
             check_entry("fjord", pack([99, "fjord"]), ADD, value)
         else:
             assert rejection_code([99, "fjord"], value) == code
-        spent.append(time.process_time() - began)
-    assert min(spent) < BUDGET_SECONDS
+    assert work.calls < 5 * MAX_ENTRY_BYTES
+    assert work.peak_bytes < 32 << 20
 
 
 def test_list_or_map_over_the_length_limit_is_rejected() -> None:

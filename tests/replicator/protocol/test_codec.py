@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import time
 from contextlib import suppress
 from dataclasses import replace
-from itertools import repeat
 from typing import Any
 
 import msgpack
@@ -30,8 +28,8 @@ from replicator.protocol.codec import (
     unpack_plain,
 )
 from tests.support.protocol import INT63, heads, messages, records
+from tests.support.work import measure_work
 
-BUDGET_SECONDS = 0.05
 FJORD = "fjord"
 HEAD = Head(FJORD, 1, None, 9, 0, 1, b"r" * 32, 5, 4, b"key", b"signed")
 TRANSFER = m.Transfer(FJORD, 1, False, 2, 9, ((b"e", 3, 0, b"v"), (b"f", 9, 1, b"\xc0")), HEAD)  # noqa: FBT003
@@ -278,6 +276,8 @@ def bombs() -> dict[str, bytes]:
         "a million lists of one": b"\x91" * room,
         "a million empty lists": b"\xdd" + (room - 5).to_bytes(4, "big") + b"\x90" * (room - 5),
         "empty lists in lists": (full + b"\x90" * count) * (room // (count + 3)),
+        "a million lists in lists": (b"\xdc\x01\xfe" + (full + b"\x90" * count) * 510),
+        "oversized lists within each other": b"\xdc\xff\x00" * 1000 + b"\xc0" * 70_000,
         "empty maps in lists": (b"\xdc\x01\xfe" + (full + b"\x80" * count) * 510),
         "a million nils": b"\xdc\x01\xfe" + (full + b"\xc0" * count) * 510,
         "a million short texts": b"\xdc\x00\xaa" + (full + b"\xa2ab" * count) * 170,
@@ -290,19 +290,13 @@ BOMBS = bombs()
 
 
 @pytest.mark.parametrize("name", BOMBS)
-def test_pathological_frame_is_rejected_in_bounded_cpu_time(name: str) -> None:
+def test_rejecting_a_pathological_frame_takes_bounded_calls_and_memory(name: str) -> None:
+    """Calls bound the work in Python, and memory bounds the objects that msgpack builds in C."""
     frame = b"\x01" + BOMBS[name]
-    spent, plain = [], []
-    for _ in repeat(None, 3):
-        began = time.process_time()
-        with pytest.raises(ProtocolError):
-            decode(frame)
-        rejected = time.process_time()
-        msgpack.unpackb(BOMBS["a million short texts"])
-        spent.append(rejected - began)
-        plain.append(time.process_time() - rejected)
-    # On a slow or busy machine, the limit follows the cost of merely unpacking a full frame.
-    assert min(spent) < max(BUDGET_SECONDS, 5 * min(plain))
+    with pytest.raises(ProtocolError), measure_work() as work:
+        decode(frame)
+    assert work.calls < 2 * LISTS_LIMIT
+    assert work.peak_bytes < 32 * FRAME_LIMIT
 
 
 def test_limit_on_the_number_of_lists_applies_to_the_whole_frame() -> None:

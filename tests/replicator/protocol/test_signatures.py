@@ -66,10 +66,13 @@ def trust(
     return TrustStore(trusted, clusterset, lambda: ns(at or now()))
 
 
-def rejection_code(head: Head, record: Record, store: TrustStore | None = None) -> str:
-    with pytest.raises(ProtocolError) as caught:
+def rejection_code(head: Head, record: Record, store: TrustStore | None = None) -> str | None:
+    """Return the error code, or None if the head is accepted."""
+    try:
         (store or trust()).verify(head, record)
-    return caught.value.code
+    except ProtocolError as error:
+        return error.code
+    return None
 
 
 def certificate(
@@ -134,10 +137,8 @@ def unconstrained_root() -> Authority:
 
 
 def test_head_signed_with_its_clusters_certificate_is_accepted() -> None:
-    head, record = signed(ISSUED)
-    store = trust()
-    store.verify(head, record)
-    store.verify(head, record)
+    store = trust()  # the second verification uses the cached chain
+    assert [rejection_code(*signed(ISSUED), store) for _ in range(2)] == [None, None]
 
 
 KEYS: dict[str, PrivateKey] = {
@@ -204,7 +205,8 @@ def test_cert_manager_and_spire_certificates_are_accepted(
     issuer = intermediate(root, names(domain), path_length=0)
     key = certificates.new_key()
     made = Issued(certificate(key, issuer, *extensions), key)
-    trust(root).verify(*signed(made, [issuer.certificate]))
+    assert rejection_code(*signed(made, [issuer.certificate]), trust(root)) is None
+    assert rejection_code(*signed(made), trust(root)) == "untrusted_chain"
 
 
 DNS, NET = x509.DNSName("corp.example"), x509.IPAddress(ip_network("10.0.0.0/8"))
@@ -326,14 +328,11 @@ def test_certificate_validity_is_checked_with_one_day_of_tolerance(
     seen_before.verify(head, record)
     seen_before._wall_ns = lambda: ns(at)
     for store in (trust(at=at), seen_before):
-        if code is None:
-            store.verify(head, record)
-        else:
-            assert rejection_code(head, record, store) == code
+        assert rejection_code(head, record, store) == code
 
 
 def test_old_head_is_accepted_while_its_certificate_is_valid() -> None:
-    trust().verify(*signed(ISSUED, issued_at=0))
+    assert rejection_code(*signed(ISSUED, issued_at=0)) is None
 
 
 def test_chain_to_an_expired_root_is_rejected() -> None:
@@ -438,7 +437,7 @@ def test_truncated_certificate_raises_a_protocol_error() -> None:
     for length in range(0, len(good), 7):
         key_id = key_id_of(good[:length])
         head = unsigned(key_id)
-        rejection_code(head, Record(head.origin, key_id, (good[:length],)))
+        assert rejection_code(head, Record(head.origin, key_id, (good[:length],))) is not None
 
 
 @pytest.mark.covers("C57")

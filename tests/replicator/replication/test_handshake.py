@@ -25,9 +25,21 @@ def session(number: int = 1, cluster: str = "mesa", *, dialled: bool = True) -> 
     return Session(number, cluster, dialled=dialled, now=0.0)
 
 
-def test_hello_that_matches_its_link_is_accepted() -> None:
-    check_hello(ME, session(), hello(), UIDS)
-    check_hello(ME, session(cluster="tundra"), hello(cluster="tundra", uid="any"), UIDS)
+def hello_error(greeting: m.Hello, link: Session, me: Self = ME) -> str | None:
+    """Return the code with which the Hello is rejected, or None if it is accepted."""
+    try:
+        check_hello(me, link, greeting, UIDS)
+    except ProtocolError as error:
+        return error.code
+    return None
+
+
+def test_hello_is_accepted_only_on_the_link_of_its_cluster() -> None:
+    """The UID of mesa is pinned, and that of tundra is not."""
+    mesa, tundra = hello(), hello(cluster="tundra", uid="any")
+    assert hello_error(mesa, session()) is None
+    assert hello_error(tundra, session(cluster="tundra")) is None
+    assert hello_error(mesa, session(cluster="tundra")) == "identity_mismatch"
 
 
 @pytest.mark.parametrize(
@@ -62,9 +74,13 @@ def test_peer_with_our_own_cluster_id_is_rejected(uid: str, code: str) -> None:
     assert caught.value.code == code
 
 
-@pytest.mark.parametrize(("ours", "theirs"), [(0, 0), (0, 1), (3, 2), (3, 4)])
-def test_peer_within_one_minor_version_is_accepted(ours: int, theirs: int) -> None:
-    check_hello(replace(ME, minor=ours), session(), replace(hello(), minor=theirs), UIDS)
+@pytest.mark.parametrize(("ours", "accepted"), [(0, [0, 1]), (3, [2, 3, 4])])
+def test_peer_within_one_minor_version_is_accepted(ours: int, accepted: list[int]) -> None:
+    me = replace(ME, minor=ours)
+    errors = {
+        minor: hello_error(replace(hello(), minor=minor), session(), me) for minor in range(7)
+    }
+    assert [minor for minor, error in errors.items() if error is None] == accepted
 
 
 @pytest.mark.parametrize(

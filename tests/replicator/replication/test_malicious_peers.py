@@ -269,9 +269,16 @@ def test_source_with_repeated_digest_mismatches_is_retried_with_backoff() -> Non
     assert world["fjord"].sees("mesa") == ["10.40.1.4"]
     remotes = world["fjord"].replica.remotes
     assert [problem["code"] for problem in mismatch_problems(remotes)] == ["digest_mismatch"]
-    world.run(60.0)
+    for _ in range(600):
+        puppet.say(m.Beat(1, 0, 0, b""))
+        if wants(puppet):
+            break
+        world.run(0.1)
+    else:
+        pytest.fail("the source was never asked again")
     puppet.say(author.transfer())
-    world["fjord"].replica.sessions.clear()
+    assert world["fjord"].sees("mesa") == ["10.40.1.5"]
+    assert mismatch_problems(remotes) == []
 
 
 def test_relay_that_replays_an_old_head_is_replaced() -> None:

@@ -43,10 +43,13 @@ def test_server_issues_no_session_tickets() -> None:
     assert server_context(credentials(ca, pair(ca))).num_tickets == 0
 
 
-def test_valid_credentials_pass_the_self_handshake() -> None:
+def test_the_self_handshake_passes_only_if_the_bundle_contains_the_issuer() -> None:
     ca = authority()
     good = credentials(ca, pair(ca), authority(), ca)
     prove(server_context(good), client_context(good))
+    bad = replace(good, roots=good.roots[:1])
+    with pytest.raises(PkiError, match="issuer"):
+        prove(server_context(bad), client_context(bad))
 
 
 def _without(kind: type[x509.ExtensionType]) -> Callable[[Authority], Issued]:

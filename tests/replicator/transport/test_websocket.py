@@ -19,6 +19,7 @@ from replicator.transport.websocket import (
 )
 from tests.support.certificates import now
 from tests.support.network import identity
+from tests.support.virtual_loop import in_virtual_time
 
 UPGRADE = (
     b"GET / HTTP/1.1\r\nHost: mesa\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
@@ -78,9 +79,14 @@ async def flood(link: Link) -> None:
         await link.send(b"x" * HIGH_WATER)
 
 
-async def read_until_closed(client: socket.socket) -> None:
-    while await asyncio.get_running_loop().sock_recv(client, 1 << 20):
-        pass
+async def read_until(client: socket.socket, end: bytes) -> bytes:
+    """Read until the data ends with ``end`` or the connection closes."""
+    data = bytearray()
+    while not data.endswith(end):
+        if not (part := await asyncio.get_running_loop().sock_recv(client, 1 << 20)):
+            break
+        data += part
+    return bytes(data)
 
 
 async def test_peer_that_stops_reading_loses_the_link_after_the_deadline() -> None:
@@ -93,32 +99,35 @@ async def test_peer_that_stops_reading_loses_the_link_after_the_deadline() -> No
             await link.receive()
 
 
+@in_virtual_time
 async def test_slow_reader_keeps_the_link_while_it_makes_progress() -> None:
     """Each send waits longer than the deadline, which only applies while nothing is read."""
+    loop = asyncio.get_running_loop()
     async with PlainConnection(write_seconds=0.2) as plain:
-        link = await plain.link()
-        loop = asyncio.get_running_loop()
-        began = loop.time()
+        with loop.paused():
+            link = await plain.link()
         sending = asyncio.create_task(flood(link))
-        while loop.time() - began < 1.2:
-            done, _ = await asyncio.wait({sending}, timeout=0.02)
-            assert not done
-            await loop.sock_recv(plain.client, 16 << 10)
+        for _ in range(60):
+            await asyncio.sleep(0.02)
+            assert not sending.done()
+            with loop.paused():
+                await loop.sock_recv(plain.client, 16 << 10)
         sending.cancel()
         with pytest.raises(asyncio.CancelledError):
             await sending
 
 
+@in_virtual_time
 async def test_closing_does_not_wait_for_a_peer_that_stopped_reading() -> None:
+    loop = asyncio.get_running_loop()
     async with PlainConnection(write_seconds=60) as plain:
-        link = await plain.link()
-        with suppress(TimeoutError):
-            async with asyncio.timeout(0.3):
-                await flood(link)
-        loop = asyncio.get_running_loop()
+        with loop.paused():
+            link = await plain.link()
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(flood(link), 0.3)
         began = loop.time()
         await link.close(1001, "away")
-        assert loop.time() - began < 2.5
+        assert loop.time() - began < 2.001
 
 
 async def test_cancelled_send_does_not_break_later_sends() -> None:
@@ -127,11 +136,11 @@ async def test_cancelled_send_does_not_break_later_sends() -> None:
         with suppress(TimeoutError):
             async with asyncio.timeout(0.2):
                 await flood(link)
-        reading = asyncio.create_task(read_until_closed(plain.client))
-        async with asyncio.timeout(10):
-            for _ in range(3):
-                await link.send(b"later")
-        reading.cancel()
+        reading = asyncio.create_task(read_until(plain.client, b"three"))
+        async with asyncio.timeout(60):
+            for frame in (b"one", b"two", b"three"):
+                await link.send(frame)
+            assert (await reading).endswith(b"x\x82\x03one\x82\x03two\x82\x05three")
 
 
 async def test_a_cancelled_close_still_ends_the_link() -> None:

@@ -10,8 +10,8 @@ from tests.support.fake_views import FakeViews
 
 
 def test_an_agent_does_not_import_grpc_by_default():
-    code = "import sys, replicator.agent.leader_takeover; sys.exit('grpc' in sys.modules)"
-    subprocess.run([sys.executable, "-c", code], check=True)
+    code = "import sys, replicator.agent.leader_takeover; print('grpc' in sys.modules)"
+    assert subprocess.check_output([sys.executable, "-c", code], text=True) == "False\n"
 
 
 async def test_even_a_standby_names_the_missing_extra(monkeypatch):

@@ -291,8 +291,13 @@ async def test_stopping_ends_all_connections(network: LoopbackNetwork) -> None:
     assert relay.connections == 0
 
 
-async def test_a_relay_that_never_started_can_be_stopped() -> None:
-    await DelayingRelay(("127.0.0.1", 1), DELAY, FakeClock()).stop()
+async def test_stopping_a_relay_before_it_starts_is_a_no_op(network: LoopbackNetwork) -> None:
+    relay = DelayingRelay(await network.serve(), 0.0, network.clock)
+    network.relays.append(relay)
+    await relay.stop()
+    reader, writer = await network.dial(await relay.start())
+    writer.write(b"hello\n")
+    assert await line_of(reader) == b"HELLO\n"
 
 
 async def test_cutting_a_region_affects_only_its_own_links(network: LoopbackNetwork) -> None:

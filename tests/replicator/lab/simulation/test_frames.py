@@ -35,12 +35,9 @@ def signed(signer: KeyedSigner) -> tuple[Head, m.Record]:
     return head.signed(signer.sign(head.canonical())), record
 
 
-def test_simulated_verifier_accepts_a_correctly_signed_head() -> None:
-    KeyedVerifier().verify(*signed(KeyedSigner("r1")))
-
-
-def test_simulated_verifier_rejects_a_wrong_signature_key_or_identity() -> None:
+def test_simulated_verifier_accepts_only_the_right_signature_key_and_identity() -> None:
     head, record = signed(KeyedSigner("r1"))
+    KeyedVerifier().verify(head, record)
     wrong = {
         "bad_signature": (replace(head, stamp=6), record),
         "unknown_key": (replace(head, key_id=b"x"), record),

@@ -159,8 +159,10 @@ def test_monitor_detects_an_advert_of_an_own_head_that_is_not_on_disk(world: Wor
 def test_monitor_allows_a_want_for_proof_of_our_own_origin(world: World) -> None:
     process = world.processes["r1"]
     number = min(process.replica.sessions)
+    want = encode(m.Want(R1, GONE))
+    assert "not on disk" in violation("28", lambda: world.monitor.sends(process, number, want))
     process.replica.sessions[number].enquiries.add(R1)
-    world.monitor.sends(process, number, encode(m.Want(R1, GONE)))
+    world.monitor.sends(process, number, want)
 
 
 def test_monitor_detects_a_chunk_with_missing_entries(world: World) -> None:
