@@ -115,7 +115,7 @@ class HealthServices:
             # Deleting a check by mistake would move all traffic, so existing ones stay.
             wanted = list(existing)
             if template is None or not template.pods.selector or not template.pods.ports:
-                service, writer = self._index.shapes[key], self._sources.writer
+                service, writer = self._index.shapes[key], self._sources.writer_of(companion)
                 template = next((template_of(x, service, writer) for x in existing.values()), None)
         else:
             wanted = [name]

@@ -29,6 +29,7 @@ class Sources:
     def __init__(self, config: Config, local: Callable[[ServiceKey], LocalService]) -> None:
         self.writer = f"{config.clusterset}/{config.cluster}"
         self._adopts = config.target.mode == "mcs"
+        self._shadow = config.target.mode == "shadow"
         self.local = local
         self.index = CompanionIndex()
         self._dependents: dict[ServiceKey, set[Companion]] = {}
@@ -41,7 +42,19 @@ class Sources:
             source = ServiceKey(key.namespace, backend)
             self._dependents.setdefault(source, set()).add(Companion(key, purpose))
             pods = self.index.shapes.get(source)
-        return None if service is None or pods is None else Template(service, pods, self.writer)
+        if service is None or pods is None:
+            return None
+        return Template(service, pods, self.writer_of(Companion(key, purpose)))
+
+    def writer_of(self, companion: Companion) -> str:
+        """Return the writer to record on a companion.
+
+        A shadow agent keeps the existing one. It may be on trial beside the real agent, and the two
+        would otherwise overwrite each other's mark forever.
+        """
+        existing = self.index.existing(companion).values() if self._shadow else ()
+        writers = (text_of(one, "annotations", ANNOTATION_WRITER) for one in existing)
+        return next(filter(None, writers), self.writer)
 
     def may_delete(self, observed: Manifest) -> bool:
         """Whether to delete an unneeded companion.

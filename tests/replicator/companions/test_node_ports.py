@@ -325,6 +325,19 @@ async def test_a_shadow_agent_leaves_the_companions_of_another_agent_alone(fleet
     assert east.api.writes == []
 
 
+async def test_a_shadow_agent_publishes_the_companion_of_another_agent_without_claiming_it(
+    fleet, east, west, port
+):
+    east.stop()
+    foreign = deepcopy(east.api.get(COMPANION))
+    foreign["metadata"]["annotations"]["replicator.dev/companion-writer"] = "prod/east"
+    east.api.put(foreign)
+    east.start("shadow", advertise="nodes")
+    await fleet.run(25)
+    assert east.api.writes == []
+    assert west.sees(east) == {N1: [port]}
+
+
 async def test_a_companion_without_its_label_is_still_not_exported(fleet, east, port):
     east.stop()
     stripped = deepcopy(east.api.get(COMPANION))
