@@ -287,6 +287,7 @@ QUERIES = {
             Parameter("first", _NUMBER, "Zero-based offset of the first row."),
             Parameter("most", _NUMBER, "Maximum number of rows."),
         ),
+        remote_allowed=True,
     ),
     "endpoints": Query(_endpoints, SELECTION),
     "routed": Query(_routed, SELECTION),

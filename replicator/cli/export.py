@@ -12,7 +12,6 @@ import typer
 from replicator.console.output import (
     DEFAULT_ADDRESS,
     AgentOption,
-    AtOption,
     connect,
     emit,
     selection,
@@ -39,7 +38,13 @@ def export(
         ),
     ] = None,
     agent: AgentOption = DEFAULT_ADDRESS,
-    at: AtOption = None,
+    at: Annotated[
+        str | None,
+        typer.Option(
+            metavar="CLUSTER",
+            help="Rejected, because agents do not forward routes. Use that cluster's --context.",
+        ),
+    ] = None,
 ) -> None:
     """Print the endpoints for Prometheus (file_sd_configs) or Envoy (EDS from a file).
 

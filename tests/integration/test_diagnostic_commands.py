@@ -140,6 +140,17 @@ async def run_cli(bed: Bed, capsys: pytest.CaptureFixture[str], *arguments: str)
 
 
 @in_virtual_time
+async def test_services_at_another_cluster_lists_what_its_agent_knows(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    async with replicated(tmp_path, "10.20.1.4") as bed:
+        done = await run_cli(bed, capsys, "services", "--at", "mesa", "-o", "json")
+        assert (done.status, done.err) == (0, "")
+        (row,) = json.loads(done.out)["items"]
+        assert (row["service"], [one["cluster"] for one in row["clusters"]]) == ("cart", ["fjord"])
+
+
+@in_virtual_time
 async def test_doctor_reports_findings_of_remote_and_unreachable_agents(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
