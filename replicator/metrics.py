@@ -140,7 +140,7 @@ class Metrics(_Registry):
         )
         self.origin_staleness_seconds = self._gauge(
             "origin_staleness_seconds",
-            "Time by which the origin's heartbeat is overdue.",
+            "Time since the origin's last heartbeat.",
             origin=(),
         )
         self.head_age_seconds = self._gauge(

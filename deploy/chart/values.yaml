@@ -101,13 +101,13 @@ networkPolicyEgress:
 flowSchema: true
 
 # -- Resource requests and limits of the agent container.
-# The default covers about 40,000 imported endpoints.
+# The manual's Sizing page shows what the default covers.
 resources:
   requests: {cpu: 250m, memory: 256Mi}
 
 # -- Prefer different nodes and zones for the agent pods. They still run on a single node.
 spread: true
-# -- PriorityClass of the agent pods. Failover needs a running agent, so choose a high priority.
+# -- PriorityClass of the agent pods. Most failovers need an agent, so choose a high priority.
 priorityClassName: ""
 # -- Additional pod labels. They override the chart's opt-outs from Istio and Kuma injection.
 podLabels: {}
