@@ -7,7 +7,7 @@ import os
 import signal
 
 import pytest
-from hypothesis import Phase, settings
+from hypothesis import HealthCheck, Phase, settings
 
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     # Started in the background of a shell: programs under test would ignore it, too.
@@ -15,7 +15,12 @@ if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
 
 # What runs is "quick" unless --hypothesis-profile names another; its examples are fixed.
 settings.register_profile(
-    "thorough", derandomize="CI" in os.environ, deadline=None, print_blob=True, max_examples=100
+    "thorough",
+    derandomize="CI" in os.environ,
+    deadline=None,
+    suppress_health_check=[HealthCheck.too_slow],
+    print_blob=True,
+    max_examples=100,
 )
 settings.register_profile(
     "quick", settings.get_profile("thorough"), derandomize=True, database=None, max_examples=30

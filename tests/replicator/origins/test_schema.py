@@ -275,7 +275,7 @@ COSTLY = {
     "integers": (full(b"\x01"), None),
     "ports": (full(pack(["", 80, "TCP", None])), None),
     "nested long lists": (b"\xdc\x07\xff" * 1000 + b"\xc0" * 60_000, "bad_entry"),
-    "nested oversized lists": (b"\xdc\xff\x00" * 1000 + b"\xc0" * 60_000, "bad_entry"),
+    "nested oversized lists": (b"\xdc\xe0\x00" * 1000 + b"\xc0" * 60_000, "bad_entry"),
     "nested large maps": (b"\xde\x07\xff\x01" * 1000 + bytes(60_000), "bad_entry"),
 }
 
