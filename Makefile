@@ -23,7 +23,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help demo test test-all coverage check format e2e e2e-all install-test conformance chaos soak sim sim-long exhaustive mutants fuzz bench docs manifests lowest release version lock clean
+.PHONY: help demo test test-all coverage check format e2e e2e-all install-test conformance chaos soak sim sim-long exhaustive mutants fuzz bench docs pictures manifests lowest release version lock clean
 
 help: ## List the targets
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1\t/p' Makefile | expand -t 14
@@ -117,6 +117,9 @@ bench: $(STAMP) ## Run the benchmarks (ARGS=--quick, or ARGS="PART --docs" to up
 docs: $(STAMP) ## Regenerate the reference pages and build the manual in site/
 	$(PY) -m deploy.reference
 	"$(BIN)/zensical" build --clean --strict
+
+pictures: $(STAMP) ## Retake the status page's screenshots in docs/ during a demo failover (needs Chromium)
+	REPLICATOR_E2E_PICTURES=docs $(PY) -m pytest -rs -m e2e tests/e2e/test_page_traffic.py -k demo
 
 manifests: $(STAMP) ## Regenerate the chart's values schema and deploy/manifests.yaml
 	$(PY) -m deploy.schema

@@ -12,7 +12,7 @@ from aiohttp import web
 
 _DIRECTORY = Path(__file__).parent / "page"
 _FILES = {"/": "index.html"} | {
-    f"/{name}": name for name in ("page.css", "page.js", "clusters.js", "details.js")
+    f"/{name}": name for name in ("page.css", "page.js", "clusters.js", "details.js", "traffic.js")
 }
 _TYPES = {".html": "text/html", ".css": "text/css", ".js": "text/javascript"}
 _POLICY = (

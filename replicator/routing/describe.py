@@ -1,10 +1,11 @@
-"""Describes a route in one sentence, for Events, the CLI and the status page."""
+"""Describes a route, for Events, the CLI and the status page."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
-from replicator.routing.model import Reason, RouteOutcome, Summary
+from clusters.model import Fallback
+from replicator.routing.model import ClusterRoute, Reason, RouteOutcome, State, Summary
 
 _FAULTS = {
     Reason.NO_READY_ENDPOINTS: "has no ready endpoints",
@@ -28,6 +29,25 @@ def unreachable_zones(cluster: str, zones: Sequence[str]) -> str:
         return f"zone {zones[0]} of {cluster} is unreachable"
     more = f" and {len(zones) - _MOST_ZONES} more" if len(zones) > _MOST_ZONES else ""
     return f"zones {', '.join(zones[:_MOST_ZONES])}{more} of {cluster} are unreachable"
+
+
+def zone_states(part: ClusterRoute) -> dict[str, str]:
+    """Return active, fallback, standby or excluded for each zone of a cluster, sorted."""
+    states: dict[str, str] = {}
+    # Terminating endpoints get traffic only while the cluster has no ready one.
+    terminating = part.state is State.ACTIVE and not part.endpoints.ready
+    for one in part.endpoints:
+        if not one.zone or states.get(one.zone) == State.ACTIVE:
+            continue
+        if one.ready or (terminating and one.serving):
+            states[one.zone] = State.ACTIVE.value
+        elif isinstance(one, Fallback):
+            states[one.zone] = "fallback"
+        elif part.state is State.EXCLUDED or one.zone in part.unreachable_zones:
+            states.setdefault(one.zone, State.EXCLUDED.value)
+        else:
+            states.setdefault(one.zone, State.STANDBY.value)
+    return dict(sorted(states.items()))
 
 
 def _cause(summary: Summary, cluster: str) -> str:

@@ -1,11 +1,7 @@
-"""The agent's status page in a real Chromium.
-
-``REPLICATOR_E2E_PICTURES=docs`` also writes the manual's screenshots to that directory.
-"""
+"""The agent's status page in a real Chromium."""
 
 from __future__ import annotations
 
-import os
 from collections.abc import AsyncIterator
 from datetime import UTC, datetime
 from pathlib import Path
@@ -16,7 +12,7 @@ from clusters.clock import SystemClock
 from replicator.lab.harness.processes import AGENT, Churn, World
 from replicator.lab.harness.relay import REGIONS, one_way_ms
 from replicator.origins.decisions import Subject
-from tests.support.browser import PROGRAM, Tab, browsing
+from tests.support.browser import PROGRAM, browsing
 from tests.support.decisions import decision, shown
 from tests.support.fake_views import FakeViews, ServedViews, cluster, peer
 
@@ -40,13 +36,6 @@ async def five_regions(tmp_path: Path) -> AsyncIterator[World]:
         yield found
     finally:
         await found.stop()
-
-
-async def picture(tab: Tab, scheme: str) -> None:
-    """Save a screenshot if ``REPLICATOR_E2E_PICTURES`` is set."""
-    folder = os.environ.get("REPLICATOR_E2E_PICTURES")
-    if folder:
-        await tab.picture(Path(folder) / f"page-{scheme}.png", 1200, 800, scheme)
 
 
 async def test_the_page_shows_changes_and_a_partition_live(
@@ -74,7 +63,6 @@ async def test_the_page_shows_changes_and_a_partition_live(
         await tab.value("document.getElementById('search').select()")
         await tab.press("Delete", 46)
         await tab.value("document.activeElement.blur()")
-        await picture(tab, "light")
         await tab.value("document.querySelector('#clusters button').click()")
         await tab.until("document.querySelectorAll('#what-if summary').length == 4")
         await tab.press("Escape", 27)
@@ -89,7 +77,6 @@ async def test_the_page_shows_changes_and_a_partition_live(
             "document.getElementById('sentence').textContent.includes('still sent')", 60
         )
         await tab.until("document.getElementById('rows').textContent.includes('silent')")
-        await picture(tab, "dark")
         five_regions.relays.heal(REGIONS[-1])
         await tab.until(f"{GOOD} && !{CUT}")
 

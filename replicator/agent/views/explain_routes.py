@@ -11,7 +11,7 @@ from replicator.api.schema.explain import ExplainedRoute, RoutedCluster
 from replicator.origins.decisions import FULL_WEIGHT, WEIGHT
 from replicator.replication.session import LAGGING_RELAYED_SECONDS
 from replicator.routing.decide import route
-from replicator.routing.describe import unreachable_zones
+from replicator.routing.describe import unreachable_zones, zone_states
 from replicator.routing.model import ClusterRoute, Output, Reachability, Reason, Route, State
 from replicator.routing.selection import tiers_of
 from replicator.units import moment, spoken
@@ -193,6 +193,7 @@ class ServiceRoutes:
             "in_use": part.endpoints.ready,
             "fallback": part.fallback,
             "unreachable_zones": list(part.unreachable_zones),
+            "zones": [{"zone": zone, "state": state} for zone, state in zone_states(part).items()],
             "weight": part.weight,
             "message": message,
         }

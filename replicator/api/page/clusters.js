@@ -1,6 +1,7 @@
 // The cluster map and table. Uses the helpers in page.js.
 "use strict";
 
+const DENSE = 12; // with more clusters, each gets one line of text below its name
 const STATES = { unreachable: "disconnected", cluster_unreachable: "pods unreachable" }; // by finding code
 
 /** Returns the links between clusters. A link is faulty if either end reports a fault. */
@@ -27,8 +28,13 @@ function links() {
 function places(names) {
   const turn = (2 * Math.PI) / names.length;
   return new Map(names.map((name, number) => {
-    const [right, down] = [Math.sin(number * turn), -Math.cos(number * turn)];
-    return [name, { x: 390 + 230 * right, y: 200 + 150 * down, right, down }];
+    const angle = number * turn;
+    if (names.length > DENSE) { // equal vertical steps keep the labels apart
+      const down = 1 - 2 * Math.abs(angle / Math.PI - 1), right = Math.sign(Math.sin(angle)) * Math.sqrt(1 - down ** 2);
+      return [name, { x: 390 + 200 * right, y: 200 + 155 * down, right, down }];
+    }
+    const [right, down] = [Math.sin(angle), -Math.cos(angle)];
+    return [name, { x: 390 + 200 * right, y: 208 + 138 * down, right, down }];
   }));
 }
 
@@ -39,15 +45,21 @@ function layOut(names) {
   svg.replaceChildren();
   Object.assign(map, { names: names.join(), places: places(names), nodes: new Map(), lines: new Map() });
   map.wires = draw(svg, "g", {});
+  const flows = draw(svg, "g", {});
+  const dense = names.length > DENSE;
   for (const name of names) {
     const { x, y, right, down } = map.places.get(name);
     const node = draw(svg, "g", {});
     const beside = Math.abs(right) > 0.2;
     const at = { x: x + (beside ? 16 * Math.sign(right) : 0), "text-anchor": beside ? (right > 0 ? "start" : "end") : "middle" };
-    const top = beside ? y - 2 + 8 * down : y + (down < 0 ? -32 : 29);
-    draw(node, "circle", { cx: x, cy: y, r: names.length > 12 ? 7 : 10 });
+    const top = beside ? y - 2 + (dense ? 0 : 8 * down) : y + (down < 0 ? (dense ? -32 : -50) : 29);
+    draw(node, "circle", { cx: x, cy: y, r: dense ? 7 : 10 });
     draw(node, "text", { ...at, y: top }, name);
-    node.note = draw(node, "text", { ...at, y: top + 16, class: "small" });
+    node.traffic = draw(node, "text", { ...at, y: top + 17, class: "traffic" });
+    node.note = draw(node, "text", { ...at, y: top + (dense ? 17 : 33), class: "small" });
+    node.flow = draw(flows, "g", { class: "flow" });
+    node.flow.shaft = draw(node.flow, "path", {});
+    node.flow.head = draw(node.flow, "path", { class: "head" });
     node.addEventListener("click", () => showCluster(name));
     map.nodes.set(name, node);
   }
@@ -133,21 +145,26 @@ function showClusters() {
   while (body.children.length > clusters.length) body.lastChild.remove();
   clusters.forEach((row, number) => {
     const state = stateOf(row);
+    const routed = trafficOf(row.cluster);
     const peer = peers.find((one) => one.cluster === row.cluster);
     const lag = row.convergence_ms?.p50;
     const line = body.children[number] ?? body.appendChild(clusterRow());
     line.className = state.bad ? "bad" : state.restriction ? "restricted" : "";
-    const cells = [state.text, pathState(pathOf(row.cluster)), row.self ? "–" : age(row.staleness_seconds), trip(peer?.rtt_ms), trip(lag), String(row.services)];
+    const cells = [state.text, trafficText(routed), pathState(pathOf(row.cluster)), row.self ? "–" : age(row.staleness_seconds), trip(peer?.rtt_ms), trip(lag), String(row.services)];
     put(line.querySelector("button"), row.cluster);
     cells.forEach((text, column) => put(line.children[column + 1], text));
     const node = map.nodes.get(row.cluster);
     node.setAttribute("class", `${line.className} ${row.self ? "self" : ""}`);
-    put(node.note, state.bad || row.self ? state.text : state.restriction || (clusters.length > 12 ? "" : `lag ${trip(lag)}`));
+    node.dataset.traffic = line.children[2].dataset.traffic = routed.state;
+    const note = state.bad || row.self ? state.text : state.restriction;
+    put(node.note, note);
+    drawTrafficLabel(node.traffic, note && clusters.length > DENSE ? { ...routed, text: "", zones: [] } : routed);
+    drawFlow(node.flow, row.cluster, routed.state);
   });
 }
 
 function clusterRow() {
   const button = make("button", { type: "button", onclick: () => showCluster(button.textContent) });
-  const cells = Array.from({ length: 6 }, () => make("td"));
+  const cells = Array.from({ length: 7 }, () => make("td"));
   return make("tr", {}, make("td", {}, button), ...cells);
 }

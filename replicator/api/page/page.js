@@ -4,6 +4,7 @@
 const LOCAL_POLL_MS = 200; // poll interval for this agent
 const REMOTE_POLL_MS = 300; // poll interval for remote agents, two at a time
 const MAX_AGE_MS = 20000; // a remote status expires after this long
+const MAX_PAUSE_MS = 10000; // between polls, so that one slow response does not freeze the page
 const ROW = 32; // height of a service row in pixels
 const OVERSCAN = 20; // services fetched before and after the visible ones
 const STEP_MS = 5000, STEPS = 60; // buckets of the change histogram
@@ -140,6 +141,8 @@ function showVerdict() {
   const rest = [...ranked.slice(1), ...notices.filter((one) => !ranked.includes(one))];
   const more = known.failed ? [] : rest.map((one) => `${describe(one)}${one.cure ? `; ${one.cure}` : ""}.`);
   list($("others"), more);
+  put($("more").firstChild, plural(more.length, "more finding"));
+  $("more").hidden = !more.length;
   const key = known.failed ? "failed" : ranked.map((one) => one.key).join();
   if ($("said").dataset.key !== key) {
     $("said").dataset.key = key;
@@ -217,6 +220,7 @@ function showServices() {
     put(row.children[1], state.text);
   });
   box.setAttribute("aria-activedescendant", known.total ? `service-${known.chosen}` : "");
+  followSelection();
 }
 
 function choose(number, show = true) {
@@ -321,13 +325,13 @@ function changed(event) {
 
 // ---- polling ------------------------------------------------------------------------------------
 
-/** Polls while the page is visible, pausing at least `rest` times as long as a poll took. */
+/** Polls while the page is visible, pausing `rest` times as long as a poll took. */
 async function repeat(ms, poll, rest = 9) {
   for (;;) {
     await visible();
     const began = performance.now();
     await poll().catch(() => {});
-    await pause(Math.max(ms, rest * (performance.now() - began)));
+    await pause(Math.max(ms, Math.min(MAX_PAUSE_MS, rest * (performance.now() - began))));
   }
 }
 
@@ -386,13 +390,16 @@ $("services").addEventListener("scroll", () => {
 $("rows").addEventListener("click", (event) => {
   const row = event.target.closest("[role=option]");
   choose(Number(row.id.slice("service-".length)));
-  explainChosen();
 });
+$("rows").addEventListener("dblclick", explainChosen);
+$("explain").addEventListener("click", explainChosen);
+$("output").addEventListener("change", showTraffic);
 addEventListener("resize", showServices);
 watch();
 repeat(LOCAL_POLL_MS, pollLocal, 3);
 repeat(REMOTE_POLL_MS, pollRemote, 0);
 repeat(REMOTE_POLL_MS, pollRemote, 0);
 repeat(2000, pollServices);
+repeat(1000, pollTraffic);
 repeat(3000, pollDecisions);
 repeat(1000, async () => showEvents());

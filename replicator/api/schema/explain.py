@@ -8,6 +8,13 @@ from replicator.api.schema.routing import RouteSummary
 from replicator.formats.items import EndpointItem
 
 
+class RoutedZone(TypedDict):
+    """A zone with endpoints of a service. ``state`` is active, fallback, standby or excluded."""
+
+    zone: str
+    state: str
+
+
 class RoutedCluster(TypedDict):
     """One cluster's part of a route. ``ready`` is as published, ``in_use`` is after routing.
 
@@ -23,6 +30,7 @@ class RoutedCluster(TypedDict):
     in_use: int
     fallback: int
     unreachable_zones: list[str]
+    zones: list[RoutedZone]
     weight: int
     message: str
 

@@ -132,17 +132,18 @@ class DemoWorld(World):
             return
         for pod in changed:
             if pod.ready:
-                # Unlist the port before releasing it, because another program may take it.
                 pod.port = None
-                self._save_network()
-                await self._servers.pop(pod.address).cleanup()
             else:
                 await self._serve(pod)
-                self._save_network()
+        self._save_network()
         await self._clock.sleep(READINESS_SECONDS)
         for pod in changed:
             pod.ready = not pod.ready
         self._write_manifests()
+        # Another program may take a released port, so probes must have stopped dialing it.
+        for pod in changed:
+            if not pod.ready:
+                await self._servers.pop(pod.address).cleanup()
 
     def set_cut(self, places: list[str]) -> None:
         """Cut these regions and zones off and reconnect the rest. A region includes its agent."""

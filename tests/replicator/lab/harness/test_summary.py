@@ -9,8 +9,8 @@ from replicator.lab.harness.relay import REGIONS, one_way_ms
 from tests.replicator.lab.harness.readings import cluster, status
 
 
-def two(**of_mesa: Any) -> dict[str, Any]:
-    """Two regions that agree, except for what is said of mesa's status."""
+def two_regions(**of_mesa: Any) -> dict[str, Any]:
+    """Return the statuses of two converged regions, with overrides for mesa."""
     return {
         "fjord": status(cluster("fjord"), cluster("mesa"), peers=("connected",)),
         "mesa": status(
@@ -28,7 +28,7 @@ def test_the_delay_is_half_the_round_trip_in_both_directions() -> None:
     assert len({one_way_ms(a, b) for a in REGIONS for b in REGIONS if a < b}) == 10
 
 
-def test_a_region_that_is_not_known_has_no_delay() -> None:
+def test_the_delay_to_an_unknown_region_raises_key_error() -> None:
     with pytest.raises(KeyError):
         one_way_ms("us-east-1", "atlantis")
 
@@ -38,12 +38,12 @@ def test_a_region_that_is_not_known_has_no_delay() -> None:
     [{"ready": False}, {"peers": ("connecting",)}, {"peers": ("connected", "unreachable")}],
 )
 def test_a_region_is_linked_when_it_is_ready_and_connected_to_all(trouble: dict[str, Any]) -> None:
-    assert summary.linked(two()) == 2
-    assert summary.linked(two(**trouble)) == 1
+    assert summary.linked(two_regions()) == 2
+    assert summary.linked(two_regions(**trouble)) == 1
 
 
 def test_a_region_is_complete_when_it_holds_the_services_of_all() -> None:
-    reading = two()
+    reading = two_regions()
     assert summary.complete(reading, 2) == 2
     assert summary.complete(reading, 3) == 0
     reading["mesa"]["clusters"][0]["services"] = 1
@@ -52,14 +52,14 @@ def test_a_region_is_complete_when_it_holds_the_services_of_all() -> None:
     assert summary.complete(reading, 1) == 1
 
 
-def test_own_versions_are_of_regions_that_have_published() -> None:
-    reading = two()
+def test_own_versions_omit_regions_that_have_not_published() -> None:
+    reading = two_regions()
     reading["mesa"]["clusters"][1] = cluster("mesa", stamp=None)
     assert summary.own_versions(reading) == {"fjord": (1, 7)}
 
 
 def test_wanted_versions_are_reached_once_every_region_has_them_or_later_ones() -> None:
-    reading = two()
+    reading = two_regions()
     assert summary.reached(reading, {"fjord": (1, 7), "mesa": (1, 6)})
     assert not summary.reached(reading, {"fjord": (1, 8), "mesa": (1, 6)})
     assert not summary.reached(reading, {"fjord": (2, 1), "mesa": (1, 6)})

@@ -1,0 +1,41 @@
+from dataclasses import replace
+
+import pytest
+
+from clusters.model import Endpoint, Endpoints, Port, ServiceKey
+from clusters.policy import GLOBAL_DEFAULT
+from replicator.routing.decide import route
+from replicator.routing.describe import zone_states
+from replicator.routing.model import Condition, Inputs
+
+READY = Endpoint("10.0.0.1", (Port("http", 80),))
+UNREADY = replace(READY, ready=False, serving=False)
+TERMINATING = replace(READY, ready=False, terminating=True)
+ZONE_DOWN = Condition(unreachable_zones=frozenset("b"))
+
+
+@pytest.mark.parametrize(
+    ("local", "condition", "fallback", "expected"),
+    [
+        (READY, Condition(), False, ("active", "standby standby standby")),
+        (READY, Condition(), True, ("active", "fallback fallback standby")),
+        (READY, ZONE_DOWN, True, ("active", "fallback excluded standby")),
+        (READY, Condition(drained=True), True, ("active", "excluded excluded excluded")),
+        (UNREADY, Condition(), True, ("standby", "active active standby")),
+        (UNREADY, ZONE_DOWN, True, ("standby", "active excluded standby")),
+        (UNREADY, Condition(unreachable=True), True, ("standby", "active active standby")),
+        (TERMINATING, Condition(unreachable=True), True, ("active", "excluded excluded excluded")),
+    ],
+)
+def test_zone_states_follow_the_routed_endpoints(local, condition, fallback, expected):
+    remote = [(UNREADY, "c"), (READY, "a"), (UNREADY, "a"), (READY, "b"), (READY, None)]
+    endpoints = {
+        "east": Endpoints([replace(local, zone="a")]),
+        "west": Endpoints(
+            replace(one, zone=zone, address=f"10.1.0.{at}") for at, (one, zone) in enumerate(remote)
+        ),
+    }
+    key, conditions = ServiceKey("shop", "cart"), {"west": condition}
+    found = route(Inputs(key, "east", GLOBAL_DEFAULT, endpoints, conditions, fallback=fallback))
+    states = tuple(" ".join(zone_states(one).values()) for one in found.clusters.values())
+    assert states == expected
