@@ -25,7 +25,7 @@ from clusters.clock import SystemClock
 from clusters.model import Endpoint, ExportedService, LocalService, Port, ServiceKey
 from clusters.simulated import SimulatedCluster
 from crdt import OriginSet, StampClock
-from replicator.origins.elements import Projector
+from replicator.origins.elements import elements_of
 from replicator.origins.own_origin import OwnOrigin
 from replicator.protocol.codec import decode, encode
 from replicator.protocol.messages import Transfer
@@ -51,7 +51,6 @@ class Owner:
         key = ec.derive_private_key(seed + 1, ec.SECP256R1())
         signer = CertificateSigner(key, (b"leaf",))
         self._own = OwnOrigin(_CLUSTER, signer, epoch=1, clock=StampClock(), elements=OriginSet())
-        self._projector = Projector(_CLUSTER)
         self._dice = random.Random(seed)
         self._wall_ns = FIRST_STAMP
 
@@ -61,7 +60,7 @@ class Owner:
         start = self._own.elements.version.stamp
         for service in steps:
             self._wall_ns += round(self._dice.expovariate(1 / between_ns))
-            stated = self._projector.elements_of(service)
+            stated = elements_of(_CLUSTER, service)
             changed += self._own.state(service.key, stated, self._wall_ns)
             if changed >= size:
                 break

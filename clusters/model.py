@@ -14,19 +14,18 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import field, fields
 from enum import IntEnum, StrEnum
 from functools import cached_property
-from itertools import repeat
-from operator import attrgetter, contains
-from typing import Any, NamedTuple
+from operator import attrgetter
+from typing import Any, NamedTuple, NoReturn
 
+from clusters.delta import Delta, difference
 from clusters.immutable import immutable
-from clusters.moved import moved
 
 Manifest = dict[str, Any]
 """A Kubernetes object as decoded from JSON or YAML."""
 
 MANAGED_BY = "crdt-replicator"
 """The value of ``endpointslice.kubernetes.io/managed-by`` on every managed slice."""
-_PORTS, _ADDRESS, _READY = attrgetter("ports"), attrgetter("address"), attrgetter("ready")
+_ADDRESS, _KIND = attrgetter("address"), attrgetter("ports", "family", "ready")
 
 
 class ServiceKey(NamedTuple):
@@ -39,9 +38,11 @@ class ServiceKey(NamedTuple):
         return f"{self.namespace}/{self.name}"
 
 
-@immutable
-class Port:
-    """One port of a port set. If the slice has no port number, ``port`` is None, never 0."""
+class Port(NamedTuple):
+    """One port of a port set. If the slice has no port number, ``port`` is None, never 0.
+
+    It is a tuple because every endpoint is hashed and compared with its ports.
+    """
 
     name: str = ""
     port: int | None = None
@@ -139,85 +140,86 @@ def omitted(endpoint: TurnedOff) -> Omitted:
     return Omitted(*_values(endpoint), endpoint.published)  # type: ignore[call-arg]
 
 
-Census = Counter[tuple[PortSet, str, bool]]
+Census = Mapping[tuple[PortSet, str, bool], int]
 """Numbers of endpoints by port set, address family and readiness."""
 Edit = tuple[int, Endpoint | None]
 """An index and the endpoint to insert before it, or None to delete the item at that index."""
 
 
 class Endpoints(tuple[Endpoint, ...]):  # noqa: SLOT001 - cached properties need __dict__
-    """An immutable snapshot of one cluster's endpoints for a service.
+    """An immutable snapshot of one cluster's endpoints for a service, without duplicates.
 
-    A snapshot created by :meth:`edited` records its difference from the previous one, so planning
-    does not need to compare every endpoint.
+    A snapshot from :meth:`edited` carries its :class:`Delta` and updated derived views, so one
+    changed endpoint needs no pass over the others. Recomputing the delta or the views costs the
+    importer 61% or 39% more CPU time per changed pod of 5,000 (``bench.write_path``).
     """
 
-    _previous: tuple[Endpoints, dict[int, Endpoint], dict[int, Endpoint]] | None = None
-    """The previous snapshot, the removed endpoints and the added endpoints."""
+    _edit: tuple[object, Delta[Endpoint]] | None = None
+    """The version of the snapshot that was edited, and the change. That snapshot is not kept."""
 
-    def edited(self, edits: Sequence[Edit]) -> Endpoints:
-        """Return a copy with ``edits`` applied in order. No object may be added and removed."""
-        if not edits:
-            return self
-        endpoints, removed, added = list(self), {}, {}
-        for index, one in edits:
-            if one is None:
-                taken = endpoints.pop(index)
-                removed[id(taken)] = taken
-            else:
-                endpoints.insert(index, one)
-                added[id(one)] = one
-        after = Endpoints(endpoints)
-        after._previous, self._previous = (self, removed, added), None
-        if "census" in vars(self):
-            after.census = self.census + _census(added.values()) - _census(removed.values())
-        if "off" in vars(self):
-            after.off = self.off.edited([(at, one and turned_off(one)) for at, one in edits])
-        if "fallback" in vars(self):
-            after.fallback = self.fallback.edited([(at, e and as_fallback(e)) for at, e in edits])
-        return after
+    def __setattr__(self, name: str, _: object = None) -> NoReturn:
+        message = f"cannot change {name}: Endpoints is immutable"
+        raise AttributeError(message)
+
+    __delattr__ = __setattr__
 
     @staticmethod
     def of(endpoints: Iterable[Endpoint]) -> Endpoints:
         """Convert ``endpoints`` to this type, without copying an existing instance."""
         return endpoints if isinstance(endpoints, Endpoints) else Endpoints(endpoints)
 
-    @property
-    def is_edited(self) -> bool:
-        """Whether this is the newest snapshot in a chain of :meth:`edited` calls."""
-        return self._previous is not None
+    def edited(self, edits: Sequence[Edit]) -> Endpoints:
+        """Return a copy with ``edits`` applied in order."""
+        if not edits:
+            return self
+        endpoints, removed, added = list(self), [], []
+        for index, one in edits:
+            if one is None:
+                removed.append(endpoints.pop(index))
+            else:
+                endpoints.insert(index, one)
+                added.append(one)
+        after = Endpoints(endpoints)
+        views = vars(after)
+        views["_edit"] = self._version, difference(removed, added, _ADDRESS)
+        if "census" in vars(self):
+            views["census"] = Counter(self.census) + _census(added) - _census(removed)
+        for name, convert in (("off", turned_off), ("fallback", as_fallback)):
+            if name in vars(self):
+                views[name] = vars(self)[name].edited([(at, e and convert(e)) for at, e in edits])
+        return after
 
-    def moved(self, before: Sequence[Endpoint]) -> tuple[dict[int, Endpoint], dict[int, Endpoint]]:
-        """Return the endpoints removed and added since ``before``, reusing a recorded edit."""
+    def changes_since(self, before: Endpoints) -> Delta[Endpoint]:
+        """Return the endpoints that were removed from ``before`` and added to it."""
         if before is self:
-            return {}, {}
-        if self._previous is None or self._previous[0] is not before:
-            return moved(before, self)
-        return self._previous[1:]
+            return Delta()
+        if self._edit is not None and self._edit[0] is before._version:
+            return self._edit[1]
+        return difference(before, self, _ADDRESS)
+
+    @cached_property
+    def _version(self) -> object:
+        return object()
 
     @cached_property
     def off(self) -> Endpoints:
         """These endpoints, all turned off."""
-        off = Endpoints(map(turned_off, self))
-        off.port_sets = self.port_sets
-        return off
+        return Endpoints(map(turned_off, self))
 
     @cached_property
     def fallback(self) -> Endpoints:
         """These endpoints, all turned off, with the ready ones as a fallback."""
-        fallback = Endpoints(map(as_fallback, self))
-        fallback.port_sets = self.port_sets
-        return fallback
+        return Endpoints(map(as_fallback, self))
+
+    @cached_property
+    def census(self) -> Census:
+        """The counts that routing needs."""
+        return _census(self)
 
     @cached_property
     def port_sets(self) -> Collection[PortSet]:
         """The distinct port sets."""
-        return dict.fromkeys(ports for ports, _, _ in self.census).keys()
-
-    @cached_property
-    def census(self) -> Census:
-        """The counts that routing needs, updated incrementally by :meth:`edited`."""
-        return _census(self)
+        return dict.fromkeys([ports for ports, _, _ in self.census]).keys()
 
     @property
     def ready(self) -> int:
@@ -225,16 +227,8 @@ class Endpoints(tuple[Endpoint, ...]):  # noqa: SLOT001 - cached properties need
         return sum(count for (_, _, ready), count in self.census.items() if ready)
 
 
-def _census(endpoints: Collection[Endpoint]) -> Census:
-    # Port sets are slow to hash, so they are counted by object identity first.
-    ports = [*map(_PORTS, endpoints)]
-    objects = dict(zip(map(id, ports), ports, strict=True))
-    ipv6 = map(contains, map(_ADDRESS, endpoints), repeat(":"))
-    counted = Counter(zip(map(id, ports), ipv6, map(_READY, endpoints), strict=True))
-    found: Census = Counter()
-    for (at, is_ipv6, ready), count in counted.items():
-        found[objects[at], "IPv6" if is_ipv6 else "IPv4", ready] += count
-    return found
+def _census(endpoints: Iterable[Endpoint]) -> Counter[tuple[PortSet, str, bool]]:
+    return Counter(map(_KIND, endpoints))
 
 
 @immutable

@@ -15,7 +15,6 @@ import re
 from base64 import b32hexencode
 from collections.abc import Iterable, Mapping
 from dataclasses import field
-from functools import lru_cache
 from typing import Any, NamedTuple, cast
 
 import orjson
@@ -43,9 +42,6 @@ ANNOTATION_KEY = "replicator.dev/slice-key"
 ANNOTATION_LAST_VALID = "replicator.dev/last-valid"
 ANNOTATION_PODS = "replicator.dev/origin-pods"
 """An informational JSON object that maps addresses to pod names in the source cluster."""
-
-_KEYS, _KEY_CHARACTERS = 16_384, 1024
-"""The capacity of the caches for slice names and keys, and the longest key that is cached."""
 
 MULTICLUSTER_GROUP = "multicluster.x-k8s.io"
 IMPORT_KIND = "ServiceImport"
@@ -94,7 +90,6 @@ def _digest(value: object) -> str:
     return b32hexencode(hashed[: _HASH_CHARACTERS * 5 // 8]).decode().lower()
 
 
-@lru_cache(maxsize=256)
 def ports_digest(ports: PortSet) -> str:
     """Short stable hash of a canonical port set."""
     if ports is None:
@@ -111,7 +106,6 @@ class GroupKey(NamedTuple):
     """:func:`ports_digest` of the port set."""
 
 
-@lru_cache(maxsize=_KEYS)
 def slice_name(
     service: ServiceKey,
     group: GroupKey,
@@ -218,10 +212,6 @@ def stored_key(manifest: Manifest) -> tuple[str, GroupKey, int] | None:
     text = text_of(manifest, "annotations", ANNOTATION_KEY)
     if text is None:
         return None
-    return _known_key(text) if len(text) <= _KEY_CHARACTERS else _parsed_key(text)
-
-
-def _parsed_key(text: str) -> tuple[str, GroupKey, int] | None:
     try:
         key = json.loads(text)
     except (ValueError, RecursionError):
@@ -232,9 +222,6 @@ def _parsed_key(text: str) -> tuple[str, GroupKey, int] | None:
     if not is_dns_name(service) or not is_dns_label(cluster):
         return None
     return service, GroupKey(cluster, family, ports), shard
-
-
-_known_key = lru_cache(maxsize=_KEYS)(_parsed_key)
 
 
 def service_of(manifest: Manifest) -> str | None:

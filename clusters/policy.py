@@ -8,7 +8,6 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from difflib import get_close_matches
 from enum import StrEnum
-from functools import lru_cache
 from typing import Any
 
 from clusters.immutable import immutable
@@ -28,8 +27,6 @@ _NEAREST = "nearest"
 _ROUTING = (AFFINITY, MIN_READY, FAILOVER)
 _NAMES = [name.removeprefix(PREFIX) for name in (*_ROUTING, PROBE, BACKEND, HEALTH_SERVICE)]
 _LONGEST_LIST = 256
-_CACHED = 1024
-"""Longer annotations are parsed every time instead of being kept in memory."""
 
 
 class Affinity(StrEnum):
@@ -91,31 +88,9 @@ def read_policy(
     except that an invalid ``failover`` allows no remote cluster, because the list may be a data
     residency rule. ``known(name)`` says whether a cluster is a member of the clusterset.
     """
-    own = tuple(item for item in annotations.items() if item[0].startswith(PREFIX))
-    size = sum(len(name) + len(value) for name, value in own)
-    policy = _unconditional(own, default) if size <= _CACHED else None
-    return (policy, []) if policy else _read_policy(annotations, default, last, known)
-
-
-@lru_cache(maxsize=256)
-def _unconditional(
-    annotations: tuple[tuple[str, str], ...], default: ServicePolicy
-) -> ServicePolicy | None:
-    """Return the policy if it is valid and names no cluster, so that nothing else affects it."""
-    policy, warnings = _read_policy(dict(annotations), default, None, lambda _: False)
-    return None if warnings else policy
-
-
-def _read_policy(
-    annotations: Mapping[str, str],
-    default: ServicePolicy,
-    last: ServicePolicy | None,
-    known: Callable[[str], bool],
-) -> tuple[ServicePolicy, list[Remark]]:
     warnings = list(_other_warnings(annotations))
     if annotations.keys().isdisjoint(_ROUTING):
         return default, warnings
-    safe = _safe(default)
     parsers: tuple[tuple[str, str, str, Callable[[str], object]], ...] = (
         (AFFINITY, "affinity", "UnknownAffinity", _affinity),
         (MIN_READY, "min_ready", "InvalidMinReady", _min_ready),
@@ -129,6 +104,7 @@ def _read_policy(
         try:
             values[attribute] = parse(annotations[name].strip())
         except ValueError as error:
+            safe = _safe(default)
             values[attribute] = getattr(last or safe, attribute)
             if values[attribute] != getattr(safe, attribute):
                 kept[name] = str(values[attribute])

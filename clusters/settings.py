@@ -10,7 +10,6 @@ import re
 from dataclasses import dataclass
 from enum import StrEnum
 from fnmatch import fnmatchcase
-from functools import lru_cache
 
 from clusters.model import ServiceKey
 
@@ -53,17 +52,12 @@ class NamespaceFilter:
                 )
 
     def admits(self, namespace: str) -> bool:
-        return _admits(self.include, self.exclude, namespace)
+        if any(fnmatchcase(namespace, pattern) for pattern in self.exclude):
+            return False
+        if namespace in CLOSED_NAMESPACES:
+            return namespace in self.include
+        return any(fnmatchcase(namespace, pattern) for pattern in self.include)
 
     def admits_service(self, key: ServiceKey) -> bool:
         """Return whether ``key`` is in an included namespace and is not ``default/kubernetes``."""
         return key != API_SERVER_SERVICE and self.admits(key.namespace)
-
-
-@lru_cache(maxsize=4096)
-def _admits(include: tuple[str, ...], exclude: tuple[str, ...], namespace: str) -> bool:
-    if any(fnmatchcase(namespace, pattern) for pattern in exclude):
-        return False
-    if namespace in CLOSED_NAMESPACES:
-        return namespace in include
-    return any(fnmatchcase(namespace, pattern) for pattern in include)

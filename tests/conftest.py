@@ -9,6 +9,9 @@ import signal
 import pytest
 from hypothesis import HealthCheck, Phase, settings
 
+# Read when the product is first imported, here and in the processes that tests start.
+os.environ["CLUSTERS_FREEZE_VALUES"] = "1"
+
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     # Started in the background of a shell: programs under test would ignore it, too.
     signal.signal(signal.SIGINT, signal.default_int_handler)

@@ -10,8 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from datetime import UTC, datetime
-from functools import lru_cache
+from time import gmtime, strftime
 
 from clusters.model import ChangeOp, ExportValidity, Manifest, SliceChange
 from clusters.multicluster.conflicts import messages, reasons
@@ -40,12 +39,7 @@ _INVALID_MESSAGES = {
 
 def instant(wall_ns: int) -> str:
     """Format a time as a Kubernetes timestamp with whole seconds."""
-    return _formatted(wall_ns // 1_000_000_000)
-
-
-@lru_cache(maxsize=1)
-def _formatted(seconds: int) -> str:
-    return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+    return strftime("%Y-%m-%dT%H:%M:%SZ", gmtime(wall_ns // 1_000_000_000))
 
 
 def export_conditions(

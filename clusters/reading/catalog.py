@@ -418,9 +418,9 @@ class ServiceCatalog:
         single = {record.role: record for record in self._by_service.get(key, {}).values()}
         service, old = self._service(key), single.get(Role.SERVICE)
         export: ExportFacts | None = single[Role.EXPORT].content if Role.EXPORT in single else None
-        records = self._by_service.get((old and backend_of(old)) or key, {}).values()
-        slices = [record.content for record in records if record.role is Role.SLICE]
-        fallback = next((one.content for one in records if one.role is Role.ENDPOINTS), None)
+        records = self._by_service.get((old and backend_of(old)) or key, {})
+        slices = {ref: one.content for ref, one in records.items() if one.role is Role.SLICE}
+        fallback = next((r.content for r in records.values() if r.role is Role.ENDPOINTS), None)
         combination = self._combinations.pop(key, None) or Combination()
         if len(slices) > 1:
             self._combinations[key] = combination

@@ -18,12 +18,15 @@ from bisect import bisect_left
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from operator import attrgetter
+from typing import Any
 
+from clusters.delta import Delta, difference
 from clusters.endpoint_attributes import attributes_of
 from clusters.model import Edit, Endpoint, Endpoints, PortSet, Skipped
 from clusters.reading.objects import Claim, Reading, order_of, skipped_key
 
-_ORDER = attrgetter("order")
+_ORDER, _ADDRESS = attrgetter("order"), attrgetter("endpoint.address")
+_EMPTY = Reading()
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,54 +108,61 @@ class Combination:
     """Incrementally maintains the merged endpoints of one service.
 
     Without duplicate endpoints, only changed slices are processed. Duplicates force a full merge.
+    A full merge for one changed pod of 5,000 takes 9 times the exporter's CPU time
+    (``bench.write_path``).
     """
 
     __slots__ = ("_claims", "_endpoints", "_readings")
 
     def __init__(self) -> None:
-        self._readings: dict[int, Reading] = {}
+        self._readings: Mapping[object, Reading] = {}
         self._claims: list[Claim] = []
         """All claims in canonical order; empty if any endpoint has duplicate claims."""
         self._endpoints = Endpoints()
         """The current merged endpoints."""
 
     def of(
-        self, slices: Collection[Reading], endpoints: Reading | None
+        self, slices: Mapping[Any, Reading], endpoints: Reading | None
     ) -> tuple[tuple[Endpoint, ...], tuple[Skipped, ...]]:
-        """Return the same result as :func:`combine`, reusing the previous call's work."""
-        before, self._readings = self._readings, {id(reading): reading for reading in slices}
-        removed = _claims(before[at] for at in before.keys() - self._readings.keys())
-        added = _claims(self._readings[at] for at in self._readings.keys() - before.keys())
-        if not self._claims or not self._apply_changes(removed, added):
-            found = combine(slices, endpoints)
-            claims = sorted(_claims(slices).values(), key=_ORDER)
+        """Return the result of :func:`combine` for ``slices``, which are keyed by object."""
+        before, self._readings = self._readings, dict(slices)
+        if not self._claims or not self._apply(_changed_claims(before, slices)):
+            found = combine(slices.values(), endpoints)
+            claims = sorted((one for some in slices.values() for one in some.claims), key=_ORDER)
             self._claims = claims if len(claims) == len(found[0]) else []
             self._endpoints = Endpoints(found[0])
             return self._endpoints, found[1]
-        skipped = {item for reading in slices for item in reading.skipped}
+        skipped = {item for reading in slices.values() for item in reading.skipped}
         return self._endpoints, tuple(sorted(skipped, key=skipped_key))
 
-    def _apply_changes(self, removed: Mapping[int, Claim], added: Mapping[int, Claim]) -> bool:
+    def _apply(self, delta: Delta[Claim]) -> bool:
         """Apply removed and added claims. Return False if a full merge is needed."""
         claims, edits = self._claims, list[Edit]()
-        for at in removed.keys() - added.keys():
-            index = bisect_left(claims, removed[at].order, key=_ORDER)
+        for claim in delta.removed:
+            index = bisect_left(claims, claim.order, key=_ORDER)
             del claims[index]
             edits.append((index, None))
-        for at in added.keys() - removed.keys():
-            claim = added[at]
+        for claim in delta.added:
             index = bisect_left(claims, claim.order, key=_ORDER)
             if index < len(claims) and claims[index].order == claim.order:
                 return False
             claims.insert(index, claim)
             edits.append((index, claim.endpoint))
         self._endpoints = self._endpoints.edited(edits)
-        return bool(claims)
+        # The count differs if a slice repeats one of its own claims.
+        return 0 < len(claims) == sum(len(one.claims) for one in self._readings.values())
 
 
-def _claims(readings: Iterable[Reading]) -> dict[int, Claim]:
-    """Return all claims of ``readings``, keyed by ``id()``."""
-    return {id(claim): claim for reading in readings for claim in reading.claims}
+def _changed_claims(before: Mapping[Any, Reading], after: Mapping[Any, Reading]) -> Delta[Claim]:
+    """Return the claims that each slice lost and gained."""
+    removed, added = list[Claim](), list[Claim]()
+    for name in {**before, **after}:
+        old, new = before.get(name, _EMPTY), after.get(name, _EMPTY)
+        if old is not new:
+            delta = difference(old.claims, new.claims, _ADDRESS)
+            removed += delta.removed
+            added += delta.added
+    return Delta(tuple(removed), tuple(added))
 
 
 def port_sets(endpoints: Sequence[Endpoint]) -> Collection[PortSet]:

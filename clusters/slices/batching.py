@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, MutableMapping, Sequence
+from collections.abc import Callable, Iterable, MutableMapping, Sequence
 from dataclasses import dataclass, field
 
 from clusters.model import Endpoint
@@ -17,22 +17,27 @@ class SliceBatches:
     """A FIFO queue of slices that were in sync until their endpoints changed.
 
     A rolling restart outdates slices faster than they can be written. Batching keeps each planning
-    step short.
+    step short. Without it, the longest step is twice as long when 100 of 5,000 pods are replaced
+    (``bench.write_path``).
     """
 
     again: Callable[[], None] | None = None
     """Callback that requests another plan. If None, no slice is deferred."""
     at_once: int = AT_ONCE
-    _outdated: dict[int, Observed] = field(default_factory=dict)
-    """Keyed by ``id(manifest)``. Each slice gets one attempt, so a rejected one blocks no other."""
+    _outdated: dict[str, None] = field(default_factory=dict)
+    """Slice names. Each slice gets one attempt, so a rejected one blocks no other."""
 
-    def add(self, observed: Observed) -> None:
+    def add(self, name: str) -> None:
         """Queue a slice because one of its endpoints changed or was removed."""
-        self._outdated[id(observed.manifest)] = observed
+        self._outdated[name] = None
 
-    def keep(self, objects: Collection[int]) -> None:
-        """Drop queued slices whose ``id(manifest)`` is not in ``objects``."""
-        self._outdated = {at: one for at, one in self._outdated.items() if at in objects}
+    def discard(self, name: str) -> None:
+        """Drop a slice from the queue because it was written or deleted."""
+        self._outdated.pop(name, None)
+
+    def clear(self) -> None:
+        """Let the next plan update every queued slice."""
+        self._outdated.clear()
 
     def take(
         self, slices: MutableMapping[int, Observed], endpoints: Sequence[Endpoint]
@@ -42,14 +47,14 @@ class SliceBatches:
         A deferred slice's endpoints are deferred with it, as are replacement endpoints that do not
         fit in another slice.
         """
-        shards = {id(one.manifest): shard for shard, one in slices.items()}
-        queued = [at for at in self._outdated if at in shards]
-        for at in queued[: self.at_once if self.again else None]:
-            del self._outdated[at]
+        shards = {one.name: shard for shard, one in slices.items()}
+        queued = [name for name in self._outdated if name in shards]
+        for name in queued[: self.at_once if self.again else None]:
+            del self._outdated[name]
         if self.again is None or len(queued) <= self.at_once:
             return endpoints
         self.again()
-        later = _addresses([slices.pop(shards[at]) for at in queued[self.at_once :]])
+        later = _addresses([slices.pop(shards[name]) for name in queued[self.at_once :]])
         now = _addresses(slices.values())
         staying = [one for one in endpoints if one.address in now]
         new = [one for one in endpoints if one.address not in later and one.address not in now]

@@ -8,8 +8,8 @@ Source: discovery.k8s.io/v1 and its validation in the API server.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Iterable
+from dataclasses import field, replace
 from operator import attrgetter
 from typing import Any
 
@@ -79,12 +79,9 @@ _NAME_PART = re.compile(r"[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?", re.ASC
 """Matches a non-empty label value, or the name part of a qualified name."""
 
 
-@dataclass(slots=True)
+@immutable
 class Unit:
-    """One entry of a slice's ``endpoints`` list: its addresses and conditions.
-
-    Treat it as immutable. It is not frozen because a failover builds one for every endpoint.
-    """
+    """One entry of a slice's ``endpoints`` list: its addresses and conditions."""
 
     addresses: tuple[str, ...]
     ready: bool
@@ -107,7 +104,7 @@ class Unit:
     """The sort key within the slice: the first address as a number."""
 
     def __post_init__(self) -> None:
-        self.order = numeric_key(self.addresses[0])[1]
+        object.__setattr__(self, "order", numeric_key(self.addresses[0])[1])
 
     @property
     def off_in_format_1_0(self) -> bool:
@@ -169,18 +166,13 @@ def is_qualified_name(text: str) -> bool:
 
 
 def units_of(
-    endpoints: Iterable[Endpoint],
-    *,
-    proxied: bool = False,
-    hostnames: bool = True,
-    known: Mapping[int, Unit],
+    endpoints: Iterable[Endpoint], *, proxied: bool = False, hostnames: bool = True
 ) -> tuple[Unit, ...]:
     """Convert the endpoints of one group to slice entries, sorted by address.
 
     Endpoints that share a hostname and differ only in address become one entry, as in the source.
     If ``proxied``, each address gets its own entry, because kube-proxy reads only the first. A
-    hostname that is not a DNS label is omitted, because the API server would reject it. ``known``
-    caches single-address entries by ``id(endpoint)``.
+    hostname that is not a DNS label is omitted, because the API server would reject it.
     """
     alone: dict[str, Unit] = {}
     named: dict[Endpoint, list[Endpoint]] = {}
@@ -188,9 +180,7 @@ def units_of(
         if not proxied and one.hostname and is_dns_label(one.hostname):
             named.setdefault(replace(one, address="", ports=None), []).append(one)
         elif one.address not in alone:
-            alone[one.address] = known.get(id(one)) or _unit(
-                one, (one.address,), hostnames=hostnames
-            )
+            alone[one.address] = _unit(one, (one.address,), hostnames=hostnames)
     units = list(alone.values())
     for group in named.values():
         group.sort(key=lambda one: numeric_key(one.address))
@@ -240,7 +230,7 @@ class Desired:
     group: GroupKey
     shard: int
     ports: PortSet
-    units: Sequence[Unit]
+    units: tuple[Unit, ...]
     belonging: SliceOwner = NOWHERE
 
     def labels(self) -> dict[str, str]:

@@ -138,16 +138,17 @@ def observe(manifest: Manifest) -> Observed:
 
 def _with_omitted(listed: list[Unit | None], omitted: list[Unit | None]) -> list[Unit | None]:
     """Join both lists of entries. A fallback endpoint is in both, and becomes one entry."""
-    recorded = {unit.addresses: unit for unit in omitted if unit and unit.published}
+    omitted = list(omitted)
+    recorded = {one.addresses: (at, one) for at, one in enumerate(omitted) if one and one.published}
     units = []
     for unit in listed:
-        if unit and unit.serving and unit.terminating and not unit.ready:
-            twin = recorded.get(unit.addresses)
-            if twin and twin.omitted:
-                twin.omitted, twin.fallback = False, True
-                twin.needs_repair |= unit.needs_repair or unit.hostname != twin.hostname
-                continue
-        units.append(unit)
+        is_fallback = unit and unit.serving and unit.terminating and not unit.ready
+        if unit and is_fallback and unit.addresses in recorded:
+            at, twin = recorded.pop(unit.addresses)
+            broken = twin.needs_repair or unit.needs_repair or unit.hostname != twin.hostname
+            omitted[at] = replace(twin, omitted=False, fallback=True, needs_repair=broken)
+        else:
+            units.append(unit)
     return units + omitted
 
 

@@ -162,7 +162,6 @@ def full_plan(
                 due,
                 proxied=belonging.proxied is not None,
                 hostnames=belonging.keeps_hostnames(group_key.cluster),
-                known=memory.units,
             ),
             by_address={endpoint.address: endpoint for endpoint in due},
             observed=usable,
@@ -180,7 +179,7 @@ def full_plan(
 def _limit_port_sets(endpoints: Collection[Endpoint]) -> Collection[Endpoint]:
     """Keep only the endpoints of the first :data:`MOST_PORT_SETS` port sets."""
     endpoints = Endpoints.of(endpoints)
-    if len(endpoints.port_sets) <= MOST_PORT_SETS:
+    if len(endpoints) <= MOST_PORT_SETS or len(endpoints.port_sets) <= MOST_PORT_SETS:
         return endpoints
     first = {*nsmallest(MOST_PORT_SETS, endpoints.port_sets, key=port_key)}
     return Endpoints([one for one in endpoints if one.ports in first])
@@ -274,7 +273,7 @@ def _slot_change(group: _Group, slot: _Slot, memory: PlanCache) -> SliceChange |
     if not slot.units:
         return SliceChange(ChangeOp.DELETE, slot.observed.manifest) if slot.observed else None
     desired = Desired(
-        group.service, group.key, slot.shard, group.ports, slot.units, group.belonging
+        group.service, group.key, slot.shard, group.ports, tuple(slot.units), group.belonging
     )
     if slot.observed is None:
         change = SliceChange(ChangeOp.CREATE, desired.manifest())

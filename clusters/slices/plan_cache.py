@@ -1,12 +1,17 @@
-"""Caches the last plan of a service, so that the next plan examines only changed slices."""
+"""Caches the last plan of a service, so that the next plan examines only changed slices.
+
+Slices are keyed by name and endpoints by :attr:`~clusters.model.Endpoint.identity`. Without this
+cache, one changed pod of 5,000 takes 23 times the importer's CPU time (``bench.write_path``).
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping, MutableMapping, Sequence
 from dataclasses import dataclass, field
 
+from clusters.delta import Delta
 from clusters.immutable import immutable
-from clusters.model import Endpoint, Endpoints, Manifest, ServiceKey
+from clusters.model import Endpoint, Endpoints, Manifest, PortSet, ServiceKey
 from clusters.names import GroupKey
 from clusters.slices.batching import SliceBatches
 from clusters.slices.manifest import Desired, Unit
@@ -15,7 +20,7 @@ from clusters.slices.observed import Observed, as_written, observe
 
 @immutable
 class Settled:
-    """An in-sync slice. The record is valid until its manifest or an endpoint is replaced."""
+    """An in-sync slice. The record is valid until its manifest or one of its endpoints changes."""
 
     observed: Observed
     group: GroupKey
@@ -23,9 +28,7 @@ class Settled:
     endpoints: tuple[Endpoint, ...]
     units: tuple[Unit, ...]
     """The slice entries built from :attr:`endpoints`."""
-    ids: frozenset[int]
-    """The ``id()`` of each endpoint. Holding :attr:`endpoints` prevents reuse of these IDs."""
-    names: frozenset[str | None]
+    names: frozenset[str]
     """The slice's addresses and hostnames. Another endpoint that shares one may belong here."""
 
 
@@ -44,23 +47,22 @@ class Found:
 class PlanCache:
     """The planning cache for the slices of one service.
 
-    Apart from deferring slices through :attr:`batches`, the cache never changes a plan's result.
+    Each endpoint in ``_endpoints`` is either in one settled slice or in ``_rest``. Apart from
+    deferring slices through :attr:`batches`, the cache never changes a plan's result.
     """
 
-    _read: dict[int, Observed] = field(default_factory=dict)
-    """Parsed slices by ``id(manifest)``. Each value keeps its manifest alive."""
-    _settled: dict[int, Settled] = field(default_factory=dict)
-    """In-sync slices by ``id(manifest)``."""
+    _read: dict[str, Observed] = field(default_factory=dict)
+    _settled: dict[str, Settled] = field(default_factory=dict)
     _endpoints: dict[str, Endpoints] = field(default_factory=dict)
-    _rest: dict[str, dict[int, Endpoint]] = field(default_factory=dict)
-    """Desired endpoints that are in no settled slice, by source cluster."""
+    """The desired endpoints of the last plan, by source cluster."""
+    _rest: dict[str, dict[tuple[str, PortSet], Endpoint]] = field(default_factory=dict)
     _expected: dict[str, tuple[Manifest, Desired, Mapping[str, Endpoint]]] = field(
         default_factory=dict
     )
-    """The writes of the last plan, by slice name."""
+    """The writes of the last plan. Parsing them again costs 18% more CPU time per changed pod of
+    5,000, and 75% more in a rollout (``bench.write_path``).
+    """
     _options: object = None
-    units: dict[int, Unit] = field(default_factory=dict)
-    """Reusable single-address entries of invalidated slices, by ``id(endpoint)``."""
     batches: SliceBatches = field(default_factory=SliceBatches)
 
     @property
@@ -79,67 +81,58 @@ class PlanCache:
         A change of ``options`` invalidates all settled slices. ``remote`` must have no duplicates.
         """
         if options != self._options:
-            self._settled, self._endpoints, self._rest, self._options = {}, {}, {}, options
-            self._expected, self.units = {}, {}
-        read = self._read
-        self._read = {id(one): read.get(id(one)) or self._observe(one) for one in observed}
-        self._expected = {}
-        self.batches.keep(self._read)
-        for at in self._settled.keys() - self._read.keys():
-            self._unsettle(self._settled[at])
-        for cluster in {*self._endpoints, *remote}:
-            self._update_endpoints(cluster, Endpoints.of(remote.get(cluster, ())))
+            self._settled, self._endpoints, self._rest, self._expected = {}, {}, {}, {}
+            self._options = options
+        self._update_slices({one["metadata"]["name"]: one for one in observed})
+        for cluster in sorted({*self._endpoints, *remote}):
+            before, after = self._endpoints.get(cluster), Endpoints.of(remote.get(cluster, ()))
+            self._endpoints[cluster] = after
+            self._apply(cluster, after.changes_since(before or Endpoints()))
         settled = list(self._settled.values())
-        others = [one for at, one in self._read.items() if at not in self._settled]
+        others = [one for name, one in self._read.items() if name not in self._settled]
         return Found(settled, others, {name: list(self._rest[name].values()) for name in remote})
+
+    def _update_slices(self, manifests: Mapping[str, Manifest]) -> None:
+        for name, one in list(self._read.items()):
+            if manifests.get(name) is not one.manifest:
+                del self._read[name]
+                self._unsettle(name)
+                self.batches.discard(name)
+        for name, manifest in manifests.items():
+            if name not in self._read:
+                self._read[name] = self._observe(name, manifest)
+        self._expected = {}
 
     def expect(self, written: Manifest, desired: Desired, wanted: Mapping[str, Endpoint]) -> None:
         """Record a planned write, so that the next plan need not parse a matching slice."""
         self._expected[written["metadata"]["name"]] = written, desired, wanted
 
-    def _observe(self, manifest: Manifest) -> Observed:
-        expected = self._expected.pop(manifest["metadata"]["name"], None)
-        if expected is not None:
-            written, desired, wanted = expected
+    def _observe(self, name: str, manifest: Manifest) -> Observed:
+        if name in self._expected:
+            written, desired, wanted = self._expected[name]
             found = as_written(manifest, written, desired)
             if found is not None and self.settle(found, desired, wanted):
                 return found
         return observe(manifest)
 
-    def _update_endpoints(self, cluster: str, endpoints: Endpoints) -> None:
-        """Update the cache with the current endpoints of ``cluster``.
-
-        Weighting rebuilds every endpoint, so equal endpoints are mapped back to the cached objects.
-        An incrementally edited sequence is kept as is, because the next edit is relative to it.
-        Only edits are batched: a sequence rebuilt for every plan would request new plans forever.
-        """
-        before = self._endpoints.get(cluster)
-        if endpoints is before:
-            return
-        before = before or Endpoints()
-        removed, added = endpoints.moved(before)
-        if not endpoints.is_edited and (same := _equal_pairs(removed.values(), added)):
-            endpoints = Endpoints([same.get(id(one)) or one for one in endpoints])
-            removed, added = endpoints.moved(before)
-        self._endpoints[cluster] = endpoints
-        ids = frozenset(removed)
-        for one in list(self._settled.values()):
-            if one.group.cluster == cluster and not one.ids.isdisjoint(ids):
-                self._unsettle(one)
-                if endpoints.is_edited:
-                    self.batches.add(one.observed)
+    def _apply(self, cluster: str, delta: Delta[Endpoint]) -> None:
+        """Apply a change of one cluster's endpoints, and unsettle the slices that it outdates."""
         rest = self._rest.setdefault(cluster, {})
-        for at in removed:
-            del rest[at]
-            self.units.pop(at, None)
-        rest.update(added)
+        if delta.removed:
+            addresses = {one.address for one in delta.removed}
+            for name, one in list(self._settled.items()):
+                if one.group.cluster == cluster and not one.names.isdisjoint(addresses):
+                    self._unsettle(name)
+                    self.batches.add(name)
+            if _is_rerouting(delta):
+                self.batches.clear()
+        for endpoint in delta.removed:
+            del rest[endpoint.identity]
+        rest.update({endpoint.identity: endpoint for endpoint in delta.added})
 
-    def _unsettle(self, one: Settled) -> None:
-        del self._settled[id(one.observed.manifest)]
-        ids = list(map(id, one.endpoints))
-        self._rest[one.group.cluster].update(zip(ids, one.endpoints, strict=True))
-        if len(one.units) == len(ids):
-            self.units.update(zip(ids, one.units, strict=True))
+    def _unsettle(self, name: str) -> None:
+        if (settled := self._settled.pop(name, None)) is not None:
+            self._rest[settled.group.cluster].update({e.identity: e for e in settled.endpoints})
 
     def invalidate_overlapping(
         self,
@@ -160,24 +153,23 @@ class PlanCache:
         while more := [one for one in settled.values() if not names.isdisjoint(one.names)]:
             for one in more:
                 del settled[one.shard]
-                self._unsettle(one)
+                self._unsettle(one.observed.name)
                 names |= one.names
             found += more
         return found
 
     def settle(self, observed: Observed, desired: Desired, wanted: Mapping[str, Endpoint]) -> bool:
         """Mark a slice as in sync. Return False if it has an address that is not in ``wanted``."""
-        place, units = (desired.group, desired.shard), tuple(desired.units)
         try:
-            endpoints = tuple([wanted[address] for unit in units for address in unit.addresses])
+            endpoints = tuple([wanted[at] for unit in desired.units for at in unit.addresses])
         except KeyError:
             return False
-        ids, rest = frozenset(map(id, endpoints)), self._rest[desired.group.cluster]
-        for at in ids:
-            del rest[at]
-            self.units.pop(at, None)
-        settled = Settled(observed, *place, endpoints, units, ids, names_of(endpoints))
-        self._settled[id(observed.manifest)] = settled
+        rest = self._rest[desired.group.cluster]
+        for endpoint in endpoints:
+            del rest[endpoint.identity]
+        self._settled[observed.name] = Settled(
+            observed, desired.group, desired.shard, endpoints, desired.units, names_of(endpoints)
+        )
         return True
 
 
@@ -195,16 +187,13 @@ class PlanCaches(dict[ServiceKey, PlanCache]):
         return memory
 
 
-def _equal_pairs(old: Collection[Endpoint], new: Mapping[int, Endpoint]) -> dict[int, Endpoint]:
-    """Map each key of ``new`` to an equal endpoint in ``old``, if there is one."""
-    if set(map(type, old)).isdisjoint(map(type, new.values())):
-        return {}  # The cluster is new, or was turned on or off as a whole.
-    known = {(one.address, id(one.ports)): one for one in old}
-    pairs = ((at, known.get((one.address, id(one.ports)))) for at, one in new.items())
-    return {at: one for at, one in pairs if one is not None and one == new[at]}
+def _is_rerouting(delta: Delta[Endpoint]) -> bool:
+    """Whether routing turned an endpoint on or off. Such writes are ordered in a single plan."""
+    forms = {one.address: type(one) for one in delta.added}
+    return any(forms.get(one.address, type(one)) is not type(one) for one in delta.removed)
 
 
-def names_of(endpoints: Collection[Endpoint]) -> frozenset[str | None]:
+def names_of(endpoints: Collection[Endpoint]) -> frozenset[str]:
     """Return the addresses and hostnames of ``endpoints``."""
     hostnames = [one.hostname for one in endpoints if one.hostname is not None]
     return frozenset([one.address for one in endpoints] + hostnames)

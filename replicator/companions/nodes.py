@@ -91,6 +91,8 @@ def _membership(cidrs: Iterable[str]) -> Callable[[str], bool]:
     ranges = {one for cidr in cidrs for one in _ranges(cidr)}
     sizes = {one[:2] for one in ranges}
 
+    # Every plan tests all remote addresses. Without the cache, one changed pod of 5,000 takes 3
+    # times the importer's CPU time (``bench.write_path``).
     @lru_cache(maxsize=65_536)
     def holds(address: str) -> bool:
         family, number = numeric_key(address)

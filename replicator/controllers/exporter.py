@@ -18,7 +18,7 @@ from clusters.clock import Clock, give_way
 from clusters.errors import ClusterError
 from clusters.model import Endpoints, LocalService, ServiceKey
 from clusters.work_queue import WorkQueue
-from replicator.origins.elements import Projector, endpoint_element, endpoint_value, export_entry
+from replicator.origins.elements import elements_of, endpoint_element, endpoint_value, export_entry
 from replicator.origins.own_origin import OwnOrigin
 
 _SLICE_SECONDS = 0.005
@@ -32,27 +32,26 @@ class Statements:
         """This object must be the only writer of services in ``own``."""
         self._own = own
         self._whole: dict[ServiceKey, LocalService] = {}
-        self._partial: dict[ServiceKey, Projector] = {}
-        """Partially exported services, which are resubmitted in full on every update."""
+        """The last state of each fully exported service. Without it, one changed pod of 5,000
+        takes 6 times the exporter's CPU time (``bench.write_path``).
+        """
 
     def state(self, local: LocalService, wall_ns: int) -> int:
         """Make the origin match ``local``. Return the number of changed elements."""
         own, key = self._own, local.key
         before = self._whole.pop(key, None)
-        projector = self._partial.pop(key, None) or Projector(own.origin)
         if before is None or local.export is None:
-            changed = own.state(key, projector.elements_of(local), wall_ns)
+            changed = own.state(key, elements_of(own.origin, local), wall_ns)
         else:
-            removed, added = Endpoints.of(local.endpoints).moved(before.endpoints)
+            old, new = Endpoints.of(before.endpoints), Endpoints.of(local.endpoints)
+            removed, added = new.changes_since(old)
             element_of = partial(endpoint_element, own.origin, key)
-            stated = {element_of(one): endpoint_value(one) for one in added.values()}
+            stated = {element_of(one): endpoint_value(one) for one in added}
             if local.export != before.export:
                 stated.update([export_entry(own.origin, key, local.export)])
-            gone = set(map(element_of, removed.values())) - stated.keys()
+            gone = set(map(element_of, removed)) - stated.keys()
             changed = own.amend(key, gone, stated, wall_ns)
-        if key in own.left_out or key in own.unfit:
-            self._partial[key] = projector
-        elif local.export is not None:
+        if local.export is not None and key not in own.left_out and key not in own.unfit:
             self._whole[key] = local
         return changed
 

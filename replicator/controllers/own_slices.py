@@ -38,6 +38,7 @@ class OwnSlice:
 
     def __init__(self, manifest: Manifest, allowed: AllowLists) -> None:
         self.manifest = manifest
+        self.name: str = manifest["metadata"]["name"]
         source = source_cluster_of(manifest) or ""
         self.cluster = source if is_dns_label(source) else ""
         self.joined = is_joined(manifest)
@@ -64,7 +65,11 @@ class OwnSlice:
 
 
 class OwnSlices:
-    """The slices of every service, indexed by source cluster."""
+    """The slices of every service, indexed by source cluster.
+
+    Unchanged slices stay decoded. Without that, a plan from the last known state of 5,000 pods
+    takes 6 times the CPU time (``bench.write_path``).
+    """
 
     def __init__(self, allowed: AllowLists) -> None:
         self._allowed = allowed
@@ -74,12 +79,13 @@ class OwnSlices:
 
     def update(self, key: ServiceKey, owned: Sequence[Manifest]) -> list[OwnSlice]:
         """Index the objects that a service has now, and return its slices."""
-        before = {id(one.manifest): one for one in self._slices.pop(key, ())}
-        slices = [
-            before.get(id(manifest)) or OwnSlice(manifest, self._allowed)
-            for manifest in owned
-            if manifest["kind"] == "EndpointSlice"
-        ]
+        before = {one.name: one for one in self._slices.pop(key, ())}
+        slices = []
+        for manifest in owned:
+            if manifest["kind"] == "EndpointSlice":
+                known = before.get(manifest["metadata"]["name"])
+                current = known is not None and known.manifest is manifest
+                slices.append(known if known and current else OwnSlice(manifest, self._allowed))
         slices = [one for one in slices if one.cluster]
         if slices:
             self._slices[key] = slices

@@ -74,6 +74,10 @@ class _Backends:
         return lambda way: parsed.get(way[:2]) or under.get(way.address, "")
 
 
+_Parsed = dict[tuple[Side, str], tuple[Manifest, _Backends]]
+"""The slices of a service and their backends, by side and name."""
+
+
 @dataclass(slots=True)
 class _Compared:
     """Both sides of one service as last seen."""
@@ -110,8 +114,10 @@ class Shadow:
         self._timed = timed
         self._planned: dict[ServiceKey, dict[tuple[str, str], Manifest]] = {}
         """Planned objects by kind and name."""
-        self._read: dict[ServiceKey, dict[int, tuple[Manifest, _Backends]]] = {}
-        """Parsed slices by object ID. Holding the object prevents reuse of its ID."""
+        self._read: dict[ServiceKey, _Parsed] = {}
+        """Parsing every slice again for one changed pod of 2,000 takes 4 times the CPU time
+        (``bench.write_path``).
+        """
         self._compared: dict[ServiceKey, _Compared] = {}
         self._window_start = clock.monotonic(), 0, 0
         self.delays: dict[Side, Commits] = {OURS: Commits(), THEIRS: Commits()}
@@ -162,16 +168,16 @@ class Shadow:
     def _compare(
         self, key: ServiceKey, ours: Collection[Manifest], theirs: Collection[Manifest]
     ) -> None:
-        known, read = self._read.pop(key, {}), dict[int, tuple[Manifest, _Backends]]()
+        known, read = self._read.pop(key, {}), _Parsed()
         sides: dict[Side, _Backends] = {}
         written: dict[Side, Collection[Manifest]] = {OURS: ours, THEIRS: theirs}
         for side, manifests in written.items():
-            slices = [one for one in manifests if one["kind"] == "EndpointSlice"]
-            parsed = {
-                id(one): known.get(id(one)) or (one, _backends_of(key, one)) for one in slices
-            }
-            read |= parsed
-            sides[side] = _union([each for _, each in parsed.values()])
+            for one in manifests:
+                if one["kind"] == "EndpointSlice":
+                    at = side, one["metadata"]["name"]
+                    unchanged = at in known and known[at][0] is one
+                    read[at] = known[at] if unchanged else (one, _backends_of(key, one))
+            sides[side] = _union([found for at, (_, found) in read.items() if at[0] == side])
         before = self._compared.pop(key, None)
         if not read:
             return

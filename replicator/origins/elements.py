@@ -14,17 +14,12 @@ from clusters.addresses import IPV4, IPV6, Networks, canonical, is_ordinary_v4, 
 from clusters.endpoint_attributes import attributes_of
 from clusters.errors import AddressError
 from clusters.model import Endpoint, ExportedService, LocalService, Port, PortSet, ServiceKey
-from clusters.moved import moved
 from crdt import pack
-from replicator.origins.patterns import split_address
 from replicator.origins.schema import ATTRIBUTE_FIELDS, CLUSTER, ENDPOINT, EXPORT, unpack
 from replicator.protocol.codec import pack_plain
 
 _READY, _SERVING, _TERMINATING = 1, 2, 4
 _OF_A_SERVICE = frozenset((ENDPOINT, EXPORT))
-_PORT_SETS = 256
-_PLACES, _PLACE_BYTES = 1024, 1024
-"""Capacity of the decoded-key cache and the largest element it stores, which bound its memory."""
 
 
 class ClusterInfo(NamedTuple):
@@ -66,33 +61,14 @@ def export_entry(cluster: str, key: ServiceKey, export: ExportedService) -> tupl
     return element, pack([export.created_at, dict(export.properties)])
 
 
-class Projector:
-    """Encodes one cluster's Services as mappings from element to value.
-
-    Encoding is incremental: endpoint objects seen in the Service's previous call are not
-    re-encoded.
-    """
-
-    def __init__(self, cluster: str) -> None:
-        self._cluster = cluster
-        self._known: dict[ServiceKey, tuple[LocalService, dict[bytes, bytes]]] = {}
-
-    def elements_of(self, service: LocalService) -> dict[bytes, bytes]:
-        """Return a Service's elements and values, or an empty mapping if it is not exported."""
-        key, export = service.key, service.export
-        last, known = self._known.pop(key, (LocalService(key), {}))
-        if export is None:
-            return {}
-        stated = dict(known)
-        gone, come = moved(last.endpoints, service.endpoints)
-        for endpoint in gone.values():
-            del stated[endpoint_element(self._cluster, key, endpoint)]
-        for endpoint in come.values():
-            stated[endpoint_element(self._cluster, key, endpoint)] = endpoint_value(endpoint)
-        if export is not last.export:
-            stated.update([export_entry(self._cluster, key, export)])
-        self._known[key] = service, stated
-        return stated
+def elements_of(cluster: str, service: LocalService) -> dict[bytes, bytes]:
+    """Return a Service's elements and values, or an empty mapping if it is not exported."""
+    key = service.key
+    if service.export is None:
+        return {}
+    stated = {endpoint_element(cluster, key, one): endpoint_value(one) for one in service.endpoints}
+    stated.update([export_entry(cluster, key, service.export)])
+    return stated
 
 
 def cluster_element(cluster: str, info: ClusterInfo) -> tuple[bytes, bytes]:
@@ -100,26 +76,12 @@ def cluster_element(cluster: str, info: ClusterInfo) -> tuple[bytes, bytes]:
     return pack([CLUSTER, cluster]), pack(list(info))
 
 
-def _place(element: bytes) -> tuple[int, ServiceKey | None, str]:
+def place_of(element: bytes) -> tuple[int, ServiceKey | None, str]:
+    """Return an element's kind, Service (or None) and address (or "")."""
     fields = unpack(element)
     kind = fields[0]
     key = ServiceKey(fields[2], fields[3]) if kind in _OF_A_SERVICE else None
     return kind, key, fields[4] if kind == ENDPOINT else ""
-
-
-_known_place = lru_cache(maxsize=_PLACES)(_place)
-
-
-def place_of(element: bytes) -> tuple[int, ServiceKey | None, str]:
-    """Return an element's kind, Service (or None) and address (or "").
-
-    All endpoints of a Service with the same ports share one cache entry.
-    """
-    if len(element) > _PLACE_BYTES:
-        return _place(element)
-    shared, address = split_address(element)
-    place = _known_place(shared)
-    return (ENDPOINT, place[1], address) if address else place
 
 
 def kind_of(element: bytes) -> int:
@@ -131,13 +93,22 @@ def service_of(element: bytes) -> ServiceKey | None:
     return place_of(element)[1]
 
 
+def service_prefix(element: bytes) -> bytes:
+    """Return a prefix of ``element`` that only elements of the same kind and Service can have."""
+    fields = unpack(element)
+    if fields[0] != ENDPOINT:
+        return element
+    return pack_plain([*fields[:4], None, None])[:-2]
+
+
 def _ports(field: list[list[Any]] | None) -> PortSet:
     if field is None:
         return None
     return _port_set(tuple((name, port, protocol, app) for name, port, protocol, app, *_ in field))
 
 
-@lru_cache(maxsize=_PORT_SETS)
+# Without sharing, a decoded endpoint with two ports takes twice the memory (tracemalloc).
+@lru_cache(maxsize=256)
 def _port_set(ports: tuple[tuple[str, int | None, str, str | None], ...]) -> PortSet:
     """Return the ports in canonical order, as one object shared by all their endpoints."""
     return tuple(sorted((Port(*port) for port in dict.fromkeys(ports)), key=Port.sort_key))

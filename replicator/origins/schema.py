@@ -13,15 +13,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from functools import lru_cache
 from typing import Any
 
 import msgpack
 
 from clusters.endpoint_attributes import ATTRIBUTES
-from crdt.entries import NIL
 from replicator.errors import ProtocolError
-from replicator.origins.patterns import match_endpoint_value, split_address
 from replicator.protocol.codec import pack_plain, unpack_plain
 
 MAX_ENTRY_BYTES = 64 * 1024
@@ -39,7 +36,6 @@ _INT63 = 2**63 - 1
 _NESTED = (list, dict)
 _NOT_NESTING = bytes({*range(256)} - {*range(0x80, 0xA0), *range(0xDC, 0xE0)})
 """Bytes that cannot start a list or map. Data with few other bytes skips the nesting checks."""
-_CACHE_SIZE, _CACHED_BYTES = 1024, 1024
 
 
 class _SchemaError(Exception):
@@ -215,18 +211,6 @@ def _value_matches(number: int, op: int, value: bytes) -> bool:
     return kind is None or _matches(kind.check_value, content)
 
 
-# Large elements and values bypass these caches to bound their memory use.
-_cached_value_matches = lru_cache(maxsize=_CACHE_SIZE)(_value_matches)
-
-
-@lru_cache(maxsize=_CACHE_SIZE)
-def _is_endpoint_key(cluster: str, element: bytes) -> bool:
-    try:
-        return _key(cluster, element) == (ENDPOINT, True)
-    except ProtocolError:
-        return False
-
-
 def check_entry(cluster: str, element: bytes, op: int, value: bytes) -> None:
     """Check that an entry belongs to ``cluster`` and matches its kind's schema.
 
@@ -236,16 +220,8 @@ def check_entry(cluster: str, element: bytes, op: int, value: bytes) -> None:
     if len(element) + len(value) > MAX_ENTRY_BYTES:
         message = f"an entry of {len(element) + len(value)} bytes exceeds {MAX_ENTRY_BYTES}"
         raise ProtocolError(message, code="too_large")
-    # A Service's endpoint keys differ only in their address, so the rest is validated once.
-    if len(element) <= _CACHED_BYTES and _is_endpoint_key(cluster, split_address(element)[0]):
-        if value == NIL if op else match_endpoint_value(value):
-            return
-        number, right = ENDPOINT, True
-    else:
-        number, right = _key(cluster, element)
-    small = len(value) <= _CACHED_BYTES
-    follows = (_cached_value_matches if small else _value_matches)(number, op, value)
-    if not (right and follows):
+    number, right = _key(cluster, element)
+    if not (_value_matches(number, op, value) and right):
         kind = KINDS.get(number)
         name = str(number) if kind is None else kind.name
         message = f"an entry of kind {name} does not follow its schema"

@@ -25,7 +25,6 @@ from replicator.origins.decisions import (
     is_decision,
     topic_of,
 )
-from replicator.origins.patterns import service_prefix
 from replicator.origins.quota import Tally, Use
 from replicator.origins.schema import CLUSTER, ENDPOINT, EXPORT
 
@@ -45,7 +44,11 @@ _LAYERED = ("_endpoints", "_exports", "_hidden", "_rejected", "decisions")
 
 @dataclass(slots=True)
 class Read:
-    """The cached result of the last read of a Service."""
+    """The cached result of the last read of a Service.
+
+    Without it, one changed pod of 5,000 takes 18 times the importer's CPU time
+    (``bench.write_path``).
+    """
 
     known: dict[bytes, tuple[bytes | None, Endpoint]] = field(default_factory=dict)
     """The stored bytes and decoded endpoint of each element."""
@@ -71,7 +74,7 @@ def touched(changes: Iterable[Change]) -> frozenset[ServiceKey]:
         element = change.element
         if not prefix or not element.startswith(prefix):
             keys.append(projection.service_of(element))
-            prefix = service_prefix(element)
+            prefix = projection.service_prefix(element)
     return frozenset(key for key in keys if key is not None)
 
 

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
 import yaml
 from hypothesis import strategies as st
 
-from clusters.model import Edit, Endpoint, Endpoints, Manifest, Port, ServiceKey
+from clusters.model import Endpoint, Manifest, Port, ServiceKey
 from clusters.reading.catalog import ServiceCatalog
 from clusters.settings import ExportMode, NamespaceFilter
 
@@ -94,11 +93,6 @@ def object_of(kind: str, name: str, *, namespace: str = "shop", **fields: Any) -
 def addresses(found: ServiceCatalog, key: ServiceKey = CART) -> list[str]:
     """Addresses of a service in order."""
     return [endpoint.address for endpoint in found.local(key).endpoints]
-
-
-def edited(endpoints: Iterable[Endpoint]) -> Endpoints:
-    """The same objects, as they come of a large service that is followed change by change."""
-    return Endpoints().edited(list[Edit](enumerate(endpoints)))
 
 
 maybe = st.sampled_from([None, True, False])

@@ -18,7 +18,7 @@ _FROZEN: dict[type, bool] = {}
 _EXCLUDED = frozenset(
     (
         # derived values
-        *("index", "projector", "_projector", "_digest", "_rows", "_outflow"),
+        *("index", "_digest", "_rows", "_outflow"),
         *("draft", "waiting", "_prepared", "_received", "untold", "_verdicts"),
         *("stated", "stated_mark", "decided", "_former"),
         *("truth", "_ledger", "_waiting", "signer", "verifier"),

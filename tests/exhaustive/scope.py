@@ -132,7 +132,6 @@ class Explorer:
     def intern(self, state: State) -> None:
         """Replace each loaded replica with its index."""
         for name, cell in state.loaded.items():
-            cell.process.forget_encodings()
             key = (name, essence(cell))
             number = self._numbers.get(key)
             if number is None:

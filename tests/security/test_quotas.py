@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from clusters.model import Endpoint, ExportedService, LocalService, Port, ServiceKey
 from crdt import OriginSet, StampClock
 from replicator.errors import ProtocolError
+from replicator.origins.elements import elements_of
 from replicator.origins.own_origin import OwnOrigin
 from replicator.origins.quota import Quota
 from replicator.origins.remote_origin import ChunkOutcome, RemoteOrigin
@@ -51,7 +52,7 @@ def author(quota: Quota) -> Author:
 def state(writer: Author, batch: list[LocalService]) -> None:
     """Publish the given services."""
     for service in batch:
-        stated = writer.projector.elements_of(service)
+        stated = elements_of(writer.cluster, service)
         writer.own.state(service.key, stated, writer.wall_ns)
     writer.own.seal(writer.wall_ns)
     writer.own.published()

@@ -6,13 +6,12 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Sequence
 
-from clusters.model import Endpoint, ExportedService, LocalService, Port, ServiceKey
+from clusters.model import Endpoint, Endpoints, ExportedService, LocalService, Port, ServiceKey
 from clusters.simulated import SimulatedCluster
 from clusters.work_queue import WorkQueue
 from replicator.controllers.importer import Importer
 from replicator.origins.decisions import Rules, Setting, Subject, counting
 from replicator.routing.staleness import Policy, Rule
-from tests.clusters.makers import edited
 from tests.support.clock import FakeClock
 from tests.support.decisions import decision
 from tests.support.routing import Remotes, StaticCluster, planning_of
@@ -68,7 +67,7 @@ class Bed:
         await self.settle()
 
     def offer(self, *addresses: str, cluster: str = "fjord") -> None:
-        self.view[cluster] = edited(Endpoint(a, (Port("http", 8080),)) for a in addresses)
+        self.view[cluster] = Endpoints(Endpoint(a, (Port("http", 8080),)) for a in addresses)
 
     @property
     def written(self) -> list[str]:

@@ -9,7 +9,7 @@ from crdt import OriginSet, StampClock
 from replicator.agent.journal import Journal
 from replicator.agent.links import Links
 from replicator.agent.recorder import Recorder
-from replicator.origins.elements import Projector
+from replicator.origins.elements import elements_of
 from replicator.origins.own_origin import OwnOrigin
 from replicator.protocol.identity import PeerIdentity
 from replicator.replication.loop import Loop
@@ -58,7 +58,7 @@ class Party(FakeHost):
     def publish(self, address: str) -> None:
         own, wall_ns = self.replica.own, self.clock.wall_ns()
         cluster = self.replica.me.cluster
-        own.state(CART, Projector(cluster).elements_of(local(address)), wall_ns)
+        own.state(CART, elements_of(cluster, local(address)), wall_ns)
         self.seal()
 
     def seal(self) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from clusters.model import ServiceKey
 from crdt import Head, OriginSet, StampClock
 from replicator.lab.simulation.region import WALL_NS
-from replicator.origins.elements import Projector
+from replicator.origins.elements import elements_of
 from replicator.origins.own_origin import OwnOrigin
 from replicator.protocol import messages as m
 from replicator.protocol.codec import decode, encode
@@ -24,7 +24,6 @@ class Author:
         self.own = OwnOrigin(
             cluster, self.signer, epoch=epoch, clock=StampClock(), elements=OriginSet()
         )
-        self.projector = Projector(cluster)
 
     @property
     def wall_ns(self) -> int:
@@ -46,7 +45,7 @@ class Author:
 
     def publish(self, *addresses: str, key: ServiceKey = CART, ready: bool = True) -> Head:
         """State one service and sign a head."""
-        stated = self.projector.elements_of(local(*addresses, key=key, ready=ready))
+        stated = elements_of(self.cluster, local(*addresses, key=key, ready=ready))
         self.own.state(key, stated, self.wall_ns)
         head = self.own.seal(self.wall_ns).head
         self.own.published()

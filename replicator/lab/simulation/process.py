@@ -26,7 +26,7 @@ from replicator.lab.simulation.versions import (
     unknown_elements,
 )
 from replicator.origins.decisions import is_decision
-from replicator.origins.elements import ClusterInfo, Projector, cluster_element, service_of
+from replicator.origins.elements import ClusterInfo, cluster_element, elements_of, service_of
 from replicator.origins.own_origin import OwnBatch
 from replicator.protocol.signatures import Signer, Verifier
 from replicator.replication.decisions import REPLACED
@@ -89,7 +89,6 @@ class Process:
         """Peers that did not respond to the latest dial."""
         self.refusals: dict[str, int] = {}
         """The number of consecutive dials that each peer rejected."""
-        self._projector = Projector(site.name)
         self.replica = self._restored(plan, now)
         self.overlay = Overlay(site.name, self.expected())
         begun = Start(site.monotonic(now), disk.own is None, self.overlay.chosen)
@@ -148,11 +147,7 @@ class Process:
 
     def reconcile(self, key: ServiceKey, now: float) -> None:
         """Update the local origin to match the cluster's service."""
-        self._state(key, self._projector.elements_of(self.site.local(key)), now)
-
-    def forget_encodings(self) -> None:
-        """Clear the encoding cache. It is keyed by identity, which copying does not preserve."""
-        self._projector = Projector(self.cluster)
+        self._state(key, elements_of(self.cluster, self.site.local(key)), now)
 
     def _introduce(self, now: float) -> None:
         """Publish the cluster's own metadata."""

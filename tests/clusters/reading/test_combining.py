@@ -260,4 +260,4 @@ def test_incremental_combination_equals_a_full_recombination(
             moved = (item["addresses"][0].replace("10.20.1.", here) for item in entries)
             own = [{**item, "addresses": [to]} for item, to in zip(entries, moved, strict=True)]
             slices[number] = read(slice_of(f"s{number}", *own), arrival).after(former)
-        assert followed.of(slices.values(), None) == combine(slices.values(), None)
+        assert followed.of(slices, None) == combine(slices.values(), None)

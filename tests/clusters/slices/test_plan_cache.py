@@ -10,14 +10,14 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from clusters.model import ChangeOp, Endpoint, Manifest, Port, PortSet, SliceChange
+from clusters.model import ChangeOp, Endpoint, Endpoints, Manifest, Port, PortSet, SliceChange
 from clusters.names import NOWHERE, SliceOwner
 from clusters.reading.combining import under_ports
 from clusters.slices.batching import SliceBatches
 from clusters.slices.observed import observe
 from clusters.slices.plan import Plan, full_plan
 from clusters.slices.plan_cache import PlanCache
-from tests.clusters.makers import CART, edited, endpoint, endpoint_sets
+from tests.clusters.makers import CART, endpoint, endpoint_sets
 
 CLUSTERS = st.sampled_from(["mesa", "tundra"])
 OWNED = SliceOwner(owner={"kind": "ServiceImport", "name": "cart", "uid": "1"}, proxied="derived")
@@ -140,7 +140,7 @@ def test_batched_plans_lose_no_endpoints_and_converge(data: st.DataObject) -> No
     service, known, asked = ChangingService(data), frozenset({"mesa", "tundra"}), list[None]()
     service.stated["mesa"] = [Endpoint(f"10.99.0.{number}", None) for number in range(1, 13)]
     service.memory.batches = SliceBatches(lambda: asked.append(None), at_once=1)
-    service.given = edited
+    service.given = Endpoints
 
     def turn() -> bool:
         asked.clear()
@@ -166,7 +166,9 @@ def test_batched_plans_lose_no_endpoints_and_converge(data: st.DataObject) -> No
 def test_a_rolling_restart_updates_slices_in_batches_and_creates_none(*, refused: bool) -> None:
     asked, slices = list[None](), dict[str, Manifest]()
     memory = PlanCache(batches=SliceBatches(lambda: asked.append(None), at_once=2))
-    old, new = (edited(Endpoint(f"10.{net}.0.{n}", None) for n in range(1, 19)) for net in (1, 2))
+    old, new = (
+        Endpoints(Endpoint(f"10.{net}.0.{n}", None) for n in range(1, 19)) for net in (1, 2)
+    )
 
     def planned(stated: Sequence[Endpoint]) -> dict[str, Manifest]:
         there = list(slices.values())
@@ -186,9 +188,21 @@ def test_endpoints_rebuilt_for_each_plan_do_not_request_another_plan() -> None:
     asked, there = list[None](), list[Manifest]()
     memory = PlanCache(batches=SliceBatches(lambda: asked.append(None)))
     ports = Port("http", 80), Port("metrics", 90)
-    stated = edited(Endpoint(f"10.1.0.{n}", ports) for n in range(1, 10))
+    stated = Endpoints(Endpoint(f"10.1.0.{n}", ports) for n in range(1, 10))
     for _ in range(3):
         shown = {"mesa": under_ports(stated, lambda _: ports[:1])}
         plan = full_plan(CART, shown, there, limit=1, deletable=bool, memory=memory)
         there += [change.manifest for change in plan.changes]
     assert (len(there), asked) == (9, [])
+
+
+def test_turning_a_cluster_off_during_a_rollout_updates_all_slices_in_one_plan() -> None:
+    memory = PlanCache(batches=SliceBatches(lambda: None, at_once=2))
+    old, new = (Endpoints(Endpoint(f"10.{a}.0.{n}", None) for n in range(1, 7)) for a in (1, 2))
+
+    def planned(stated, slices):
+        return full_plan(CART, {"mesa": stated}, slices, limit=1, deletable=bool, memory=memory)
+
+    slices = [change.manifest for change in planned(old, []).changes]
+    assert len(planned(new, slices).changes) == 2
+    assert len(planned(new.off, slices).changes) == 6

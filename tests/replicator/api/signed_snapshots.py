@@ -18,7 +18,7 @@ from crdt import Entry, Head, OriginSet, Version, pack
 from crdt.entries import ADD, NIL, REMOVE
 from replicator.cli.element_sets import parse_json
 from replicator.formats.snapshot import OriginSnapshot, build
-from replicator.origins.elements import ClusterInfo, Projector, cluster_element, endpoint_element
+from replicator.origins.elements import ClusterInfo, cluster_element, elements_of, endpoint_element
 from replicator.protocol import codec
 from replicator.protocol.messages import Record
 from replicator.protocol.signatures import CertificateSigner, TrustStore, der
@@ -54,7 +54,7 @@ def fjord_entries() -> list[Entry]:
         Endpoint("fd00::4", (Port("", None, "UDP", "quic"),), hostname="cart-0"),
         Endpoint("127.0.0.1", HTTP),
     )
-    live = Projector("fjord").elements_of(service(CART, *endpoints, type="ClusterSetIP", ports=[1]))
+    live = elements_of("fjord", service(CART, *endpoints, type="ClusterSetIP", ports=[1]))
     hidden = endpoint_element("fjord", PAY, Endpoint("10.20.1.5", HTTP))
     statements = [
         (*_cluster_statement("fjord"),),
@@ -74,7 +74,7 @@ def _cluster_statement(cluster: str) -> tuple[bytes, int, bytes]:
 
 def mesa_entries() -> list[Entry]:
     """One service of one endpoint."""
-    live = Projector("mesa").elements_of(service(CART, Endpoint("10.40.0.1", HTTP)))
+    live = elements_of("mesa", service(CART, Endpoint("10.40.0.1", HTTP)))
     return stamped(
         [_cluster_statement("mesa"), *((element, ADD, value) for element, value in live.items())]
     )

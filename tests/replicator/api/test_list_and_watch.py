@@ -11,7 +11,7 @@ from replicator.api.watch import Feed
 from replicator.errors import LaggedError
 from replicator.formats import Json
 from replicator.formats.items import item_of
-from replicator.origins.elements import Projector
+from replicator.origins.elements import elements_of
 from replicator.origins.own_origin import OwnOrigin
 from testbed.signers import FakeSigner
 from tests.support.clock import FakeClock
@@ -34,12 +34,11 @@ class ChangingCluster:
         self.feed = Feed(self.clock, limit=6)
         signer = FakeSigner("fjord")
         self.own = OwnOrigin("fjord", signer, epoch=1, clock=StampClock(), elements=OriginSet())
-        self._projector = Projector("fjord")
 
     def state(self, key: ServiceKey, octets: set[int], ready: bool) -> None:  # noqa: FBT001
         """Reconcile one service and publish the result."""
         service = local(*(f"10.0.0.{octet}" for octet in octets), key=key, ready=ready)
-        self.own.state(key, self._projector.elements_of(service), self.clock.wall_ns())
+        self.own.state(key, elements_of("fjord", service), self.clock.wall_ns())
         batch = self.own.seal(self.clock.wall_ns())
         self.own.published()
         self.feed.tell("fjord", batch.changes, 0.0)

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from clusters.model import Port
+from clusters.model import Endpoints, Port
 from clusters.reading.objects import order_of
 from replicator.companions.node_endpoints import SETTLE_SECONDS, NodeEndpoints
 from replicator.companions.nodes import Nodes
@@ -82,7 +82,7 @@ PODS = st.lists(st.tuples(st.sampled_from(["n0", "n1", "n2", "gone"]), st.sample
 
 @given(st.lists(st.tuples(st.sampled_from("abc"), st.none() | PODS)))
 def test_each_node_has_the_conditions_of_its_best_pod_after_any_history(history):
-    tracker, slices, before = NodeEndpoints(nodes_of(3).by_name), {}, ()
+    tracker, slices, before = NodeEndpoints(nodes_of(3).by_name), {}, Endpoints()
     for name, pods in history:
         slices[name] = pods or []
         tracker.slice_changed(name, None if pods is None else slice_of(pods))
@@ -92,8 +92,8 @@ def test_each_node_has_the_conditions_of_its_best_pod_after_any_history(history)
         after = tracker.endpoints(PORTS, 0, settle=0)
         assert states(after) == {host: state for host, state in every if host != "gone"}
         assert list(after) == sorted(after, key=order_of)
-        removed, added = after.moved(before)
-        assert set(before) - set(removed.values()) | set(added.values()) == set(after)
+        removed, added = after.changes_since(before)
+        assert set(before) - set(removed) | set(added) == set(after)
         before = after
 
 
@@ -147,7 +147,7 @@ def calls_for_one_changed_pod(count):
     sys.setprofile(lambda *_: calls.append(None))
     try:
         tracker.slice_changed("0", changed)
-        removed, added = tracker.endpoints(PORTS, 1).moved(before)
+        removed, added = tracker.endpoints(PORTS, 1).changes_since(before)
     finally:
         sys.setprofile(former)
     assert len(removed) == len(added) == 1

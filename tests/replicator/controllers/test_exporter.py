@@ -15,7 +15,7 @@ from clusters.simulated import SimulatedCluster
 from clusters.work_queue import WorkQueue
 from crdt import OriginSet, StampClock
 from replicator.controllers.exporter import Exporter, Statements
-from replicator.origins.elements import ClusterInfo, Projector, cluster_element
+from replicator.origins.elements import ClusterInfo, cluster_element, elements_of
 from replicator.origins.own_origin import OwnOrigin
 from replicator.origins.quota import Quota
 from testbed.signers import FakeSigner
@@ -151,7 +151,7 @@ def test_incremental_export_equals_full_export(history: list[tuple[LocalService,
     statements = Statements(incremental)
     for local, quota in history:
         incremental.quota = full.quota = Quota(elements=quota)
-        stated = Projector("fjord").elements_of(local)
+        stated = elements_of("fjord", local)
         assert statements.state(local, 1) == full.state(local.key, stated, 1)
         assert (incremental.unfit, incremental.left_out) == (full.unfit, full.left_out)
         assert incremental.seal(1).entries == full.seal(1).entries

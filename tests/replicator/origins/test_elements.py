@@ -8,13 +8,13 @@ from hypothesis import strategies as st
 
 from clusters.addresses import Networks
 from clusters.model import Endpoint, ExportedService, LocalService, Port, ServiceKey
-from crdt import pack
+from crdt import Change, pack
 from crdt.entries import ADD
 from replicator.origins.elements import (
     ClusterInfo,
-    Projector,
     cluster_element,
     cluster_info,
+    elements_of,
     endpoint_element,
     endpoint_of,
     endpoint_value,
@@ -22,10 +22,13 @@ from replicator.origins.elements import (
     export_of,
     kind_of,
     may_be_visible,
+    place_of,
     service_of,
 )
 from replicator.origins.schema import CLUSTER, ENDPOINT, EXPORT, check_entry
+from replicator.origins.service_index import touched
 
+TEXTS = ["", "10.0.0.1", "é", "\n", *("a" * size for size in (31, 32, 63, 64, 65))]
 CART = ServiceKey("shop", "cart")
 texts = st.text(max_size=20)
 ports = st.builds(
@@ -104,36 +107,24 @@ def test_fields_appended_by_a_newer_version_are_ignored_when_read() -> None:
 
 
 def test_unexported_service_has_no_elements() -> None:
-    projector = Projector("fjord")
-    endpoint = Endpoint("10.20.1.4", None)
-    exported = LocalService(CART, (endpoint,), ExportedService())
-    assert len(projector.elements_of(exported)) == 2
-    assert projector.elements_of(LocalService(CART, (endpoint,))) == {}
-    assert projector.elements_of(LocalService(CART, (endpoint,))) == {}
+    assert elements_of("fjord", LocalService(CART, (Endpoint("10.20.1.4", None),))) == {}
 
 
-@given(
-    st.lists(st.lists(endpoints, max_size=4, unique_by=lambda e: e.identity), max_size=4), exports
-)
-def test_projector_output_equals_fresh_encoding_after_any_history(
-    states: list[list[Endpoint]], export: ExportedService
+@given(st.lists(endpoints, max_size=4, unique_by=lambda e: e.identity), exports)
+def test_exported_service_has_an_element_per_endpoint_and_one_for_the_export(
+    state: list[Endpoint], export: ExportedService
 ) -> None:
-    projector = Projector("fjord")
-    for state in states:
-        service = LocalService(CART, tuple(state), export)
-        expected = {endpoint_element("fjord", CART, e): endpoint_value(e) for e in state}
-        expected |= [export_entry("fjord", CART, export)]
-        assert projector.elements_of(service) == expected
-        assert projector.elements_of(service) == expected
+    expected = {endpoint_element("fjord", CART, e): endpoint_value(e) for e in state}
+    expected |= [export_entry("fjord", CART, export)]
+    assert elements_of("fjord", LocalService(CART, tuple(state), export)) == expected
 
 
-def test_projector_returns_both_known_and_new_endpoints() -> None:
-    projector = Projector("fjord")
-    known, gone, new = (Endpoint(f"10.20.1.{n}", None) for n in (4, 5, 6))
-    projector.elements_of(LocalService(CART, (known, gone), ExportedService()))
-    stated = projector.elements_of(LocalService(CART, (new, known), ExportedService()))
-    assert {endpoint_element("fjord", CART, e) for e in (known, new)} < stated.keys()
-    assert len(stated) == 3
+@pytest.mark.parametrize("address", TEXTS)
+def test_service_and_address_are_read_whatever_their_length(address: str) -> None:
+    keys = [ServiceKey("shop", name) for name in TEXTS]
+    elements = [endpoint_element("fjord", key, Endpoint(address, None)) for key in keys]
+    assert list(map(place_of, elements)) == [(1, key, address) for key in keys]
+    assert touched(Change(one, None, b"", 1) for one in sorted(elements * 2)) == set(keys)
 
 
 @pytest.mark.parametrize(

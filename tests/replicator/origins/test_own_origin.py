@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from clusters.model import Endpoint, ExportedService, LocalService, ServiceKey
 from crdt import Base, Change, Head, OriginSet, StampClock, Version, pack
 from crdt.entries import ADD, NIL, REMOVE
-from replicator.origins.elements import Projector
+from replicator.origins.elements import elements_of
 from replicator.origins.own_origin import OwnBatch, OwnOrigin
 from replicator.origins.schema import MAX_ENTRY_BYTES, check_entry
 from replicator.protocol.messages import Record
@@ -129,10 +129,10 @@ def test_oversized_entry_is_left_out_without_blocking_the_others() -> None:
 
 def test_export_with_too_many_properties_is_left_out() -> None:
     """Peers would reject the entry, and with it the head and the link."""
-    origin, projector = own(), Projector(FJORD)
+    origin = own()
     for count, fits in ((2048, True), (2049, False)):
         labels = tuple((f"{number:04}", "") for number in range(count))
-        stated = projector.elements_of(LocalService(CART, (), ExportedService(None, labels)))
+        stated = elements_of(FJORD, LocalService(CART, (), ExportedService(None, labels)))
         origin.state(CART, stated, WALL + count)
         for element, _, op, value in publish(origin).entries:
             check_entry(FJORD, element, op, value)
@@ -321,9 +321,8 @@ def test_head_keeps_its_base_until_the_epoch_changes() -> None:
 
 
 def test_restored_origin_indexes_its_stored_services() -> None:
-    projector = Projector("fjord")
     service = LocalService(CART, (Endpoint("10.20.1.4", None),), ExportedService())
-    stated = projector.elements_of(service)
+    stated = elements_of(FJORD, service)
     elements = OriginSet()
     entries = [(e, n, ADD, v) for n, (e, v) in enumerate(sorted(stated.items()), 1)]
     elements.advance(entries, version=Version(1, 9), floor=0)
@@ -340,11 +339,11 @@ def test_restored_origin_indexes_its_stored_services() -> None:
 
 @given(st.lists(st.sets(st.integers(1, 4)), min_size=1, max_size=5))
 def test_the_first_batch_is_hidden_until_sealed_and_then_matches_a_full_rebuild(states):
-    origin, projector = own(), Projector(FJORD)
+    origin = own()
     for hosts in states:
         endpoints = tuple(Endpoint(f"10.1.0.{host}", None) for host in sorted(hosts))
         service = LocalService(CART, endpoints, ExportedService())
-        origin.state(CART, projector.elements_of(service), WALL)
+        origin.state(CART, elements_of(FJORD, service), WALL)
     assert (len(origin.elements), origin.index.has(CART)) == (0, False)
     batch = publish(origin)
     rebuilt = OriginSet.restored(batch.head.version, 0, batch.entries)
