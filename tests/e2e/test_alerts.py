@@ -19,8 +19,8 @@ from prometheus_client.parser import text_string_to_metric_families
 from replicator.metrics import Metrics
 from testbed.kube.prometheus import programs
 from tests.integration import faults
+from tests.integration.agent_harness import WITH_STANDBY, AgentHarness
 from tests.integration.faults import Fault
-from tests.integration.takeover_bed import Bed, bed_of
 from tests.support.virtual_loop import in_virtual_time
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(300, func_only=True)]
@@ -49,16 +49,16 @@ def samples(text: bytes) -> dict[str, float]:
     return found
 
 
-async def scraped(bed: Bed, fault: Fault) -> list[dict[str, Any]]:
+async def scraped(agents: AgentHarness, fault: Fault) -> list[dict[str, Any]]:
     """Scrape fjord's agent under churn, injecting ``fault`` after a minute."""
     rows: list[dict[str, float]] = []
     for number in range(60 * MINUTES // STEP):
         if number * STEP == 60:
-            await fault(bed)
+            await fault(agents)
         for cluster, net in (("fjord", 20), ("mesa", 40)):
-            bed.write(cluster, *(f"10.{net}.{one}.{number}" for one in range(6)))
-        await bed.clock.sleep(STEP)
-        rows.append(samples(bed.agent("fjord-a").views.metrics()))
+            agents.export(cluster, *(f"10.{net}.{one}.{number}" for one in range(6)))
+        await agents.clock.sleep(STEP)
+        rows.append(samples(agents["fjord-a"].views.metrics()))
     names = sorted({name for row in rows for name in row})
     return [
         {"series": name, "values": " ".join(str(row.get(name, "_")) for row in rows)}
@@ -123,9 +123,9 @@ def test_a_fault_fires_exactly_its_alerts(promtool: Path, tmp_path: Path, fault:
 
     @in_virtual_time
     async def run() -> None:
-        async with bed_of(tmp_path) as bed:
-            await bed.start_all(*NAMES)
-            found.extend(await scraped(bed, fault))
+        async with AgentHarness(tmp_path, WITH_STANDBY) as agents:
+            await agents.start_all(*NAMES)
+            found.extend(await scraped(agents, fault))
 
     run()
     assert firing(promtool, tmp_path, found) == FAULTS[fault]
@@ -139,9 +139,9 @@ def test_alert_rules_and_metrics_pass_promtool_checks(promtool: Path, tmp_path: 
     @in_virtual_time
     async def run() -> None:
         nonlocal text
-        async with bed_of(tmp_path) as bed:
-            await bed.start_all(*NAMES)
-            text = bed.agent("fjord-a").views.metrics()
+        async with AgentHarness(tmp_path, WITH_STANDBY) as agents:
+            await agents.start_all(*NAMES)
+            text = agents["fjord-a"].views.metrics()
 
     run()
     linted = subprocess.run(

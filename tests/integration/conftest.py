@@ -1,16 +1,19 @@
 import asyncio
-import contextlib
 
 import pytest
 
-from tests.integration.world import World
+from tests.integration.agent_harness import AgentHarness
+from tests.support.virtual_loop import VirtualLoop
+
+
+def pytest_asyncio_loop_factories(item):
+    """Run the tests that use the ``agents`` fixture in virtual time."""
+    return {"loop": VirtualLoop if "agents" in item.fixturenames else asyncio.new_event_loop}
 
 
 @pytest.fixture
-async def world(tmp_path_factory):
+async def agents(tmp_path_factory):
     """Three clusters in a directory whose path is short enough for Unix sockets."""
-    made = World(tmp_path_factory.mktemp("w"))
-    yield made
-    for running in made.running.values():
-        with contextlib.suppress(asyncio.CancelledError):
-            await running.end()
+    async with AgentHarness(tmp_path_factory.mktemp("w")) as harness:
+        yield harness
+        await harness.stop()

@@ -18,77 +18,77 @@ from replicator.origins.schema import EXPORT
 from replicator.probing.prober import Scope
 from replicator.probing.reachability import Result
 from replicator.transport.certificate_authority import create_ca, issue, save_pair
-from tests.integration.takeover_bed import Bed
+from tests.integration.agent_harness import AgentHarness
 
-Fault = Callable[[Bed], Awaitable[None]]
+Fault = Callable[[AgentHarness], Awaitable[None]]
 
 
-async def nothing(_: Bed) -> None:
+async def nothing(_: AgentHarness) -> None:
     """All stays well."""
 
 
-async def lost(bed: Bed) -> None:
+async def lost(agents: AgentHarness) -> None:
     """A region is gone."""
-    await bed.kill("mesa-a")
+    await agents.kill("mesa-a")
 
 
-def probes_return(bed: Bed, result: Result) -> None:
+def probes_return(agents: AgentHarness, result: Result) -> None:
     """Enable fjord's probes with a dialer that opens no connection."""
 
     async def dial(*_: object) -> tuple[Result, float]:
         return result, 0.01
 
-    prober = bed.agent("fjord-a").failover.prober
+    prober = agents["fjord-a"].failover.prober
     prober._dial, prober._scope = dial, Scope
 
 
-async def pod_network_cut(bed: Bed) -> None:
+async def pod_network_cut(agents: AgentHarness) -> None:
     """Mesa's pods stop responding. It alone has `pay`, and `mail`, whose pod is not ready."""
-    source = bed.folder / "mesa" / "source"
+    source = agents.folder / "mesa" / "source"
     for name, number, ready in (("pay", 1, True), ("mail", 2, False)):
         document = yaml.safe_load((source / "cart-aa1.yaml").read_text().replace("cart", name))
         document["endpoints"] = [
             {"addresses": [f"10.41.0.{number}"], "conditions": {"ready": ready}}
         ]
         (source / f"{name}.yaml").write_text(yaml.safe_dump(document))
-    probes_return(bed, Result.ACCEPTED)
-    await bed.clock.sleep(15)
-    probes_return(bed, Result.TIMEOUT)
+    probes_return(agents, Result.ACCEPTED)
+    await agents.clock.sleep(15)
+    probes_return(agents, Result.TIMEOUT)
 
 
-async def zone_cut(bed: Bed) -> None:
+async def zone_cut(agents: AgentHarness) -> None:
     """Mesa runs `pay` in zones a and b, and the pod in zone a stops responding."""
-    source = bed.folder / "mesa" / "source"
+    source = agents.folder / "mesa" / "source"
     document = yaml.safe_load((source / "cart-aa1.yaml").read_text().replace("cart", "pay"))
     document["endpoints"] = [
         {"addresses": ["10.41.0.1"], "zone": "mesa-1a"},
         {"addresses": ["10.41.0.2"], "zone": "mesa-1b"},
     ]
     (source / "pay.yaml").write_text(yaml.safe_dump(document))
-    probes_return(bed, Result.ACCEPTED)
-    await bed.clock.sleep(15)
+    probes_return(agents, Result.ACCEPTED)
+    await agents.clock.sleep(15)
 
     async def dial(address: str, *_: object) -> tuple[Result, float]:
         return Result.TIMEOUT if address == "10.41.0.1" else Result.ACCEPTED, 0.01
 
-    bed.agent("fjord-a").failover.prober._dial = dial
+    agents["fjord-a"].failover.prober._dial = dial
 
 
-async def unwritable(bed: Bed) -> None:
+async def unwritable(agents: AgentHarness) -> None:
     """The target folder takes no more files."""
-    target = bed.agent("fjord-a").local.target
+    target = agents["fjord-a"].local.target
     assert target is not None
-    folder = bed.folder / "fjord" / "target"
+    folder = agents.folder / "fjord" / "target"
     folder.rename(folder.with_name("gone"))
     folder.write_text("a file where the folder was")
 
 
-async def failing_watch(bed: Bed) -> None:
+async def failing_watch(agents: AgentHarness) -> None:
     """Fjord's source reports what the Kubernetes backend does behind a stuck proxy."""
-    since, source = bed.clock.monotonic(), bed.agent("fjord-a").local.source
+    since, source = agents.clock.monotonic(), agents["fjord-a"].local.source
 
     def health() -> ClusterHealth:
-        age = bed.clock.monotonic() - since
+        age = agents.clock.monotonic() - since
         error = str(silent(ENDPOINT_SLICES, age))
         resource = ResourceHealth("endpointslices", synced=True, error=error, outdated_seconds=age)
         return ClusterHealth((resource,))
@@ -96,82 +96,82 @@ async def failing_watch(bed: Bed) -> None:
     source.health = health
 
 
-async def old_certificate(bed: Bed) -> None:
+async def old_certificate(agents: AgentHarness) -> None:
     """Nobody renewed the certificate: of its hour five minutes are left."""
-    bed.renew("fjord", days=1 / 360)
-    assert bed.agent("fjord-a").tls.check()
+    agents.renew("fjord", days=1 / 360)
+    assert agents["fjord-a"].tls.check()
 
 
-async def wrong_clock(bed: Bed) -> None:
+async def wrong_clock(agents: AgentHarness) -> None:
     """Somebody sets a clock a minute ahead."""
-    bed.clocks["mesa-a"].began_ns += 60 * 10**9
+    agents.clocks["mesa-a"].began_ns += 60 * 10**9
 
 
-async def slow_agent(bed: Bed) -> None:
+async def slow_agent(agents: AgentHarness) -> None:
     """A process gets hardly any time."""
 
     async def throttle() -> None:
         while True:
-            bed.freeze("fjord-a")
-            await bed.clock.sleep(6)
-            bed.thaw("fjord-a")
-            await bed.clock.sleep(0.2)
+            agents.freeze("fjord-a")
+            await agents.clock.sleep(6)
+            agents.thaw("fjord-a")
+            await agents.clock.sleep(0.2)
 
-    bed.tasks.append(asyncio.create_task(throttle()))
+    agents.tasks.append(asyncio.create_task(throttle()))
 
 
-async def full_disk(bed: Bed) -> None:
+async def full_disk(agents: AgentHarness) -> None:
     """Nothing more can be stored."""
 
     async def refuse(_: Any) -> float:
         raise JournalError("no room", code="journal_full")
 
-    bed.agent("fjord-a").journal.persist_own = refuse  # type: ignore[method-assign]
+    agents["fjord-a"].journal.persist_own = refuse  # type: ignore[method-assign]
 
 
-async def wrong_state(bed: Bed) -> None:
+async def wrong_state(agents: AgentHarness) -> None:
     """What is held of a cluster is not what it signed: memory went bad."""
-    elements = bed.agent("fjord-a").agent.replica.remotes["mesa"].elements
+    elements = agents["fjord-a"].agent.replica.remotes["mesa"].elements
     lost = next(element for element, _, _ in elements.live() if kind_of(element) == EXPORT)
     elements._set(lost, None)
 
 
-async def frozen(bed: Bed) -> None:
+async def frozen(agents: AgentHarness) -> None:
     """A process hangs."""
-    bed.freeze("mesa-a")
+    agents.freeze("mesa-a")
 
 
-async def broken_source(bed: Bed) -> None:
+async def broken_source(agents: AgentHarness) -> None:
     """Somebody makes a mistake in a manifest."""
-    (bed.folder / "fjord" / "source" / "broken.yaml").write_text("kind: Service\n  bad: [\n")
+    (agents.folder / "fjord" / "source" / "broken.yaml").write_text("kind: Service\n  bad: [\n")
 
 
-async def strange_certificate(bed: Bed) -> None:
+async def strange_certificate(agents: AgentHarness) -> None:
     """The new certificate is of another authority."""
-    stranger = create_ca("prod", bed.now)
-    pair = issue(stranger, "fjord", ["127.0.0.1"], bed.now + timedelta(minutes=1))
-    _replace(bed, "fjord-a", "tls.crt", "tls.key")
-    save_pair(pair, stranger, bed.folder / "strange")
+    stranger = create_ca("prod", agents.now)
+    pair = issue(stranger, "fjord", ["127.0.0.1"], agents.now + timedelta(minutes=1))
+    _replace(agents, "fjord-a", "tls.crt", "tls.key")
+    save_pair(pair, stranger, agents.folder / "strange")
     for name in ("tls.crt", "tls.key"):
-        (bed.folder / "strange" / name).rename(bed.folder / "fjord-a" / name)
-    bed.agent("fjord-a").tls.check()
+        (agents.folder / "strange" / name).rename(agents.folder / "fjord-a" / name)
+    agents["fjord-a"].tls.check()
 
 
-async def back_and_empty(bed: Bed) -> None:
+async def back_and_empty(agents: AgentHarness) -> None:
     """A region is silent for a while, and then says that it has no endpoints."""
-    bed.freeze("mesa-a")
-    await bed.clock.sleep(70)
-    bed.write("mesa")
-    bed.thaw("mesa-a")
-    await bed.clock.sleep(3)
+    agents.freeze("mesa-a")
+    await agents.clock.sleep(70)
+    agents.export("mesa")
+    agents.thaw("mesa-a")
+    await agents.clock.sleep(3)
 
 
-async def lost_source(bed: Bed) -> None:
+async def lost_source(agents: AgentHarness) -> None:
     """The folder of manifests is gone."""
-    folder = bed.folder / "fjord" / "source"
+    folder = agents.folder / "fjord" / "source"
     folder.rename(folder.with_name("elsewhere"))
 
 
-def _replace(bed: Bed, agent: str, *names: str) -> None:
+def _replace(agents: AgentHarness, agent: str, *names: str) -> None:
     for name in names:
-        (bed.folder / agent / name).unlink()
+        (agents.folder / agent / name).unlink()

@@ -10,13 +10,10 @@ from pathlib import Path
 import pytest
 
 from clusters.model import ServiceKey
-from replicator.agent.build import Parts
-from replicator.protocol.identity import PeerIdentity
-from replicator.transport.base import Dialer, Listener
 from replicator.transport.dialer import TlsDialer
 from replicator.transport.listener import TlsListener
 from testbed.kube.ports import free_ports
-from tests.integration.world import CLUSTERS, World
+from tests.integration.agent_harness import CLUSTERS, AgentHarness
 from tests.support.certificates import now
 from tests.support.issuers import SHAPES, Issuer, trust
 
@@ -25,7 +22,7 @@ RESTARTED = 5
 """The rotation at which mesa restarts with a journal signed by earlier keys."""
 
 
-class TlsClusterset(World):
+class TlsClusterset(AgentHarness):
     """Agents with real TLS links and certificates from an intermediate CA."""
 
     host = "127.0.0.1"
@@ -36,18 +33,20 @@ class TlsClusterset(World):
         self.rounds = 0
         for cluster in CLUSTERS:
             self.issuer.issue(folder / cluster, cluster)
-            self._ports[cluster] = free_ports(1)[0]
+            self.ports[cluster] = free_ports(1)[0]
 
-    def links(self, parts: Parts, identity: PeerIdentity) -> tuple[Listener, Dialer]:
-        port, admit = self._ports[identity.cluster], parts.agent.links.admit
-        return TlsListener(self.host, port, parts.tls, admit=admit), TlsDialer(parts.tls, now)
+    def listener(self, name, admit):
+        return TlsListener(self.host, self.ports[name], self.tls[name], admit=admit)
+
+    def dialer(self, name):
+        return TlsDialer(self.tls[name], now)
 
     async def churn(self) -> None:
         """Replace one endpoint in each cluster as soon as all have seen the previous change."""
         for number in count():
             wanted = [LASTING, f"10.20.{1 + number // 250}.{1 + number % 250}"]
             for cluster in CLUSTERS:
-                self.write(cluster, *wanted)
+                self.export(cluster, *wanted)
             await self.until(lambda wanted=wanted: self._all_see(wanted))  # type: ignore[misc]
             self.rounds += 1
 
@@ -80,57 +79,58 @@ class TlsClusterset(World):
 
 
 @pytest.fixture
-async def world(tmp_path: Path) -> AsyncIterator[TlsClusterset]:
-    made = TlsClusterset(tmp_path)
-    yield made
-    for running in made.running.values():
-        await running.end()
+async def tls_agents(tmp_path: Path) -> AsyncIterator[TlsClusterset]:
+    async with TlsClusterset(tmp_path) as made:
+        yield made
+        await made.stop()
 
 
-async def test_rotating_leaf_intermediate_and_root_loses_no_endpoint(world: TlsClusterset) -> None:
-    await world.start_all()
-    changes = asyncio.create_task(world.churn())
-    await world.until(lambda: world.rounds)
-    first = world.issuer
+async def test_rotating_leaf_intermediate_and_root_loses_no_endpoint(
+    tls_agents: TlsClusterset,
+) -> None:
+    await tls_agents.start_all()
+    changes = asyncio.create_task(tls_agents.churn())
+    await tls_agents.until(lambda: tls_agents.rounds)
+    first = tls_agents.issuer
     second = Issuer(first.shape, first)
     last = Issuer(first.shape)
     for issuer in (first, second):
         for cluster in CLUSTERS:
-            issuer.issue(world.folder / cluster, cluster)
-        await world.rotated()
+            issuer.issue(tls_agents.folder / cluster, cluster)
+        await tls_agents.rotated()
     for cluster in CLUSTERS:
-        trust(world.folder / cluster, first, last)
-    await world.rotated()
+        trust(tls_agents.folder / cluster, first, last)
+    await tls_agents.rotated()
     for cluster in CLUSTERS:
-        last.issue(world.folder / cluster, cluster, first, last)
-    await world.rotated()
+        last.issue(tls_agents.folder / cluster, cluster, first, last)
+    await tls_agents.rotated()
     for cluster in CLUSTERS:
-        trust(world.folder / cluster, last)
-    await world.rotated()
+        trust(tls_agents.folder / cluster, last)
+    await tls_agents.rotated()
     assert not changes.done()
     changes.cancel()
     await asyncio.gather(changes, return_exceptions=True)
-    assert {world[cluster].agent.replica.own.epoch for cluster in CLUSTERS} == {1}
+    assert {tls_agents[cluster].agent.replica.own.epoch for cluster in CLUSTERS} == {1}
 
 
 async def test_ten_spire_key_rotations_and_a_restart_lose_no_endpoint(
-    world: TlsClusterset,
+    tls_agents: TlsClusterset,
 ) -> None:
     """Each certificate lasts an hour and has a new key."""
-    await world.start_all()
-    changes = asyncio.create_task(world.churn())
-    await world.until(lambda: world.rounds)
+    await tls_agents.start_all()
+    changes = asyncio.create_task(tls_agents.churn())
+    await tls_agents.until(lambda: tls_agents.rounds)
     for number in range(10):
         for cluster in CLUSTERS:
-            world.issuer.issue(world.folder / cluster, cluster)
+            tls_agents.issuer.issue(tls_agents.folder / cluster, cluster)
         if number == RESTARTED:
-            await world.running["mesa"].end()
-            await world.start("mesa")
+            await tls_agents.stop("mesa")
+            await tls_agents.start("mesa")
         for cluster in CLUSTERS:
-            world[cluster].tls.check()
-        await world.changed(1)
-        assert not any(world[cluster].views.status()["problems"] for cluster in CLUSTERS)
+            tls_agents[cluster].tls.check()
+        await tls_agents.changed(1)
+        assert not any(tls_agents[cluster].views.status()["problems"] for cluster in CLUSTERS)
     assert not changes.done()
     changes.cancel()
     await asyncio.gather(changes, return_exceptions=True)
-    assert {world[cluster].agent.replica.own.epoch for cluster in CLUSTERS} == {1}
+    assert {tls_agents[cluster].agent.replica.own.epoch for cluster in CLUSTERS} == {1}

@@ -8,7 +8,7 @@ from replicator.agent.build import Parts
 from replicator.api.views import Selection
 from replicator.transport.base import PeerRefusedError
 from replicator.transport.overload.load import FULL_QUEUES
-from tests.integration.world import CLUSTERS, World
+from tests.integration.agent_harness import CLUSTERS, AgentHarness
 
 
 def hidden(agent: Parts, cluster: str) -> int:
@@ -19,70 +19,70 @@ def hidden(agent: Parts, cluster: str) -> int:
 
 @pytest.mark.covers("P40")
 async def test_addresses_outside_networks_are_relayed_but_not_written_or_listed(
-    world: World,
+    agents: AgentHarness,
 ) -> None:
-    world.write("fjord", "10.20.1.4", "10.30.1.4")
+    agents.export("fjord", "10.20.1.4", "10.30.1.4")
     for cluster in CLUSTERS:
         lists = {"fjord": ["10.20.0.0/16"], "*": ["10.40.0.0/16"]}
-        world.settings = {"networks": lists} if cluster == "mesa" else {}
-        await world.start(cluster)
-    await world.until(lambda: all(map(world.current, CLUSTERS)))
-    world.network.firewall("tundra", "fjord")
-    world.network.firewall("fjord", "tundra")
-    world.network.sever("fjord", "tundra")
-    feed = world["mesa"].views.feed
+        agents.settings = {"networks": lists} if cluster == "mesa" else {}
+        await agents.start(cluster)
+    await agents.until(lambda: all(map(agents.is_synced, CLUSTERS)))
+    agents.network.firewall("tundra", "fjord")
+    agents.network.firewall("fjord", "tundra")
+    agents.network.sever("fjord", "tundra")
+    feed = agents["mesa"].views.feed
     place = feed.place
-    world.write("tundra", "10.50.1.4")
-    world.write("tundra", "10.40.1.4", name="cart-bb2")
-    await world.until(lambda: world.written("tundra") == {"fjord": ["10.20.1.4", "10.30.1.4"]})
-    await world.until(
-        lambda: world.written("mesa") == {"fjord": ["10.20.1.4"], "tundra": ["10.40.1.4"]}
+    agents.export("tundra", "10.50.1.4")
+    agents.export("tundra", "10.40.1.4", name="cart-bb2")
+    await agents.until(lambda: agents.written("tundra") == {"fjord": ["10.20.1.4", "10.30.1.4"]})
+    await agents.until(
+        lambda: agents.written("mesa") == {"fjord": ["10.20.1.4"], "tundra": ["10.40.1.4"]}
     )
     watched = [change["item"]["address"] for _, change in feed.after(place) if change is not None]
     assert watched == ["10.40.1.4"]
 
-    mesa, tundra = world["mesa"], world["tundra"]
-    await world.until(lambda: mesa.views.status()["converged"])
+    mesa, tundra = agents["mesa"], agents["tundra"]
+    await agents.until(lambda: mesa.views.status()["converged"])
     assert (hidden(mesa, "fjord"), hidden(mesa, "tundra")) == (1, 1)
     assert (hidden(tundra, "fjord"), hidden(tundra, "tundra")) == (0, 0)
     shown = {row["address"] for row in mesa.views.state.endpoints(Selection())}
     assert shown == {"10.20.1.4", "10.40.1.4"}
     assert b'replicator_addresses_hidden{origin="fjord"} 1.0' in mesa.views.metrics()
 
-    await world.running.pop("mesa").end()
-    world.settings = {"networks": {"fjord": ["10.30.0.0/16"]}}
-    await world.start("mesa")
-    await world.until(
+    await agents.stop("mesa")
+    agents.settings = {"networks": {"fjord": ["10.30.0.0/16"]}}
+    await agents.start("mesa")
+    await agents.until(
         lambda: (
-            world.written("mesa") == {"fjord": ["10.30.1.4"], "tundra": ["10.40.1.4", "10.50.1.4"]}
+            agents.written("mesa") == {"fjord": ["10.30.1.4"], "tundra": ["10.40.1.4", "10.50.1.4"]}
         )
     )
 
 
 async def test_a_cluster_outside_accept_is_relayed_but_not_written(
-    world: World,
+    agents: AgentHarness,
 ) -> None:
-    world.write("fjord", "10.20.1.4")
-    world.write("tundra", "10.40.1.4")
+    agents.export("fjord", "10.20.1.4")
+    agents.export("tundra", "10.40.1.4")
     for cluster in CLUSTERS:
-        world.settings = {"accept": {"sh*": ["tundra"]}} if cluster == "mesa" else {}
-        await world.start(cluster)
-    await world.until(lambda: all(map(world.current, CLUSTERS)))
-    await world.until(lambda: world.written("mesa") == {"tundra": ["10.40.1.4"]})
-    await world.until(lambda: world.written("tundra") == {"fjord": ["10.20.1.4"]})
-    assert (hidden(world["mesa"], "fjord"), hidden(world["mesa"], "tundra")) == (1, 0)
-    assert {row["address"] for row in world["mesa"].views.state.endpoints(Selection())} == {
+        agents.settings = {"accept": {"sh*": ["tundra"]}} if cluster == "mesa" else {}
+        await agents.start(cluster)
+    await agents.until(lambda: all(map(agents.is_synced, CLUSTERS)))
+    await agents.until(lambda: agents.written("mesa") == {"tundra": ["10.40.1.4"]})
+    await agents.until(lambda: agents.written("tundra") == {"fjord": ["10.20.1.4"]})
+    assert (hidden(agents["mesa"], "fjord"), hidden(agents["mesa"], "tundra")) == (1, 0)
+    assert {row["address"] for row in agents["mesa"].views.state.endpoints(Selection())} == {
         "10.40.1.4"
     }
 
 
 async def test_an_overloaded_agent_rejects_new_peers_and_keeps_existing_ones(
-    world: World,
+    agents: AgentHarness,
 ) -> None:
     for cluster in ("fjord", "mesa"):
-        await world.start(cluster)
-    fjord, mesa = world["fjord"], world["mesa"]
-    await world.until(lambda: mesa.agent.links.connected("fjord"))
+        await agents.start(cluster)
+    fjord, mesa = agents["fjord"], agents["mesa"]
+    await agents.until(lambda: mesa.agent.links.connected("fjord"))
     later = mesa.clock.monotonic() + 3600  # real load samples before this time are ignored
     mesa.agent.links.load.note(later - 1000, 0.0, 0)
     mesa.agent.links.load.note(later, 10_000.0, FULL_QUEUES)
@@ -91,9 +91,9 @@ async def test_an_overloaded_agent_rejects_new_peers_and_keeps_existing_ones(
     assert [one["code"] for one in problems if one["cure"]] == ["shedding"]
 
     configured = mesa.agent.links.peers.pop("tundra")
-    tundra = await world.start("tundra")
-    await world.until(lambda: tundra.agent.links.connected("fjord"))
-    await world.until(lambda: tundra.agent.links.peers["mesa"].error)
+    tundra = await agents.start("tundra")
+    await agents.until(lambda: tundra.agent.links.connected("fjord"))
+    await agents.until(lambda: tundra.agent.links.peers["mesa"].error)
     error = tundra.agent.links.peers["mesa"].error
     assert isinstance(error, PeerRefusedError)
     assert (error.status, error.code, error.retry_after) == (503, "shedding", 10.0)
@@ -109,27 +109,29 @@ async def test_an_overloaded_agent_rejects_new_peers_and_keeps_existing_ones(
 
 @pytest.mark.covers("C70")
 async def test_a_remote_address_in_a_local_slice_is_exported_and_counted_as_a_loop(
-    world: World,
+    agents: AgentHarness,
 ) -> None:
-    world.write("fjord", "10.20.1.4")
-    await world.start_all()
-    await world.until(lambda: world.written("mesa") == {"fjord": ["10.20.1.4"]})
-    mesa = world["mesa"]
+    agents.export("fjord", "10.20.1.4")
+    await agents.start_all()
+    await agents.until(lambda: agents.written("mesa") == {"fjord": ["10.20.1.4"]})
+    mesa = agents["mesa"]
     assert b"replicator_encode_suspect_loop_total 0.0" in mesa.views.metrics()
-    world.write("mesa", "10.20.1.4", "10.20.1.5")
-    await world.until(lambda: world.written("fjord") == {"mesa": ["10.20.1.4", "10.20.1.5"]})
+    agents.export("mesa", "10.20.1.4", "10.20.1.5")
+    await agents.until(lambda: agents.written("fjord") == {"mesa": ["10.20.1.4", "10.20.1.5"]})
     assert b"replicator_encode_suspect_loop_total 1.0" in mesa.views.metrics()
-    world.write("mesa", "10.20.1.4")
-    await world.until(lambda: world.written("fjord") == {"mesa": ["10.20.1.4"]})
+    agents.export("mesa", "10.20.1.4")
+    await agents.until(lambda: agents.written("fjord") == {"mesa": ["10.20.1.4"]})
     assert b"replicator_encode_suspect_loop_total 1.0" in mesa.views.metrics()
 
 
-async def test_the_skipped_gauge_counts_unexportable_addresses_by_reason(world: World) -> None:
-    world.write("fjord", "10.20.1.4", "127.0.0.1")
-    await world.start_all()
-    await world.until(lambda: world.written("mesa") == {"fjord": ["10.20.1.4"]})
-    metrics = world["fjord"].views.metrics
+async def test_the_skipped_gauge_counts_unexportable_addresses_by_reason(
+    agents: AgentHarness,
+) -> None:
+    agents.export("fjord", "10.20.1.4", "127.0.0.1")
+    await agents.start_all()
+    await agents.until(lambda: agents.written("mesa") == {"fjord": ["10.20.1.4"]})
+    metrics = agents["fjord"].views.metrics
     assert b'replicator_skipped{reason="loopback"} 1.0' in metrics()
-    world.write("fjord", "10.20.1.4", "10.20.1.5")
-    await world.until(lambda: world.written("mesa") == {"fjord": ["10.20.1.4", "10.20.1.5"]})
+    agents.export("fjord", "10.20.1.4", "10.20.1.5")
+    await agents.until(lambda: agents.written("mesa") == {"fjord": ["10.20.1.4", "10.20.1.5"]})
     assert b'replicator_skipped{reason="loopback"} 0.0' in metrics()

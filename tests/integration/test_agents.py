@@ -31,95 +31,95 @@ from replicator.origins.elements import kind_of
 from replicator.origins.schema import ENDPOINT
 from replicator.replication.effects import Notice
 from replicator.transport.certificate_authority import issue, save_pair
-from tests.integration.world import CLUSTERS, HurriedClock, World
+from tests.integration.agent_harness import CLUSTERS, AgentHarness
 
 
 async def test_a_manifest_is_replicated_updated_and_deleted_in_other_clusters(
-    world: World,
+    agents: AgentHarness,
 ) -> None:
-    await world.start_all()
-    world.write("fjord", "10.20.1.4", "10.20.1.5")
-    await world.everybody_sees("fjord", "10.20.1.4", "10.20.1.5")
-    world.write("fjord", "10.20.1.5")
-    await world.everybody_sees("fjord", "10.20.1.5")
-    (world.folder / "fjord" / "source" / "cart-aa1.yaml").unlink()
-    await world.everybody_sees("fjord")
-    assert world.written("fjord") == {}
+    await agents.start_all()
+    agents.export("fjord", "10.20.1.4", "10.20.1.5")
+    await agents.wait_replicated("fjord", "10.20.1.4", "10.20.1.5")
+    agents.export("fjord", "10.20.1.5")
+    await agents.wait_replicated("fjord", "10.20.1.5")
+    (agents.folder / "fjord" / "source" / "cart-aa1.yaml").unlink()
+    await agents.wait_replicated("fjord")
+    assert agents.written("fjord") == {}
 
 
-async def test_a_graceful_restart_changes_no_remote_slice(world: World) -> None:
-    world.write("fjord", "10.20.1.4")
-    await world.start_all()
-    await world.everybody_sees("fjord", "10.20.1.4")
-    stamp = world["fjord"].agent.replica.own.elements.version
-    views, ending = world["fjord"].views, asyncio.create_task(world.running.pop("fjord").end())
+async def test_a_graceful_restart_changes_no_remote_slice(agents: AgentHarness) -> None:
+    agents.export("fjord", "10.20.1.4")
+    await agents.start_all()
+    await agents.wait_replicated("fjord", "10.20.1.4")
+    stamp = agents["fjord"].agent.replica.own.elements.version
+    views, ending = agents["fjord"].views, asyncio.create_task(agents.stop("fjord"))
     for _ in range(5):
         await asyncio.sleep(0)
     assert (views.health.ready(), ending.done()) == ((False, ["draining"]), False), "at once"
     await ending
-    await world.until(lambda: not world["mesa"].agent.links.connected("fjord"))
-    assert world.written("mesa") == {"fjord": ["10.20.1.4"]}
-    before = world.stats("mesa")
-    await world.start("fjord")
-    await world.until(lambda: world.current("fjord"))
-    await world.until(lambda: world["mesa"].agent.links.connected("fjord"))
-    rows = world["fjord"].agent.replica.own.elements.live()
+    await agents.until(lambda: not agents["mesa"].agent.links.connected("fjord"))
+    assert agents.written("mesa") == {"fjord": ["10.20.1.4"]}
+    before = agents.file_versions("mesa")
+    await agents.start("fjord")
+    await agents.until(lambda: agents.is_synced("fjord"))
+    await agents.until(lambda: agents["mesa"].agent.links.connected("fjord"))
+    rows = agents["fjord"].agent.replica.own.elements.live()
     assert [stated <= stamp.stamp for e, stated, _ in rows if kind_of(e) == ENDPOINT] == [True]
-    assert world["fjord"].agent.replica.own.epoch == 1
-    assert world.stats("mesa") == before
+    assert agents["fjord"].agent.replica.own.epoch == 1
+    assert agents.file_versions("mesa") == before
 
 
-async def test_a_killed_agent_catches_up_on_changes_after_a_restart(world: World) -> None:
-    world.write("fjord", "10.20.1.4", "10.20.1.5")
-    await world.start_all()
-    await world.everybody_sees("fjord", "10.20.1.4", "10.20.1.5")
-    await world.running.pop("fjord").kill()
-    world.write("fjord", "10.20.1.5", "10.20.1.6")
-    world.write("mesa", "10.40.1.4")
-    await world.start("fjord")
-    await world.everybody_sees("fjord", "10.20.1.5", "10.20.1.6")
-    await world.everybody_sees("mesa", "10.40.1.4")
-    assert world["fjord"].agent.replica.own.epoch == 1
+async def test_a_killed_agent_catches_up_on_changes_after_a_restart(agents: AgentHarness) -> None:
+    agents.export("fjord", "10.20.1.4", "10.20.1.5")
+    await agents.start_all()
+    await agents.wait_replicated("fjord", "10.20.1.4", "10.20.1.5")
+    await agents.kill("fjord")
+    agents.export("fjord", "10.20.1.5", "10.20.1.6")
+    agents.export("mesa", "10.40.1.4")
+    await agents.start("fjord")
+    await agents.wait_replicated("fjord", "10.20.1.5", "10.20.1.6")
+    await agents.wait_replicated("mesa", "10.40.1.4")
+    assert agents["fjord"].agent.replica.own.epoch == 1
 
 
 @pytest.mark.covers("P22")
-async def test_restoring_an_older_journal_resurrects_no_endpoint(world: World) -> None:
-    world.write("fjord", "10.20.1.4", "10.20.1.5")
-    await world.start_all()
-    await world.everybody_sees("fjord", "10.20.1.4", "10.20.1.5")
-    state = world.folder / "mesa" / "state"
-    await world.running.pop("mesa").end()
+async def test_restoring_an_older_journal_resurrects_no_endpoint(agents: AgentHarness) -> None:
+    agents.export("fjord", "10.20.1.4", "10.20.1.5")
+    await agents.start_all()
+    await agents.wait_replicated("fjord", "10.20.1.4", "10.20.1.5")
+    state = agents.folder / "mesa" / "state"
+    await agents.stop("mesa")
     older = {path: path.read_bytes() for path in state.glob("remote.db*")}
-    await world.start("mesa")
-    world.write("fjord", "10.20.1.4")
-    await world.everybody_sees("fjord", "10.20.1.4")
-    before = world.stats("mesa")
-    await world.running.pop("mesa").kill()
+    await agents.start("mesa")
+    agents.export("fjord", "10.20.1.4")
+    await agents.wait_replicated("fjord", "10.20.1.4")
+    before = agents.file_versions("mesa")
+    await agents.kill("mesa")
     for path in state.glob("remote.db*"):
         path.unlink()
     for path, content in older.items():
         path.write_bytes(content)
 
     for other in ("fjord", "tundra"):
-        world.network.cut("mesa", other)
-    mesa = await world.start("mesa")
+        agents.network.cut("mesa", other)
+    mesa = await agents.start("mesa")
     written: list[Any] = []
     mesa.local.target.apply = _recording(mesa.local.target.apply, written)  # type: ignore[union-attr, method-assign]
-    await world.until(lambda: mesa.local.target is not None and mesa.local.target.health().synced)
+    await agents.until(lambda: mesa.local.target is not None and mesa.local.target.health().synced)
     assert len(mesa.others.view(ServiceKey("shop", "cart"))["fjord"]) == 2, (
         "the store is the older one"
     )
     mesa.local.imports.queue.add(ServiceKey("shop", "cart"))
-    await world.until(lambda: mesa.local.imports.queue.idle)
+    await agents.until(lambda: mesa.local.imports.queue.idle)
     for other in ("fjord", "tundra"):
-        world.network.heal("mesa", other)
-    await world.until(lambda: world.current("mesa"))
-    await world.until(lambda: len(mesa.others.view(ServiceKey("shop", "cart"))["fjord"]) == 1)
-    await world.until(lambda: mesa.local.imports.queue.idle)
+        agents.network.heal("mesa", other)
+    await agents.until(lambda: agents.is_synced("mesa"))
+    await agents.until(lambda: len(mesa.others.view(ServiceKey("shop", "cart"))["fjord"]) == 1)
+    await agents.until(lambda: mesa.local.imports.queue.idle)
     assert written == []
-    assert world.stats("mesa") == before
-    world.write("fjord", "10.20.1.6")
-    await world.everybody_sees("fjord", "10.20.1.6")
+    assert agents.file_versions("mesa") == before
+    agents.export("fjord", "10.20.1.6")
+    await agents.wait_replicated("fjord", "10.20.1.6")
 
 
 def _recording(apply: Callable[[Any], Any], written: list[Any]) -> Callable[[Any], Any]:
@@ -133,39 +133,41 @@ def _recording(apply: Callable[[Any], Any], written: list[Any]) -> Callable[[Any
 
 
 async def test_a_lost_journal_opens_a_new_epoch_without_changing_remote_slices(
-    world: World,
+    agents: AgentHarness,
 ) -> None:
-    world.write("fjord", "10.20.1.4")
-    await world.start_all()
-    await world.everybody_sees("fjord", "10.20.1.4")
-    await world.running.pop("fjord").kill()
-    for path in sorted((world.folder / "fjord" / "state").iterdir()):
+    agents.export("fjord", "10.20.1.4")
+    await agents.start_all()
+    await agents.wait_replicated("fjord", "10.20.1.4")
+    await agents.kill("fjord")
+    for path in sorted((agents.folder / "fjord" / "state").iterdir()):
         path.unlink()
-    before = world.stats("mesa")
-    await world.start("fjord")
-    await world.until(lambda: world["fjord"].agent.replica.own.epoch == 2)
-    remote = world["mesa"].agent.replica.remotes["fjord"]
-    await world.until(lambda: remote.version.epoch == 2)
-    assert world.stats("mesa") == before
+    before = agents.file_versions("mesa")
+    await agents.start("fjord")
+    await agents.until(lambda: agents["fjord"].agent.replica.own.epoch == 2)
+    remote = agents["mesa"].agent.replica.remotes["fjord"]
+    await agents.until(lambda: remote.version.epoch == 2)
+    assert agents.file_versions("mesa") == before
 
 
-async def test_edited_or_deleted_target_files_are_repaired(world: World) -> None:
-    world.write("fjord", "10.20.1.4")
-    await world.start_all()
-    await world.everybody_sees("fjord", "10.20.1.4")
-    (path,) = (world.folder / "mesa" / "target").rglob("*.yaml")
+async def test_edited_or_deleted_target_files_are_repaired(agents: AgentHarness) -> None:
+    agents.export("fjord", "10.20.1.4")
+    await agents.start_all()
+    await agents.wait_replicated("fjord", "10.20.1.4")
+    (path,) = (agents.folder / "mesa" / "target").rglob("*.yaml")
     text = path.read_text()
     path.write_text(text.replace("10.20.1.4", "10.66.6.6"))
-    await world.everybody_sees("fjord", "10.20.1.4")
+    await agents.wait_replicated("fjord", "10.20.1.4")
     path.unlink()
-    await world.everybody_sees("fjord", "10.20.1.4")
+    await agents.wait_replicated("fjord", "10.20.1.4")
     path.write_text("no: [yaml")
-    await world.until(lambda: path.read_text() == text)
+    await agents.until(lambda: path.read_text() == text)
 
 
-async def test_a_journal_write_failure_delays_a_change_without_losing_it(world: World) -> None:
-    await world.start_all()
-    fjord = world["fjord"]
+async def test_a_journal_write_failure_delays_a_change_without_losing_it(
+    agents: AgentHarness,
+) -> None:
+    await agents.start_all()
+    fjord = agents["fjord"]
     real = fjord.journal.persist_own
     refusals = iter([JournalError("no room", code="journal_full")])
 
@@ -175,20 +177,22 @@ async def test_a_journal_write_failure_delays_a_change_without_losing_it(world: 
         return await real(batch)
 
     fjord.journal.persist_own = refuse_once  # type: ignore[method-assign]  # a fault, not a fake
-    world.write("fjord", "10.20.1.4")
-    await world.until(lambda: fjord.agent.publisher.failing)
+    agents.export("fjord", "10.20.1.4")
+    await agents.until(lambda: fjord.agent.publisher.failing)
     assert fjord.views.health.ready() == (False, ["journal_failing"])
     assert fjord.views.health.problems()[0]["code"] == "journal_failing"
-    assert world.written("mesa") == {}
-    await world.everybody_sees("fjord", "10.20.1.4")
+    assert agents.written("mesa") == {}
+    await agents.wait_replicated("fjord", "10.20.1.4")
     assert fjord.views.health.ready() == (True, [])
 
 
-async def test_a_remote_commit_that_failed_to_persist_is_stored_on_retry(world: World) -> None:
-    world.write("fjord", "10.20.1.4")
-    await world.start_all()
-    await world.everybody_sees("fjord", "10.20.1.4")
-    recorder = world["mesa"].agent.recorder
+async def test_a_remote_commit_that_failed_to_persist_is_stored_on_retry(
+    agents: AgentHarness,
+) -> None:
+    agents.export("fjord", "10.20.1.4")
+    await agents.start_all()
+    await agents.wait_replicated("fjord", "10.20.1.4")
+    recorder = agents["mesa"].agent.recorder
     real = recorder._journal.persist_remote
     calls: list[Any] = []
 
@@ -197,118 +201,117 @@ async def test_a_remote_commit_that_failed_to_persist_is_stored_on_retry(world: 
         raise JournalError("no room", code="journal_full")
 
     recorder._journal.persist_remote = refuse  # type: ignore[method-assign]
-    world.write("fjord", "10.20.1.4", "10.20.1.5")
-    await world.everybody_sees("fjord", "10.20.1.4", "10.20.1.5")
-    await world.until(lambda: recorder.failing)
+    agents.export("fjord", "10.20.1.4", "10.20.1.5")
+    await agents.wait_replicated("fjord", "10.20.1.4", "10.20.1.5")
+    await agents.until(lambda: recorder.failing)
     recorder._journal.persist_remote = real  # type: ignore[method-assign]
     assert await recorder.flush()
     assert recorder.failing is None
-    await world.running.pop("mesa").kill()
+    await agents.kill("mesa")
     for cluster in ("fjord", "tundra"):
-        await world.running.pop(cluster).end()
-    mesa = await world.start("mesa")
+        await agents.stop(cluster)
+    mesa = await agents.start("mesa")
     index = mesa.agent.replica.remotes["fjord"].index
     assert len(index.visible(ServiceKey("shop", "cart"))) == 2
 
 
-async def test_a_partitioned_cluster_keeps_its_slices_and_catches_up(world: World) -> None:
-    world.write("fjord", "10.20.1.4")
-    await world.start_all()
-    await world.everybody_sees("fjord", "10.20.1.4")
+async def test_a_partitioned_cluster_keeps_its_slices_and_catches_up(agents: AgentHarness) -> None:
+    agents.export("fjord", "10.20.1.4")
+    await agents.start_all()
+    await agents.wait_replicated("fjord", "10.20.1.4")
     for other in ("fjord", "mesa"):
-        world.network.cut("tundra", other)
-        world.network.sever("tundra", other)
-    world.write("fjord", "10.20.1.9")
-    await world.until(lambda: world.written("mesa").get("fjord") == ["10.20.1.9"])
-    assert world.written("tundra") == {"fjord": ["10.20.1.4"]}
+        agents.network.cut("tundra", other)
+        agents.network.sever("tundra", other)
+    agents.export("fjord", "10.20.1.9")
+    await agents.until(lambda: agents.written("mesa").get("fjord") == ["10.20.1.9"])
+    assert agents.written("tundra") == {"fjord": ["10.20.1.4"]}
     for other in ("fjord", "mesa"):
-        world.network.heal("tundra", other)
-    await world.everybody_sees("fjord", "10.20.1.9")
+        agents.network.heal("tundra", other)
+    await agents.wait_replicated("fjord", "10.20.1.9")
 
 
 @pytest.mark.covers("C49")
 async def test_a_stale_cluster_is_written_not_ready_and_restored_when_it_returns(
-    world: World,
+    agents: AgentHarness,
 ) -> None:
     def silent() -> bool:
-        texts = world.contents("mesa", "fjord").values()
+        texts = agents.contents("mesa", "fjord").values()
         return bool(texts) and all(b"ready: false" in t and b"serving: false" in t for t in texts)
 
-    world.settings = {"stale": {"policy": "not-ready", "after": "3s"}}
-    world.clock = HurriedClock(4)
-    world.write("mesa", "10.30.1.4")  # otherwise routing fails open to the stale cluster
-    world.write("fjord", "10.20.1.4", "10.20.1.5")
-    await world.start_all()
-    await world.everybody_sees("fjord", "10.20.1.4", "10.20.1.5")
-    before = world.contents("mesa", "fjord")
-    version = world["mesa"].agent.replica.remotes["fjord"].version
+    agents.settings = {"stale": {"policy": "not-ready", "after": "3s"}}
+    agents.export("mesa", "10.30.1.4")  # otherwise routing fails open to the stale cluster
+    agents.export("fjord", "10.20.1.4", "10.20.1.5")
+    await agents.start_all()
+    await agents.wait_replicated("fjord", "10.20.1.4", "10.20.1.5")
+    before = agents.contents("mesa", "fjord")
+    version = agents["mesa"].agent.replica.remotes["fjord"].version
     for other in ("mesa", "tundra"):
-        world.network.cut("fjord", other)
-        world.network.sever("fjord", other)
-    await world.until(silent)
-    assert world.contents("mesa", "fjord").keys() == before.keys()
-    remote = world["mesa"].agent.replica.remotes["fjord"]
+        agents.network.cut("fjord", other)
+        agents.network.sever("fjord", other)
+    await agents.until(silent)
+    assert agents.contents("mesa", "fjord").keys() == before.keys()
+    remote = agents["mesa"].agent.replica.remotes["fjord"]
     assert (remote.version, remote.elements.tombstone_count) == (version, 0)
-    endpoints = list(world["mesa"].views.state.endpoints(Selection(cluster="fjord")))
+    endpoints = list(agents["mesa"].views.state.endpoints(Selection(cluster="fjord")))
     assert [item["ready"] for item in endpoints] == [True, True]
-    discovered = world["mesa"].views.state.routed(Selection(cluster="fjord"))
+    discovered = agents["mesa"].views.state.routed(Selection(cluster="fjord"))
     assert [item["ready"] for item in discovered] == [False, False]
-    row = next(row for row in world["mesa"].views.state.clusters() if row["cluster"] == "fjord")
+    row = next(row for row in agents["mesa"].views.state.clusters() if row["cluster"] == "fjord")
     assert (row["policy"], row["state"]) == ("not-ready", "stale")
 
     # Neither a restart nor a relay's copy of its state makes it ready again.
-    written = world.stats("mesa")
-    await world.running.pop("mesa").end()
-    await world.start("mesa")
-    await world.until(lambda: world.current("mesa"))
-    await world.until(lambda: (world["mesa"].others.staleness("fjord") or 0.0) > 4.0)
+    written = agents.file_versions("mesa")
+    await agents.stop("mesa")
+    await agents.start("mesa")
+    await agents.until(lambda: agents.is_synced("mesa"))
+    await agents.until(lambda: (agents["mesa"].others.staleness("fjord") or 0.0) > 4.0)
     assert silent()
-    assert world.stats("mesa") == written
+    assert agents.file_versions("mesa") == written
 
     for other in ("mesa", "tundra"):
-        world.network.heal("fjord", other)
-    await world.until(lambda: world.contents("mesa", "fjord") == before)
-    assert world["mesa"].agent.replica.remotes["fjord"].version == version
+        agents.network.heal("fjord", other)
+    await agents.until(lambda: agents.contents("mesa", "fjord") == before)
+    assert agents["mesa"].agent.replica.remotes["fjord"].version == version
 
 
 @pytest.mark.covers("M10")
 async def test_an_empty_cluster_returning_from_stale_keeps_its_slices_until_release(
-    world: World,
+    agents: AgentHarness,
 ) -> None:
-    world.settings = {"stale": {"after": "3s"}, "guard": {"fresh_for": "10m"}}
-    world.write("fjord", "10.20.1.4", "10.20.1.5")
-    await world.start_all()
-    await world.everybody_sees("fjord", "10.20.1.4", "10.20.1.5")
-    mesa = world["mesa"]
+    agents.settings = {"stale": {"after": "3s"}, "guard": {"fresh_for": "10m"}}
+    agents.export("fjord", "10.20.1.4", "10.20.1.5")
+    await agents.start_all()
+    await agents.wait_replicated("fjord", "10.20.1.4", "10.20.1.5")
+    mesa = agents["mesa"]
     for other in ("mesa", "tundra"):
-        world.network.cut("fjord", other)
-        world.network.sever("fjord", other)
-    (world.folder / "fjord" / "source" / "cart-aa1.yaml").unlink()
-    await world.until(lambda: (mesa.others.staleness("fjord") or 0.0) > 3.2)
+        agents.network.cut("fjord", other)
+        agents.network.sever("fjord", other)
+    (agents.folder / "fjord" / "source" / "cart-aa1.yaml").unlink()
+    await agents.until(lambda: (mesa.others.staleness("fjord") or 0.0) > 3.2)
     for other in ("mesa", "tundra"):
-        world.network.heal("fjord", other)
-    await world.until(lambda: mesa.views.status()["withdrawals_held"])
+        agents.network.heal("fjord", other)
+    await agents.until(lambda: mesa.views.status()["withdrawals_held"])
     assert mesa.others.view(ServiceKey("shop", "cart")) == {}, "it is committed"
     row = {"service": "shop/cart", "cluster": "fjord", "removed": 2, "written": 2}
-    status = await world.ask("mesa", "status")
+    status = await agents.query("mesa", "status")
     assert status["withdrawals_held"] == [row]
     assert [problem["code"] for problem in status["problems"]] == ["withdrawal_held"]
     assert b"replicator_withdrawals_held 1.0" in mesa.views.metrics()
-    assert world.written("mesa") == {"fjord": ["10.20.1.4", "10.20.1.5"]}
-    client = AgentClient(parse_address(f"unix:{world.folder / 'mesa'}.sock"))
+    assert agents.written("mesa") == {"fjord": ["10.20.1.4", "10.20.1.5"]}
+    client = AgentClient(parse_address(agents.address("mesa")))
     with pytest.raises(InputError, match="no cluster fjrod is known; did you mean fjord"):
         await asyncio.to_thread(client.release, "fjrod", None)
     assert await asyncio.to_thread(client.release, "fjord", None) == {"released": [row]}
-    await world.until(lambda: world.written("mesa") == {})
-    await world.until(lambda: mesa.views.status()["withdrawals_held"] == [])
+    await agents.until(lambda: agents.written("mesa") == {})
+    await agents.until(lambda: mesa.views.status()["withdrawals_held"] == [])
 
 
-async def test_the_api_reports_status_snapshot_endpoints_and_metrics(world: World) -> None:
-    world.write("fjord", "10.20.1.4")
-    await world.start_all()
-    await world.everybody_sees("fjord", "10.20.1.4")
-    await world.until(lambda: world["mesa"].views.status()["converged"])
-    status = await world.ask("mesa", "status")
+async def test_the_api_reports_status_snapshot_endpoints_and_metrics(agents: AgentHarness) -> None:
+    agents.export("fjord", "10.20.1.4")
+    await agents.start_all()
+    await agents.wait_replicated("fjord", "10.20.1.4")
+    await agents.until(lambda: agents["mesa"].views.status()["converged"])
+    status = await agents.query("mesa", "status")
     assert status["agent"]["ready"] is True
     assert status["converged"] is True
     assert [row["cluster"] for row in status["clusters"]] == list(CLUSTERS)
@@ -316,25 +319,25 @@ async def test_the_api_reports_status_snapshot_endpoints_and_metrics(world: Worl
     assert (fjord["state"], fjord["services"], fjord["via"]) == ("fresh", 1, "fjord")
     assert [peer["state"] for peer in status["peers"]] == ["connected", "connected"]
     assert status["problems"] == []
-    snapshot = await world.ask("mesa", "snapshot")
+    snapshot = await agents.query("mesa", "snapshot")
     assert [row["cluster"] for row in snapshot["origins"]] == list(CLUSTERS)
-    rows = list(world["mesa"].views.state.endpoints(Selection("shop", "cart", "fjord")))
+    rows = list(agents["mesa"].views.state.endpoints(Selection("shop", "cart", "fjord")))
     assert [row["address"] for row in rows] == ["10.20.1.4"]
-    assert list(world["mesa"].views.state.endpoints(Selection(cluster="mesa"))) == []
-    assert world["mesa"].views.state.services()["items"][0]["clusters"][0]["ready"] == 1
-    assert world["mesa"].views.config()["cluster"] == "mesa"
-    assert b"replicator_ready 1.0" in world["mesa"].views.metrics()
-    assert world["mesa"].views.health.healthy() == (True, [])
+    assert list(agents["mesa"].views.state.endpoints(Selection(cluster="mesa"))) == []
+    assert agents["mesa"].views.state.services()["items"][0]["clusters"][0]["ready"] == 1
+    assert agents["mesa"].views.config()["cluster"] == "mesa"
+    assert b"replicator_ready 1.0" in agents["mesa"].views.metrics()
+    assert agents["mesa"].views.health.healthy() == (True, [])
 
 
-async def test_every_latency_histogram_has_samples_after_changes(world: World) -> None:
-    await world.start_all()
+async def test_every_latency_histogram_has_samples_after_changes(agents: AgentHarness) -> None:
+    await agents.start_all()
     for octet in (4, 5):
         for cluster in ("fjord", "mesa", "tundra"):
-            world.write(cluster, f"10.20.1.{octet}")
+            agents.export(cluster, f"10.20.1.{octet}")
         for cluster in ("fjord", "mesa", "tundra"):
-            await world.everybody_sees(cluster, f"10.20.1.{octet}")
-    text = world["fjord"].views.metrics().decode()
+            await agents.wait_replicated(cluster, f"10.20.1.{octet}")
+    text = agents["fjord"].views.metrics().decode()
     counted = dict(line.rsplit(" ", 1) for line in text.splitlines() if "_seconds_count" in line)
     mine = {name: float(value) for name, value in counted.items()}
     silent = [name for name, value in mine.items() if value == 0 and 'origin="fjord"' not in name]
@@ -342,201 +345,212 @@ async def test_every_latency_histogram_has_samples_after_changes(world: World) -
     assert silent == []
 
 
-async def test_watchers_see_own_and_remote_changes_as_they_are_committed(world: World) -> None:
-    await world.start_all()
-    feeds = [world[cluster].views.feed for cluster in ("fjord", "mesa")]
+async def test_watchers_see_own_and_remote_changes_as_they_are_committed(
+    agents: AgentHarness,
+) -> None:
+    await agents.start_all()
+    feeds = [agents[cluster].views.feed for cluster in ("fjord", "mesa")]
     places = [feed.place for feed in feeds]
 
     def seen() -> list[list[dict[str, Any]]]:
         rows = [feed.after(place) for feed, place in zip(feeds, places, strict=True)]
         return [[change for _, change in row if change is not None] for row in rows]
 
-    world.write("fjord", "10.20.1.4")
-    await world.until(lambda: [len(changes) for changes in seen()] == [1, 1])
-    (world.folder / "fjord" / "source" / "cart-aa1.yaml").unlink()
-    await world.until(lambda: [len(changes) for changes in seen()] == [2, 2])
+    agents.export("fjord", "10.20.1.4")
+    await agents.until(lambda: [len(changes) for changes in seen()] == [1, 1])
+    (agents.folder / "fjord" / "source" / "cart-aa1.yaml").unlink()
+    await agents.until(lambda: [len(changes) for changes in seen()] == [2, 2])
     for changes in seen():
         assert [change["op"] for change in changes] == ["add", "remove"]
         assert {change["item"]["address"] for change in changes} == {"10.20.1.4"}
         assert {change["origin"] for change in changes} == {"fjord"}
 
 
-async def test_a_renewed_certificate_signs_heads_immediately(world: World) -> None:
-    world.write("fjord", "10.20.1.4")
-    await world.start_all()
-    await world.everybody_sees("fjord", "10.20.1.4")
-    home = world.folder / "fjord"
+async def test_a_renewed_certificate_signs_heads_immediately(agents: AgentHarness) -> None:
+    agents.export("fjord", "10.20.1.4")
+    await agents.start_all()
+    await agents.wait_replicated("fjord", "10.20.1.4")
+    home = agents.folder / "fjord"
     for name in ("tls.crt", "tls.key", "ca.crt"):
         (home / name).unlink()
     later = datetime.now(UTC) + timedelta(
         seconds=1
     )  # certificate times have a resolution of one second
-    save_pair(issue(world.authority, "fjord", ["127.0.0.1"], later), world.authority, home)
-    before = world["fjord"].agent.replica.own.signer.key_id
-    assert world["fjord"].tls.check()
-    assert world["fjord"].agent.replica.own.signer.key_id != before
-    remote = world["mesa"].agent.replica.remotes["fjord"]
-    await world.until(lambda: remote.head and remote.head.key_id != before)
-    world.write("fjord", "10.20.1.5")
-    await world.everybody_sees("fjord", "10.20.1.5")
+    save_pair(issue(agents.authority, "fjord", ["127.0.0.1"], later), agents.authority, home)
+    before = agents["fjord"].agent.replica.own.signer.key_id
+    assert agents["fjord"].tls.check()
+    assert agents["fjord"].agent.replica.own.signer.key_id != before
+    remote = agents["mesa"].agent.replica.remotes["fjord"]
+    await agents.until(lambda: remote.head and remote.head.key_id != before)
+    agents.export("fjord", "10.20.1.5")
+    await agents.wait_replicated("fjord", "10.20.1.5")
 
 
 @pytest.mark.covers("C50")
-async def test_a_forgotten_cluster_is_removed_everywhere_until_it_is_admitted(world: World) -> None:
-    world.write("mesa", "10.40.1.4")
-    world.write("tundra", "10.60.1.4")
-    await world.start_all()
-    await world.everybody_sees("mesa", "10.40.1.4")
-    result = await world.decide("fjord", MEMBER, "mesa", FORGOTTEN)
+async def test_a_forgotten_cluster_is_removed_everywhere_until_it_is_admitted(
+    agents: AgentHarness,
+) -> None:
+    agents.export("mesa", "10.40.1.4")
+    agents.export("tundra", "10.60.1.4")
+    await agents.start_all()
+    await agents.wait_replicated("mesa", "10.40.1.4")
+    result = await agents.decide("fjord", MEMBER, "mesa", FORGOTTEN)
     assert result["about"] == "3 elements of 1 service removed here"
     assert result["notes"] == ["mesa was last seen 0 s ago; its agent is now rejected"]
     assert (result["holds"], result["told"], result["untold"]) == (True, ["tundra"], [])
-    await world.running.pop("mesa").end()
+    await agents.stop("mesa")
     for cluster in ("fjord", "tundra"):
-        await world.until(lambda c=cluster: "mesa" not in world.written(c))
-        await world.until(lambda c=cluster: world[c].agent.replica.decisions.forgotten("mesa"))
-        status = world[cluster].views.status()
+        await agents.until(lambda c=cluster: "mesa" not in agents.written(c))
+        await agents.until(lambda c=cluster: agents[c].agent.replica.decisions.forgotten("mesa"))
+        status = agents[cluster].views.status()
         assert status["forgotten"] == ["mesa"]
         assert "mesa" not in [row["cluster"] for row in status["clusters"] + status["peers"]]
-        assert world[cluster].views.health.ready() == (True, [])
-        metrics = world[cluster].views.metrics()
+        assert agents[cluster].views.health.ready() == (True, [])
+        metrics = agents[cluster].views.metrics()
         assert b'"mesa"' not in metrics
         assert b'="tundra"' in metrics
-    assert world.written("fjord") == {"tundra": ["10.60.1.4"]}
+    assert agents.written("fjord") == {"tundra": ["10.60.1.4"]}
 
     # The decision survives a stop of the deciding agent and a restart of another.
-    await world.running.pop("fjord").end()
-    await world.running.pop("tundra").kill()
-    tundra = await world.start("tundra")
+    await agents.stop("fjord")
+    await agents.kill("tundra")
+    tundra = await agents.start("tundra")
     assert tundra.agent.replica.decisions.all_forgotten() == ["mesa"]
     assert "mesa" not in tundra.agent.replica.remotes
     assert "mesa" not in tundra.agent.replica.uids
-    await world.start("fjord")
-    mesa = await world.start("mesa")
+    await agents.start("fjord")
+    mesa = await agents.start("mesa")
     status_of = mesa.agent.links.peers
     for peer in ("fjord", "tundra"):
-        await world.until(lambda p=peer: p in status_of and status_of[p].state == "refused")
+        await agents.until(lambda p=peer: p in status_of and status_of[p].state == "refused")
         error = status_of[peer].error
         assert error is not None
         assert error.code == "cluster_forgotten"
         assert "replicator admit mesa" in error.cure
         assert error.message.endswith("mesa was forgotten by kim")
-    assert "mesa" not in {**world.written("fjord"), **world.written("tundra")}
+    assert "mesa" not in {**agents.written("fjord"), **agents.written("tundra")}
     assert mesa.agent.replica.own.epoch == 1
-    await world.decide("tundra", MEMBER, "mesa", ADMITTED)
-    await world.everybody_sees("mesa", "10.40.1.4")
+    await agents.decide("tundra", MEMBER, "mesa", ADMITTED)
+    await agents.wait_replicated("mesa", "10.40.1.4")
     assert mesa.agent.replica.own.epoch == 2
-    await world.until(lambda: world["fjord"].views.status()["forgotten"] == [])
-    await world.until(lambda: world["fjord"].views.status()["converged"])
-    assert world.written("mesa") == {"tundra": ["10.60.1.4"]}
+    await agents.until(lambda: agents["fjord"].views.status()["forgotten"] == [])
+    await agents.until(lambda: agents["fjord"].views.status()["converged"])
+    assert agents.written("mesa") == {"tundra": ["10.60.1.4"]}
     for cluster in ("fjord", "tundra"):
-        history = await world.ask(cluster, "items", "history")
+        history = await agents.query(cluster, "items", "history")
         result = [(row["setting"], row["replaced"], row["holds"]) for row in history]
         assert result == [(FORGOTTEN, True, False), (ADMITTED, False, True)]
 
 
 @pytest.mark.covers("P55")
 async def test_forgetting_a_cluster_lost_before_a_restart_keeps_agents_ready(
-    world: World,
+    agents: AgentHarness,
 ) -> None:
-    world.clock = HurriedClock(4)
-    world.write("mesa", "10.40.1.4")
-    await world.start_all()
-    await world.everybody_sees("mesa", "10.40.1.4")
-    await world.running.pop("mesa").end()
-    await world.running.pop("tundra").end()
-    tundra = await world.start("tundra")
-    await world.until(lambda: tundra.views.health.ready()[0])
-    fjord = world["fjord"]
-    await world.until(lambda: not fjord.agent.links.connected("mesa"))
-    await world.decide("fjord", MEMBER, "mesa", FORGOTTEN)
+    agents.export("mesa", "10.40.1.4")
+    await agents.start_all()
+    await agents.wait_replicated("mesa", "10.40.1.4")
+    await agents.stop("mesa")
+    await agents.stop("tundra")
+    tundra = await agents.start("tundra")
+    await agents.until(lambda: tundra.views.health.ready()[0])
+    fjord = agents["fjord"]
+    await agents.until(lambda: not fjord.agent.links.connected("mesa"))
+    await agents.decide("fjord", MEMBER, "mesa", FORGOTTEN)
     for cluster in ("fjord", "tundra"):
-        await world.until(lambda c=cluster: world[c].agent.replica.decisions.forgotten("mesa"))
-        await world.until(lambda c=cluster: "mesa" not in world.written(c))
+        await agents.until(lambda c=cluster: agents[c].agent.replica.decisions.forgotten("mesa"))
+        await agents.until(lambda c=cluster: "mesa" not in agents.written(c))
     assert tundra.views.health.ready() == (True, [])
-    assert (await world.ask("tundra", "status"))["forgotten"] == ["mesa"]
+    assert (await agents.query("tundra", "status"))["forgotten"] == ["mesa"]
 
 
 @pytest.mark.covers("P55")
 async def test_a_cluster_forgotten_through_its_own_agent_is_removed_elsewhere(
-    world: World,
+    agents: AgentHarness,
 ) -> None:
-    world.write("mesa", "10.40.1.4")
-    await world.start_all()
-    await world.everybody_sees("mesa", "10.40.1.4")
-    result = await world.decide("mesa", MEMBER, "mesa", FORGOTTEN)
+    agents.export("mesa", "10.40.1.4")
+    await agents.start_all()
+    await agents.wait_replicated("mesa", "10.40.1.4")
+    result = await agents.decide("mesa", MEMBER, "mesa", FORGOTTEN)
     assert (result["told"], result["untold"]) == (["fjord", "tundra"], [])
-    assert [problem["code"] for problem in world["mesa"].views.health.problems()] == [
+    assert [problem["code"] for problem in agents["mesa"].views.health.problems()] == [
         "cluster_forgotten"
     ]
     for cluster in ("fjord", "tundra"):
-        await world.until(lambda c=cluster: "mesa" not in world.written(c))
-    await world.running.pop("mesa").end()
-    mesa = await world.start("mesa")
-    await world.decide("tundra", MEMBER, "mesa", ADMITTED)
-    await world.everybody_sees("mesa", "10.40.1.4")
+        await agents.until(lambda c=cluster: "mesa" not in agents.written(c))
+    await agents.stop("mesa")
+    mesa = await agents.start("mesa")
+    await agents.decide("tundra", MEMBER, "mesa", ADMITTED)
+    await agents.wait_replicated("mesa", "10.40.1.4")
     assert mesa.agent.replica.own.epoch == 2
 
 
-async def test_a_decision_that_reaches_no_peer_is_reported_as_unconfirmed(world: World) -> None:
-    world.clock = HurriedClock(30)
-    fjord = await world.start("fjord")
-    await world.until(lambda: fjord.agent.replica.own.head is not None)
-    result = await world.decide("fjord", MEMBER, "fjord", FORGOTTEN)
+async def test_a_decision_that_reaches_no_peer_is_reported_as_unconfirmed(
+    agents: AgentHarness,
+) -> None:
+    fjord = await agents.start("fjord")
+    await agents.until(lambda: fjord.agent.replica.own.head is not None)
+    result = await agents.decide("fjord", MEMBER, "fjord", FORGOTTEN)
     assert (result["told"], result["untold"], result["late"]) == ([], ["mesa", "tundra"], [])
     assert result["notes"][-1].startswith("not confirmed yet by mesa, tundra")
 
 
-async def test_a_decision_is_confirmed_through_a_relay(world: World) -> None:
-    await world.start_all()
-    world.network.firewall("fjord", "tundra")
-    world.network.firewall("tundra", "fjord")
-    world.network.sever("fjord", "tundra")
-    await world.until(lambda: not world["fjord"].agent.links.connected("tundra"))
+async def test_a_decision_is_confirmed_through_a_relay(agents: AgentHarness) -> None:
+    await agents.start_all()
+    agents.network.firewall("fjord", "tundra")
+    agents.network.firewall("tundra", "fjord")
+    agents.network.sever("fjord", "tundra")
+    await agents.until(lambda: not agents["fjord"].agent.links.connected("tundra"))
     for setting in ("drained", "undrained") * 3:
-        result = await world.decide("fjord", DRAIN, "mesa", setting)
+        result = await agents.decide("fjord", DRAIN, "mesa", setting)
         assert (result["told"], result["untold"]) == (["mesa", "tundra"], [])
 
 
-async def test_admitting_a_cluster_that_is_down_needs_no_confirmation_from_it(world: World) -> None:
-    await world.start_all()
-    await world.running.pop("mesa").end()
-    await world.decide("fjord", MEMBER, "mesa", FORGOTTEN)
-    result = await world.decide("fjord", MEMBER, "mesa", ADMITTED)
+async def test_admitting_a_cluster_that_is_down_needs_no_confirmation_from_it(
+    agents: AgentHarness,
+) -> None:
+    await agents.start_all()
+    await agents.stop("mesa")
+    await agents.decide("fjord", MEMBER, "mesa", FORGOTTEN)
+    result = await agents.decide("fjord", MEMBER, "mesa", ADMITTED)
     assert (result["told"], result["untold"], result["notes"]) == (["tundra"], [], [])
 
 
-async def test_a_decision_signed_with_a_cluster_certificate_is_rejected(world: World) -> None:
-    fjord = await world.start("fjord")
-    await world.until((world.folder / "fjord.sock").exists)
+async def test_a_decision_signed_with_a_cluster_certificate_is_rejected(
+    agents: AgentHarness,
+) -> None:
+    fjord = await agents.start("fjord")
+    await agents.until((agents.folder / "fjord.sock").exists)
     made = Decision(MEMBER, Subject("mesa"), FORGOTTEN, 1, "fjord", fjord.clock.wall_ns())
     with pytest.raises(RefusedError, match="no valid operator signature") as caught:
-        await world.ask("fjord", "decide", described(made.signed(fjord.agent.replica.own.signer)))
+        await agents.query(
+            "fjord", "decide", described(made.signed(fjord.agent.replica.own.signer))
+        )
     assert caught.value.code == "not_an_operator"
 
 
 async def test_peer_notices_are_rate_limited_but_every_decision_is_logged(
-    world: World,
+    agents: AgentHarness,
 ) -> None:
-    world.clock = HurriedClock(30)
-    fjord = await world.start("fjord")
-    await world.until(lambda: fjord.agent.replica.own.head is not None)
+    fjord = await agents.start("fjord")
+    await agents.until(lambda: fjord.agent.replica.own.head is not None)
     with capture_logs() as logs:
         for number in range(1000):
             fields = {"origin": "mesa", "source": "tundra", "met": f"{number:x}"}
             fjord.agent.log(Notice("equivocation", fields, serious=True))
-        await world.decide("fjord", DRAIN, "fjord", "drained")
-        await world.decide("fjord", DRAIN, "fjord", "undrained")
-        await world.decide("fjord", DRAIN, "fjord", "drained")
+        await agents.decide("fjord", DRAIN, "fjord", "drained")
+        await agents.decide("fjord", DRAIN, "fjord", "undrained")
+        await agents.decide("fjord", DRAIN, "fjord", "drained")
     events = Counter(one["event"] for one in logs)
     assert (events["equivocation"], events["traffic_decided"]) == (1, 3)
 
 
-async def test_a_decision_that_cannot_be_stored_is_an_error_and_applies_later(world: World) -> None:
-    await world.start_all()
-    await world.running.pop("mesa").end()
-    fjord = world["fjord"]
-    await world.until(lambda: not fjord.agent.links.connected("mesa"))
+async def test_a_decision_that_cannot_be_stored_is_an_error_and_applies_later(
+    agents: AgentHarness,
+) -> None:
+    await agents.start_all()
+    await agents.stop("mesa")
+    fjord = agents["fjord"]
+    await agents.until(lambda: not fjord.agent.links.connected("mesa"))
     fjord.views.operations.stored_seconds = 0.05
     real = fjord.journal.persist_own
 
@@ -545,74 +559,76 @@ async def test_a_decision_that_cannot_be_stored_is_an_error_and_applies_later(wo
 
     fjord.journal.persist_own = refuse  # type: ignore[method-assign]  # a fault, not a fake
     with pytest.raises(ReplicatorError, match=r"is not stored .* yet: no room") as caught:
-        await world.decide("fjord", MEMBER, "mesa", FORGOTTEN)
+        await agents.decide("fjord", MEMBER, "mesa", FORGOTTEN)
     assert caught.value.code == "decision_not_stored"
     fjord.journal.persist_own = real  # type: ignore[method-assign]
-    await world.until(lambda: world["tundra"].agent.replica.decisions.forgotten("mesa"))
+    await agents.until(lambda: agents["tundra"].agent.replica.decisions.forgotten("mesa"))
 
 
-async def test_a_decision_before_the_first_head_is_reported_as_unpublished(world: World) -> None:
-    fjord = await world.start("fjord")
+async def test_a_decision_before_the_first_head_is_reported_as_unpublished(
+    agents: AgentHarness,
+) -> None:
+    fjord = await agents.start("fjord")
     fjord.views.operations.stored_seconds = 0.05
-    await world.until((world.folder / "fjord.sock").exists)
+    await agents.until((agents.folder / "fjord.sock").exists)
     with pytest.raises(ReplicatorError, match="this agent has not published yet"):
-        await world.decide("fjord", MEMBER, "mesa", FORGOTTEN)
+        await agents.decide("fjord", MEMBER, "mesa", FORGOTTEN)
     assert fjord.agent.replica.decisions.forgotten("mesa")
 
 
 async def test_a_drain_applies_in_every_cluster_and_any_agent_can_undo_it(
-    world: World,
+    agents: AgentHarness,
 ) -> None:
     def drained(at: str, *, ready: bool) -> bool:
-        texts = world.contents(at, "fjord").values()
+        texts = agents.contents(at, "fjord").values()
         result = b"ready: true" if ready else b"ready: false"
         return bool(texts) and all(
             result in t and result.replace(b"ready", b"serving") in t for t in texts
         )
 
-    world.write("fjord", "10.20.1.4")
-    world.write("tundra", "10.40.1.4")
-    await world.start_all()
-    await world.everybody_sees("fjord", "10.20.1.4")
-    await world.everybody_sees("tundra", "10.40.1.4")
-    result = await world.decide("mesa", DRAIN, "fjord", "drained")
+    agents.export("fjord", "10.20.1.4")
+    agents.export("tundra", "10.40.1.4")
+    await agents.start_all()
+    await agents.wait_replicated("fjord", "10.20.1.4")
+    await agents.wait_replicated("tundra", "10.40.1.4")
+    result = await agents.decide("mesa", DRAIN, "fjord", "drained")
     assert result["about"] == "applies to all of its services (currently 1)"
     assert (result["notes"], result["untold"]) == ([], [])
-    await world.until(lambda: drained("mesa", ready=False))
-    await world.until(lambda: drained("tundra", ready=False))
-    explained = await world.ask("mesa", "explain", "shop", "cart", "10.20.1.4")
+    await agents.until(lambda: drained("mesa", ready=False))
+    await agents.until(lambda: drained("tundra", ready=False))
+    explained = await agents.query("mesa", "explain", "shop", "cart", "10.20.1.4")
     assert "Not ready here because fjord is drained by kim since" in str(explained)
-    assert (await world.decide("fjord", DRAIN, "fjord", "drained"))["notes"] == []
-    world.write("tundra")
-    await world.until(lambda: drained("tundra", ready=True))
-    await world.until(lambda: drained("mesa", ready=True))
-    await world.until(lambda: "tundra" not in world.written("fjord"))
+    assert (await agents.decide("fjord", DRAIN, "fjord", "drained"))["notes"] == []
+    agents.export("tundra")
+    await agents.until(lambda: drained("tundra", ready=True))
+    await agents.until(lambda: drained("mesa", ready=True))
+    await agents.until(lambda: "tundra" not in agents.written("fjord"))
     for asked in ("tundra", "fjord"):
-        result = await world.decide(asked, DRAIN, "fjord", "drained")
+        result = await agents.decide(asked, DRAIN, "fjord", "drained")
         kept = "no other ready endpoint is left; drain --last overrides this"
         assert result["notes"] == [f"still ready in shop/cart: {kept}"]
-    await world.decide("tundra", DRAIN, "fjord", "undrained")
-    await world.until(lambda: drained("mesa", ready=True))
-    (row,) = world["fjord"].views.operations.decisions()
+    await agents.decide("tundra", DRAIN, "fjord", "undrained")
+    await agents.until(lambda: drained("mesa", ready=True))
+    (row,) = agents["fjord"].views.operations.decisions()
     assert (row["cluster"], row["setting"], row["by"]) == ("fjord", "undrained", "kim")
 
 
 async def test_explain_says_why_the_last_endpoints_of_a_drained_cluster_stay_ready(
-    world: World,
+    agents: AgentHarness,
 ) -> None:
     both = ("10.20.1.4", "10.20.1.5")
-    world.write("fjord", *both)
-    await world.start_all()
-    await world.everybody_sees("fjord", *both)
-    await world.decide("fjord", WEIGHT, "fjord", 50)
-    await world.decide("fjord", DRAIN, "fjord", "drained")
+    agents.export("fjord", *both)
+    await agents.start_all()
+    await agents.wait_replicated("fjord", *both)
+    await agents.decide("fjord", WEIGHT, "fjord", 50)
+    await agents.decide("fjord", DRAIN, "fjord", "drained")
 
     def one_is_ready() -> bool:
-        texts = b"".join(world.contents("mesa", "fjord").values())
+        texts = b"".join(agents.contents("mesa", "fjord").values())
         return (texts.count(b"ready: true"), texts.count(b"ready: false")) == (1, 1)
 
-    await world.until(one_is_ready)
-    explained = await world.ask("mesa", "explain", "shop", "cart", None)
+    await agents.until(one_is_ready)
+    explained = await agents.query("mesa", "explain", "shop", "cart", None)
     last = {row["written"][0]["ready"]: row["told"][-1] for row in explained["endpoints"]}
     assert last[True].startswith("It is still ready although fjord is drained by kim since")
     assert last[True].endswith(": no other ready endpoint is left; drain --last overrides this.")
@@ -625,14 +641,14 @@ async def test_explain_says_why_the_last_endpoints_of_a_drained_cluster_stay_rea
     assert drained.endswith(f" Addresses: {one['item']['address']}.")
 
 
-async def test_the_state_directory_of_another_cluster_is_rejected(world: World) -> None:
-    world.write("fjord", "10.20.1.4")
-    await world.start_all()
-    await world.everybody_sees("fjord", "10.20.1.4")
-    await world.running.pop("fjord").end()
-    await world.running.pop("tundra").end()
-    shutil.rmtree(world.folder / "tundra" / "state")
-    (world.folder / "fjord" / "state").rename(world.folder / "tundra" / "state")
+async def test_the_state_directory_of_another_cluster_is_rejected(agents: AgentHarness) -> None:
+    agents.export("fjord", "10.20.1.4")
+    await agents.start_all()
+    await agents.wait_replicated("fjord", "10.20.1.4")
+    await agents.stop("fjord")
+    await agents.stop("tundra")
+    shutil.rmtree(agents.folder / "tundra" / "state")
+    (agents.folder / "fjord" / "state").rename(agents.folder / "tundra" / "state")
     with pytest.raises(JournalError, match="belongs to cluster fjord, not tundra") as caught:
-        await world.start("tundra")
+        await agents.start("tundra")
     assert "move this one aside" in caught.value.cure

@@ -1,6 +1,5 @@
 """CLI messages about active decisions and common mistakes, against running agents."""
 
-import asyncio
 import shutil
 from datetime import UTC, datetime
 
@@ -9,11 +8,11 @@ import yaml
 from structlog.testing import capture_logs
 
 from replicator.transport.certificate_authority import create_ca, issue, issue_operator, save_pair
-from tests.integration.world import CLUSTERS, manifest
+from tests.integration.agent_harness import CLUSTERS, manifest
 from tests.replicator.cli.command import run
 
 
-def service(world, name, **annotations):
+def service(agents, name, **annotations):
     """Give mesa a Service with these ``replicator.dev`` annotations."""
     named = {f"replicator.dev/{key.replace('_', '-')}": text for key, text in annotations.items()}
     document = {
@@ -21,35 +20,37 @@ def service(world, name, **annotations):
         "metadata": {"name": name, "namespace": "shop", "annotations": named},
         "spec": {"selector": {"app": name}, "ports": [{"name": "http", "port": 80}]},
     }
-    (world.folder / "mesa" / "source" / f"{name}-service.yaml").write_text(yaml.safe_dump(document))
+    (agents.folder / "mesa" / "source" / f"{name}-service.yaml").write_text(
+        yaml.safe_dump(document)
+    )
 
 
-def operator(world, authority, folder="operator"):
-    path = world.folder / folder
+def operator(agents, authority, folder="operator"):
+    path = agents.folder / folder
     shutil.rmtree(path, ignore_errors=True)
     save_pair(issue_operator(authority, "admin", datetime.now(UTC)), authority, path)
     return path
 
 
-async def start(world):
-    await world.start_all()
-    await world.until(lambda: all(world[one].local.imports.router.current for one in CLUSTERS))
-    await world.until(lambda: len(world.written("mesa")) == 2)
+async def start(agents):
+    await agents.start_all()
+    await agents.until(lambda: all(agents[one].local.imports.router.current for one in CLUSTERS))
+    await agents.until(lambda: len(agents.written("mesa")) == 2)
 
 
 @pytest.fixture
-def cli(world, capsys, monkeypatch):
+def cli(agents, capsys, monkeypatch):
     """Runs commands against mesa. Every cluster has shop/cart."""
-    monkeypatch.setenv("REPLICATOR_OPERATOR", str(operator(world, world.authority)))
-    monkeypatch.setenv("REPLICATOR_AGENT", f"unix:{world.folder / 'mesa'}.sock")
+    monkeypatch.setenv("REPLICATOR_OPERATOR", str(operator(agents, agents.authority)))
+    monkeypatch.setenv("REPLICATOR_AGENT", agents.address("mesa"))
     for number, cluster in enumerate(CLUSTERS):
-        world.write(cluster, f"10.2{number}.1.4")
+        agents.export(cluster, f"10.2{number}.1.4")
     with capture_logs():  # The agents would log to the commands' standard output.
-        yield lambda *words: asyncio.to_thread(run, capsys, *words)
+        yield lambda *words: agents.run_client(run, capsys, *words)
 
 
-async def test_doctor_notes_drains_evacuations_and_weights_until_they_end(world, cli):
-    await start(world)
+async def test_doctor_notes_drains_evacuations_and_weights_until_they_end(agents, cli):
+    await start(agents)
     drained = await cli("drain", "fjord", "--reason", "INC-7")
     assert drained.out.endswith(": applies to all of its services (currently 1)\n")
     await cli("weight", "tundra", "25%", "--service", "shop/cart")
@@ -73,18 +74,18 @@ async def test_doctor_notes_drains_evacuations_and_weights_until_they_end(world,
     assert "has weight" not in (await cli("doctor")).out, "it can no longer be changed"
 
 
-async def test_history_after_a_ca_rotation_warns_about_missing_decisions(world, cli):
-    await start(world)
+async def test_history_after_a_ca_rotation_warns_about_missing_decisions(agents, cli):
+    await start(agents)
     for command in ("drain", "undrain", "drain"):
         await cli(command, "fjord")
-    old, new = world.folder / "operator" / "ca.crt", create_ca("prod", datetime.now(UTC))
-    bundle = old.read_text() + (operator(world, new) / "ca.crt").read_text()
+    old, new = agents.folder / "operator" / "ca.crt", create_ca("prod", datetime.now(UTC))
+    bundle = old.read_text() + (operator(agents, new) / "ca.crt").read_text()
 
     async def restart(change):
         for cluster in CLUSTERS:
-            await world.running.pop(cluster).end()
-            change(cluster, world.folder / cluster)
-        await start(world)
+            await agents.stop(cluster)
+            change(cluster, agents.folder / cluster)
+        await start(agents)
 
     def reissue(cluster, home):
         for name in ("tls.key", "tls.crt", "ca.crt"):
@@ -109,11 +110,11 @@ async def test_history_after_a_ca_rotation_warns_about_missing_decisions(world, 
     assert "--at" not in history.error
 
 
-async def test_an_operator_of_another_clusterset_or_ca_is_rejected_with_the_reason(world, cli):
-    await start(world)
+async def test_an_operator_of_another_clusterset_or_ca_is_rejected_with_the_reason(agents, cli):
+    await start(agents)
     now = datetime.now(UTC)
-    staging = operator(world, create_ca("staging", now), "staging")
-    namesake = operator(world, create_ca("prod", now), "namesake")
+    staging = operator(agents, create_ca("staging", now), "staging")
+    namesake = operator(agents, create_ca("prod", now), "namesake")
 
     async def refusal(folder):
         done = await cli("drain", "fjord", "--operator", folder)
@@ -127,15 +128,15 @@ async def test_an_operator_of_another_clusterset_or_ca_is_rejected_with_the_reas
     await cli("drain", "fjord")
     assert "is for the clusterset staging, but this agent is in prod" in await refusal(staging)
     assert "the operator directory is from another CA" in await refusal(namesake)
-    assert len(world["mesa"].views.operations.history()) == 1
+    assert len(agents["mesa"].views.operations.history()) == 1
 
 
-async def test_only_a_misspelled_service_gets_a_suggestion(world, cli):
-    world.settings = {"source": {"kind": "directory", "path": "source", "export": "annotated"}}
-    service(world, "cart", export="true")
-    service(world, "carts", globl="true")
-    await world.start_all()
-    await world.until(lambda: all(world[one].local.imports.router.current for one in CLUSTERS))
+async def test_only_a_misspelled_service_gets_a_suggestion(agents, cli):
+    agents.settings = {"source": {"kind": "directory", "path": "source", "export": "annotated"}}
+    service(agents, "cart", export="true")
+    service(agents, "carts", globl="true")
+    await agents.start_all()
+    await agents.until(lambda: all(agents[one].local.imports.router.current for one in CLUSTERS))
     explained = await cli("explain", "shop/carts")
     assert "rename it to replicator.dev/global" in explained.out
     for command in ("explain", "endpoints"):
@@ -158,13 +159,15 @@ async def test_only_a_misspelled_service_gets_a_suggestion(world, cli):
     assert elsewhere.error.endswith("name a cluster that has it: mesa (unknown_service)")
 
 
-async def test_impact_groups_equal_rows(world, cli):
+async def test_impact_groups_equal_rows(agents, cli):
     for number, cluster in enumerate(CLUSTERS):
         addresses = f"10.2{number}.2.4", f"10.2{number}.2.5"
         pay = manifest(*addresses, name="pay-1", service="pay")
-        (world.folder / cluster / "source" / "pay.yaml").write_text(pay)
-    await start(world)
-    await world.until(lambda: all(sum(map(len, world.written(c).values())) == 6 for c in CLUSTERS))
+        (agents.folder / cluster / "source" / "pay.yaml").write_text(pay)
+    await start(agents)
+    await agents.until(
+        lambda: all(sum(map(len, agents.written(c).values())) == 6 for c in CLUSTERS)
+    )
     assert (await cli("impact", "fjord")).out.splitlines()[:7] == [
         "2 services would move.",
         "",

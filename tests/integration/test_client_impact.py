@@ -13,9 +13,8 @@ from replicator.origins.decisions import DRAIN
 from replicator.probing.reachability import Result
 from replicator.routing.model import Output, Reason, RouteOutcome, Summary
 from tests.integration import faults
-from tests.integration.takeover_bed import bed_of
+from tests.integration.agent_harness import WITH_STANDBY, AgentHarness
 from tests.integration.test_diagnostic_commands import run_cli
-from tests.integration.world import World
 from tests.support.virtual_loop import in_virtual_time
 
 CART = ServiceKey("shop", "cart")
@@ -23,52 +22,52 @@ CART = ServiceKey("shop", "cart")
 
 @contextlib.asynccontextmanager
 async def two_clusters(directory, **settings):
-    async with bed_of(directory) as bed:
-        bed.settings = settings
-        bed.write("fjord", "10.20.1.1")
-        bed.write("mesa", "10.40.1.1")
-        await bed.start_all("fjord-a", "mesa-a")
-        await bed.sees("fjord", "mesa", "10.40.1.1")
-        yield bed
+    async with AgentHarness(directory, WITH_STANDBY) as agents:
+        agents.settings = settings
+        agents.export("fjord", "10.20.1.1")
+        agents.export("mesa", "10.40.1.1")
+        await agents.start_all("fjord-a", "mesa-a")
+        await agents.wait_written("fjord", "mesa", "10.40.1.1")
+        yield agents
 
 
 @in_virtual_time
 async def test_unreachable_cluster_is_reported_until_it_recovers(tmp_path, capsys):
-    async with two_clusters(tmp_path) as bed:
-        views = bed.agent("fjord-a").views
-        await faults.pod_network_cut(bed)
-        await bed.clock.sleep(10)
-        doctor = await run_cli(bed, capsys, "doctor")
+    async with two_clusters(tmp_path) as agents:
+        views = agents["fjord-a"].views
+        await faults.pod_network_cut(agents)
+        await agents.clock.sleep(10)
+        doctor = await run_cli(agents, capsys, "doctor")
         moved = "shop/cart: traffic goes to fjord because mesa is unreachable (since "
         assert doctor.status == 1
         assert doctor.out.startswith("fjord: shop/mail: clients have no ready endpoint")
         assert doctor.out.index(moved) < doctor.out.index("cluster mesa: pods unreachable since")
-        status = await run_cli(bed, capsys, "status")
+        status = await run_cli(agents, capsys, "status")
         assert status.status == 1
         assert status.out.startswith("ROUTES     1 failover, 1 last resort, 1 no endpoints\n")
         assert moved in status.out
-        explain = await run_cli(bed, capsys, "explain", "shop/pay")
+        explain = await run_cli(agents, capsys, "explain", "shop/pay")
         assert explain.out.startswith("EndpointSlices: Traffic goes to mesa as a last resort")
         routing = views.status()["routing"]
         assert {one["since"] for one in routing["affected"]} == {routing["paths"][0]["since"]}
         assert b'routed_services{fault="true",outcome="last_resort"} 1.0' in views.metrics()
-        faults.probes_return(bed, Result.ACCEPTED)
-        await bed.clock.sleep(5)
-        recovering = (await run_cli(bed, capsys, "doctor")).out
+        faults.probes_return(agents, Result.ACCEPTED)
+        await agents.clock.sleep(5)
+        recovering = (await run_cli(agents, capsys, "doctor")).out
         assert "it responds again, but must do so for 10 s\n    no action is needed" in recovering
-        await bed.clock.sleep(25)
+        await agents.clock.sleep(25)
         assert assess(views.status()) == []
         assert b'routed_services{fault="true",outcome="last_resort"} 0.0' in views.metrics()
 
 
 @in_virtual_time
 async def test_unreachable_zone_is_named_until_it_recovers(tmp_path, capsys):
-    async with two_clusters(tmp_path) as bed:
-        views = bed.agent("fjord-a").views
-        await faults.zone_cut(bed)
-        await bed.clock.sleep(6)
-        doctor = await run_cli(bed, capsys, "doctor")
-        status = await run_cli(bed, capsys, "status")
+    async with two_clusters(tmp_path) as agents:
+        views = agents["fjord-a"].views
+        await faults.zone_cut(agents)
+        await agents.clock.sleep(6)
+        doctor = await run_cli(agents, capsys, "doctor")
+        status = await run_cli(agents, capsys, "status")
         assert (doctor.status, status.status) == (1, 1)
         assert "zone mesa-1a of mesa is unreachable" in doctor.out.splitlines()[0]
         assert "cluster mesa: zone mesa-1a unreachable since" in doctor.out
@@ -79,22 +78,22 @@ async def test_unreachable_zone_is_named_until_it_recovers(tmp_path, capsys):
         assert path["unreachable_zones"] == [{"zone": "mesa-1a", "since": affected["since"]}]
         assert "shop/pay" in path["serves"]["names"]
         assert b'zone_unreachable{cluster="mesa",zone="mesa-1a"} 1.0' in views.metrics()
-        faults.probes_return(bed, Result.ACCEPTED)
-        await bed.clock.sleep(30)
+        faults.probes_return(agents, Result.ACCEPTED)
+        await agents.clock.sleep(30)
         assert assess(views.status()) == []
         assert b'zone_unreachable{cluster="mesa",zone="mesa-1a"} 0.0' in views.metrics()
 
 
 @in_virtual_time
 async def test_unverified_cluster_is_reported_without_failing(tmp_path, capsys):
-    async with two_clusters(tmp_path) as bed:
-        await bed.clock.sleep(5)
-        disabled = await run_cli(bed, capsys, "doctor")
+    async with two_clusters(tmp_path) as agents:
+        await agents.clock.sleep(5)
+        disabled = await run_cli(agents, capsys, "doctor")
         assert "note: automatic failover is off for every remote cluster: probes." in disabled.out
-        assert (await run_cli(bed, capsys, "doctor", "-o", "json")).document["items"] == []
-        faults.probes_return(bed, Result.TIMEOUT)
-        await bed.clock.sleep(10)
-        blocked = await run_cli(bed, capsys, "doctor")
+        assert (await run_cli(agents, capsys, "doctor", "-o", "json")).document["items"] == []
+        faults.probes_return(agents, Result.TIMEOUT)
+        await agents.clock.sleep(10)
+        blocked = await run_cli(agents, capsys, "doctor")
         assert "warning: automatic failover is off for mesa: no current endpoint" in blocked.out
         assert (disabled.status, blocked.status) == (0, 0)
         assert "Nothing is wrong" not in disabled.out + blocked.out
@@ -102,59 +101,55 @@ async def test_unverified_cluster_is_reported_without_failing(tmp_path, capsys):
 
 @in_virtual_time
 async def test_traffic_to_a_silent_cluster_is_reported_even_after_state_loss(tmp_path, capsys):
-    async with two_clusters(tmp_path) as bed:
-        await bed.kill("mesa-a")
-        await bed.clock.sleep(30)
+    async with two_clusters(tmp_path) as agents:
+        await agents.kill("mesa-a")
+        await agents.clock.sleep(30)
         assert (
-            "mesa has been silent for" in (await run_cli(bed, capsys, "explain", "shop/cart")).out
+            "mesa has been silent for"
+            in (await run_cli(agents, capsys, "explain", "shop/cart")).out
         )
-        before = await run_cli(bed, capsys, "doctor")
-        await bed.end("fjord-a")
+        before = await run_cli(agents, capsys, "doctor")
+        await agents.stop("fjord-a")
         shutil.rmtree(tmp_path / "fjord-a" / "state")
-        await bed.start_all("fjord-a")
-        await bed.clock.sleep(5)
-        for doctor in (before, await run_cli(bed, capsys, "doctor")):
+        await agents.start_all("fjord-a")
+        await agents.clock.sleep(5)
+        for doctor in (before, await run_cli(agents, capsys, "doctor")):
             assert doctor.out.splitlines()[:2] == [
                 "fjord: shop/cart: clients are still sent to silent cluster mesa",
                 "    if mesa is down, run `replicator drain mesa`",
             ]
-        explain = await run_cli(bed, capsys, "explain", "shop/cart/10.40.1.1")
+        explain = await run_cli(agents, capsys, "explain", "shop/cart/10.40.1.1")
         assert explain.status == 0
         assert "mesa is known only from EndpointSlices" in explain.out
 
 
 @in_virtual_time
 async def test_stale_failover_is_dated_when_the_policy_took_effect(tmp_path):
-    async with two_clusters(tmp_path, stale={"policy": "not-ready", "after": "10s"}) as bed:
-        await bed.kill("mesa-a")
-        killed = bed.clock.wall_ns()
-        await bed.clock.sleep(30)
-        (group,) = bed.agent("fjord-a").views.status()["routing"]["affected"]
+    async with two_clusters(tmp_path, stale={"policy": "not-ready", "after": "10s"}) as agents:
+        await agents.kill("mesa-a")
+        killed = agents.clock.wall_ns()
+        await agents.clock.sleep(30)
+        (group,) = agents["fjord-a"].views.status()["routing"]["affected"]
         assert (group["causes"], group["fault"]) == ({"mesa": "stale"}, True)
         assert 7e9 < int(group["since"]) - killed < 12e9
 
 
-async def test_drain_is_a_notice_dated_by_its_decision(tmp_path):
-    world = World(tmp_path)
-    world.write("fjord", "10.20.1.1")
-    try:
-        await world.start_all()
-        await world.everybody_sees("fjord", "10.20.1.1")
-        decision = await world.decide("mesa", DRAIN, "fjord", "drained")
-        await world.until(lambda: world["mesa"].views.status()["routing"]["affected"])
-        status = {"routing": world["mesa"].views.status()["routing"]}
-        assert status["routing"]["affected"][0]["since"] == decision["at"]
-        assert assess(status) == []
-        assert "last resort: fjord is drained" in notices_of(status)[0].message
-    finally:
-        for running in world.running.values():
-            await running.end()
+async def test_drain_is_a_notice_dated_by_its_decision(agents):
+    agents.export("fjord", "10.20.1.1")
+    await agents.start_all()
+    await agents.wait_replicated("fjord", "10.20.1.1")
+    decision = await agents.decide("mesa", DRAIN, "fjord", "drained")
+    await agents.until(lambda: agents["mesa"].views.status()["routing"]["affected"])
+    status = {"routing": agents["mesa"].views.status()["routing"]}
+    assert status["routing"]["affected"][0]["since"] == decision["at"]
+    assert assess(status) == []
+    assert "last resort: fjord is drained" in notices_of(status)[0].message
 
 
 @in_virtual_time
 async def test_report_is_bounded_and_keeps_rare_warnings(tmp_path):
-    async with two_clusters(tmp_path) as bed:
-        parts = bed.agent("fjord-a")
+    async with two_clusters(tmp_path) as agents:
+        parts = agents["fjord-a"]
         planning = parts.local.imports.planning
         for number in range(3000):
             key = ServiceKey("shop", f"s{number}")
@@ -183,11 +178,11 @@ def test_every_alert_has_a_runbook():
 
 @in_virtual_time
 async def test_silent_cluster_stays_reported_when_its_connection_times_out(tmp_path):
-    async with two_clusters(tmp_path) as bed:
-        bed.freeze("mesa-a")
-        await bed.clock.sleep(6)
+    async with two_clusters(tmp_path) as agents:
+        agents.freeze("mesa-a")
+        await agents.clock.sleep(6)
         codes = []
         for _ in range(25):
-            codes.append(assess(bed.agent("fjord-a").views.status())[0].code)
-            await bed.clock.sleep(1)
+            codes.append(assess(agents["fjord-a"].views.status())[0].code)
+            await agents.clock.sleep(1)
         assert codes == ["traffic_to_silent_cluster"] * 25

@@ -14,7 +14,7 @@ import yaml
 
 from replicator.api.findings import assess
 from replicator.errors import InputError, RefusedError
-from tests.integration.takeover_bed import Bed, bed_of
+from tests.integration.agent_harness import WITH_STANDBY, AgentHarness
 from tests.replicator.cli.command import Done, run
 from tests.support.virtual_loop import in_virtual_time
 
@@ -22,18 +22,18 @@ NAMES = ("fjord-a", "mesa-a")
 
 
 @contextlib.asynccontextmanager
-async def replicated(folder: Path, *addresses: str) -> AsyncIterator[Bed]:
+async def replicated(folder: Path, *addresses: str) -> AsyncIterator[AgentHarness]:
     """Yield two clusters after mesa has written fjord's ``addresses``."""
-    async with bed_of(folder) as bed:
-        await bed.start_all(*NAMES)
-        bed.write("fjord", *addresses)
-        await bed.sees("mesa", "fjord", *addresses)
-        yield bed
+    async with AgentHarness(folder, WITH_STANDBY) as agents:
+        await agents.start_all(*NAMES)
+        agents.export("fjord", *addresses)
+        await agents.wait_written("mesa", "fjord", *addresses)
+        yield agents
 
 
-async def explained(bed: Bed, name: str, address: str | None) -> dict[str, Any]:
+async def explained(agents: AgentHarness, name: str, address: str | None) -> dict[str, Any]:
     """Return an agent's explanation of shop/cart."""
-    answer: dict[str, Any] = await bed.ask(name, "explain", "shop", "cart", address)
+    answer: dict[str, Any] = await agents.query(name, "explain", "shop", "cart", address)
     return answer
 
 
@@ -41,8 +41,8 @@ async def explained(bed: Bed, name: str, address: str | None) -> dict[str, Any]:
 async def test_explain_traces_an_endpoint_from_its_origin_to_its_slice(
     tmp_path: Path,
 ) -> None:
-    async with replicated(tmp_path, "10.20.1.4", "10.20.1.5") as bed:
-        document = await explained(bed, "mesa-a", "10.20.1.4")
+    async with replicated(tmp_path, "10.20.1.4", "10.20.1.5") as agents:
+        document = await explained(agents, "mesa-a", "10.20.1.4")
         (one,) = document["endpoints"]
         text = " ".join(one["told"])
         assert one["committed_in"] == {"fjord": True}
@@ -55,32 +55,32 @@ async def test_explain_traces_an_endpoint_from_its_origin_to_its_slice(
 
 @in_virtual_time
 async def test_explain_names_the_cluster_that_removed_an_address(tmp_path: Path) -> None:
-    async with replicated(tmp_path, "10.20.1.4", "10.20.1.5") as bed:
-        bed.write("fjord", "10.20.1.4")
-        await bed.sees("mesa", "fjord", "10.20.1.4")
-        await bed.clock.sleep(600)  # long enough for the tombstone to be collected
-        document = await explained(bed, "mesa-a", "10.20.1.5")
+    async with replicated(tmp_path, "10.20.1.4", "10.20.1.5") as agents:
+        agents.export("fjord", "10.20.1.4")
+        await agents.wait_written("mesa", "fjord", "10.20.1.4")
+        await agents.clock.sleep(600)  # long enough for the tombstone to be collected
+        document = await explained(agents, "mesa-a", "10.20.1.5")
         assert document["endpoints"] == []
         assert document["notes"][0].startswith("fjord removed 10.20.1.5 of shop/cart at ")
 
 
 @in_virtual_time
 async def test_explain_names_the_exporter_of_a_service_without_endpoints(tmp_path: Path) -> None:
-    async with replicated(tmp_path, "10.20.1.4") as bed:
-        bed.write("fjord")
-        await bed.sees("mesa", "fjord")
-        document = await explained(bed, "mesa-a", None)
+    async with replicated(tmp_path, "10.20.1.4") as agents:
+        agents.export("fjord")
+        await agents.wait_written("mesa", "fjord")
+        document = await explained(agents, "mesa-a", None)
         assert document["notes"] == ["shop/cart is exported by fjord but has no endpoints"]
 
 
 @in_virtual_time
 async def test_explain_truncates_a_large_service_with_a_note(tmp_path: Path) -> None:
-    async with replicated(tmp_path, *(f"10.20.1.{number}" for number in range(100, 250))) as bed:
-        whole = await bed.ask("mesa-a", "explain", "shop", "cart", None)
+    async with replicated(tmp_path, *(f"10.20.1.{number}" for number in range(100, 250))) as agents:
+        whole = await agents.query("mesa-a", "explain", "shop", "cart", None)
         assert len(whole["endpoints"]) == 100
         text = "showing 100 of the 150 endpoints of fjord; name an address to see another"
         assert whole["notes"] == [text]
-        one = await bed.ask("mesa-a", "explain", "shop", "cart", "10.20.1.249")
+        one = await agents.query("mesa-a", "explain", "shop", "cart", "10.20.1.249")
         assert [len(each["written"]) for each in one["endpoints"]] == [1]
 
 
@@ -88,7 +88,7 @@ async def test_explain_truncates_a_large_service_with_a_note(tmp_path: Path) -> 
 async def test_explain_reports_endpoints_omitted_by_the_port_set_limit(
     tmp_path: Path,
 ) -> None:
-    async with replicated(tmp_path, "10.20.1.4") as bed:
+    async with replicated(tmp_path, "10.20.1.4") as agents:
         source = tmp_path / "fjord" / "source"
         (slice_,) = yaml.safe_load_all((source / "cart-aa1.yaml").read_text())
         slices = []
@@ -98,8 +98,8 @@ async def test_explain_reports_endpoints_omitted_by_the_port_set_limit(
             metadata = slice_["metadata"] | {"name": f"cart-{number}"}
             slices.append({**slice_, "metadata": metadata, "ports": ports, "endpoints": endpoints})
         (source / "more.yaml").write_text(yaml.safe_dump_all(slices))
-        await bed.until(lambda: len(bed.written("mesa", "fjord")) == 100)
-        (last,) = (await explained(bed, "mesa-a", "10.20.2.101"))["endpoints"]
+        await agents.until(lambda: len(agents.written("mesa").get("fjord", [])) == 100)
+        (last,) = (await explained(agents, "mesa-a", "10.20.2.101"))["endpoints"]
         assert last["written"] == []
         assert "fjord exceeds 20000 endpoints or 100 port sets" in last["why"]
 
@@ -109,33 +109,35 @@ async def test_explain_groups_endpoints_that_have_the_same_state(
     tmp_path: Path,
 ) -> None:
     addresses = [f"10.20.1.{number}" for number in range(100, 145)]
-    async with replicated(tmp_path, *addresses) as bed:
-        (alike,) = (await explained(bed, "mesa-a", None))["told"]
+    async with replicated(tmp_path, *addresses) as agents:
+        (alike,) = (await explained(agents, "mesa-a", None))["told"]
         assert alike.startswith("fjord: 45 ready there, written here as ready in EndpointSlice ")
         assert "10.20.1." not in alike
-        (ours,) = (await explained(bed, "fjord-a", None))["told"]
+        (ours,) = (await explained(agents, "fjord-a", None))["told"]
         reason = "local clients reach it through the Service itself"
         assert ours == f"fjord: 45 ready there, not written here: {reason}."
 
 
 @in_virtual_time
 async def test_queries_other_than_config_can_be_relayed_to_a_known_cluster(tmp_path: Path) -> None:
-    async with replicated(tmp_path, "10.20.1.4") as bed:
-        here = await bed.ask("mesa-a", "explain", "shop", "cart", None)
-        there = await bed.ask("fjord-a", "explain", "shop", "cart", None, at="mesa")
+    async with replicated(tmp_path, "10.20.1.4") as agents:
+        here = await agents.query("mesa-a", "explain", "shop", "cart", None)
+        there = await agents.query("fjord-a", "explain", "shop", "cart", None, at="mesa")
         assert here["cluster"] == there["cluster"] == "mesa"
         assert [one["written"] for one in here["endpoints"]] == [
             one["written"] for one in there["endpoints"]
         ]
         with pytest.raises(RefusedError, match="not available to other clusters"):
-            await bed.ask("fjord-a", "config", at="mesa")
+            await agents.query("fjord-a", "config", at="mesa")
         with pytest.raises(InputError, match=r"no cluster mesa-a is known; did you mean mesa\?"):
-            await bed.ask("fjord-a", "status", at="mesa-a")
+            await agents.query("fjord-a", "status", at="mesa-a")
 
 
-async def run_cli(bed: Bed, capsys: pytest.CaptureFixture[str], *arguments: str) -> Done:
+async def run_cli(
+    agents: AgentHarness, capsys: pytest.CaptureFixture[str], *arguments: str
+) -> Done:
     """Run a command against fjord's agent."""
-    agent = f"unix:{bed.folder / 'fjord-a'}.sock"
+    agent = agents.address("fjord-a")
     return await asyncio.to_thread(run, capsys, *arguments, "--agent", agent)
 
 
@@ -143,8 +145,8 @@ async def run_cli(bed: Bed, capsys: pytest.CaptureFixture[str], *arguments: str)
 async def test_services_at_another_cluster_lists_what_its_agent_knows(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    async with replicated(tmp_path, "10.20.1.4") as bed:
-        done = await run_cli(bed, capsys, "services", "--at", "mesa", "-o", "json")
+    async with replicated(tmp_path, "10.20.1.4") as agents:
+        done = await run_cli(agents, capsys, "services", "--at", "mesa", "-o", "json")
         assert (done.status, done.err) == (0, "")
         (row,) = json.loads(done.out)["items"]
         assert (row["service"], [one["cluster"] for one in row["clusters"]]) == ("cart", ["fjord"])
@@ -154,27 +156,27 @@ async def test_services_at_another_cluster_lists_what_its_agent_knows(
 async def test_doctor_reports_findings_of_remote_and_unreachable_agents(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    async with bed_of(tmp_path) as bed:
-        await bed.start_all(*NAMES)
-        bed.write("mesa", "10.40.1.4")
-        await bed.sees("fjord", "mesa", "10.40.1.4")
-        healthy = await run_cli(bed, capsys, "doctor")
+    async with AgentHarness(tmp_path, WITH_STANDBY) as agents:
+        await agents.start_all(*NAMES)
+        agents.export("mesa", "10.40.1.4")
+        await agents.wait_written("fjord", "mesa", "10.40.1.4")
+        healthy = await run_cli(agents, capsys, "doctor")
         assert healthy.status == 0
         assert healthy.out.endswith("Replication is healthy in fjord, mesa.\n")
         for name in ("broken.yaml", "worse.yaml"):
             (tmp_path / "mesa" / "source" / name).write_text("kind: Service\n  bad: [\n")
-        await bed.until(lambda: len(assess(bed.agent("mesa-a").views.status())) > 1)
-        unhealthy = await run_cli(bed, capsys, "doctor", "-o", "json")
+        await agents.until(lambda: len(assess(agents["mesa-a"].views.status())) > 1)
+        unhealthy = await run_cli(agents, capsys, "doctor", "-o", "json")
         row, other = json.loads(unhealthy.out)["items"]
         assert (unhealthy.status, row["cluster"]) == (1, "mesa")
         assert "broken.yaml:2: invalid YAML" in row["message"]
         assert "worse.yaml:2: invalid YAML" in other["message"]
-        await bed.kill("mesa-a")
-        lost = await run_cli(bed, capsys, "doctor")
+        await agents.kill("mesa-a")
+        lost = await run_cli(agents, capsys, "doctor")
         assert lost.status == 1
         assert "there is no link to mesa\n    check `replicator peers`" in lost.out
-        await bed.until(lambda: assess(bed.agent("fjord-a").views.status()))
-        known = await run_cli(bed, capsys, "doctor")
+        await agents.until(lambda: assess(agents["fjord-a"].views.status()))
+        known = await run_cli(agents, capsys, "doctor")
         assert known.status == 1
         assert "fjord: peer mesa: not reachable for" in known.out
         assert "no answer" not in known.out
@@ -184,12 +186,14 @@ async def test_doctor_reports_findings_of_remote_and_unreachable_agents(
 async def test_lag_has_a_row_for_each_ordered_pair(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    async with replicated(tmp_path, "10.20.1.4") as bed:
-        rows = json.loads((await run_cli(bed, capsys, "lag", "-o", "json")).out)["items"]
+    async with replicated(tmp_path, "10.20.1.4") as agents:
+        rows = json.loads((await run_cli(agents, capsys, "lag", "-o", "json")).out)["items"]
         assert [(row["from"], row["to"]) for row in rows] == [("fjord", "mesa"), ("mesa", "fjord")]
         assert rows[0]["count"] >= 1
-        await bed.clock.sleep(120)
-        recent = json.loads((await run_cli(bed, capsys, "lag", "--since", "1", "-o", "json")).out)
+        await agents.clock.sleep(120)
+        recent = json.loads(
+            (await run_cli(agents, capsys, "lag", "--since", "1", "-o", "json")).out
+        )
         assert [row["count"] for row in recent["items"]] == [0, 0]
 
 
@@ -197,14 +201,14 @@ async def test_lag_has_a_row_for_each_ordered_pair(
 async def test_diff_lists_the_changes_that_one_side_lacks(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    async with replicated(tmp_path, "10.20.1.4") as bed:
-        same = await run_cli(bed, capsys, "diff", "fjord", "mesa")
+    async with replicated(tmp_path, "10.20.1.4") as agents:
+        same = await run_cli(agents, capsys, "diff", "fjord", "mesa")
         assert (same.status, same.out) == (0, "fjord and mesa have the same state.\n")
         before = tmp_path / "before.json"
-        await run_cli(bed, capsys, "snapshot", "export", "--file", str(before))
-        bed.write("fjord", "10.20.1.5")
-        await bed.sees("mesa", "fjord", "10.20.1.5")
-        changed = await run_cli(bed, capsys, "diff", str(before), "mesa", "-o", "json")
+        await run_cli(agents, capsys, "snapshot", "export", "--file", str(before))
+        agents.export("fjord", "10.20.1.5")
+        await agents.wait_written("mesa", "fjord", "10.20.1.5")
+        changed = await run_cli(agents, capsys, "diff", str(before), "mesa", "-o", "json")
         rows = [(row["op"], row["address"]) for row in json.loads(changed.out)["items"]]
         assert sorted(rows) == [("add", "10.20.1.5"), ("remove", "10.20.1.4")]
         assert {row["behind"] for row in json.loads(changed.out)["items"]} == {str(before)}

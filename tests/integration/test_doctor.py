@@ -8,8 +8,8 @@ import pytest
 
 from replicator.api.findings import assess
 from tests.integration import faults
+from tests.integration.agent_harness import WITH_STANDBY, AgentHarness
 from tests.integration.faults import Fault
-from tests.integration.takeover_bed import Bed, bed_of
 from tests.support.virtual_loop import in_virtual_time
 
 NAMES = ("fjord-a", "mesa-a")
@@ -28,37 +28,37 @@ EXPECTED_FINDINGS: dict[Fault, str] = {
 }
 
 
-def findings(bed: Bed) -> str:
+def findings(agents: AgentHarness) -> str:
     """Return the findings of fjord's agent as text."""
-    return "\n".join(map(str, assess(bed.agent("fjord-a").views.status())))
+    return "\n".join(map(str, assess(agents["fjord-a"].views.status())))
 
 
 @pytest.mark.parametrize("fault", EXPECTED_FINDINGS)
 @in_virtual_time
 async def test_each_injected_fault_yields_its_finding(tmp_path: Path, fault: Fault) -> None:
-    async with bed_of(tmp_path) as bed:
+    async with AgentHarness(tmp_path, WITH_STANDBY) as agents:
         for cluster, net in (("fjord", 20), ("mesa", 40)):
-            bed.write(cluster, f"10.{net}.1.1")
-        await bed.start_all(*NAMES)
-        await bed.clock.sleep(3)
-        assert findings(bed) == ""
-        await fault(bed)
+            agents.export(cluster, f"10.{net}.1.1")
+        await agents.start_all(*NAMES)
+        await agents.clock.sleep(3)
+        assert findings(agents) == ""
+        await fault(agents)
         reported = ""
         for number in range(12):
-            reported += findings(bed)
-            if (bed.folder / "fjord" / "source").exists():
-                bed.write("fjord", f"10.20.1.{number}")
-            await bed.clock.sleep(1.5)
+            reported += findings(agents)
+            if (agents.folder / "fjord" / "source").exists():
+                agents.export("fjord", f"10.20.1.{number}")
+            await agents.clock.sleep(1.5)
         assert EXPECTED_FINDINGS[fault] in reported
 
 
 @in_virtual_time
 async def test_a_link_closed_for_certificate_renewal_yields_no_finding(tmp_path: Path) -> None:
     """With short-lived certificates, this happens every hour."""
-    async with bed_of(tmp_path) as bed:
-        await bed.start_all(*NAMES)
-        await bed.clock.sleep(60)
-        agent = bed.agent("fjord-a").agent
+    async with AgentHarness(tmp_path, WITH_STANDBY) as agents:
+        await agents.start_all(*NAMES)
+        await agents.clock.sleep(60)
+        agent = agents["fjord-a"].agent
         (number,) = agent.replica.sessions
-        agent.perform(agent.replica.end(number, "certificate_expired", bed.clock.monotonic()))
-        assert findings(bed) == ""
+        agent.perform(agent.replica.end(number, "certificate_expired", agents.clock.monotonic()))
+        assert findings(agents) == ""

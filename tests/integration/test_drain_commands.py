@@ -11,29 +11,31 @@ from replicator.agent.views import drains as drain_views
 from replicator.errors import UnreachableError
 from replicator.routing.model import Output
 from replicator.transport.certificate_authority import issue_operator, save_pair
-from tests.integration.world import manifest
+from tests.integration.agent_harness import manifest
 from tests.replicator.cli.command import run
 
 CART = ServiceKey("shop", "cart")
 
 
 @pytest.fixture
-async def cli(world, capsys, monkeypatch):
+async def cli(agents, capsys, monkeypatch):
     """Runs commands against mesa. Fjord and tundra have cart; only fjord has pay."""
-    operator = issue_operator(world.authority, "oncall", datetime.now(UTC))
-    save_pair(operator, world.authority, world.folder / "operator")
-    monkeypatch.setenv("REPLICATOR_OPERATOR", str(world.folder / "operator"))
-    monkeypatch.setenv("REPLICATOR_AGENT", f"unix:{world.folder / 'mesa'}.sock")
+    operator = issue_operator(agents.authority, "oncall", datetime.now(UTC))
+    save_pair(operator, agents.authority, agents.folder / "operator")
+    monkeypatch.setenv("REPLICATOR_OPERATOR", str(agents.folder / "operator"))
+    monkeypatch.setenv("REPLICATOR_AGENT", agents.address("mesa"))
     monkeypatch.setattr(drain_views, "PAGE", 1)
-    world.write("fjord", "10.20.1.4")
-    world.write("tundra", "10.40.1.4")
+    agents.export("fjord", "10.20.1.4")
+    agents.export("tundra", "10.40.1.4")
     pay = manifest("10.20.2.4", name="pay-1", service="pay")
-    (world.folder / "fjord" / "source" / "pay.yaml").write_text(pay)
-    await world.start_all()
-    await world.everybody_sees("fjord", "10.20.1.4", "10.20.2.4")
-    await world.everybody_sees("tundra", "10.40.1.4")
-    await world.until(lambda: all(world[one].local.imports.router.current for one in world.running))
-    return lambda *words: asyncio.to_thread(run, capsys, *words)
+    (agents.folder / "fjord" / "source" / "pay.yaml").write_text(pay)
+    await agents.start_all()
+    await agents.wait_replicated("fjord", "10.20.1.4", "10.20.2.4")
+    await agents.wait_replicated("tundra", "10.40.1.4")
+    await agents.until(
+        lambda: all(agents[one].local.imports.router.current for one in agents.running)
+    )
+    return lambda *words: agents.run_client(run, capsys, *words)
 
 
 def effects(done):
@@ -41,7 +43,7 @@ def effects(done):
     return [(row["service"], row["clients_in"], row["effect"], *row["after"]) for row in rows]
 
 
-async def test_predictions_cover_every_reachable_cluster_and_change_nothing(world, cli):
+async def test_predictions_cover_every_reachable_cluster_and_change_nothing(agents, cli):
     moved = [("cart", name, "moved", "tundra") for name in ("mesa", "tundra")]
     outage = await cli("impact", "fjord", "-o", "json")
     assert (outage.status, outage.document["lost"]) == (1, ["shop/pay"])
@@ -56,10 +58,10 @@ async def test_predictions_cover_every_reachable_cluster_and_change_nothing(worl
     assert "No traffic would move for clients in fjord, tundra" in (await cli("impact", "mesa")).out
     assert "did you mean fjord" in (await cli("impact", "fjrod")).error
     assert (await cli("impact", "fjord", "--service", "shop/crat")).status == 2
-    assert world["mesa"].views.operations.history() == []
+    assert agents["mesa"].views.operations.history() == []
 
-    await world.running.pop("tundra").end()
-    await world.until(lambda: not world["mesa"].agent.links.connected("tundra"))
+    await agents.stop("tundra")
+    await agents.until(lambda: not agents["mesa"].agent.links.connected("tundra"))
     text = (await cli("impact", "fjord")).out
     assert "1 service would have no endpoints." in text
     assert "Could not check tundra" in text
@@ -68,9 +70,9 @@ async def test_predictions_cover_every_reachable_cluster_and_change_nothing(worl
     assert "could not confirm tundra" in waited.err
 
 
-async def test_an_evacuation_lasts_only_as_long_as_its_drain(world, cli):
+async def test_an_evacuation_lasts_only_as_long_as_its_drain(agents, cli):
     def local_clients():
-        return world["fjord"].local.imports.router.route(CART, Output.XDS).active
+        return agents["fjord"].local.imports.router.route(CART, Output.XDS).active
 
     done = await cli("drain", "fjord", "--evacuate", "--wait")
     assert (done.status, "fjord is only partly evacuated" in done.out) == (0, True)
@@ -80,24 +82,24 @@ async def test_an_evacuation_lasts_only_as_long_as_its_drain(world, cli):
     preview = await cli("drain", "fjord", "--evacuate", "--dry-run", "--service", "shop/cart")
     assert (preview.status, "because:    they use the Service's own" in preview.out) == (0, True)
     assert local_clients() == ("tundra",)
-    assert b"ready: false" in b"".join(world.contents("tundra", "fjord").values())
-    (row,) = world["tundra"].views.operations.decisions()
+    assert b"ready: false" in b"".join(agents.contents("tundra", "fjord").values())
+    (row,) = agents["tundra"].views.operations.decisions()
     assert (row["kind"], row["setting"], row["evacuated"]) == ("drain", "drained", True)
     await cli("drain", "fjord", "--wait")
     assert local_clients() == ("fjord", "tundra")
     await cli("drain", "fjord", "--evacuate", "--wait")
     assert local_clients() == ("tundra",)
     await cli("undrain", "fjord")
-    await world.until(lambda: "fjord" in local_clients())
+    await agents.until(lambda: "fjord" in local_clients())
     assert " ended " in (await cli("history")).out
-    assert not any(row["in_force"] for row in world["fjord"].views.operations.history())
+    assert not any(row["in_force"] for row in agents["fjord"].views.operations.history())
 
 
-async def test_waiting_fails_and_names_a_cluster_that_cannot_write(world, cli, monkeypatch):
+async def test_waiting_fails_and_names_a_cluster_that_cannot_write(agents, cli, monkeypatch):
     async def reject(_):
         raise WriteError("denied by policy", retryable=False)
 
-    monkeypatch.setattr(world["tundra"].local.target, "apply", reject)
+    monkeypatch.setattr(agents["tundra"].local.target, "apply", reject)
     done = await cli("drain", "fjord", "--wait", "--timeout", "0s")
     assert done.status == 1
     assert "could not confirm tundra: 1 service not written yet" in done.err
@@ -108,12 +110,12 @@ async def test_waiting_fails_and_names_a_cluster_that_cannot_write(world, cli, m
 
 
 @pytest.mark.parametrize("command", ["drain fjord", "drain fjord --wait", "weight fjord 0"])
-async def test_a_service_that_no_other_cluster_serves_is_listed_as_unmoved(world, cli, command):
+async def test_a_service_that_no_other_cluster_serves_is_listed_as_unmoved(agents, cli, command):
     done = await cli(*command.split())
     assert (done.status, "fjord is drained" in done.out) == (0, False)
     assert "cannot move the clients of shop/pay in mesa: no other cluster" in done.err
     assert "shop/cart" not in done.err
-    assert world["mesa"].views.operations.decisions()[0]["in_force"]
+    assert agents["mesa"].views.operations.decisions()[0]["in_force"]
 
 
 async def test_a_weight_that_rounds_up_to_all_endpoints_is_noted(cli):
@@ -134,26 +136,26 @@ async def test_waiting_outlasts_a_failure_of_the_agent_that_relays_the_queries(c
     assert (done.status, done.err.count("has written the drain")) == (0, 3)
 
 
-async def test_a_cluster_in_shadow_mode_does_not_confirm_a_drain(world, cli):
-    await world.running.pop("tundra").end()
-    world.settings["target"] = world._config("tundra")["target"] | {"mode": "shadow"}
-    await world.start("tundra")
-    await world.until(lambda: world.current("tundra"))
+async def test_a_cluster_in_shadow_mode_does_not_confirm_a_drain(agents, cli):
+    await agents.stop("tundra")
+    agents.settings["target"] = agents.config("tundra")["target"] | {"mode": "shadow"}
+    await agents.start("tundra")
+    await agents.until(lambda: agents.is_synced("tundra"))
     done = await cli("drain", "fjord", "--wait", "--service", "shop/cart")
     assert (done.status, "only partly drained" in done.out) == (0, True)
     assert "clients of shop/cart in tundra: the agent is in shadow mode" in done.err
     assert "could not confirm tundra: it is in shadow mode" in done.err
 
 
-async def test_a_new_agent_does_not_confirm_a_drain_before_it_can_write(world, cli, monkeypatch):
+async def test_a_new_agent_does_not_confirm_a_drain_before_it_can_write(agents, cli, monkeypatch):
     await cli("drain", "fjord", "--wait")
-    order = int(world["mesa"].views.operations.decisions()[0]["order"])
-    await world.running.pop("tundra").end()
+    order = int(agents["mesa"].views.operations.decisions()[0]["order"])
+    await agents.stop("tundra")
     restored = asyncio.Event()
     monkeypatch.setattr("replicator.agent.failover.Failover.restored", lambda _: restored.wait())
-    parts = await world.start("tundra")
-    await world.until(lambda: world.current("tundra") and parts.local.imports.inventory.listed)
+    parts = await agents.start("tundra")
+    await agents.until(lambda: agents.is_synced("tundra") and parts.local.imports.inventory.listed)
     views = drain_views.DrainViews(parts.local.imports, parts.agent.replica.decisions)
     assert not views.progress("fjord", "", order)["received"]
     restored.set()
-    await world.until(lambda: views.progress("fjord", "", order)["received"])
+    await agents.until(lambda: views.progress("fjord", "", order)["received"])

@@ -14,7 +14,7 @@ from replicator.origins.decisions import Decision, Subject
 from replicator.probing.reachability import Result
 from replicator.protocol.signatures import CertificateSigner, der
 from replicator.transport.certificate_authority import issue_operator
-from tests.integration.takeover_bed import bed_of
+from tests.integration.agent_harness import WITH_STANDBY, AgentHarness
 from tests.support.virtual_loop import in_virtual_time
 
 MESA, OWNER = "mesa-a", "prod/mesa"
@@ -30,7 +30,7 @@ class FailoverHarness:
     def __init__(self):
         self.entries = {}
         self.writes = 0
-        self.read_error = self.write_error = self.bed = None
+        self.read_error = self.write_error = self.agents = None
         self.dark = False
         self.dead = set()
 
@@ -53,38 +53,38 @@ class FailoverHarness:
 
     @asynccontextmanager
     async def running(self, folder, **settings):
-        async with bed_of(folder) as self.bed:
-            self.bed.settings = {"probes": {"enabled": True}, **settings}
-            self.bed.write("fjord", "10.20.1.4", "10.20.1.5")
-            self.bed.write("mesa", "10.40.1.4")
-            await self.bed.start_all("fjord-a", MESA)
+        async with AgentHarness(folder, WITH_STANDBY) as self.agents:
+            self.agents.settings = {"probes": {"enabled": True}, **settings}
+            self.agents.export("fjord", "10.20.1.4", "10.20.1.5")
+            self.agents.export("mesa", "10.40.1.4")
+            await self.agents.start_all("fjord-a", MESA)
             await asyncio.sleep(5)
             assert self.ready() == 2
-            yield self.bed
+            yield self.agents
 
     def signed(self, kind, setting, order=1):
-        pair = issue_operator(self.bed.authority, "kim", self.bed.now)
+        pair = issue_operator(self.agents.authority, "kim", self.agents.now)
         decision = Decision(kind, Subject("fjord"), setting, order, "kim", order)
         return decision.signed(CertificateSigner(pair.key, [der(pair.certificate)]))
 
     async def decide(self, *what):
-        return await self.bed.agent(MESA).views.operations.decide(self.signed(*what))
+        return await self.agents[MESA].views.operations.decide(self.signed(*what))
 
     async def replace_agents(self):
         """Only mesa comes back, with an empty journal, so that no peer can supply anything."""
-        for name in list(self.bed.running):
-            await self.bed.kill(name)
-        shutil.rmtree(self.bed.folder / MESA / "state")
-        await self.bed.start(MESA)
+        for name in list(self.agents.running):
+            await self.agents.kill(name)
+        shutil.rmtree(self.agents.folder / MESA / "state")
+        await self.agents.start(MESA)
         await asyncio.sleep(35)
 
     def ready(self):
-        files = (self.bed.folder / "mesa" / "target").rglob("*.yaml")
+        files = (self.agents.folder / "mesa" / "target").rglob("*.yaml")
         slices = [yaml.safe_load(file.read_text()) for file in files]
         return sum(one["conditions"]["ready"] for each in slices for one in each["endpoints"])
 
     def problems(self):
-        return [one["code"] for one in self.bed.agent(MESA).views.status()["problems"]]
+        return [one["code"] for one in self.agents[MESA].views.status()["problems"]]
 
 
 @pytest.fixture
@@ -110,17 +110,21 @@ def harness(monkeypatch):
 async def test_decisions_survive_the_loss_of_all_agents(
     harness, tmp_path, kind, undone, setting, ready
 ):
-    async with harness.running(tmp_path) as bed:
+    async with harness.running(tmp_path) as agents:
         await harness.decide(kind, undone)
         assert (await harness.decide(kind, setting, 2))["durable"]
         await asyncio.sleep(3)
         assert harness.ready() == ready
-        before = bed.stats("mesa"), harness.writes, bed.agent(MESA).views.operations.history()
+        before = (
+            agents.file_versions("mesa"),
+            harness.writes,
+            agents[MESA].views.operations.history(),
+        )
         await harness.replace_agents()
         assert (
-            bed.stats("mesa"),
+            agents.file_versions("mesa"),
             harness.writes,
-            bed.agent(MESA).views.operations.history(),
+            agents[MESA].views.operations.history(),
         ) == before
 
 
@@ -129,17 +133,17 @@ async def test_decisions_survive_the_loss_of_all_agents(
 async def test_failover_survives_the_loss_of_all_agents_and_then_recovers(
     harness, tmp_path, write_error
 ):
-    async with harness.running(tmp_path) as bed:
+    async with harness.running(tmp_path) as agents:
         harness.dark, harness.write_error = True, write_error
         await asyncio.sleep(3)
         assert harness.ready() == 0
-        metrics = bed.agent(MESA).views.metrics()
+        metrics = agents[MESA].views.metrics()
         assert b'data_path_state{cluster="fjord",state="unreachable"} 1' in metrics
         harness.write_error = None
         await asyncio.sleep(3)
-        before = bed.stats("mesa"), harness.writes
+        before = agents.file_versions("mesa"), harness.writes
         await harness.replace_agents()
-        assert (bed.stats("mesa"), harness.writes) == before
+        assert (agents.file_versions("mesa"), harness.writes) == before
         harness.dark = False
         await asyncio.sleep(12)
         assert harness.ready() == 2
@@ -147,13 +151,13 @@ async def test_failover_survives_the_loss_of_all_agents_and_then_recovers(
 
 @in_virtual_time
 async def test_an_outdated_checkpoint_does_not_undo_a_failover(harness, tmp_path):
-    async with harness.running(tmp_path) as bed:
+    async with harness.running(tmp_path) as agents:
         harness.dark, harness.write_error = True, OUTAGE
         await asyncio.sleep(3)
         assert harness.ready() == 0
-        await bed.kill(MESA)
+        await agents.kill(MESA)
         harness.write_error = None
-        await bed.start(MESA)
+        await agents.start(MESA)
         for _ in range(400):
             await asyncio.sleep(0.1)
             assert harness.ready() == 0
@@ -163,10 +167,10 @@ async def test_an_outdated_checkpoint_does_not_undo_a_failover(harness, tmp_path
 @pytest.mark.parametrize("change", [{"enabled": False}, {"exclude": ("fjord", "fjrod")}])
 @in_virtual_time
 async def test_turning_probes_off_discards_the_verdict(harness, tmp_path, change):
-    async with harness.running(tmp_path) as bed:
+    async with harness.running(tmp_path) as agents:
         harness.dark = True
         await asyncio.sleep(3)
-        settings = bed.agent(MESA).failover.settings
+        settings = agents[MESA].failover.settings
         settings.current = settings.current.model_copy(update=change)
         await asyncio.sleep(2)
         assert (harness.ready(), decode(harness.entries, OWNER).paths) == (2, {})
@@ -175,37 +179,37 @@ async def test_turning_probes_off_discards_the_verdict(harness, tmp_path, change
 
 @in_virtual_time
 async def test_staleness_survives_the_loss_of_all_agents(harness, tmp_path):
-    async with harness.running(tmp_path, stale={"policy": "not-ready", "after": "10s"}) as bed:
-        await bed.kill("fjord-a")
+    async with harness.running(tmp_path, stale={"policy": "not-ready", "after": "10s"}) as agents:
+        await agents.kill("fjord-a")
         await asyncio.sleep(15)
         assert (harness.ready(), list(decode(harness.entries, OWNER).stale_since)) == (0, ["fjord"])
-        before = bed.stats("mesa"), harness.writes
+        before = agents.file_versions("mesa"), harness.writes
         await harness.replace_agents()
-        assert (bed.stats("mesa"), harness.writes) == before
+        assert (agents.file_versions("mesa"), harness.writes) == before
 
 
 @in_virtual_time
 async def test_link_latency_bands_survive_the_loss_of_all_agents(harness, tmp_path, monkeypatch):
     monkeypatch.setattr("replicator.replication.session.Session.rtt_ns", 60_000_000)
-    async with harness.running(tmp_path, probes={"enabled": False}) as bed:
+    async with harness.running(tmp_path, probes={"enabled": False}) as agents:
         await asyncio.sleep(5)
         await harness.replace_agents()
-        assert bed.agent(MESA).local.imports.router.inputs.link_bands == {"fjord": 2}
+        assert agents[MESA].local.imports.router.inputs.link_bands == {"fjord": 2}
 
 
 @in_virtual_time
 async def test_a_checkpoint_read_failure_does_not_undo_a_drain(harness, tmp_path):
-    async with harness.running(tmp_path) as bed:
+    async with harness.running(tmp_path) as agents:
         await harness.decide("drain", "drained")
         await asyncio.sleep(1)
-        before, harness.read_error = (bed.stats("mesa"), harness.writes), OUTAGE
+        before, harness.read_error = (agents.file_versions("mesa"), harness.writes), OUTAGE
         await harness.replace_agents()
         assert "checkpoint_failing" in harness.problems()
-        assert not bed.agent(MESA).local.imports.router.current
+        assert not agents[MESA].local.imports.router.current
         harness.read_error = None
         await asyncio.sleep(3)
         assert "checkpoint_failing" not in harness.problems()
-        assert (bed.stats("mesa"), harness.writes) == before
+        assert (agents.file_versions("mesa"), harness.writes) == before
 
 
 @pytest.mark.parametrize(
@@ -231,11 +235,11 @@ async def test_drain_applies_without_a_checkpoint(harness, tmp_path, fault, code
 
 @in_virtual_time
 async def test_edited_decision_is_reported_and_kept_but_not_applied(harness, tmp_path):
-    async with harness.running(tmp_path) as bed:
+    async with harness.running(tmp_path) as agents:
         edited = replace(harness.signed("drain", "undrained"), setting="drained")
         harness.entries = encode(Checkpoint((edited,), (edited,)), OWNER)
         await harness.replace_agents()
-        assert (harness.ready(), bed.agent(MESA).views.operations.history()) == (2, [])
+        assert (harness.ready(), agents[MESA].views.operations.history()) == (2, [])
         assert "checkpoint_unverified" in harness.problems()
         assert decode(harness.entries, OWNER).decisions == (edited,)
         await harness.decide("drain", "undrained")
@@ -268,8 +272,8 @@ async def test_unverified_decision_is_a_fault_only_if_it_would_have_an_effect(
 async def test_new_leader_keeps_traffic_off_a_dead_zone_of_a_silent_cluster(
     harness, tmp_path, seconds_dead
 ):
-    async with harness.running(tmp_path) as bed:
-        file = bed.folder / "fjord" / "source" / "cart-aa1.yaml"
+    async with harness.running(tmp_path) as agents:
+        file = agents.folder / "fjord" / "source" / "cart-aa1.yaml"
         document = yaml.safe_load(file.read_text())
         document["endpoints"] = [{"addresses": [f"10.20.{n}.1"], "zone": f"z{n}"} for n in (2, 3)]
         file.write_text(yaml.safe_dump(document))

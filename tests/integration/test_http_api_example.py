@@ -7,23 +7,19 @@ from pathlib import Path
 
 from replicator.api.address import TcpAddress
 from replicator.api.server import OperatorServer
-from tests.integration.world import World
 
 PAGE = Path(__file__).parents[2] / "docs/reference/http-api.md"
 
 
-async def test_the_example_prints_only_the_preferred_endpoints(tmp_path, capsys):
+async def test_the_example_prints_only_the_preferred_endpoints(agents, capsys):
     (example,) = re.findall(r"```python\n(.*?)```", PAGE.read_text("utf-8"), re.DOTALL)
-    world = World(tmp_path)
-    world.write("fjord", "10.20.1.4")
-    world.write("mesa", "10.30.1.4")
+    agents.export("fjord", "10.20.1.4")
+    agents.export("mesa", "10.30.1.4")
     async with contextlib.AsyncExitStack() as stack:
-        await world.start_all()
-        for running in world.running.values():
-            stack.push_async_callback(running.end)
-        await world.everybody_sees("fjord", "10.20.1.4")
-        await world.everybody_sees("mesa", "10.30.1.4")
-        server = OperatorServer(world["mesa"].views, TcpAddress("127.0.0.1", 0))
+        await agents.start_all()
+        await agents.wait_replicated("fjord", "10.20.1.4")
+        await agents.wait_replicated("mesa", "10.30.1.4")
+        server = OperatorServer(agents["mesa"].views, TcpAddress("127.0.0.1", 0))
         await server.start()
         stack.push_async_callback(server.stop)
         assert "127.0.0.1:7480" in example

@@ -17,7 +17,7 @@ from schemathesis.checks import not_a_server_error, positive_data_acceptance
 
 from replicator.api.address import TcpAddress
 from replicator.api.server import OperatorServer
-from tests.integration.world import World
+from tests.integration.agent_harness import AgentHarness
 
 pytestmark = pytest.mark.slow
 MODES = {"valid": GenerationMode.POSITIVE, "invalid": GenerationMode.NEGATIVE}
@@ -26,16 +26,15 @@ MODES = {"valid": GenerationMode.POSITIVE, "invalid": GenerationMode.NEGATIVE}
 @pytest.fixture
 async def address(tmp_path: Path) -> AsyncIterator[str]:
     """The API address of mesa, which has imported endpoints from fjord."""
-    world = World(tmp_path)
-    world.write("fjord", "10.20.1.4", "10.20.1.5")
-    await world.start_all()
-    await world.everybody_sees("fjord", "10.20.1.4", "10.20.1.5")
-    server = OperatorServer(world["mesa"].views, TcpAddress("127.0.0.1", 0))
+    agents = AgentHarness(tmp_path)
+    agents.export("fjord", "10.20.1.4", "10.20.1.5")
+    await agents.start_all()
+    await agents.wait_replicated("fjord", "10.20.1.4", "10.20.1.5")
+    server = OperatorServer(agents["mesa"].views, TcpAddress("127.0.0.1", 0))
     await server.start()
     yield str(server.address)
     await server.stop()
-    for running in world.running.values():
-        await running.end()
+    await agents.stop()
 
 
 def explore(address: str, mode: GenerationMode) -> int:

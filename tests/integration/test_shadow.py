@@ -9,16 +9,16 @@ from typing import Any
 
 import pytest
 
-from tests.integration.world import World
+from tests.integration.agent_harness import AgentHarness
 
 
-class ShadowClusterset(World):
+class ShadowClusterset(AgentHarness):
     """``tundra`` shadows ``mesa``. With a canary, only ``tundra`` writes."""
 
     canary: tuple[str, ...] = ()
 
-    def _config(self, cluster: str) -> dict[str, Any]:
-        config = super()._config(cluster)
+    def config(self, cluster: str) -> dict[str, Any]:
+        config = super().config(cluster)
         if cluster == "tundra":
             target = {"mode": "shadow", "path": "../mesa/target", "canary": self.canary}
             config["target"] = target
@@ -33,32 +33,33 @@ class ShadowClusterset(World):
 
 
 @pytest.fixture
-async def world(tmp_path: Path) -> AsyncIterator[ShadowClusterset]:
-    made = ShadowClusterset(tmp_path)
-    yield made
-    for running in made.running.values():
-        await running.end()
+async def agents(tmp_path: Path) -> AsyncIterator[ShadowClusterset]:
+    async with ShadowClusterset(tmp_path) as made:
+        yield made
+        await made.stop()
 
 
-async def test_shadow_mode_agrees_and_then_reports_an_edited_slice(world: ShadowClusterset) -> None:
-    world.write("fjord", "10.20.1.4", "10.20.1.5")
-    await world.start_all()
-    await world.until(lambda: world.agrees)
-    assert await world.ask("tundra", "items", "shadow") == []
-    explained = await world.ask("tundra", "explain", "shop", "cart", "10.20.1.4")
+async def test_shadow_mode_agrees_and_then_reports_an_edited_slice(
+    agents: ShadowClusterset,
+) -> None:
+    agents.export("fjord", "10.20.1.4", "10.20.1.5")
+    await agents.start_all()
+    await agents.until(lambda: agents.agrees)
+    assert await agents.query("tundra", "items", "shadow") == []
+    explained = await agents.query("tundra", "explain", "shop", "cart", "10.20.1.4")
     assert "Here it would be written as ready" in " ".join(explained["endpoints"][0]["told"])
     assert "this agent does not write shop/cart" in " ".join(explained["notes"])
-    metrics = world["tundra"].views.metrics().decode()
+    metrics = agents["tundra"].views.metrics().decode()
     assert 'replicator_shadow_services{verdict="agree"} 1.0' in metrics
     assert 'replicator_materialize_writes_total{operation="create"} 0.0' in metrics
 
-    await world.running.pop("mesa").end()
-    (path,) = (world.folder / "mesa" / "target").rglob("*.yaml")
+    await agents.stop("mesa")
+    (path,) = (agents.folder / "mesa" / "target").rglob("*.yaml")
     path.write_text(path.read_text().replace("10.20.1.4", "10.20.1.9"))
-    changed = world.stats("mesa")
-    await world.until(lambda: not world.agrees)
+    changed = agents.file_versions("mesa")
+    await agents.until(lambda: not agents.agrees)
 
-    rows = await world.ask("tundra", "items", "shadow")
+    rows = await agents.query("tundra", "items", "shadow")
     assert [(row["side"], row["address"], row["reason"]) for row in rows] == [
         ("ours", "10.20.1.4", "no existing slice lists it"),
         (
@@ -67,21 +68,21 @@ async def test_shadow_mode_agrees_and_then_reports_an_edited_slice(world: Shadow
             "no cluster exports 10.20.1.9 of shop/cart, as far as tundra knows",
         ),
     ]
-    assert world.stats("mesa") == changed, "shadow mode repairs nothing"
+    assert agents.file_versions("mesa") == changed, "shadow mode repairs nothing"
 
 
 async def test_listing_differences_costs_a_bounded_number_of_calls_per_row(
-    world: ShadowClusterset,
+    agents: ShadowClusterset,
 ) -> None:
     """Other clusters can request the whole list."""
     former, present = ([f"10.20.{net}.{number}" for number in range(1, 201)] for net in (1, 2))
-    world.write("fjord", *former)
-    await world.start_all()
-    await world.until(lambda: world.agrees)
-    await world.running.pop("mesa").end()
-    world.write("fjord", *present)
-    shadow = world["tundra"].views.explanations.shadow
-    await world.until(lambda: len([*shadow()]) == 400)
+    agents.export("fjord", *former)
+    await agents.start_all()
+    await agents.until(lambda: agents.agrees)
+    await agents.stop("mesa")
+    agents.export("fjord", *present)
+    shadow = agents["tundra"].views.explanations.shadow
+    await agents.until(lambda: len([*shadow()]) == 400)
 
     with Profile() as profile:
         rows = [*shadow()]
@@ -91,25 +92,25 @@ async def test_listing_differences_costs_a_bounded_number_of_calls_per_row(
     assert all(why.startswith(f"fjord removed {one} of") for one, why in reasons.items())
 
 
-async def test_a_canary_namespace_is_written_in_shadow_mode(world: ShadowClusterset) -> None:
-    world.canary = ("sh*",)
-    world.write("fjord", "10.20.1.4")
-    await world.start_all()
-    await world.until(lambda: world.written("mesa") == {"fjord": ["10.20.1.4"]})
-    status = world["tundra"].views.status()["shadow"]
+async def test_a_canary_namespace_is_written_in_shadow_mode(agents: ShadowClusterset) -> None:
+    agents.canary = ("sh*",)
+    agents.export("fjord", "10.20.1.4")
+    await agents.start_all()
+    await agents.until(lambda: agents.written("mesa") == {"fjord": ["10.20.1.4"]})
+    status = agents["tundra"].views.status()["shadow"]
     assert status is not None
     assert (status["services"], status["canary"]) == (0, ["sh*"])
 
 
-async def test_a_canary_with_failing_writes_reverts_to_comparison(world: ShadowClusterset) -> None:
-    world.canary = ("shop",)
-    target = world.folder / "mesa" / "target"
+async def test_a_canary_with_failing_writes_reverts_to_comparison(agents: ShadowClusterset) -> None:
+    agents.canary = ("shop",)
+    target = agents.folder / "mesa" / "target"
     target.mkdir(parents=True)
     (target / "shop").write_text("in the way of the namespace's folder")
-    world.write("fjord", "10.20.1.4")
-    await world.start_all()
-    status = world["tundra"].views.status
-    await world.until(lambda: "canary_ended" in {one["code"] for one in status()["problems"]})
-    await world.until(lambda: (status()["shadow"] or {}).get("services") == 1)
+    agents.export("fjord", "10.20.1.4")
+    await agents.start_all()
+    status = agents["tundra"].views.status
+    await agents.until(lambda: "canary_ended" in {one["code"] for one in status()["problems"]})
+    await agents.until(lambda: (status()["shadow"] or {}).get("services") == 1)
     assert (status()["shadow"] or {}).get("canary") == []
     assert "write_refused" not in {one["code"] for one in status()["problems"]}

@@ -3,9 +3,9 @@
 from clusters.model import Priority
 
 
-async def test_a_snapshot_is_bulk_work_however_small_and_a_later_change_is_not(world):
+async def test_a_snapshot_is_bulk_work_however_small_and_a_later_change_is_not(agents):
     """The last batch of a large snapshot can be small, and would delay live changes."""
-    planning, priorities = (await world.start("mesa")).local.imports.planning, []
+    planning, priorities = (await agents.start("mesa")).local.imports.planning, []
     reroute = planning.reroute
 
     def recording(services, whose="", priority=None):
@@ -14,11 +14,11 @@ async def test_a_snapshot_is_bulk_work_however_small_and_a_later_change_is_not(w
         reroute(services, whose, priority)
 
     planning.reroute = recording
-    world.write("fjord", "10.20.1.4")
-    await world.start("fjord")
-    await world.start("tundra")
-    await world.everybody_sees("fjord", "10.20.1.4")
+    agents.export("fjord", "10.20.1.4")
+    await agents.start("fjord")
+    await agents.start("tundra")
+    await agents.wait_replicated("fjord", "10.20.1.4")
     assert priorities == [Priority.BULK]
-    world.write("fjord", "10.20.1.5")
-    await world.everybody_sees("fjord", "10.20.1.5")
+    agents.export("fjord", "10.20.1.5")
+    await agents.wait_replicated("fjord", "10.20.1.5")
     assert Priority.BULK not in priorities[1:]

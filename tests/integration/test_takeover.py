@@ -12,7 +12,7 @@ from replicator.agent import leader_takeover as standby
 from replicator.agent.leader_takeover import LeaseLostError
 from replicator.errors import ReplicatorError
 from replicator.origins.decisions import FORGOTTEN, MEMBER, Subject, described
-from tests.integration.takeover_bed import bed_of
+from tests.integration.agent_harness import WITH_STANDBY, AgentHarness
 from tests.support.decisions import decision
 from tests.support.virtual_loop import in_virtual_time
 
@@ -24,22 +24,22 @@ M, N = "10.40.1.4", "10.40.1.5"
 async def test_one_agent_leads_and_the_standby_runs_only_the_election(
     tmp_path: Path,
 ) -> None:
-    async with bed_of(tmp_path) as bed:
-        bed.write("fjord", A)
-        bed.write("mesa", M)
-        leader, other = await bed.pair()
-        await bed.sees("mesa", "fjord", A)
-        await bed.sees("fjord", "mesa", M)
-        await bed.clock.sleep(60)
-        assert bed.leaders() == [leader]
-        assert bed.running[other].agent is None
-        assert bed.roles == {leader: "leader", other: "standby"}
-        holder = (await bed.ask(leader, "status"))["agent"]["instance"]
-        shown = (await bed.ask(other, "status"))["agent"]
+    async with AgentHarness(tmp_path, WITH_STANDBY) as agents:
+        agents.export("fjord", A)
+        agents.export("mesa", M)
+        leader, other = await agents.start_with_standby()
+        await agents.wait_written("mesa", "fjord", A)
+        await agents.wait_written("fjord", "mesa", M)
+        await agents.clock.sleep(60)
+        assert agents.leaders() == [leader]
+        assert agents.running[other].agent is None
+        assert agents.roles == {leader: "leader", other: "standby"}
+        holder = (await agents.query(leader, "status"))["agent"]["instance"]
+        shown = (await agents.query(other, "status"))["agent"]
         assert (shown["role"], shown["lease_holder"], shown["ready"]) == ("standby", holder, True)
         forget = decision(MEMBER, Subject("mesa"), FORGOTTEN)
         with pytest.raises(ReplicatorError, match=holder) as caught:
-            await bed.ask(other, "decide", described(forget))
+            await agents.query(other, "decide", described(forget))
         assert caught.value.code == "standing_by"
 
 
@@ -47,44 +47,50 @@ async def test_one_agent_leads_and_the_standby_runs_only_the_election(
 async def test_takeover_after_a_clean_stop_takes_under_3_s_and_rewrites_no_slice(
     tmp_path: Path,
 ) -> None:
-    async with bed_of(tmp_path) as bed:
-        bed.write("fjord", A)
-        bed.write("mesa", M)
-        leader, other = await bed.pair()
-        await bed.sees("mesa", "fjord", A)
-        await bed.sees("fjord", "mesa", M)
-        before, epoch = (bed.stats("mesa"), bed.stats("fjord")), bed.seen.version.epoch
-        began = bed.clock.monotonic()
-        await bed.end(leader)
-        bed.write("fjord", A, B)
-        await bed.sees("mesa", "fjord", A, B)
-        assert bed.clock.monotonic() - began <= 3
-        assert bed.leaders() == [other]
-        assert bed.seen.version.epoch > epoch
-        assert bed.stats("fjord") == before[1]
-        bed.write("mesa", M, N)
-        await bed.sees("fjord", "mesa", M, N)
+    async with AgentHarness(tmp_path, WITH_STANDBY) as agents:
+        agents.export("fjord", A)
+        agents.export("mesa", M)
+        leader, other = await agents.start_with_standby()
+        await agents.wait_written("mesa", "fjord", A)
+        await agents.wait_written("fjord", "mesa", M)
+        before, epoch = (
+            (agents.file_versions("mesa"), agents.file_versions("fjord")),
+            agents.fjord_at_mesa.version.epoch,
+        )
+        began = agents.clock.monotonic()
+        await agents.stop(leader)
+        agents.export("fjord", A, B)
+        await agents.wait_written("mesa", "fjord", A, B)
+        assert agents.clock.monotonic() - began <= 3
+        assert agents.leaders() == [other]
+        assert agents.fjord_at_mesa.version.epoch > epoch
+        assert agents.file_versions("fjord") == before[1]
+        agents.export("mesa", M, N)
+        await agents.wait_written("fjord", "mesa", M, N)
 
 
 @in_virtual_time
 async def test_takeover_after_a_crash_takes_under_4_s_and_rewrites_no_slice(tmp_path: Path) -> None:
-    async with bed_of(tmp_path) as bed:
-        bed.write("fjord", A)
-        bed.write("mesa", M)
-        leader, other = await bed.pair()
-        await bed.sees("mesa", "fjord", A)
-        await bed.sees("fjord", "mesa", M)
-        before, epoch = (bed.stats("mesa"), bed.stats("fjord")), bed.seen.version.epoch
-        await bed.kill(leader)
-        assert await bed.until(lambda: bed.seen.version.epoch > epoch) <= 4
-        await bed.clock.sleep(15)
-        assert bed.roles == {leader: None, other: "leader"}
-        assert (bed.stats("mesa"), bed.stats("fjord")) == before
-        assert bed.leaders() == [other]
-        await bed.start(leader)
-        await bed.clock.sleep(5)
-        assert bed.leaders() == [other], "the restarted agent becomes the standby"
-        assert bed.roles == {leader: "standby", other: "leader"}
+    async with AgentHarness(tmp_path, WITH_STANDBY) as agents:
+        agents.export("fjord", A)
+        agents.export("mesa", M)
+        leader, other = await agents.start_with_standby()
+        await agents.wait_written("mesa", "fjord", A)
+        await agents.wait_written("fjord", "mesa", M)
+        before, epoch = (
+            (agents.file_versions("mesa"), agents.file_versions("fjord")),
+            agents.fjord_at_mesa.version.epoch,
+        )
+        await agents.kill(leader)
+        assert await agents.until(lambda: agents.fjord_at_mesa.version.epoch > epoch) <= 4
+        await agents.clock.sleep(15)
+        assert agents.roles == {leader: None, other: "leader"}
+        assert (agents.file_versions("mesa"), agents.file_versions("fjord")) == before
+        assert agents.leaders() == [other]
+        await agents.start(leader)
+        await agents.clock.sleep(5)
+        assert agents.leaders() == [other], "the restarted agent becomes the standby"
+        assert agents.roles == {leader: "standby", other: "leader"}
 
 
 @pytest.mark.covers("P32")
@@ -93,31 +99,31 @@ async def test_takeover_after_a_crash_takes_under_4_s_and_rewrites_no_slice(tmp_
 async def test_a_deposed_leader_that_resumes_exits_without_writing(
     tmp_path: Path, *, newest_first: bool
 ) -> None:
-    async with bed_of(tmp_path) as bed:
-        bed.write("fjord", A)
-        bed.write("mesa", M)
-        zombie, other = await bed.pair()
-        await bed.sees("mesa", "fjord", A)
-        await bed.sees("fjord", "mesa", M)
-        bed.freeze(zombie)
-        epoch = bed.seen.version.epoch
-        await bed.until(lambda: bed.seen.version.epoch > epoch)
+    async with AgentHarness(tmp_path, WITH_STANDBY) as agents:
+        agents.export("fjord", A)
+        agents.export("mesa", M)
+        zombie, other = await agents.start_with_standby()
+        await agents.wait_written("mesa", "fjord", A)
+        await agents.wait_written("fjord", "mesa", M)
+        agents.freeze(zombie)
+        epoch = agents.fjord_at_mesa.version.epoch
+        await agents.until(lambda: agents.fjord_at_mesa.version.epoch > epoch)
         # Both sides change, so the zombie wakes with work to do.
-        bed.write("fjord", A, B)
-        bed.write("mesa", M, N)
-        await bed.sees("mesa", "fjord", A, B)
-        await bed.sees("fjord", "mesa", M, N)
-        heads, version = bed.agent(zombie).agent.publisher.heads, bed.seen.version
-        ours = bed.stats("fjord")
-        publisher, woken = bed.agent(zombie).agent.publisher, bed.running.pop(zombie)
-        bed.thaw(zombie, newest_first=newest_first)
+        agents.export("fjord", A, B)
+        agents.export("mesa", M, N)
+        await agents.wait_written("mesa", "fjord", A, B)
+        await agents.wait_written("fjord", "mesa", M, N)
+        heads, version = agents[zombie].agent.publisher.heads, agents.fjord_at_mesa.version
+        ours = agents.file_versions("fjord")
+        publisher, woken = agents[zombie].agent.publisher, agents.running.pop(zombie)
+        agents.thaw(zombie, newest_first=newest_first)
         with pytest.raises(LeaseLostError):
             await woken.task
-        await bed.clock.sleep(5)
+        await agents.clock.sleep(5)
         assert publisher.heads == heads
-        assert bed.stats("fjord") == ours
-        assert bed.seen.version == version
-        assert bed.agent(other).agent.replica.own.epoch == version.epoch, (
+        assert agents.file_versions("fjord") == ours
+        assert agents.fjord_at_mesa.version == version
+        assert agents[other].agent.replica.own.epoch == version.epoch, (
             "the deposed leader forced no new epoch"
         )
 
@@ -128,80 +134,84 @@ async def test_an_agent_paused_for_minutes_does_not_mark_its_peers_stale(
     tmp_path: Path, *, newest_first: bool
 ) -> None:
     """On resuming, every peer's last heartbeat is older than ``stale.after``."""
-    async with bed_of(tmp_path) as bed:
-        bed.settings = {"stale": {"policy": "not-ready"}}
-        bed.write("fjord", A)
-        await bed.start_all("fjord-a", "mesa-a")
-        await bed.sees("mesa", "fjord", A)
-        before = bed.stats("mesa")
-        bed.freeze("mesa-a")
-        await bed.clock.sleep(300)
-        bed.thaw("mesa-a", newest_first=newest_first)
-        await bed.clock.sleep(30)
-        assert bed.stats("mesa") == before
+    async with AgentHarness(tmp_path, WITH_STANDBY) as agents:
+        agents.settings = {"stale": {"policy": "not-ready"}}
+        agents.export("fjord", A)
+        await agents.start_all("fjord-a", "mesa-a")
+        await agents.wait_written("mesa", "fjord", A)
+        before = agents.file_versions("mesa")
+        agents.freeze("mesa-a")
+        await agents.clock.sleep(300)
+        agents.thaw("mesa-a", newest_first=newest_first)
+        await agents.clock.sleep(30)
+        assert agents.file_versions("mesa") == before
 
 
 @in_virtual_time
 async def test_a_leader_without_its_api_server_replicates_but_goes_stale_until_it_returns(tmp_path):
-    async with bed_of(tmp_path) as bed:
-        bed.write("fjord", A)
-        bed.write("mesa", M)
-        leader, other = await bed.pair()
-        await bed.sees("fjord", "mesa", M)
-        await bed.clock.sleep(5)
-        replica = bed.agent(leader).agent.replica
+    async with AgentHarness(tmp_path, WITH_STANDBY) as agents:
+        agents.export("fjord", A)
+        agents.export("mesa", M)
+        leader, other = await agents.start_with_standby()
+        await agents.wait_written("fjord", "mesa", M)
+        await agents.clock.sleep(5)
+        replica = agents[leader].agent.replica
         sessions, version = set(replica.sessions), replica.remotes["mesa"].version
-        bed.cut = {leader, other}
-        await bed.clock.sleep(5)
-        bed.write("mesa", M, N)
-        await bed.clock.sleep(65)
+        agents.api_unreachable = {leader, other}
+        await agents.clock.sleep(5)
+        agents.export("mesa", M, N)
+        await agents.clock.sleep(65)
         assert replica.remotes["mesa"].version > version
         assert set(replica.sessions) == sessions, "the links stay open without heartbeats"
-        assert bed.written("fjord", "mesa") == [M]
-        status = await bed.ask(leader, "status")
+        assert agents.written("fjord").get("mesa", []) == [M]
+        status = await agents.query(leader, "status")
         assert status["agent"]["ready"]
-        assert bed.agent(leader).views.health.healthy()[0]
+        assert agents[leader].views.health.healthy()[0]
         faults = {one["code"]: one["exit_status"] for one in status["findings"]}
         assert faults["leader_cut_off"] == 1
-        assert "stale" in {one["code"] for one in (await bed.ask("mesa-a", "status"))["findings"]}
-        bed.cut = set()
-        assert await bed.sees("fjord", "mesa", M, N) < 2
-        await bed.clock.sleep(20)
-        assert bed.leaders() == [leader]
-        assert (await bed.ask(leader, "status"))["findings"] == []
-        assert (await bed.ask("mesa-a", "status"))["findings"] == []
+        assert "stale" in {
+            one["code"] for one in (await agents.query("mesa-a", "status"))["findings"]
+        }
+        agents.api_unreachable = set()
+        assert await agents.wait_written("fjord", "mesa", M, N) < 2
+        await agents.clock.sleep(20)
+        assert agents.leaders() == [leader]
+        assert (await agents.query(leader, "status"))["findings"] == []
+        assert (await agents.query("mesa-a", "status"))["findings"] == []
 
 
 @in_virtual_time
 async def test_a_leader_that_alone_is_cut_off_yields_to_its_successor_and_exits_later(tmp_path):
-    async with bed_of(tmp_path) as bed:
-        bed.write("fjord", A)
-        leader, other = await bed.pair()
-        await bed.clock.sleep(5)
-        bed.cut = {leader}
-        epoch = bed.seen.version.epoch
-        assert await bed.until(lambda: bed.seen.version.epoch > epoch) <= 8
-        bed.write("fjord", A, B)
-        await bed.sees("mesa", "fjord", A, B)
-        await bed.clock.sleep(60)
-        assert bed.seen.version.epoch == epoch + 1 == bed.agent(other).agent.replica.own.epoch
-        bed.cut = set()
+    async with AgentHarness(tmp_path, WITH_STANDBY) as agents:
+        agents.export("fjord", A)
+        leader, other = await agents.start_with_standby()
+        await agents.clock.sleep(5)
+        agents.api_unreachable = {leader}
+        epoch = agents.fjord_at_mesa.version.epoch
+        assert await agents.until(lambda: agents.fjord_at_mesa.version.epoch > epoch) <= 8
+        agents.export("fjord", A, B)
+        await agents.wait_written("mesa", "fjord", A, B)
+        await agents.clock.sleep(60)
+        assert (
+            agents.fjord_at_mesa.version.epoch == epoch + 1 == agents[other].agent.replica.own.epoch
+        )
+        agents.api_unreachable = set()
         with pytest.raises(LeaseLostError):
-            await bed.running.pop(leader).task
-        assert bed.seen.version.epoch == epoch + 1
+            await agents.running.pop(leader).task
+        assert agents.fjord_at_mesa.version.epoch == epoch + 1
 
 
 @in_virtual_time
 async def test_an_unreachable_peer_does_not_keep_a_successor_unready(tmp_path):
-    async with bed_of(tmp_path) as bed:
-        bed.write("fjord", A)
-        leader, other = await bed.pair()
-        await bed.clock.sleep(5)
-        await bed.kill("mesa-a")
-        await bed.kill(leader)
-        successor = bed.running[other]
+    async with AgentHarness(tmp_path, WITH_STANDBY) as agents:
+        agents.export("fjord", A)
+        leader, other = await agents.start_with_standby()
+        await agents.clock.sleep(5)
+        await agents.kill("mesa-a")
+        await agents.kill(leader)
+        successor = agents.running[other]
         assert (
-            await bed.until(lambda: successor.agent and successor.agent.views.health.ready()[0])
+            await agents.until(lambda: successor.agent and successor.agent.views.health.ready()[0])
             <= 6
         )
 
@@ -219,47 +229,47 @@ async def test_a_starting_leader_waits_for_the_api_server_but_not_for_rbac(
         return await build(*arguments)
 
     monkeypatch.setattr(standby, "build", failing)
-    async with bed_of(tmp_path) as bed:
-        await bed.start("fjord-a")
+    async with AgentHarness(tmp_path, WITH_STANDBY) as agents:
+        await agents.start("fjord-a")
         if code == "api_forbidden":
             with pytest.raises(ClusterUnavailableError):
-                await bed.running.pop("fjord-a").task
-            assert bed.lease.look().holder == ""
+                await agents.running.pop("fjord-a").task
+            assert agents.lease.look().holder == ""
             return
-        await bed.until(bed.leaders)
-        await bed.start("fjord-b")
-        await bed.until(lambda: bed.running["fjord-a"].agent)
-        assert bed.leaders() == ["fjord-a"]
+        await agents.until(agents.leaders)
+        await agents.start("fjord-b")
+        await agents.until(lambda: agents.running["fjord-a"].agent)
+        assert agents.leaders() == ["fjord-a"]
 
 
 @pytest.mark.covers("P33")
 @in_virtual_time
 async def test_a_deleted_lease_is_recreated_without_a_change_of_leader(tmp_path: Path) -> None:
-    async with bed_of(tmp_path) as bed:
-        bed.write("fjord", A)
-        leader, other = await bed.pair()
+    async with AgentHarness(tmp_path, WITH_STANDBY) as agents:
+        agents.export("fjord", A)
+        leader, other = await agents.start_with_standby()
         for _ in range(3):
-            bed.lease.delete()
-            await bed.until(lambda: bed.lease.look() is not None, 3)
-            assert bed.leaders() == [leader]
-        bed.write("fjord", A, B)
-        assert await bed.sees("mesa", "fjord", A, B) < 1
-        assert bed.running[other].agent is None
+            agents.lease.delete()
+            await agents.until(lambda: agents.lease.look() is not None, 3)
+            assert agents.leaders() == [leader]
+        agents.export("fjord", A, B)
+        assert await agents.wait_written("mesa", "fjord", A, B) < 1
+        assert agents.running[other].agent is None
 
 
 @in_virtual_time
 async def test_a_restarted_leader_bases_its_new_epoch_on_its_last_head(tmp_path: Path) -> None:
-    async with bed_of(tmp_path) as bed:
-        bed.write("fjord", A)
-        await bed.start("mesa-a")
-        await bed.start("fjord-a")
-        await bed.sees("mesa", "fjord", A)
-        before = bed.seen.head
+    async with AgentHarness(tmp_path, WITH_STANDBY) as agents:
+        agents.export("fjord", A)
+        await agents.start("mesa-a")
+        await agents.start("fjord-a")
+        await agents.wait_written("mesa", "fjord", A)
+        before = agents.fjord_at_mesa.head
         assert before is not None
-        await bed.end("fjord-a")
-        await bed.start("fjord-a")
-        await bed.until(lambda: bed.seen.version.epoch > before.epoch)
-        head = bed.seen.head
+        await agents.stop("fjord-a")
+        await agents.start("fjord-a")
+        await agents.until(lambda: agents.fjord_at_mesa.version.epoch > before.epoch)
+        head = agents.fjord_at_mesa.head
         assert head is not None
         assert head.base is not None
         assert (head.base.epoch, head.base.stamp) == (before.epoch, before.stamp)
@@ -271,21 +281,21 @@ async def test_a_standby_reloads_its_certificate_and_leads_with_the_latest(
     tmp_path: Path,
 ) -> None:
     """Otherwise it could not reach its peers once its first certificate expires."""
-    async with bed_of(tmp_path) as bed:
-        bed.write("fjord", A)
-        leader, other = await bed.pair()
-        await bed.sees("mesa", "fjord", A)
+    async with AgentHarness(tmp_path, WITH_STANDBY) as agents:
+        agents.export("fjord", A)
+        leader, other = await agents.start_with_standby()
+        await agents.wait_written("mesa", "fjord", A)
         for days in (1, 1 / 360):
-            renewed = bed.renew("fjord", days)
-            await bed.clock.sleep(6)
-            assert bed.tls[other].credentials.chain == (renewed.certificate,)
-        (problem,) = (await bed.ask(other, "status"))["problems"]
+            renewed = agents.renew("fjord", days)
+            await agents.clock.sleep(6)
+            assert agents.tls[other].credentials.chain == (renewed.certificate,)
+        (problem,) = (await agents.query(other, "status"))["problems"]
         assert problem["code"] == "certificate_ends"
-        await bed.end(leader)
-        bed.write("fjord", A, B)
-        assert await bed.sees("mesa", "fjord", A, B) <= 3
-        assert bed.seen.record is not None
-        assert bed.seen.record.key_id == bed.tls[other].credentials.signer().key_id
+        await agents.stop(leader)
+        agents.export("fjord", A, B)
+        assert await agents.wait_written("mesa", "fjord", A, B) <= 3
+        assert agents.fjord_at_mesa.record is not None
+        assert agents.fjord_at_mesa.record.key_id == agents.tls[other].credentials.signer().key_id
 
 
 @in_virtual_time
@@ -293,24 +303,26 @@ async def test_a_leader_with_a_superseded_certificate_is_rejected_until_it_reloa
     tmp_path: Path,
 ) -> None:
     """An updated Secret can reach one node later than another."""
-    async with bed_of(tmp_path) as bed:
-        bed.write("fjord", A)
-        leader, other = await bed.pair()
-        await bed.sees("mesa", "fjord", A)
-        late = bed.folder / other
+    async with AgentHarness(tmp_path, WITH_STANDBY) as agents:
+        agents.export("fjord", A)
+        leader, other = await agents.start_with_standby()
+        await agents.wait_written("mesa", "fjord", A)
+        late = agents.folder / other
         (renewed, former) = (late.with_name("renewed"), late.with_name("former"))
         copytree(late, former)
-        bed.renew("fjord", days=1)
+        agents.renew("fjord", days=1)
         copytree(late, renewed)
         copytree(former, late, dirs_exist_ok=True)
-        await bed.clock.sleep(6)
-        await bed.end(leader)
-        bed.write("fjord", A, B)
-        await bed.clock.sleep(30)
+        await agents.clock.sleep(6)
+        await agents.stop(leader)
+        agents.export("fjord", A, B)
+        await agents.clock.sleep(30)
         for name in ("mesa-a", other):
-            findings = (await bed.ask(name, "status"))["findings"]
+            findings = (await agents.query(name, "status"))["findings"]
             codes = [one["code"] for one in findings if one["code"] != "traffic_to_silent_cluster"]
             assert codes == ["key_succeeded"]
-        assert bed.written("mesa", "fjord") == [A]
+        assert agents.written("mesa").get("fjord", []) == [A]
         copytree(renewed, late, dirs_exist_ok=True)
-        assert await bed.sees("mesa", "fjord", A, B) < 7, "TLS files are polled every five seconds"
+        assert await agents.wait_written("mesa", "fjord", A, B) < 7, (
+            "TLS files are polled every five seconds"
+        )

@@ -33,8 +33,12 @@ class _Selector(selectors.DefaultSelector):
         found = super().select(0)
         if found or (timeout is not None and timeout <= 0):
             return found
-        if timeout is None or self.loop.threads or self.loop.pauses:
+        if timeout is None or self.loop.threads > self.loop.clients or self.loop.pauses:
             return super().select(_THREAD_SECONDS)
+        if self.loop.clients:
+            began = time.monotonic()
+            found = super().select(timeout)
+            timeout = min(timeout, time.monotonic() - began)
         self.loop.jump(timeout)
         return found
 
@@ -50,6 +54,8 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         """Calls that threads are busy with."""
         self.pauses = 0
         """The number of open :meth:`paused` blocks."""
+        self.clients = 0
+        """How many of these calls are in :meth:`run_client`."""
         self._now = 1000.0
         self._frozen: set[str] = set()
         self._held: list[tuple[str, asyncio.Handle]] = []
@@ -78,6 +84,14 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         self.threads += 1
         future.add_done_callback(self._thread_ended, context=contextvars.Context())
         return future
+
+    async def run_client(self, client: Callable[..., Any], *args: Any) -> Any:
+        """Run a blocking call that waits for timers of this loop. Time passes at the real rate."""
+        self.clients += 1
+        try:
+            return await asyncio.to_thread(client, *args)
+        finally:
+            self.clients -= 1
 
     def _thread_ended(self, _: object) -> None:
         self.threads -= 1

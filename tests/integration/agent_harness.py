@@ -1,0 +1,426 @@
+"""Runs whole agents in one process, with real directories, journals and certificates.
+
+The network and the Lease are in memory. Use the ``agents`` fixture, or :class:`AgentHarness` in a
+test that is decorated with ``in_virtual_time``.
+
+An agent is named ``CLUSTER`` or ``CLUSTER-SUFFIX``. The agents of one cluster elect a leader. They
+share a source directory, a target directory and a Service address, but not their state.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import os
+import random
+from collections.abc import Callable, Sequence
+from contextvars import Context, copy_context
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from itertools import count
+from pathlib import Path
+from typing import Any, Self
+
+import yaml
+
+from clusters.errors import ClusterUnavailableError
+from clusters.lease.steps import REFUSED, Answer
+from clusters.lease.store import Contact
+from replicator.agent.build import Parts, build
+from replicator.agent.leader_takeover import Lifecycle
+from replicator.agent.run import run
+from replicator.api.address import parse_address
+from replicator.api.client import AgentClient
+from replicator.config import parse_config
+from replicator.origins.decisions import Decision, Setting, Subject, described, outdoing, parse
+from replicator.origins.remote_origin import RemoteOrigin
+from replicator.protocol.identity import PeerIdentity
+from replicator.protocol.signatures import CertificateSigner, der
+from replicator.transport.base import Admit, Dialer, Listener
+from replicator.transport.certificate_authority import (
+    Issued,
+    create_ca,
+    issue,
+    issue_operator,
+    save_pair,
+)
+from replicator.transport.overload.link_limiter import Bounds
+from replicator.transport.tls import LiveTls
+from tests.support.memory_lease import MemoryLease
+from tests.support.memory_transport import MemoryLink, MemoryListener, MemoryNetwork
+from tests.support.virtual_loop import PROCESS, VirtualClock, VirtualLoop
+
+CLUSTERS = ("fjord", "mesa", "tundra")
+WITH_STANDBY = ("fjord-a", "fjord-b", "mesa-a")
+_SOURCE_CLUSTER = "multicluster.kubernetes.io/source-cluster"
+
+
+def manifest(*addresses: str, name: str = "cart-aa1", service: str = "cart") -> str:
+    """Return an EndpointSlice as YAML."""
+    document = {
+        "apiVersion": "discovery.k8s.io/v1",
+        "kind": "EndpointSlice",
+        "metadata": {
+            "name": name,
+            "namespace": "shop",
+            "labels": {"kubernetes.io/service-name": service},
+        },
+        "addressType": "IPv4",
+        "ports": [{"name": "http", "port": 8080, "protocol": "TCP"}],
+        "endpoints": [{"addresses": [address]} for address in addresses],
+    }
+    return yaml.safe_dump(document)
+
+
+def _cluster_of(name: str) -> str:
+    return name.partition("-")[0]
+
+
+def _context_of(name: str) -> Context:
+    context = copy_context()
+    context.run(PROCESS.set, name)
+    return context
+
+
+def _virtual_loop() -> VirtualLoop:
+    loop = asyncio.get_running_loop()
+    assert isinstance(loop, VirtualLoop), "this test must run in virtual time"
+    return loop
+
+
+class _Listener(MemoryListener):
+    """Handles links in tasks of the listening agent, so that they freeze with it."""
+
+    name: str
+
+    def take(self, link: MemoryLink) -> None:
+        _context_of(self.name).run(super().take, link)
+
+    def sever(self) -> None:
+        self._network.listeners.pop(self._port, None)
+        for link in self._running.values():
+            link.sever()
+
+
+class _Services(dict[int, MemoryListener]):
+    """Listeners by port. A lookup of a cluster's port returns its running agents in turn."""
+
+    def __init__(self, ports: dict[str, int]) -> None:
+        super().__init__()
+        self._ports, self._turns = ports, {port: count() for port in ports.values()}
+
+    def get(self, port: int, default: Any = None) -> Any:
+        found = [x for _, x in sorted(self.items()) if self._ports[x.identity.cluster] == port]
+        return found[next(self._turns[port]) % len(found)] if found else default
+
+
+class _LeaseClient:
+    """One agent's access to the Lease. The agent's name serves as its health address."""
+
+    def __init__(self, agents: AgentHarness, name: str) -> None:
+        self._agents, self._name = agents, name
+
+    def _lease(self) -> MemoryLease:
+        if self._name in self._agents.api_unreachable:
+            raise ClusterUnavailableError("connection refused", code="api_unreachable")
+        return self._agents.lease
+
+    async def read(self):
+        return self._lease().look()
+
+    async def write(self, claim, after):
+        return self._lease().swap(replace(claim, contact=Contact(self._name, self._name)), after)
+
+
+class RunningAgent:
+    """The equivalent of one agent process."""
+
+    task: asyncio.Task[None]
+
+    def __init__(self) -> None:
+        self.stop = asyncio.Event()
+        self.lifecycle: Lifecycle | None = None
+        self.without_election: Parts | None = None
+
+    @property
+    def agent(self) -> Parts | None:
+        """The agent's components, or None for a standby."""
+        return self.without_election if self.lifecycle is None else self.lifecycle.parts
+
+
+class AgentHarness:
+    """A clusterset whose agents a test starts, stops, kills and freezes."""
+
+    host = "memory"
+
+    def __init__(self, folder: Path, names: Sequence[str] = CLUSTERS) -> None:
+        self.folder, self.names = folder, tuple(names)
+        clusters = dict.fromkeys(map(_cluster_of, names))
+        self.ports = {cluster: port for port, cluster in enumerate(clusters, 101)}
+        self.clock = VirtualClock()
+        self.clocks = {name: VirtualClock() for name in names}
+        self.network = MemoryNetwork()
+        self.network.listeners = _Services(self.ports)
+        self.lease = MemoryLease()
+        self.settings: dict[str, Any] = {}
+        """Additional settings for the agents that start next."""
+        self.running: dict[str, RunningAgent] = {}
+        self.tls: dict[str, LiveTls] = {}
+        self.tasks: list[asyncio.Task[None]] = []
+        """Background tasks, such as ongoing faults, to cancel on exit."""
+        self.api_unreachable: set[str] = set()
+        """The agents that cannot reach the Lease."""
+        self.roles: dict[str, str | None] = {}
+        """The role label of each agent's pod."""
+        self._frozen: set[str] = set()
+        self._listeners: dict[str, _Listener] = {}
+        self._seeds = count()
+        self.now = datetime.fromtimestamp(self.clock.began_ns / 1e9, UTC)
+        self.authority = create_ca("prod", self.now)
+        operator = issue_operator(self.authority, "kim", self.now)
+        self.operator = CertificateSigner(operator.key, [der(operator.certificate)])
+        for cluster in clusters:
+            self._save(issue(self.authority, cluster, ["127.0.0.1"], self.now), cluster)
+            (folder / cluster / "source").mkdir(parents=True, exist_ok=True)
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        for task in self.tasks:
+            task.cancel()
+        for name in sorted(self._frozen):
+            self.thaw(name)
+        for name in sorted(self.running):
+            await self.kill(name)
+
+    def __getitem__(self, name: str) -> Parts:
+        found = self.running[name].agent
+        assert found is not None, f"{name} is a standby"
+        return found
+
+    def _agents_of(self, cluster: str) -> list[str]:
+        return [name for name in self.names if _cluster_of(name) == cluster]
+
+    def _save(self, pair: Issued, cluster: str) -> None:
+        for name in self._agents_of(cluster):
+            for file in ("tls.key", "tls.crt", "ca.crt"):
+                (self.folder / name / file).unlink(missing_ok=True)
+            save_pair(pair, self.authority, self.folder / name)
+
+    def renew(self, cluster: str, days: float) -> Issued:
+        """Give a cluster's agents a certificate that is one minute newer than the last."""
+        self.now += timedelta(minutes=1)
+        pair = issue(self.authority, cluster, ["127.0.0.1"], self.now, days)
+        self._save(pair, cluster)
+        return pair
+
+    # Starting and stopping
+
+    def config(self, name: str) -> dict[str, Any]:
+        cluster = _cluster_of(name)
+        shared = self.folder / cluster
+        return {
+            "clusterset": "prod",
+            "cluster": cluster,
+            "listen": "127.0.0.1:7443",
+            "operator": self.address(name),
+            "health": None,
+            "state": "state",
+            "peers": [
+                {"cluster": peer, "url": f"https://{self.host}:{port}"}
+                for peer, port in self.ports.items()
+                if peer != cluster
+            ],
+            "tls": {"certificate": "tls.crt", "key": "tls.key", "trust_bundle": "ca.crt"},
+            "source": {"kind": "directory", "path": str(shared / "source"), "export": "all"},
+            "target": {"mode": "directory", "path": str(shared / "target")},
+            **self.settings,
+        }
+
+    def listener(self, name: str, admit: Admit) -> Listener:
+        port = self.names.index(name) + 1
+        listener = _Listener(self.network, self.tls[name].identity, port, admit, Bounds())
+        listener.name, self._listeners[name] = name, listener
+        return listener
+
+    def dialer(self, name: str) -> Dialer:
+        return self.network.dialer(self.tls[name].identity)
+
+    async def start(self, name: str) -> Parts | None:
+        """Start an agent on its existing state. Return None if it must first be elected."""
+        text = json.dumps(self.config(name)).encode()
+        config = parse_config(text, self.folder / name / "agent.yaml", {})
+        identity = PeerIdentity("prod", config.cluster)
+        tls = self.tls[name] = LiveTls(config.tls, identity, lambda: self.now)
+        inputs = config, self.clocks[name], random.Random(next(self._seeds)), tls
+        running, dialer = RunningAgent(), self.dialer(name)
+
+        def listen(admit: Admit) -> Listener:
+            return self.listener(name, admit)
+
+        if len(self._agents_of(config.cluster)) == 1:
+            parts = await asyncio.create_task(build(*inputs, {}), context=_context_of(name))
+            running.without_election = parts
+            work = run(parts, listen(parts.agent.links.admit), dialer, running.stop)
+        else:
+            running.lifecycle = Lifecycle(
+                *inputs, _LeaseClient(self, name), self._label, self._health
+            )
+            work = running.lifecycle.run(listen, dialer, running.stop, {"POD_NAME": name})
+        running.task = asyncio.create_task(work, context=_context_of(name))
+        self.running[name] = running
+        return running.agent
+
+    async def _label(self, pod: str, role: str | None) -> None:
+        self.roles[pod] = role
+
+    async def _health(self, name: str) -> Answer | None:
+        running = self.running.get(name)
+        if running is None or running.lifecycle is None:
+            return REFUSED
+        return None if name in self._frozen else running.lifecycle.leadership.answer()
+
+    async def start_all(self, *names: str) -> None:
+        """Start these agents (by default all), one per cluster, and wait until they are synced."""
+        names = names or self.names
+        for name in names:
+            await self.start(name)
+        await self.until(lambda: all(map(self.is_synced, names)))
+
+    async def start_with_standby(self) -> tuple[str, str]:
+        """Start the agents of ``WITH_STANDBY``, and return fjord's leader and standby."""
+        for name in self.names:
+            await self.start(name)
+        await self.until(lambda: self.leaders() and self.fjord_at_mesa.known)
+        (leader,) = self.leaders()
+        return leader, "fjord-b" if leader == "fjord-a" else "fjord-a"
+
+    async def stop(self, *names: str) -> None:
+        """Stop these agents (by default all) as SIGTERM does, and raise their errors."""
+        for name in names or list(self.running):
+            running = self.running.pop(name)
+            running.stop.set()
+            await running.task
+
+    async def kill(self, name: str) -> None:
+        """Imitate SIGKILL: links break, nothing is flushed, and the Lease is not released."""
+        running = self.running.pop(name)
+        if listener := self._listeners.pop(name, None):
+            listener.sever()
+        held = self.lease.look()
+        running.task.cancel()
+        await asyncio.gather(running.task, return_exceptions=True)
+        if held is not None:
+            self.lease.restore(held)
+
+    def freeze(self, name: str) -> None:
+        """Imitate SIGSTOP or a lost machine: the agent's links stay open but go silent."""
+        self._frozen.add(name)
+        _virtual_loop().freeze(name)
+
+    def thaw(self, name: str, *, newest_first: bool = False) -> None:
+        """Imitate SIGCONT."""
+        self._frozen.discard(name)
+        _virtual_loop().thaw(name, newest_first=newest_first)
+
+    # Sources and targets
+
+    def export(self, cluster: str, *addresses: str, name: str = "cart-aa1") -> None:
+        """Atomically write an EndpointSlice of shop/cart to a cluster's source."""
+        path = self.folder / cluster / "source" / f"{name}.yaml"
+        temporary = path.with_suffix(".tmp")
+        temporary.write_text(manifest(*addresses, name=name))
+        temporary.replace(path)
+
+    def _files(self, cluster: str) -> list[Path]:
+        # Unlike rglob, os.walk tolerates directories that the agent removes meanwhile.
+        walked = os.walk(self.folder / cluster / "target")
+        return sorted(
+            Path(top) / name for top, _, names in walked for name in names if name.endswith(".yaml")
+        )
+
+    def contents(self, cluster: str, origin: str | None = None) -> dict[str, bytes]:
+        """Return the files in a cluster's target, optionally only those of one origin."""
+        found = {}
+        for path in self._files(cluster):
+            with contextlib.suppress(FileNotFoundError):  # The agent may have deleted it.
+                found[path.name] = path.read_bytes()
+        label = b"" if origin is None else f"cluster: {origin}\n".encode()
+        return {name: text for name, text in found.items() if label in text}
+
+    def written(self, cluster: str) -> dict[str, list[str]]:
+        """Return the addresses in a cluster's target, by origin."""
+        found: dict[str, list[str]] = {}
+        for document in map(yaml.safe_load, self.contents(cluster).values()):
+            addresses = found.setdefault(document["metadata"]["labels"][_SOURCE_CLUSTER], [])
+            addresses += [one for entry in document["endpoints"] for one in entry["addresses"]]
+        return found
+
+    def file_versions(self, cluster: str) -> dict[str, tuple[int, int]]:
+        """Return the inode and modification time of each target file, to detect rewrites."""
+        paths = self._files(cluster)
+        return {path.name: (path.stat().st_ino, path.stat().st_mtime_ns) for path in paths}
+
+    # Observing and waiting
+
+    def is_synced(self, name: str) -> bool:
+        """Return whether an agent is ready and has caught up with its peers."""
+        parts = self.running[name].agent
+        return bool(
+            parts and parts.views.health.ready()[0] and parts.agent.replica.announcements.relaying
+        )
+
+    def leaders(self) -> list[str]:
+        """Return the agents that believe that they hold the Lease."""
+        running = sorted(self.running.items())
+        return [name for name, one in running if one.lifecycle and one.lifecycle.leadership.leads]
+
+    @property
+    def fjord_at_mesa(self) -> RemoteOrigin:
+        """The replica that mesa-a has of fjord."""
+        return self["mesa-a"].agent.replica.remotes.get("fjord") or RemoteOrigin("fjord")
+
+    async def until(self, condition: Callable[[], object], seconds: float = 60.0) -> float:
+        """Wait until ``condition`` holds, and return the elapsed seconds."""
+        began = self.clock.monotonic()
+        while not condition():
+            assert self.clock.monotonic() - began < seconds, f"timed out after {seconds} s"
+            for running in self.running.values():
+                if running.task.done():
+                    await running.task  # Raise the agent's error.
+            await self.clock.sleep(0.01)
+        return self.clock.monotonic() - began
+
+    async def wait_written(self, cluster: str, origin: str, *addresses: str) -> float:
+        """Wait until a cluster's target has exactly these addresses of ``origin``."""
+        return await self.until(lambda: self.written(cluster).get(origin, []) == list(addresses))
+
+    async def wait_replicated(self, origin: str, *addresses: str) -> None:
+        """Wait until every other running cluster has exactly these addresses of ``origin``."""
+        others, wanted = {_cluster_of(name) for name in self.running} - {origin}, list(addresses)
+        await self.until(lambda: all(self.written(x).get(origin, []) == wanted for x in others), 30)
+
+    # The HTTP API
+
+    def address(self, name: str) -> str:
+        return f"unix:{self.folder / name}.sock"
+
+    async def query(self, name: str, method: str, *arguments: Any, at: str | None = None) -> Any:
+        """Call a method of :class:`AgentClient`. Virtual time stands still meanwhile."""
+        client = AgentClient(parse_address(self.address(name)), at=at)
+        return await asyncio.to_thread(getattr(client, method), *arguments)
+
+    async def run_client(self, client: Callable[..., Any], *arguments: Any) -> Any:
+        """Run a blocking client that waits for the agents to make progress, such as the CLI."""
+        return await _virtual_loop().run_client(client, *arguments)
+
+    async def decide(self, name: str, kind: str, subject: str, setting: Setting) -> Any:
+        """Sign a decision as the operator, submit it to an agent, and return the response."""
+        known = {one.topic: one for one in map(parse, await self.query(name, "items", "decisions"))}
+        wall_ns = self.clocks[name].wall_ns()
+        wanted = Decision(kind, Subject(subject), setting, 1, "kim", wall_ns, epoch=1)
+        signed = outdoing(wanted, known.get(wanted.topic)).signed(self.operator)
+        client = AgentClient(parse_address(self.address(name)))
+        return await self.run_client(client.decide, described(signed))
