@@ -13,10 +13,10 @@ from hypothesis import HealthCheck, Phase, settings
 os.environ["CLUSTERS_FREEZE_VALUES"] = "1"
 
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
-    # Started in the background of a shell: programs under test would ignore it, too.
+    # A shell ignores SIGINT in background jobs, and child processes would inherit that.
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
-# What runs is "quick" unless --hypothesis-profile names another; its examples are fixed.
+# The default profile is "quick", which has fixed examples. --hypothesis-profile selects another.
 settings.register_profile(
     "thorough",
     derandomize="CI" in os.environ,

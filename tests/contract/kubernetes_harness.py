@@ -8,7 +8,7 @@ from typing import Any
 
 from clusters.base import Cluster
 from clusters.model import ServiceKey
-from tests.integration.kubernetes_bed import Bed, bed_of
+from tests.integration.backend_harness import BackendHarness, running_backend
 from tests.integration.memory_api import KINDS
 from tests.integration.scripted_api import eventually
 
@@ -18,8 +18,8 @@ _PLURALS = {kind: plural for plural, (kind, _) in KINDS.items()}
 class KubernetesHarness:
     """A running cluster and the keys that it announced."""
 
-    def __init__(self, bed: Bed) -> None:
-        self._bed = bed
+    def __init__(self, backend: BackendHarness) -> None:
+        self._bed = backend
 
     @property
     def cluster(self) -> Cluster:
@@ -59,6 +59,6 @@ class KubernetesHarness:
 @asynccontextmanager
 async def kubernetes() -> AsyncIterator[KubernetesHarness]:
     """A running, empty, synced cluster with the namespaces default, kube-system and shop."""
-    async with bed_of() as bed:
-        await bed.cluster.wait_synced()
-        yield KubernetesHarness(bed)
+    async with running_backend() as backend:
+        await backend.cluster.wait_synced()
+        yield KubernetesHarness(backend)

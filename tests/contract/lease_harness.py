@@ -10,7 +10,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
 from clusters.lease.store import LeaseStore
-from tests.integration.kubernetes_bed import Bed, bed_of
+from tests.integration.backend_harness import BackendHarness, running_backend
 from tests.support.memory_lease import MemoryLease
 
 NAMESPACE, NAME = "shop", "crdt-replicator-fjord"
@@ -30,13 +30,13 @@ class MemoryHarness:
 @dataclass
 class KubernetesHarness:
     store: LeaseStore
-    bed: Bed
+    backend: BackendHarness
 
     def other(self) -> LeaseStore:
-        return self.bed.cluster.lease(NAMESPACE, NAME)
+        return self.backend.cluster.lease(NAMESPACE, NAME)
 
     def delete(self) -> None:
-        self.bed.memory.remove("leases", NAMESPACE, NAME)
+        self.backend.memory.remove("leases", NAMESPACE, NAME)
 
 
 @asynccontextmanager
@@ -48,5 +48,5 @@ async def memory_lease() -> AsyncIterator[MemoryHarness]:
 @asynccontextmanager
 async def kubernetes_lease() -> AsyncIterator[KubernetesHarness]:
     """A Lease object, over HTTP; its cluster's watches are not needed and do not run."""
-    async with bed_of(run=False) as bed:
-        yield KubernetesHarness(bed.cluster.lease(NAMESPACE, NAME), bed)
+    async with running_backend(run=False) as backend:
+        yield KubernetesHarness(backend.cluster.lease(NAMESPACE, NAME), backend)

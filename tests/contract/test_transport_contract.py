@@ -24,13 +24,13 @@ from replicator.transport.base import (
     admit_all,
 )
 from replicator.transport.overload.link_limiter import Bounds
-from tests.support.network import (
+from tests.support.transports import (
     DIAL_SECONDS,
     FRAME_LIMIT,
-    Meeting,
-    MemoryWire,
-    TlsWire,
-    Wire,
+    LinkCollector,
+    MemoryTransport,
+    TlsTransport,
+    Transport,
     echo,
     eventually,
     identity,
@@ -42,8 +42,8 @@ from tests.support.virtual_loop import in_virtual_time
 class TransportHarness:
     """Opens listeners and links on one transport, and closes them afterwards."""
 
-    def __init__(self, wire: Wire, stack: AsyncExitStack) -> None:
-        self.wire = wire
+    def __init__(self, transport: Transport, stack: AsyncExitStack) -> None:
+        self.transport = transport
         self._stack = stack
 
     async def listen(
@@ -53,19 +53,19 @@ class TransportHarness:
         admit: Admit = admit_all,
         bounds: Bounds | None = None,
     ) -> Listener:
-        listener = self.wire.listener(cluster, admit, bounds)
+        listener = self.transport.listener(cluster, admit, bounds)
         await listener.start(on_link)
         self._stack.push_async_callback(listener.stop, 1.0)
         return listener
 
     async def dial(self, listener: Listener, *, by: str = "fjord", expecting: str = "mesa") -> Link:
-        link = await self.wire.dialer(by).dial(url_of(listener), expecting, DIAL_SECONDS)
+        link = await self.transport.dialer(by).dial(url_of(listener), expecting, DIAL_SECONDS)
         self._stack.push_async_callback(link.close)
         return link
 
     async def ends(self) -> tuple[Link, Link]:
         """The dialling and the listening end of a link."""
-        meeting = Meeting()
+        meeting = LinkCollector()
         listener = await self.listen(meeting)
         ours = await self.dial(listener)
         self._stack.callback(meeting.end)
@@ -76,9 +76,11 @@ class TransportHarness:
 async def harness(
     request: pytest.FixtureRequest, tmp_path: Path
 ) -> AsyncIterator[TransportHarness]:
-    wire: Wire = MemoryWire() if request.param == "memory" else TlsWire(tmp_path)
+    transport: Transport = (
+        MemoryTransport() if request.param == "memory" else TlsTransport(tmp_path)
+    )
     async with AsyncExitStack() as stack:
-        yield TransportHarness(wire, stack)
+        yield TransportHarness(transport, stack)
 
 
 async def closed(link: Link) -> LinkClosed:
@@ -242,9 +244,11 @@ async def test_stopping_closes_links_with_1001_and_ends_their_handlers(
 @in_virtual_time
 async def test_stopping_takes_no_longer_than_the_grace_period(kind: str, tmp_path: Path) -> None:
     """Neither a peer that never reads nor a handler that never ends delays it."""
-    loop, meeting = asyncio.get_running_loop(), Meeting()
+    loop, meeting = asyncio.get_running_loop(), LinkCollector()
     async with AsyncExitStack() as stack:
-        harness = TransportHarness(MemoryWire() if kind == "memory" else TlsWire(tmp_path), stack)
+        harness = TransportHarness(
+            MemoryTransport() if kind == "memory" else TlsTransport(tmp_path), stack
+        )
         with loop.paused():
             listener = await harness.listen(meeting)
             await harness.dial(listener)

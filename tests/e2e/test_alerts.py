@@ -91,21 +91,21 @@ def firing(promtool: Path, folder: Path, series: list[dict[str, Any]]) -> set[st
 
 
 FAULTS: dict[Fault, set[str]] = {
-    faults.nothing: set(),
-    faults.lost: {"ReplicatorClusterStale", "ReplicatorPeerUnreachable"},
+    faults.no_fault: set(),
+    faults.peer_killed: {"ReplicatorClusterStale", "ReplicatorPeerUnreachable"},
     faults.pod_network_cut: {
         "ReplicatorClusterUnreachable",
         "ReplicatorServicesOnLastResort",
         "ReplicatorServicesWithoutEndpoints",
     },
     faults.zone_cut: {"ReplicatorZoneUnreachable"},
-    faults.unwritable: {"ReplicatorWritesRefused"},
+    faults.unwritable_target: {"ReplicatorWritesRefused"},
     faults.failing_watch: {"ReplicatorViewOutdated"},
-    faults.old_certificate: {"ReplicatorCertificateEnds"},
-    faults.wrong_clock: {"ReplicatorClockOff"},
+    faults.expiring_certificate: {"ReplicatorCertificateEnds"},
+    faults.clock_skew: {"ReplicatorClockOff"},
     faults.slow_agent: {"ReplicatorSlow"},
     faults.full_disk: {"ReplicatorNotReady"},
-    faults.wrong_state: {"ReplicatorStateRefused"},
+    faults.corrupt_replica: {"ReplicatorStateRefused"},
 }
 """The alerts that each fault must fire."""
 

@@ -12,7 +12,7 @@ from testbed.kube.api import ApiError
 from testbed.kube.control_plane import ControlPlane
 from testbed.kube.crds import multicluster_crds
 from testbed.objects import NAMESPACE, change, offer, readiness, slices_in
-from tests.clusters.multicluster.bed import export
+from tests.clusters.multicluster.import_store import export
 
 from .multicluster import (
     CRDS,

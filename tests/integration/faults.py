@@ -1,4 +1,4 @@
-"""Ways to break an installation: each happens to whole agents of :mod:`takeover_bed`."""
+"""Faults to inject into an :class:`AgentHarness` that runs fjord-a and mesa-a."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ from tests.integration.agent_harness import AgentHarness
 Fault = Callable[[AgentHarness], Awaitable[None]]
 
 
-async def nothing(_: AgentHarness) -> None:
-    """All stays well."""
+async def no_fault(_: AgentHarness) -> None:
+    """Inject no fault."""
 
 
-async def lost(agents: AgentHarness) -> None:
-    """A region is gone."""
+async def peer_killed(agents: AgentHarness) -> None:
+    """Mesa's agent is killed."""
     await agents.kill("mesa-a")
 
 
@@ -74,8 +74,8 @@ async def zone_cut(agents: AgentHarness) -> None:
     agents["fjord-a"].failover.prober._dial = dial
 
 
-async def unwritable(agents: AgentHarness) -> None:
-    """The target folder takes no more files."""
+async def unwritable_target(agents: AgentHarness) -> None:
+    """Fjord's target directory becomes unwritable."""
     target = agents["fjord-a"].local.target
     assert target is not None
     folder = agents.folder / "fjord" / "target"
@@ -96,19 +96,19 @@ async def failing_watch(agents: AgentHarness) -> None:
     source.health = health
 
 
-async def old_certificate(agents: AgentHarness) -> None:
-    """Nobody renewed the certificate: of its hour five minutes are left."""
+async def expiring_certificate(agents: AgentHarness) -> None:
+    """Fjord's one-hour certificate has five minutes left."""
     agents.renew("fjord", days=1 / 360)
     assert agents["fjord-a"].tls.check()
 
 
-async def wrong_clock(agents: AgentHarness) -> None:
-    """Somebody sets a clock a minute ahead."""
+async def clock_skew(agents: AgentHarness) -> None:
+    """Mesa's clock jumps one minute ahead."""
     agents.clocks["mesa-a"].began_ns += 60 * 10**9
 
 
 async def slow_agent(agents: AgentHarness) -> None:
-    """A process gets hardly any time."""
+    """Fjord's agent is starved of CPU."""
 
     async def throttle() -> None:
         while True:
@@ -121,7 +121,7 @@ async def slow_agent(agents: AgentHarness) -> None:
 
 
 async def full_disk(agents: AgentHarness) -> None:
-    """Nothing more can be stored."""
+    """Fjord's journal rejects every write."""
 
     async def refuse(_: Any) -> float:
         raise JournalError("no room", code="journal_full")
@@ -129,36 +129,36 @@ async def full_disk(agents: AgentHarness) -> None:
     agents["fjord-a"].journal.persist_own = refuse  # type: ignore[method-assign]
 
 
-async def wrong_state(agents: AgentHarness) -> None:
-    """What is held of a cluster is not what it signed: memory went bad."""
+async def corrupt_replica(agents: AgentHarness) -> None:
+    """Fjord's replica of mesa is corrupted in memory."""
     elements = agents["fjord-a"].agent.replica.remotes["mesa"].elements
     lost = next(element for element, _, _ in elements.live() if kind_of(element) == EXPORT)
     elements._set(lost, None)
 
 
-async def frozen(agents: AgentHarness) -> None:
-    """A process hangs."""
+async def peer_frozen(agents: AgentHarness) -> None:
+    """Mesa's agent hangs."""
     agents.freeze("mesa-a")
 
 
-async def broken_source(agents: AgentHarness) -> None:
-    """Somebody makes a mistake in a manifest."""
+async def invalid_manifest(agents: AgentHarness) -> None:
+    """Fjord's source gets an invalid manifest."""
     (agents.folder / "fjord" / "source" / "broken.yaml").write_text("kind: Service\n  bad: [\n")
 
 
-async def strange_certificate(agents: AgentHarness) -> None:
-    """The new certificate is of another authority."""
-    stranger = create_ca("prod", agents.now)
-    pair = issue(stranger, "fjord", ["127.0.0.1"], agents.now + timedelta(minutes=1))
+async def untrusted_certificate(agents: AgentHarness) -> None:
+    """Fjord gets a certificate from an untrusted CA."""
+    untrusted = create_ca("prod", agents.now)
+    pair = issue(untrusted, "fjord", ["127.0.0.1"], agents.now + timedelta(minutes=1))
     _replace(agents, "fjord-a", "tls.crt", "tls.key")
-    save_pair(pair, stranger, agents.folder / "strange")
+    save_pair(pair, untrusted, agents.folder / "strange")
     for name in ("tls.crt", "tls.key"):
         (agents.folder / "strange" / name).rename(agents.folder / "fjord-a" / name)
     agents["fjord-a"].tls.check()
 
 
-async def back_and_empty(agents: AgentHarness) -> None:
-    """A region is silent for a while, and then says that it has no endpoints."""
+async def peer_returns_empty(agents: AgentHarness) -> None:
+    """Mesa goes stale and then returns without endpoints."""
     agents.freeze("mesa-a")
     await agents.clock.sleep(70)
     agents.export("mesa")
@@ -166,8 +166,8 @@ async def back_and_empty(agents: AgentHarness) -> None:
     await agents.clock.sleep(3)
 
 
-async def lost_source(agents: AgentHarness) -> None:
-    """The folder of manifests is gone."""
+async def missing_source(agents: AgentHarness) -> None:
+    """Fjord's source directory disappears."""
     folder = agents.folder / "fjord" / "source"
     folder.rename(folder.with_name("elsewhere"))
 

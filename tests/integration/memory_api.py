@@ -1,9 +1,8 @@
-"""A tiny API server in memory: lists in pages, watches with history, and writes with their rules.
+"""An in-memory API server with paginated lists, resumable watches and validated writes.
 
-Behaves as kube-apiserver does in what the agent can tell: versions count up over all collections,
-continue tokens show one moment, watches replay history and are refused once that is compacted,
-namespaces must exist and not be terminating, PUT needs the present resourceVersion, DELETE may
-name a uid.  Answers through :class:`~tests.integration.scripted_api.Exchange`.
+As in kube-apiserver, all resources share one version counter, a continue token refers to a
+snapshot, a watch replays history unless it was compacted, and a create needs an active namespace.
+Responses go through :class:`~tests.integration.scripted_api.Exchange`.
 """
 
 from __future__ import annotations
@@ -46,7 +45,7 @@ class _Snapshot:
 
 
 class MemoryApi:
-    """Holds the objects; :meth:`answer` fits ``ScriptedApi(answerer=...)``."""
+    """Stores the objects. Pass :meth:`answer` as the ``answerer`` of a ``ScriptedApi``."""
 
     def __init__(
         self, *, not_served: frozenset[str] = frozenset({"serviceexports", "serviceimports"})
@@ -55,13 +54,13 @@ class MemoryApi:
         self.version = 100
         self.not_served = not_served
         self.refuse_writes: list[tuple[int, str, dict[str, Any]]] = []
-        """Answers for the next writes, in order: code, reason, details."""
+        """Errors for the next writes, in order: code, reason, details."""
         self.refuse_reads: list[tuple[int, str]] = []
-        """Answers for the next reads of single objects: code, reason."""
+        """Errors for the next reads of single objects: code, reason."""
         self.writes: list[tuple[str, str]] = []
         """Accepted writes of the agent: (method, name)."""
         self.scripted: set[str] = set()
-        """Collections left to the test."""
+        """The resources whose lists and watches the test answers."""
         self._uids = 0
         self._compacted = 0
         self._history: list[_Change] = []
@@ -73,10 +72,10 @@ class MemoryApi:
         for name in ("kube-system", "default", "shop"):
             self.put("namespaces", {"metadata": {"name": name}})
 
-    # ---- for the test --------------------------------------------------------------------------
+    # Actions of the test
 
     def put(self, plural: str, manifest: Object) -> Object:
-        """Create or replace as somebody else would; returns what is stored."""
+        """Create or replace an object as another client, and return the stored object."""
         kind, api_version = KINDS[plural]
         stored = copy.deepcopy(manifest)
         metadata = stored.setdefault("metadata", {})
@@ -95,37 +94,37 @@ class MemoryApi:
         return stored
 
     def remove(self, plural: str, namespace: str, name: str) -> None:
-        """Delete as somebody else would."""
+        """Delete an object as another client."""
         gone = copy.deepcopy(self.objects[plural].pop((namespace, name)))
         self.version += 1
         gone["metadata"]["resourceVersion"] = str(self.version)
         self._record(plural, "DELETED", gone)
 
     def compact(self) -> None:
-        """Forget history: watches from before now are refused."""
+        """Discard the history, so that watches from older versions fail with 410."""
         self._compacted = self.version
         self._history.clear()
 
     def end_watches(self) -> None:
-        """End all watches as when their time is over."""
+        """End all watches, as a server timeout does."""
         for queue in self._watches:
             queue.put_nowait(None)
 
     def cut_watches(self) -> None:
-        """Break all watches off, wherever they are."""
+        """Break all watch connections."""
         for stream in list(self._streams):
             stream.cut()
 
     def bookmark(self) -> None:
-        """Send every watch the present version."""
+        """Send a bookmark with the current version to every watch."""
         for queue, plural in self._watches.items():
             shell = {"metadata": {"resourceVersion": str(self.version)}}
             queue.put_nowait(_line("BOOKMARK", plural, shell))
 
-    # ---- requests ------------------------------------------------------------------------------
+    # Request handling
 
     def answer(self, exchange: Exchange) -> bool:
-        """Answer a request, unless its collection is left to the test."""
+        """Answer a request, unless it lists or watches a ``scripted`` resource."""
         parts = exchange.path.strip("/").split("/")
         rest = parts[3:] if parts[0] == "apis" else parts[2:]
         namespace = ""

@@ -1,11 +1,8 @@
-"""An HTTP server whose every answer is decided by the test, down to how a stream breaks off.
+"""An HTTP server whose responses the test controls, including how streams break.
 
-Each request becomes an :class:`Exchange`.  Exchanges go to ``answerer`` if it takes them, else
-they wait in a queue for the test, which answers them in any order and manner: documents,
-refusals, chunks of any size, streams that end, break, hang or close without framing.
-
-No waiting by the wall clock: :meth:`ScriptedApi.next` moves the fake clock only while nothing
-comes.
+Each request becomes an :class:`Exchange`. It is offered to ``answerer`` and otherwise queued for
+the test, which may respond in any order. :meth:`ScriptedApi.next` advances the fake clock while it
+waits, so no real time passes.
 """
 
 from __future__ import annotations
@@ -28,7 +25,7 @@ _STEP_SECONDS = 0.1
 
 
 class Exchange:
-    """One request and its answer to be."""
+    """A request and its pending response."""
 
     def __init__(self, request: web.BaseRequest, body: bytes) -> None:
         self.method = request.method
@@ -50,19 +47,19 @@ class Exchange:
     def answer(
         self, document: object, status: int = 200, headers: dict[str, str] | None = None
     ) -> None:
-        """Answer with a JSON document, framed by its length."""
+        """Respond with a JSON document and a Content-Length."""
         self.answer_bytes(json.dumps(document).encode(), status, headers)
 
     def answer_bytes(
         self, body: bytes, status: int = 200, headers: dict[str, str] | None = None
     ) -> None:
-        """Answer with these bytes, framed by their length."""
+        """Respond with raw bytes and a Content-Length."""
         if not self.done.done():
             every = {"Content-Type": "application/json", **(headers or {})}
             self.done.set_result(web.Response(body=body, status=status, headers=every))
 
     def refuse(self, code: int, reason: str = "", message: str = "", **details: Any) -> None:
-        """Answer with a Status."""
+        """Respond with a failure Status."""
         self.answer(
             {
                 "kind": "Status",
@@ -78,19 +75,19 @@ class Exchange:
         )
 
     def drop(self) -> None:
-        """Close the connection without an answer."""
+        """Close the connection without a response."""
         self._transport.abort()
         self.answer_bytes(b"")
 
     async def stream(self) -> Stream:
-        """Begin a chunked answer."""
+        """Start a chunked response."""
         response = web.StreamResponse(headers={"Content-Type": "application/json"})
         response.enable_chunked_encoding()
         await response.prepare(self._request)
         return Stream(self, response)
 
     def until_close(self, body: bytes) -> None:
-        """Answer without any framing and close."""
+        """Send a response that only the closing of the connection delimits."""
         self._transport.write(
             b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nConnection: close\r\n\r\n" + body
         )
@@ -114,7 +111,7 @@ class Exchange:
 
 
 class Stream:
-    """A chunked answer under way."""
+    """A chunked response in progress."""
 
     def __init__(self, exchange: Exchange, response: web.StreamResponse) -> None:
         self.exchange = exchange
@@ -130,7 +127,7 @@ class Stream:
         await self._response.write(data)
 
     async def end(self) -> None:
-        """End as a server does when its time is over."""
+        """End the stream cleanly, as a server timeout does."""
         await self._response.write_eof()
         if not self.exchange.done.done():
             self.exchange.done.set_result(self._response)
@@ -147,7 +144,7 @@ Answerer = Callable[[Exchange], bool]
 
 
 class ScriptedApi:
-    """The server; an asynchronous context manager.  ``answerer`` returns whether it took it."""
+    """An asynchronous context manager. ``answerer`` returns whether it handled a request."""
 
     def __init__(
         self,
@@ -194,7 +191,7 @@ class ScriptedApi:
         return await exchange.done
 
     async def next(self, *, within: float = 5.0) -> Exchange:
-        """The next request for the test; moves the clock by at most ``within`` until it comes."""
+        """Return the next queued request, advancing the clock by at most ``within`` seconds."""
         end = self.clock.monotonic() + within
         while True:
             for _ in range(_YIELDS):
@@ -209,7 +206,7 @@ class ScriptedApi:
             self.clock.advance(min(_STEP_SECONDS, end - self.clock.monotonic()))
 
     async def time_passes(self, seconds: float) -> None:
-        """Let ``seconds`` pass in small steps, whatever comes."""
+        """Advance the clock by ``seconds`` in small steps."""
         end = self.clock.monotonic() + seconds
         while self.clock.monotonic() < end:
             for _ in range(_YIELDS):
@@ -219,17 +216,17 @@ class ScriptedApi:
             await asyncio.sleep(0)
 
     async def nothing_for(self, seconds: float) -> None:
-        """Let ``seconds`` pass and assert that no request came for the test."""
+        """Advance the clock by ``seconds`` and assert that no request was queued."""
         await self.time_passes(seconds)
         assert not self._waiting, [one.query for one in self._waiting]
 
 
 async def eventually(condition: Callable[[], object], what: str = "") -> None:
-    """Let the event loop run, without time passing on the fake clock, until the condition holds."""
+    """Run the event loop until the condition holds, without advancing the fake clock."""
     loop = asyncio.get_running_loop()
     end, turns = loop.time() + _REAL_SECONDS, 0
     while not condition():
         if loop.time() > end:
-            raise AssertionError(what or "it never became so")
+            raise AssertionError(what or "timed out waiting for the condition")
         turns += 1
         await asyncio.sleep(0 if turns < _YIELDS else 0.001)  # Spinning would starve threads.

@@ -15,7 +15,7 @@ from replicator.transport.listener import TlsListener
 from testbed.kube.ports import free_ports
 from tests.integration.agent_harness import CLUSTERS, AgentHarness
 from tests.support.certificates import now
-from tests.support.issuers import SHAPES, Issuer, trust
+from tests.support.issuers import ISSUER_PROFILES, Issuer, trust
 
 CART, LASTING = ServiceKey("shop", "cart"), "10.20.0.1"
 RESTARTED = 5
@@ -29,7 +29,7 @@ class TlsClusterset(AgentHarness):
 
     def __init__(self, folder: Path) -> None:
         super().__init__(folder)
-        self.issuer = Issuer(SHAPES["SPIRE"]._replace(domain="prod"))
+        self.issuer = Issuer(ISSUER_PROFILES["SPIRE"]._replace(domain="prod"))
         self.rounds = 0
         for cluster in CLUSTERS:
             self.issuer.issue(folder / cluster, cluster)
@@ -52,7 +52,7 @@ class TlsClusterset(AgentHarness):
 
     def _all_see(self, wanted: list[str]) -> bool:
         seen = []
-        for cluster in CLUSTERS:
+        for cluster in self.running:
             for remote in self[cluster].agent.replica.remotes.values():
                 seen.append([row.address for _, row in remote.index.visible(CART)])
                 assert LASTING in seen[-1] or not self.rounds, "an endpoint was lost"

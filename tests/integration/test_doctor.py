@@ -14,17 +14,17 @@ from tests.support.virtual_loop import in_virtual_time
 
 NAMES = ("fjord-a", "mesa-a")
 EXPECTED_FINDINGS: dict[Fault, str] = {
-    faults.lost: "peer mesa: not reachable for",
-    faults.frozen: "check the network to it, and that its agent is running",
+    faults.peer_killed: "peer mesa: not reachable for",
+    faults.peer_frozen: "check the network to it, and that its agent is running",
     faults.full_disk: "no room",
-    faults.unwritable: "target",
+    faults.unwritable_target: "target",
     faults.failing_watch: "view of this cluster may be outdated by",
-    faults.old_certificate: "certificate expires at",
-    faults.strange_certificate: "TLS reload failed; still using the previous certificate",
-    faults.wrong_clock: "the clock of mesa differs from the local clock by +60",
-    faults.back_and_empty: "mesa was stale and then removed 1 of 1 of shop/cart",
-    faults.broken_source: "broken.yaml:2: invalid YAML",
-    faults.lost_source: "source does not exist; restore it",
+    faults.expiring_certificate: "certificate expires at",
+    faults.untrusted_certificate: "TLS reload failed; still using the previous certificate",
+    faults.clock_skew: "the clock of mesa differs from the local clock by +60",
+    faults.peer_returns_empty: "mesa was stale and then removed 1 of 1 of shop/cart",
+    faults.invalid_manifest: "broken.yaml:2: invalid YAML",
+    faults.missing_source: "source does not exist; restore it",
 }
 
 

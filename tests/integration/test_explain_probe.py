@@ -29,50 +29,50 @@ def dialed(monkeypatch):
     return addresses
 
 
-def allow_probes(bed):
-    bed.agent("fjord-a").failover.settings.scope = Scope
+def allow_probes(agents):
+    agents["fjord-a"].failover.settings.scope = Scope
 
 
 @in_virtual_time
 async def test_results_are_printed_and_a_failure_exits_1(tmp_path, capsys, dialed):
-    async with two_clusters(tmp_path) as bed:
-        allow_probes(bed)
-        assert ((await run_cli(bed, capsys, *PROBE[:2])).status, dialed) == (0, [])
-        good = await run_cli(bed, capsys, *PROBE, "--at", "fjord")
+    async with two_clusters(tmp_path) as agents:
+        allow_probes(agents)
+        assert ((await run_cli(agents, capsys, *PROBE[:2])).status, dialed) == (0, [])
+        good = await run_cli(agents, capsys, *PROBE, "--at", "fjord")
         assert (good.status, dialed) == (0, ["10.40.1.1"])
         assert good.out.splitlines()[-1].split() == ["mesa", "-", "1/1", "12", "ms", "-"]
-        bed.write("mesa", "10.40.1.1", "10.40.1.2")
-        await bed.sees("fjord", "mesa", "10.40.1.1", "10.40.1.2")
-        bad = await run_cli(bed, capsys, *PROBE)
+        agents.export("mesa", "10.40.1.1", "10.40.1.2")
+        await agents.wait_written("fjord", "mesa", "10.40.1.1", "10.40.1.2")
+        bad = await run_cli(agents, capsys, *PROBE)
         assert "Failed in mesa: 10.40.1.2:8080: timed out." in bad.out
         assert (bad.status, bad.error[:34]) == (1, "1 of 2 connections failed, in mesa")
-        done = await run_cli(bed, capsys, *PROBE, "-o", "json")
+        done = await run_cli(agents, capsys, *PROBE, "-o", "json")
         results = [one["result"] for one in done.document["probe"]["results"]]
         assert (done.status, results) == (1, ["accepted", "timeout"])
 
 
 @in_virtual_time
 async def test_run_without_a_connection_is_an_error(tmp_path, capsys, dialed):
-    async with two_clusters(tmp_path, networks={"*": ["10.20.0.0/16", "10.40.0.0/16"]}) as bed:
-        off = await run_cli(bed, capsys, *PROBE)
+    async with two_clusters(tmp_path, networks={"*": ["10.20.0.0/16", "10.40.0.0/16"]}) as agents:
+        off = await run_cli(agents, capsys, *PROBE)
         assert (off.status, off.error[:18]) == (1, "nothing was probed")
         assert "Skipped in mesa: all endpoints: probes.enabled is auto" in off.out
-        allow_probes(bed)
-        remote = await run_cli(bed, capsys, *PROBE, "--at", "mesa")
+        allow_probes(agents)
+        remote = await run_cli(agents, capsys, *PROBE, "--at", "mesa")
         assert (remote.status, "--context" in remote.error) == (2, True)
-        typo = await run_cli(bed, capsys, "explain", "shop/crat", "--probe")
+        typo = await run_cli(agents, capsys, "explain", "shop/crat", "--probe")
         assert (typo.status, "did you mean shop/cart" in typo.error) == (1, True)
-        bed.write("mesa", "10.50.1.1")
-        await bed.sees("fjord", "mesa")
-        hidden = await run_cli(bed, capsys, *PROBE)
+        agents.export("mesa", "10.50.1.1")
+        await agents.wait_written("fjord", "mesa")
+        hidden = await run_cli(agents, capsys, *PROBE)
         assert (hidden.status, "`networks`" in hidden.out, dialed) == (1, True, [])
 
 
 @in_virtual_time
 async def test_browsers_peers_and_invalid_bodies_trigger_no_probe(tmp_path, dialed):
     body = {"namespace": "shop", "service": "cart", "address": None}
-    async with two_clusters(tmp_path) as bed:
-        allow_probes(bed)
+    async with two_clusters(tmp_path) as agents:
+        allow_probes(agents)
         connector = aiohttp.UnixConnector(f"{tmp_path / 'fjord-a'}.sock")
         async with aiohttp.ClientSession("http://localhost", connector=connector) as session:
             for method, options, status in (
@@ -88,7 +88,7 @@ async def test_browsers_peers_and_invalid_bodies_trigger_no_probe(tmp_path, dial
                     assert answer.status == status
             async with session.get("/openapi.json") as answer:
                 assert list((await answer.json())["paths"]["/v1/probe"]) == ["post"]
-        status, _ = await bed.agent("mesa-a").views.connections.ask("fjord", "probe?namespace=shop")
+        status, _ = await agents["mesa-a"].views.connections.ask("fjord", "probe?namespace=shop")
         assert (status, dialed) == (403, [])
 
 

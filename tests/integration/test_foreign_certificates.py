@@ -16,8 +16,8 @@ from replicator.transport.dialer import TlsDialer
 from replicator.transport.listener import TlsListener
 from replicator.transport.tls import LiveTls
 from tests.support.certificates import now
-from tests.support.issuers import SHAPES, Issuer, Shape
-from tests.support.network import DIAL_SECONDS, echo, tls_files, url_of
+from tests.support.issuers import ISSUER_PROFILES, Issuer, IssuerProfile
+from tests.support.transports import DIAL_SECONDS, echo, tls_files, url_of
 
 
 def live(issuer: Issuer, folder: Path, cluster: str, clusterset: str = "prod") -> LiveTls:
@@ -28,9 +28,9 @@ def live(issuer: Issuer, folder: Path, cluster: str, clusterset: str = "prod") -
     return LiveTls(tls_files(folder), who, now, clusterset=clusterset)
 
 
-@pytest.mark.parametrize("shape", SHAPES.values(), ids=SHAPES)
+@pytest.mark.parametrize("shape", ISSUER_PROFILES.values(), ids=ISSUER_PROFILES)
 async def test_third_party_certificates_open_links_and_sign_heads(
-    shape: Shape, tmp_path: Path
+    shape: IssuerProfile, tmp_path: Path
 ) -> None:
     issuer = Issuer(shape)
     fjord, mesa = (live(issuer, tmp_path / name, name) for name in ("fjord", "mesa"))

@@ -11,10 +11,10 @@ from clusters.model import Endpoint, ExportedService, Port
 from clusters.settings import ExportMode
 from clusters.work_queue import WorkQueue
 from replicator.controllers.importer import Importer
-from tests.integration.kubernetes_bed import CART, Bed, bed_of, cart_slice
+from tests.integration.backend_harness import CART, BackendHarness, cart_slice, running_backend
 from tests.integration.memory_api import MemoryApi, Object
 from tests.integration.scripted_api import eventually
-from tests.support.routing import Remotes, planning_of
+from tests.support.routing import FakeRemoteView, planning_of
 
 HTTP = Port("http", 9090)
 EXPORT = ExportedService(
@@ -36,14 +36,14 @@ def cart(spec: Object | None = None, **annotations: str) -> Object:
 class ImportingCluster:
     """A cluster whose importer reconciles only on request."""
 
-    def __init__(self, bed: Bed) -> None:
-        self.bed = bed
+    def __init__(self, backend: BackendHarness) -> None:
+        self.backend = backend
         self.view: dict[str, list[Endpoint]] = {}
         self.exports: dict[str, ExportedService] = {}
         self.complete = True
-        clock, cluster = bed.clock, bed.cluster
+        clock, cluster = backend.clock, backend.cluster
         self.queue = queue = WorkQueue(clock)
-        others = Remotes(
+        others = FakeRemoteView(
             view=lambda _: self.view,
             exports=lambda _: self.exports,
             deletable=lambda _: self.complete,
@@ -61,13 +61,13 @@ class ImportingCluster:
 
     async def reconcile_twice(self) -> list[str]:
         """Return the HTTP methods of the first pass. The second must write nothing."""
-        before = len(self.bed.memory.writes)
+        before = len(self.backend.memory.writes)
         await self.importer.reconcile(CART)
         for event in list(self.importer.events):
             await self.importer.reconcile(event)
-        done = [method for method, _ in self.bed.memory.writes[before:]]
+        done = [method for method, _ in self.backend.memory.writes[before:]]
         await self.importer.reconcile(CART)
-        assert len(self.bed.memory.writes) == before + len(done)
+        assert len(self.backend.memory.writes) == before + len(done)
         return done
 
     async def set_local_endpoints(self, *addresses: str, ready: bool = True) -> None:
@@ -75,23 +75,23 @@ class ImportingCluster:
         one = cart_slice(None, *addresses)
         for entry in one["endpoints"]:
             entry["conditions"]["ready"] = ready
-        self.bed.memory.put("endpointslices", one)
+        self.backend.memory.put("endpointslices", one)
         wanted = [(address, ready) for address in addresses]
-        local = self.bed.cluster.local
+        local = self.backend.cluster.local
         await eventually(
             lambda: [(one.address, one.ready) for one in local(CART).endpoints] == wanted
         )
 
     async def put(self, service: Object) -> None:
         """Change the Service, and wait until it is seen."""
-        stored = self.bed.memory.put("services", service)
-        before = len(self.bed.local)
+        stored = self.backend.memory.put("services", service)
+        before = len(self.backend.local)
         if service["metadata"]["annotations"]:
-            await eventually(lambda: len(self.bed.local) > before)
+            await eventually(lambda: len(self.backend.local) > before)
         assert stored["metadata"]["name"] == "cart"
 
     def joined(self) -> list[Object]:
-        held = self.bed.memory.objects["endpointslices"].values()
+        held = self.backend.memory.objects["endpointslices"].values()
         label = "multicluster.kubernetes.io/source-cluster"
         return [one for one in held if label in one["metadata"].get("labels", {})]
 
@@ -105,7 +105,7 @@ class ImportingCluster:
 
     def events(self) -> list[tuple[str, str]]:
         """Reasons and messages of the events, in the order of time."""
-        held = sorted(self.bed.memory.objects["events"].items())
+        held = sorted(self.backend.memory.objects["events"].items())
         return [(one["reason"], one["message"]) for _, one in held]
 
 
@@ -118,17 +118,17 @@ async def importing_cluster(
     memory.put("services", service)
     if set_local_endpoints:
         memory.put("endpointslices", cart_slice(None, *set_local_endpoints))
-    async with bed_of(
+    async with running_backend(
         memory=memory,
         export=ExportMode.SERVICE_EXPORT,
         settings=KubernetesSettings(multicluster=True),
-    ) as bed:
+    ) as backend:
         for _ in range(50):
-            await bed.api.nothing_for(0.2)
-            if bed.cluster.health().synced:
+            await backend.api.nothing_for(0.2)
+            if backend.cluster.health().synced:
                 break
-        await bed.cluster.wait_synced()
-        yield ImportingCluster(bed)
+        await backend.cluster.wait_synced()
+        yield ImportingCluster(backend)
 
 
 async def test_remote_endpoints_are_attached_without_the_mcs_crds() -> None:
@@ -151,14 +151,14 @@ async def test_an_attached_slice_is_not_exported_even_without_its_labels() -> No
     async with importing_cluster(cart(affinity="none"), "10.1.0.1") as here:
         here.view = {"mesa": [Endpoint("10.2.0.1", (HTTP,))]}
         await here.reconcile_twice()
-        assert here.bed.addresses() == ["10.1.0.1"]
+        assert here.backend.addresses() == ["10.1.0.1"]
         (one,) = here.joined()
         labels = {"kubernetes.io/service-name": "cart"}
         metadata = {**one["metadata"], "labels": labels, "annotations": {}}
-        before = len(here.bed.owned)
-        here.bed.memory.put("endpointslices", {**one, "metadata": metadata})
-        await eventually(lambda: len(here.bed.owned) > before)
-        assert here.bed.addresses() == ["10.1.0.1"]
+        before = len(here.backend.owned)
+        here.backend.memory.put("endpointslices", {**one, "metadata": metadata})
+        await eventually(lambda: len(here.backend.owned) > before)
+        assert here.backend.addresses() == ["10.1.0.1"]
         await here.importer.reconcile(CART)
         assert await here.reconcile_twice() == ["PUT"], (
             "the previous pass only recorded the external edit"
@@ -179,13 +179,13 @@ async def test_failover_and_failback_each_cost_one_write_per_slice() -> None:
 
         await here.set_local_endpoints("10.1.0.1")
         assert await here.reconcile_twice() == []
-        here.bed.clock.advance(9.0)
+        here.backend.clock.advance(9.0)
         assert (here.due(), await here.reconcile_twice()) == ([], [])
-        here.bed.clock.advance(1.0)
+        here.backend.clock.advance(1.0)
         assert here.due() == [CART]
         assert await here.reconcile_twice() == [*["PUT"] * 3, "POST"]
         assert set(here.ready().values()) == {False}
-        here.bed.clock.advance(60.0)
+        here.backend.clock.advance(60.0)
         assert (here.due(), await here.reconcile_twice()) == ([], [])
 
 
@@ -198,7 +198,7 @@ async def test_retained_remote_endpoints_still_fail_over_and_back() -> None:
         for ready, pause in ((False, 0.0), (True, 10.0)):
             await here.set_local_endpoints("10.1.0.1", ready=ready)
             await here.importer.reconcile(CART)
-            here.bed.clock.advance(pause)
+            here.backend.clock.advance(pause)
             await here.importer.reconcile(CART)
             assert here.ready() == {"10.2.0.1": not ready}
         here.complete = True
@@ -214,7 +214,7 @@ async def test_a_flapping_local_endpoint_does_not_cause_a_failback() -> None:
         for ready in (True, False, True, False, True):
             await here.set_local_endpoints("10.1.0.1", ready=ready)
             assert await here.reconcile_twice() == []
-            here.bed.clock.advance(6.0)
+            here.backend.clock.advance(6.0)
             assert await here.reconcile_twice() == []
         assert here.ready() == {"10.2.0.1": True}
 
@@ -229,8 +229,8 @@ async def test_ports_that_the_service_lacks_are_omitted_with_one_event() -> None
         ((reason, message),) = here.events()
         assert reason == "PortsLeftOut"
         assert "debug of mesa" in message
-        (event,) = here.bed.memory.objects["events"].values()
-        service = here.bed.memory.objects["services"]["shop", "cart"]
+        (event,) = here.backend.memory.objects["events"].values()
+        service = here.backend.memory.objects["services"]["shop", "cart"]
         assert event["involvedObject"]["uid"] == service["metadata"]["uid"]
 
 
@@ -271,10 +271,10 @@ async def test_a_headless_service_without_ports_gets_addresses_without_hostnames
 async def test_attached_slices_are_deleted_when_a_service_stops_being_global() -> None:
     async with importing_cluster(cart(), "10.1.0.1") as here:
         here.view = {"mesa": [Endpoint("10.2.0.1", (HTTP,))]}
-        assert here.bed.cluster.local(CART).export is not None
+        assert here.backend.cluster.local(CART).export is not None
         await here.reconcile_twice()
         await here.put(cart(**{"global": "false"}))
-        assert here.bed.cluster.local(CART).export is None
+        assert here.backend.cluster.local(CART).export is None
         assert await here.reconcile_twice() == ["DELETE"]
 
 
@@ -283,11 +283,11 @@ async def test_a_service_can_be_both_global_and_imported_through_mcs() -> None:
         here.view = {"mesa": [Endpoint("10.2.0.1", (HTTP,))]}
         here.planning.inventory.imports_served = True
         assert await here.reconcile_twice() == ["POST"]
-        assert here.bed.memory.objects["serviceimports"] == {}, "only global: no import"
+        assert here.backend.memory.objects["serviceimports"] == {}, "only global: no import"
         here.exports = {"mesa": EXPORT}
         await here.importer.reconcile(CART)
         await here.importer.reconcile(CART)
-        assert list(here.bed.memory.objects["serviceimports"]) == [("shop", "cart")]
+        assert list(here.backend.memory.objects["serviceimports"]) == [("shop", "cart")]
         names = {one["metadata"]["labels"]["kubernetes.io/service-name"] for one in here.joined()}
         assert len(names) == 2
         assert "cart" in names

@@ -12,7 +12,7 @@ from clusters.errors import ClusterUnavailableError, NamespaceUnavailableError, 
 from clusters.kubernetes import KubernetesSettings, WatchSettings
 from clusters.model import Endpoint, Port, ServiceKey
 from clusters.slices.plan import plan
-from tests.integration.kubernetes_bed import Bed, bed_of, cart_slice
+from tests.integration.backend_harness import BackendHarness, cart_slice, running_backend
 from tests.integration.scripted_api import Exchange, eventually
 
 STEPS = 120
@@ -23,11 +23,11 @@ PAY = ServiceKey("shop", "pay")
 class FaultInjector:
     """Rejects or drops a share of requests while it is active."""
 
-    def __init__(self, bed: Bed, rng: Random) -> None:
+    def __init__(self, backend: BackendHarness, rng: Random) -> None:
         self.active = True
         self._rng = rng
-        self._answer = bed.memory.answer
-        bed.api.answerer = self.answer
+        self._answer = backend.memory.answer
+        backend.api.answerer = self.answer
 
     def answer(self, exchange: Exchange) -> bool:
         chance = self._rng.random() if self.active else 1.0
@@ -46,9 +46,9 @@ class FaultInjector:
         return True
 
 
-def change_something(bed: Bed, rng: Random) -> None:
+def change_something(backend: BackendHarness, rng: Random) -> None:
     """Change a slice, or compact, end or cut the server's watches."""
-    memory = bed.memory
+    memory = backend.memory
     name = f"cart-{rng.randrange(6)}"
     present = ("shop", name) in memory.objects["endpointslices"]
     match rng.randrange(12):
@@ -69,26 +69,26 @@ def change_something(bed: Bed, rng: Random) -> None:
             pass
 
 
-def server_addresses(bed: Bed) -> list[str]:
+def server_addresses(backend: BackendHarness) -> list[str]:
     """Addresses of shop/cart on the server."""
     found: set[str] = set()
-    for one in bed.memory.objects["endpointslices"].values():
+    for one in backend.memory.objects["endpointslices"].values():
         if one["metadata"]["labels"].get("kubernetes.io/service-name") == "cart":
             found |= {endpoint["addresses"][0] for endpoint in one["endpoints"]}
     return sorted(found)
 
 
-async def write(bed: Bed, *addresses: str) -> None:
+async def write(backend: BackendHarness, *addresses: str) -> None:
     view = {"mesa": [Endpoint(one, (Port("http", 8080),)) for one in addresses]}
-    observed = bed.cluster.owned(PAY)
+    observed = backend.cluster.owned(PAY)
     for change in plan(PAY, view, observed, deletable=lambda _: True):
-        await bed.cluster.apply(change)
+        await backend.cluster.apply(change)
 
 
-def written(bed: Bed) -> list[dict[str, Any]]:
+def written(backend: BackendHarness) -> list[dict[str, Any]]:
     return [
         one
-        for one in bed.memory.objects["endpointslices"].values()
+        for one in backend.memory.objects["endpointslices"].values()
         if "pay" in one["metadata"]["labels"].values()
     ]
 
@@ -97,29 +97,29 @@ def written(bed: Bed) -> list[dict[str, Any]]:
 async def test_the_catalog_and_written_slices_converge_after_random_api_faults(seed: int) -> None:
     rng = Random(seed)
     settings = KubernetesSettings(watch=WatchSettings(page_items=2))
-    async with bed_of(settings=settings) as bed:
-        await bed.cluster.wait_synced()
-        injector = FaultInjector(bed, rng)
+    async with running_backend(settings=settings) as backend:
+        await backend.cluster.wait_synced()
+        injector = FaultInjector(backend, rng)
         wanted = "10.9.0.1"
         writes: list[asyncio.Task[None]] = []
         for _ in range(STEPS):
-            change_something(bed, rng)
+            change_something(backend, rng)
             if rng.random() < 0.2:
                 wanted = f"10.9.0.{rng.randrange(1, 200)}"
-                writes.append(asyncio.create_task(write(bed, wanted)))
-            await bed.api.time_passes(rng.choice((0.1, 0.3, 2.0)))
+                writes.append(asyncio.create_task(write(backend, wanted)))
+            await backend.api.time_passes(rng.choice((0.1, 0.3, 2.0)))
         injector.active = False
-        await bed.api.time_passes(130)
+        await backend.api.time_passes(130)
 
         for error in await asyncio.gather(*writes, return_exceptions=True):
             assert error is None or isinstance(error, WRITE_ERRORS), error
-        await eventually(lambda: sorted(bed.addresses()) == server_addresses(bed))
-        await write(bed, wanted)
-        (slice_of_ours,) = written(bed)
+        await eventually(lambda: sorted(backend.addresses()) == server_addresses(backend))
+        await write(backend, wanted)
+        (slice_of_ours,) = written(backend)
         assert [one["addresses"] for one in slice_of_ours["endpoints"]] == [[wanted]]
-        before = len(bed.memory.writes)
-        await bed.api.time_passes(1)
-        await write(bed, wanted)
-        assert len(bed.memory.writes) == before
-        assert bed.cluster.health().synced
-        assert bed.counter("watch_task_restarts_total") == 0
+        before = len(backend.memory.writes)
+        await backend.api.time_passes(1)
+        await write(backend, wanted)
+        assert len(backend.memory.writes) == before
+        assert backend.cluster.health().synced
+        assert backend.counter("watch_task_restarts_total") == 0

@@ -28,7 +28,7 @@ from clusters.kubernetes.connection import ApiConnection
 from clusters.settings import ExportMode, NamespaceFilter
 from tests.clusters.kubernetes.certificates import Authority
 from tests.clusters.kubernetes.kubeconfigs import kubeconfig, write
-from tests.integration.kubernetes_bed import PlainConnection, cart_slice
+from tests.integration.backend_harness import PlainConnection, cart_slice
 from tests.integration.memory_api import MemoryApi
 from tests.integration.scripted_api import Exchange, ScriptedApi, eventually
 from tests.support.clock import FakeClock

@@ -10,23 +10,23 @@ import pytest
 from clusters.errors import ClusterUnavailableError
 from clusters.kubernetes.sockets import ApiSockets
 from clusters.model import ChangeOp, SliceChange
-from tests.integration.kubernetes_bed import bed_of, cart_slice
+from tests.integration.backend_harness import cart_slice, running_backend
 from tests.integration.scripted_api import eventually
 from tests.support.clock import FakeClock
 
 
 async def test_retry_now_ends_the_backoff_and_resets_it() -> None:
-    async with bed_of("endpointslices") as bed:
-        await bed.listed("4100")
+    async with running_backend("endpointslices") as backend:
+        await backend.listed("4100")
         for _ in range(8):
-            (await bed.api.next(within=61)).refuse(500)
-        (await bed.api.next(within=61)).refuse(503, retryAfterSeconds=30)
-        await bed.api.nothing_for(5)
+            (await backend.api.next(within=61)).refuse(500)
+        (await backend.api.next(within=61)).refuse(503, retryAfterSeconds=30)
+        await backend.api.nothing_for(5)
 
-        bed.cluster.retry_now()
+        backend.cluster.retry_now()
 
-        (await bed.api.next(within=0.2)).refuse(500)
-        await bed.watched("4100", within=1.3)
+        (await backend.api.next(within=0.2)).refuse(500)
+        await backend.watched("4100", within=1.3)
 
 
 def slices(version, address, count=600):
@@ -44,61 +44,61 @@ def slices(version, address, count=600):
 
 
 async def test_a_large_list_is_applied_in_steps_and_is_synced_only_after_the_last() -> None:
-    async with bed_of("endpointslices") as bed:
-        await bed.listed("1", *slices("1", "10.20.1.4"))
+    async with running_backend("endpointslices") as backend:
+        await backend.listed("1", *slices("1", "10.20.1.4"))
         sizes = set()
-        while not bed.resource("endpointslices").synced:
-            sizes.add(len(bed.cluster.services()))
+        while not backend.resource("endpointslices").synced:
+            sizes.add(len(backend.cluster.services()))
             await asyncio.sleep(0)
 
-        assert len(bed.cluster.services()) == 600
+        assert len(backend.cluster.services()) == 600
         assert len(sizes - {0, 600}) >= 4
 
 
 async def test_an_endpoint_that_moves_between_slices_is_never_missing_during_a_relist() -> None:
-    async with bed_of("endpointslices") as bed:
-        await bed.listed("1", *slices("1", "10.20.1.4"))
-        (await bed.api.next()).refuse(410, "Expired")
+    async with running_backend("endpointslices") as backend:
+        await backend.listed("1", *slices("1", "10.20.1.4"))
+        (await backend.api.next()).refuse(410, "Expired")
         moved = [one for one in slices("2", "10.20.1.4") if one["endpoints"]]
-        bed.local.clear()
-        await bed.listed("2", *moved)
-        keys = bed.cluster.services()
+        backend.local.clear()
+        await backend.listed("2", *moved)
+        keys = backend.cluster.services()
 
         def is_applied():
-            assert all(bed.addresses(key) == ["10.20.1.4"] for key in keys)
-            return len(set(bed.local)) == 600
+            assert all(backend.addresses(key) == ["10.20.1.4"] for key in keys)
+            return len(set(backend.local)) == 600
 
         await eventually(is_applied)
 
 
 @pytest.mark.parametrize("status", [301, 307, 408, 421, 425])
 async def test_a_write_that_a_proxy_did_not_forward_is_retried_on_a_new_connection(status) -> None:
-    async with bed_of() as bed:
-        await bed.cluster.wait_synced()
+    async with running_backend() as backend:
+        await backend.cluster.wait_synced()
         ports = []
 
         def reject(exchange):
             if exchange.method != "POST":
-                return bed.memory.answer(exchange)
+                return backend.memory.answer(exchange)
             ports.append(exchange.client_port)
             exchange.answer_bytes(b"<html>try again</html>", 500 if len(ports) == 1 else status)
             return True
 
-        bed.api.answerer = reject
+        backend.api.answerer = reject
         for _ in range(3):
             with pytest.raises(ClusterUnavailableError) as caught:
-                await bed.cluster.apply(SliceChange(ChangeOp.CREATE, cart_slice(None)))
+                await backend.cluster.apply(SliceChange(ChangeOp.CREATE, cart_slice(None)))
 
         assert ports[0] == ports[1] != ports[2]
         assert "proxy" in caught.value.cure or "redirect" in caught.value.cure
 
 
 async def test_a_checkpoint_write_outlasts_two_slow_webhooks() -> None:
-    async with bed_of(run=False) as bed:
-        bed.api.answerer = None
-        write = asyncio.create_task(bed.cluster.config_map("shop", "state").write({"a": b"b"}))
-        exchange = await bed.api.next()
-        await bed.api.time_passes(21)
+    async with running_backend(run=False) as backend:
+        backend.api.answerer = None
+        write = asyncio.create_task(backend.cluster.config_map("shop", "state").write({"a": b"b"}))
+        exchange = await backend.api.next()
+        await backend.api.time_passes(21)
         exchange.answer({"metadata": {"resourceVersion": "2"}})
 
         assert await write

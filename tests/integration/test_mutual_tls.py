@@ -35,9 +35,9 @@ from replicator.transport.listener import HANDSHAKES, TlsListener
 from replicator.transport.tls import LiveTls
 from replicator.transport.websocket import Peer, WebSocketLink
 from tests.support.certificates import authority, changed, names, now, pair, uri
-from tests.support.network import (
+from tests.support.transports import (
     DIAL_SECONDS,
-    Meeting,
+    LinkCollector,
     echo,
     eventually,
     fail_dns_lookups,
@@ -376,7 +376,7 @@ async def test_two_clustersets_with_one_ca_reject_each_other(harness: TlsHarness
 
 def live_tls_of(folder: Path, ca: Authority, issued: Issued, who: PeerIdentity) -> LiveTls:
     from tests.support.certificates import write  # noqa: PLC0415
-    from tests.support.network import tls_files  # noqa: PLC0415
+    from tests.support.transports import tls_files  # noqa: PLC0415
 
     write(folder, issued, [ca.certificate])
     return LiveTls(tls_files(folder), who, now)
@@ -884,7 +884,7 @@ async def test_a_link_can_be_aborted_after_its_transport_was_closed_twice(
 
 @in_virtual_time
 async def test_closing_a_link_waits_at_most_two_seconds_for_the_peer(tmp_path: Path) -> None:
-    loop, meeting = asyncio.get_running_loop(), Meeting()
+    loop, meeting = asyncio.get_running_loop(), LinkCollector()
     async with AsyncExitStack() as stack:
         harness = TlsHarness(tmp_path, stack)
         with loop.paused():

@@ -25,7 +25,7 @@ from replicator.transport.listener import TlsListener
 from replicator.transport.pem import certificates_pem, key_pem
 from replicator.transport.tls import LiveTls
 from tests.support.certificates import authority, changed_authority, now, pair, soon, write
-from tests.support.network import (
+from tests.support.transports import (
     DIAL_SECONDS,
     echo,
     eventually,

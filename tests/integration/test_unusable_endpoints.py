@@ -12,7 +12,7 @@ from tests.clusters.makers import CART
 from tests.integration import faults
 from tests.integration.test_client_impact import two_clusters
 from tests.integration.test_diagnostic_commands import run_cli
-from tests.support.region import Region
+from tests.support.routing_harness import RoutingHarness
 from tests.support.virtual_loop import in_virtual_time
 
 
@@ -24,7 +24,7 @@ def report_of(region):
 @pytest.fixture
 def east():
     """West and north publish the addresses that two unrelated local pods have."""
-    region = Region()
+    region = RoutingHarness()
     region.remote["north"] = region.remote["west"]
     region.service()
     region.pods(2, "ledger", "10.2.0")
@@ -53,7 +53,7 @@ def test_overlap_is_named_as_the_reason_for_a_service_without_endpoints(east):
 
 
 def test_remote_address_inside_a_local_pod_cidr_is_a_fault():
-    region = Region()
+    region = RoutingHarness()
     region.service()
     region.planning.inventory.in_pod_cidr = lambda address: address.startswith("10.2.")
     (finding,) = assess({"routing": report_of(region).status()})
@@ -68,14 +68,14 @@ def test_cluster_outside_the_failover_list_is_not_blamed(east):
 
 
 def test_service_that_is_down_everywhere_is_not_a_fault():
-    region = Region()
+    region = RoutingHarness()
     region.service()
     region.publish(west=0, north=0)
     assert exit_status(assess({"routing": report_of(region).status()})) == 0
 
 
 def test_rejected_addresses_are_a_fault_once_clients_have_no_others():
-    region = Region()
+    region = RoutingHarness()
     region.service()
     region.publish(west=0, north=0)
     region.others.rejecting = lambda _: ["west"]
@@ -89,20 +89,20 @@ def test_rejected_addresses_are_a_fault_once_clients_have_no_others():
 
 @in_virtual_time
 async def test_path_that_never_worked_is_a_fault_once_clients_depend_on_it(tmp_path, capsys):
-    async with two_clusters(tmp_path) as bed:
-        faults.probes_return(bed, Result.TIMEOUT)
-        await bed.clock.sleep(10)
-        shared = await run_cli(bed, capsys, "doctor")
-        bed.write("fjord")
-        await bed.clock.sleep(5)
-        bed.write("mesa", "10.40.1.2")
-        await bed.clock.sleep(5)
-        alone = await run_cli(bed, capsys, "doctor")
+    async with two_clusters(tmp_path) as agents:
+        faults.probes_return(agents, Result.TIMEOUT)
+        await agents.clock.sleep(10)
+        shared = await run_cli(agents, capsys, "doctor")
+        agents.export("fjord")
+        await agents.clock.sleep(5)
+        agents.export("mesa", "10.40.1.2")
+        await agents.clock.sleep(5)
+        alone = await run_cli(agents, capsys, "doctor")
         assert alone.out.startswith("fjord: shop/cart: clients depend on mesa, but none of its")
         assert (shared.status, alone.status) == (0, 1)
         for setting in ("source.advertise", "probes.exclude"):
             assert setting in shared.out
             assert setting in alone.out
-        faults.probes_return(bed, Result.ACCEPTED)
-        await bed.clock.sleep(5)
-        assert (await run_cli(bed, capsys, "doctor")).status == 0
+        faults.probes_return(agents, Result.ACCEPTED)
+        await agents.clock.sleep(5)
+        assert (await run_cli(agents, capsys, "doctor")).status == 0

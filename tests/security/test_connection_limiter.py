@@ -24,7 +24,7 @@ from replicator.transport.dialer import TlsDialer
 from replicator.transport.listener import TlsListener
 from tests.support.certificates import authority, now
 from tests.support.fake_views import FakeViews
-from tests.support.network import TlsWire, echo, live_tls, url_of
+from tests.support.transports import TlsTransport, echo, live_tls, url_of
 
 IDLE_CONNECTIONS = 2000
 HTTP = {"health": (HealthServer, "/healthz"), "operator": (OperatorServer, "/v1/status")}
@@ -116,12 +116,12 @@ def test_stopping_at_any_point_of_a_handshake_leaks_no_connection(
     tmp_path: Path, leaves: str
 ) -> None:
     """A socket closed underneath its transport stays registered and breaks the next connection."""
-    wire = TlsWire(tmp_path)
+    transport = TlsTransport(tmp_path)
 
     async def stop_after(turns: int) -> bool:
-        listener = wire.listener("mesa")
+        listener = transport.listener("mesa")
         await listener.start(echo)
-        dial = asyncio.create_task(wire.dialer("fjord").dial(url_of(listener), "mesa", 4.0))
+        dial = asyncio.create_task(transport.dialer("fjord").dial(url_of(listener), "mesa", 4.0))
         for _ in range(turns):
             await asyncio.sleep(0)
         if leaves == "dialer":

@@ -18,8 +18,8 @@ from replicator.protocol.identity import PeerIdentity
 from replicator.transport.base import Link, LinkClosed
 from replicator.transport.overload.cpu_shares import AHEAD, LONGEST, SHARE, CpuShares
 from tests.support.clock import FakeClock
+from tests.support.linked_replica import LinkedReplica
 from tests.support.memory_transport import MemoryNetwork
-from tests.support.parties import Party
 from tests.support.virtual_loop import VirtualClock, VirtualLoop, in_virtual_time
 
 EXPENSIVE_FRAME = b"\x01" + pack([99, b"x" * 4096])
@@ -74,7 +74,7 @@ class FloodedAgents:
         self.network = MemoryNetwork()
         names = ("fjord", "tundra")
         self.fjord, self.tundra = (
-            Party(cast("FakeClock", self.clock), name, names) for name in names
+            LinkedReplica(cast("FakeClock", self.clock), name, names) for name in names
         )
         self.tasks: list[asyncio.Task[None]] = []
 
@@ -91,8 +91,8 @@ class FloodedAgents:
 
     async def tick(self) -> None:
         while True:
-            for party in (self.fjord, self.tundra):
-                party.tick()
+            for member in (self.fjord, self.tundra):
+                member.tick()
             await self.clock.sleep(0.1)
 
     async def flood(self, number: int, frame: bytes = EXPENSIVE_FRAME) -> None:
@@ -111,7 +111,7 @@ class FloodedAgents:
         for number in range(changes):
             address, began = f"10.0.1.{number + 1}", self.clock.monotonic()
             self.tundra.publish(address)
-            while self.fjord.sees("tundra") != [address]:
+            while self.fjord.visible_addresses("tundra") != [address]:
                 await self.clock.sleep(0.005)
             longest = max(longest, self.clock.monotonic() - began)
             await self.clock.sleep(0.1 + number * 0.037)

@@ -11,8 +11,8 @@ import pytest
 from replicator.config import Peer
 from replicator.protocol.identity import PeerIdentity
 from tests.support.clock import FakeClock
+from tests.support.linked_replica import LinkedReplica
 from tests.support.memory_transport import MemoryNetwork
-from tests.support.parties import Party
 from tests.support.virtual_loop import VirtualClock, in_virtual_time
 
 HONEST = ("fjord", "tundra")
@@ -26,37 +26,37 @@ class AgentMesh:
     def __init__(self, stack: AsyncExitStack, group: asyncio.TaskGroup) -> None:
         self.stack, self.group = stack, group
         self.clock, self.network = VirtualClock(), MemoryNetwork()
-        self.parties: dict[str, Party] = {}
+        self.members: dict[str, LinkedReplica] = {}
         self.tasks: dict[str, list[asyncio.Task[None]]] = {}
         self.urls: dict[str, str] = {}
         self.published = 0
 
-    async def join(self, name: str, cluster: str) -> Party:
+    async def join(self, name: str, cluster: str) -> LinkedReplica:
         """Start an agent that dials every running honest agent."""
-        party = Party(cast("FakeClock", self.clock), cluster, (*HONEST, "mesa"), life=name)
-        self.parties[name] = party
+        member = LinkedReplica(cast("FakeClock", self.clock), cluster, (*HONEST, "mesa"), life=name)
+        self.members[name] = member
         listener = self.network.listener(PeerIdentity("set", cluster))
-        await listener.start(party.links.serve)
+        await listener.start(member.links.serve)
         self.stack.push_async_callback(listener.stop, 0.1)
-        works = [self.tick(party)]
+        works = [self.tick(member)]
         for other, url in self.urls.items():
             dialer = self.network.dialer(PeerIdentity("set", cluster))
-            works.append(party.links.keep_dialled(Peer(other, url), dialer))
+            works.append(member.links.keep_dialled(Peer(other, url), dialer))
         if cluster in HONEST:
             self.urls[cluster] = f"https://memory:{listener.address[1]}"
         self.tasks[name] = [self.group.create_task(work) for work in works]
-        return party
+        return member
 
     async def end(self, name: str) -> None:
         for task in self.tasks.pop(name):
             task.cancel()
         await self.clock.sleep(0.1)
 
-    async def tick(self, party: Party) -> None:
+    async def tick(self, member: LinkedReplica) -> None:
         while True:
-            party.tick()
-            if party.loop.due:
-                party.seal()
+            member.tick()
+            if member.loop.due:
+                member.seal()
             await self.clock.sleep(0.1)
 
     async def converge(self) -> None:
@@ -64,10 +64,10 @@ class AgentMesh:
         self.published += 1
         address = f"10.0.1.{self.published}"
         for name in HONEST:
-            self.parties[name].publish(address)
+            self.members[name].publish(address)
         await self.clock.sleep(CONVERGENCE_SECONDS)
-        assert self.parties["fjord"].sees("tundra") == [address]
-        assert self.parties["tundra"].sees("fjord") == [address]
+        assert self.members["fjord"].visible_addresses("tundra") == [address]
+        assert self.members["tundra"].visible_addresses("fjord") == [address]
 
 
 @pytest.mark.covers("P32")
@@ -90,6 +90,6 @@ async def test_duplicate_agents_report_a_rival_writer_and_the_survivor_wins() ->
         await mesh.clock.sleep(10.0)
         await mesh.converge()
         stated = ["10.2.0.30"]
-        assert [mesh.parties[name].sees("mesa") for name in HONEST] == [stated, stated]
+        assert [mesh.members[name].visible_addresses("mesa") for name in HONEST] == [stated, stated]
         for name in list(mesh.tasks):
             await mesh.end(name)

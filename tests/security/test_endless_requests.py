@@ -27,8 +27,8 @@ from replicator.transport.listener import TlsListener
 from tests.support.certificates import CLUSTERSET, authority, now
 from tests.support.clock import FakeClock
 from tests.support.fake_views import FakeViews
-from tests.support.network import eventually, live_tls, url_of
-from tests.support.parties import Party
+from tests.support.linked_replica import LinkedReplica
+from tests.support.transports import eventually, live_tls, url_of
 
 MIB = 1 << 20
 UPGRADE = (
@@ -78,7 +78,7 @@ class TlsAgents:
         issuer = authority()
         names = ("fjord", "tundra", "mesa")
         self.tls = {name: live_tls(directory / name, issuer, name) for name in names}
-        self.fjord, self.tundra = (Party(self.clock, name, names[:2]) for name in names[:2])
+        self.fjord, self.tundra = (LinkedReplica(self.clock, name, names[:2]) for name in names[:2])
         self.listener = TlsListener("127.0.0.1", 0, self.tls["fjord"], admit=self.fjord.links.admit)
         self.published = 0
         self.addresses: dict[str, tuple[str, int]] = {}
@@ -98,12 +98,12 @@ class TlsAgents:
         task = asyncio.create_task(dial)
         self.stack.push_async_callback(asyncio.wait, [task])
         self.stack.callback(task.cancel)
-        await eventually(lambda: self.fjord.sees("tundra") == ["10.0.0.1"])
+        await eventually(lambda: self.fjord.visible_addresses("tundra") == ["10.0.0.1"])
 
     def advance(self, seconds: float) -> None:
         self.clock.advance(seconds)
-        for party in (self.fjord, self.tundra):
-            party.tick()
+        for member in (self.fjord, self.tundra):
+            member.tick()
 
     async def converge(self) -> None:
         """Check that a change on each agent reaches the other while the clock stands still."""
@@ -111,8 +111,8 @@ class TlsAgents:
         address = f"10.0.1.{self.published}"
         self.fjord.publish(address)
         self.tundra.publish(address)
-        await eventually(lambda: self.fjord.sees("tundra") == [address])
-        await eventually(lambda: self.tundra.sees("fjord") == [address])
+        await eventually(lambda: self.fjord.visible_addresses("tundra") == [address])
+        await eventually(lambda: self.tundra.visible_addresses("fjord") == [address])
 
     async def connect(self, to: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         tls = self.tls["mesa"].state.client if to == "peers" else None

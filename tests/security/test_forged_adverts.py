@@ -21,8 +21,8 @@ from replicator.replication.replica import ORIGIN_LIMIT, Replica
 from replicator.replication.session import Self
 from replicator.replication.subscriptions import CLAIMS
 from testbed.signers import FakeSigner, FakeVerifier
-from tests.support.puppets import Author, Puppet
-from tests.support.replicas import World
+from tests.support.replica_mesh import ReplicaMesh
+from tests.support.scripted_peers import ScriptedOrigin, ScriptedPeer
 
 TOP = Version(2**63 - 1, 2**63 - 1)
 SMALL = Quota(state=5000)
@@ -36,35 +36,35 @@ def forged_adverts(count: int) -> list[m.Heads]:
 
 
 def test_flood_of_forged_origins_is_bounded_and_does_not_block_real_ones() -> None:
-    world = World("fjord", "mesa")
-    world["mesa"].publish("10.40.1.4")
-    liar = Puppet(world["fjord"], "tundra")
+    mesh = ReplicaMesh("fjord", "mesa")
+    mesh["mesa"].publish("10.40.1.4")
+    liar = ScriptedPeer(mesh["fjord"], "tundra")
     liar.hello()
-    liar.say(*forged_adverts(ORIGIN_LIMIT))
-    replica = world["fjord"].replica
+    liar.send(*forged_adverts(ORIGIN_LIMIT))
+    replica = mesh["fjord"].replica
     assert set(replica.remotes) == set()
     assert len(replica.claimed) == CLAIMS
-    assert len([x for x in liar.heard() if isinstance(x, m.Want)]) == CLAIMS
-    world.connect("fjord", "mesa")
-    world.run(1.0)
-    assert world["fjord"].sees("mesa") == ["10.40.1.4"]
+    assert len([x for x in liar.received() if isinstance(x, m.Want)]) == CLAIMS
+    mesh.connect("fjord", "mesa")
+    mesh.run(1.0)
+    assert mesh["fjord"].visible_addresses("mesa") == ["10.40.1.4"]
     assert set(replica.remotes) == {"mesa"}
-    liar.gone()
+    liar.disconnect()
     assert replica.claimed == {}
 
 
 def test_relay_with_more_origins_than_the_claim_limit_is_fully_synced() -> None:
-    world = World("fjord")
-    relay = Puppet(world["fjord"], "mesa")
+    mesh = ReplicaMesh("fjord")
+    relay = ScriptedPeer(mesh["fjord"], "mesa")
     relay.hello()
-    authors = {f"c{number}": Author(world, f"c{number}") for number in range(2 * CLAIMS + 3)}
+    authors = {f"c{number}": ScriptedOrigin(mesh, f"c{number}") for number in range(2 * CLAIMS + 3)}
     for author in authors.values():
         author.publish("10.60.1.4")
-    relay.say(m.Heads(tuple(author.advert for author in authors.values())))
-    while asked := [x.origin for x in relay.heard() if isinstance(x, m.Want)]:
+    relay.send(m.Heads(tuple(author.advert for author in authors.values())))
+    while asked := [x.origin for x in relay.received() if isinstance(x, m.Want)]:
         for origin in asked:
-            relay.say(authors[origin].record, authors[origin].transfer())
-    assert set(world["fjord"].replica.remotes) == set(authors)
+            relay.send(authors[origin].record, authors[origin].transfer())
+    assert set(mesh["fjord"].replica.remotes) == set(authors)
 
 
 @pytest.mark.covers("P53")
@@ -82,19 +82,19 @@ def test_relay_with_more_origins_than_the_claim_limit_is_fully_synced() -> None:
 def test_forged_adverts_do_not_affect_convergence(
     said: list[tuple[str, int, int]],
 ) -> None:
-    world = World("fjord", "mesa", "ridge")
-    world["mesa"].publish("10.40.1.4")
-    world["ridge"].publish("10.50.1.4")
-    world.connect("fjord", "ridge")
-    world.run(0.2)
-    liar = Puppet(world["fjord"], "tundra")
+    mesh = ReplicaMesh("fjord", "mesa", "ridge")
+    mesh["mesa"].publish("10.40.1.4")
+    mesh["ridge"].publish("10.50.1.4")
+    mesh.connect("fjord", "ridge")
+    mesh.run(0.2)
+    liar = ScriptedPeer(mesh["fjord"], "tundra")
     liar.hello()
-    liar.say(*(m.Heads((m.Advert(o, Version(e, s), 0, b"12345678"),)) for o, e, s in said))
-    liar.gone()
-    world.connect("fjord", "mesa")
-    world.run(0.2)
-    replica = world["fjord"].replica
-    assert world["fjord"].sees("mesa") == ["10.40.1.4"]
+    liar.send(*(m.Heads((m.Advert(o, Version(e, s), 0, b"12345678"),)) for o, e, s in said))
+    liar.disconnect()
+    mesh.connect("fjord", "mesa")
+    mesh.run(0.2)
+    replica = mesh["fjord"].replica
+    assert mesh["fjord"].visible_addresses("mesa") == ["10.40.1.4"]
     assert set(replica.remotes) == {"mesa", "ridge"}
     assert replica.claimed == {}
     for remote in replica.remotes.values():
@@ -104,20 +104,20 @@ def test_forged_adverts_do_not_affect_convergence(
 @pytest.mark.covers("P53")
 @pytest.mark.parametrize("ahead", [Version(1, 2**62), Version(7, 1)])
 def test_unproven_advert_does_not_replace_a_working_source(ahead: Version) -> None:
-    world = World("fjord", "mesa")
-    world["mesa"].publish("10.40.1.4")
-    world.mesh()
-    world.run(1.0)
-    liar = Puppet(world["fjord"], "tundra")
+    mesh = ReplicaMesh("fjord", "mesa")
+    mesh["mesa"].publish("10.40.1.4")
+    mesh.connect_all()
+    mesh.run(1.0)
+    liar = ScriptedPeer(mesh["fjord"], "tundra")
     liar.hello()
     for number in range(60):
-        liar.say(m.Heads((m.Advert("mesa", ahead, 0, b"%08d" % number),)), m.Beat(1, 0, 0, b""))
-        world.run(0.5)
+        liar.send(m.Heads((m.Advert("mesa", ahead, 0, b"%08d" % number),)), m.Beat(1, 0, 0, b""))
+        mesh.run(0.5)
         if number % 10 == 0:
-            world["mesa"].publish(f"10.40.1.{number}")
-            world.run(0.5)
-            assert world["fjord"].sees("mesa") == [f"10.40.1.{number}"]
-    assert "source_stalled" not in world["fjord"].events()
+            mesh["mesa"].publish(f"10.40.1.{number}")
+            mesh.run(0.5)
+            assert mesh["fjord"].visible_addresses("mesa") == [f"10.40.1.{number}"]
+    assert "source_stalled" not in mesh["fjord"].events()
 
 
 class OriginForger:
@@ -137,9 +137,9 @@ class OriginForger:
         for link in range(links):
             number, _ = self.replica.open_session("mesa", dialled=False, now=0.0)
             self.wanted[number] = []
-            self.say(number, m.Hello(0, "set", "mesa", f"i-{link}", "uid-mesa", "test", 1 << 20))
+            self.send(number, m.Hello(0, "set", "mesa", f"i-{link}", "uid-mesa", "test", 1 << 20))
 
-    def say(self, number: int, message: m.Message) -> None:
+    def send(self, number: int, message: m.Message) -> None:
         replica, wall_ns = self.replica, round(self.now * 1e9)
         effects = replica.receive(number, encode(message), self.now, wall_ns)
         effects += replica.tick(self.now, wall_ns)
@@ -152,7 +152,7 @@ class OriginForger:
     def name(self, number: int, names: int) -> None:
         """Advertise new origins."""
         rows = [m.Advert(f"a{next(self.names)}", TOP, 0, b"") for _ in range(names)]
-        self.say(number, m.Heads(tuple(rows)))
+        self.send(number, m.Heads(tuple(rows)))
 
     def answer(self, number: int, *, head: bool) -> None:
         """Send a chunk, with or without a forged head, of the origin that was requested first."""
@@ -161,9 +161,9 @@ class OriginForger:
         origin = self.wanted[number].pop(0)
         entry = (pack([99, origin]), 5, 0, pack("x" * ENTRY))
         forged = Head(origin, 1, None, 5, 0, 1, bytes(32), 5, 5, b"", b"") if head else None
-        self.say(number, m.Record(origin, b"", (b"mesa/1",)))
+        self.send(number, m.Record(origin, b"", (b"mesa/1",)))
         chunk = m.Transfer(origin, 1, snapshot=True, start=0, to=5, entries=(entry,), head=forged)
-        self.say(number, chunk)
+        self.send(number, chunk)
 
     @property
     def staged(self) -> int:
@@ -203,15 +203,15 @@ def test_staged_data_of_forged_origins_is_bounded_and_freed_on_disconnect(
 
 @pytest.mark.covers("P60")
 def test_uid_from_a_hello_without_a_signed_head_is_not_pinned() -> None:
-    world = World("fjord")
-    node = world["fjord"]
-    thief = Puppet(node, "mesa")
+    mesh = ReplicaMesh("fjord")
+    node = mesh["fjord"]
+    thief = ScriptedPeer(node, "mesa")
     thief.hello(uid="whatever")
-    thief.gone()
+    thief.disconnect()
     node.save()
-    world.crash("fjord")
-    Author(world, "mesa", key="2").publish("10.40.1.4")
-    owner = Puppet(node, "mesa")
+    mesh.crash("fjord")
+    ScriptedOrigin(mesh, "mesa", key="2").publish("10.40.1.4")
+    owner = ScriptedPeer(node, "mesa")
     owner.hello()
     assert node.replica.sessions[owner.number].rejected is None
     assert not any(name.startswith("uid/") for name in node.facts)

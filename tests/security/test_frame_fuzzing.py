@@ -23,9 +23,9 @@ from replicator.protocol import messages as m
 from replicator.protocol.codec import decode, encode
 from replicator.replication.effects import Close
 from tests.support.decisions import decision
-from tests.support.protocol import messages
-from tests.support.puppets import Author, Puppet
-from tests.support.replicas import World
+from tests.support.protocol_strategies import messages
+from tests.support.replica_mesh import ReplicaMesh
+from tests.support.scripted_peers import ScriptedOrigin, ScriptedPeer
 
 CALLS, CALLS_PER_BYTE = 3000, 8
 HELD, HELD_PER_BYTE = 1 << 18, 60
@@ -141,21 +141,21 @@ class FuzzedAgent:
     """The agent fjord, linked to an honest tundra and to mesa, which sends arbitrary frames."""
 
     def __init__(self) -> None:
-        self.world = World("fjord", "tundra")
-        self.world.connect("fjord", "tundra")
-        self.node = self.world["fjord"]
+        self.mesh = ReplicaMesh("fjord", "tundra")
+        self.mesh.connect("fjord", "tundra")
+        self.node = self.mesh["fjord"]
         self.node.publish("10.20.1.4")
-        self.world["tundra"].publish("10.60.1.4")
-        self.world.run(0.5)
-        self.author = Author(self.world, "mesa")
+        self.mesh["tundra"].publish("10.60.1.4")
+        self.mesh.run(0.5)
+        self.author = ScriptedOrigin(self.mesh, "mesa")
         self.author.publish("10.40.1.4", "10.40.1.5")
-        self.puppet = self.link()
+        self.peer = self.link()
         self.named = 0
 
-    def link(self) -> Puppet:
-        puppet = Puppet(self.node, "mesa")
-        puppet.hello()
-        return puppet
+    def link(self) -> ScriptedPeer:
+        peer = ScriptedPeer(self.node, "mesa")
+        peer.hello()
+        return peer
 
     def valid_messages(self) -> list[m.Message]:
         """Return a valid message of every type, and adverts for many unknown origins."""
@@ -178,9 +178,9 @@ class FuzzedAgent:
             m.Heads(tuple(m.Advert(f"a{n}", Version(1, 5), 0, b"") for n in invented)),
         ]
 
-    def say(self, frame: bytes) -> None:
+    def send(self, frame: bytes) -> None:
         """Deliver a frame, and check its cost and that a protocol error closes only this link."""
-        replica, puppet = self.node.replica, self.puppet
+        replica, peer = self.node.replica, self.peer
         self.named += UNKNOWN_ORIGINS
         calls = count()
 
@@ -191,19 +191,19 @@ class FuzzedAgent:
         former = sys.getprofile()
         sys.setprofile(profile)
         try:
-            effects = replica.receive(puppet.number, frame, self.world.now, self.node.wall_ns)
+            effects = replica.receive(peer.number, frame, self.mesh.now, self.node.wall_ns)
         finally:
             sys.setprofile(former)
         assert next(calls) < CALLS + CALLS_PER_BYTE * len(frame)
         self.node.perform(effects)
         closes = [effect for effect in effects if isinstance(effect, Close)]
-        assert bool(closes) == replica.sessions[puppet.number].closing
+        assert bool(closes) == replica.sessions[peer.number].closing
         wrong = refusal(frame)
         assert wrong is None or [(one.code, one.reason) for one in closes] == [(1008, wrong)]
         if closes:
-            assert {close.number for close in closes} == {puppet.number}
-            puppet.gone()
-            self.puppet = self.link()
+            assert {close.number for close in closes} == {peer.number}
+            peer.disconnect()
+            self.peer = self.link()
 
 
 steps = st.tuples(st.integers(0, 14), messages, st.lists(damages, max_size=3))
@@ -223,14 +223,14 @@ def test_corrupted_frame_has_bounded_cost_and_closes_only_its_own_link(
             frame = encode(message)
             for damage in damaged:
                 frame = damage(frame)
-            target.say(frame)
+            target.send(frame)
             said += len(frame)
         after, _ = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()
     assert after - before < HELD + HELD_PER_BYTE * said
-    target.world["tundra"].publish("10.60.1.9")
+    target.mesh["tundra"].publish("10.60.1.9")
     target.node.publish("10.20.1.9")
-    target.world.run(0.5)
-    assert target.node.sees("tundra") == ["10.60.1.9"]
-    assert target.world["tundra"].sees("fjord") == ["10.20.1.9"]
+    target.mesh.run(0.5)
+    assert target.node.visible_addresses("tundra") == ["10.60.1.9"]
+    assert target.mesh["tundra"].visible_addresses("fjord") == ["10.20.1.9"]

@@ -23,38 +23,38 @@ from replicator.protocol.revocation import Refused, fingerprint
 from replicator.protocol.signatures import CertificateSigner, Span, TrustStore, der, key_id_of
 from testbed.signers import FakeVerifier
 from tests.support.certificates import authority, changed, pair, soon
-from tests.support.decisions import bring, decision
-from tests.support.puppets import Author, Puppet
-from tests.support.replicas import World
+from tests.support.decisions import decision, submit_decision
+from tests.support.replica_mesh import ReplicaMesh
+from tests.support.scripted_peers import ScriptedOrigin, ScriptedPeer
 
 TOP = 2**63 - 1
 ORDER_OF_P256 = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
 DRAINED_MESA = (DRAIN, Subject("mesa"))
 
 
-def after_key_rotation(old: str = "1", new: str = "2") -> tuple[World, Author]:
+def after_key_rotation(old: str = "1", new: str = "2") -> tuple[ReplicaMesh, ScriptedOrigin]:
     """Let fjord commit heads signed with mesa's old and then its new key, and disconnect mesa."""
-    world = World("fjord")
-    world["fjord"].publish()
-    mesa, author = Puppet(world["fjord"], "mesa"), Author(world, "mesa", key=old)
+    mesh = ReplicaMesh("fjord")
+    mesh["fjord"].publish()
+    mesa, author = ScriptedPeer(mesh["fjord"], "mesa"), ScriptedOrigin(mesh, "mesa", key=old)
     mesa.hello()
     author.publish("10.40.1.4")
     mesa.serve(author)
     author.signer = author.own.signer = type(author.signer)("mesa", new)
     author.own.reissue(author.wall_ns)
     mesa.serve(author)
-    assert world["fjord"].sees("mesa") == ["10.40.1.4"]
-    mesa.gone()
-    return world, author
+    assert mesh["fjord"].visible_addresses("mesa") == ["10.40.1.4"]
+    mesa.disconnect()
+    return mesh, author
 
 
 def test_head_signed_with_a_superseded_key_is_rejected_with_a_fix() -> None:
-    world, _ = after_key_rotation()
-    late, mesa = Author(world, "mesa", epoch=2), Puppet(world["fjord"], "mesa")
+    mesh, _ = after_key_rotation()
+    late, mesa = ScriptedOrigin(mesh, "mesa", epoch=2), ScriptedPeer(mesh["fjord"], "mesa")
     late.publish("10.40.1.5")
     mesa.hello()
     mesa.serve(late)
-    (refusal,) = [one for one in mesa.heard() if isinstance(one, m.Reject)]
+    (refusal,) = [one for one in mesa.received() if isinstance(one, m.Reject)]
     assert refusal.code == "key_succeeded"
     assert "; give all agents of that cluster the same" in refusal.detail
 
@@ -70,114 +70,114 @@ def test_head_signed_with_a_superseded_key_is_rejected_with_a_fix() -> None:
 def test_superseded_expired_or_revoked_key_cannot_change_the_view(
     why: str, epoch: int, issued_at: int, how: set[str]
 ) -> None:
-    world, _ = after_key_rotation() if why == "key_succeeded" else after_key_rotation("1", "1")
+    mesh, _ = after_key_rotation() if why == "key_succeeded" else after_key_rotation("1", "1")
     if why != "key_succeeded":
-        world["fjord"].verifier.outlived["mesa/1"] = why
+        mesh["fjord"].verifier.outlived["mesa/1"] = why
     if "restarted" in how:
-        world["fjord"].save()
-        world.crash("fjord")
-    thief = Author(world, "mesa", epoch=epoch)
+        mesh["fjord"].save()
+        mesh.crash("fjord")
+    thief = ScriptedOrigin(mesh, "mesa", epoch=epoch)
     thief.publish("10.66.6.6")
     forged = thief.signed(replace(thief.head, issued_at=issued_at))
-    liar = Puppet(world["fjord"], "tundra" if "relayed" in how else "mesa")
+    liar = ScriptedPeer(mesh["fjord"], "tundra" if "relayed" in how else "mesa")
     liar.hello()
-    liar.say(m.Heads((thief.advert,)), thief.record, replace(thief.transfer(), head=forged))
-    assert world["fjord"].sees("mesa") == ["10.40.1.4"]
+    liar.send(m.Heads((thief.advert,)), thief.record, replace(thief.transfer(), head=forged))
+    assert mesh["fjord"].visible_addresses("mesa") == ["10.40.1.4"]
 
 
 def test_origin_with_an_expired_certificate_is_rejected_until_renewed() -> None:
-    world = World("fjord")
-    world["fjord"].publish()
-    relay, author = Puppet(world["fjord"], "tundra"), Author(world, "mesa")
+    mesh = ReplicaMesh("fjord")
+    mesh["fjord"].publish()
+    relay, author = ScriptedPeer(mesh["fjord"], "tundra"), ScriptedOrigin(mesh, "mesa")
     author.publish("10.40.1.4")
-    verifier = world["fjord"].verifier
+    verifier = mesh["fjord"].verifier
     verifier.outlived["mesa/1"] = "certificate_ended"
     relay.hello()
-    relay.say(m.Heads((author.advert,)), author.record, author.transfer())
-    receiving = world["fjord"].replica.receiving
-    assert world["fjord"].replica.remotes == {}
+    relay.send(m.Heads((author.advert,)), author.record, author.transfer())
+    receiving = mesh["fjord"].replica.receiving
+    assert mesh["fjord"].replica.remotes == {}
     assert [problem["code"] for problem in receiving.problems()] == ["certificate_ended"]
     author.signer = author.own.signer = type(author.signer)("mesa", "2")
     author.own.reissue(author.wall_ns)
-    owner = Puppet(world["fjord"], "mesa")
+    owner = ScriptedPeer(mesh["fjord"], "mesa")
     owner.hello()
     owner.serve(author)
-    assert world["fjord"].sees("mesa") == ["10.40.1.4"]
+    assert mesh["fjord"].visible_addresses("mesa") == ["10.40.1.4"]
     assert receiving.problems() == []
 
 
 def test_owner_with_a_new_key_overrides_state_signed_with_its_stolen_key() -> None:
-    world = World("fjord", "mesa")
-    thief = Author(world, "mesa", epoch=7)
+    mesh = ReplicaMesh("fjord", "mesa")
+    thief = ScriptedOrigin(mesh, "mesa", epoch=7)
     thief.publish("10.66.6.6")
-    liar = Puppet(world["fjord"], "mesa")
+    liar = ScriptedPeer(mesh["fjord"], "mesa")
     liar.hello()
     liar.serve(thief)
-    assert world["fjord"].sees("mesa") == ["10.66.6.6"]
-    liar.gone()
-    for node in world.nodes.values():
+    assert mesh["fjord"].visible_addresses("mesa") == ["10.66.6.6"]
+    liar.disconnect()
+    for node in mesh.nodes.values():
         node.verifier.outlived["mesa/1"] = "key_refused"
-    mesa = world["mesa"]
+    mesa = mesh["mesa"]
     mesa.signer = mesa.replica.own.signer = type(thief.signer)("mesa", "2")
     mesa.publish("10.40.1.4")
-    world.connect("fjord", "mesa")
-    world.run(1.0)
+    mesh.connect("fjord", "mesa")
+    mesh.run(1.0)
     mesa.publish("10.40.1.4")
-    world.run(5.0)
-    assert world["fjord"].sees("mesa") == ["10.40.1.4"]
-    assert world["fjord"].remote("mesa").version > Version(7, TOP)
+    mesh.run(5.0)
+    assert mesh["fjord"].visible_addresses("mesa") == ["10.40.1.4"]
+    assert mesh["fjord"].remote("mesa").version > Version(7, TOP)
 
 
 def test_expired_operator_key_cannot_sign_a_backdated_decision() -> None:
-    world = World("fjord", "mesa")
-    for node in world.nodes.values():
+    mesh = ReplicaMesh("fjord", "mesa")
+    for node in mesh.nodes.values():
         node.publish("10.20.1.4")
         node.verifier.spans["lee"] = Span(0, node.wall_ns - 1)
-    world.connect("fjord", "mesa")
-    world.run(1.0)
-    made = bring(world["fjord"], *DRAINED_MESA, DRAINED)
-    world["fjord"].publish("10.20.1.4")
+    mesh.connect("fjord", "mesa")
+    mesh.run(1.0)
+    made = submit_decision(mesh["fjord"], *DRAINED_MESA, DRAINED)
+    mesh["fjord"].publish("10.20.1.4")
     backdated = decision(*DRAINED_MESA, UNDRAINED, order=1000, by="lee", at=1)
     with pytest.raises(RefusedError):
-        world["fjord"].replica.decisions.accept(backdated, world["fjord"].wall_ns)
-    liar = Puppet(world["mesa"], "tundra")
+        mesh["fjord"].replica.decisions.accept(backdated, mesh["fjord"].wall_ns)
+    liar = ScriptedPeer(mesh["mesa"], "tundra")
     liar.hello()
-    liar.say(m.Decided(backdated.element("tundra"), backdated.value))
-    stating = Author(world, "tundra")
+    liar.send(m.Decided(backdated.element("tundra"), backdated.value))
+    stating = ScriptedOrigin(mesh, "tundra")
     stating.own.state("decisions", {backdated.element("tundra"): backdated.value}, stating.wall_ns)
     stating.publish("10.60.1.4")
     liar.serve(stating)
-    world.run(5.0)
-    for node in world.nodes.values():
+    mesh.run(5.0)
+    for node in mesh.nodes.values():
         assert node.replica.decisions.table == {made.topic: made}
 
 
 def test_decision_expires_everywhere_with_its_operator_certificate() -> None:
-    world = World("fjord", "mesa")
-    for node in world.nodes.values():
+    mesh = ReplicaMesh("fjord", "mesa")
+    for node in mesh.nodes.values():
         node.publish("10.20.1.4")
         node.verifier.spans["kim"] = Span(0, node.wall_ns + 60 * 10**9)
-    world.connect("fjord", "mesa")
-    world.run(1.0)
-    bring(world["fjord"], *DRAINED_MESA, DRAINED)
-    world["fjord"].publish("10.20.1.4")
-    world.run(30.0)
-    assert all(DRAINED_MESA in node.replica.decisions.holding for node in world.nodes.values())
-    world.run(40.0)
-    assert all(node.replica.decisions.table == {} for node in world.nodes.values())
+    mesh.connect("fjord", "mesa")
+    mesh.run(1.0)
+    submit_decision(mesh["fjord"], *DRAINED_MESA, DRAINED)
+    mesh["fjord"].publish("10.20.1.4")
+    mesh.run(30.0)
+    assert all(DRAINED_MESA in node.replica.decisions.holding for node in mesh.nodes.values())
+    mesh.run(40.0)
+    assert all(node.replica.decisions.table == {} for node in mesh.nodes.values())
 
 
 def test_decisions_expiring_with_their_certificate_are_reported_a_month_ahead() -> None:
-    world, day = World("fjord", "mesa"), 86400 * 10**9
-    world.connect("fjord", "mesa")
-    world.run(1.0)
-    node = world["fjord"]
+    mesh, day = ReplicaMesh("fjord", "mesa"), 86400 * 10**9
+    mesh.connect("fjord", "mesa")
+    mesh.run(1.0)
+    node = mesh["fjord"]
     now, decisions = node.wall_ns, node.replica.decisions
     node.verifier.spans |= {"kim": Span(0, now + 40 * day), "lee": Span(0, now + 90 * day)}
-    drained = bring(node, *DRAINED_MESA, DRAINED)
-    short = bring(node, WEIGHT, Subject("mesa"), 50, until=now + 3 * day)
-    without = bring(node, WEIGHT, Subject("fjord"), 100)
-    other = bring(node, DRAIN, Subject("fjord"), DRAINED, by="lee", until=now + 99 * day)
+    drained = submit_decision(node, *DRAINED_MESA, DRAINED)
+    short = submit_decision(node, WEIGHT, Subject("mesa"), 50, until=now + 3 * day)
+    without = submit_decision(node, WEIGHT, Subject("fjord"), 100)
+    other = submit_decision(node, DRAIN, Subject("fjord"), DRAINED, by="lee", until=now + 99 * day)
     made = (drained, short, without, other)
     assert [(decisions.ends(one) - now) // day for one in made] == [40, 3, 40, 90]
     assert [decisions.is_cut_short(one, now) for one in made] == [
@@ -194,16 +194,16 @@ def test_decisions_expiring_with_their_certificate_are_reported_a_month_ahead() 
 
 
 def test_undrain_that_expires_before_the_drain_it_replaced_is_reported() -> None:
-    world, day = World("fjord"), 86400 * 10**9
-    node = world["fjord"]
+    mesh, day = ReplicaMesh("fjord"), 86400 * 10**9
+    node = mesh["fjord"]
     now, decisions = node.wall_ns, node.replica.decisions
     node.verifier.spans |= {"kim": Span(0, now + 900 * day), "lee": Span(0, now + 20 * day)}
     about = (DRAIN, Subject("fjord"))
-    bring(node, *about, DRAINED)
-    bring(node, *about, UNDRAINED, by="lee")
+    submit_decision(node, *about, DRAINED)
+    submit_decision(node, *about, UNDRAINED, by="lee")
     (problem,) = decisions.problems(now)
     assert "decisions by lee (1 in force)" in problem["message"]
-    bring(node, *about, UNDRAINED)
+    submit_decision(node, *about, UNDRAINED)
     assert decisions.problems(now) == []
 
 
@@ -223,24 +223,24 @@ def test_renewed_intermediate_ca_replaces_the_cached_chain(
             if self.ended in record.chain:
                 raise ProtocolError("an authority has ended", code="certificate_ended")
 
-    world, verifier = World("fjord"), ExpiringVerifier()
-    node, author = world["fjord"], Author(world, "mesa")
+    mesh, verifier = ReplicaMesh("fjord"), ExpiringVerifier()
+    node, author = mesh["fjord"], ScriptedOrigin(mesh, "mesa")
     node.verifier = node.replica.verifier = verifier
     former, present = (
         replace(author.record, chain=(*author.record.chain, above)) for above in (b"old", b"new")
     )
     author.publish("10.40.1.4")
-    giver = Puppet(node, first)
+    giver = ScriptedPeer(node, first)
     giver.hello()
-    giver.say(m.Heads((author.advert,)), former, author.transfer())
-    assert node.sees("mesa") == ["10.40.1.4"]
-    giver.gone()
+    giver.send(m.Heads((author.advert,)), former, author.transfer())
+    assert node.visible_addresses("mesa") == ["10.40.1.4"]
+    giver.disconnect()
     verifier.ended = b"old"
     author.publish("10.40.1.5")
-    owner = Puppet(node, "mesa")
+    owner = ScriptedPeer(node, "mesa")
     owner.hello()
-    owner.say(m.Heads((author.advert,)), present, author.transfer())
-    assert node.sees("mesa") == ["10.40.1.5"]
+    owner.send(m.Heads((author.advert,)), present, author.transfer())
+    assert node.visible_addresses("mesa") == ["10.40.1.5"]
 
 
 def test_revoked_key_cannot_evade_revocation_by_signature_malleability() -> None:

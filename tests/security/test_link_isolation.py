@@ -16,8 +16,8 @@ from replicator.protocol import messages as m
 from replicator.protocol.identity import PeerIdentity
 from replicator.transport.base import Dialer, Link
 from tests.support.clock import FakeClock
+from tests.support.linked_replica import LinkedReplica
 from tests.support.memory_transport import MemoryNetwork
-from tests.support.parties import Party
 
 
 class Panic(BaseException):
@@ -40,30 +40,30 @@ class LinkedAgents:
         self.network = MemoryNetwork()
         self.stack = stack
         names = ("fjord", "mesa", "tundra")
-        self.parties = {name: Party(self.clock, name, names) for name in names}
-        self.fjord = self.parties["fjord"]
+        self.members = {name: LinkedReplica(self.clock, name, names) for name in names}
+        self.fjord = self.members["fjord"]
         self.tasks: list[asyncio.Task[None]] = []
 
     async def start(self, *, dialled: bool, dialer: Dialer | None = None) -> None:
         """Link fjord to the others; ``dialled`` means that fjord opens the links."""
         ports = {}
-        for name, party in self.parties.items():
+        for name, member in self.members.items():
             listener = self.network.listener(PeerIdentity("set", name))
-            await listener.start(party.links.serve)
+            await listener.start(member.links.serve)
             self.stack.push_async_callback(listener.stop, 0.1)
             ports[name] = listener.address[1]
         for other in ("mesa", "tundra"):
             by, to = ("fjord", other) if dialled else (other, "fjord")
             peer = Peer(to, f"https://memory:{ports[to]}")
             through = dialer or self.network.dialer(PeerIdentity("set", by))
-            work = self.parties[by].links.keep_dialled(peer, through)
+            work = self.members[by].links.keep_dialled(peer, through)
             self.tasks.append(asyncio.create_task(work))
         await self.run_for(3)
 
     async def run_for(self, seconds: int) -> None:
         for _ in range(seconds):
-            for party in self.parties.values():
-                party.tick()
+            for member in self.members.values():
+                member.tick()
             await self.clock.settle(30)
             self.clock.advance(1.0)
             await self.clock.settle(30)
@@ -114,7 +114,7 @@ async def test_exception_while_handling_a_frame_closes_only_that_link(
         return message
 
     agents.fjord.replica.read = failing  # type: ignore[method-assign]
-    mesa = agents.parties["mesa"]
+    mesa = agents.members["mesa"]
     while failures:
         before = len(failures)
         (bad,) = agents.sessions("mesa")
@@ -129,7 +129,7 @@ async def test_exception_while_handling_a_frame_closes_only_that_link(
     assert agents.sessions("tundra") == [good]
     mesa.publish("10.0.0.9")
     await agents.run_for(3)
-    assert agents.fjord.sees("mesa") == ["10.0.0.9"]
+    assert agents.fjord.visible_addresses("mesa") == ["10.0.0.9"]
     assert not any(task.done() for task in agents.tasks)
 
 

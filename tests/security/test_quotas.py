@@ -20,8 +20,8 @@ from replicator.origins.service_index import ServiceIndex
 from replicator.protocol import messages as m
 from replicator.replication.effects import Close
 from testbed.signers import FakeSigner, FakeVerifier
-from tests.support.puppets import Author, Puppet
-from tests.support.replicas import World, live
+from tests.support.replica_mesh import ReplicaMesh, live
+from tests.support.scripted_peers import ScriptedOrigin, ScriptedPeer
 
 SMALL = Quota(elements=40, state=4000, objects=12, namespaces=4)
 WIDE = Quota(elements=10**9, state=10**12, objects=10**9, namespaces=10**9)
@@ -42,14 +42,14 @@ services = st.builds(
 )
 
 
-def author(quota: Quota) -> Author:
+def author(quota: Quota) -> ScriptedOrigin:
     """Return a writer for mesa with the given quota."""
-    made = Author(World(), "mesa")
+    made = ScriptedOrigin(ReplicaMesh(), "mesa")
     made.own.quota = quota
     return made
 
 
-def state(writer: Author, batch: list[LocalService]) -> None:
+def state(writer: ScriptedOrigin, batch: list[LocalService]) -> None:
     """Publish the given services."""
     for service in batch:
         stated = elements_of(writer.cluster, service)
@@ -155,7 +155,7 @@ def test_quota_use_per_namespace_is_the_same_after_a_restart(
         assert again._uses == writer.own._uses
 
 
-def offer(follower: RemoteOrigin, writer: Author, size: int, times: int) -> str | None:
+def offer(follower: RemoteOrigin, writer: ScriptedOrigin, size: int, times: int) -> str | None:
     """Send the changes, repeating all but the last chunk ``times`` times; return any error code."""
     known = follower.version.stamp
     whole = follower.needs_snapshot or not known
@@ -192,22 +192,22 @@ def test_replica_never_commits_state_that_exceeds_the_quota(
 
 
 def test_peer_over_quota_keeps_its_link_and_its_last_valid_state() -> None:
-    world = World("fjord")
-    world["fjord"].publish()
-    mesa, writer = Puppet(world["fjord"], "mesa"), Author(world, "mesa")
+    mesh = ReplicaMesh("fjord")
+    mesh["fjord"].publish()
+    mesa, writer = ScriptedPeer(mesh["fjord"], "mesa"), ScriptedOrigin(mesh, "mesa")
     mesa.hello()
     writer.publish("10.40.1.4")
     mesa.serve(writer)
     writer.publish("10.40.1.5")
     much = writer.signed(replace(writer.head, count=10**6))
-    effects = mesa.say(m.Heads((writer.advert,)), replace(writer.transfer(), head=much))
+    effects = mesa.send(m.Heads((writer.advert,)), replace(writer.transfer(), head=much))
     assert not any(isinstance(effect, Close) for effect in effects)
-    assert world["fjord"].sees("mesa") == ["10.40.1.4"]
-    receiving = world["fjord"].replica.receiving
+    assert mesh["fjord"].visible_addresses("mesa") == ["10.40.1.4"]
+    receiving = mesh["fjord"].replica.receiving
     assert [problem["code"] for problem in receiving.problems()] == ["over_quota"]
-    world.run(5.0)
+    mesh.run(5.0)
     mesa.serve(writer)
-    assert world["fjord"].sees("mesa") == ["10.40.1.5"]
+    assert mesh["fjord"].visible_addresses("mesa") == ["10.40.1.5"]
     assert receiving.problems() == []
 
 

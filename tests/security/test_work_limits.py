@@ -64,8 +64,8 @@ from testbed.signers import FakeVerifier
 from tests.support.certificates import CLUSTERSET, authority, changed, new_key, pair
 from tests.support.clock import FakeClock
 from tests.support.fake_views import FakeViews
-from tests.support.puppets import Author, Puppet
-from tests.support.replicas import World
+from tests.support.replica_mesh import ReplicaMesh
+from tests.support.scripted_peers import ScriptedOrigin, ScriptedPeer
 
 CART = ServiceKey("shop", "cart")
 
@@ -195,8 +195,8 @@ def test_checking_a_held_withdrawal_does_not_scan_the_others() -> None:
 @pytest.mark.covers("P58")
 def test_out_of_order_chunk_does_not_rebuild_the_origin() -> None:
     """A peer can start a transfer with entries that are newer than the head it sends next."""
-    world = World("fjord")
-    mesa, remote, verifier = Author(world, "mesa"), RemoteOrigin("mesa"), FakeVerifier()
+    mesh = ReplicaMesh("fjord")
+    mesa, remote, verifier = ScriptedOrigin(mesh, "mesa"), RemoteOrigin("mesa"), FakeVerifier()
     addresses = [f"10.0.{number >> 8}.{number & 255}" for number in range(3000)]
     first = mesa.publish(*addresses)
     assert remote.take(mesa.transfer(), verifier, mesa.record).outcome is ChunkOutcome.COMMITTED
@@ -339,16 +339,16 @@ def test_answer_to_a_remote_query_stops_growing_at_the_size_limit() -> None:
 
 @pytest.mark.covers("P58")
 def test_unread_answers_to_remote_queries_use_bounded_memory() -> None:
-    world = World("fjord")
-    asker = Puppet(world["fjord"], "mesa")
+    mesh = ReplicaMesh("fjord")
+    asker = ScriptedPeer(mesh["fjord"], "mesa")
     asker.hello()
-    replica = world["fjord"].replica
+    replica = mesh["fjord"].replica
     talks = RemoteQueries(replica.sessions, lambda _: None)
     talks.answering = lambda _: (200, bytes(ANSWER_LIMIT))
     for number in range(1000):
         talks.heard(Spoken(asker.number, Question(number, "status")))
     session = replica.sessions[asker.number]
-    assert session.overdue(world.now) == "does not read"
+    assert session.overdue(mesh.now) == "does not read"
     assert sum(map(len, session.take_outbox())) < 5 << 20
 
 

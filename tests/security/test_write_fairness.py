@@ -19,8 +19,8 @@ from clusters.simulated import SimulatedCluster
 from clusters.work_queue import WorkQueue
 from replicator.agent.views.health import readable
 from replicator.controllers.importer import Importer
-from tests.integration.kubernetes_bed import bed_of
-from tests.support.routing import Remotes, planning_of
+from tests.integration.backend_harness import running_backend
+from tests.support.routing import FakeRemoteView, planning_of
 from tests.support.virtual_loop import VirtualClock, VirtualLoop, in_virtual_time
 
 WRITE_SECONDS = 0.1
@@ -54,7 +54,7 @@ class ImportingAgent:
             cast("VirtualLoop", asyncio.get_running_loop()).jump(planning)
             return self.stated.get(key, {})
 
-        self.planning = planning_of(self.cluster, Remotes(view=view), self.clock, self.queue)
+        self.planning = planning_of(self.cluster, FakeRemoteView(view=view), self.clock, self.queue)
         self.importer = Importer(self.cluster, self.queue, self.planning.plan, self.clock)
 
     def state(self, cluster: str, key: ServiceKey, number: int) -> str:
@@ -213,8 +213,8 @@ async def test_write_failures_of_deleted_services_are_not_retained() -> None:
 
 @pytest.mark.covers("P58")
 async def test_writes_to_a_missing_namespace_retain_no_memory() -> None:
-    async with bed_of() as bed:
-        await bed.cluster.wait_synced()
+    async with running_backend() as backend:
+        await backend.cluster.wait_synced()
 
         async def flood(first: int) -> None:
             for number in range(first, first + 1000):
@@ -222,7 +222,7 @@ async def test_writes_to_a_missing_namespace_retain_no_memory() -> None:
                 metadata = {"namespace": "nowhere", "name": name, "labels": {LABEL_SERVICE: name}}
                 manifest = {"kind": "EndpointSlice", "metadata": metadata}
                 with suppress(NamespaceUnavailableError):
-                    await bed.cluster.apply(SliceChange(ChangeOp.CREATE, manifest))
+                    await backend.cluster.apply(SliceChange(ChangeOp.CREATE, manifest))
 
         await flood(0)
         tracemalloc.start()

@@ -1,4 +1,4 @@
-"""A real Chromium without a window, driven over its DevTools protocol."""
+"""Drives a headless Chromium through the DevTools protocol."""
 
 from __future__ import annotations
 
@@ -21,57 +21,59 @@ _OPTIONS = (
     *("--no-sandbox", "--disable-dev-shm-usage", "--disable-background-networking"),
     *("--disable-component-update", "--disable-sync", "--hide-scrollbars"),
 )
-_PATIENCE_SECONDS = 30.0
+_TIMEOUT_SECONDS = 30.0
 
 
 class Tab:
     """One page."""
 
     def __init__(self, socket: aiohttp.ClientWebSocketResponse) -> None:
-        """Speak over ``socket``, with :meth:`listen` running beside."""
+        """The caller must run :meth:`listen` in a task."""
         self._socket = socket
         self._numbers = itertools.count(1)
         self._waiting: dict[int, asyncio.Future[Any]] = {}
         self.errors: list[str] = []
-        """What a person would see in red on the console."""
+        """The errors on the browser console."""
 
     async def listen(self) -> None:
-        """Take answers and events until the socket ends."""
+        """Receive responses and events until the socket closes."""
         async for message in self._socket:
-            told = json.loads(message.data)
-            if "id" in told:
-                self._waiting.pop(told["id"]).set_result(told)
-            elif told["method"] == "Runtime.exceptionThrown":
-                self.errors.append(str(told["params"]["exceptionDetails"]))
-            elif told["method"] == "Log.entryAdded" and told["params"]["entry"]["level"] == "error":
-                self.errors.append(str(told["params"]["entry"]))
+            reply = json.loads(message.data)
+            if "id" in reply:
+                self._waiting.pop(reply["id"]).set_result(reply)
+            elif reply["method"] == "Runtime.exceptionThrown":
+                self.errors.append(str(reply["params"]["exceptionDetails"]))
+            elif (
+                reply["method"] == "Log.entryAdded" and reply["params"]["entry"]["level"] == "error"
+            ):
+                self.errors.append(str(reply["params"]["entry"]))
 
     async def send(self, method: str, **params: Any) -> Any:
-        """The result of a command."""
+        """Send a command and return its result."""
         number = next(self._numbers)
         answer = self._waiting[number] = asyncio.get_running_loop().create_future()
         await self._socket.send_json({"id": number, "method": method, "params": params})
-        async with asyncio.timeout(_PATIENCE_SECONDS):
-            told = await answer
-        assert "error" not in told, (method, told)
-        return told["result"]
+        async with asyncio.timeout(_TIMEOUT_SECONDS):
+            reply = await answer
+        assert "error" not in reply, (method, reply)
+        return reply["result"]
 
     async def open(self, url: str) -> None:
-        """Go there."""
+        """Navigate to a URL and wait until it has loaded."""
         for domain in ("Runtime", "Log", "Page"):
             await self.send(f"{domain}.enable")
         await self.send("Page.navigate", url=url)
         await self.until("document.readyState == 'complete' && location.protocol == 'http:'")
 
     async def value(self, expression: str) -> Any:
-        """What a JavaScript expression comes to."""
+        """Evaluate a JavaScript expression."""
         how = {"returnByValue": True, "awaitPromise": True}
-        told = await self.send("Runtime.evaluate", expression=expression, **how)
-        assert "exceptionDetails" not in told, told
-        return told["result"].get("value")
+        reply = await self.send("Runtime.evaluate", expression=expression, **how)
+        assert "exceptionDetails" not in reply, reply
+        return reply["result"].get("value")
 
-    async def until(self, expression: str, seconds: float = _PATIENCE_SECONDS) -> float:
-        """Wait until an expression is true; returns the seconds that took."""
+    async def until(self, expression: str, seconds: float = _TIMEOUT_SECONDS) -> float:
+        """Wait until an expression is true, and return the elapsed seconds."""
         loop = asyncio.get_running_loop()
         began = loop.time()
         while not await self.value(f"Boolean({expression})"):
@@ -88,25 +90,25 @@ class Tab:
         await self.send("Input.dispatchKeyEvent", type="keyUp", **about)
 
     async def type(self, text: str) -> None:
-        """Type into what has the focus."""
+        """Type into the focused element."""
         await self.send("Input.insertText", text=text)
 
     async def picture(self, file: Path, width: int, height: int, scheme: str) -> None:
-        """Save what is seen in a window of that size, in a light or dark ``scheme``."""
+        """Save a screenshot of a window of this size, in the light or dark ``scheme``."""
         size = {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": False}
         await self.send("Emulation.setDeviceMetricsOverride", **size)
         wanted = [{"name": "prefers-color-scheme", "value": scheme}]
         await self.send("Emulation.setEmulatedMedia", features=wanted)
         await self.value("scrollTo(0, 0)")
         await asyncio.sleep(1.0)
-        told = await self.send("Page.captureScreenshot", format="png")
-        file.write_bytes(base64.b64decode(told["data"]))  # noqa: ASYNC240 - nothing else waits
+        reply = await self.send("Page.captureScreenshot", format="png")
+        file.write_bytes(base64.b64decode(reply["data"]))  # noqa: ASYNC240 - a brief write
 
 
 async def _address(folder: Path) -> str:
-    """Where the browser listens, once it says so."""
+    """Wait for the browser to report its DevTools address."""
     file = folder / "DevToolsActivePort"
-    async with asyncio.timeout(_PATIENCE_SECONDS):
+    async with asyncio.timeout(_TIMEOUT_SECONDS):
         while not file.exists() or not file.read_text().count("\n"):  # noqa: ASYNC110
             await asyncio.sleep(0.05)
     return f"http://127.0.0.1:{file.read_text().splitlines()[0]}"
@@ -114,7 +116,7 @@ async def _address(folder: Path) -> str:
 
 @contextlib.asynccontextmanager
 async def browsing(folder: Path) -> AsyncIterator[Tab]:
-    """A new page in a browser whose files are in ``folder``; both end with this."""
+    """Start a browser with its profile in ``folder``, and yield a new tab."""
     quiet = {"stdout": asyncio.subprocess.DEVNULL, "stderr": asyncio.subprocess.DEVNULL}
     options = (*_OPTIONS, f"--user-data-dir={folder}", "about:blank")
     process = await asyncio.create_subprocess_exec(PROGRAM, *options, **quiet)

@@ -1,7 +1,4 @@
-"""Certificates for tests: good ones from the project's own authority, and ones with one defect.
-
-Also a TLS 1.3 handshake in memory under strict verification, as the judge that no test wrote.
-"""
+"""Valid and deliberately defective certificates, and an in-memory TLS handshake to check them."""
 
 from __future__ import annotations
 
@@ -24,17 +21,17 @@ _ROUNDS = 10
 
 
 def now() -> datetime:
-    """The present; OpenSSL knows no other."""
+    """Return the real time, which OpenSSL uses to verify certificates."""
     return datetime.now(UTC).replace(microsecond=0)
 
 
 def authority(moment: datetime | None = None, days: int = 30) -> Authority:
-    """A new authority of the clusterset ``prod``."""
+    """Create a CA for the clusterset ``prod``."""
     return create_ca(CLUSTERSET, moment or now(), days)
 
 
 def pair(issuer: Authority, cluster: str = CLUSTER, days: int = 10) -> Issued:
-    """A good pair of ``cluster``."""
+    """Issue a valid certificate and key."""
     return issue(issuer, cluster, [HOST, "127.0.0.1"], now(), days)
 
 
@@ -47,9 +44,9 @@ def changed(
     start: datetime | None = None,
     end: datetime | None = None,
 ) -> Issued:
-    """The same certificate, signed again, with extensions taken out or exchanged, or other dates.
+    """Re-sign a certificate with other dates, or with extensions removed or replaced.
 
-    ``instead`` holds (extension, critical).
+    ``instead`` holds (extension, critical) pairs.
     """
     old = issued.certificate
     builder = (
@@ -78,29 +75,27 @@ def changed_authority(
     start: datetime | None = None,
     end: datetime | None = None,
 ) -> Authority:
-    """The same authority with its own certificate changed."""
+    """Like :func:`changed`, for a CA's own certificate."""
     same = Issued(old.certificate, old.key)
     new = changed(same, old, without=without, instead=instead, start=start, end=end)
     return Authority(old.trust_domain, new.certificate, old.key)
 
 
 def names(*values: x509.GeneralName) -> tuple[x509.ExtensionType, bool]:
-    """Subject alternative names to put in the place of the real ones."""
+    """Return a subject alternative name extension for ``instead``."""
     return x509.SubjectAlternativeName(values), False
 
 
 def uri(text: str) -> x509.GeneralName:
-    """A URI name."""
     return x509.UniformResourceIdentifier(text)
 
 
 def new_key() -> ec.EllipticCurvePrivateKey:
-    """Another key."""
     return ec.generate_private_key(ec.SECP256R1())
 
 
 def write(folder: Path, issued: Issued, bundle: Sequence[x509.Certificate]) -> Path:
-    """Write ``tls.crt``, ``tls.key`` and ``ca.crt`` and return the first."""
+    """Write ``tls.crt``, ``tls.key`` and ``ca.crt``, and return the path of the first."""
     folder.mkdir(parents=True, exist_ok=True)
     (folder / "tls.crt").write_bytes(certificates_pem([issued.certificate]))
     (folder / "tls.key").write_bytes(key_pem(issued.key))
@@ -120,9 +115,9 @@ def _context(side: ssl._SSLMethod, folder: Path, bundle: Path) -> ssl.SSLContext
 
 
 def handshake(server: Path, client: Path) -> str | None:
-    """Shake hands between two folders of files, each trusting the other's ``ca.crt``.
+    """Perform a strict TLS 1.3 handshake with the files in two directories.
 
-    Returns None, or what OpenSSL says against it.
+    Return OpenSSL's error, or None on success.
     """
     to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
     sides = [
@@ -149,5 +144,5 @@ def handshake(server: Path, client: Path) -> str | None:
 
 
 def soon(hours: float) -> datetime:
-    """The moment ``hours`` from now."""
+    """Return the time ``hours`` from now."""
     return now() + timedelta(hours=hours)

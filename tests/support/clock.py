@@ -1,4 +1,4 @@
-"""A clock that moves only when told to, so that tests of waits take no time."""
+"""A clock that tests advance explicitly."""
 
 from __future__ import annotations
 
@@ -13,26 +13,22 @@ class FakeClock:
     def __init__(
         self, *, monotonic: float = 1000.0, wall_ns: int = 1_764_655_200_000_000_000
     ) -> None:
-        """Start at the given readings."""
         self._monotonic = monotonic
         self._wall_ns = wall_ns
         self._sleepers: list[tuple[float, int, asyncio.Future[None]]] = []
         self._numbers = count()
 
     def monotonic(self) -> float:
-        """Seconds, as far as advanced."""
         return self._monotonic
 
     def wall_ns(self) -> int:
-        """Unix nanoseconds, as far as advanced or set."""
         return self._wall_ns
 
     def set_wall_ns(self, wall_ns: int) -> None:
-        """Step the wall clock; the monotonic one does not notice."""
+        """Step the wall clock without affecting the monotonic clock."""
         self._wall_ns = wall_ns
 
     async def sleep(self, seconds: float) -> None:
-        """Wait until the clock was advanced by ``seconds``."""
         if seconds <= 0:
             await asyncio.sleep(0)
             return
@@ -51,17 +47,17 @@ class FakeClock:
 
     @property
     def sleepers(self) -> int:
-        """How many waits are pending."""
+        """The number of pending timers."""
         return sum(not future.done() for _, _, future in self._sleepers)
 
     @property
     def next_wake(self) -> float | None:
-        """Seconds until the next pending wait ends; None without one."""
+        """Seconds until the next timer, or None if there is none."""
         pending = [at for at, _, future in self._sleepers if not future.done()]
         return min(pending) - self._monotonic if pending else None
 
     def advance(self, seconds: float) -> None:
-        """Move both clocks and end the waits that are over; does not run the tasks."""
+        """Advance both clocks and fire the timers that are due, without running any task."""
         self._monotonic += seconds
         self._wall_ns += round(seconds * 1e9)
         while self._sleepers and self._sleepers[0][0] <= self._monotonic + 1e-9:
@@ -70,12 +66,12 @@ class FakeClock:
                 future.set_result(None)
 
     async def settle(self, rounds: int = 20) -> None:
-        """Let the tasks run until they wait for something."""
+        """Yield to the event loop so that runnable tasks make progress."""
         for _ in range(rounds):
             await asyncio.sleep(0)
 
     async def run_for(self, seconds: float) -> None:
-        """Advance step by step from wait to wait, letting the tasks run in between."""
+        """Advance from timer to timer, and run the tasks after each one."""
         end = self._monotonic + seconds
         await self.settle()
         while (step := self.next_wake) is not None and self._monotonic + step <= end:

@@ -1,9 +1,9 @@
-"""Holds coverage to the thresholds in pyproject.toml, group by group.
+"""Enforces the coverage thresholds in pyproject.toml.
 
-``python tests/support/coverage_gate.py coverage.json`` reads what ``coverage json`` wrote.  Pure
-files (crdt, and the modules that import-linter keeps free of I/O) must each reach ``pure``; what
-remains of each package must reach ``other`` together.  Prints one line a group and one for each
-file to mend; exit 1 when a threshold is missed, 2 when there is nothing to judge.
+``python tests/support/coverage_gate.py coverage.json`` reads the output of ``coverage json``. Each
+module that import-linter keeps free of I/O must reach ``pure``, and the rest of each package must
+reach ``other`` in total. The exit status is 1 if a threshold is missed, and 2 if the report is
+unusable.
 """
 
 from __future__ import annotations
@@ -37,14 +37,14 @@ def is_pure(file: str, modules: frozenset[str]) -> bool:
 
 
 def percent(summaries: Sequence[Mapping[str, int]]) -> float:
-    """Covered lines and branches of all that there are; nothing to cover is all covered."""
+    """Return the percentage of covered lines and branches, or 100 if there are none."""
     there = sum(s["num_statements"] + s.get("num_branches", 0) for s in summaries)
     reached = sum(s["covered_lines"] + s.get("covered_branches", 0) for s in summaries)
     return 100.0 if there == 0 else 100.0 * reached / there
 
 
 def judge(report: Mapping[str, Any], project: Mapping[str, Any]) -> tuple[list[str], bool]:
-    """The lines to print, and whether every threshold is reached."""
+    """Return the lines to print and whether every threshold is met."""
     wanted = project["tool"]["replicator"]["coverage"]
     modules = pure_modules(project)
     files = {name: entry["summary"] for name, entry in sorted(report["files"].items())}
@@ -75,7 +75,6 @@ def _ranges(lines: Sequence[int], branches: Sequence[Sequence[int]]) -> str:
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Judge the report named in ``arguments``."""
     try:
         report = json.loads(Path(arguments[0]).read_text(encoding="utf-8"))
     except (IndexError, OSError, ValueError) as error:

@@ -1,4 +1,4 @@
-"""Operators for tests: what they decide, signed, and brought to a node."""
+"""Creates signed operator decisions and submits them to replicas."""
 
 from __future__ import annotations
 
@@ -14,28 +14,32 @@ from replicator.origins.decisions import (
     outdoing,
 )
 from testbed.signers import operator
-from tests.support.replicas import Node
+from tests.support.replica_mesh import Node
 
 
 def decision(
     kind: str, subject: Subject, setting: Setting, order: int = 1, by: str = "kim", **more: Any
 ) -> Decision:
-    """One that counts wherever :class:`~testbed.signers.FakeVerifier` judges."""
+    """Return a decision that :class:`~testbed.signers.FakeVerifier` accepts."""
     return Decision(kind, subject, setting, order, by, more.pop("at", 1), **more).signed(
         operator(by)
     )
 
 
 def shown(decision: Decision, *, holds: bool = True) -> dict[str, Any]:
-    """One as an agent shows it."""
-    told = described(decision)
-    return told | {"holds": holds, "in_force": holds and decision.has_effect, "ends": told["until"]}
+    """Return a decision as the HTTP API reports it."""
+    document = described(decision)
+    return document | {
+        "holds": holds,
+        "in_force": holds and decision.has_effect,
+        "ends": document["until"],
+    }
 
 
-def bring(
+def submit_decision(
     node: Node, kind: str, subject: Subject, setting: Setting, by: str = "kim", **more: Any
 ) -> Decision:
-    """An operator decides at a node, as the command does."""
+    """Sign a decision that supersedes the current one, and submit it as the CLI does."""
     replica, origin = node.replica, subject.cluster
     if kind == MEMBER and setting == FORGOTTEN:
         remote = replica.remotes.get(origin)
@@ -45,5 +49,5 @@ def bring(
     wanted = Decision(kind, subject, setting, 1, by, at, **more)
     made = outdoing(wanted, replica.decisions.table.get(wanted.topic)).signed(operator(by))
     replica.decisions.accept(made, node.wall_ns)
-    node.perform(replica.learn([made], node.world.now, node.wall_ns))
+    node.perform(replica.learn([made], node.mesh.now, node.wall_ns))
     return made

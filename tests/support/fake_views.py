@@ -1,4 +1,4 @@
-"""An agent's views without an agent: documents to be changed at will, and a real broadcast."""
+"""Fake agent views with editable documents, for tests of the HTTP API and the CLI."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.support.decisions import shown
 
 
 def item(address: str = "10.20.1.4", **changes: Any) -> Json:
-    """One ITEM of fjord's shop/cart."""
+    """Return an endpoint of fjord's shop/cart."""
     return {
         "kind": "endpoint",
         "tag": "fjord:1764655200000000000",
@@ -52,7 +52,7 @@ def change(op: str = "add", origin: str = "fjord", **item_changes: Any) -> Json:
 
 
 def peer(cluster: str, **changes: Any) -> Json:
-    """A connected PEER in good order."""
+    """Return a healthy, connected peer."""
     return {
         "cluster": cluster,
         "url": f"https://{cluster}.mesh.example:7443",
@@ -73,7 +73,7 @@ def peer(cluster: str, **changes: Any) -> Json:
 
 
 def cluster(name: str, **changes: Any) -> Json:
-    """A fresh CLUSTER."""
+    """Return a cluster whose state is fresh."""
     return {
         "cluster": name,
         "region": f"region-of-{name}",
@@ -102,7 +102,7 @@ def cluster(name: str, **changes: Any) -> Json:
 
 
 def side(kind: str, **changes: Any) -> Json:
-    """A SOURCE in good order."""
+    """Return the status of a healthy source or target."""
     resource = {
         "name": "endpointslices",
         "synced": True,
@@ -113,7 +113,7 @@ def side(kind: str, **changes: Any) -> Json:
 
 
 def good_status() -> Json:
-    """The status of mesa: fjord and tundra connected, everything fresh."""
+    """Return the status of a healthy agent in mesa, connected to fjord and tundra."""
     return {
         "agent": {
             "cluster": "mesa",
@@ -141,10 +141,10 @@ def good_status() -> Json:
 
 
 class FakeViews:
-    """Serves the documents that a test assigns. It is also each component of ``AgentViews``."""
+    """Implements the agent's views from documents that a test sets."""
 
     def __init__(self, *, watch_limit: int = 64) -> None:
-        """A healthy agent without services; a watcher may fall ``watch_limit`` changes behind."""
+        """Start healthy and without services. A watcher may lag by ``watch_limit`` changes."""
         self.health = self.state = self.connections = self
         self.explanations = self.drains = self.operations = self
         self.status_document = good_status()
@@ -167,6 +167,7 @@ class FakeViews:
         self.releases: list[tuple[str | None, ServiceKey | None]] = []
 
     def status(self) -> Json:
+        """Return ``status_document``, or raise ``failure``."""
         if self.failure is not None:
             raise self.failure
         return copy.deepcopy(self.status_document)
@@ -209,6 +210,7 @@ class FakeViews:
         return {"items": young, "to": str(after), "complete": True}
 
     async def ask(self, cluster: str, path: str) -> tuple[int, bytes]:
+        """Answer for a remote cluster from these same views, unless it is in ``unlinked``."""
         if cluster in self.unlinked:
             raise UnreachableError(f"there is no link to {cluster}", cure="", code="no_link")
         return Queries(self).answer_remote(path)
@@ -226,6 +228,7 @@ class FakeViews:
         return self.decisions()
 
     async def decide(self, decision: Decision) -> Json:
+        """Record the decision and report it as confirmed by ``told``, or raise ``failure``."""
         self.decided.append(decision)
         if self.failure is not None:
             raise self.failure
@@ -245,6 +248,7 @@ class FakeViews:
         return shown(decision) | reach | {"about": "shop/cart", "notes": ["hm"]}
 
     def release(self, cluster: str | None, key: ServiceKey | None) -> list[Json]:
+        """Report one released withdrawal, except for tundra, which has none."""
         self.releases.append((cluster, key))
         if cluster == "tundra":
             return []
@@ -261,6 +265,7 @@ class FakeViews:
         return self.latest
 
     def publish(self, *changes: Json) -> None:
+        """Send changes to the watchers."""
         self.latest.publish(changes, len(changes))
 
     def ready(self) -> tuple[bool, list[str]]:
@@ -274,10 +279,10 @@ class FakeViews:
 
 
 class ServedViews:
-    """Scripted views behind a real operator API in a thread of its own, for commands that block."""
+    """Serves fake views through the real HTTP API in a thread, for blocking clients."""
 
     def __init__(self, views: FakeViews, address: Address | None = None) -> None:
-        """Serve ``views`` on ``address``, or on a free port of this machine."""
+        """Listen on ``address``, or on a free loopback port."""
         self.views = views
         self._wanted = address or TcpAddress("127.0.0.1", 0)
         self._loop = asyncio.new_event_loop()
@@ -302,7 +307,7 @@ class ServedViews:
 
     @property
     def address(self) -> str:
-        """What to give to ``--agent``."""
+        """The value for ``--agent``."""
         assert self._server is not None
         return str(self._server.address)
 
@@ -312,19 +317,19 @@ class ServedViews:
             asyncio.run_coroutine_threadsafe(self._server.stop(), self._loop).result(10)
 
     def close_soon(self) -> None:
-        """Have it stop, from its own thread."""
+        """Begin to stop. Call this from the server's thread."""
         assert self._server is not None
         self._stopping = self._loop.create_task(self._server.stop())
 
-    def when_watched(self, deed: Callable[[], object]) -> None:
-        """Do ``deed`` in the server's thread as soon as somebody watches."""
-        asyncio.run_coroutine_threadsafe(self._when_watched(deed), self._loop)
+    def when_watched(self, action: Callable[[], object]) -> None:
+        """Call ``action`` in the server's thread once a client watches."""
+        asyncio.run_coroutine_threadsafe(self._when_watched(action), self._loop)
 
     def publish_when_watched(self, *changes: Json) -> None:
-        """Publish ``changes`` as soon as somebody watches."""
+        """Publish ``changes`` once a client watches."""
         self.when_watched(lambda: self.views.publish(*changes))
 
-    async def _when_watched(self, deed: Callable[[], object]) -> None:
+    async def _when_watched(self, action: Callable[[], object]) -> None:
         while not self.views.watched:  # noqa: ASYNC110 - no event for it
             await asyncio.sleep(0.001)
-        deed()
+        action()

@@ -1,4 +1,4 @@
-"""Authorities as companies have them: a root, one below it that issues, and a trust domain."""
+"""Third-party PKIs, each with a root CA, an intermediate CA and a trust domain."""
 
 from __future__ import annotations
 
@@ -23,38 +23,38 @@ RSA = partial(rsa.generate_private_key, 65_537, 2048)
 P256, P384 = (partial(ec.generate_private_key, curve()) for curve in (ec.SECP256R1, ec.SECP384R1))
 
 
-class Shape(NamedTuple):
-    """What an authority's certificates look like."""
+class IssuerProfile(NamedTuple):
+    """The properties of an issuer's certificates."""
 
     domain: str
     root: partial[PrivateKey]
     leaf: partial[PrivateKey]
     subject: str
-    """Organisation of a leaf; without one its names are critical."""
+    """A leaf's organization. If it is empty, the alternative names are critical."""
     usage: x509.ExtendedKeyUsage | None
     hours: int
 
 
-SHAPES = {
-    "cert-manager": Shape("corp.example", RSA, P256, "", None, 90 * 24),
-    "SPIRE": Shape("prod.spire.corp.example", P384, P256, "SPIRE", BOTH, 1),
-    "Istio": Shape("cluster.local", RSA, RSA, "", BOTH, 24),
+ISSUER_PROFILES = {
+    "cert-manager": IssuerProfile("corp.example", RSA, P256, "", None, 90 * 24),
+    "SPIRE": IssuerProfile("prod.spire.corp.example", P384, P256, "SPIRE", BOTH, 1),
+    "Istio": IssuerProfile("cluster.local", RSA, RSA, "", BOTH, 24),
 }
 
 
 def subject(organisation: str) -> x509.Name:
-    """A name with an organisation alone, or an empty one."""
+    """Return a name with only an organization, or an empty name."""
     named = [x509.NameAttribute(NameOID.ORGANIZATION_NAME, organisation)]
     return x509.Name(named if organisation else [])
 
 
 class Issuer:
-    """An authority with one below it, which issues."""
+    """A root CA and an intermediate CA that issues the leaf certificates."""
 
     _issued = count()
 
-    def __init__(self, shape: Shape, above: Issuer | None = None) -> None:
-        """Below the root of ``above``, or below a new one."""
+    def __init__(self, shape: IssuerProfile, above: Issuer | None = None) -> None:
+        """Use the root of ``above``, or create a new one."""
         self.shape, self.key = shape, shape.root()
         self._above: PrivateKey = shape.root() if above is None else above._above
         self.root = (
@@ -82,7 +82,7 @@ class Issuer:
     def _builder(
         self, name: x509.Name, issuer: x509.Name, key: PrivateKey, above: PrivateKey
     ) -> x509.CertificateBuilder:
-        # One second later than the one before, as if time had passed.
+        # Each certificate starts one second after the previous one, so that it supersedes it.
         age = timedelta(minutes=10) - timedelta(seconds=next(self._issued))
         identifier = x509.AuthorityKeyIdentifier.from_issuer_public_key(above.public_key())
         return (
@@ -97,7 +97,7 @@ class Issuer:
         )
 
     def issue(self, folder: Path, cluster: str, *trusted: Issuer) -> None:
-        """Write a new pair of ``cluster``, and a bundle of this root or those of ``trusted``."""
+        """Write a new certificate and key, and a bundle of ``trusted`` or else of this root."""
         shape, key = self.shape, self.shape.leaf()
         who = PeerIdentity(shape.domain, cluster)
         names = x509.SubjectAlternativeName([x509.UniformResourceIdentifier(str(who))])
@@ -117,5 +117,5 @@ class Issuer:
 
 
 def trust(folder: Path, *issuers: Issuer) -> None:
-    """Write the bundle of their roots."""
+    """Write a trust bundle with the roots of these issuers."""
     (folder / "ca.crt").write_bytes(certificates_pem([issuer.root for issuer in issuers]))

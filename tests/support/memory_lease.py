@@ -1,4 +1,4 @@
-"""A lease in memory: what the other stores must match."""
+"""An in-memory Lease, which is also the reference in the contract tests."""
 
 from __future__ import annotations
 
@@ -7,22 +7,18 @@ from clusters.lease.store import LeaseClaim, LeaseRecord
 
 
 class MemoryLease:
-    """Implements :class:`LeaseStore`; whoever shares it holds the same object.
-
-    :meth:`look` and :meth:`swap` are the same without waiting, for virtual time.
-    """
+    """Implements :class:`LeaseStore`. All candidates share one instance."""
 
     def __init__(self) -> None:
-        """There is no lease yet."""
         self._record: LeaseRecord | None = None
         self._writes = 0
 
     def look(self) -> LeaseRecord | None:
-        """See :meth:`read`; never fails."""
+        """Read synchronously."""
         return self._record
 
     def swap(self, claim: LeaseClaim, after: LeaseRecord | None) -> LeaseRecord:
-        """See :meth:`write`; fails with a conflict only."""
+        """Write synchronously, or raise if the Lease has changed since ``after``."""
         if self._record != after:
             message = "another agent wrote the lease"
             raise LeaseConflictError(message, cure="it is read again by itself")
@@ -34,17 +30,15 @@ class MemoryLease:
         return self._record
 
     def delete(self) -> None:
-        """Somebody removes the lease."""
+        """Delete the Lease, as an administrator might."""
         self._record = None
 
     def restore(self, record: LeaseRecord) -> None:
-        """Somebody puts an older lease back."""
+        """Restore an earlier record."""
         self._record = record
 
     async def read(self) -> LeaseRecord | None:
-        """See :class:`~clusters.lease.store.LeaseStore`."""
         return self.look()
 
     async def write(self, claim: LeaseClaim, after: LeaseRecord | None) -> LeaseRecord:
-        """See :class:`~clusters.lease.store.LeaseStore`."""
         return self.swap(claim, after)

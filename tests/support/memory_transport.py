@@ -1,8 +1,8 @@
-"""A transport in memory for tests: the same links and answers, and a network that can be cut.
+"""A deterministic in-memory transport with network partitions.
 
-Frames stay bytes and obey the same limits; a sender waits when ``HIGH_WATER`` bytes are under way.
-A cut holds frames as TCP would and delivers them when it is healed; dials fail at once while either
-direction is cut.  There are no clocks and no dice: what happens depends on the calls alone.
+Frames have the real size limits, and a sender waits when ``HIGH_WATER`` bytes are in flight. A
+partition buffers frames, as TCP does, and delivers them when it heals. Dials fail immediately while
+either direction is cut.
 """
 
 from __future__ import annotations
@@ -46,13 +46,13 @@ class _Pipe:
         self.changed = asyncio.Event()
 
     def wake(self) -> None:
-        """Let both ends look again."""
+        """Wake the tasks that wait at either end."""
         self.changed.set()
         self.changed = asyncio.Event()
 
     @property
     def open(self) -> bool:
-        """Frames pass at present."""
+        """Whether frames can pass."""
         return not self.network.is_cut(self.source, self.target)
 
 
@@ -68,11 +68,10 @@ class MemoryLink:
         dialled: bool,
         max_frame: int,
     ) -> None:
-        """Made by the dialer, in pairs."""
         self.identity = identity
         self.peer_certificate = b""
         self.expires_ns: int | None = None
-        """When the peer's certificate ends, by the wall clock."""
+        """When the peer's certificate expires, in Unix nanoseconds."""
         self.dialled = dialled
         self.bytes_sent = 0
         self.bytes_received = 0
@@ -81,15 +80,13 @@ class MemoryLink:
         self._max_frame = max_frame
         self._end: LinkClosed | None = None
         self._last: LinkClosed | None = None
-        """How the peer ended the link; seen after the frames it sent before."""
+        """How the peer closed the link. It is reported after the pending frames."""
 
     def distrust(self, wall_ns: int) -> str | None:
-        """See :class:`~replicator.transport.base.Link`."""
         over = self.expires_ns is not None and wall_ns > self.expires_ns
         return "certificate_expired" if over else None
 
     async def send(self, *frames: bytes) -> None:
-        """See :class:`~replicator.transport.base.Link`."""
         for frame in frames:
             await self._send(frame)
 
@@ -115,7 +112,6 @@ class MemoryLink:
             raise over
 
     async def receive(self) -> bytes:
-        """See :class:`~replicator.transport.base.Link`."""
         while self._end is None:
             if self._in.open and self._in.frames:
                 return await self._take(self._in.frames.popleft())
@@ -135,22 +131,21 @@ class MemoryLink:
         return frame
 
     async def close(self, code: int = NORMAL, reason: str = "") -> None:
-        """See :class:`~replicator.transport.base.Link`."""
         self._finish(LinkClosed(code, reason))
 
     def sever(self) -> None:
-        """Break both ends, as a reset does: frames under way are lost."""
+        """Reset both ends, and drop the frames in flight."""
         for link in (self, self.other):
             if link is not None:
                 link.lose()
 
     def lose(self) -> None:
-        """Break this end."""
+        """Reset this end."""
         self._in.frames.clear()
         self._finish(LinkClosed(None, "the peer is gone"))
 
     def peer_closed(self, end: LinkClosed) -> None:
-        """The peer ended the link; frames it sent before are still received."""
+        """Record that the peer closed the link. Its earlier frames are still delivered."""
         self._last = self._last or end
 
     def _finish(self, end: LinkClosed) -> None:
@@ -162,11 +157,11 @@ class MemoryLink:
         self._in.wake()
 
     def wake(self) -> None:
-        """Look again whether frames pass."""
+        """Wake the receiver after a partition heals."""
         self._in.wake()
 
     def over(self) -> bool:
-        """This end is closed."""
+        """Return whether this end is closed."""
         return self._end is not None
 
 
@@ -181,7 +176,6 @@ class MemoryListener:
         admit: Admit,
         bounds: Bounds,
     ) -> None:
-        """Made by :meth:`MemoryNetwork.listener`."""
         self._network = network
         self._port = port
         self.identity = identity
@@ -193,20 +187,17 @@ class MemoryListener:
 
     @property
     def address(self) -> tuple[str, int]:
-        """See :class:`~replicator.transport.base.Listener`."""
         return "memory", self._port
 
     async def start(self, on_link: OnLink) -> None:
-        """See :class:`~replicator.transport.base.Listener`."""
         self.on_link = on_link
         self._network.listeners[self._port] = self
 
     def drain(self) -> None:
-        """See :class:`~replicator.transport.base.Listener`."""
         self.draining = True
 
     def take(self, link: MemoryLink) -> None:
-        """Run ``on_link`` for a link just made."""
+        """Run ``on_link`` for a new link."""
         task = asyncio.create_task(self._run(link))
         self._running[task] = link
         task.add_done_callback(self._ended)
@@ -219,7 +210,6 @@ class MemoryListener:
         await supervise(self.on_link, link)
 
     async def stop(self, grace: float) -> None:
-        """See :class:`~replicator.transport.base.Listener`."""
         self.drain()
         running = list(self._running.items())
         for _, link in running:
@@ -237,12 +227,10 @@ class MemoryDialer:
     """:class:`~replicator.transport.base.Dialer` in memory."""
 
     def __init__(self, network: MemoryNetwork, identity: PeerIdentity) -> None:
-        """Made by :meth:`MemoryNetwork.dialer`."""
         self._network = network
         self._identity = identity
 
     async def dial(self, url: str, cluster: str, timeout: float) -> Link:  # noqa: ASYNC109 - see base
-        """See :class:`~replicator.transport.base.Dialer`; takes no time."""
         del timeout
         await asyncio.sleep(0)
         network, own = self._network, self._identity
@@ -274,12 +262,11 @@ class MemoryNetwork:
     """All links of one test."""
 
     def __init__(self, *, max_frame: int = FRAME_LIMIT) -> None:
-        """A network without faults."""
         self.listeners: dict[int, MemoryListener] = {}
         self.expiries: dict[str, int] = {}
-        """When (Unix ns) the certificate that a cluster shows from now on is over."""
+        """The expiry of each cluster's certificate on new links, in Unix nanoseconds."""
         self.dials = Counter[tuple[str, str]]()
-        """How often who dialled whom, with or without success."""
+        """Dial attempts by (source, target)."""
         self._max_frame = max_frame
         self._ports = 0
         self._cut: set[tuple[str, str]] = set()
@@ -289,39 +276,36 @@ class MemoryNetwork:
     def listener(
         self, identity: PeerIdentity, admit: Admit = admit_all, bounds: Bounds | None = None
     ) -> MemoryListener:
-        """A listener of ``identity``, dialled at ``https://memory:PORT``."""
+        """Return a listener at ``https://memory:PORT``."""
         self._ports += 1
         return MemoryListener(self, identity, self._ports, admit, bounds or Bounds())
 
     def dialer(self, identity: PeerIdentity) -> MemoryDialer:
-        """A dialer for ``identity``."""
         return MemoryDialer(self, identity)
 
     def is_cut(self, source: str, target: str) -> bool:
-        """Whether frames from ``source`` to ``target`` are held."""
         return (source, target) in self._cut
 
     def can_dial(self, source: str, target: str) -> bool:
-        """Whether a dial gets through."""
         both = {(source, target), (target, source)}
         return not (both & self._cut) and (source, target) not in self._firewalls
 
     def cut(self, one: str, other: str, *, one_way: bool = False) -> None:
-        """Hold frames between two clusters; ``one_way``: only those from ``one`` to ``other``."""
+        """Buffer the frames between two clusters, or only from ``one`` to ``other``."""
         self._cut |= {(one, other)} if one_way else {(one, other), (other, one)}
 
     def heal(self, one: str, other: str) -> None:
-        """Let frames pass again, the held ones first."""
+        """End a partition, and deliver the buffered frames first."""
         self._cut -= {(one, other), (other, one)}
         for link in self._links:
             link.wake()
 
     def firewall(self, source: str, target: str, *, up: bool = True) -> None:
-        """Let no dial from ``source`` to ``target`` through; links that exist go on."""
+        """Block new dials from ``source`` to ``target``. Existing links stay open."""
         (self._firewalls.add if up else self._firewalls.discard)((source, target))
 
     def sever(self, one: str, other: str) -> None:
-        """Break all links between two clusters."""
+        """Reset all links between two clusters."""
         for link in list(self._links):
             if link.other is not None and {link.identity.cluster, link.other.identity.cluster} == {
                 one,
@@ -332,7 +316,7 @@ class MemoryNetwork:
     def pair(
         self, dialling: PeerIdentity, listening: PeerIdentity
     ) -> tuple[MemoryLink, MemoryLink]:
-        """Both ends of a new link."""
+        """Create a link and return both ends."""
         there = _Pipe(self, dialling.cluster, listening.cluster)
         back = _Pipe(self, listening.cluster, dialling.cluster)
         limit = self._max_frame

@@ -1,12 +1,11 @@
-"""Breaks one rule of the product: a comment ``# rule NAME`` marks the statement that keeps it.
+"""A pytest plugin that mutates the product statement marked ``# rule NAME``.
 
-``pytest -p tests.support.mutation`` with ``MUTANT="C5 root/first"`` in the environment runs tests
-against packages in which the marked statement is changed as they are imported.  No file is touched.
-How a statement is changed:
+With ``MUTANT="C5 root/first"`` in the environment, ``pytest -p tests.support.mutation`` changes the
+statement at import time. No file is modified. The mutations are:
 
-- ``never``, ``always``: its condition, or what it returns, is false or true;
-- ``skip``: it does nothing;
-- ``first``, ``last``: of what it combines (operands, arguments) that one is left out.
+- ``never``, ``always``: replace the condition or return value with False or True.
+- ``skip``: replace the statement with ``pass``.
+- ``first``, ``last``: drop that operand or argument.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ _MARK = re.compile(r"# rule ([\w ]+)$")
 
 
 def marked() -> dict[str, tuple[Path, int]]:
-    """Module and line of each rule; raises ValueError when one is marked twice."""
+    """Return the file and line of each rule. Raise ValueError if a rule is marked twice."""
     found: dict[str, tuple[Path, int]] = {}
     for path in sorted(path for package in PACKAGES for path in (ROOT / package).rglob("*.py")):
         for number, line in enumerate(path.read_text("utf-8").splitlines(), 1):
@@ -40,7 +39,7 @@ def marked() -> dict[str, tuple[Path, int]]:
 
 
 def _without(value: ast.expr, which: str) -> ast.expr:
-    """``value`` without the first or last of what it combines."""
+    """Drop the first or last operand or argument of ``value``."""
     match value:
         case ast.BoolOp(values=parts) | ast.Call(args=parts) if len(parts) > 1:
             del parts[0 if which == "first" else -1]
@@ -68,7 +67,7 @@ def _changed(statement: ast.stmt, how: str) -> ast.stmt:
 
 
 def mutated(source: str, line: int, how: str) -> ast.Module:
-    """The module with the innermost statement at ``line`` changed."""
+    """Return the module with the innermost statement at ``line`` mutated."""
     tree = ast.parse(source)
     there = [
         (node.end_lineno - node.lineno, parent, field, at)
@@ -85,7 +84,7 @@ def mutated(source: str, line: int, how: str) -> ast.Module:
 
 
 class _Loader(SourceFileLoader):
-    """Compiles the changed module, whatever bytecode there is."""
+    """Compiles the mutated module and ignores cached bytecode."""
 
     def __init__(self, name: str, path: Path, tree: ast.Module) -> None:
         super().__init__(name, str(path))
@@ -96,7 +95,7 @@ class _Loader(SourceFileLoader):
 
 
 class _Finder(MetaPathFinder):
-    """Finds the one changed module."""
+    """Intercepts the import of the mutated module."""
 
     def __init__(self, path: Path, tree: ast.Module) -> None:
         self.name = ".".join(path.relative_to(ROOT).with_suffix("").parts)

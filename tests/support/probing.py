@@ -13,7 +13,7 @@ def pods(number, prefix="10.1.0.", port=8080, **fields):
     return [Endpoint(f"{prefix}{n}", (Port("", port),), **fields) for n in range(1, number + 1)]
 
 
-class Published:
+class FakeProbeTargets:
     """Implements ProbeTargets."""
 
     def __init__(self, **clusters):
@@ -43,7 +43,7 @@ class SimulatedPath:
     """Drives one monitor. ``answer`` maps a target to the result of connecting to it now."""
 
     def __init__(self, services, *, seed=0, rtt=0.02, saved=None):
-        self.source = Published(west=services)
+        self.source = FakeProbeTargets(west=services)
         self.monitor = PathMonitor("west", self.source, seed, saved)
         self.answer = lambda _: Result.ACCEPTED
         self.rtt = rtt

@@ -1,8 +1,7 @@
-"""What replicating one origin means, in forty lines of plain dictionaries.
+"""A reference model of replication, built from plain dictionaries.
 
-Nothing here is incremental, indexed or fast, so that it can be read and believed: a state is a
-dictionary, a root is computed from nothing, and the owner remembers every state it ever published.
-The production core must agree with it on every list of events (property 49).
+The model favors readability: it has no indexes and recomputes every root. The production core must
+agree with it on every sequence of events (property 49).
 """
 
 from __future__ import annotations
@@ -30,7 +29,7 @@ State = Mapping[bytes, tuple[int, int, bytes]]
 
 
 def root_of(records: Iterable[bytes], depth: int = 0, leaf: int = 64) -> bytes:
-    """The root of a set of 24-byte records, by definition."""
+    """Compute the Merkle root of 24-byte records from its definition."""
     items = sorted(records)
     if len(items) <= leaf or depth == 16:
         return blake2b(b"\x00" + b"".join(items), digest_size=32).digest()
@@ -42,24 +41,23 @@ def root_of(records: Iterable[bytes], depth: int = 0, leaf: int = 64) -> bytes:
 
 
 def record_of(element: bytes, stamp: int, op: int, value: bytes) -> bytes:
-    """The record of an entry whose element is a short list [kind, *key]."""
+    """Return the Merkle record of an entry whose element is a short list [kind, *key]."""
     entry = b"\x95" + element[1:2] + bytes((element[0] - 1,)) + element[2:] + pack(stamp) + pack(op)
     key = blake2b(element, digest_size=8).digest()
     return key + blake2b(entry + value, digest_size=16).digest()
 
 
 def root(state: State) -> bytes:
-    """The root of a state."""
     return root_of(record_of(element, *stored) for element, stored in state.items())
 
 
 def live(state: State) -> dict[bytes, bytes]:
-    """What readers see."""
+    """Return the elements that are not deleted."""
     return {element: value for element, (_, op, value) in state.items() if op == 0}
 
 
 def after(state: State, entries: Iterable[Entry], floor: int) -> State:
-    """``state`` with newer ``entries`` put and tombstones up to ``floor`` dropped."""
+    """Apply the newer ``entries`` to ``state``, and drop the tombstones up to ``floor``."""
     result = dict(state)
     for element, stamp, op, value in sorted(entries, key=lambda entry: entry[1]):
         if element not in result or result[element][0] < stamp:
@@ -69,7 +67,7 @@ def after(state: State, entries: Iterable[Entry], floor: int) -> State:
 
 @dataclass
 class ModelReplica:
-    """A replica: a version and the state there."""
+    """A replica of one origin."""
 
     version: Version = ZERO
     state: State = field(default_factory=dict)
@@ -77,7 +75,7 @@ class ModelReplica:
     def refusal(
         self, head: Head, epoch: int, position: int, *, replaces: bool
     ) -> type[CrdtError] | None:
-        """Why a transfer staged to (epoch, position) may not even be tried, or None."""
+        """Return the error, if any, for a transfer staged up to (epoch, position)."""
         outdoes = replaces and head.version == self.version and head.root > root(self.state)
         if head.version <= self.version and not outdoes:
             return StaleError
@@ -99,7 +97,7 @@ class ModelReplica:
         return self.version.stamp <= base.stamp and agrees
 
     def commit(self, head: Head, staged: Iterable[Entry], *, replaces: bool) -> None:
-        """Move to ``head``, or raise :class:`MismatchError` and stay."""
+        """Advance to ``head``, or raise :class:`MismatchError` without changing anything."""
         known = {} if replaces else self.state
         seen = -1 if replaces else self.version.stamp
         fresh = [entry for entry in staged if seen < entry[1] <= head.stamp]
@@ -110,16 +108,16 @@ class ModelReplica:
 
 
 Shown = Mapping[object, object]
-"""What a cluster says, or what is shown of it: service -> endpoints."""
+"""A cluster's state: service -> endpoints."""
 
 
 @dataclass
 class ModelNetwork:
-    """Whole replicas, in forty lines: who shows what of whom after any list of events.
+    """Models which state of each origin every replica shows.
 
-    A published state has a number.  Replicas that are linked, however indirectly, come to show the
-    newest state of each origin that any of them holds; a crash takes a replica back to what it
-    saved of others, and loses nothing that its own cluster says.
+    Published states are numbered. Replicas that are connected, directly or not, converge on the
+    newest state that any of them holds. A crash reverts a replica to its saved remote state and
+    loses no local state.
     """
 
     names: tuple[str, ...]
@@ -134,26 +132,26 @@ class ModelNetwork:
         self.held = {name: {} for name in self.names}
         self.saved = {name: {} for name in self.names}
 
-    def say(self, name: str, service: object, endpoints: object) -> None:
-        """A cluster changed."""
+    def set_endpoints(self, name: str, service: object, endpoints: object) -> None:
+        """Change a service in a cluster."""
         self.said[name][service] = endpoints
 
     def publish(self, name: str) -> None:
-        """What a cluster says is its next state; it is on disk at once."""
+        """Publish and save a cluster's current state."""
         number = self.held[name].get(name, (0, {}))[0] + 1
         self.held[name][name] = self.saved[name][name] = (number, dict(self.said[name]))
 
     def save(self, name: str) -> None:
-        """All that a replica holds is on disk."""
+        """Save everything that a replica holds."""
         self.saved[name] = dict(self.held[name])
 
     def crash(self, name: str) -> None:
-        """A replica starts again with what is on disk, without links."""
+        """Restart a replica from its saved state, without links."""
         self.held[name] = dict(self.saved[name])
         self.links = {link for link in self.links if name not in link}
 
     def settle(self) -> None:
-        """Everything that is under way arrives."""
+        """Deliver everything that is in flight."""
         for _ in self.names:
             for one, other in (sorted(link) for link in self.links):
                 for origin in self.names:
@@ -165,6 +163,6 @@ class ModelNetwork:
                         self.held[one][origin] = self.held[other][origin] = newest
 
     def shows(self, name: str, origin: str, service: object) -> object:
-        """What ``name`` shows of a service of ``origin``; None when it holds nothing of it."""
+        """Return the endpoints that ``name`` has for a service of ``origin``, or None."""
         held = self.held[name].get(origin)
         return None if held is None else held[1].get(service)

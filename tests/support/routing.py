@@ -11,7 +11,7 @@ from replicator.origins.decisions import Rules
 from tests.clusters.makers import CART
 
 
-class Remotes:
+class FakeRemoteView:
     """Stands in for RemoteView. Keyword arguments replace its methods."""
 
     def __init__(self, **methods):

@@ -10,11 +10,11 @@ from replicator.errors import RefusedError, TransportError
 from replicator.protocol.identity import PeerIdentity
 from replicator.transport.base import HIGH_WATER, Link, LinkClosed
 from tests.support.memory_transport import MemoryNetwork
-from tests.support.network import Meeting, identity
+from tests.support.transports import LinkCollector, identity
 
 
 async def ends(network: MemoryNetwork) -> tuple[Link, Link]:
-    meeting = Meeting()
+    meeting = LinkCollector()
     listener = network.listener(identity("mesa"))
     await listener.start(meeting)
     url = f"https://memory:{listener.address[1]}"

@@ -1,10 +1,8 @@
-"""An event loop whose time is virtual, for whole agents: real journals and folders, no real waits.
+"""An event loop with virtual time, for agents that use real journals and directories.
 
-Time stands still while anything can run or a thread works for the loop, and else jumps to the next
-timer; so a minute of an agent takes as long as what it does in it, and a slow disk changes nothing.
-
-:meth:`VirtualLoop.freeze` stops all tasks of one *process* (a name in :data:`PROCESS`, inherited by
-the tasks it starts) as SIGSTOP does, and :meth:`VirtualLoop.thaw` lets them go on.
+Time stands still while a task is runnable or an executor thread is busy, and otherwise jumps to the
+next timer. A slow disk therefore does not affect a test's outcome. :meth:`VirtualLoop.freeze`
+suspends all tasks of one simulated process, as SIGSTOP does.
 """
 
 from __future__ import annotations
@@ -20,12 +18,12 @@ from contextvars import ContextVar
 from typing import Any
 
 PROCESS: ContextVar[str] = ContextVar("PROCESS", default="")
-"""Whose task this is; "" is the test itself, which is never frozen."""
+"""The simulated process of a task, inherited by its children. The test itself is ""."""
 _THREAD_SECONDS = 1.0
 
 
 class _Selector(selectors.DefaultSelector):
-    """Never waits for time to pass, only for threads."""
+    """Advances virtual time instead of waiting for a timeout."""
 
     loop: VirtualLoop
 
@@ -44,14 +42,13 @@ class _Selector(selectors.DefaultSelector):
 
 
 class VirtualLoop(asyncio.SelectorEventLoop):
-    """See the module's docstring."""
+    """An event loop whose clock starts at 1,000 s."""
 
     def __init__(self) -> None:
-        """Time begins at 1,000 s."""
         selector = _Selector()
         selector.loop = self
         self.threads = 0
-        """Calls that threads are busy with."""
+        """The number of running executor calls."""
         self.pauses = 0
         """The number of open :meth:`paused` blocks."""
         self.clients = 0
@@ -62,11 +59,9 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         super().__init__(selector)
 
     def time(self) -> float:
-        """Virtual seconds."""
         return self._now
 
     def jump(self, seconds: float) -> None:
-        """Nothing is left to do before that."""
         self._now += seconds
 
     @contextmanager
@@ -79,7 +74,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
             self.pauses -= 1
 
     def run_in_executor(self, executor: Any, func: Callable[..., Any], *args: Any) -> Any:
-        """As the base does; time waits for it."""
+        """Hold virtual time until the call returns."""
         future = super().run_in_executor(executor, func, *args)
         self.threads += 1
         future.add_done_callback(self._thread_ended, context=contextvars.Context())
@@ -97,8 +92,8 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         self.threads -= 1
 
     async def shutdown_default_executor(self, timeout: float | None = None) -> None:  # noqa: ASYNC109
-        """As the base does, however long it takes: time waits for the thread that joins others."""
-        del timeout  # of Python 3.12 and later; it would be over at once
+        """Hold virtual time while the executor's threads are joined."""
+        del timeout  # Python 3.12 added it. It would expire immediately.
         self.threads += 1
         try:
             await super().shutdown_default_executor()
@@ -108,7 +103,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
     def call_soon(
         self, callback: Callable[..., Any], *args: Any, context: contextvars.Context | None = None
     ) -> asyncio.Handle:
-        """As the base does, unless the process that it is for is frozen."""
+        """Schedule a callback, or hold it back if its process is frozen."""
         context = contextvars.copy_context() if context is None else context
         process = context.get(PROCESS, "")
         if process not in self._frozen:
@@ -118,14 +113,11 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         return handle
 
     def freeze(self, process: str) -> None:
-        """Run nothing more of ``process``."""
+        """Suspend all tasks of ``process``."""
         self._frozen.add(process)
 
     def thaw(self, process: str, *, newest_first: bool = False) -> None:
-        """Go on where :meth:`freeze` stopped, however much later it is.
-
-        In which order its tasks get to run is anybody's guess: the system's decides.
-        """
+        """Resume a frozen process. After a real SIGCONT, events may be handled in either order."""
         self._frozen.discard(process)
         held = [handle for name, handle in self._held if name == process]
         self._held = [(name, handle) for name, handle in self._held if name != process]
@@ -139,26 +131,23 @@ def _run(handle: asyncio.Handle) -> None:
 
 
 class VirtualClock:
-    """Implements :class:`clusters.clock.Clock` on a :class:`VirtualLoop`.
+    """Implements :class:`clusters.clock.Clock` with the running loop's time.
 
-    The wall clock begins at the real time, as OpenSSL judges certificates by that.
+    The wall clock starts at the real time, which OpenSSL uses to verify certificates.
     """
 
     def __init__(self) -> None:
-        """Made while the loop runs."""
         self.began_ns = time.time_ns()
         self._began = self.monotonic()
 
     def monotonic(self) -> float:
-        """The loop's time."""
         return asyncio.get_running_loop().time()
 
     def wall_ns(self) -> int:
-        """Goes with the loop's time."""
         return self.began_ns + round((self.monotonic() - self._began) * 1e9)
 
     async def sleep(self, seconds: float) -> None:
-        """Wait on the loop, for which less than a nanosecond would be over without time passing."""
+        """Sleep for at least a microsecond, because a tiny delay would not advance the loop."""
         await asyncio.sleep(max(seconds, 1e-6) if seconds > 0 else 0)
 
     def call_later(self, seconds, callback):
@@ -166,7 +155,7 @@ class VirtualClock:
 
 
 def in_virtual_time(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., None]:
-    """Run a test on a loop of its own whose time is virtual."""
+    """Run an async test on its own :class:`VirtualLoop`."""
 
     @functools.wraps(test)
     def run(*args: Any, **kwargs: Any) -> None:

@@ -19,7 +19,7 @@ def route_of(name="cart", policy=IMPORT_DEFAULT, conditions=None, **clusters):
     return route(Inputs(key, "east", policy, endpoints, conditions or {}, true_weights=True))
 
 
-class Routes:
+class FakeRouteSource:
     def __init__(self):
         self.current, self.loaded, self.reads = True, True, 0
         self._routes, self._subscribers = {}, []

@@ -10,7 +10,7 @@ from clusters.model import ChangeOp, ExportValidity, Manifest
 from clusters.multicluster.conditions import Condition, export_change, instant, merge_conditions
 from clusters.multicluster.merge import merge
 from tests.clusters.makers import object_of
-from tests.clusters.multicluster.bed import GRPC, conditions, export
+from tests.clusters.multicluster.import_store import GRPC, conditions, export
 
 NOW, LATER = "2026-03-01T11:00:00Z", "2026-03-01T12:00:00Z"
 READY = Condition("Ready", status=True, reason="Exported")

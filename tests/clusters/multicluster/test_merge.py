@@ -10,7 +10,7 @@ from clusters.model import Endpoint, ExportedService, Port
 from clusters.multicluster.conflicts import messages, reasons
 from clusters.multicluster.merge import Merged, carried_endpoints, merge
 from clusters.multicluster.offer import Offer, read_offer
-from tests.clusters.multicluster.bed import GRPC, HTTP, export
+from tests.clusters.multicluster.import_store import GRPC, HTTP, export
 
 Exports = dict[str, ExportedService]
 

@@ -13,7 +13,7 @@ from clusters.multicluster.conflicts import messages, reasons
 from clusters.multicluster.merge import Merged, carried_endpoints, merge
 from clusters.multicluster.service_import import needs_derived
 from tests.clusters.makers import endpoint_sets, json_values
-from tests.clusters.multicluster.bed import export
+from tests.clusters.multicluster.import_store import export
 
 port = st.fixed_dictionaries(
     {"port": st.sampled_from([53, 80, 81])},

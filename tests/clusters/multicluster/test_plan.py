@@ -12,8 +12,8 @@ from clusters import names
 from clusters.model import ChangeOp, Endpoint, Manifest, Port, ServiceKey
 from clusters.multicluster.plan import observed_of
 from tests.clusters.makers import CART, object_of
-from tests.clusters.multicluster.bed import GRPC, HTTP, Server, conditions, export
-from tests.clusters.slices.slice_server import no
+from tests.clusters.multicluster.import_store import GRPC, HTTP, ImportStore, conditions, export
+from tests.clusters.slices.slice_store import no
 
 WEB = (Port("http", 8080),)
 HERE = {"fjord": [Endpoint("10.1.0.1", WEB)]}
@@ -27,7 +27,7 @@ def test_the_derived_service_name_is_stable() -> None:
 
 
 def test_writes_go_in_order_import_service_slices_ip_status() -> None:
-    server = Server()
+    server = ImportStore()
     assert server.sync(EXPORTS, BOTH) == [
         "create ServiceImport",
         "create Service",
@@ -42,7 +42,7 @@ def test_writes_go_in_order_import_service_slices_ip_status() -> None:
 
 @pytest.mark.covers("P59")
 def test_a_backdated_export_cannot_take_over_an_established_service() -> None:
-    server = Server()
+    server = ImportStore()
     server.sync(EXPORTS, BOTH)
     spec, slices = server.of("ServiceImport")["spec"], server.slices()
     server.seconds += 3600
@@ -56,7 +56,7 @@ def test_a_backdated_export_cannot_take_over_an_established_service() -> None:
 
 
 def test_a_converged_import_needs_no_further_writes() -> None:
-    server = Server(families=("IPv6", "IPv4"))
+    server = ImportStore(families=("IPv6", "IPv4"))
     rich = {
         "fjord": export(
             1,
@@ -73,7 +73,7 @@ def test_a_converged_import_needs_no_further_writes() -> None:
 
 
 def test_the_import_and_derived_service_reflect_all_exported_properties() -> None:
-    server = Server(families=("IPv6", "IPv4"))
+    server = ImportStore(families=("IPv6", "IPv4"))
     first = export(
         1,
         sessionAffinity="ClientIP",
@@ -146,7 +146,7 @@ def test_the_import_and_derived_service_reflect_all_exported_properties() -> Non
 
 
 def test_slices_are_attached_to_the_derived_service_and_owned_by_the_import() -> None:
-    server = Server()
+    server = ImportStore()
     server.sync(EXPORTS, BOTH)
     uid = server.of("ServiceImport")["metadata"]["uid"]
     found = server.slices()
@@ -164,7 +164,7 @@ def test_slices_are_attached_to_the_derived_service_and_owned_by_the_import() ->
 
 
 def test_a_headless_import_has_one_slice_and_no_clusterset_ip() -> None:
-    server = Server()
+    server = ImportStore()
     many = [Endpoint(f"10.1.{n // 200}.{n % 200 + 1}", WEB) for n in range(450)]
     server.sync({"fjord": export(1, type="Headless", ipFamilies=["IPv4"])}, {"fjord": many})
     (found,) = server.slices()
@@ -180,7 +180,7 @@ def test_a_headless_import_has_one_slice_and_no_clusterset_ip() -> None:
 
 
 def test_switching_to_headless_and_back_removes_and_restores_the_ip() -> None:
-    server = Server()
+    server = ImportStore()
     server.sync(EXPORTS, HERE)
     server.sync({"fjord": export(1, type="Headless")}, HERE)
     assert not [name for kind, name in server.objects if kind == "Service"]
@@ -192,7 +192,7 @@ def test_switching_to_headless_and_back_removes_and_restores_the_ip() -> None:
 
 
 def test_removing_the_last_export_deletes_slices_service_and_import() -> None:
-    server = Server()
+    server = ImportStore()
     server.sync(EXPORTS, BOTH)
     assert server.sync({}) == [
         "delete EndpointSlice",
@@ -205,7 +205,7 @@ def test_removing_the_last_export_deletes_slices_service_and_import() -> None:
 
 
 def test_an_import_stays_while_one_cluster_still_exports() -> None:
-    server = Server()
+    server = ImportStore()
     server.sync(EXPORTS, BOTH)
     address = server.of("Service")["spec"]["clusterIP"]
     server.sync({"mesa": EXPORTS["mesa"]}, {"mesa": BOTH["mesa"]})
@@ -216,7 +216,7 @@ def test_an_import_stays_while_one_cluster_still_exports() -> None:
 
 
 def test_a_younger_conflicting_export_updates_only_the_import() -> None:
-    server = Server()
+    server = ImportStore()
     server.sync({"fjord": export(1)}, HERE)
     younger = export(2, type="Headless", ports=[{**HTTP, "port": 81}], ipFamilies=["IPv6"])
     done = server.sync({"fjord": export(1), "mesa": younger}, BOTH)
@@ -224,7 +224,7 @@ def test_a_younger_conflicting_export_updates_only_the_import() -> None:
 
 
 def test_unexported_labels_are_removed_and_foreign_labels_are_kept() -> None:
-    server = Server()
+    server = ImportStore()
     server.sync({"fjord": export(1, exportedLabels={"tier": "gold"})}, HERE)
     metadata = server.of("ServiceImport")["metadata"]
     metadata["labels"]["team"] = "blue"
@@ -239,20 +239,20 @@ def test_unexported_labels_are_removed_and_foreign_labels_are_kept() -> None:
     assert "managedFields" not in metadata
 
 
-def _import(server: Server) -> Manifest:
+def _import(server: ImportStore) -> Manifest:
     return server.of("ServiceImport")
 
 
-def _service(server: Server) -> Manifest:
+def _service(server: ImportStore) -> Manifest:
     return server.of("Service")
 
 
-def _slice(server: Server) -> Manifest:
+def _slice(server: ImportStore) -> Manifest:
     return server.slices()[0]
 
 
 Edit = Callable[[Manifest], object]
-EDITS: list[tuple[Callable[[Server], Manifest], Edit]] = [
+EDITS: list[tuple[Callable[[ImportStore], Manifest], Edit]] = [
     (_import, lambda item: item["spec"].pop("ips")),
     (_import, lambda item: item["spec"].update(ports=[])),
     (_import, lambda item: item.update(spec="x")),
@@ -294,9 +294,9 @@ EDITS: list[tuple[Callable[[Server], Manifest], Edit]] = [
 
 @pytest.mark.parametrize(("which", "edit"), EDITS)
 def test_external_edits_of_managed_objects_are_reverted(
-    which: Callable[[Server], Manifest], edit: Edit
+    which: Callable[[ImportStore], Manifest], edit: Edit
 ) -> None:
-    server = Server()
+    server = ImportStore()
     server.sync(EXPORTS, BOTH)
     before = _without_versions(server)
     edit(which(server))
@@ -304,7 +304,7 @@ def test_external_edits_of_managed_objects_are_reverted(
     assert _without_versions(server) == before
 
 
-def _without_versions(server: Server) -> dict[tuple[str, str], Any]:
+def _without_versions(server: ImportStore) -> dict[tuple[str, str], Any]:
     found = {}
     for name, item in server.objects.items():
         metadata = {k: v for k, v in item["metadata"].items() if k != "resourceVersion"}
@@ -317,7 +317,7 @@ def _without_versions(server: Server) -> dict[tuple[str, str], Any]:
 
 
 def test_foreign_owners_and_server_defaults_cause_no_writes() -> None:
-    server = Server()
+    server = ImportStore()
     server.sync(EXPORTS, BOTH)
     other = {"apiVersion": "v1", "kind": "ConfigMap", "name": "x", "uid": "1"}
     for item in (_service(server), _slice(server)):
@@ -335,7 +335,7 @@ def test_foreign_owners_and_server_defaults_cause_no_writes() -> None:
 
 
 def test_a_second_ip_family_is_added_and_never_removed() -> None:
-    server = Server(families=("IPv4", "IPv6"))
+    server = ImportStore(families=("IPv4", "IPv6"))
     one, two = export(1, ipFamilies=["IPv4"]), export(1, ipFamilies=["IPv4", "IPv6"])
     server.sync({"fjord": one}, HERE)
     assert server.of("Service")["spec"]["ipFamilies"] == ["IPv4"]
@@ -347,7 +347,7 @@ def test_a_second_ip_family_is_added_and_never_removed() -> None:
 
 
 def test_a_vendor_traffic_distribution_is_set_only_on_the_import() -> None:
-    server = Server()
+    server = ImportStore()
     server.sync({"fjord": export(1, trafficDistribution="vendor.example/near")}, HERE)
     assert "trafficDistribution" not in server.of("Service")["spec"]
     spec = server.of("ServiceImport")["spec"]
@@ -355,7 +355,7 @@ def test_a_vendor_traffic_distribution_is_set_only_on_the_import() -> None:
 
 
 def test_a_terminating_import_is_recreated_after_it_is_gone() -> None:
-    server = Server()
+    server = ImportStore()
     server.sync(EXPORTS, BOTH)
     first = server.of("ServiceImport")
     first["metadata"]["deletionTimestamp"] = "2026-03-01T12:00:00Z"
@@ -373,7 +373,7 @@ def test_a_terminating_import_is_recreated_after_it_is_gone() -> None:
 
 
 def test_an_import_without_an_ip_reports_the_reason() -> None:
-    server = Server()
+    server = ImportStore()
     for change in server.plan(EXPORTS, HERE).changes:
         server.apply(change)
     refused = 'Service "x" is invalid: spec.ipFamilies[0]: not configured on this cluster'
@@ -394,7 +394,7 @@ def test_an_import_without_an_ip_reports_the_reason() -> None:
 
 
 def test_an_import_without_ports_has_no_service_and_says_so() -> None:
-    server = Server()
+    server = ImportStore()
     server.sync({"fjord": export(1, ports=[])}, {"fjord": []})
     assert list(server.objects) == [("ServiceImport", "cart")]
     found = server.of("ServiceImport")
@@ -408,7 +408,7 @@ def test_an_import_without_ports_has_no_service_and_says_so() -> None:
 
 @pytest.mark.covers("M9")
 def test_an_import_is_unchanged_while_an_exporters_state_is_unknown() -> None:
-    server = Server()
+    server = ImportStore()
     server.sync(EXPORTS, BOTH)
     before = _without_versions(server)
     assert server.sync({}, {}, no) == []
@@ -427,7 +427,7 @@ def test_an_import_is_unchanged_while_an_exporters_state_is_unknown() -> None:
 
 @pytest.mark.covers("M9")
 def test_a_non_member_in_the_import_status_does_not_block_changes() -> None:
-    server = Server()
+    server = ImportStore()
     server.sync(EXPORTS, BOTH)
     before = _without_versions(server)
     members = set(EXPORTS)
@@ -445,7 +445,7 @@ def test_a_non_member_in_the_import_status_does_not_block_changes() -> None:
 
 @pytest.mark.covers("M9")
 def test_an_import_is_kept_while_it_has_slices_of_an_unknown_cluster() -> None:
-    server = Server()
+    server = ImportStore()
     server.sync(EXPORTS, BOTH)
     server.of("ServiceImport").pop("status")
 
@@ -460,7 +460,7 @@ def test_an_import_is_kept_while_it_has_slices_of_an_unknown_cluster() -> None:
 
 @pytest.mark.covers("M9")
 def test_slices_of_a_frozen_import_use_only_its_current_ports() -> None:
-    server = Server()
+    server = ImportStore()
     older = export(0, ports=[HTTP])
     other = export(1, ports=[{**HTTP, "port": 81}, GRPC])
     server.sync({"mesa": older, "fjord": other}, BOTH)
@@ -476,7 +476,7 @@ def test_slices_of_a_frozen_import_use_only_its_current_ports() -> None:
 
 @pytest.mark.covers("M9")
 def test_a_frozen_import_with_a_malformed_spec_gets_no_new_slices() -> None:
-    server = Server()
+    server = ImportStore()
     server.sync(EXPORTS, BOTH)
     server.of("ServiceImport")["spec"] = "x"
     only_us = {"fjord": EXPORTS["fjord"]}
@@ -487,7 +487,7 @@ def test_a_frozen_import_with_a_malformed_spec_gets_no_new_slices() -> None:
 
 
 def test_without_owner_first_all_objects_are_planned_without_owners() -> None:
-    found = Server().plan(EXPORTS, BOTH, owner_first=False).changes
+    found = ImportStore().plan(EXPORTS, BOTH, owner_first=False).changes
     assert [(change.op, change.kind) for change in found] == [
         (ChangeOp.CREATE, "ServiceImport"),
         (ChangeOp.CREATE, "Service"),
@@ -498,7 +498,7 @@ def test_without_owner_first_all_objects_are_planned_without_owners() -> None:
 
 
 def test_owner_references_to_a_missing_import_are_removed() -> None:
-    server = Server()
+    server = ImportStore()
     server.sync(EXPORTS, BOTH)
     del server.objects["ServiceImport", "cart"]
     changes = server.plan(EXPORTS, BOTH, owner_first=False).changes
@@ -542,7 +542,7 @@ def test_derived_services_are_recognized_by_owner_or_annotation() -> None:
 
 
 def test_the_only_port_may_have_no_name() -> None:
-    server = Server()
+    server = ImportStore()
     server.sync(
         {"fjord": export(1, ports=[{"port": 80}])},
         {"fjord": [Endpoint("10.1.0.1", (Port("", 8080),))]},
@@ -555,7 +555,7 @@ def test_the_only_port_may_have_no_name() -> None:
 
 
 def test_fields_that_an_older_crd_drops_are_not_written_again() -> None:
-    server = Server()
+    server = ImportStore()
     server.sync(EXPORTS, BOTH)
     stored = server.objects["ServiceImport", "cart"]
     del stored["spec"]["internalTrafficPolicy"], stored["spec"]["ipFamilies"]

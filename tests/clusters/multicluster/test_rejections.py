@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.clusters.multicluster.bed import HTTP, Server, export
+from tests.clusters.multicluster.import_store import HTTP, ImportStore, export
 
 NO_IPV6 = (
     'create Service shop/derived-x: spec.ipFamilies[0]: Invalid value: "IPv6": '
@@ -12,7 +12,7 @@ NO_IPV6 = (
 
 @pytest.mark.parametrize("value", ["PreferClose", "PreferSameZone", "PreferSameNode"])
 def test_traffic_distribution_is_only_on_the_import(value):
-    server, exports = Server(), {"mesa": export(trafficDistribution=value)}
+    server, exports = ImportStore(), {"mesa": export(trafficDistribution=value)}
     server.sync(exports)
     assert server.of("ServiceImport")["spec"]["trafficDistribution"] == value
     assert "trafficDistribution" not in server.of("Service")["spec"]
@@ -22,7 +22,7 @@ def test_traffic_distribution_is_only_on_the_import(value):
 
 
 def test_a_missing_family_is_replaced_if_another_export_has_one():
-    server = Server()
+    server = ImportStore()
     exports = {"mesa": export(1, ipFamilies=["IPv6"]), "fjord": export(2, ipFamilies=["IPv4"])}
     server.sync(exports, refusal=NO_IPV6)
     assert server.of("ServiceImport")["spec"]["ips"] == ["10.96.0.7"]
@@ -32,7 +32,7 @@ def test_a_missing_family_is_replaced_if_another_export_has_one():
 @pytest.mark.parametrize("field", ["appProtocol", "internalTrafficPolicy", "trafficDistribution"])
 @pytest.mark.parametrize("kind", ["Service", "ServiceImport"])
 def test_a_rejected_optional_field_is_left_out(kind, field):
-    server = Server()
+    server = ImportStore()
     rich = export(ports=[HTTP | {"appProtocol": "h3"}], trafficDistribution="PreferSameZone")
     server.sync({"mesa": rich}, refusal=f"create {kind} shop/x: spec.{field}: Unsupported value")
     assert field not in str(server.of(kind)["spec"])

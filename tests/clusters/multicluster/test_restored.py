@@ -3,14 +3,14 @@
 import pytest
 
 from clusters.model import Endpoint, Port
-from tests.clusters.multicluster.bed import Server, export
-from tests.clusters.slices.slice_server import no
+from tests.clusters.multicluster.import_store import ImportStore, export
+from tests.clusters.slices.slice_store import no
 
 pytestmark = pytest.mark.parametrize("known", [{}, {"fjord": export(2)}], ids=["none", "one"])
 
 
 def imported(**fields):
-    server = Server()
+    server = ImportStore()
     server.sync({"mesa": export(1, **fields)}, {"mesa": [Endpoint("10.2.0.1", (Port("http", 1),))]})
     return server
 

@@ -12,12 +12,14 @@ from clusters.model import ChangeOp, Endpoint, Manifest, Port, ServiceKey
 from clusters.names import SliceOwner
 from clusters.slices.plan import Plan, Refused, full_plan
 from tests.clusters.makers import CART
-from tests.clusters.slices.slice_server import HTTP, Server, endpoint, no, yes
+from tests.clusters.slices.slice_store import HTTP, SliceStore, endpoint, no, yes
 
 
 @pytest.mark.covers("C24")
 def test_a_new_slice_has_its_labels_ports_and_explicit_conditions() -> None:
-    (change,) = Server().plan({"mesa": [endpoint(0, ready=False, serving=True, terminating=True)]})
+    (change,) = SliceStore().plan(
+        {"mesa": [endpoint(0, ready=False, serving=True, terminating=True)]}
+    )
     assert change.op is ChangeOp.CREATE
     manifest = change.manifest
     assert manifest["metadata"]["labels"] == {
@@ -39,7 +41,7 @@ def test_a_new_slice_has_its_labels_ports_and_explicit_conditions() -> None:
 
 @pytest.mark.covers("C28")
 def test_source_clusters_families_and_port_sets_are_never_mixed() -> None:
-    server = Server()
+    server = SliceStore()
     remote = {
         "mesa": [
             endpoint(0),
@@ -61,17 +63,17 @@ def test_slice_names_are_stable_bounded_and_unique_per_key() -> None:
     names = set()
     for key in (CART, ServiceKey("shop", "till"), ServiceKey("pos", "cart"), long):
         for cluster in ("mesa", "m" * 63):
-            server = Server(key=key)
+            server = SliceStore(key=key)
             server.sync({cluster: [endpoint(0), endpoint(0, ports=None)]})
             names |= set(server.objects)
     assert len(names) == 16
-    (change,) = Server().plan({"mesa": [endpoint(0)]})
+    (change,) = SliceStore().plan({"mesa": [endpoint(0)]})
     assert change.name == "crdt-replicator.cart.mesa-g1f32k79341umtnb"
 
 
 @pytest.mark.covers("C68")
 def test_converged_slices_need_no_further_writes() -> None:
-    server = Server()
+    server = SliceStore()
     remote = {"mesa": [endpoint(number, hostname="db-0") for number in range(5)]}
     server.sync(remote)
     assert [server.sync(remote) for _ in range(100)] == [[]] * 100
@@ -96,7 +98,7 @@ def test_converged_slices_need_no_further_writes() -> None:
 def test_server_defaults_and_foreign_metadata_cause_no_writes(
     edit: Callable[[Manifest], object],
 ) -> None:
-    server = Server()
+    server = SliceStore()
     remote = {"mesa": [endpoint(0), endpoint(1)]}
     server.sync(remote)
     edit(server.only())
@@ -104,7 +106,7 @@ def test_server_defaults_and_foreign_metadata_cause_no_writes(
 
 
 def test_null_and_empty_port_lists_read_back_are_the_same() -> None:
-    server = Server()
+    server = SliceStore()
     remote = {"mesa": [endpoint(0, ports=None)]}
     server.sync(remote)
     server.only()["ports"] = []
@@ -149,7 +151,7 @@ def test_null_and_empty_port_lists_read_back_are_the_same() -> None:
 def test_an_external_edit_of_a_slice_is_reverted_by_one_update(
     edit: Callable[[Manifest], object],
 ) -> None:
-    server = Server()
+    server = SliceStore()
     remote = {"mesa": [endpoint(0, pod="cart-0"), endpoint(1)]}
     server.sync(remote)
     before = copy.deepcopy(server.only())
@@ -163,7 +165,7 @@ def test_an_external_edit_of_a_slice_is_reverted_by_one_update(
 
 
 def test_an_update_keeps_foreign_labels_annotations_and_owners() -> None:
-    server = Server()
+    server = SliceStore()
     server.sync({"mesa": [endpoint(0)]})
     found = server.only()
     found["metadata"]["labels"]["team"] = "blue"
@@ -182,7 +184,7 @@ def test_an_update_keeps_foreign_labels_annotations_and_owners() -> None:
 
 @pytest.mark.covers("C34")
 def test_one_changed_endpoint_in_thirteen_slices_costs_one_write() -> None:
-    server = Server()
+    server = SliceStore()
     many_endpoints = [endpoint(number) for number in range(1237)]
     assert server.sync({"mesa": many_endpoints}) == ["create"] * 13
     assert sorted(len(item["endpoints"]) for item in server.objects.values()) == [37] + [100] * 12
@@ -197,7 +199,7 @@ def test_one_changed_endpoint_in_thirteen_slices_costs_one_write() -> None:
 
 @pytest.mark.covers("C34")
 def test_a_rolling_restart_never_repacks_unrelated_slices() -> None:
-    server = Server()
+    server = SliceStore()
     many_endpoints = {number: endpoint(number) for number in range(1237)}
     server.sync({"mesa": list(many_endpoints.values())})
     fresh = 2000
@@ -225,7 +227,7 @@ def _holds(manifest: Manifest, endpoints: list[Endpoint]) -> bool:
 
 
 def test_new_endpoints_fill_existing_slices_and_empty_slices_are_deleted() -> None:
-    server = Server(limit=2)
+    server = SliceStore(limit=2)
     four = [endpoint(number) for number in range(4)]
     assert server.sync({"mesa": four}) == ["create", "create"]
     assert server.sync({"mesa": [four[0], *four[2:]]}) == ["update"]
@@ -237,11 +239,11 @@ def test_new_endpoints_fill_existing_slices_and_empty_slices_are_deleted() -> No
 
 @pytest.mark.covers("C68")
 def test_a_cluster_without_endpoints_gets_no_slice() -> None:
-    assert Server().plan({"mesa": []}) == []
+    assert SliceStore().plan({"mesa": []}) == []
 
 
 def test_a_smaller_limit_moves_only_what_no_longer_fits() -> None:
-    server = Server(limit=4)
+    server = SliceStore(limit=4)
     six = [endpoint(number) for number in range(6)]
     server.sync({"mesa": six})
     server.limit = 3
@@ -252,14 +254,14 @@ def test_a_smaller_limit_moves_only_what_no_longer_fits() -> None:
 @pytest.mark.covers("C78")
 def test_node_and_zone_are_omitted_and_the_pod_goes_to_an_annotation() -> None:
     remote = {"mesa": [endpoint(0, node="n-1", zone="zone-a", pod="cart-0")]}
-    (change,) = Server().plan(remote)
+    (change,) = SliceStore().plan(remote)
     assert set(change.manifest["endpoints"][0]) == {"addresses", "conditions"}
     annotations = change.manifest["metadata"]["annotations"]
     assert json.loads(annotations["replicator.dev/origin-pods"]) == {"10.21.0.1": "cart-0"}
 
 
 def test_an_oversized_pod_name_annotation_is_omitted() -> None:
-    server = Server(limit=1000)
+    server = SliceStore(limit=1000)
     remote = {"mesa": [endpoint(number, pod=f"{number}-" + "p" * 200) for number in range(1000)]}
     assert server.sync(remote) == ["create"]
     assert "replicator.dev/origin-pods" not in server.only()["metadata"]["annotations"]
@@ -268,7 +270,7 @@ def test_an_oversized_pod_name_annotation_is_omitted() -> None:
 
 @pytest.mark.covers("C32")
 def test_addresses_under_one_host_name_stay_one_endpoint() -> None:
-    server = Server()
+    server = SliceStore()
     remote = {
         "mesa": [
             endpoint(1, hostname="db-0"),
@@ -290,7 +292,7 @@ def test_addresses_under_one_host_name_stay_one_endpoint() -> None:
     }
     assert server.sync(remote) == []
     many = {"mesa": [endpoint(number, hostname="db-0") for number in range(230)]}
-    server = Server()
+    server = SliceStore()
     server.sync(many)
     assert sorted(len(item["addresses"]) for item in server.only()["endpoints"]) == [30, 100, 100]
     assert server.sync(many) == []
@@ -299,7 +301,7 @@ def test_addresses_under_one_host_name_stay_one_endpoint() -> None:
 @pytest.mark.covers("M7")
 @pytest.mark.parametrize("hostname", ["Db-0", "db_0", "a.b", "-x", "x" * 64, "ä"])
 def test_an_invalid_hostname_is_omitted(hostname: str) -> None:
-    server = Server()
+    server = SliceStore()
     assert server.sync({"mesa": [endpoint(0, hostname=hostname)]}) == ["create"]
     assert "hostname" not in server.only()["endpoints"][0]
 
@@ -331,7 +333,7 @@ def test_invalid_ports_are_reported_and_other_endpoints_are_written(
 
 def test_application_protocols_that_are_qualified_names_are_written() -> None:
     remote = {"mesa": [endpoint(0, ports=(Port("a", None, "TCP", "kubernetes.io/h2c"),))]}
-    (change,) = Server().plan(remote)
+    (change,) = SliceStore().plan(remote)
     assert change.manifest["ports"] == [
         {"name": "a", "protocol": "TCP", "appProtocol": "kubernetes.io/h2c"}
     ]
@@ -354,14 +356,14 @@ def test_invalid_service_and_cluster_names_are_reported(
 
 
 def test_a_slice_whose_ports_became_invalid_is_deleted() -> None:
-    server = Server()
+    server = SliceStore()
     server.sync({"mesa": [endpoint(0)]})
     assert server.sync({"mesa": [endpoint(0, ports=(Port("a", 0),))]}) == ["delete"]
 
 
 @pytest.mark.covers("M7")
 def test_a_slice_of_the_wrong_family_is_replaced_under_another_name() -> None:
-    server = Server()
+    server = SliceStore()
     remote = {"mesa": [endpoint(0)]}
     server.sync(remote)
     found = server.only()
@@ -375,7 +377,7 @@ def test_a_slice_of_the_wrong_family_is_replaced_under_another_name() -> None:
 
 @pytest.mark.covers("C72")
 def test_copies_of_a_slice_are_deleted_once_and_the_original_stays() -> None:
-    server = Server()
+    server = SliceStore()
     remote = {"mesa": [endpoint(0)]}
     server.sync(remote)
     original = server.only()
@@ -393,7 +395,7 @@ def test_copies_of_a_slice_are_deleted_once_and_the_original_stays() -> None:
 
 
 def test_a_managed_slice_without_a_source_cluster_is_left_alone() -> None:
-    server = Server()
+    server = SliceStore()
     stray = {
         "apiVersion": "discovery.k8s.io/v1",
         "kind": "EndpointSlice",
@@ -405,7 +407,7 @@ def test_a_managed_slice_without_a_source_cluster_is_left_alone() -> None:
 
 @pytest.mark.covers("C79")
 def test_no_endpoint_is_removed_while_its_cluster_is_incompletely_known() -> None:
-    server = Server(limit=2)
+    server = SliceStore(limit=2)
     remote = {"mesa": [endpoint(n, pod=f"p-{n}") for n in range(3)], "tundra": [endpoint(7)]}
     server.sync(remote)
     before = server.holds()
@@ -423,7 +425,7 @@ def test_no_endpoint_is_removed_while_its_cluster_is_incompletely_known() -> Non
 
 @pytest.mark.covers("C79")
 def test_an_incompletely_known_cluster_keeps_addresses_sharing_a_hostname() -> None:
-    server = Server()
+    server = SliceStore()
     one, other = (endpoint(number, hostname="db-2") for number in (3, 4))
     server.sync({"mesa": [one, other]})
     server.sync({"mesa": [one]}, no)
@@ -443,7 +445,7 @@ def test_proxied_slices_have_one_address_per_endpoint() -> None:
 
 
 def test_changes_are_ordered_create_update_delete_then_by_name() -> None:
-    server = Server()
+    server = SliceStore()
     server.sync({"b": [endpoint(0)], "c": [endpoint(0)], "d": [endpoint(0)]})
     changes = server.plan({"a": [endpoint(0)], "b": [endpoint(1)], "aa": [endpoint(0)]})
     assert [(change.op.value, change.name.split(".")[2].split("-")[0]) for change in changes] == [

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from clusters.model import ChangeOp, Endpoint, Manifest
 from clusters.slices.plan import plan
 from tests.clusters.makers import CART, endpoint_sets, json_values
-from tests.clusters.slices.slice_server import Remote, Server, endpoint, no, yes
+from tests.clusters.slices.slice_store import Remote, SliceStore, endpoint, no, yes
 
 REMOTES = st.dictionaries(st.sampled_from(["mesa", "tundra", "atoll"]), endpoint_sets, max_size=3)
 
@@ -34,7 +34,7 @@ def wanted(remote: Remote) -> dict[str, set[str]]:
 def test_applying_a_plan_converges_to_the_desired_endpoints(
     history: list[dict[str, list[Endpoint]]], limit: int
 ) -> None:
-    server = Server(limit=limit)
+    server = SliceStore(limit=limit)
     for remote in history:
         writable = {
             cluster: [replace(item, hostname=None) for item in endpoints]
@@ -53,7 +53,7 @@ def test_applying_a_plan_converges_to_the_desired_endpoints(
 def test_a_plan_that_may_delete_nothing_keeps_every_address(
     before: dict[str, list[Endpoint]], after: dict[str, list[Endpoint]], limit: int
 ) -> None:
-    server = Server(limit=limit)
+    server = SliceStore(limit=limit)
     server.sync(before)
     held = server.holds()
     server.limit = 1000
@@ -67,7 +67,7 @@ def test_a_plan_that_may_delete_nothing_keeps_every_address(
 def test_a_plan_is_independent_of_input_order(
     endpoints: list[Endpoint], data: st.DataObject
 ) -> None:
-    server = Server(limit=3)
+    server = SliceStore(limit=3)
     server.sync({"mesa": endpoints[: len(endpoints) // 2]})
     shuffled = data.draw(st.permutations(endpoints))
     observed = data.draw(st.permutations(list(server.objects.values())))
@@ -83,7 +83,7 @@ def test_a_plan_is_independent_of_input_order(
 def test_an_arbitrarily_damaged_slice_is_repaired(
     fields: Manifest, metadata: dict[str, Any]
 ) -> None:
-    server = Server()
+    server = SliceStore()
     remote = {"mesa": [endpoint(0), endpoint(1)]}
     server.sync(remote)
     found = server.only()

@@ -14,7 +14,7 @@ from crdt import Entry
 from replicator.agent.journal import Journal, OwnBatch, OwnState, RemoteState
 from replicator.errors import JournalError
 from replicator.replication.effects import Store
-from tests.support.journal_memory import Disk, MemoryJournal
+from tests.support.memory_journal import Disk, MemoryJournal
 
 ADD, REMOVE = 0, 1
 LARGEST = 2**63 - 1

@@ -26,7 +26,7 @@ from replicator.config import parse_config
 from tests.support.certificates import authority
 from tests.support.clock import FakeClock
 from tests.support.memory_lease import MemoryLease
-from tests.support.network import live_tls
+from tests.support.transports import live_tls
 
 
 class FaultyLease(MemoryLease):

@@ -14,8 +14,8 @@ from replicator.config import Peer
 from replicator.protocol.identity import PeerIdentity
 from replicator.transport.base import Refusal
 from tests.support.clock import FakeClock
+from tests.support.linked_replica import LinkedReplica
 from tests.support.memory_transport import MemoryListener, MemoryNetwork
-from tests.support.parties import Party
 
 
 class TwoAgents:
@@ -24,7 +24,7 @@ class TwoAgents:
     def __init__(self) -> None:
         self.clock = FakeClock()
         self.network = MemoryNetwork()
-        self.parties: dict[str, Party] = {}
+        self.members: dict[str, LinkedReplica] = {}
         self.tasks: list[asyncio.Task[None]] = []
         self.listeners: dict[str, MemoryListener] = {}
 
@@ -33,20 +33,20 @@ class TwoAgents:
         names = ("fjord", "mesa")
         for name in names:
             peers = tuple(other for other in names if other != name)
-            party = self.parties[name] = Party(self.clock, name, peers)
+            member = self.members[name] = LinkedReplica(self.clock, name, peers)
             identity = PeerIdentity("set", name)
-            self.listeners[name] = self.network.listener(identity, party.admit)
-            await self.listeners[name].start(party.links.serve)
+            self.listeners[name] = self.network.listener(identity, member.admit)
+            await self.listeners[name].start(member.links.serve)
         for by, to in dials:
             port = self.listeners[to].address[1]
             peer = Peer(to, f"https://memory:{port}")
             dialer = self.network.dialer(PeerIdentity("set", by))
             self.tasks.append(
-                asyncio.create_task(self.parties[by].links.keep_dialled(peer, dialer))
+                asyncio.create_task(self.members[by].links.keep_dialled(peer, dialer))
             )
 
-    def __getitem__(self, name: str) -> Party:
-        return self.parties[name]
+    def __getitem__(self, name: str) -> LinkedReplica:
+        return self.members[name]
 
     def links(self, name: str) -> dict[int, float]:
         """Return the age of each open session of an agent."""
@@ -59,8 +59,8 @@ class TwoAgents:
     ) -> None:
         """Advance the clock, calling ``each`` after every step."""
         for _ in range(round(seconds / step)):
-            for party in self.parties.values():
-                party.tick()
+            for member in self.members.values():
+                member.tick()
             await self.clock.settle(12)
             self.clock.advance(step)
             await self.clock.settle(12)
@@ -93,7 +93,7 @@ async def test_a_link_is_reopened_within_a_minute_of_certificate_expiry(
     assert second != first
     agents["mesa"].publish("10.0.0.2")
     await agents.run_for(2)
-    assert agents["fjord"].sees("mesa") == ["10.0.0.2"]
+    assert agents["fjord"].visible_addresses("mesa") == ["10.0.0.2"]
     assert agents["fjord"].notices == agents["mesa"].notices == []
 
 
@@ -134,7 +134,7 @@ async def test_a_link_recovers_promptly_after_an_hour_long_partition(agents: Two
     agents["mesa"].publish("10.0.0.2")
     agents.network.heal("fjord", "mesa")
     await agents.run_for(5)
-    assert agents["fjord"].sees("mesa") == ["10.0.0.2"]
+    assert agents["fjord"].visible_addresses("mesa") == ["10.0.0.2"]
 
 
 @pytest.mark.covers("C51")

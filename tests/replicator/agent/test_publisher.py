@@ -19,8 +19,8 @@ from replicator.replication.session import Self
 from replicator.replication.startup import Start
 from testbed.signers import FakeSigner, FakeVerifier
 from tests.support.clock import FakeClock
-from tests.support.hosts import FakeHost
-from tests.support.journal_memory import MemoryJournal
+from tests.support.fake_host import FakeHost
+from tests.support.memory_journal import MemoryJournal
 
 
 class PublisherHarness:

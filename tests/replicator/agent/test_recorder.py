@@ -13,9 +13,9 @@ from replicator.protocol.codec import decode_head, encode_head, encode_record
 from replicator.replication.effects import Drop, Store
 from testbed.signers import FakeVerifier
 from tests.support.clock import FakeClock
-from tests.support.journal_memory import Disk, MemoryJournal
-from tests.support.puppets import Author, Puppet
-from tests.support.replicas import World
+from tests.support.memory_journal import Disk, MemoryJournal
+from tests.support.replica_mesh import ReplicaMesh
+from tests.support.scripted_peers import ScriptedOrigin, ScriptedPeer
 
 FJORD = "fjord"
 FULL = JournalError("no room", code="journal_full")
@@ -45,10 +45,10 @@ async def test_a_dropped_origin_is_deleted_and_can_be_stored_again() -> None:
 
 async def test_a_failed_drop_is_retried() -> None:
     journal = MemoryJournal(Disk())
-    world = World("fjord")
-    node, author = world["fjord"], Author(world, "mesa")
+    mesh = ReplicaMesh("fjord")
+    node, author = mesh["fjord"], ScriptedOrigin(mesh, "mesa")
     node.publish()
-    peer = Puppet(node, "mesa")
+    peer = ScriptedPeer(node, "mesa")
     peer.hello()
     author.publish("10.20.1.4")
     peer.serve(author)
@@ -72,15 +72,15 @@ async def test_a_failed_drop_is_retried() -> None:
 
 async def test_a_failed_commit_is_retried_only_if_its_origin_still_exists() -> None:
     journal = MemoryJournal(Disk())
-    world = World("fjord")
-    author = Author(world, "mesa")
+    mesh = ReplicaMesh("fjord")
+    author = ScriptedOrigin(mesh, "mesa")
     author.publish("10.20.1.4")
-    remotes = world["fjord"].replica.remotes
+    remotes = mesh["fjord"].replica.remotes
     recorder = Recorder(journal, remotes, FakeClock())
-    peer = Puppet(world["fjord"], "mesa")
+    peer = ScriptedPeer(mesh["fjord"], "mesa")
     peer.hello()
     peer.serve(author)
-    (store,) = world["fjord"].disk.unsynced
+    (store,) = mesh["fjord"].disk.unsynced
     journal.fail(FULL)
     recorder.store(store)
     assert not await recorder.flush()
@@ -120,7 +120,7 @@ class LargeOrigin:
     """A large remote origin and the recorder that stores it."""
 
     def __init__(self) -> None:
-        self.author = Author(World(), "mesa")
+        self.author = ScriptedOrigin(ReplicaMesh(), "mesa")
         self.remote = RemoteOrigin(self.author.own.origin)
         self.journal = InstrumentedJournal()
         remotes = {self.remote.origin: self.remote}
@@ -215,8 +215,8 @@ async def test_an_origin_dropped_during_a_chunked_write_is_not_stored() -> None:
 
 
 async def test_the_whole_origin_is_rewritten_after_a_failed_write() -> None:
-    world = World()
-    author = Author(world, "fjord")
+    mesh = ReplicaMesh()
+    author = ScriptedOrigin(mesh, "fjord")
     remote = RemoteOrigin(FJORD)
     journal = MemoryJournal()
     recorder = Recorder(journal, {FJORD: remote}, FakeClock())

@@ -14,12 +14,12 @@ from replicator.agent.journal import Journal, RemoteState
 from replicator.agent.restore import restore_remotes, uid_of
 from replicator.origins.remote_origin import RemoteOrigin
 from replicator.protocol.codec import encode_head, encode_record
-from tests.support.puppets import Author
-from tests.support.replicas import World
+from tests.support.replica_mesh import ReplicaMesh
+from tests.support.scripted_peers import ScriptedOrigin
 
 
 def test_a_stored_origin_that_does_not_match_its_head_is_discarded() -> None:
-    author = Author(World("mesa"), "fjord")
+    author = ScriptedOrigin(ReplicaMesh("mesa"), "fjord")
     author.publish("10.20.1.4")
     head, record = encode_head(author.head), encode_record(author.record)
     entries = list(author.transfer().entries)

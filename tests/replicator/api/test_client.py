@@ -25,7 +25,7 @@ from replicator.errors import (
     UnreachableError,
 )
 from tests.support.fake_views import FakeViews, ServedViews, change, item
-from tests.support.network import fail_dns_lookups
+from tests.support.transports import fail_dns_lookups
 
 
 @contextmanager

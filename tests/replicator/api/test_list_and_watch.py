@@ -15,7 +15,7 @@ from replicator.origins.elements import elements_of
 from replicator.origins.own_origin import OwnOrigin
 from testbed.signers import FakeSigner
 from tests.support.clock import FakeClock
-from tests.support.replicas import local
+from tests.support.replica_mesh import local
 
 KEYS = (ServiceKey("shop", "cart"), ServiceKey("shop", "pay"))
 Listed = dict[str, Json]

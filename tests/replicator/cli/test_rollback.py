@@ -7,12 +7,12 @@ import pytest
 from replicator.cli import prepare_rollback as rollback
 from tests.clusters.makers import object_of
 from tests.replicator.cli.command import run
-from tests.support.region import Region, annotations
+from tests.support.routing_harness import RoutingHarness, annotations
 
 
 @pytest.fixture
 def cluster(monkeypatch):
-    east = Region()
+    east = RoutingHarness()
     east.service()
     east.settle()
     marks = {"annotations": annotations({"failover": "west", "affinity": "none"})}

@@ -8,19 +8,19 @@ from clusters.model import Port
 from replicator.api.schema.impact import WhatIf
 from replicator.origins import decisions
 from replicator.routing.model import Output
-from tests.support.companions import COMPANION, CONDITIONS, fleet_of, node
-from tests.support.replicas import CART
+from tests.support.companion_harness import COMPANION, CONDITIONS, node, running_clusters
+from tests.support.replica_mesh import CART
 
 pytestmark = pytest.mark.asyncio
 
 
 async def test_probes_xds_impact_and_drains_use_the_node_endpoints():
-    async with fleet_of("east", "west") as fleet:
-        east, west = (site.start(advertise="nodes") for site in fleet.sites.values())
+    async with running_clusters("east", "west") as harness:
+        east, west = (site.start(advertise="nodes") for site in harness.sites.values())
         east.api.put_node(node("n1", "172.18.1.1", zone="a"))
         for site in (east, west):
             site.api.service(affinity="none")
-        await fleet.run(5)
+        await harness.run(5)
         router, ports = west.imports.router, (Port("http", east.api.node_ports()["http"]),)
         [target] = router.probeable("east", CART)
         assert (target.address, target.ports, target.zone) == ("172.18.1.1", ports, "a")
@@ -32,7 +32,7 @@ async def test_probes_xds_impact_and_drains_use_the_node_endpoints():
         rows = west.views.impact(WhatIf("east"), "")["items"]
         assert {(row["effect"], *row["after"]) for row in rows} == {("moved", "west")}
         west.decide(decisions.DRAIN, east, decisions.DRAINED)
-        await fleet.run(1)
+        await harness.run(1)
         [written] = west.api.owned(CART)
         assert not written["endpoints"][0]["conditions"]["ready"]
 
@@ -56,16 +56,16 @@ def put_slices(site, start, first="ready"):
 
 
 async def calls_to_export_one_changed_pod(pods):
-    async with fleet_of("east") as fleet:
-        east = fleet.sites["east"].start(advertise="nodes")
+    async with running_clusters("east") as harness:
+        east = harness.sites["east"].start(advertise="nodes")
         east.api.controller_runs = False
         for n, name in enumerate(["solo", *range(pods // 10)]):
             east.api.put_node(node(f"n{name}", f"172.19.{n // 250}.{n % 250 + 1}"))
         east.api.service()
-        await fleet.run(1)
+        await harness.run(1)
         for start in range(0, pods, 100):
             put_slices(east, start)
-        await fleet.run(3)
+        await harness.run(3)
         exporter, calls, former = east.local.exporter, [], sys.getprofile()
         before = exporter.changes
         sys.setprofile(lambda _, event, __: calls.append(event))

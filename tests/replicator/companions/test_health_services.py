@@ -7,16 +7,16 @@ from clusters.errors import WriteError
 from replicator.api.schema.impact import DRAIN, WEIGHT, WhatIf
 from replicator.origins import decisions
 from replicator.routing.model import DataPath, Reachability
-from tests.support.companions import fleet_of
-from tests.support.replicas import CART
+from tests.support.companion_harness import running_clusters
+from tests.support.replica_mesh import CART
 
 pytestmark = pytest.mark.asyncio
 CHECK = "cart-health"
 
 
 @pytest_asyncio.fixture
-async def fleet():
-    async with fleet_of("east", "west") as made:
+async def harness():
+    async with running_clusters("east", "west") as made:
         for site in made.sites.values():
             site.start().api.service(health_service=CHECK)
         await made.run()
@@ -24,19 +24,19 @@ async def fleet():
 
 
 @pytest.fixture
-def east(fleet):
-    return fleet.sites["east"]
+def east(harness):
+    return harness.sites["east"]
 
 
 @pytest.fixture
-def west(fleet):
-    return fleet.sites["west"]
+def west(harness):
+    return harness.sites["west"]
 
 
 @pytest_asyncio.fixture
-async def drained(fleet, east):
+async def drained(harness, east):
     east.decide(decisions.DRAIN, east, decisions.DRAINED)
-    await fleet.run(1)
+    await harness.run(1)
     assert not passes(east)
 
 
@@ -49,30 +49,30 @@ def predicted(site, scenario=DRAIN, *, last=False):
     return [(row["effect"], row["after"]) for row in rows if row["output"] == "health-service"]
 
 
-async def test_a_health_service_selects_local_pods_and_is_never_exported(fleet, east):
+async def test_a_health_service_selects_local_pods_and_is_never_exported(harness, east):
     east.start(export="all")
-    await fleet.run()
+    await harness.run()
     assert passes(east)
     assert east.api.get(CHECK)["spec"]["type"] == "ClusterIP"
     assert east.node.replica.own.stated_services == {CART}
     assert east.notes() == "health Service cart-health selects the local pods"
     east.api.running.clear()
-    await fleet.run()
+    await harness.run()
     assert "none is ready" in east.notes()
 
 
-async def test_a_drain_fails_only_the_drained_clusters_check(fleet, east, west, drained):
+async def test_a_drain_fails_only_the_drained_clusters_check(harness, east, west, drained):
     assert passes(west)
     assert "this cluster is drained and west can take the clients" in east.notes()
     east.decide(decisions.DRAIN, east, decisions.UNDRAINED)
-    await fleet.run(1)
+    await harness.run(1)
     assert passes(east)
 
 
 @pytest.mark.parametrize(("weight", "passing"), [(0, False), (1, True)])
-async def test_only_a_weight_of_zero_fails_the_check(fleet, east, west, weight, passing):
+async def test_only_a_weight_of_zero_fails_the_check(harness, east, west, weight, passing):
     west.decide(decisions.WEIGHT, east, weight)
-    await fleet.run(1)
+    await harness.run(1)
     assert passes(east) == passing
     assert predicted(east, WEIGHT) == ([] if passing else [("moved", ["west"])])
 
@@ -86,70 +86,74 @@ OBSTACLES = {
     "unreachable": lambda east, _: east.imports.router.set_paths(
         {"west": DataPath(Reachability.UNREACHABLE)}
     ),
-    "silent": lambda east, _: east.fleet.world.cut("west"),
+    "silent": lambda east, _: east.harness.mesh.cut("west"),
 }
 
 
 @pytest.mark.parametrize("obstacle", OBSTACLES)
 async def test_the_check_passes_while_no_other_cluster_can_take_over(
-    fleet, east, west, drained, obstacle
+    harness, east, west, drained, obstacle
 ):
     OBSTACLES[obstacle](east, west)
-    await fleet.run(east.imports.inventory.settings.stale.after + 3 if obstacle == "silent" else 2)
+    await harness.run(
+        east.imports.inventory.settings.stale.after + 3 if obstacle == "silent" else 2
+    )
     assert passes(east)
     assert "although this cluster is drained" in east.notes()
     assert predicted(east) == [("stranded", ["east"])]
     assert predicted(east, last=True) == [("lost", [])]
     east.decide(decisions.DRAIN, east, decisions.DRAINED_LAST)
-    await fleet.run(1)
+    await harness.run(1)
     assert not passes(east)
     assert "--last" in east.notes()
 
 
 async def test_a_new_agent_keeps_the_switch_until_its_routes_are_current(
-    fleet, east, west, drained
+    harness, east, west, drained
 ):
     west.api.running.clear()
     east.start().imports.router.restored = lambda: False
-    await fleet.run(5)
+    await harness.run(5)
     assert (passes(east), east.api.writes) == (False, [])
     assert "stays that way" in east.notes()
     east.imports.router.restored = lambda: True
-    await fleet.run(1)
+    await harness.run(1)
     assert passes(east)
 
 
-async def test_a_deleted_check_of_a_drained_cluster_never_returns_as_passing(fleet, east, drained):
+async def test_a_deleted_check_of_a_drained_cluster_never_returns_as_passing(
+    harness, east, drained
+):
     east.stop()
     east.api.remove(CHECK)
     east.start().imports.router.restored = lambda: False
-    await fleet.run()
+    await harness.run()
     east.imports.router.restored = lambda: True
-    await fleet.run()
+    await harness.run()
     assert (passes(east), east.api.writes) == (False, [("create", CHECK)])
 
 
-async def test_a_drain_is_pending_until_the_check_is_written(fleet, east):
+async def test_a_drain_is_pending_until_the_check_is_written(harness, east):
     assert predicted(east) == [("moved", ["west"])]
     denied = WriteError("denied by a webhook", code="write_denied", retryable=True)
     east.api.refuse = lambda change: denied if change.name == CHECK else None
     order = east.decide(decisions.DRAIN, east, decisions.DRAINED).order
-    await fleet.run(1)
+    await harness.run(1)
     progress = east.views.progress("east", "", order)
     assert (progress["pending"], progress["error"]) == (1, "shop/cart: denied by a webhook")
     assert "is pending" in east.notes()
     east.api.refuse = lambda _: None
-    await fleet.run()
+    await harness.run()
     assert east.views.progress("east", "", order)["pending"] == 0
 
 
-async def test_a_renamed_check_is_created_before_the_old_one_is_deleted(fleet, east, drained):
+async def test_a_renamed_check_is_created_before_the_old_one_is_deleted(harness, east, drained):
     east.api.service(health_service="probe")
-    await fleet.run()
+    await harness.run()
     assert east.api.writes[-2:] == [("create", "probe"), ("delete", CHECK)]
     assert not passes(east, "probe")
     east.api.service()
-    await fleet.run()
+    await harness.run()
     assert east.api.get("probe") is None
 
 
@@ -164,27 +168,29 @@ async def test_a_renamed_check_is_created_before_the_old_one_is_deleted(fleet, e
         ({"spec": {"selector": None}, "backend": "missing"}, "BackendNotFound"),
     ],
 )
-async def test_a_mistake_gives_an_event_and_keeps_the_existing_check(fleet, east, changes, reason):
+async def test_a_mistake_gives_an_event_and_keeps_the_existing_check(
+    harness, east, changes, reason
+):
     east.api.service("taken", **{"global": ""})
     east.api.service(**{"health_service": CHECK} | changes)
-    await fleet.run()
+    await harness.run()
     assert reason in east.api.events
     assert (passes(east), east.api.writes) == (True, [("create", CHECK)])
 
 
-async def test_the_annotation_on_a_service_export_gives_an_event(fleet, east):
+async def test_the_annotation_on_a_service_export_gives_an_event(harness, east):
     east.api.service("db", **{"global": ""})
     annotations = {"replicator.dev/health-service": "db-health"}
     metadata = {"namespace": "shop", "name": "db", "annotations": annotations}
     export = {"apiVersion": "multicluster.x-k8s.io/v1beta1", "kind": "ServiceExport"}
     east.api.put(export | {"metadata": metadata})
-    await fleet.run()
+    await harness.run()
     assert "InvalidHealthService" in east.api.events
 
 
 @pytest.mark.parametrize(("mode", "passing"), [("shadow", True), ("none", False)])
-async def test_only_shadow_mode_leaves_the_check_alone(fleet, east, mode, passing):
+async def test_only_shadow_mode_leaves_the_check_alone(harness, east, mode, passing):
     east.start(mode).decide(decisions.DRAIN, east, decisions.DRAINED)
-    await fleet.run()
+    await harness.run()
     assert passes(east) == passing
     assert ("no effect" in east.notes()) == passing

@@ -10,7 +10,7 @@ from clusters.model import Endpoints, Port
 from clusters.reading.objects import order_of
 from replicator.companions.node_endpoints import SETTLE_SECONDS, NodeEndpoints
 from replicator.companions.nodes import Nodes
-from tests.support.companions import CONDITIONS, node
+from tests.support.companion_harness import CONDITIONS, node
 
 PORTS = {("http", "TCP"): Port("http", 30080), ("dns", "UDP"): Port("dns", 30053, "UDP")}
 HTTP = [{"name": "http", "port": 8080}]

@@ -11,8 +11,8 @@ from clusters.errors import ClusterError, WriteError
 from clusters.model import ServiceKey
 from replicator.config import parse_config
 from replicator.errors import ConfigError
-from tests.support.companions import COMPANION, HTTP, fleet_of, node
-from tests.support.replicas import CART
+from tests.support.companion_harness import COMPANION, HTTP, node, running_clusters
+from tests.support.replica_mesh import CART
 
 pytestmark = pytest.mark.asyncio
 N1, N2 = "172.18.1.1", "172.18.1.2"
@@ -21,31 +21,31 @@ ADMIN = {"name": "admin", "port": 90, "targetPort": 9090, "protocol": "TCP"}
 
 
 @pytest_asyncio.fixture
-async def fleet():
-    async with fleet_of("east", "west") as made:
+async def harness():
+    async with running_clusters("east", "west") as made:
         made.sites["west"].start()
         yield made
 
 
 @pytest.fixture
-def west(fleet):
-    return fleet.sites["west"]
+def west(harness):
+    return harness.sites["west"]
 
 
 @pytest_asyncio.fixture
-async def east(fleet):
-    site = fleet.sites["east"].start(advertise="nodes")
-    await fleet.run(0.5)
+async def east(harness):
+    site = harness.sites["east"].start(advertise="nodes")
+    await harness.run(0.5)
     return site
 
 
 @pytest_asyncio.fixture
-async def port(fleet, east, west):
+async def port(harness, east, west):
     """Export shop/cart, and return its node port."""
     east.api.service()
-    await fleet.run()
+    await harness.run()
     number = east.api.node_ports()["http"]
-    assert west.sees(east) == {N1: [number]}
+    assert west.visible_addresses(east) == {N1: [number]}
     return number
 
 
@@ -72,143 +72,143 @@ async def test_a_renamed_copy_of_a_companion_is_not_ours(east, port):
     assert companion_of(copy) is None
 
 
-async def test_a_new_node_is_published_only_after_kube_proxy_had_time(fleet, east, west, port):
+async def test_a_new_node_is_published_only_after_kube_proxy_had_time(harness, east, west, port):
     east.api.running["10.1.0.2"] = "n2", "ready"
-    assert await fleet.run(1.25, lambda: west.sees(east)) == [{N1: [port]}]
-    await fleet.run(1)
-    assert west.sees(east) == {N1: [port], N2: [port]}
+    assert await harness.run(1.25, lambda: west.visible_addresses(east)) == [{N1: [port]}]
+    await harness.run(1)
+    assert west.visible_addresses(east) == {N1: [port], N2: [port]}
     assert f"{COMPANION}: http {port}/TCP" in east.notes()
 
 
-async def test_local_routing_still_uses_pods(fleet, east, port):
+async def test_local_routing_still_uses_pods(harness, east, port):
     east.api.running |= {"10.1.0.2": ("n1", "ready"), "10.1.0.3": ("n1", "ready")}
-    await fleet.run()
+    await harness.run()
     view = east.imports.router.read(CART)
     assert east.imports.router.route(CART, view.outputs[0]).clusters["east"].endpoints.ready == 3
-    assert east.node.sees("east") == [N1]
+    assert east.node.visible_addresses("east") == [N1]
 
 
-async def test_a_replaced_agent_writes_nothing_and_publishes_no_change(fleet, east, west, port):
+async def test_a_replaced_agent_writes_nothing_and_publishes_no_change(harness, east, west, port):
     version = west.node.version("east")
     east.start(advertise="nodes")
-    assert await fleet.run(5, lambda: west.sees(east)) == [{N1: [port]}]
+    assert await harness.run(5, lambda: west.visible_addresses(east)) == [{N1: [port]}]
     assert (east.api.writes, west.node.version("east")) == ([], version)
 
 
 @pytest.mark.parametrize("agent", ["running", "stopped"])
-async def test_a_deleted_companion_gets_the_same_port(fleet, east, west, port, agent):
+async def test_a_deleted_companion_gets_the_same_port(harness, east, west, port, agent):
     if agent == "stopped":
         east.stop()
     east.api.remove(COMPANION)
     if agent == "stopped":
         east.start(advertise="nodes")
-    await fleet.run()
-    assert west.sees(east) == {N1: [port]}
+    await harness.run()
+    assert west.visible_addresses(east) == {N1: [port]}
 
 
 @pytest.mark.parametrize("agent", ["running", "restarted"])
 async def test_a_port_that_another_service_took_is_replaced_without_an_event(
-    fleet, east, west, port, agent
+    harness, east, west, port, agent
 ):
     east.api.remove(COMPANION)
     east.api.service("rival", {"ports": [HTTP | {"nodePort": port}]}, **{"global": ""})
     if agent == "restarted":
         east.start(advertise="nodes")
-    await fleet.run(10)
-    assert west.sees(east) == {N1: [east.api.node_ports()["http"]]} != {N1: [port]}
+    await harness.run(10)
+    assert west.visible_addresses(east) == {N1: [east.api.node_ports()["http"]]} != {N1: [port]}
     assert "CompanionRefused" not in east.api.events
 
 
 @pytest.mark.parametrize("content", [b"{", b"[[1]]", b"7"])
-async def test_an_unreadable_record_of_ports_is_replaced(fleet, east, port, content):
+async def test_an_unreadable_record_of_ports_is_replaced(harness, east, port, content):
     east.store.entries = dict.fromkeys(east.store.entries, content)
     east.start(advertise="nodes")
-    await fleet.run()
+    await harness.run()
     assert str(port).encode() in b"".join(east.store.entries.values())
 
 
-async def test_a_failing_record_of_ports_is_reported_and_stops_nothing(fleet, east, west):
+async def test_a_failing_record_of_ports_is_reported_and_stops_nothing(harness, east, west):
     east.store.error = ClusterError("forbidden")
     east.start(advertise="nodes").api.service()
-    await fleet.run(4)
-    assert list(west.sees(east)) == [N1]
+    await harness.run(4)
+    assert list(west.visible_addresses(east)) == [N1]
     assert "forbidden" in east.problems()["node_ports_not_saved"]
     east.store.error = None
-    await fleet.run(11)
+    await harness.run(11)
     assert not east.problems()
 
 
 @pytest.mark.parametrize("edit", [{"port": 81}, {"name": "web"}, {"targetPort": 8081}])
-async def test_an_edit_keeps_the_node_port(fleet, east, port, edit):
+async def test_an_edit_keeps_the_node_port(harness, east, port, edit):
     east.api.service(spec={"ports": [ADMIN, HTTP | edit], "sessionAffinity": "ClientIP"})
-    await fleet.run()
+    await harness.run()
     spec = east.api.get(COMPANION)["spec"]
     assert spec["ports"][1] == HTTP | edit | {"nodePort": port}
     assert spec["sessionAffinityConfig"] == {"clientIP": {"timeoutSeconds": 10800}}
 
 
-async def test_a_new_primary_family_replaces_the_companion_with_the_same_port(fleet, east, port):
+async def test_a_new_primary_family_replaces_the_companion_with_the_same_port(harness, east, port):
     east.api.service(spec={"ipFamilies": ["IPv6", "IPv4"], "publishNotReadyAddresses": True})
-    await fleet.run()
+    await harness.run()
     assert east.api.writes[-2:] == [("delete", COMPANION), ("create", COMPANION)]
     assert east.api.node_ports() == {"http": port}
     assert east.api.get(COMPANION)["spec"]["publishNotReadyAddresses"]
 
 
-async def test_an_update_keeps_cluster_ips_and_the_metadata_of_others(fleet, east, port):
+async def test_an_update_keeps_cluster_ips_and_the_metadata_of_others(harness, east, port):
     edited = deepcopy(east.api.get(COMPANION))
     edited["metadata"]["labels"]["team"] = "shop"
     edited["spec"] |= {"clusterIPs": ["10.96.0.9"], "externalIPs": ["192.0.2.1"]}
     east.api.put(edited)
-    await fleet.run()
+    await harness.run()
     found = east.api.get(COMPANION)
     assert (found["metadata"], found["spec"]["clusterIP"]) == (edited["metadata"], "10.96.0.9")
     assert "externalIPs" not in found["spec"]
 
 
-async def test_a_refused_companion_publishes_nothing_and_delays_no_startup(fleet, east, west):
+async def test_a_refused_companion_publishes_nothing_and_delays_no_startup(harness, east, west):
     east.api.refuse = lambda change: QUOTA if change.name == COMPANION else None
     east.api.service()
     east.start(advertise="nodes")
-    assert await fleet.run(3, lambda: west.sees(east)) == [{}]
+    assert await harness.run(3, lambda: west.visible_addresses(east)) == [{}]
     assert east.local.exporter.synced.is_set()
     assert east.api.events.count("CompanionRefused") == 1
     assert "quota" in east.imports.importer.problems()[0]["message"]
     east.api.refuse = lambda _: None
-    await fleet.run(8)
-    assert list(west.sees(east)) == [N1]
+    await harness.run(8)
+    assert list(west.visible_addresses(east)) == [N1]
     assert CART not in east.imports.planning.warnings
 
 
-async def test_a_taken_name_is_reported_until_it_is_free(fleet, east, west):
+async def test_a_taken_name_is_reported_until_it_is_free(harness, east, west):
     east.api.service(COMPANION, **{"global": ""})
     east.api.service()
-    await fleet.run()
+    await harness.run()
     assert (east.api.writes, east.api.events) == ([], ["CompanionNameTaken"])
     east.api.remove(COMPANION)
-    await fleet.run()
-    assert list(west.sees(east)) == [N1]
+    await harness.run()
+    assert list(west.visible_addresses(east)) == [N1]
 
 
-async def test_a_public_node_blocks_new_ports_until_it_leaves(fleet, east, west, port):
+async def test_a_public_node_blocks_new_ports_until_it_leaves(harness, east, west, port):
     public = node("edge", "8.8.4.4")
     east.api.put_node(public)
     east.api.service(spec={"ports": [HTTP, ADMIN]})
-    await fleet.run()
-    assert west.sees(east) == {N1: [port]}
+    await harness.run()
+    assert west.visible_addresses(east) == {N1: [port]}
     assert "edge (8.8.4.4)" in east.problems()["public_nodes"]
     assert "PublicNodes" in east.api.events
     east.companions.node_changed(public, deleted=True)
-    await fleet.run()
-    assert len(west.sees(east)[N1]) == 2
+    await harness.run()
+    assert len(west.visible_addresses(east)[N1]) == 2
 
 
-async def test_firewalled_public_nodes_are_published_at_their_external_address(fleet, east, west):
+async def test_firewalled_public_nodes_are_published_at_their_external_address(harness, east, west):
     east.api.put_node(node("n1", "203.0.113.1", kind="ExternalIP"))
     east.start(advertise="nodes-external", public_nodes="firewalled").api.service()
     east.api.running["10.1.0.2"] = "n2", "ready"
-    await fleet.run(4)
-    assert list(west.sees(east)) == ["203.0.113.1"]
+    await harness.run(4)
+    assert list(west.visible_addresses(east)) == ["203.0.113.1"]
     assert list(east.problems()) == ["node_without_address"]
     assert "n2 are not exported: it has no usable ExternalIP" in str(east.problems())
 
@@ -218,142 +218,146 @@ async def test_firewalled_public_nodes_are_published_at_their_external_address(f
     [({"clusterIP": "None"}, "HeadlessNotExported"), ({"ports": []}, "BackendWithoutPorts")],
 )
 async def test_a_service_that_cannot_have_node_ports_exports_nothing(
-    fleet, east, west, spec, reason
+    harness, east, west, spec, reason
 ):
     east.api.service(spec=spec)
-    await fleet.run()
-    assert (west.sees(east), east.api.writes) == ({}, [])
+    await harness.run()
+    assert (west.visible_addresses(east), east.api.writes) == ({}, [])
     assert reason in east.api.events
 
 
-async def test_a_service_without_selector_or_backend_is_published_unchanged(fleet, east, west):
+async def test_a_service_without_selector_or_backend_is_published_unchanged(harness, east, west):
     east.api.service()
     east.api.write_slices()
     east.api.service(spec={"selector": None})
-    await fleet.run()
-    assert (west.sees(east), east.api.writes) == ({"10.1.0.1": [8080]}, [])
+    await harness.run()
+    assert (west.visible_addresses(east), east.api.writes) == ({"10.1.0.1": [8080]}, [])
 
 
-async def test_the_slices_of_a_deleted_service_are_never_published(fleet, east, west, port):
+async def test_the_slices_of_a_deleted_service_are_never_published(harness, east, west, port):
     metadata = {"namespace": "shop", "name": "cart"}
     export = {"apiVersion": "multicluster.x-k8s.io/v1beta1", "kind": "ServiceExport"}
     east.api.put(export | {"metadata": metadata})
     east.api.controller_runs = False
     east.api.remove("cart")
-    await fleet.run()
-    assert west.sees(east) == {}
+    await harness.run()
+    assert west.visible_addresses(east) == {}
 
 
-async def test_a_missing_backend_keeps_the_companion(fleet, east, west):
+async def test_a_missing_backend_keeps_the_companion(harness, east, west):
     east.api.service(spec={"selector": None}, backend="pods")
     east.api.service("pods", **{"global": ""})
-    await fleet.run()
-    before = west.sees(east)
+    await harness.run()
+    before = west.visible_addresses(east)
     east.api.remove("pods")
-    await fleet.run(25)
-    assert west.sees(east) == {}
+    await harness.run(25)
+    assert west.visible_addresses(east) == {}
     east.api.service("pods", **{"global": ""})
-    await fleet.run()
-    assert west.sees(east) == before != {}
+    await harness.run()
+    assert west.visible_addresses(east) == before != {}
     assert east.api.writes == [("create", COMPANION)]
 
 
 @pytest.mark.parametrize(("target", "opts_out"), [(3306, True), (22, True), (8080, False)])
-async def test_a_pod_port_that_is_spared_from_probes_opts_out(fleet, east, west, target, opts_out):
+async def test_a_pod_port_that_is_spared_from_probes_opts_out(
+    harness, east, west, target, opts_out
+):
     east.api.service(spec={"ports": [HTTP | {"targetPort": target}]})
-    await fleet.run()
+    await harness.run()
     properties = west.node.remote("east").index.export(CART).properties
     assert (("probe", False) in properties) == opts_out
 
 
-async def test_switching_to_nodes_publishes_only_companions_that_have_slices(fleet, west):
-    east = fleet.sites["east"].start()
+async def test_switching_to_nodes_publishes_only_companions_that_have_slices(harness, west):
+    east = harness.sites["east"].start()
     east.api.service()
-    await fleet.run()
+    await harness.run()
     east.api.controller_runs = False
     east.api.nodes = {"n1": node("n1", N1)}
     east.start(advertise="nodes")
-    seen = await fleet.run(10, lambda: west.sees(east))
+    seen = await harness.run(10, lambda: west.visible_addresses(east))
     east.api.controller_runs = True
-    seen += await fleet.run(3, lambda: west.sees(east))
+    seen += await harness.run(3, lambda: west.visible_addresses(east))
     assert [list(state) for state in seen] == [["10.1.0.1"], ["10.1.0.1"], [N1]]
 
 
-async def test_a_stalled_slice_controller_delays_the_first_state_only_for_a_while(fleet, east):
+async def test_a_stalled_slice_controller_delays_the_first_state_only_for_a_while(harness, east):
     east.stop()
     east.api.service()
     east.api.write_slices()
     east.api.controller_runs = False
     east.start(advertise="nodes")
-    assert await fleet.run(22, east.local.exporter.synced.is_set) == [False, True]
+    assert await harness.run(22, east.local.exporter.synced.is_set) == [False, True]
 
 
 @pytest.mark.parametrize("mode", ["mcs", "shadow", "none"])
 async def test_switching_back_deletes_companions_only_after_peers_acknowledge(
-    fleet, east, west, port, mode
+    harness, east, west, port, mode
 ):
-    fleet.world.cut("west")
+    harness.mesh.cut("west")
     east.start(mode, export="all")
-    await fleet.run(25)
+    await harness.run(25)
     assert east.node.replica.own.stated_services == {CART}
     assert "until west has acknowledged" in east.problems()["companions_retained"]
     assert "is deleted once" in east.notes()
-    fleet.world.mesh()
-    await fleet.run(15)
-    assert west.sees(east) == {"10.1.0.1": [8080]}
+    harness.mesh.connect_all()
+    await harness.run(15)
+    assert west.visible_addresses(east) == {"10.1.0.1": [8080]}
     assert east.api.get(COMPANION)
-    await fleet.run(10)
+    await harness.run(10)
     assert east.api.writes == [("delete", COMPANION)]
     assert not east.problems()
 
 
-async def test_exporting_again_cancels_the_retirement(fleet, east, west, port):
+async def test_exporting_again_cancels_the_retirement(harness, east, west, port):
     east.api.service(**{"global": ""})
-    await fleet.run(10)
-    assert west.sees(east) == {}
+    await harness.run(10)
+    assert west.visible_addresses(east) == {}
     east.api.service()
-    await fleet.run(25)
-    assert west.sees(east) == {N1: [port]}
+    await harness.run(25)
+    assert west.visible_addresses(east) == {N1: [port]}
     assert east.api.writes == [("create", COMPANION)]
 
 
-async def test_a_shadow_agent_leaves_the_companions_of_another_agent_alone(fleet, east, port):
+async def test_a_shadow_agent_leaves_the_companions_of_another_agent_alone(harness, east, port):
     foreign = deepcopy(east.api.get(COMPANION))
     foreign["metadata"]["annotations"]["replicator.dev/companion-writer"] = "prod/east"
     east.start("shadow").api.put(foreign)
-    await fleet.run(25)
+    await harness.run(25)
     assert east.api.writes == []
 
 
 async def test_a_shadow_agent_publishes_the_companion_of_another_agent_without_claiming_it(
-    fleet, east, west, port
+    harness, east, west, port
 ):
     east.stop()
     foreign = deepcopy(east.api.get(COMPANION))
     foreign["metadata"]["annotations"]["replicator.dev/companion-writer"] = "prod/east"
     east.api.put(foreign)
     east.start("shadow", advertise="nodes")
-    await fleet.run(25)
+    await harness.run(25)
     assert east.api.writes == []
-    assert west.sees(east) == {N1: [port]}
+    assert west.visible_addresses(east) == {N1: [port]}
 
 
-async def test_a_companion_without_its_label_is_still_not_exported(fleet, east, port):
+async def test_a_companion_without_its_label_is_still_not_exported(harness, east, port):
     east.stop()
     stripped = deepcopy(east.api.get(COMPANION))
     stripped["metadata"] |= {"labels": {}, "annotations": {"replicator.dev/global": "true"}}
     east.api.put(stripped)
     east.start(export="all")
-    await fleet.run()
+    await harness.run()
     assert ServiceKey("shop", COMPANION) not in east.node.replica.own.stated_services
 
 
-async def test_a_remote_address_in_a_local_pod_cidr_is_used_but_not_probed(fleet, east, west, port):
+async def test_a_remote_address_in_a_local_pod_cidr_is_used_but_not_probed(
+    harness, east, west, port
+):
     west.api.running["10.9.0.1"] = "n1", "ready"
     west.api.service()
-    await fleet.run()
+    await harness.run()
     east.api.put_node(node("n2", N2, cidr="10.2.0.0/24"))
-    await fleet.run()
+    await harness.run()
     router = east.imports.router
     assert [one.address for one in router.probeable("west", CART)] == ["10.9.0.1"]
     assert len(router.route(CART, router.read(CART).outputs[0]).clusters["west"].endpoints) == 2

@@ -25,7 +25,7 @@ from replicator.protocol.messages import Record, Transfer
 from testbed.signers import FakeSigner, FakeVerifier
 from tests.clusters.makers import CART, HTTP, entry, object_of, slice_of
 from tests.support.clock import FakeClock
-from tests.support.replicas import World
+from tests.support.replica_mesh import ReplicaMesh
 from tests.support.routing import planning_of
 
 SMALL, LARGE = 200, 800
@@ -56,7 +56,7 @@ class Pipeline:
         )
         self.own = OwnOrigin("fjord", SIGNER, epoch=1, clock=StampClock(), elements=OriginSet())
         self.remote = RemoteOrigin("fjord")
-        replica = World("mesa")["mesa"].replica
+        replica = ReplicaMesh("mesa")["mesa"].replica
         replica.remotes["fjord"] = self.remote
         others = RemoteView(replica, ["fjord"], self.clock.monotonic)
         others.deletable = lambda _: True

@@ -12,7 +12,7 @@ from clusters.slices.observed import observe
 from replicator.controllers.gap_guard import GRACE_SECONDS, guarded
 from replicator.origins.decisions import Subject
 from tests.clusters.makers import CART, object_of
-from tests.support.region import WEB, Region
+from tests.support.routing_harness import WEB, RoutingHarness
 
 LOCAL = {"10.1.0.1"}
 WEST, NORTH = {"10.2.0.1", "10.2.0.2"}, {"10.3.0.1", "10.3.0.2"}
@@ -21,7 +21,7 @@ DRAIN_WEST = "drain", Subject("west"), "drained"
 
 @pytest.fixture
 def east():
-    region = Region(fallback=True)
+    region = RoutingHarness(fallback=True)
     region.service()
     region.pods(1)
     return region
@@ -49,7 +49,7 @@ def test_kube_proxy_fails_over_and_back_without_a_write(east):
 def test_the_agent_promotes_the_fallback_and_demotes_it_after_the_failback_delay(east):
     east.settle()
     east.pods(0)
-    assert east.on() == {"west", "north"}
+    assert east.active_clusters() == {"west", "north"}
     east.pods(1)
     east.settle()
     east.settle(10)
@@ -66,7 +66,7 @@ def test_the_agent_promotes_the_fallback_and_demotes_it_after_the_failback_delay
     ],
 )
 def test_the_fallback_follows_the_failover_order(east, policy, expected):
-    east.dark()
+    east.set_unreachable()
     east.service(**policy)
     assert without_local_pods(east) == expected
 
@@ -89,13 +89,13 @@ def test_a_weight_limits_the_fallback_to_the_endpoints_that_a_failover_uses(east
 def test_drained_and_unreachable_clusters_are_never_a_fallback(east):
     east.decide(DRAIN_WEST)
     assert without_local_pods(east) == NORTH
-    east.dark("north")
+    east.set_unreachable("north")
     assert without_local_pods(east) == set()
 
 
 def test_the_fallback_excludes_unreachable_zones_and_unready_endpoints(east):
     east.publish_zones("west", "a", "b")
-    east.dark_zones(west=["b"])
+    east.set_unreachable_zones(west=["b"])
     east.remote["north"] = [
         Endpoint("10.3.0.1", WEB),
         Endpoint("10.3.0.2", WEB, ready=False, serving=False),
@@ -106,7 +106,7 @@ def test_the_fallback_excludes_unreachable_zones_and_unready_endpoints(east):
 
 @pytest.mark.parametrize("kind", ["setting off", "headless", "backend"])
 def test_no_fallback_is_written_where_it_does_not_apply(kind):
-    east = Region(fallback=kind != "setting off")
+    east = RoutingHarness(fallback=kind != "setting off")
     if kind == "backend":
         spec = {"selector": {"app": "cart"}, "ports": [{"name": "http", "port": 80}]}
         east.catalog.upsert(object_of("Service", "pods", spec=spec))
@@ -115,7 +115,7 @@ def test_no_fallback_is_written_where_it_does_not_apply(kind):
     else:
         east.service({"clusterIP": "None"} if kind == "headless" else {})
         east.pods(1)
-    assert east.on() <= {"east"}
+    assert east.active_clusters() <= {"east"}
     assert {"west", "north"} <= {source_cluster_of(one) for one in east.slices()}
 
 
@@ -128,7 +128,7 @@ def test_a_new_agent_without_peers_keeps_the_fallback_and_can_promote_it(east):
     east.replace_agent()
     assert east.settle() == []
     east.pods(0)
-    assert east.on() == {"west", "north"}
+    assert east.active_clusters() == {"west", "north"}
 
 
 def test_a_fallback_slice_has_format_1_2_and_records_its_entries_for_version_1_1(east):
@@ -176,7 +176,7 @@ def test_removing_a_fallback_that_is_in_use_is_urgent(east):
     east.publish(north=0)
     east.settle()
     east.pods(1, conditions={"ready": False, "serving": True, "terminating": True})
-    east.dark("west")
+    east.set_unreachable("west")
     assert [one.priority for one in slice_writes(east)] == [Priority.REROUTE]
 
 

@@ -13,24 +13,26 @@ from clusters.errors import ClusterUnavailableError, NamespaceUnavailableError, 
 from clusters.model import Endpoint, Port, ServiceKey, SliceChange
 from clusters.simulated import SimulatedCluster
 from tests.support.clock import FakeClock
-from tests.support.importing import CART, Bed, at_work
+from tests.support.importer_harness import CART, ImporterHarness, running_importer
 
 
 @pytest.fixture
-async def harness() -> AsyncIterator[Bed]:
-    async with at_work(Bed()) as made:
+async def harness() -> AsyncIterator[ImporterHarness]:
+    async with running_importer(ImporterHarness()) as made:
         yield made
 
 
-async def test_remote_endpoints_are_written_once(harness: Bed) -> None:
-    harness.offer("10.20.1.4", "10.20.1.5")
+async def test_remote_endpoints_are_written_once(harness: ImporterHarness) -> None:
+    harness.set_remote("10.20.1.4", "10.20.1.5")
     await harness.settle()
     assert harness.written == ["10.20.1.4", "10.20.1.5"]
     await harness.settle()
     assert harness.counters() == {"create": 1}
 
 
-async def test_a_write_to_a_missing_namespace_waits_for_it_without_retries(harness: Bed) -> None:
+async def test_a_write_to_a_missing_namespace_waits_for_it_without_retries(
+    harness: ImporterHarness,
+) -> None:
     calls = []
 
     def refuse(change: SliceChange) -> Exception | None:
@@ -38,24 +40,24 @@ async def test_a_write_to_a_missing_namespace_waits_for_it_without_retries(harne
         return NamespaceUnavailableError("no namespace shop")
 
     harness.cluster.refuse = refuse  # type: ignore[assignment]
-    harness.offer("10.20.1.4")
+    harness.set_remote("10.20.1.4")
     await harness.settle()
     await harness.clock.run_for(60.0)
     assert len(calls) == 1
     assert harness.importer.waiting == {CART: "namespace_unavailable"}
     harness.cluster.refuse = lambda _: None
     harness.importer.usable("other")
-    await harness.quiet()
+    await harness.drain_queue()
     assert harness.written == []
     harness.importer.usable(CART.namespace)
-    await harness.quiet()
+    await harness.drain_queue()
     assert harness.written == ["10.20.1.4"]
     assert harness.importer.waiting == {}
 
 
-async def test_a_freed_name_is_used_within_the_longest_backoff(harness: Bed) -> None:
+async def test_a_freed_name_is_used_within_the_longest_backoff(harness: ImporterHarness) -> None:
     harness.cluster.refuse = lambda _: WriteError("taken", code="name_taken", retryable=False)
-    harness.offer("10.20.1.4")
+    harness.set_remote("10.20.1.4")
     await harness.settle()
     await harness.clock.run_for(300.0)
     assert 1 < harness.importer.counters().errors["name_taken"] <= 6
@@ -64,16 +66,18 @@ async def test_a_freed_name_is_used_within_the_longest_backoff(harness: Bed) -> 
     assert harness.written == ["10.20.1.4"]
 
 
-async def test_a_standby_writes_nothing_and_reports_no_write_failures(harness: Bed) -> None:
+async def test_a_standby_writes_nothing_and_reports_no_write_failures(
+    harness: ImporterHarness,
+) -> None:
     harness.cluster.refuse = lambda _: WriteError("invalid", retryable=False)  # type: ignore[assignment, return-value]
-    harness.offer("10.20.1.4")
+    harness.set_remote("10.20.1.4")
     await harness.settle()
     assert harness.importer.failing == {CART: "invalid"}
     harness.leads = False
     await harness.settle()
     assert harness.importer.failing == harness.importer.waiting == {}
     harness.cluster.refuse = lambda _: None
-    harness.offer("10.20.1.5")
+    harness.set_remote("10.20.1.5")
     await harness.settle()
     await harness.clock.run_for(60)
     assert harness.written == []
@@ -84,15 +88,15 @@ async def test_a_standby_writes_nothing_and_reports_no_write_failures(harness: B
 
 
 async def test_losing_leadership_between_writes_defers_the_rest_to_the_next_term(
-    harness: Bed,
+    harness: ImporterHarness,
 ) -> None:
     def lose(_: SliceChange) -> None:
         harness.leads = False
 
     harness.cluster.refuse = lose
     harness.known.add("tundra")
-    harness.offer("10.20.1.4")
-    harness.offer("10.30.1.4", cluster="tundra")
+    harness.set_remote("10.20.1.4")
+    harness.set_remote("10.30.1.4", cluster="tundra")
     await harness.settle()
     assert len(harness.written) == 1
     harness.leads, harness.cluster.refuse = True, lambda _: None
@@ -100,10 +104,12 @@ async def test_losing_leadership_between_writes_defers_the_rest_to_the_next_term
     assert sorted(harness.written) == ["10.20.1.4", "10.30.1.4"]
 
 
-async def test_a_write_to_an_unavailable_api_server_is_retried_with_backoff(harness: Bed) -> None:
+async def test_a_write_to_an_unavailable_api_server_is_retried_with_backoff(
+    harness: ImporterHarness,
+) -> None:
     refusals = [ClusterUnavailableError("down"), ClusterUnavailableError("down")]
     harness.cluster.refuse = lambda _: refusals.pop() if refusals else None  # type: ignore[assignment, return-value]
-    harness.offer("10.20.1.4")
+    harness.set_remote("10.20.1.4")
     await harness.settle()
     assert harness.importer.failing == {CART: "down"}
     await harness.clock.run_for(1.0)
@@ -115,10 +121,10 @@ async def test_a_write_to_an_unavailable_api_server_is_retried_with_backoff(harn
     "why", [ClusterUnavailableError("down"), WriteError("exceeded quota", retryable=True)]
 )
 async def test_a_write_rejected_for_hours_succeeds_within_a_minute_of_recovery(
-    harness: Bed, why: Exception
+    harness: ImporterHarness, why: Exception
 ) -> None:
     harness.cluster.refuse = lambda _: why  # type: ignore[assignment, return-value]
-    harness.offer("10.20.1.4")
+    harness.set_remote("10.20.1.4")
     await harness.settle()
     await harness.clock.run_for(2 * 3600.0)
     assert harness.written == []
@@ -127,10 +133,12 @@ async def test_a_write_rejected_for_hours_succeeds_within_a_minute_of_recovery(
     assert harness.written == ["10.20.1.4"]
 
 
-async def test_a_denied_write_is_reported_with_its_fix_and_logged_once(harness: Bed) -> None:
+async def test_a_denied_write_is_reported_with_its_fix_and_logged_once(
+    harness: ImporterHarness,
+) -> None:
     denied = WriteError("no label team", cure="add it", code="write_denied", retryable=True)
     harness.cluster.refuse = lambda _: denied  # type: ignore[assignment, return-value]
-    harness.offer("10.20.1.4")
+    harness.set_remote("10.20.1.4")
     with capture_logs() as lines:
         await harness.settle()
         await harness.clock.run_for(60)
@@ -140,15 +148,15 @@ async def test_a_denied_write_is_reported_with_its_fix_and_logged_once(harness: 
     assert harness.importer.counters().errors["write_denied"] > 3
 
 
-async def test_one_rejected_object_does_not_block_the_others(harness: Bed) -> None:
+async def test_one_rejected_object_does_not_block_the_others(harness: ImporterHarness) -> None:
     def refuse(change: SliceChange) -> WriteError | None:
         if "fjord" in str(change.manifest):
             return WriteError("invalid", retryable=False)
         return None
 
     harness.cluster.refuse = refuse
-    harness.offer("10.20.1.4")
-    harness.offer("10.40.1.4", cluster="tundra")
+    harness.set_remote("10.20.1.4")
+    harness.set_remote("10.40.1.4", cluster="tundra")
     await harness.settle()
     assert harness.written == ["10.40.1.4"]
     assert harness.importer.failing == {CART: "invalid"}
@@ -157,10 +165,10 @@ async def test_one_rejected_object_does_not_block_the_others(harness: Bed) -> No
     assert harness.importer.counters().errors["write_refused"] == 1
 
 
-async def test_a_conflicting_write_is_retried(harness: Bed) -> None:
+async def test_a_conflicting_write_is_retried(harness: ImporterHarness) -> None:
     refusals = [WriteError("conflict", code="conflict", retryable=True)]
     harness.cluster.refuse = lambda _: refusals.pop() if refusals else None
-    harness.offer("10.20.1.4")
+    harness.set_remote("10.20.1.4")
     await harness.settle()
     await harness.clock.run_for(1.0)
     assert harness.written == ["10.20.1.4"]
@@ -169,7 +177,7 @@ async def test_a_conflicting_write_is_retried(harness: Bed) -> None:
 # ---- External changes to our objects -------------------------------------------------------------
 
 
-def _edited(harness: Bed) -> None:
+def _edited(harness: ImporterHarness) -> None:
     (manifest,) = harness.cluster.owned(CART)
     edited = copy.deepcopy(manifest)
     edited["endpoints"][0]["addresses"] = ["10.66.6.6"]
@@ -177,14 +185,14 @@ def _edited(harness: Bed) -> None:
     harness.cluster.put(edited)
 
 
-def _unlabelled(harness: Bed) -> None:
+def _unlabelled(harness: ImporterHarness) -> None:
     (manifest,) = harness.cluster.owned(CART)
     bare = copy.deepcopy(manifest)
     bare["metadata"]["labels"] = {}
     harness.cluster.put(bare)
 
 
-def _deleted(harness: Bed) -> None:
+def _deleted(harness: ImporterHarness) -> None:
     (manifest,) = harness.cluster.owned(CART)
     harness.cluster.remove("EndpointSlice", "shop", manifest["metadata"]["name"])
 
@@ -192,13 +200,13 @@ def _deleted(harness: Bed) -> None:
 @pytest.mark.covers("C76")
 @pytest.mark.parametrize("tamper", [_edited, _unlabelled, _deleted])
 async def test_external_edits_are_reverted_at_once_and_with_backoff_if_repeated(
-    harness: Bed, tamper: Callable[[Bed], None]
+    harness: ImporterHarness, tamper: Callable[[ImporterHarness], None]
 ) -> None:
-    harness.offer("10.20.1.4")
+    harness.set_remote("10.20.1.4")
     await harness.settle()
     before = harness.cluster.owned(CART)[0]
     tamper(harness)
-    await harness.quiet()
+    await harness.drain_queue()
     await harness.clock.run_for(0.1)
     (after,) = harness.cluster.owned(CART)
     assert harness.written == ["10.20.1.4"]
@@ -212,7 +220,7 @@ async def test_external_edits_are_reverted_at_once_and_with_backoff_if_repeated(
     writes = sum(harness.counters().values())
     assert writes < 15, "ten times a second for 30 s"
     assert [one["code"] for one in harness.importer.problems()] == ["write_undone"]
-    harness.offer("10.20.1.5")
+    harness.set_remote("10.20.1.5")
     await harness.settle()
     assert "10.20.1.5" in harness.written, "a new endpoint is written without backoff"
     await harness.clock.run_for(400.0)
@@ -242,14 +250,14 @@ async def test_a_hanging_write_times_out_and_does_not_block_other_services() -> 
     cluster = HangingCluster(
         cluster="mesa", seed=1, services=1, endpoints=1, churn=0.0, clock=clock
     )
-    made = Bed(cluster=cluster)
+    made = ImporterHarness(cluster=cluster)
     keys = [ServiceKey("shop", f"svc-{number}") for number in range(10)]
-    made.offer("10.20.1.4")
+    made.set_remote("10.20.1.4")
     views = dict.fromkeys(keys, made.view)
     made.others.view = lambda key: views.get(key, {})
     other = ServiceKey("shop", "other")
     views[other] = {"tundra": [Endpoint("10.40.1.4", (Port("http", 8080),))]}
-    async with at_work(made):
+    async with running_importer(made):
         for key in (*keys, other):
             made.queue.add(key)
         await made.clock.run_for(120.0)  # four write timeouts
@@ -263,36 +271,38 @@ async def test_a_hanging_write_times_out_and_does_not_block_other_services() -> 
 
 
 async def test_queue_delay_before_the_initial_list_is_not_reported_as_a_problem() -> None:
-    made = Bed()
+    made = ImporterHarness()
     listed = asyncio.Event()
     made.cluster.wait_synced = listed.wait  # type: ignore[assignment, method-assign]
-    made.offer("10.20.1.4")
-    async with at_work(made):
+    made.set_remote("10.20.1.4")
+    async with running_importer(made):
         made.queue.add_all([CART], "fjord")
         await made.clock.run_for(60.0)
         assert made.queue.waits()["fjord"][1] >= 60.0
         assert made.importer.problems() == []
         listed.set()
-        await made.quiet()
+        await made.drain_queue()
         assert made.written == ["10.20.1.4"]
 
 
 async def test_a_large_service_is_written_completely_in_batches(harness):
     old, new = ([f"10.{net}.{n // 100}.{n % 100 + 1}" for n in range(900)] for net in (20, 21))
     for addresses in (old, new):
-        harness.offer(*addresses)
+        harness.set_remote(*addresses)
         await harness.settle()
         assert sorted(harness.written) == sorted(addresses)
 
 
-async def test_failed_batches_of_a_large_service_do_not_compound_its_backoff(harness: Bed) -> None:
+async def test_failed_batches_of_a_large_service_do_not_compound_its_backoff(
+    harness: ImporterHarness,
+) -> None:
     old, new = ([f"10.{net}.{n // 100}.{n % 100 + 1}" for n in range(2500)] for net in (20, 21))
-    harness.offer(*old)
+    harness.set_remote(*old)
     await harness.settle()
     harness.cluster.refuse = lambda _: WriteError("away", retryable=True)
-    harness.offer(*new)
+    harness.set_remote(*new)
     await harness.settle()
     harness.cluster.refuse = lambda _: None
     harness.clock.advance(0.015)
-    await harness.quiet()
+    await harness.drain_queue()
     assert set(harness.written) == set(new)

@@ -32,7 +32,7 @@ from replicator.origins.service_index import Read, ServiceIndex
 from testbed.signers import FakeSigner
 from tests.clusters.makers import CART, entry, slice_of
 from tests.support.clock import FakeClock
-from tests.support.routing import Remotes, StaticCluster, planning_of
+from tests.support.routing import FakeRemoteView, StaticCluster, planning_of
 
 SMALL, LARGE, SLICE = 1_000, 10_000, 100
 MAX_GROWTH = 2.0
@@ -82,7 +82,7 @@ class ImportingCluster:
 
     def __init__(self, count: int, own: tuple[Endpoint, ...] = ()) -> None:
         here = LocalService(CART, own, joined=GlobalService("uid", (Port("http", 80),)))
-        others = Remotes(view=lambda _: {"mesa": self.index.recall(CART, self.last)})
+        others = FakeRemoteView(view=lambda _: {"mesa": self.index.recall(CART, self.last)})
         cluster = StaticCluster(lambda _: here, lambda _: self.written)
         self.planning = planning_of(cluster, others, FakeClock(), mcs=True)
         self.elements = OriginSet()

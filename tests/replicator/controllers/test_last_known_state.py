@@ -12,8 +12,8 @@ from replicator.origins.decisions import Subject
 from replicator.routing.model import Output
 from replicator.routing.staleness import Policy, Rule
 from tests.clusters.makers import CART
-from tests.clusters.multicluster.bed import export
-from tests.support.region import WEB, Region
+from tests.clusters.multicluster.import_store import export
+from tests.support.routing_harness import WEB, RoutingHarness
 
 BOTH = {"west", "north"}
 DRAIN_WEST = "drain", Subject("west"), "drained"
@@ -25,7 +25,7 @@ DECISIONS = [
 
 
 def exporting(pods=0, settings=None, **policy):
-    east = Region(**settings or {})
+    east = RoutingHarness(**settings or {})
     east.exports = {"west": export(1), "north": export(2)}
     east.service(**policy)
     east.pods(pods)
@@ -52,10 +52,10 @@ def test_outputs_agree_and_an_agent_with_empty_state_changes_nothing(
     east = exporting(**policy)
     for endpoints in east.remote.values():
         endpoints += [Endpoint(f"10.9.0.{n + 1}", WEB) for n in range(shared)]
-    east.dark(*dark)
+    east.set_unreachable(*dark)
     east.decide(*decisions)
     east.settle()
-    active = east.on(10, "cart") | ({"east"} if policy["pods"] else set())
+    active = east.active_clusters(10, "cart") | ({"east"} if policy["pods"] else set())
     objects = east.catalog.owned(CART)
     for _ in range(2):
         for output in (Output.XDS, Output.DISCOVERY):
@@ -69,12 +69,16 @@ def test_failover_probes_drains_and_forget_work_on_slices_alone():
     east = exporting(pods=1)
     east.replace_agent()
     east.pods(0)
-    assert east.on(proxied="cart") == east.on(proxied=derived_name(CART)) == BOTH
+    assert (
+        east.active_clusters(proxied="cart")
+        == east.active_clusters(proxied=derived_name(CART))
+        == BOTH
+    )
     east.decide(DRAIN_WEST)
-    assert east.on() == {"north"}
+    assert east.active_clusters() == {"north"}
     assert [one.ready for one in east.router.probeable("west", CART)] == [True, True]
-    east.dark("north")
-    assert east.on() == {"west"}
+    east.set_unreachable("north")
+    assert east.active_clusters() == {"west"}
     east.router.subscribe((touched := []).extend)
     east.others.dropped = lambda _: True
     east.settle()
@@ -82,15 +86,15 @@ def test_failover_probes_drains_and_forget_work_on_slices_alone():
 
 
 def test_a_new_agent_fails_over_to_a_cluster_whose_only_address_was_omitted():
-    east = Region()
+    east = RoutingHarness()
     east.remote = {name: [Endpoint("10.9.0.1", WEB)] for name in BOTH}
     east.service(failover="west,north")
-    assert east.on() == {"west"}
+    assert east.active_clusters() == {"west"}
     assert sorted(len(in_format_1_0(one)["endpoints"]) for one in east.slices()) == [0, 1]
     east.replace_agent()
     assert east.settle() == []
     east.decide(("drain", Subject("west"), "drained-last"))
-    assert east.on() == {"north"}
+    assert east.active_clusters() == {"north"}
 
 
 def test_slices_of_an_unknown_cluster_are_reported():
@@ -111,14 +115,14 @@ def test_networks_and_accept_also_limit_the_last_known_state(allowed):
     east = exporting()
     east.settings["allowed"] = allowed
     east.replace_agent()
-    assert east.on() == {"north"}
+    assert east.active_clusters() == {"north"}
     assert not east.router.probeable("west", CART)
 
 
 def test_a_cluster_stays_stale_across_a_pause_and_a_new_leader():
     east = exporting(settings={"stale": Rule(Policy.NOT_READY)})
     east.heard["west"] = east.clock.monotonic()
-    assert east.on(60) == {"north"}
+    assert east.active_clusters(60) == {"north"}
     east.planning.inventory.staleness.silence.look(east.clock.monotonic())
     assert east.settle(1) == []
     since = east.router.stale_since()
@@ -127,11 +131,11 @@ def test_a_cluster_stays_stale_across_a_pause_and_a_new_leader():
     assert east.router.stale_since() == since
     east.heard.clear()
     east.publish(west=2)
-    assert (east.on(1), east.on(1)) == ({"north"}, BOTH)
+    assert (east.active_clusters(1), east.active_clusters(1)) == ({"north"}, BOTH)
 
 
 def test_routes_are_served_once_every_cluster_is_known_or_the_wait_is_over():
-    east = Region()
+    east = RoutingHarness()
     east.replace_agent()
     east.settle(29)
     assert not east.router.current
@@ -143,7 +147,7 @@ def test_routes_are_served_once_every_cluster_is_known_or_the_wait_is_over():
 def test_routes_wait_for_clusters_known_only_from_slices_unless_they_are_down(dark, seconds):
     """Services without slices would lose these clusters' endpoints."""
     east = exporting()
-    east.dark(*dark)
+    east.set_unreachable(*dark)
     east.replace_agent()
     east.settle()
     assert east.router.current == (not seconds)
@@ -154,13 +158,13 @@ def test_routes_wait_for_clusters_known_only_from_slices_unless_they_are_down(da
 def test_a_cluster_that_returns_with_new_pods_gets_no_traffic_to_the_old_ones():
     east = exporting()
     east.heard["west"] = east.clock.monotonic()
-    east.dark("west")
+    east.set_unreachable("west")
     east.settle(120)
     east.heard.clear()
     east.remote["west"] = [Endpoint("10.2.9.9", WEB)]
     east.settle(1)
-    east.dark()
-    assert east.on(10) == BOTH
+    east.set_unreachable()
+    assert east.active_clusters(10) == BOTH
     assert "10.2.0.1" not in str(east.slices())
 
 
@@ -190,7 +194,7 @@ def test_new_endpoints_are_turned_on_first_and_the_first_usable_one_is_most_urge
     def writes():
         return [(source_cluster_of(change.manifest), change.priority) for change in east.settle()]
 
-    east = Region()
+    east = RoutingHarness()
     east.service(failover="west,north")
     east.pods(1)
     assert writes() == [("north", Priority.LIVE), ("west", Priority.LIVE)]
@@ -198,7 +202,7 @@ def test_new_endpoints_are_turned_on_first_and_the_first_usable_one_is_most_urge
     assert writes() == [("west", Priority.RESTORE)]
     east.decide(DRAIN_WEST)
     assert writes() == [("north", Priority.REROUTE), ("west", Priority.REROUTE)]
-    east.dark("north")
+    east.set_unreachable("north")
     assert writes() == [("west", Priority.RESTORE), ("north", Priority.REROUTE)]
 
 
@@ -213,7 +217,7 @@ def test_the_last_valid_policy_survives_an_agent_replacement(invalid):
         east.service(**values)
         east.annotate_import(**values)
         east.settle()
-        assert east.on(10) == {"north"}
+        assert east.active_clusters(10) == {"north"}
         written.append(east.slices())
     east.others.current, east.others.member = False, lambda _: True
     east.replace_agent()
@@ -232,11 +236,11 @@ def test_a_corrupt_policy_record_allows_no_remote_cluster(record):
     for one in east.slices():
         one["metadata"]["annotations"]["replicator.dev/last-valid"] = record
     east.replace_agent()
-    assert east.on(proxied="cart") == set()
+    assert east.active_clusters(proxied="cart") == set()
 
 
 def test_a_drain_is_pending_although_the_cluster_still_serves_another_family():
-    east = Region()
+    east = RoutingHarness()
     east.service()
     east.remote["west"].append(Endpoint("fd00::1", WEB))
     east.settle()

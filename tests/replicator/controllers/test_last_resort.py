@@ -7,7 +7,7 @@ from replicator.api.eds import weighted_hosts
 from replicator.origins.decisions import Subject
 from replicator.routing.model import Output
 from tests.clusters.makers import CART
-from tests.support.region import WEB, Region
+from tests.support.routing_harness import WEB, RoutingHarness
 
 TERMINATING = {"ready": False, "serving": True, "terminating": True}
 WEST, NORTH = {"10.2.0.1", "10.2.0.2"}, {"10.3.0.1", "10.3.0.2"}
@@ -15,7 +15,7 @@ WEST, NORTH = {"10.2.0.1", "10.2.0.2"}, {"10.3.0.1", "10.3.0.2"}
 
 @pytest.fixture(params=[False, True], ids=["no-fallback", "fallback"])
 def east(request):
-    region = Region(fallback=request.param)
+    region = RoutingHarness(fallback=request.param)
     region.service()
     return region
 
@@ -31,7 +31,7 @@ def xds_hosts(region):
 
 def test_a_terminating_local_pod_serves_until_it_stops_if_all_clusters_are_unreachable(east):
     east.pods(1)
-    east.dark("west", "north")
+    east.set_unreachable("west", "north")
     east.settle()
     east.pods(1, conditions=TERMINATING)
     assert proxied(east) == xds_hosts(east) == {"10.1.0.1"}
@@ -43,14 +43,14 @@ def test_a_terminating_local_pod_serves_until_it_stops_if_all_clusters_are_unrea
 
 def test_a_terminating_remote_pod_is_preferred_to_an_unreachable_cluster(east):
     east.remote["north"] = [Endpoint("10.3.0.1", WEB, ready=False, terminating=True)]
-    east.dark("west")
+    east.set_unreachable("west")
     assert proxied(east) == xds_hosts(east) == {"10.3.0.1"}
 
 
 def test_a_terminating_pod_is_preferred_to_an_unreachable_zone(east):
     east.publish(north=0)
     east.publish_zones("west", "b")
-    east.dark_zones(west=["b"])
+    east.set_unreachable_zones(west=["b"])
     east.pods(1, conditions=TERMINATING)
     assert proxied(east) == {"10.1.0.1"}
 
@@ -58,13 +58,13 @@ def test_a_terminating_pod_is_preferred_to_an_unreachable_zone(east):
 def test_terminating_pods_of_an_unreachable_cluster_do_not_share_the_traffic(east):
     east.publish(north=0)
     east.remote["west"] = [Endpoint("10.2.0.1", WEB, ready=False, terminating=True)]
-    east.dark("west")
+    east.set_unreachable("west")
     east.pods(1, conditions=TERMINATING)
     assert proxied(east) == {"10.1.0.1"}
 
 
 def test_a_ready_endpoint_of_a_drained_cluster_is_preferred_to_a_terminating_pod(east):
-    east.dark("north")
+    east.set_unreachable("north")
     east.decide(("drain", Subject("west"), "drained"))
     east.pods(1, conditions=TERMINATING)
     assert proxied(east) == WEST
@@ -73,7 +73,7 @@ def test_a_ready_endpoint_of_a_drained_cluster_is_preferred_to_a_terminating_pod
 @pytest.mark.parametrize(("kind", "setting"), [("drain", "drained"), ("weight", 0)])
 def test_failed_probes_to_all_clusters_do_not_undo_a_decision(east, kind, setting):
     east.decide((kind, Subject("west"), setting))
-    east.dark("west", "north")
+    east.set_unreachable("west", "north")
     assert proxied(east) == NORTH
     east.publish(north=0)
     assert proxied(east) == WEST

@@ -18,9 +18,9 @@ from clusters.model import (
 )
 from clusters.settings import API_SERVER_SERVICE, CLOSED_NAMESPACES, NamespaceFilter
 from tests.clusters.makers import CART, object_of
-from tests.clusters.multicluster.bed import GRPC, Server, conditions, export
+from tests.clusters.multicluster.import_store import GRPC, ImportStore, conditions, export
 from tests.support.clock import FakeClock
-from tests.support.routing import Remotes, StaticCluster, planning_of
+from tests.support.routing import FakeRemoteView, StaticCluster, planning_of
 
 WEB = (Port("http", 8080),)
 
@@ -29,7 +29,7 @@ class PlannerHarness:
     """A planner in cluster ``fjord`` and a fake API server that receives its writes."""
 
     def __init__(self) -> None:
-        self.server = Server()
+        self.server = ImportStore()
         self.local = LocalService(CART)
         self.exports: dict[str, ExportedService] = {}
         self.view: dict[str, list[Endpoint]] = {}
@@ -37,7 +37,7 @@ class PlannerHarness:
 
     def plan(self, key=CART, stored=(), **settings) -> list[SliceChange]:
         """The first plan of a new agent."""
-        others = Remotes(
+        others = FakeRemoteView(
             view=lambda _: self.view,
             exports=lambda _: self.exports,
             deletable=self.known.__contains__,
@@ -202,7 +202,7 @@ def plan_writes(
 
 
 def test_a_change_in_a_big_service_reads_only_the_slices_that_changed() -> None:
-    planner = planning_of(StaticCluster(), Remotes(), FakeClock())
+    planner = planning_of(StaticCluster(), FakeRemoteView(), FakeClock())
     view = [Endpoint(f"10.2.{number // 250}.{number % 250}", WEB) for number in range(300)]
     existing = [ReadCountingManifest(change.manifest) for change in plan_writes(planner, view, [])]
     assert len(existing) == 3

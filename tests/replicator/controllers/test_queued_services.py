@@ -7,7 +7,7 @@ from clusters.settings import NamespaceFilter
 from clusters.work_queue import WorkQueue
 from tests.clusters.makers import CART, slice_of
 from tests.support.clock import FakeClock
-from tests.support.routing import Remotes, StaticCluster, planning_of
+from tests.support.routing import FakeRemoteView, StaticCluster, planning_of
 
 ELSEWHERE = NamespaceFilter(("other",))
 
@@ -31,7 +31,7 @@ def test_a_remote_change_queues_a_service_only_if_it_is_or_was_imported(state, q
     owned = [slice_of("cart-a")] if "written" in state else []
     cluster = StaticCluster(lambda key: LocalService(key, joined=joined), lambda _: owned)
     planning = planning_of(
-        *(cluster, Remotes(), clock, queue := WorkQueue(clock)),
+        *(cluster, FakeRemoteView(), clock, queue := WorkQueue(clock)),
         mcs="directory" not in state,
         namespaces=ELSEWHERE if "excluded" in state else NamespaceFilter(),
     )

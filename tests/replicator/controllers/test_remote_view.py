@@ -3,32 +3,32 @@
 from __future__ import annotations
 
 from replicator.controllers.remote_view import RemoteView
-from tests.support.replicas import World
+from tests.support.replica_mesh import ReplicaMesh
 
 MESA = "mesa"
 
 
-def restarted() -> tuple[World, RemoteView]:
+def restarted() -> tuple[ReplicaMesh, RemoteView]:
     """Return a restarted, disconnected fjord that has mesa's state in its journal."""
-    world = World("fjord", "mesa")
-    for node in world.nodes.values():
+    mesh = ReplicaMesh("fjord", "mesa")
+    for node in mesh.nodes.values():
         node.publish("10.0.0.1")
-    world.connect("fjord", "mesa")
-    world.run(2.0)
-    world["fjord"].save()
-    world.crash("fjord")
-    world["fjord"].publish("10.0.0.1")
-    return world, RemoteView(world["fjord"].replica, ["mesa"], lambda: world.now)
+    mesh.connect("fjord", "mesa")
+    mesh.run(2.0)
+    mesh["fjord"].save()
+    mesh.crash("fjord")
+    mesh["fjord"].publish("10.0.0.1")
+    return mesh, RemoteView(mesh["fjord"].replica, ["mesa"], lambda: mesh.now)
 
 
 def test_a_cluster_is_not_deletable_after_a_restart_until_it_reconnects() -> None:
-    world, others = restarted()
-    assert world["fjord"].remote("mesa").known
+    mesh, others = restarted()
+    assert mesh["fjord"].remote("mesa").known
     assert not others.deletable("mesa")
-    world.run(3.0)
+    mesh.run(3.0)
     assert others.staleness(MESA) == 3.0, "staleness counts from startup"
-    world.connect("fjord", "mesa")
-    world.run(2.0)
+    mesh.connect("fjord", "mesa")
+    mesh.run(2.0)
     assert others.deletable("mesa")
     silent = others.staleness(MESA)
     assert silent is not None
@@ -42,12 +42,12 @@ def test_an_unknown_cluster_is_not_deletable_and_has_no_staleness() -> None:
 
 
 def test_any_cluster_counts_as_a_member_until_the_view_is_current() -> None:
-    world = World("fjord", "mesa", "dune")
-    world.connect("fjord", "mesa")
-    world["mesa"].publish("10.2.0.1")
-    world.run(3.0)
-    replica = world["fjord"].replica
-    others = RemoteView(replica, {"dune"}, lambda: world.now)
+    mesh = ReplicaMesh("fjord", "mesa", "dune")
+    mesh.connect("fjord", "mesa")
+    mesh["mesa"].publish("10.2.0.1")
+    mesh.run(3.0)
+    replica = mesh["fjord"].replica
+    others = RemoteView(replica, {"dune"}, lambda: mesh.now)
 
     assert replica.announcements.relaying
     assert others.member("mesa"), "heard"

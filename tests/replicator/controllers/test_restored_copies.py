@@ -8,14 +8,14 @@ from clusters.model import ChangeOp, ServiceKey
 from clusters.names import derived_name
 from clusters.settings import NamespaceFilter
 from tests.clusters.makers import CART, object_of
-from tests.clusters.multicluster.bed import export
-from tests.support.region import Region
+from tests.clusters.multicluster.import_store import export
+from tests.support.routing_harness import RoutingHarness
 
 COPY = ServiceKey("copy", "cart")
 
 
 def restored(*, exported=False):
-    east = Region()
+    east = RoutingHarness()
     east.service(affinity="none")
     east.exports = {"west": export()}
     east.settle(11)
@@ -59,7 +59,7 @@ def test_a_restored_derived_service_is_replaced_if_the_new_namespace_imports_the
     ],
 )
 def test_a_users_service_that_resembles_a_derived_one_is_not_ours(name, annotations, spec):
-    east = Region()
+    east = RoutingHarness()
     east.catalog.upsert(
         object_of("Service", name, metadata={"annotations": annotations}, spec=spec)
     )
@@ -68,7 +68,7 @@ def test_a_users_service_that_resembles_a_derived_one_is_not_ours(name, annotati
 
 @pytest.mark.parametrize("namespaces", [NamespaceFilter(), NamespaceFilter(("other",))])
 def test_the_import_and_derived_service_of_another_controller_are_kept(namespaces):
-    east = Region(namespaces=namespaces)
+    east = RoutingHarness(namespaces=namespaces)
     owner = {
         "apiVersion": "multicluster.x-k8s.io/v1alpha1",
         "kind": "ServiceImport",

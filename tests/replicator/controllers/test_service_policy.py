@@ -6,8 +6,8 @@ from clusters.model import Endpoint, Port
 from replicator.origins.decisions import Subject
 from replicator.routing.model import Output
 from tests.clusters.makers import CART, object_of
-from tests.clusters.multicluster.bed import export
-from tests.support.region import WEB, Region
+from tests.clusters.multicluster.import_store import export
+from tests.support.routing_harness import WEB, RoutingHarness
 
 BOTH = {"west", "north"}
 DRAIN_EAST = "drain", Subject("east"), "drained"
@@ -16,22 +16,26 @@ EVACUATE_EAST = "evacuate", Subject("east"), "evacuated"
 
 @pytest.fixture
 def east():
-    return Region()
+    return RoutingHarness()
 
 
 def test_a_shortage_fails_over_to_the_nearest_reachable_cluster_and_back(east):
     east.service(min_ready="4", failover="nearest")
-    east.dark()
+    east.set_unreachable()
     east.pods(6)
-    assert east.on() == set()
+    assert east.active_clusters() == set()
     east.pods(2)
-    assert east.on() == {"west"}
-    east.dark("west")
-    assert east.on() == {"north"}
-    east.dark()
-    assert (east.on(), east.on(10)) == (BOTH, {"west"})
+    assert east.active_clusters() == {"west"}
+    east.set_unreachable("west")
+    assert east.active_clusters() == {"north"}
+    east.set_unreachable()
+    assert (east.active_clusters(), east.active_clusters(10)) == (BOTH, {"west"})
     east.pods(6)
-    assert (east.on(), east.on(9), east.on(1)) == ({"west"}, {"west"}, set())
+    assert (east.active_clusters(), east.active_clusters(9), east.active_clusters(1)) == (
+        {"west"},
+        {"west"},
+        set(),
+    )
     because = "because east has fewer ready endpoints than min-ready"
     assert east.events[:2] == [
         ("Failover", f"Traffic goes to east, west {because}."),
@@ -57,9 +61,9 @@ def test_a_failover_list_orders_clusters_and_is_strict_without_a_star(
     east, failover, first, north_dark
 ):
     east.service(failover=failover)
-    assert east.on() == first
-    east.dark("north")
-    assert east.on() == north_dark
+    assert east.active_clusters() == first
+    east.set_unreachable("north")
+    assert east.active_clusters() == north_dark
 
 
 @pytest.mark.parametrize(
@@ -80,9 +84,9 @@ def test_a_bad_annotation_warns_once_and_moves_no_traffic(east, invalid, reason)
     valid = {"min_ready": "2", "failover": "north"}
     east.pods(1)
     east.service(**valid)
-    assert east.on() == {"north"}
+    assert east.active_clusters() == {"north"}
     east.service(**valid | invalid)
-    assert east.on() == {"north"}
+    assert east.active_clusters() == {"north"}
     assert east.settle(60) == []
     assert east.reasons().count(reason) == 1
     assert [one.reason for one in east.planning.warnings[CART]] == [reason]
@@ -93,7 +97,7 @@ def test_a_bad_annotation_warns_once_and_moves_no_traffic(east, invalid, reason)
 
 def test_an_invalid_list_without_a_valid_predecessor_allows_no_remote_cluster(east):
     east.service(failover="west north")
-    assert east.on() == set()
+    assert east.active_clusters() == set()
     assert "Using no remote cluster" in east.events[0][1]
 
 
@@ -137,23 +141,23 @@ def test_rejected_addresses_are_named_on_both_sides(east):
 @pytest.mark.parametrize("namespace", ["shop", "kube-system"])
 def test_a_remote_address_is_dropped_while_a_local_pod_has_it(east, namespace):
     east.service()
-    assert east.on() == BOTH
+    assert east.active_clusters() == BOTH
     assert CART in east.pods(2, "ledger", "10.2.0", namespace).owned
-    assert east.on() == {"north"}
+    assert east.active_clusters() == {"north"}
     assert (
         f"10.2.0.1 of west is pod {namespace}/ledger-0" in dict(east.events)["OverlappingAddresses"]
     )
     assert not east.router.probeable("west", CART)
     east.pods(0, "ledger", namespace=namespace)
     east.router.subscribe((touched := []).extend)
-    assert (east.on(), set(touched)) == (BOTH, {CART})
+    assert (east.active_clusters(), set(touched)) == (BOTH, {CART})
 
 
 @pytest.mark.parametrize("left", [0, 1])
 def test_objects_left_by_a_removed_selector_do_not_empty_the_service(east, left):
     east.pods(left)
     east.service({"selector": None})
-    assert east.on() == BOTH
+    assert east.active_clusters() == BOTH
     assert east.reasons() == ["LeftoverEndpoints"] * left
 
 
@@ -166,24 +170,24 @@ def test_only_an_evacuation_moves_the_local_clients_of_a_backend(east):
     assert len(east.catalog.local(CART).endpoints) == 2, "they are exported under the global name"
     east.settle()
     east.decide(DRAIN_EAST)
-    assert east.on(10) == {"east"}
+    assert east.active_clusters(10) == {"east"}
     assert east.router.route(CART, Output.XDS).active == ("east",)
     east.decide(DRAIN_EAST, EVACUATE_EAST)
     assert [".east-" in change.name for change in east.settle()] == [False, False, True]
-    assert east.on() == set(east.router.route(CART, Output.XDS).active) == BOTH
-    east.dark("west", "north")
-    assert east.on() == {"east"}
+    assert east.active_clusters() == set(east.router.route(CART, Output.XDS).active) == BOTH
+    east.set_unreachable("west", "north")
+    assert east.active_clusters() == {"east"}
     east.service({"selector": None}, backend="Pods!")
-    assert east.on() == {"east"}
+    assert east.active_clusters() == {"east"}
     assert "InvalidBackend" in east.reasons()
 
 
 def test_remote_affinity_uses_local_pods_last(east):
     east.service({"selector": None}, backend="pods", affinity="remote")
     east.pods(1, "pods")
-    assert east.on() == BOTH
+    assert east.active_clusters() == BOTH
     east.publish(west=0, north=0)
-    assert east.on() == {"east"}
+    assert east.active_clusters() == {"east"}
 
 
 def test_an_import_follows_its_own_annotations_and_an_evacuation(east):
@@ -191,20 +195,20 @@ def test_an_import_follows_its_own_annotations_and_an_evacuation(east):
     east.catalog.upsert(object_of("ServiceExport", "cart"))
     east.pods(1)
     east.exports = {"west": export(1), "north": export(2)}
-    assert east.on() == {"east", *BOTH}
+    assert east.active_clusters() == {"east", *BOTH}
     east.annotate_import(affinity="local", failover="north,*")
     east.settle()
-    assert east.on(10) == {"east"}
+    assert east.active_clusters(10) == {"east"}
     east.decide(DRAIN_EAST, EVACUATE_EAST)
-    assert east.on() == {"north"}
+    assert east.active_clusters() == {"north"}
     assert east.events[-1] == ("Failover", "Traffic goes to north because east is drained.")
 
 
 def test_an_import_reports_lost_endpoints_but_not_its_own_removal(east):
     east.exports = {"west": export(1)}
-    assert east.on() == {"west"}
+    assert east.active_clusters() == {"west"}
     east.publish(west=0)
-    assert (east.on(), east.reasons()) == (set(), ["NoEndpoints"])
+    assert (east.active_clusters(), east.reasons()) == (set(), ["NoEndpoints"])
     east.publish(west=2)
     east.settle(60)
     east.exports = {}
@@ -217,8 +221,8 @@ def test_probes_and_affinity_leave_a_headless_import_alone(east):
     east.exports = {name: export(1, type="Headless") for name in BOTH}
     east.settle()
     east.annotate_import(affinity="local", failover="nearest")
-    east.dark("north")
-    assert east.on() == east.on(10) == BOTH
+    east.set_unreachable("north")
+    assert east.active_clusters() == east.active_clusters(10) == BOTH
     assert east.reasons() == ["PolicyHasNoEffect"]
 
 
@@ -227,7 +231,7 @@ def test_each_family_of_the_service_fails_over_separately(east, families, on):
     east.service({"ipFamilies": families})
     east.pods(1)
     east.remote["west"].append(Endpoint("fd00::1", WEB))
-    assert east.on() == on
+    assert east.active_clusters() == on
     assert {one.family for one in east.router.probeable("west", CART)} == set(families)
     assert east.router.route(CART, Output.GLOBAL).clusters["west"].endpoints.ready == len(on)
 
@@ -251,20 +255,20 @@ def test_the_owner_and_the_importer_can_each_opt_out_of_probes(east):
 
 def test_nearest_uses_the_agents_links_until_probes_have_measured(east):
     east.service(failover="nearest")
-    assert east.on() == BOTH
+    assert east.active_clusters() == BOTH
     east.router.subscribe((touched := []).extend)
     east.router.set_link_bands({"west": 3, "north": 1})
     assert touched == [CART]
-    assert (east.on(), east.on(10)) == (BOTH, {"north"})
-    east.dark()
-    assert (east.on(), east.on(10)) == (BOTH, {"west"})
+    assert (east.active_clusters(), east.active_clusters(10)) == (BOTH, {"north"})
+    east.set_unreachable()
+    assert (east.active_clusters(), east.active_clusters(10)) == (BOTH, {"west"})
 
 
 def test_reading_a_route_does_not_suppress_its_failback_notification(east):
     east.service()
     east.settle()
     east.pods(1)
-    assert east.on() == BOTH
+    assert east.active_clusters() == BOTH
     east.clock.advance(10)
     assert east.router.route(CART, Output.GLOBAL).active == ("east",)
     east.router.subscribe((touched := []).extend)
@@ -288,7 +292,7 @@ def test_an_address_in_use_is_not_also_written_turned_off(east):
         east.remote[name].append(Endpoint("10.9.0.1", WEB))
     east.service(failover="west,north")
     assert conditions() == [True]
-    east.dark("west")
+    east.set_unreachable("west")
     assert conditions() == [True]
     east.replace_agent()
     assert east.settle() == []
@@ -300,7 +304,7 @@ def test_a_backend_whose_port_names_differ_is_reported(east):
     east.service({"selector": None, "ports": [{"name": "web", "port": 80}]}, backend="pods")
     east.publish(west=0, north=0)
     east.pods(1, "pods")
-    assert east.on() == set()
+    assert east.active_clusters() == set()
     assert "http of backend pods" in dict(east.events)["PortsLeftOut"]
 
 
@@ -323,9 +327,9 @@ def served(east, output):
 def test_xds_and_discovery_clients_do_not_fail_over_by_ip_family(east, output):
     east.publish(west=1, north=1)
     east.remote["west"].append(Endpoint("fd00::1", WEB))
-    east.dark("west")
+    east.set_unreachable("west")
     assert served(east, output) == {"10.3.0.1"}
-    east.dark()
+    east.set_unreachable()
     east.decide(("drain", Subject("west"), "drained"))
     assert served(east, output) == {"10.3.0.1"}
     east.decide()
@@ -339,7 +343,7 @@ def test_xds_and_discovery_clients_do_not_fail_over_by_ip_family(east, output):
 def test_a_drain_explains_the_route_even_if_the_cluster_then_goes_down(east):
     east.service()
     east.decide(("drain", Subject("west"), "drained"))
-    east.dark("west")
+    east.set_unreachable("west")
     assert east.router.route(CART, Output.GLOBAL).summary.causes["west"] == "drained"
     east.publish(north=0)
     assert east.router.route(CART, Output.GLOBAL).summary.causes["west"] == "unreachable"

@@ -23,9 +23,9 @@ from clusters.work_queue import WorkQueue
 from replicator.controllers.importer import Importer
 from replicator.controllers.shadow import OURS, THEIRS, Shadow
 from tests.clusters.makers import CART, entry, slice_of
-from tests.clusters.multicluster.bed import export
+from tests.clusters.multicluster.import_store import export
 from tests.support.clock import FakeClock
-from tests.support.routing import Remotes, StaticCluster, planning_of
+from tests.support.routing import FakeRemoteView, StaticCluster, planning_of
 
 WEB = (Port("http", 8080),)
 CLUSTER_SET = "multicluster.kubernetes.io/"
@@ -48,7 +48,7 @@ class ShadowHarness:
         self.local = LocalService(CART)
         self.exports: dict[str, ExportedService] = {"mesa": export(1)}
         self.timed: list[tuple[str, float]] = []
-        self.others = Remotes(exports=lambda _: self.exports)
+        self.others = FakeRemoteView(exports=lambda _: self.exports)
         cluster = StaticCluster(lambda _: self.local)
         self.planning = planning_of(cluster, self.others, self.clock, mcs=True)
         self.planning.inventory.imports_served = True
@@ -164,7 +164,7 @@ class Canary:
             cluster="fjord", seed=1, services=0, endpoints=0, churn=0.0, clock=self.clock
         )
         queue = WorkQueue(self.clock)
-        others = Remotes(view=lambda _: {"mesa": [Endpoint("10.2.0.1", WEB)]})
+        others = FakeRemoteView(view=lambda _: {"mesa": [Endpoint("10.2.0.1", WEB)]})
         self.planning = planning_of(self.cluster, others, self.clock, queue)
         self.shadow = Shadow(
             self.planning.planner, NamespaceFilter(("ba*",)), self.cluster.owned, self.clock

@@ -9,17 +9,19 @@ import pytest
 from clusters.model import Endpoint, Port, ServiceKey
 from replicator.origins.decisions import Subject
 from replicator.routing.staleness import Policy
-from tests.support.importing import CART, Bed, at_work
+from tests.support.importer_harness import CART, ImporterHarness, running_importer
 
 
 @pytest.fixture
-async def harness() -> AsyncIterator[Bed]:
-    async with at_work(Bed()) as made:
+async def harness() -> AsyncIterator[ImporterHarness]:
+    async with running_importer(ImporterHarness()) as made:
         yield made
 
 
-async def test_a_clusters_slices_are_not_deleted_until_its_state_is_known(harness: Bed) -> None:
-    harness.offer("10.20.1.4")
+async def test_a_clusters_slices_are_not_deleted_until_its_state_is_known(
+    harness: ImporterHarness,
+) -> None:
+    harness.set_remote("10.20.1.4")
     await harness.settle()
     harness.view.clear()
     harness.known.clear()
@@ -36,111 +38,113 @@ UP = {("10.20.1.4", True, True, False), ("10.20.1.5", True, True, False)}
 DOWN = {(address, False, False, terminating) for address, _, _, terminating in UP}
 
 
-async def import_from_fjord(harness: Bed, *, ready_here: bool = True) -> None:
+async def import_from_fjord(harness: ImporterHarness, *, ready_here: bool = True) -> None:
     """Import two endpoints from fjord and receive its heartbeats."""
-    harness.offer("10.20.1.4", "10.20.1.5")
+    harness.set_remote("10.20.1.4", "10.20.1.5")
     harness.ready_here = ready_here
-    await harness.hear("fjord")
+    await harness.heartbeat("fjord")
     await harness.settle()
-    await harness.hear("fjord")
+    await harness.heartbeat("fjord")
     assert harness.conditions == UP
 
 
 @pytest.mark.covers("C49")
-async def test_the_default_stale_policy_keeps_endpoints_ready_indefinitely(harness: Bed) -> None:
+async def test_the_default_stale_policy_keeps_endpoints_ready_indefinitely(
+    harness: ImporterHarness,
+) -> None:
     await import_from_fjord(harness)
-    await harness.pass_by(86_400.0)
+    await harness.advance(86_400.0)
     await harness.settle()
     assert harness.conditions == UP
-    await harness.hear("fjord")
+    await harness.heartbeat("fjord")
     assert harness.counters() == {"create": 1}
 
 
 @pytest.mark.covers("C49")
 async def test_the_not_ready_policy_turns_stale_endpoints_off_and_restores_them() -> None:
-    async with at_work(Bed(Policy.NOT_READY)) as harness:
+    async with running_importer(ImporterHarness(Policy.NOT_READY)) as harness:
         await import_from_fjord(harness)
         before = harness.cluster.owned(CART)
-        await harness.pass_by(59.0)
+        await harness.advance(59.0)
         assert harness.conditions == UP
-        await harness.pass_by(1.0)
+        await harness.advance(1.0)
         assert harness.conditions == DOWN
-        await harness.pass_by(86_400.0)
+        await harness.advance(86_400.0)
         await harness.settle()
         assert harness.counters() == {"create": 1, "update": 1}
-        await harness.hear("fjord")
+        await harness.heartbeat("fjord")
         assert harness.conditions == DOWN, "a single heartbeat may be a delayed one"
-        await harness.hear("fjord")
+        await harness.heartbeat("fjord")
         after = harness.cluster.owned(CART)
         strip = ("resourceVersion", "generation")
         for manifest in (*before, *after):
             for name in strip:
                 manifest["metadata"].pop(name, None)
         assert after == before
-        await harness.pass_by(300.0, "fjord")
+        await harness.advance(300.0, "fjord")
         await harness.settle()
         assert harness.counters() == {"create": 1, "update": 2}
 
 
 async def test_the_not_ready_policy_preserves_the_terminating_condition() -> None:
-    async with at_work(Bed(Policy.NOT_READY)) as harness:
+    async with running_importer(ImporterHarness(Policy.NOT_READY)) as harness:
         harness.ready_here = True
         ports = (Port("http", 8080),)
         harness.view["fjord"] = [
             Endpoint("10.20.1.4", ports, ready=False, serving=True, terminating=True)
         ]
-        await harness.hear("fjord")
+        await harness.heartbeat("fjord")
         await harness.settle()
-        await harness.pass_by(60.0)
+        await harness.advance(60.0)
         assert harness.conditions == {("10.20.1.4", False, False, True)}
 
 
 @pytest.mark.covers("C49")
 async def test_the_withdraw_policy_deletes_stale_endpoints_and_restores_them() -> None:
-    async with at_work(Bed(Policy.WITHDRAW)) as harness:
+    async with running_importer(ImporterHarness(Policy.WITHDRAW)) as harness:
         harness.known.add("tundra")
-        harness.offer("10.40.1.4", cluster="tundra")
+        harness.set_remote("10.40.1.4", cluster="tundra")
         await import_from_both(harness)
-        await harness.pass_by(599.0, "tundra")
+        await harness.advance(599.0, "tundra")
         assert harness.written == ["10.20.1.4", "10.20.1.5", "10.40.1.4"]
-        await harness.pass_by(1.0, "tundra")
+        await harness.advance(1.0, "tundra")
         assert harness.written == ["10.40.1.4"]
-        await harness.hear("fjord", "tundra")
-        await harness.hear("fjord", "tundra")
+        await harness.heartbeat("fjord", "tundra")
+        await harness.heartbeat("fjord", "tundra")
         assert harness.written == ["10.20.1.4", "10.20.1.5", "10.40.1.4"]
         assert harness.counters() == {"create": 3, "delete": 1}
 
 
-async def import_from_both(harness: Bed) -> None:
+async def import_from_both(harness: ImporterHarness) -> None:
     """Import two endpoints from fjord and receive heartbeats from fjord and tundra."""
-    harness.offer("10.20.1.4", "10.20.1.5")
+    harness.set_remote("10.20.1.4", "10.20.1.5")
     for _ in range(2):
-        await harness.hear("fjord", "tundra")
+        await harness.heartbeat("fjord", "tundra")
     await harness.settle()
 
 
 @pytest.mark.parametrize("policy", [Policy.NOT_READY, Policy.WITHDRAW])
 async def test_the_last_endpoints_of_a_service_are_not_withdrawn(policy) -> None:
-    async with at_work(Bed(policy)) as harness:
+    async with running_importer(ImporterHarness(policy)) as harness:
         await import_from_fjord(harness, ready_here=False)
-        await harness.pass_by(86_400.0)
+        await harness.advance(86_400.0)
         assert harness.conditions == UP
         assert harness.counters() == {"create": 1}
 
 
 async def test_withdraw_last_removes_the_last_endpoints_of_a_service() -> None:
-    async with at_work(Bed(Policy.WITHDRAW, withdraw_last=True)) as harness:
+    async with running_importer(ImporterHarness(Policy.WITHDRAW, withdraw_last=True)) as harness:
         await import_from_fjord(harness)
-        await harness.pass_by(600.0)
+        await harness.advance(600.0)
         assert harness.written == []
 
 
 async def test_withdrawn_endpoints_return_when_no_others_remain() -> None:
-    async with at_work(Bed(Policy.WITHDRAW)) as harness:
+    async with running_importer(ImporterHarness(Policy.WITHDRAW)) as harness:
         harness.known.add("tundra")
-        harness.offer("10.40.1.4", cluster="tundra")
+        harness.set_remote("10.40.1.4", cluster="tundra")
         await import_from_both(harness)
-        await harness.pass_by(600.0, "tundra")
+        await harness.advance(600.0, "tundra")
         assert harness.written == ["10.40.1.4"]
         del harness.view["tundra"]
         await harness.settle()
@@ -149,30 +153,30 @@ async def test_withdrawn_endpoints_return_when_no_others_remain() -> None:
 
 @pytest.mark.covers("C79")
 async def test_a_restart_preserves_the_readiness_of_stale_and_fresh_clusters() -> None:
-    async with at_work(Bed(Policy.NOT_READY)) as harness:
+    async with running_importer(ImporterHarness(Policy.NOT_READY)) as harness:
         harness.known.add("tundra")
         await import_from_fjord(harness)
-        await harness.pass_by(60.0)
-        harness.offer("10.40.1.4", cluster="tundra")
+        await harness.advance(60.0)
+        harness.set_remote("10.40.1.4", cluster="tundra")
         await harness.settle()
         before = harness.counters()
         down = harness.conditions
         assert down == DOWN | {("10.40.1.4", True, True, False)}
 
-        successor = Bed(Policy.NOT_READY, cluster=harness.cluster)
+        successor = ImporterHarness(Policy.NOT_READY, cluster=harness.cluster)
         successor.view, successor.known, successor.current = harness.view, harness.known, False
         successor.fresh_at = {"fjord": None, "tundra": None}
-        async with at_work(successor):
+        async with running_importer(successor):
             await successor.review()
             await successor.settle()
-            await successor.pass_by(100.0)
+            await successor.advance(100.0)
             assert harness.conditions == down
             successor.current = True
-            await successor.hear("tundra")
-            await successor.hear("tundra")
+            await successor.heartbeat("tundra")
+            await successor.heartbeat("tundra")
             assert successor.counters() == {}
             assert harness.conditions == down
-            successor.offer("10.40.1.5", cluster="tundra")
+            successor.set_remote("10.40.1.5", cluster="tundra")
             await successor.settle()
             assert ("10.40.1.5", True, True, False) in harness.conditions
             assert harness.conditions >= DOWN
@@ -180,21 +184,21 @@ async def test_a_restart_preserves_the_readiness_of_stale_and_fresh_clusters() -
 
 
 async def test_a_restarted_agent_deletes_orphaned_slices_only_after_a_heartbeat() -> None:
-    async with at_work(Bed(Policy.NOT_READY)) as harness:
+    async with running_importer(ImporterHarness(Policy.NOT_READY)) as harness:
         await import_from_fjord(harness)
-        successor = Bed(Policy.NOT_READY, cluster=harness.cluster)
+        successor = ImporterHarness(Policy.NOT_READY, cluster=harness.cluster)
         successor.fresh_at = {"fjord": None}
-        async with at_work(successor):
+        async with running_importer(successor):
             await successor.review()
             await successor.settle()
             assert successor.conditions == UP
-            await successor.hear("fjord")
-            await successor.hear("fjord")
+            await successor.heartbeat("fjord")
+            await successor.heartbeat("fjord")
             assert successor.written == [], "the service is found through its slices"
 
 
 async def test_a_stale_cluster_requeues_only_its_own_services() -> None:
-    made = Bed(Policy.NOT_READY)
+    made = ImporterHarness(Policy.NOT_READY)
     touched: list[ServiceKey] = []
     made.planning.router.subscribe(touched.extend)
     other = ServiceKey("shop", "other")
@@ -215,106 +219,110 @@ async def test_a_stale_cluster_requeues_only_its_own_services() -> None:
     assert touched == [CART]
 
 
-async def restarted(harness: Bed) -> Bed:
+async def restarted(harness: ImporterHarness) -> ImporterHarness:
     """Return a restarted agent that has fjord in its journal but no heartbeat from it."""
-    successor = Bed(cluster=harness.cluster, stored=("fjord",))
+    successor = ImporterHarness(cluster=harness.cluster, stored=("fjord",))
     successor.known.clear()
     successor.fresh_at = {"fjord": None}
     return successor
 
 
 @pytest.mark.covers("P22")
-async def test_journaled_endpoints_do_not_overwrite_slices_before_a_heartbeat(harness: Bed) -> None:
-    harness.offer("10.20.1.4", "10.20.1.5")
-    harness.offer("10.20.1.4")
+async def test_journaled_endpoints_do_not_overwrite_slices_before_a_heartbeat(
+    harness: ImporterHarness,
+) -> None:
+    harness.set_remote("10.20.1.4", "10.20.1.5")
+    harness.set_remote("10.20.1.4")
     await harness.settle()
     successor = await restarted(harness)
-    successor.offer("10.20.1.4", "10.20.1.5")
-    async with at_work(successor):
+    successor.set_remote("10.20.1.4", "10.20.1.5")
+    async with running_importer(successor):
         await successor.settle()
-        await successor.pass_by(9.0)
+        await successor.advance(9.0)
         assert harness.written == ["10.20.1.4"]
         assert successor.planning.problems() == []
         successor.known.add("fjord")
-        successor.offer("10.20.1.6")
-        await successor.hear("fjord")
+        successor.set_remote("10.20.1.6")
+        await successor.heartbeat("fjord")
         assert harness.written == ["10.20.1.6"]
 
 
-async def test_journaled_state_removes_no_endpoint_before_a_heartbeat(harness: Bed) -> None:
-    harness.offer("10.20.1.4", "10.20.1.5")
+async def test_journaled_state_removes_no_endpoint_before_a_heartbeat(
+    harness: ImporterHarness,
+) -> None:
+    harness.set_remote("10.20.1.4", "10.20.1.5")
     await harness.settle()
     successor = await restarted(harness)
     successor.known.add("fjord")
-    successor.offer("10.20.1.4")
-    async with at_work(successor):
-        await successor.pass_by(9.0)
+    successor.set_remote("10.20.1.4")
+    async with running_importer(successor):
+        await successor.advance(9.0)
         await successor.settle()
         assert harness.written == ["10.20.1.4", "10.20.1.5"]
-        await successor.hear("fjord")
+        await successor.heartbeat("fjord")
         assert harness.written == ["10.20.1.4"]
 
 
 @pytest.mark.parametrize("written", [[], ["10.20.1.4"]])
 async def test_the_journal_of_an_unheard_cluster_is_used_only_without_slices(harness, written):
     """A former leader's journal can be much older than the slices."""
-    harness.offer(*written)
+    harness.set_remote(*written)
     await harness.settle()
     successor = await restarted(harness)
-    successor.offer("10.20.1.5")
-    async with at_work(successor):
-        await successor.pass_by(10.0)
+    successor.set_remote("10.20.1.5")
+    async with running_importer(successor):
+        await successor.advance(10.0)
         assert harness.written == (written or ["10.20.1.5"])
         (problem,) = successor.planning.problems()
         assert problem["code"] == "view_unconfirmed"
         successor.known.add("fjord")
-        successor.offer("10.20.1.4", "10.20.1.5")
-        await successor.hear("fjord")
+        successor.set_remote("10.20.1.4", "10.20.1.5")
+        await successor.heartbeat("fjord")
         assert sorted(harness.written) == ["10.20.1.4", "10.20.1.5"]
         assert successor.planning.problems() == []
 
 
 async def test_the_withdraw_policy_applies_to_a_cluster_silent_since_startup() -> None:
-    async with at_work(Bed(Policy.WITHDRAW, withdraw_last=True)) as harness:
+    async with running_importer(ImporterHarness(Policy.WITHDRAW, withdraw_last=True)) as harness:
         await import_from_fjord(harness)
-        successor = Bed(
+        successor = ImporterHarness(
             Policy.WITHDRAW, withdraw_last=True, cluster=harness.cluster, stored=("fjord",)
         )
         successor.known.clear()
         successor.view = harness.view
         successor.fresh_at = {"fjord": None}
-        async with at_work(successor):
-            await successor.pass_by(599.0)
+        async with running_importer(successor):
+            await successor.advance(599.0)
             assert harness.conditions == UP
-            await successor.pass_by(1.0)
+            await successor.advance(1.0)
             assert harness.written == []
 
 
 # ---- Mass withdrawals ----------------------------------------------------------------------------
 
 
-async def return_from_stale(harness: Bed, *addresses: str) -> None:
+async def return_from_stale(harness: ImporterHarness, *addresses: str) -> None:
     """Let fjord export eight addresses, go stale, and return with ``addresses``."""
-    harness.offer(*(f"10.20.1.{n}" for n in range(1, 9)))
-    await harness.hear("fjord")
+    harness.set_remote(*(f"10.20.1.{n}" for n in range(1, 9)))
+    await harness.heartbeat("fjord")
     await harness.settle()
-    await harness.pass_by(60.0)
-    harness.offer(*addresses)
-    await harness.hear("fjord")
+    await harness.advance(60.0)
+    harness.set_remote(*addresses)
+    await harness.heartbeat("fjord")
     await harness.settle()
 
 
 async def test_a_mass_withdrawal_after_staleness_waits_for_steady_heartbeats(
-    harness: Bed,
+    harness: ImporterHarness,
 ) -> None:
     await return_from_stale(harness, "10.20.1.1", "10.20.1.2", "10.20.1.9")
     assert len(harness.written) == 9, "additions are written, removals are deferred"
     (problem,) = harness.planning.problems()
     assert problem["code"] == "withdrawal_held"
     assert "6 of 9 of shop/cart" in problem["message"]
-    await harness.pass_by(14.9, "fjord")
+    await harness.advance(14.9, "fjord")
     assert len(harness.written) == 9
-    await harness.pass_by(0.1, "fjord")
+    await harness.advance(0.1, "fjord")
     assert sorted(harness.written) == ["10.20.1.1", "10.20.1.2", "10.20.1.9"]
     assert harness.planning.problems() == []
 
@@ -326,23 +334,23 @@ async def test_probing_another_cluster_does_not_change_a_deferred_withdrawal(har
     assert harness.planning.withdrawals.held == [held]
 
 
-async def test_release_applies_a_deferred_withdrawal(harness: Bed) -> None:
+async def test_release_applies_a_deferred_withdrawal(harness: ImporterHarness) -> None:
     await return_from_stale(harness)
     assert len(harness.written) == 8
     assert harness.planning.release("tundra", None) == []
     expected = {"service": "shop/cart", "cluster": "fjord", "removed": 8, "written": 8}
     assert harness.planning.release("fjord", CART) == [expected]
-    await harness.quiet()
+    await harness.drain_queue()
     assert harness.written == []
     assert harness.planning.withdrawals.held == []
 
 
 async def test_a_withdrawal_is_not_deferred_if_it_is_small_or_the_cluster_is_fresh(
-    harness: Bed,
+    harness: ImporterHarness,
 ) -> None:
     await return_from_stale(harness, *(f"10.20.1.{n}" for n in range(1, 5)))
     assert len(harness.written) == 4
-    await harness.pass_by(90.0, "fjord")
+    await harness.advance(90.0, "fjord")
     harness.view.clear()
     await harness.settle()
     assert harness.written == []
@@ -351,15 +359,15 @@ async def test_a_withdrawal_is_not_deferred_if_it_is_small_or_the_cluster_is_fre
 # ---- Drains, weights and stale policy decisions --------------------------------------------------
 
 
-def ready(harness: Bed) -> list[str]:
+def ready(harness: ImporterHarness) -> list[str]:
     return sorted(address for address, is_ready, _, _ in harness.conditions if is_ready)
 
 
 async def test_a_drained_cluster_is_written_as_neither_ready_nor_serving_until_undrained() -> None:
-    async with at_work(Bed()) as harness:
+    async with running_importer(ImporterHarness()) as harness:
         harness.known.add("tundra")
-        harness.offer("10.20.1.4", "10.20.1.5")
-        harness.offer("10.40.1.4", cluster="tundra")
+        harness.set_remote("10.20.1.4", "10.20.1.5")
+        harness.set_remote("10.40.1.4", cluster="tundra")
         await harness.settle()
         await harness.decide(("drain", Subject("fjord"), "drained"))
         assert ready(harness) == ["10.40.1.4"]
@@ -372,8 +380,8 @@ async def test_a_drained_cluster_is_written_as_neither_ready_nor_serving_until_u
 
 
 async def test_the_last_ready_endpoints_are_drained_only_by_drain_last() -> None:
-    async with at_work(Bed()) as harness:
-        harness.offer("10.20.1.4", "10.20.1.5")
+    async with running_importer(ImporterHarness()) as harness:
+        harness.set_remote("10.20.1.4", "10.20.1.5")
         await harness.settle()
         await harness.decide(("drain", Subject("fjord"), "drained"))
         assert ready(harness) == ["10.20.1.4", "10.20.1.5"]
@@ -389,10 +397,10 @@ async def test_the_last_ready_endpoints_are_drained_only_by_drain_last() -> None
 
 
 async def test_a_weight_keeps_its_share_ready_and_a_drain_overrides_it() -> None:
-    async with at_work(Bed()) as harness:
+    async with running_importer(ImporterHarness()) as harness:
         harness.known.add("tundra")
-        harness.offer(*(f"10.20.1.{n}" for n in range(1, 11)))
-        harness.offer("10.40.1.4", cluster="tundra")
+        harness.set_remote(*(f"10.20.1.{n}" for n in range(1, 11)))
+        harness.set_remote("10.40.1.4", cluster="tundra")
         await harness.decide(("weight", Subject("fjord"), 30))
         assert len(ready(harness)) == 4
         await harness.decide(
@@ -402,10 +410,10 @@ async def test_a_weight_keeps_its_share_ready_and_a_drain_overrides_it() -> None
 
 
 async def test_a_stale_policy_decision_overrides_the_configured_policy() -> None:
-    async with at_work(Bed(Policy.KEEP)) as harness:
+    async with running_importer(ImporterHarness(Policy.KEEP)) as harness:
         await harness.decide(("stale", Subject("", "shop", "cart"), "not-ready"))
         await import_from_fjord(harness)
-        await harness.pass_by(60.0)
+        await harness.advance(60.0)
         assert harness.conditions == DOWN
         await harness.decide(("stale", Subject("", "shop", "cart"), "keep"))
         assert harness.conditions == UP

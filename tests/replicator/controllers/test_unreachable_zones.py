@@ -8,14 +8,14 @@ from clusters.model import Priority
 from replicator.origins.decisions import Subject
 from replicator.routing.model import Output
 from tests.clusters.makers import CART
-from tests.support.region import Region
+from tests.support.routing_harness import RoutingHarness
 
 ZONE_A, ZONE_B, NORTH = {"10.2.0.1"}, {"10.2.0.2"}, {"10.3.0.1", "10.3.0.2"}
 
 
 @pytest.fixture
 def east():
-    region = Region()
+    region = RoutingHarness()
     region.service(failover="west,north")
     region.publish_zones("west", "a", "b")
     region.settle()
@@ -28,11 +28,11 @@ def proxied(region, seconds=0.0):
 
 
 def test_traffic_leaves_an_unreachable_zone_urgently_and_returns_with_it(east):
-    east.dark_zones(west=["b"])
+    east.set_unreachable_zones(west=["b"])
     writes = [one for one in east.planning.plan(CART) if one.kind == "EndpointSlice"]
     assert [one.priority for one in writes] == [Priority.REROUTE]
     assert proxied(east) == ZONE_A
-    east.dark_zones()
+    east.set_unreachable_zones()
     assert proxied(east) == ZONE_A | ZONE_B
 
 
@@ -40,7 +40,7 @@ def test_the_failover_event_names_the_unreachable_zone(east):
     east.pods(1)
     east.service(affinity="none")
     east.settle(60)
-    east.dark_zones(west=["b"])
+    east.set_unreachable_zones(west=["b"])
     east.settle()
     message = "Traffic goes to east, north, west because zone b of west is unreachable."
     assert east.events[-1] == ("Failover", message)
@@ -48,20 +48,20 @@ def test_the_failover_event_names_the_unreachable_zone(east):
 
 def test_min_ready_spills_to_the_next_cluster(east):
     east.service(failover="west,north", min_ready="2")
-    east.dark_zones(west=["b"])
+    east.set_unreachable_zones(west=["b"])
     assert proxied(east) == ZONE_A | NORTH
 
 
 def test_a_zone_of_the_same_name_in_another_cluster_stays_in_use(east):
     east.service(affinity="none")
     east.publish_zones("north", "a", "b")
-    east.dark_zones(west=["b"])
+    east.set_unreachable_zones(west=["b"])
     assert proxied(east) == ZONE_A | NORTH
 
 
 def test_a_cluster_with_pods_only_in_an_unreachable_zone_is_the_last_resort(east):
     east.publish_zones("west", "b")
-    east.dark_zones(west=["b"])
+    east.set_unreachable_zones(west=["b"])
     assert proxied(east) == NORTH
     east.decide(("drain", Subject("north"), "drained"))
     assert proxied(east) == NORTH
@@ -72,19 +72,19 @@ def test_a_cluster_with_pods_only_in_an_unreachable_zone_is_the_last_resort(east
 
 
 def test_xds_clients_leave_an_unreachable_zone(east):
-    east.dark_zones(west=["b"])
+    east.set_unreachable_zones(west=["b"])
     part = east.router.route(CART, Output.XDS).clusters["west"]
     assert {one.address for one in part.endpoints if one.ready} == ZONE_A
     assert (part.published.ready, part.unreachable_zones) == (2, ("b",))
 
 
 def test_a_new_leader_keeps_the_zone_of_a_silent_cluster_off(east):
-    east.dark_zones(west=["b"])
+    east.set_unreachable_zones(west=["b"])
     east.settle()
     east.replace_agent()
     assert east.settle() == []
     assert {one.zone for one in east.router.probeable("west", CART)} == {"a", "b"}
-    east.dark_zones(west=["a"])
+    east.set_unreachable_zones(west=["a"])
     assert proxied(east) == ZONE_B
 
 
@@ -96,6 +96,6 @@ def test_a_slice_of_version_1_1_records_zones_only_with_its_next_write(east):
     annotations["replicator.dev/format"] = "1.1"
     east.catalog.upsert(manifest)
     assert east.settle() == []
-    east.dark_zones(west=["b"])
+    east.set_unreachable_zones(west=["b"])
     (write,) = east.settle()
     assert "replicator.dev/zones" in write.manifest["metadata"]["annotations"]

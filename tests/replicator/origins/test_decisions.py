@@ -48,7 +48,7 @@ from replicator.origins.decisions import (
 )
 from replicator.origins.schema import DECISION, ENDPOINT, check_entry
 from tests.support.decisions import decision
-from tests.support.replicas import CART
+from tests.support.replica_mesh import CART
 
 TOPICS: tuple[Topic, ...] = (
     (MEMBER, Subject("mesa")),

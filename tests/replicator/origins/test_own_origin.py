@@ -16,7 +16,7 @@ from replicator.origins.own_origin import OwnBatch, OwnOrigin
 from replicator.origins.schema import MAX_ENTRY_BYTES, check_entry
 from replicator.protocol.messages import Record
 from testbed.signers import FakeSigner, FakeVerifier
-from tests.support.replicas import live
+from tests.support.replica_mesh import live
 
 FJORD = "fjord"
 CART = ServiceKey("shop", "cart")

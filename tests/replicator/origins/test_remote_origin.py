@@ -13,15 +13,15 @@ from replicator.errors import ProtocolError
 from replicator.origins.remote_origin import SLICE, ChunkOutcome, RemoteOrigin, Taken
 from replicator.protocol import messages as m
 from testbed.signers import FakeVerifier
-from tests.support.puppets import Author
-from tests.support.replicas import CART, World, live
+from tests.support.replica_mesh import CART, ReplicaMesh, live
+from tests.support.scripted_peers import ScriptedOrigin
 
 
 class OriginAndReplica:
     """The writer of an origin and one replica of it."""
 
     def __init__(self) -> None:
-        self.author = Author(World(), "fjord")
+        self.author = ScriptedOrigin(ReplicaMesh(), "fjord")
         self.remote = RemoteOrigin(self.author.own.origin)
         self.verifier = FakeVerifier()
 
@@ -254,12 +254,12 @@ def test_outdated_transfer_does_not_disturb_one_in_progress() -> None:
 
 def test_transfer_from_an_older_epoch_is_ignored() -> None:
     pair = OriginAndReplica()
-    zombie = Author(pair.author.world, "fjord")
+    zombie = ScriptedOrigin(pair.author.mesh, "fjord")
     pair.author.publish("10.20.1.4")
     pair.author.own.open_epoch(4)
     pair.author.publish("10.20.1.4")
     pair.committed()
-    pair.author.world.now = 500.0
+    pair.author.mesh.now = 500.0
     zombie.publish("10.66.6.6")
     for snapshot in (True, False):
         assert pair.take(zombie.transfer(snapshot=snapshot)).outcome is ChunkOutcome.IGNORED
@@ -296,7 +296,9 @@ def test_head_signed_with_a_new_key_needs_the_new_certificate_record() -> None:
     pair.author.publish("10.20.1.4")
     pair.committed()
     old = pair.author.record
-    pair.author.own.signer = pair.author.signer = Author(pair.author.world, "fjord", key="2").signer
+    pair.author.own.signer = pair.author.signer = ScriptedOrigin(
+        pair.author.mesh, "fjord", key="2"
+    ).signer
     pair.author.own.reissue(pair.author.wall_ns + 5)
     chunk = pair.author.transfer(pair.author.head.stamp, snapshot=False)
     with pytest.raises(ProtocolError) as caught:
@@ -397,7 +399,7 @@ def test_delta_that_cannot_be_applied_requests_a_snapshot() -> None:
 
 def forks(pair: OriginAndReplica) -> tuple[m.Transfer, m.Transfer]:
     """Return snapshots of two states signed for one version, smaller root first."""
-    twin = Author(pair.author.world, "fjord")
+    twin = ScriptedOrigin(pair.author.mesh, "fjord")
     pair.author.publish("10.20.1.4")
     twin.publish("10.66.6.6")
     first, second = sorted([pair.author, twin], key=lambda author: author.head.root)
@@ -488,7 +490,7 @@ def test_stored_origin_is_restored_only_if_it_matches_its_head() -> None:
 
 
 def test_delta_after_a_partial_snapshot_discards_the_snapshot() -> None:
-    author = Author(World(), "fjord")
+    author = ScriptedOrigin(ReplicaMesh(), "fjord")
     first = author.publish("10.20.1.4", "10.20.1.5")
     remote, verifier = RemoteOrigin(author.own.origin), FakeVerifier()
     assert remote.take(author.transfer(), verifier, author.record).outcome is ChunkOutcome.COMMITTED

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from clusters.clock import race
 from replicator.probing.prober import Prober, Scope
 from replicator.probing.reachability import Result
-from tests.support.probing import CART, VAULT, Published, SimulatedPath, pods
+from tests.support.probing import CART, VAULT, FakeProbeTargets, SimulatedPath, pods
 from tests.support.virtual_loop import VirtualClock, in_virtual_time
 
 
@@ -28,7 +28,7 @@ claims = st.builds(
 def test_one_cluster_cannot_make_another_unreachable(publications):
     @in_virtual_time
     async def scenario():
-        source = Published(west={CART: pods(3)}, east={})
+        source = FakeProbeTargets(west={CART: pods(3)}, east={})
         prober = Prober(source, VirtualClock(), dial, Scope)
         task = asyncio.create_task(prober.run())
         await asyncio.sleep(5)
@@ -47,7 +47,7 @@ def test_one_cluster_cannot_make_another_unreachable(publications):
 
 @in_virtual_time
 async def test_stable_paths_are_not_published_again():
-    source = Published(west={CART: pods(3)}, east={CART: pods(3, "10.2.0.")}, north={})
+    source = FakeProbeTargets(west={CART: pods(3)}, east={CART: pods(3, "10.2.0.")}, north={})
     prober = Prober(source, VirtualClock(), dial, Scope)
     task = asyncio.create_task(prober.run())
     await asyncio.sleep(5)
@@ -62,6 +62,6 @@ async def test_stable_paths_are_not_published_again():
 @in_virtual_time
 async def test_verdicts_of_excluded_clusters_are_not_restored():
     saved = SimulatedPath({CART: pods(1)}).run(5).fail().run(5).monitor.state
-    prober = Prober(Published(), VirtualClock(), dial, lambda: Scope(exclude=["east"]))
+    prober = Prober(FakeProbeTargets(), VirtualClock(), dial, lambda: Scope(exclude=["east"]))
     prober.restore({"west": saved, "east": saved})
     assert prober.paths == {"west": saved.path}

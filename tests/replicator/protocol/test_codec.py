@@ -27,7 +27,7 @@ from replicator.protocol.codec import (
     encode_record,
     unpack_plain,
 )
-from tests.support.protocol import INT63, heads, messages, records
+from tests.support.protocol_strategies import INT63, heads, messages, records
 from tests.support.work import measure_work
 
 FJORD = "fjord"

@@ -11,21 +11,21 @@ from replicator.protocol import messages as m
 from replicator.protocol.codec import decode, encode
 from replicator.replication.agreement import LATE_SECONDS, Agreement
 from replicator.replication.session import Session
-from tests.support.replicas import Node, World
+from tests.support.replica_mesh import Node, ReplicaMesh
 
 NAMES = ("fjord", "mesa", "tundra")
 FJORD = "fjord"
 
 
-def start_churn(world: World) -> None:
+def start_churn(mesh: ReplicaMesh) -> None:
     """Make every node publish ten changes per second."""
     for turn, name in enumerate(NAMES):
 
-        def change(node: Node = world[name], number: int = turn) -> None:
+        def change(node: Node = mesh[name], number: int = turn) -> None:
             node.publish(f"10.0.{number % 250}.1")
-            world.at(0.1, lambda: change(node, number + 1))
+            mesh.at(0.1, lambda: change(node, number + 1))
 
-        world.at(0.03 * turn, change)
+        mesh.at(0.03 * turn, change)
 
 
 def agreement_of(node: Node) -> Agreement:
@@ -35,16 +35,16 @@ def agreement_of(node: Node) -> Agreement:
     return Agreement(replica.own, replica.remotes, replica.sessions, digest)
 
 
-def poll(world: World, node: Node, times: int, check: Callable[[Agreement], None]) -> None:
+def poll(mesh: ReplicaMesh, node: Node, times: int, check: Callable[[Agreement], None]) -> None:
     """Update the node's tracker every 0.3 s, and pass it to ``check``."""
     agreement = agreement_of(node)
     for _ in range(times):
-        world.run(0.3)
-        agreement.look(world.now)
+        mesh.run(0.3)
+        agreement.look(mesh.now)
         check(agreement)
 
 
-class TransferDroppingNetwork(World):
+class TransferDroppingNetwork(ReplicaMesh):
     """Drops the transfers of the cluster ``mute`` but delivers its heartbeats."""
 
     mute = ""
@@ -57,12 +57,12 @@ class TransferDroppingNetwork(World):
 
 def busy_world() -> TransferDroppingNetwork:
     """Return three fully linked clusters under churn."""
-    world = TransferDroppingNetwork(*NAMES)
+    mesh = TransferDroppingNetwork(*NAMES)
     for one, other in (("fjord", "mesa"), ("fjord", "tundra"), ("mesa", "tundra")):
-        world.connect(one, other, delay=0.1)
-    start_churn(world)
-    world.run(5)
-    return world
+        mesh.connect(one, other, delay=0.1)
+    start_churn(mesh)
+    mesh.run(5)
+    return mesh
 
 
 def session_with(node: Node, cluster: str) -> Session:
@@ -70,74 +70,74 @@ def session_with(node: Node, cluster: str) -> Session:
 
 
 def test_healthy_peers_under_churn_are_never_reported_as_differing_or_late() -> None:
-    world = busy_world()
+    mesh = busy_world()
     moving = []
 
     def check(agreement: Agreement) -> None:
-        for session in world["mesa"].replica.sessions.values():
+        for session in mesh["mesa"].replica.sessions.values():
             assert agreement.differing(session) == []
-            found = agreement.in_transit(session, world.now)
+            found = agreement.in_transit(session, mesh.now)
             if found is not None:
                 assert found.seconds < 2
                 assert not found.late
                 moving.append(found)
 
-    poll(world, world["mesa"], 100, check)
+    poll(mesh, mesh["mesa"], 100, check)
     assert moving, "no change was ever in transit"
 
 
 def test_idle_converged_peers_have_nothing_in_transit() -> None:
-    world = World(*NAMES)
-    world.mesh()
+    mesh = ReplicaMesh(*NAMES)
+    mesh.connect_all()
     for name in NAMES:
-        world[name].publish("10.0.0.1")
-    world.run(5)
-    agreement = agreement_of(world["mesa"])
-    agreement.look(world.now)
-    for session in world["mesa"].replica.sessions.values():
+        mesh[name].publish("10.0.0.1")
+    mesh.run(5)
+    agreement = agreement_of(mesh["mesa"])
+    agreement.look(mesh.now)
+    for session in mesh["mesa"].replica.sessions.values():
         assert agreement.differing(session) == []
-        assert agreement.in_transit(session, world.now) is None
+        assert agreement.in_transit(session, mesh.now) is None
 
 
 def test_peer_that_receives_no_transfers_is_late_after_five_seconds() -> None:
-    world = busy_world()
-    fjord = world["fjord"]
-    world.mute = FJORD
-    began, late = world.now, []
+    mesh = busy_world()
+    fjord = mesh["fjord"]
+    mesh.mute = FJORD
+    began, late = mesh.now, []
 
     def check(agreement: Agreement) -> None:
-        found = agreement.in_transit(session_with(fjord, "mesa"), world.now)
+        found = agreement.in_transit(session_with(fjord, "mesa"), mesh.now)
         late.append(found is not None and found.late and found.origin == FJORD)
 
-    poll(world, fjord, 60, check)
-    assert world.now > began + 3 * LATE_SECONDS
+    poll(mesh, fjord, 60, check)
+    assert mesh.now > began + 3 * LATE_SECONDS
     first = late.index(True)
     assert LATE_SECONDS <= first * 0.3 <= LATE_SECONDS + 2
     assert all(late[first:])
 
 
 def test_different_state_at_the_same_version_is_reported_immediately() -> None:
-    world = World("fjord", "mesa")
-    world.mesh()
-    world["fjord"].publish("10.0.0.1")
-    world.run(5)
-    mesa = world["mesa"]
+    mesh = ReplicaMesh("fjord", "mesa")
+    mesh.connect_all()
+    mesh["fjord"].publish("10.0.0.1")
+    mesh.run(5)
+    mesa = mesh["mesa"]
     session = session_with(mesa, "fjord")
     agreement = agreement_of(mesa)
-    agreement.look(world.now)
+    agreement.look(mesh.now)
     assert agreement.differing(session) == []
     other = replace(session.adverts[FJORD], mark=b"\xff" * len(session.adverts[FJORD].mark))
-    world.hand(mesa.process, session.number, encode(m.Heads((other,))))
-    world.hand(mesa.process, session.number, encode(m.Beat(mesa.wall_ns, 0, 0, b"another!")))
-    agreement.look(world.now)
+    mesh.hand(mesa.process, session.number, encode(m.Heads((other,))))
+    mesh.hand(mesa.process, session.number, encode(m.Beat(mesa.wall_ns, 0, 0, b"another!")))
+    agreement.look(mesh.now)
     assert agreement.differing(session) == [FJORD]
 
 
 def test_agreement_with_a_peer_is_unknown_before_its_first_message() -> None:
-    world = World("fjord", "mesa")
-    world.mesh()
-    agreement = agreement_of(world["mesa"])
-    agreement.look(world.now)
-    session = session_with(world["mesa"], "fjord")
+    mesh = ReplicaMesh("fjord", "mesa")
+    mesh.connect_all()
+    agreement = agreement_of(mesh["mesa"])
+    agreement.look(mesh.now)
+    session = session_with(mesh["mesa"], "fjord")
     assert agreement.differing(session) is None
-    assert agreement.in_transit(session, world.now) is None
+    assert agreement.in_transit(session, mesh.now) is None

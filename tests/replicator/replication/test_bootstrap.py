@@ -10,7 +10,7 @@ import pytest
 
 from clusters.model import ServiceKey
 from crdt import ZERO
-from tests.support.replicas import World
+from tests.support.replica_mesh import ReplicaMesh
 
 SERVICES, EACH = 40, 5
 STATE = SERVICES * (EACH + 1)
@@ -30,14 +30,14 @@ class SlowBootstrap:
     """
 
     def __init__(self, rate: float) -> None:
-        self.world = World("fjord", "mesa", chunk_bytes=1)
-        self.world.window = FRAMES * FRAME_BYTES
+        self.mesh = ReplicaMesh("fjord", "mesa", chunk_bytes=1)
+        self.mesh.window = FRAMES * FRAME_BYTES
         self.rate, self.turn, self.until = rate, 0, 0.0
         for number in range(SERVICES):
-            self.world["fjord"].say(*self.addresses(number), key=self.key(number))
-        for node in self.world.nodes.values():
+            self.mesh["fjord"].set_endpoints(*self.addresses(number), key=self.key(number))
+        for node in self.mesh.nodes.values():
             node.publish()
-        self.world.connect("fjord", "mesa", DELAY)
+        self.mesh.connect("fjord", "mesa", DELAY)
         self.most = 0
         """The peak number of staged entries."""
 
@@ -51,34 +51,34 @@ class SlowBootstrap:
 
     def churn(self, seconds: float) -> None:
         """Keep changing services for ``seconds``."""
-        self.until = self.world.now + seconds
+        self.until = self.mesh.now + seconds
         self._change()
 
     def _change(self) -> None:
-        if self.world.now < self.until:
+        if self.mesh.now < self.until:
             rounds, number = divmod(self.turn, SERVICES)
             self.turn += 1
             addresses = self.addresses(number)
             ready = rounds % 2 == 1
-            self.world["fjord"].publish(*addresses, key=self.key(number), ready=ready)
-            self.world.at(EACH / self.rate, self._change)
+            self.mesh["fjord"].publish(*addresses, key=self.key(number), ready=ready)
+            self.mesh.at(EACH / self.rate, self._change)
 
     def done(self) -> bool:
         """Return whether mesa has committed a state of fjord."""
-        return self.world["mesa"].version("fjord") > ZERO
+        return self.mesh["mesa"].version("fjord") > ZERO
 
     def run(self, seconds: float) -> None:
         """Advance the time by ``seconds``, or until the bootstrap completes."""
-        end = self.world.now + seconds
-        while not self.done() and self.world.now < end:
-            self.world.run(0.1)
-            remote = next(iter(self.world["mesa"].replica.remotes.values()), None)
+        end = self.mesh.now + seconds
+        while not self.done() and self.mesh.now < end:
+            self.mesh.run(0.1)
+            remote = next(iter(self.mesh["mesa"].replica.remotes.values()), None)
             if remote is not None and remote.intake.staging is not None:
                 self.most = max(self.most, len(remote.intake.staging.entries))
 
     def sent(self) -> int:
         """Count the entries that were sent to mesa."""
-        return sum(sent.entries for sent in self.world.transfers("mesa"))
+        return sum(sent.entries for sent in self.mesh.transfers("mesa"))
 
 
 @pytest.mark.covers("P19")

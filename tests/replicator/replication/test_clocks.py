@@ -8,21 +8,21 @@ from hypothesis import strategies as st
 
 from replicator.replication.clocks import ClockFilter, Exchange, clock_problems, exchange
 from replicator.replication.session import clock_offsets
-from tests.support.replicas import Node, World
+from tests.support.replica_mesh import Node, ReplicaMesh
 
 SECOND = 10**9
 HOUR = 3600 * SECOND
 NAMES = ("fjord", "mesa", "tundra", "delta")
 
 
-def meshed(*names: str) -> World:
+def meshed(*names: str) -> ReplicaMesh:
     """Return a converged full mesh."""
-    world = World(*names)
-    for node in world.nodes.values():
+    mesh = ReplicaMesh(*names)
+    for node in mesh.nodes.values():
         node.publish("10.20.1.1")
-    world.mesh()
-    world.run(5.0)
-    return world
+    mesh.connect_all()
+    mesh.run(5.0)
+    return mesh
 
 
 def offsets(node: Node) -> dict[str, Exchange]:
@@ -30,9 +30,9 @@ def offsets(node: Node) -> dict[str, Exchange]:
     return clock_offsets(node.replica.sessions.values(), node.name)
 
 
-def problems(world: World, name: str) -> list[str]:
+def problems(mesh: ReplicaMesh, name: str) -> list[str]:
     """Return the codes of a node's clock problems."""
-    return [one["code"] for one in clock_problems(offsets(world[name]))]
+    return [one["code"] for one in clock_problems(offsets(mesh[name]))]
 
 
 @pytest.mark.covers("P10")
@@ -40,38 +40,42 @@ def problems(world: World, name: str) -> list[str]:
 def test_clock_skew_is_reported_on_both_sides_and_delays_no_change(
     hours: int,
 ) -> None:
-    world = meshed(*NAMES)
-    fjord, others = world["fjord"], [world[name] for name in NAMES[1:]]
+    mesh = meshed(*NAMES)
+    fjord, others = mesh["fjord"], [mesh[name] for name in NAMES[1:]]
     fjord.skew_ns = hours * HOUR
     for address in ("10.20.1.2", "10.20.1.3"):
         fjord.publish(address)
-        world["tundra"].publish(address)
-        world.run(0.1)
-        assert [node.sees("fjord") for node in others] == [[address]] * 3
-        assert world["mesa"].sees("tundra") == fjord.sees("tundra") == [address]
-    world.run(5.0)
+        mesh["tundra"].publish(address)
+        mesh.run(0.1)
+        assert [node.visible_addresses("fjord") for node in others] == [[address]] * 3
+        assert (
+            mesh["mesa"].visible_addresses("tundra")
+            == fjord.visible_addresses("tundra")
+            == [address]
+        )
+    mesh.run(5.0)
     for node in others:
         assert offsets(node)["fjord"].offset_ns / HOUR == pytest.approx(hours)
         assert offsets(fjord)[node.name].offset_ns / HOUR == pytest.approx(-hours)
-        assert problems(world, node.name) == ["clock_off"]
+        assert problems(mesh, node.name) == ["clock_off"]
         node.publish("10.20.1.4")
         assert node.replica.own.elements.version.stamp <= node.wall_ns + 10
-    assert problems(world, "fjord") == ["own_clock_off"]
+    assert problems(mesh, "fjord") == ["own_clock_off"]
     fjord.skew_ns = 0
     fjord.publish("10.20.1.5")
-    world.run(0.1)
-    assert [node.sees("fjord") for node in others] == [["10.20.1.5"]] * 3
-    world.run(5.0)
-    assert [problems(world, name) for name in NAMES] == [[]] * 4
-    assert len(world.digests()) == 1
-    assert {node.replica.own.epoch for node in world.nodes.values()} == {1}
+    mesh.run(0.1)
+    assert [node.visible_addresses("fjord") for node in others] == [["10.20.1.5"]] * 3
+    mesh.run(5.0)
+    assert [problems(mesh, name) for name in NAMES] == [[]] * 4
+    assert len(mesh.digests()) == 1
+    assert {node.replica.own.epoch for node in mesh.nodes.values()} == {1}
 
 
 def test_two_clusters_with_clock_skew_each_report_the_other() -> None:
-    world = meshed("fjord", "mesa")
-    world["mesa"].skew_ns = SECOND
-    world.run(5.0)
-    assert problems(world, "fjord") == problems(world, "mesa") == ["clock_off"]
+    mesh = meshed("fjord", "mesa")
+    mesh["mesa"].skew_ns = SECOND
+    mesh.run(5.0)
+    assert problems(mesh, "fjord") == problems(mesh, "mesa") == ["clock_off"]
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ import pytest
 from clusters.model import ServiceKey
 from replicator.origins.sources import STALL_SECONDS
 from replicator.replication.session import BEAT_BUSY_SECONDS, BEAT_IDLE_SECONDS
-from tests.support.replicas import Node, World
+from tests.support.replica_mesh import Node, ReplicaMesh
 
 DELAY = 0.08
 WINDOW = 0.010
@@ -40,9 +40,9 @@ class Writer:
     def __init__(self, node: Node) -> None:
         self.node, self.busy = node, False
 
-    def say(self, address: str, service: str = "cart") -> None:
+    def change(self, address: str, service: str = "cart") -> None:
         """Change a service's endpoint."""
-        self.node.say(address, key=ServiceKey("shop", service))
+        self.node.set_endpoints(address, key=ServiceKey("shop", service))
         if not self.busy:
             self._publish()
 
@@ -50,87 +50,87 @@ class Writer:
         self.busy = self.node.replica.own.dirty
         if self.busy:
             self.node.publish()
-            self.node.world.at(WINDOW, self._publish)
+            self.node.mesh.at(WINDOW, self._publish)
 
 
-def published(*names: str, jitter: float = 0.0) -> World:
+def published(*names: str, jitter: float = 0.0) -> ReplicaMesh:
     """Return unlinked nodes that have published their first head."""
-    world = World(*names, tick=TICK, jitter=jitter)
-    for node in world.nodes.values():
+    mesh = ReplicaMesh(*names, tick=TICK, jitter=jitter)
+    for node in mesh.nodes.values():
         node.publish()
-    return world
+    return mesh
 
 
-def converged_topology(shape: str) -> World:
-    world = published(*NAMES)
+def converged_topology(shape: str) -> ReplicaMesh:
+    mesh = published(*NAMES)
     for dialler, listener in PAIRS[shape]:
-        world.connect(dialler, listener, DELAY)
-    world.run(10.0)
-    assert len(world.digests()) == 1
-    return world
+        mesh.connect(dialler, listener, DELAY)
+    mesh.run(10.0)
+    assert len(mesh.digests()) == 1
+    return mesh
 
 
-def publish_burst(world: World, changes: int = 20) -> None:
+def publish_burst(mesh: ReplicaMesh, changes: int = 20) -> None:
     """Publish several changes per window on every node, ending with a known address."""
-    writers = [Writer(node) for node in world.nodes.values()]
+    writers = [Writer(node) for node in mesh.nodes.values()]
     for number in range(changes):
         for at, writer in enumerate(writers):
-            writer.say(f"10.20.{at}.{number}", service=f"s{number % 3}")
-        world.run(WINDOW / 3)
+            writer.change(f"10.20.{at}.{number}", service=f"s{number % 3}")
+        mesh.run(WINDOW / 3)
     for at, writer in enumerate(writers):
-        writer.say(f"10.30.{at}.1")
+        writer.change(f"10.30.{at}.1")
 
 
-def assert_converged(world: World) -> None:
+def assert_converged(mesh: ReplicaMesh) -> None:
     """Check that every node sees the last address of every origin."""
-    assert len(world.digests()) == 1
-    for at, origin in enumerate(world.nodes):
-        for node in world.nodes.values():
-            assert node.sees(origin) == [f"10.30.{at}.1"]
+    assert len(mesh.digests()) == 1
+    for at, origin in enumerate(mesh.nodes):
+        for node in mesh.nodes.values():
+            assert node.visible_addresses(origin) == [f"10.30.{at}.1"]
 
 
 @pytest.mark.covers("P18")
 @pytest.mark.parametrize("shape", PAIRS)
 def test_change_converges_within_one_delay_and_window_per_hop(shape: str) -> None:
-    world = converged_topology(shape)
-    publish_burst(world)
-    world.run(DIAMETERS[shape] * (WINDOW + DELAY))
-    assert_converged(world)
+    mesh = converged_topology(shape)
+    publish_burst(mesh)
+    mesh.run(DIAMETERS[shape] * (WINDOW + DELAY))
+    assert_converged(mesh)
 
 
 @pytest.mark.covers("P18")
 @pytest.mark.parametrize("shape", PAIRS)
 def test_healed_partition_adds_at_most_one_heartbeat_period_to_convergence(shape: str) -> None:
-    world = converged_topology(shape)
+    mesh = converged_topology(shape)
     dialler, listener = PAIRS[shape][2]
-    world.cut(dialler, listener)
-    publish_burst(world)
-    world.run(30.0)
-    assert (len(world.digests()) == 1) is (shape == "ring")
-    world.connect(dialler, listener, DELAY)
-    world.run(DIAMETERS[shape] * (WINDOW + DELAY) + PERIOD)
-    assert_converged(world)
+    mesh.cut(dialler, listener)
+    publish_burst(mesh)
+    mesh.run(30.0)
+    assert (len(mesh.digests()) == 1) is (shape == "ring")
+    mesh.connect(dialler, listener, DELAY)
+    mesh.run(DIAMETERS[shape] * (WINDOW + DELAY) + PERIOD)
+    assert_converged(mesh)
 
 
 @pytest.mark.covers("P18")
 @pytest.mark.parametrize("shape", PAIRS)
 def test_first_sync_takes_at_most_a_heartbeat_and_three_delays_per_hop(shape: str) -> None:
-    world = published(*NAMES)
-    publish_burst(world)
-    world.run(1.0)
+    mesh = published(*NAMES)
+    publish_burst(mesh)
+    mesh.run(1.0)
     for dialler, listener in PAIRS[shape]:
-        world.connect(dialler, listener, DELAY)
-    world.run(DIAMETERS[shape] * (BEAT_BUSY_SECONDS + TICK + 3 * DELAY))
-    assert_converged(world)
+        mesh.connect(dialler, listener, DELAY)
+    mesh.run(DIAMETERS[shape] * (BEAT_BUSY_SECONDS + TICK + 3 * DELAY))
+    assert_converged(mesh)
 
 
-def meshed(delays: list[float], jitter: float = 0.0) -> World:
+def meshed(delays: list[float], jitter: float = 0.0) -> ReplicaMesh:
     """Return a full mesh of five nodes whose links cycle through ``delays``."""
-    world = published(*NAMES[:5], jitter=jitter)
+    mesh = published(*NAMES[:5], jitter=jitter)
     for at, (one, other) in enumerate(combinations(NAMES[:5], 2)):
-        world.connect(one, other, delays[at % len(delays)])
-    world.run(10.0)
-    return world
+        mesh.connect(one, other, delays[at % len(delays)])
+    mesh.run(10.0)
+    return mesh
 
 
 @pytest.mark.covers("P45")
@@ -139,10 +139,10 @@ def test_full_mesh_converges_within_one_delay_and_two_windows(
     jitter: float,
 ) -> None:
     delays = [0.005, 0.035, 0.13, 0.08]
-    world = meshed(delays, jitter)
-    publish_burst(world)
-    world.run(max(delays) + jitter + 2 * WINDOW)
-    assert_converged(world)
+    mesh = meshed(delays, jitter)
+    publish_burst(mesh)
+    mesh.run(max(delays) + jitter + 2 * WINDOW)
+    assert_converged(mesh)
 
 
 @pytest.mark.covers("P18")
@@ -150,18 +150,18 @@ def test_full_mesh_converges_within_one_delay_and_two_windows(
 def test_link_blocked_one_way_is_bypassed_after_the_stall_timeout(
     blocked: str,
 ) -> None:
-    world = meshed([DELAY])
-    world.network.block(("b" if blocked == "a" else "a", blocked), dead=False)
-    publish_burst(world)
-    world.run(BYPASS_SECONDS + 2 * (WINDOW + DELAY))
-    assert_converged(world)
+    mesh = meshed([DELAY])
+    mesh.network.block(("b" if blocked == "a" else "a", blocked), dead=False)
+    publish_burst(mesh)
+    mesh.run(BYPASS_SECONDS + 2 * (WINDOW + DELAY))
+    assert_converged(mesh)
 
 
 @pytest.mark.covers("P18")
 def test_blocked_link_in_a_ring_costs_one_stall_timeout_per_hop() -> None:
-    world = converged_topology("ring")
-    world.network.block(("a", "b"), dead=False)
-    publish_burst(world)
+    mesh = converged_topology("ring")
+    mesh.network.block(("a", "b"), dead=False)
+    publish_burst(mesh)
     behind = DIAMETERS["ring"]
-    world.run(behind * (BYPASS_SECONDS + WINDOW + DELAY) + TICK)
-    assert_converged(world)
+    mesh.run(behind * (BYPASS_SECONDS + WINDOW + DELAY) + TICK)
+    assert_converged(mesh)

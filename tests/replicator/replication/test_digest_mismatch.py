@@ -9,23 +9,23 @@ import pytest
 from crdt.digest import key_hash
 from crdt.entries import stored_digest
 from replicator.replication.receiving import mismatch_problems
-from tests.support.replicas import World
+from tests.support.replica_mesh import ReplicaMesh
 
 
-def linked(*names: str) -> World:
+def linked(*names: str) -> ReplicaMesh:
     """Return a converged line of nodes."""
-    world = World(*names)
-    for node in world.nodes.values():
+    mesh = ReplicaMesh(*names)
+    for node in mesh.nodes.values():
         node.publish("10.20.1.4", "10.20.1.5")
     for one, other in pairwise(names):
-        world.connect(one, other)
-    world.run(10.0)
-    return world
+        mesh.connect(one, other)
+    mesh.run(10.0)
+    return mesh
 
 
-def corrupt_digest(world: World, name: str, cluster: str) -> None:
+def corrupt_digest(mesh: ReplicaMesh, name: str, cluster: str) -> None:
     """Make a node's digest of an origin disagree with one of its entries."""
-    elements = world[name].remote(cluster).elements
+    elements = mesh[name].remote(cluster).elements
     element, stored = min(elements._entries.items())
     digest = stored_digest(element, stored)
     elements._digest.replace(key_hash(element), lambda: digest, bytes(len(digest)))
@@ -33,13 +33,13 @@ def corrupt_digest(world: World, name: str, cluster: str) -> None:
 
 @pytest.mark.covers("P38")
 def test_corrupt_digest_is_detected_and_repaired_by_one_snapshot() -> None:
-    world = linked("fjord", "mesa")
-    corrupt_digest(world, "mesa", "fjord")
-    world.sent.clear()
-    world["fjord"].publish("10.20.1.6")
-    world.run(1.0)
-    assert world["mesa"].sees("fjord") == ["10.20.1.6"]
-    assert world["mesa"].events() == ["mismatch"]
-    assert [one.receiver for one in world.snapshots()] == ["mesa"]
-    assert mismatch_problems(world["mesa"].replica.remotes) == []
-    assert len(world.digests()) == 1
+    mesh = linked("fjord", "mesa")
+    corrupt_digest(mesh, "mesa", "fjord")
+    mesh.sent.clear()
+    mesh["fjord"].publish("10.20.1.6")
+    mesh.run(1.0)
+    assert mesh["mesa"].visible_addresses("fjord") == ["10.20.1.6"]
+    assert mesh["mesa"].events() == ["mismatch"]
+    assert [one.receiver for one in mesh.snapshots()] == ["mesa"]
+    assert mismatch_problems(mesh["mesa"].replica.remotes) == []
+    assert len(mesh.digests()) == 1

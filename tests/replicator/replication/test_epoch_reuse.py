@@ -4,48 +4,48 @@ from __future__ import annotations
 
 import pytest
 
-from tests.support.replicas import World
+from tests.support.replica_mesh import ReplicaMesh
 
 
 @pytest.mark.covers("C10")
 def test_agent_that_reused_an_epoch_opens_a_higher_one_on_reconnecting() -> None:
-    world = World("fjord", "mesa", "tundra")
-    world["fjord"].publish("10.20.1.4", "10.20.1.5")
-    world.mesh()
-    world.run(1.0)
-    world.cut("fjord")
-    world.cut("tundra")
-    world.crash("fjord", empty=True)
-    world["fjord"].publish("10.20.1.6")
-    world.run(1.0)
-    assert world["fjord"].replica.own.epoch == world["mesa"].version("fjord").epoch == 1
-    world.connect("mesa", "fjord")
-    world.run(1.0)
-    assert world["fjord"].events() == ["own_origin_ahead"]
-    world["fjord"].publish()
-    world.connect("tundra", "mesa")
-    world.run(3.0)
-    assert "mismatch" not in world["tundra"].events()
+    mesh = ReplicaMesh("fjord", "mesa", "tundra")
+    mesh["fjord"].publish("10.20.1.4", "10.20.1.5")
+    mesh.connect_all()
+    mesh.run(1.0)
+    mesh.cut("fjord")
+    mesh.cut("tundra")
+    mesh.crash("fjord", empty=True)
+    mesh["fjord"].publish("10.20.1.6")
+    mesh.run(1.0)
+    assert mesh["fjord"].replica.own.epoch == mesh["mesa"].version("fjord").epoch == 1
+    mesh.connect("mesa", "fjord")
+    mesh.run(1.0)
+    assert mesh["fjord"].events() == ["own_origin_ahead"]
+    mesh["fjord"].publish()
+    mesh.connect("tundra", "mesa")
+    mesh.run(3.0)
+    assert "mismatch" not in mesh["tundra"].events()
     for name in ("mesa", "tundra"):
-        assert world[name].sees("fjord") == ["10.20.1.6"]
-        assert world[name].version("fjord").epoch == 2
-    assert len(world.digests()) == 1
+        assert mesh[name].visible_addresses("fjord") == ["10.20.1.6"]
+        assert mesh[name].version("fjord").epoch == 2
+    assert len(mesh.digests()) == 1
 
 
 def test_reused_epoch_that_supersedes_all_old_state_causes_no_mismatch() -> None:
     """The delta matches the root, so the peer can commit it before it advertises the old head."""
-    world = World("fjord", "mesa")
-    world["fjord"].publish("10.20.1.4")
-    world.mesh()
-    world.run(1.0)
-    world.cut("fjord")
-    world.crash("fjord", empty=True)
-    world["fjord"].publish("10.20.1.5")
-    world.mesh()
-    world.run(1.0)
-    if world["fjord"].replica.own.dirty:
-        world["fjord"].publish()
-        world.run(1.0)
-    assert world["mesa"].events() == []
-    assert world["mesa"].sees("fjord") == ["10.20.1.5"]
-    assert world["mesa"].version("fjord") == world["fjord"].replica.own.elements.version
+    mesh = ReplicaMesh("fjord", "mesa")
+    mesh["fjord"].publish("10.20.1.4")
+    mesh.connect_all()
+    mesh.run(1.0)
+    mesh.cut("fjord")
+    mesh.crash("fjord", empty=True)
+    mesh["fjord"].publish("10.20.1.5")
+    mesh.connect_all()
+    mesh.run(1.0)
+    if mesh["fjord"].replica.own.dirty:
+        mesh["fjord"].publish()
+        mesh.run(1.0)
+    assert mesh["mesa"].events() == []
+    assert mesh["mesa"].visible_addresses("fjord") == ["10.20.1.5"]
+    assert mesh["mesa"].version("fjord") == mesh["fjord"].replica.own.elements.version

@@ -15,12 +15,12 @@ from replicator.lab.simulation.network import Pipe
 from replicator.lab.simulation.process import Process
 from replicator.protocol import messages as m
 from replicator.protocol.codec import decode
-from tests.support.replicas import Node, World
+from tests.support.replica_mesh import Node, ReplicaMesh
 
 NAMES = ("fjord", "mesa", "steppe", "tundra")
 
 
-class LossyNetwork(World):
+class LossyNetwork(ReplicaMesh):
     """Links that lose, duplicate and reorder every message except Hello."""
 
     def __init__(self, share: float, seed: int) -> None:
@@ -55,18 +55,18 @@ class LossyNetwork(World):
         self.share = 0.0
         for name in NAMES:
             self.cut(name)
-        self.mesh()
+        self.connect_all()
 
 
-def churn(world: World, node: Node) -> None:
+def churn(mesh: ReplicaMesh, node: Node) -> None:
     """Publish a random set of endpoints."""
-    numbers = world.dice.sample(range(1, 9), world.dice.randrange(9))
+    numbers = mesh.dice.sample(range(1, 9), mesh.dice.randrange(9))
     node.publish(*(f"10.20.1.{number}" for number in sorted(numbers)))
 
 
-def commits(world: World) -> int:
+def commits(mesh: ReplicaMesh) -> int:
     """Count the remote states that all nodes have committed."""
-    return sum(len(node.changed) for node in world.nodes.values())
+    return sum(len(node.changed) for node in mesh.nodes.values())
 
 
 @pytest.mark.covers("P17")
@@ -75,26 +75,26 @@ def commits(world: World) -> int:
 def test_replicas_converge_after_lost_duplicated_and_reordered_messages(
     seed: int, share: float
 ) -> None:
-    world = LossyNetwork(0.0, seed)
-    for node in world.nodes.values():
+    mesh = LossyNetwork(0.0, seed)
+    for node in mesh.nodes.values():
         node.publish(*(f"10.20.1.{number}" for number in range(1, 9)))
-    world.mesh()
-    world.run(2.0)
-    world.share = share
-    before = commits(world)
+    mesh.connect_all()
+    mesh.run(2.0)
+    mesh.share = share
+    before = commits(mesh)
     for _ in range(40):
-        churn(world, world[world.dice.choice(NAMES)])
-        world.run(world.dice.uniform(0.0, 0.6))
+        churn(mesh, mesh[mesh.dice.choice(NAMES)])
+        mesh.run(mesh.dice.uniform(0.0, 0.6))
         for one, other in (("fjord", "mesa"), ("steppe", "tundra")):
-            if not world.between(one, other):
-                world.connect(one, other)
-    assert world.lost > 20
-    assert world.repeated > 10
-    assert world.swapped > 0
-    assert commits(world) >= before + 3, "some commits must succeed despite the faults"
-    world.heal()
-    world.run(15.0)
-    assert len(world.digests()) == 1
+            if not mesh.between(one, other):
+                mesh.connect(one, other)
+    assert mesh.lost > 20
+    assert mesh.repeated > 10
+    assert mesh.swapped > 0
+    assert commits(mesh) >= before + 3, "some commits must succeed despite the faults"
+    mesh.heal()
+    mesh.run(15.0)
+    assert len(mesh.digests()) == 1
     for name in NAMES:
-        shown = {tuple(node.sees(name)) for node in world.nodes.values()}
+        shown = {tuple(node.visible_addresses(name)) for node in mesh.nodes.values()}
         assert len(shown) == 1

@@ -16,26 +16,26 @@ from replicator.protocol.codec import FRAME_LIMIT, encode
 from replicator.replication.effects import Close, Effect
 from replicator.replication.receiving import mismatch_problems
 from replicator.replication.replica import ORIGIN_LIMIT
-from tests.support.protocol import messages
-from tests.support.puppets import Author, Puppet
-from tests.support.replicas import World
+from tests.support.protocol_strategies import messages
+from tests.support.replica_mesh import ReplicaMesh
+from tests.support.scripted_peers import ScriptedOrigin, ScriptedPeer
 
 FJORD, MESA, TUNDRA = "fjord", "mesa", "tundra"
 ZERO = Version(0, 0)
 
 
-def synced_with_peer() -> tuple[World, Puppet, Author]:
+def synced_with_peer() -> tuple[ReplicaMesh, ScriptedPeer, ScriptedOrigin]:
     """Return fjord, linked to a scripted mesa whose first state it has committed."""
-    world = World("fjord")
-    world["fjord"].publish("10.20.1.4")
-    puppet, author = Puppet(world["fjord"], "mesa"), Author(world, "mesa")
-    puppet.hello()
+    mesh = ReplicaMesh("fjord")
+    mesh["fjord"].publish("10.20.1.4")
+    peer, author = ScriptedPeer(mesh["fjord"], "mesa"), ScriptedOrigin(mesh, "mesa")
+    peer.hello()
     author.publish("10.40.1.4")
-    puppet.serve(author)
-    assert world["fjord"].sees("mesa") == ["10.40.1.4"]
-    puppet.heard()
-    world["fjord"].notices.clear()
-    return world, puppet, author
+    peer.serve(author)
+    assert mesh["fjord"].visible_addresses("mesa") == ["10.40.1.4"]
+    peer.received()
+    mesh["fjord"].notices.clear()
+    return mesh, peer, author
 
 
 def closed(effects: list[Effect]) -> list[tuple[int, str]]:
@@ -59,40 +59,40 @@ def closed(effects: list[Effect]) -> list[tuple[int, str]]:
 def test_malformed_frame_closes_only_its_session_and_changes_no_state(
     frame: bytes, code: str
 ) -> None:
-    world, puppet, author = synced_with_peer()
-    bystander = Puppet(world["fjord"], "tundra")
+    mesh, peer, author = synced_with_peer()
+    bystander = ScriptedPeer(mesh["fjord"], "tundra")
     bystander.hello()
-    digest = world["fjord"].replica.announcements.digest()
-    assert closed(puppet.raw(frame)) == [(1008, code)]
-    assert [x.code for x in puppet.heard() if isinstance(x, m.Reject)] == [code]
-    assert world["fjord"].events() == ["peer_rejected"]
-    assert world["fjord"].replica.announcements.digest() == digest
+    digest = mesh["fjord"].replica.announcements.digest()
+    assert closed(peer.send_frame(frame)) == [(1008, code)]
+    assert [x.code for x in peer.received() if isinstance(x, m.Reject)] == [code]
+    assert mesh["fjord"].events() == ["peer_rejected"]
+    assert mesh["fjord"].replica.announcements.digest() == digest
     # While the link closes, both valid and invalid frames are ignored.
     author.publish("10.66.6.6")
-    assert puppet.say(author.transfer()) == []
-    assert puppet.raw(b"\x01\xc1") == []
-    assert world["fjord"].sees("mesa") == ["10.40.1.4"]
-    assert puppet.heard() == []
-    assert not world["fjord"].replica.sessions[bystander.number].closing
+    assert peer.send(author.transfer()) == []
+    assert peer.send_frame(b"\x01\xc1") == []
+    assert mesh["fjord"].visible_addresses("mesa") == ["10.40.1.4"]
+    assert peer.received() == []
+    assert not mesh["fjord"].replica.sessions[bystander.number].closing
 
 
 def test_closing_session_is_replaced_as_a_source_immediately() -> None:
-    world, puppet, author = synced_with_peer()
-    relay = Puppet(world["fjord"], "tundra")
+    mesh, peer, author = synced_with_peer()
+    relay = ScriptedPeer(mesh["fjord"], "tundra")
     relay.hello()
     author.publish("10.40.1.5")
-    relay.say(m.Heads((author.advert,)))
-    relay.heard()
-    puppet.raw(b"")
-    assert [type(x) for x in relay.heard()] == [m.Want]
-    relay.say(author.record, author.transfer())
-    assert world["fjord"].sees("mesa") == ["10.40.1.5"]
+    relay.send(m.Heads((author.advert,)))
+    relay.received()
+    peer.send_frame(b"")
+    assert [type(x) for x in relay.received()] == [m.Want]
+    relay.send(author.record, author.transfer())
+    assert mesh["fjord"].visible_addresses("mesa") == ["10.40.1.5"]
 
 
 def test_reject_message_closes_the_session_and_is_logged() -> None:
-    world, puppet, _ = synced_with_peer()
-    assert closed(puppet.say(m.Reject("some_code", "why"))) == [(1000, "some_code")]
-    (notice,) = world["fjord"].notices
+    mesh, peer, _ = synced_with_peer()
+    assert closed(peer.send(m.Reject("some_code", "why"))) == [(1000, "some_code")]
+    (notice,) = mesh["fjord"].notices
     assert notice.event == "rejected_by_peer"
     assert notice.fields == {"peer": "mesa", "code": "some_code", "detail": "why"}
 
@@ -110,15 +110,15 @@ def test_reject_message_closes_the_session_and_is_logged() -> None:
     ids=lambda message: type(message).__name__,
 )
 def test_message_before_the_hello_closes_the_session(message: m.Message) -> None:
-    world = World("fjord")
-    world["fjord"].publish()
-    puppet = Puppet(world["fjord"], "mesa")
-    assert closed(puppet.say(message)) == [(1008, "hello_expected")]
+    mesh = ReplicaMesh("fjord")
+    mesh["fjord"].publish()
+    peer = ScriptedPeer(mesh["fjord"], "mesa")
+    assert closed(peer.send(message)) == [(1008, "hello_expected")]
 
 
 def test_unknown_message_type_is_ignored() -> None:
-    _, puppet, _ = synced_with_peer()
-    assert puppet.say(m.Unknown(99)) == []
+    _, peer, _ = synced_with_peer()
+    assert peer.send(m.Unknown(99)) == []
 
 
 @pytest.mark.covers("C41", "C51", "C57")
@@ -134,14 +134,14 @@ def test_unknown_message_type_is_ignored() -> None:
 def test_hello_with_a_conflicting_identity_gets_only_a_reject(
     fields: dict[str, object], code: str
 ) -> None:
-    world, puppet, _ = synced_with_peer()
-    other = Puppet(world["fjord"], "mesa")
-    other.heard()
+    mesh, peer, _ = synced_with_peer()
+    other = ScriptedPeer(mesh["fjord"], "mesa")
+    other.received()
     assert closed(other.hello(**fields)) == [(1008, code)]
-    assert [type(x) for x in other.heard()] == [m.Reject]
-    assert world["fjord"].sees("mesa") == ["10.40.1.4"]
-    assert world["fjord"].facts == {"uid/mesa": b"uid-mesa"}
-    assert not world["fjord"].replica.sessions[puppet.number].closing
+    assert [type(x) for x in other.received()] == [m.Reject]
+    assert mesh["fjord"].visible_addresses("mesa") == ["10.40.1.4"]
+    assert mesh["fjord"].facts == {"uid/mesa": b"uid-mesa"}
+    assert not mesh["fjord"].replica.sessions[peer.number].closing
 
 
 # ---- forged and replayed data --------------------------------------------------------------------
@@ -149,59 +149,62 @@ def test_hello_with_a_conflicting_identity_gets_only_a_reject(
 
 @pytest.mark.covers("C57")
 def test_transfer_with_an_element_of_another_cluster_is_rejected() -> None:
-    world, puppet, author = synced_with_peer()
-    stolen = Author(world, "fjord")
+    mesh, peer, author = synced_with_peer()
+    stolen = ScriptedOrigin(mesh, "fjord")
     stolen.publish("10.20.1.4")
     author.publish("10.40.1.5")
     real = author.transfer()
     element = next(iter(stolen.own.elements.live()))[0]
     for op, value in ((1, b"\xc0"), (0, b"\xc0")):
-        world, puppet, author = synced_with_peer()
+        mesh, peer, author = synced_with_peer()
         author.publish("10.40.1.5")
         real = author.transfer()
         entries = (*real.entries, (element, real.to, op, value))
-        assert closed(puppet.say(replace(real, entries=entries))) == [(1008, "not_owner")]
-        assert world["fjord"].sees("mesa") == ["10.40.1.4"]
-        assert world["fjord"].sees("fjord") == ["10.20.1.4"]
+        assert closed(peer.send(replace(real, entries=entries))) == [(1008, "not_owner")]
+        assert mesh["fjord"].visible_addresses("mesa") == ["10.40.1.4"]
+        assert mesh["fjord"].visible_addresses("fjord") == ["10.20.1.4"]
 
 
 def test_entry_that_violates_the_schema_rejects_the_whole_transfer() -> None:
-    world, puppet, author = synced_with_peer()
+    mesh, peer, author = synced_with_peer()
     author.publish("10.40.1.5")
     real = author.transfer()
     bad = (pack([1, "mesa", "shop"]), real.to, 0, pack([]))
     transfer = replace(real, entries=(*real.entries, bad))
-    assert closed(puppet.say(transfer)) == [(1008, "bad_entry")]
-    assert world["fjord"].sees("mesa") == ["10.40.1.4"]
+    assert closed(peer.send(transfer)) == [(1008, "bad_entry")]
+    assert mesh["fjord"].visible_addresses("mesa") == ["10.40.1.4"]
 
 
 def test_bad_signature_on_a_peers_own_head_closes_its_link() -> None:
-    world, puppet, author = synced_with_peer()
+    mesh, peer, author = synced_with_peer()
     author.publish("10.40.1.5")
     forged = replace(author.transfer(), head=author.head.signed(b"x" * 32))
-    assert closed(puppet.say(forged)) == [(1008, "bad_signature")]
-    assert world["fjord"].sees("mesa") == ["10.40.1.4"]
+    assert closed(peer.send(forged)) == [(1008, "bad_signature")]
+    assert mesh["fjord"].visible_addresses("mesa") == ["10.40.1.4"]
 
 
-def relayed(*relays: str) -> tuple[World, list[Puppet], Author]:
+def relayed(*relays: str) -> tuple[ReplicaMesh, list[ScriptedPeer], ScriptedOrigin]:
     """Link relays that all advertise tundra. The node subscribes to the first."""
-    world = World("fjord")
-    world["fjord"].publish("10.20.1.4")
-    puppets, author = [Puppet(world["fjord"], name) for name in relays], Author(world, "tundra")
+    mesh = ReplicaMesh("fjord")
+    mesh["fjord"].publish("10.20.1.4")
+    peers, author = (
+        [ScriptedPeer(mesh["fjord"], name) for name in relays],
+        ScriptedOrigin(mesh, "tundra"),
+    )
     author.publish("10.60.1.4")
-    for puppet in puppets:
-        puppet.hello()
-        puppet.heard()
-        puppet.say(m.Heads((author.advert,)))
-    return world, puppets, author
+    for peer in peers:
+        peer.hello()
+        peer.received()
+        peer.send(m.Heads((author.advert,)))
+    return mesh, peers, author
 
 
-def wants(puppet: Puppet) -> list[m.Want]:
+def wants(peer: ScriptedPeer) -> list[m.Want]:
     """Return the Want messages that a peer has received."""
-    return [x for x in puppet.heard() if isinstance(x, m.Want)]
+    return [x for x in peer.received() if isinstance(x, m.Want)]
 
 
-FORGED: dict[str, Callable[[Author], m.Transfer]] = {
+FORGED: dict[str, Callable[[ScriptedOrigin], m.Transfer]] = {
     "a signature": lambda a: replace(a.transfer(), head=a.head.signed(b"x" * 32)),
     "a count": lambda a: replace(a.transfer(), head=replace(a.head, count=9)),
     "another time": lambda a: replace(a.transfer(), head=replace(a.head, issued_at=9)),
@@ -211,146 +214,146 @@ FORGED: dict[str, Callable[[Author], m.Transfer]] = {
 @pytest.mark.covers("C57")
 @pytest.mark.parametrize("name", FORGED)
 def test_relay_with_a_forged_head_is_replaced_but_keeps_its_link(name: str) -> None:
-    world, (liar, honest), author = relayed("mesa", "steppe")
+    mesh, (liar, honest), author = relayed("mesa", "steppe")
     assert wants(liar) == [m.Want(TUNDRA, ZERO)]
-    effects = liar.say(author.record, FORGED[name](author))
+    effects = liar.send(author.record, FORGED[name](author))
     assert closed(effects) == []
-    assert world["fjord"].events() == ["head_refused"]
-    assert world["fjord"].version("tundra") == ZERO
-    assert [type(x) for x in liar.heard()] == [m.Stop]
+    assert mesh["fjord"].events() == ["head_refused"]
+    assert mesh["fjord"].version("tundra") == ZERO
+    assert [type(x) for x in liar.received()] == [m.Stop]
     assert wants(honest) == [m.Want(TUNDRA, ZERO)]
-    honest.say(author.record, author.transfer())
-    assert world["fjord"].sees("tundra") == ["10.60.1.4"]
+    honest.send(author.record, author.transfer())
+    assert mesh["fjord"].visible_addresses("tundra") == ["10.60.1.4"]
 
 
 def test_head_from_an_untrusted_ca_backs_off_without_closing_the_relay() -> None:
     # The last head of a disconnected origin can chain to a root that newer agents do not trust.
-    world, (relay,), author = relayed("mesa")
-    world["fjord"].verifier.untrusted.add("tundra")
+    mesh, (relay,), author = relayed("mesa")
+    mesh["fjord"].verifier.untrusted.add("tundra")
     spent = []
     for _ in range(8):
-        relay.say(author.record, author.transfer())
-        began = world.now
+        relay.send(author.record, author.transfer())
+        began = mesh.now
         while not wants(relay):
-            world.run(0.1)
-            relay.say(m.Beat(1, 0, 0, b""))
-        spent.append(round(world.now - began))
+            mesh.run(0.1)
+            relay.send(m.Beat(1, 0, 0, b""))
+        spent.append(round(mesh.now - began))
     assert spent == [0, 1, 2, 4, 8, 16, 32, 32]
-    assert not world["fjord"].replica.sessions[relay.number].closing
-    assert world["fjord"].version("tundra") == ZERO
+    assert not mesh["fjord"].replica.sessions[relay.number].closing
+    assert mesh["fjord"].version("tundra") == ZERO
 
 
 def test_incomplete_transfer_is_retried_as_a_snapshot_then_from_another_relay() -> None:
-    world, (relay, other), author = relayed("mesa", "steppe")
+    mesh, (relay, other), author = relayed("mesa", "steppe")
     real = author.transfer()
     mixed = replace(real, entries=real.entries[:-1])
-    relay.heard()
-    relay.say(author.record, mixed)
-    assert world["fjord"].events() == ["mismatch"]
+    relay.received()
+    relay.send(author.record, mixed)
+    assert mesh["fjord"].events() == ["mismatch"]
     # The same source gets one attempt with a snapshot before the node switches.
     assert wants(relay) == [m.Want(TUNDRA, ZERO, snapshot=True)]
-    relay.say(mixed)
+    relay.send(mixed)
     assert wants(other) == [m.Want(TUNDRA, ZERO, snapshot=True)]
-    other.say(author.record, real)
-    assert world["fjord"].sees("tundra") == ["10.60.1.4"]
-    assert world["fjord"].replica.receiving.mismatches == 2
+    other.send(author.record, real)
+    assert mesh["fjord"].visible_addresses("tundra") == ["10.60.1.4"]
+    assert mesh["fjord"].replica.receiving.mismatches == 2
 
 
 def test_source_with_repeated_digest_mismatches_is_retried_with_backoff() -> None:
-    world, puppet, author = synced_with_peer()
+    mesh, peer, author = synced_with_peer()
     author.publish("10.40.1.5")
     bad = replace(author.transfer(), entries=author.transfer().entries[:-1])
     asked = 0
     for _ in range(600):
-        puppet.say(bad, m.Beat(1, 0, 0, b""))
-        asked += len(wants(puppet))
-        world.run(0.1)
+        peer.send(bad, m.Beat(1, 0, 0, b""))
+        asked += len(wants(peer))
+        mesh.run(0.1)
     assert 3 <= asked <= 9
-    assert world["fjord"].sees("mesa") == ["10.40.1.4"]
-    remotes = world["fjord"].replica.remotes
+    assert mesh["fjord"].visible_addresses("mesa") == ["10.40.1.4"]
+    remotes = mesh["fjord"].replica.remotes
     assert [problem["code"] for problem in mismatch_problems(remotes)] == ["digest_mismatch"]
     for _ in range(600):
-        puppet.say(m.Beat(1, 0, 0, b""))
-        if wants(puppet):
+        peer.send(m.Beat(1, 0, 0, b""))
+        if wants(peer):
             break
-        world.run(0.1)
+        mesh.run(0.1)
     else:
         pytest.fail("the source was never asked again")
-    puppet.say(author.transfer())
-    assert world["fjord"].sees("mesa") == ["10.40.1.5"]
+    peer.send(author.transfer())
+    assert mesh["fjord"].visible_addresses("mesa") == ["10.40.1.5"]
     assert mismatch_problems(remotes) == []
 
 
 def test_relay_that_replays_an_old_head_is_replaced() -> None:
-    world, (liar, honest), author = relayed("mesa", "steppe")
+    mesh, (liar, honest), author = relayed("mesa", "steppe")
     old = author.transfer()
-    liar.say(author.record, old)
+    liar.send(author.record, old)
     author.publish("10.60.1.5")
-    world.run(30.0)
-    for puppet in (liar, honest):
-        puppet.gone()
-    liar, honest = (Puppet(world["fjord"], name) for name in ("mesa", "steppe"))
-    for puppet in (liar, honest):
-        puppet.hello()
-        puppet.say(m.Heads((author.advert,)))
+    mesh.run(30.0)
+    for peer in (liar, honest):
+        peer.disconnect()
+    liar, honest = (ScriptedPeer(mesh["fjord"], name) for name in ("mesa", "steppe"))
+    for peer in (liar, honest):
+        peer.hello()
+        peer.send(m.Heads((author.advert,)))
     assert len(wants(liar)) == 1
     asked = []
     for _ in range(30):
         # Old data does not count as progress, even if it arrives in time.
-        liar.say(old, m.Beat(1, 0, 0, b""))
-        honest.say(m.Beat(1, 0, 0, b""))
-        world.run(0.1)
-        asked += honest.prove(author)
-    assert world["fjord"].sees("tundra") == ["10.60.1.4"]
+        liar.send(old, m.Beat(1, 0, 0, b""))
+        honest.send(m.Beat(1, 0, 0, b""))
+        mesh.run(0.1)
+        asked += honest.send_head_if_wanted(author)
+    assert mesh["fjord"].visible_addresses("tundra") == ["10.60.1.4"]
     assert len(asked) == 1
-    honest.say(author.record, author.transfer())
-    assert world["fjord"].sees("tundra") == ["10.60.1.5"]
+    honest.send(author.record, author.transfer())
+    assert mesh["fjord"].visible_addresses("tundra") == ["10.60.1.5"]
 
 
 def test_relay_that_sends_only_chunks_beyond_a_gap_is_replaced() -> None:
-    world, (liar, honest), author = relayed("mesa", "steppe")
+    mesh, (liar, honest), author = relayed("mesa", "steppe")
     stamp = author.head.stamp
     gap = m.Transfer(TUNDRA, epoch=1, snapshot=True, start=stamp, to=stamp, entries=(), head=None)
     for _ in range(25):
-        liar.say(gap, m.Beat(1, 0, 0, b""))
-        honest.say(m.Beat(1, 0, 0, b""))
-        world.run(0.1)
+        liar.send(gap, m.Beat(1, 0, 0, b""))
+        honest.send(m.Beat(1, 0, 0, b""))
+        mesh.run(0.1)
     assert len(wants(honest)) == 1
 
 
 def test_writer_of_an_older_epoch_is_replaced_and_then_ignored() -> None:
-    world, zombie, old = synced_with_peer()
+    mesh, zombie, old = synced_with_peer()
     old.publish("10.66.6.6")
-    present = Author(world, "mesa", epoch=5)
+    present = ScriptedOrigin(mesh, "mesa", epoch=5)
     present.publish("10.40.1.5")
-    relay = Puppet(world["fjord"], "tundra")
+    relay = ScriptedPeer(mesh["fjord"], "tundra")
     relay.hello()
-    relay.heard()
-    relay.say(m.Heads((present.advert,)))
+    relay.received()
+    relay.send(m.Heads((present.advert,)))
     asked = []
     for _ in range(40):
-        zombie.say(m.Beat(1, 0, 0, b""))
-        relay.say(m.Beat(1, 0, 0, b""))
-        world.run(0.1)
-        asked += relay.prove(present)
+        zombie.send(m.Beat(1, 0, 0, b""))
+        relay.send(m.Beat(1, 0, 0, b""))
+        mesh.run(0.1)
+        asked += relay.send_head_if_wanted(present)
     assert len(asked) == 1
-    relay.say(present.record, present.transfer())
-    assert world["fjord"].sees("mesa") == ["10.40.1.5"]
-    world.run(5.0)
-    zombie.say(old.transfer())
-    assert world["fjord"].sees("mesa") == ["10.40.1.5"]
+    relay.send(present.record, present.transfer())
+    assert mesh["fjord"].visible_addresses("mesa") == ["10.40.1.5"]
+    mesh.run(5.0)
+    zombie.send(old.transfer())
+    assert mesh["fjord"].visible_addresses("mesa") == ["10.40.1.5"]
 
 
 def test_certificate_record_is_resent_for_each_subscription() -> None:
     # The peer discards a record that arrives while it has no subscription.
-    world = World("fjord")
-    world["fjord"].publish("10.20.1.4")
-    puppet = Puppet(world["fjord"], "mesa")
-    puppet.hello()
+    mesh = ReplicaMesh("fjord")
+    mesh["fjord"].publish("10.20.1.4")
+    peer = ScriptedPeer(mesh["fjord"], "mesa")
+    peer.hello()
     for _ in range(2):
-        puppet.say(m.Want(FJORD, ZERO))
-        assert [x for x in puppet.heard() if isinstance(x, m.Record)] != []
-        puppet.say(m.Stop(FJORD))
+        peer.send(m.Want(FJORD, ZERO))
+        assert [x for x in peer.received() if isinstance(x, m.Record)] != []
+        peer.send(m.Stop(FJORD))
 
 
 # ---- floods -------------------------------------------------------------------------------------
@@ -363,66 +366,66 @@ def adverts(count: int, first: int = 0) -> list[m.Heads]:
 
 
 def test_peer_that_advertises_too_many_origins_is_disconnected() -> None:
-    _, puppet, _ = synced_with_peer()
-    effects = puppet.say(*adverts(ORIGIN_LIMIT + 1))
+    _, peer, _ = synced_with_peer()
+    effects = peer.send(*adverts(ORIGIN_LIMIT + 1))
     assert closed(effects) == [(1008, "too_large")]
 
 
 def test_subscriptions_to_unknown_origins_are_limited_and_queue_no_work() -> None:
-    world, puppet, _ = synced_with_peer()
+    mesh, peer, _ = synced_with_peer()
     for number in range(ORIGIN_LIMIT):
-        puppet.say(m.Want(f"c{number}", ZERO))
-    puppet.heard()
-    session = world["fjord"].replica.sessions[puppet.number]
+        peer.send(m.Want(f"c{number}", ZERO))
+    peer.received()
+    session = mesh["fjord"].replica.sessions[peer.number]
     assert session.ready == {}
-    assert closed(puppet.say(m.Want("more", ZERO))) == [(1008, "too_large")]
+    assert closed(peer.send(m.Want("more", ZERO))) == [(1008, "too_large")]
 
 
 def test_unrequested_certificate_records_are_discarded() -> None:
-    world, puppet, _ = synced_with_peer()
+    mesh, peer, _ = synced_with_peer()
     for number in range(100):
-        puppet.say(m.Record(f"c{number}", b"key", (b"x" * 16_000,)))
-    session = world["fjord"].replica.sessions[puppet.number]
+        peer.send(m.Record(f"c{number}", b"key", (b"x" * 16_000,)))
+    session = mesh["fjord"].replica.sessions[peer.number]
     assert set(session.records) == {MESA}
 
 
 def test_peer_that_provokes_replies_without_reading_them_is_disconnected() -> None:
-    world, puppet, _ = synced_with_peer()
+    mesh, peer, _ = synced_with_peer()
     gap = m.Transfer(MESA, epoch=9, snapshot=True, start=5, to=5, entries=(), head=None)
     for _ in range(10_100):
-        puppet.say(gap)
-    effects = world["fjord"].replica.tick(world.now, world["fjord"].wall_ns)
+        peer.send(gap)
+    effects = mesh["fjord"].replica.tick(mesh.now, mesh["fjord"].wall_ns)
     assert closed(effects) == [(1000, "does not read")]
 
 
 def test_unrequested_transfer_is_ignored() -> None:
-    world, puppet, _ = synced_with_peer()
-    author = Author(world, "tundra")
+    mesh, peer, _ = synced_with_peer()
+    author = ScriptedOrigin(mesh, "tundra")
     author.publish("10.60.1.4")
-    assert puppet.say(author.transfer()) == []
-    assert "tundra" not in world["fjord"].replica.remotes
+    assert peer.send(author.transfer()) == []
+    assert "tundra" not in mesh["fjord"].replica.remotes
 
 
 def test_link_from_a_second_agent_of_our_own_cluster_is_rejected() -> None:
-    world, _, _ = synced_with_peer()
-    sibling = Puppet(world["fjord"], "fjord")
+    mesh, _, _ = synced_with_peer()
+    sibling = ScriptedPeer(mesh["fjord"], "fjord")
     assert closed(sibling.hello(instance="another")) == [(1008, "peer_is_self_or_duplicate")]
     assert closed(sibling.hello(instance="another")) == []
 
 
 def test_many_adverts_are_split_into_frames_with_the_peers_origin_first() -> None:
-    world, _, _ = synced_with_peer()
-    node = world["fjord"]
+    mesh, _, _ = synced_with_peer()
+    node = mesh["fjord"]
     for number in range(1500):
-        author = Author(world, f"c{number}")
+        author = ScriptedOrigin(mesh, f"c{number}")
         author.publish("10.60.1.4")
         remote = RemoteOrigin(author.own.origin)
         assert remote.restore(author.own.elements, author.head, author.record)
         node.replica.remotes[remote.origin] = remote
-    world.monitor.born(node.process)
-    late = Puppet(node, "c777")
+    mesh.monitor.born(node.process)
+    late = ScriptedPeer(node, "c777")
     late.hello()
-    told = [x for x in late.heard() if isinstance(x, m.Heads)]
+    told = [x for x in late.received() if isinstance(x, m.Heads)]
     assert [len(x.adverts) for x in told] == [1000, 502]
     assert told[0].adverts[0].origin == "c777"
     assert all(len(encode(x)) < FRAME_LIMIT for x in told)
@@ -432,8 +435,8 @@ class ErraticPeer:
     """A peer that holds the keys of two clusters and sends arbitrary messages in any order."""
 
     def __init__(self) -> None:
-        self.world, self.puppet, self.author = synced_with_peer()
-        self.second = Author(self.world, "tundra")
+        self.mesh, self.peer, self.author = synced_with_peer()
+        self.second = ScriptedOrigin(self.mesh, "tundra")
         self.second.publish("10.60.1.4")
         self.kept: list[m.Message] = []
 
@@ -459,13 +462,13 @@ class ErraticPeer:
             m.Want(FJORD, author.head.version, snapshot=bool(part % 2)),
         ]
         self.kept += says[:4]
-        self.puppet.say(says[roll % len(says)], self.kept[part % len(self.kept)])
-        self.puppet.heard()
-        self.world.run(0.1 * part)
-        if self.world["fjord"].replica.sessions[self.puppet.number].closing:
-            self.puppet.gone()
-            self.puppet = Puppet(self.world["fjord"], "mesa")
-            self.puppet.hello()
+        self.peer.send(says[roll % len(says)], self.kept[part % len(self.kept)])
+        self.peer.received()
+        self.mesh.run(0.1 * part)
+        if self.mesh["fjord"].replica.sessions[self.peer.number].closing:
+            self.peer.disconnect()
+            self.peer = ScriptedPeer(self.mesh["fjord"], "mesa")
+            self.peer.hello()
 
 
 @settings(max_examples=60)
@@ -478,10 +481,10 @@ def test_arbitrary_message_sequences_expose_only_signed_states(
     liar = ErraticPeer()
     for roll, drawn, part in script:
         liar.step(roll, drawn, part)
-    assert liar.world["fjord"].sees("fjord") == ["10.20.1.4"]
-    honest = Puppet(liar.world["fjord"], "steppe")
+    assert liar.mesh["fjord"].visible_addresses("fjord") == ["10.20.1.4"]
+    honest = ScriptedPeer(liar.mesh["fjord"], "steppe")
     honest.hello()
-    author = Author(liar.world, "steppe")
+    author = ScriptedOrigin(liar.mesh, "steppe")
     author.publish("10.50.1.4")
     honest.serve(author)
-    assert liar.world["fjord"].sees("steppe") == ["10.50.1.4"]
+    assert liar.mesh["fjord"].visible_addresses("steppe") == ["10.50.1.4"]

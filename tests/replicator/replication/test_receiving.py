@@ -7,8 +7,8 @@ from replicator.origins.remote_origin import SLICE, ChunkOutcome, RemoteOrigin
 from replicator.replication.effects import Changed
 from replicator.replication.receiving import PendingChanges
 from testbed.signers import FakeVerifier
-from tests.support.puppets import Author
-from tests.support.replicas import CART, World
+from tests.support.replica_mesh import CART, ReplicaMesh
+from tests.support.scripted_peers import ScriptedOrigin
 
 Remotes = dict[Origin, RemoteOrigin]
 
@@ -17,7 +17,7 @@ class LargeOrigin:
     """An origin with many endpoints, and its replica."""
 
     def __init__(self, cluster: str, remotes: Remotes, pending_changes: PendingChanges) -> None:
-        self.author = Author(World(), cluster)
+        self.author = ScriptedOrigin(ReplicaMesh(), cluster)
         self.remote = remotes[cluster] = RemoteOrigin(cluster)
         self.pending_changes = pending_changes
 

@@ -11,32 +11,34 @@ from replicator.protocol import messages as m
 from replicator.protocol.codec import encode
 from replicator.replication.sending import reach_of
 from replicator.replication.tombstones import Acknowledged, waited_for
-from tests.support.puppets import Puppet
-from tests.support.replicas import World
+from tests.support.replica_mesh import ReplicaMesh
+from tests.support.scripted_peers import ScriptedPeer
 
 FJORD = "fjord"
 NAMES = ("fjord", "mesa", "steppe", "tundra")
 
 
 @pytest.fixture
-def line() -> World:
+def line() -> ReplicaMesh:
     """Four replicas in a line. The first has one endpoint and expects the others as members."""
-    world = World(*NAMES)
+    mesh = ReplicaMesh(*NAMES)
     for name in NAMES:
-        world[name].publish()
-    world["fjord"].replica.expect_members(NAMES[1:], 0.0)
+        mesh[name].publish()
+    mesh["fjord"].replica.expect_members(NAMES[1:], 0.0)
     for one, other in pairwise(NAMES):
-        world.connect(one, other)
-    world["fjord"].publish("10.20.1.4")
-    world.run(30.0)
-    return world
+        mesh.connect(one, other)
+    mesh["fjord"].publish("10.20.1.4")
+    mesh.run(30.0)
+    return mesh
 
 
-def acknowledged_by_mesa(world: World) -> Acknowledged:
-    return world["fjord"].replica.acknowledged["mesa"]
+def acknowledged_by_mesa(mesh: ReplicaMesh) -> Acknowledged:
+    return mesh["fjord"].replica.acknowledged["mesa"]
 
 
-def test_tombstones_are_collected_once_all_clusters_behind_relays_acknowledge(line: World) -> None:
+def test_tombstones_are_collected_once_all_clusters_behind_relays_acknowledge(
+    line: ReplicaMesh,
+) -> None:
     line["fjord"].withdraw()
     line.run(30.0)
     own = line["fjord"].replica.own
@@ -49,7 +51,9 @@ def test_tombstones_are_collected_once_all_clusters_behind_relays_acknowledge(li
     assert own.elements.tombstone_count == 0
 
 
-def test_tombstones_are_kept_while_a_cluster_behind_a_relay_is_disconnected(line: World) -> None:
+def test_tombstones_are_kept_while_a_cluster_behind_a_relay_is_disconnected(
+    line: ReplicaMesh,
+) -> None:
     before = line["fjord"].replica.own.elements.version
     line.cut("steppe", "tundra")
     line["fjord"].withdraw()
@@ -64,7 +68,7 @@ def test_tombstones_are_kept_while_a_cluster_behind_a_relay_is_disconnected(line
     assert own.dirty
 
 
-def test_relay_reports_the_lowest_version_acknowledged_behind_it(line: World) -> None:
+def test_relay_reports_the_lowest_version_acknowledged_behind_it(line: ReplicaMesh) -> None:
     before = line["fjord"].replica.own.elements.version
     line.network.block(("steppe", "tundra"), dead=False)
     line["fjord"].withdraw()
@@ -75,7 +79,7 @@ def test_relay_reports_the_lowest_version_acknowledged_behind_it(line: World) ->
     )
 
 
-def test_relay_cannot_acknowledge_for_more_clusters_than_it_knows(line: World) -> None:
+def test_relay_cannot_acknowledge_for_more_clusters_than_it_knows(line: ReplicaMesh) -> None:
     mesa, version = line["mesa"], line["fjord"].replica.own.elements.version
     advert = m.Advert(FJORD, version, 0, bytes(8), m.Reach(version, 1 << 40))
     line.hand(mesa.process, mesa.session("steppe"), encode(m.Heads((advert,))))
@@ -83,7 +87,7 @@ def test_relay_cannot_acknowledge_for_more_clusters_than_it_knows(line: World) -
     assert acknowledged_by_mesa(line).speaks_for == 3
 
 
-def test_unchanged_acknowledgements_are_not_sent_again(line: World) -> None:
+def test_unchanged_acknowledgements_are_not_sent_again(line: ReplicaMesh) -> None:
     line.run(30.0)
     sent = len(line.sent)
     line.run(30.0)
@@ -96,12 +100,14 @@ def test_peer_without_an_advert_has_acknowledged_version_zero() -> None:
     assert reach_of(advert) == m.Reach(Version(1, 9), 1)
 
 
-def test_relay_reports_version_zero_while_a_subscriber_has_not_acknowledged(line: World) -> None:
+def test_relay_reports_version_zero_while_a_subscriber_has_not_acknowledged(
+    line: ReplicaMesh,
+) -> None:
     """A new peer subscribes to the origin through mesa without advertising a version."""
     mesa = line["mesa"]
-    stranger = Puppet(mesa, "delta")
+    stranger = ScriptedPeer(mesa, "delta")
     stranger.hello()
-    stranger.say(m.Want(FJORD, Version(0, 0)))
+    stranger.send(m.Want(FJORD, Version(0, 0)))
     line.run(3.0)
     assert (acknowledged_by_mesa(line).speaks_for, acknowledged_by_mesa(line).version) == (
         3,
@@ -118,7 +124,7 @@ def test_unlinked_members_are_waited_for_unless_relays_cover_them() -> None:
     assert waited_for(members, {"mesa", "stranger"}, 3) == [members["mesa"], members["tundra"]]
 
 
-def test_acknowledgement_counts_move_to_a_new_direct_link(line: World) -> None:
+def test_acknowledgement_counts_move_to_a_new_direct_link(line: ReplicaMesh) -> None:
     line.connect("fjord", "steppe")
     line.run(5.0)
     acknowledged = line["fjord"].replica.acknowledged

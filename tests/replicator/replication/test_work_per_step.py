@@ -53,9 +53,9 @@ class ProfiledReplica:
         self.remote = RemoteOrigin(FJORD)
         self.pending_changes = PendingChanges({FJORD: self.remote})
         self.longest: dict[str, int] = {}
-        self.say(range(count), 1)
+        self.change(range(count), 1)
 
-    def say(self, numbers: range, turn: int, floor: int = 0) -> None:
+    def change(self, numbers: range, turn: int, floor: int = 0) -> None:
         """Advance the owner to its next head."""
         entries = []
         for number in numbers:
@@ -105,18 +105,20 @@ class ProfiledReplica:
         """Run a bootstrap, a large delta, removals, tombstone collection and a second snapshot."""
         self.take("bootstrap", snapshot=True)
         some = range(0, count, 2)  # At least one batch.
-        self.say(range(count), 2)  # Several batches, so that both sizes report the delta in steps.
+        self.change(
+            range(count), 2
+        )  # Several batches, so that both sizes report the delta in steps.
         self.take("heal", snapshot=False)
-        self.say(some, 0)
+        self.change(some, 0)
         self.take("remove", snapshot=False)
         while self.owner.tombstone_count:
             everybody = [Acknowledged(self.owner.version, 0.0)]
             floor = new_floor(self.owner, everybody, 0.0)
             assert floor is not None
-            self.step("owner", lambda f=floor: self.say(range(0), 0, f))  # type: ignore[misc]
+            self.step("owner", lambda f=floor: self.change(range(0), 0, f))  # type: ignore[misc]
             self.take("collect", snapshot=False)
         self.remote.needs_snapshot = True
-        self.say(range(0), 0)
+        self.change(range(0), 0)
         self.take("again", snapshot=True)
 
 

@@ -8,7 +8,7 @@ from replicator.routing.decide import route
 from replicator.routing.impact import Effect, effect_of, without
 from replicator.routing.model import DataPath, Output, Reachability
 from tests.clusters.makers import CART
-from tests.support.region import WEB, Region
+from tests.support.routing_harness import WEB, RoutingHarness
 
 TWO_PORTS = [{"name": "http", "port": 80}, {"name": "grpc", "port": 90}]
 
@@ -22,7 +22,7 @@ TWO_PORTS = [{"name": "http", "port": 80}, {"name": "grpc", "port": 90}]
     ],
 )
 def test_losing_a_port_or_family_that_clients_use_loses_the_service(spec, effect):
-    east = Region()
+    east = RoutingHarness()
     east.service(spec)
     east.remote["west"] += [Endpoint("fd00::1", WEB), Endpoint("10.2.1.1", (Port("grpc", 90),))]
     inputs, _ = east.router.inputs.of(east.router.read(CART), Output.GLOBAL)
@@ -30,7 +30,7 @@ def test_losing_a_port_or_family_that_clients_use_loses_the_service(spec, effect
 
 
 def test_a_local_shortage_does_not_make_a_drain_strand_the_service():
-    east = Region()
+    east = RoutingHarness()
     east.service(min_ready="4")
     east.pods(2)
     view, drained = east.router.read(CART), UNTOUCHED._replace(drained=True, evacuated=True)
@@ -41,7 +41,7 @@ def test_a_local_shortage_does_not_make_a_drain_strand_the_service():
 
 @pytest.mark.parametrize("rest", ["terminating", "unreachable zone"])
 def test_an_outage_loses_a_service_whose_other_endpoints_are_failing(rest):
-    east = Region()
+    east = RoutingHarness()
     east.service(affinity="none")
     leaving = rest == "terminating"
     east.remote["north"] = [Endpoint("10.3.0.1", WEB, not leaving, terminating=leaving, zone="a")]

@@ -14,7 +14,7 @@ from replicator.transport.certificate_authority import Authority, Issued
 from replicator.transport.contexts import client_context, prove, server_context
 from replicator.transport.credentials import Credentials
 from tests.support.certificates import authority, changed, changed_authority, new_key, now, pair
-from tests.support.network import identity
+from tests.support.transports import identity
 
 
 def credentials(ca: Authority, issued: Issued, *roots: Authority) -> Credentials:

@@ -18,7 +18,7 @@ from replicator.transport.websocket import (
     tune,
 )
 from tests.support.certificates import now
-from tests.support.network import identity
+from tests.support.transports import identity
 from tests.support.virtual_loop import in_virtual_time
 
 UPGRADE = (

@@ -12,8 +12,8 @@ from replicator.xds.cache import ResourceCache
 from replicator.xds.names import names_of, parse_name, qualified, suggestions
 from replicator.xds.resources import CDS, render
 from tests.clusters.makers import CART, entry, object_of, slice_of
-from tests.clusters.multicluster.bed import export
-from tests.support.region import Region
+from tests.clusters.multicluster.import_store import export
+from tests.support.routing_harness import RoutingHarness
 from tests.support.xds_routes import pod, route_of
 
 GRPC = {"name": "grpc", "port": 80}
@@ -22,7 +22,7 @@ HERE, THERE = "10.1.0.1:5000", "10.2.0.1:5000"
 
 def region(*remote, kind="global", port=GRPC, target="main"):
     """East has a Service with one port and one pod. West has a pod with the ``remote`` ports."""
-    east = Region()
+    east = RoutingHarness()
     east.remote = {"west": [Endpoint("10.2.0.1", tuple(sorted(remote, key=Port.sort_key)))]}
     east.others.view = lambda key: east.remote if key == CART else {}
     spec = {"ports": [port | {"targetPort": target}]}
@@ -116,7 +116,7 @@ def test_a_remote_app_protocol_does_not_change_the_cluster():
 
 
 def test_without_a_local_service_the_import_defines_the_ports():
-    east = Region()
+    east = RoutingHarness()
     east.remote = {
         "west": [Endpoint("10.2.0.1", (Port("grpc", 5000),))],
         "north": [Endpoint("10.3.0.1", (Port("admin", 9100), Port("grpc", 6000)))],

@@ -9,7 +9,7 @@ from replicator.routing.model import Condition, Output
 from replicator.xds.names import parse_name
 from replicator.xds.resources import CDS, render
 from tests.clusters.makers import CART
-from tests.support.region import Region
+from tests.support.routing_harness import RoutingHarness
 from tests.support.xds_routes import pod, route_of
 
 
@@ -83,7 +83,7 @@ def test_rest_eds_is_local_first_only_without_a_declared_policy():
 
 
 def test_rest_eds_lists_a_terminating_endpoint_that_is_the_last_resort():
-    east = Region()
+    east = RoutingHarness()
     east.remote["west"] = [pod("10.2.0.1", ready=False, terminating=True)]
-    east.dark("north")
+    east.set_unreachable("north")
     assert list(priorities(east.router.route(CART, Output.DISCOVERY), "west")) == [1]

@@ -21,7 +21,7 @@ from replicator.xds.resources import CDS, LDS
 from replicator.xds.server import XdsServer
 from testbed.ads import AdsClient
 from tests.support import certificates
-from tests.support.xds_routes import Routes, pod
+from tests.support.xds_routes import FakeRouteSource, pod
 
 pytestmark = pytest.mark.timeout(60)
 CART, PAY = "cart.shop:grpc", "pay.shop:grpc"
@@ -30,7 +30,7 @@ CART, PAY = "cart.shop:grpc", "pay.shop:grpc"
 class AdsHarness(contextlib.AsyncExitStack):
     def __init__(self):
         super().__init__()
-        self.routes = Routes()
+        self.routes = FakeRouteSource()
         self.routes.set("cart", east=[pod("10.1.0.1")])
         self.routes.set("pay", west=[pod("10.2.0.1")])
         self._listeners = itertools.cycle(["cart.shop", "cart.shop:50051"])

@@ -9,13 +9,13 @@ from replicator.agent.views.drains import DrainViews
 from replicator.api.schema.impact import WhatIf
 from replicator.origins.decisions import Subject
 from tests.clusters.makers import CART, entry, object_of, slice_of
-from tests.clusters.multicluster.bed import export
-from tests.support.region import Region
+from tests.clusters.multicluster.import_store import export
+from tests.support.routing_harness import RoutingHarness
 
 
 @pytest.fixture
 def east():
-    region = Region()
+    region = RoutingHarness()
     region.blocked, region.waiting, region.shadow = None, {}, None
     return region
 

@@ -13,13 +13,13 @@ from replicator.errors import CheckFailedError
 from replicator.probing.prober import Scope
 from replicator.probing.reachability import Result
 from tests.clusters.makers import CART
-from tests.support.region import WEB, Region
+from tests.support.routing_harness import WEB, RoutingHarness
 from tests.support.virtual_loop import in_virtual_time
 
 
 @pytest.fixture
 def east():
-    region = Region()
+    region = RoutingHarness()
     region.service()
     region.pods(1)
     region.settle()
@@ -41,8 +41,8 @@ async def probe(region, scope=None, address=None, result=Result.ACCEPTED):
 
 
 async def test_failed_probes_of_standby_clusters_change_no_route_or_verdict(east):
-    east.dark()
-    assert east.on() == set()
+    east.set_unreachable()
+    assert east.active_clusters() == set()
     before = dict(east.router.paths), dict(east.router.summaries[CART])
     report, clusters, skipped = await probe(east, result=Result.TIMEOUT)
     assert (report["ok"], clusters, skipped) == (False, {"west": 2, "north": 2}, set())
@@ -123,7 +123,7 @@ async def test_address_inside_a_local_pod_cidr_is_not_probed(east):
 
 
 async def test_service_that_is_not_imported_is_not_probed():
-    region = Region()
+    region = RoutingHarness()
     assert (await probe(region))[1:] == ({}, {("west", "not_imported"), ("north", "not_imported")})
 
 

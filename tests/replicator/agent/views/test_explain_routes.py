@@ -7,11 +7,11 @@ import pytest
 from replicator.agent.views.explain_routes import ServiceRoutes
 from replicator.agent.views.routing_report import RoutingReport
 from tests.clusters.makers import CART
-from tests.support.region import Region
+from tests.support.routing_harness import RoutingHarness
 
 
 def explained(pods, **annotations):
-    region = Region()
+    region = RoutingHarness()
     region.service(**annotations)
     region.pods(pods)
     region.settle()

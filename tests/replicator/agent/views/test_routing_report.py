@@ -7,7 +7,7 @@ import pytest
 from replicator.agent.views.routing_report import RoutingReport
 from replicator.api.findings import assess, notices_of, with_findings
 from replicator.cli.status import summary
-from tests.support.region import Region
+from tests.support.routing_harness import RoutingHarness
 
 
 def status_of(region):
@@ -30,7 +30,7 @@ def status_of(region):
 def test_fallback_is_suggested_while_it_is_unset_and_a_service_could_use_it(
     fallback, service, suggested
 ):
-    region = Region(fallback=fallback)
+    region = RoutingHarness(fallback=fallback)
     region.service(**service)
     region.pods(1)
     status = status_of(region)
@@ -43,11 +43,11 @@ def test_fallback_is_suggested_while_it_is_unset_and_a_service_could_use_it(
 
 
 def test_a_service_with_only_unreachable_zones_gets_advice_to_start_pods_elsewhere():
-    region = Region()
+    region = RoutingHarness()
     region.service()
     region.publish(north=0)
     region.publish_zones("west", "a", "b")
-    region.dark_zones(west=["a", "b"])
+    region.set_unreachable_zones(west=["a", "b"])
     status = status_of(region)
     impact, *zones = assess(status)
     assert "as a last resort" in impact.message

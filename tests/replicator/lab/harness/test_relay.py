@@ -9,7 +9,7 @@ import pytest
 
 from replicator.lab.harness.relay import CHUNK, DelayingRelay, Lane, RelayMesh
 from tests.support.clock import FakeClock
-from tests.support.network import eventually
+from tests.support.transports import eventually
 
 DELAY = 0.05
 TIMEOUT = 10.0

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from clusters.model import ServiceKey
 from tests.support.reference_model import ModelNetwork
-from tests.support.replicas import World
+from tests.support.replica_mesh import ReplicaMesh
 
 NAMES = ("fjord", "mesa", "tundra")
 KEYS = (ServiceKey("shop", "cart"), ServiceKey("shop", "pay"))
@@ -40,7 +40,7 @@ class ModelAndCore:
 
     def __init__(self) -> None:
         self.model = ModelNetwork(NAMES)
-        self.core = World(*NAMES, tick=0.25, chunk_bytes=60)
+        self.core = ReplicaMesh(*NAMES, tick=0.25, chunk_bytes=60)
 
     def apply(self, event: tuple[object, ...]) -> None:
         """Apply one event and compare all views."""
@@ -53,11 +53,15 @@ class ModelAndCore:
     def compare(self, name: str, origin: str, key: ServiceKey) -> None:
         if name != origin:
             wanted = self.model.shows(name, origin, key)
-            assert tuple(self.core[name].sees(origin, key)) == (wanted or ()), (name, origin, key)
+            assert tuple(self.core[name].visible_addresses(origin, key)) == (wanted or ()), (
+                name,
+                origin,
+                key,
+            )
 
     def _say(self, name: str, key: ServiceKey, some: tuple[str, ...]) -> None:
-        self.model.say(name, key, some)
-        self.core[name].say(*some, key=key)
+        self.model.set_endpoints(name, key, some)
+        self.core[name].set_endpoints(*some, key=key)
 
     def _publish(self, name: str) -> None:
         # The model has no messages in flight, so settle before and after publishing.

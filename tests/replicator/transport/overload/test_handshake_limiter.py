@@ -7,7 +7,7 @@ from replicator.transport.base import NORMAL
 from replicator.transport.overload import handshake_limiter as shedding
 from replicator.transport.overload.handshake_limiter import HandshakeBudget
 from replicator.transport.overload.load import FULL_QUEUES, Load
-from tests.support.network import TlsWire, echo, url_of
+from tests.support.transports import TlsTransport, echo, url_of
 
 
 def allowed(budget, address, cpu=1.0, now=0):
@@ -47,8 +47,8 @@ def test_a_cluster_displaces_only_its_own_oldest_addresses():
 
 async def test_the_listener_sheds_before_tls_until_the_address_is_known(tmp_path, monkeypatch):
     monkeypatch.setattr(shedding, "PER_SECOND", 0)
-    wire = TlsWire(tmp_path)
-    listener, dialer = wire.listener("mesa"), wire.dialer("fjord")
+    transport = TlsTransport(tmp_path)
+    listener, dialer = transport.listener("mesa"), transport.dialer("fjord")
     await listener.start(echo)
     try:
         listener.load.cpu = 1.0

@@ -1,4 +1,4 @@
-"""Hypothesis strategies for what agents say to each other."""
+"""Hypothesis strategies for protocol messages."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ records = st.builds(m.Record, origins, blobs, st.lists(blobs, min_size=1, max_si
 
 @st.composite
 def transfers(draw: st.DrawFn) -> m.Transfer:
-    """A chunk whose parts fit each other."""
+    """Draw a chunk whose fields are consistent."""
     start, to = sorted([draw(numbers), draw(numbers)])
     origin, epoch = draw(origins), draw(numbers)
     entries: tuple[tuple[bytes, int, int, bytes], ...] = ()

@@ -1,4 +1,4 @@
-"""A stand-in for the API server that holds our slices: it validates, fills in defaults, counts."""
+"""Applies slice plans to an object store, and validates each managed slice."""
 
 from __future__ import annotations
 
@@ -24,23 +24,23 @@ OWN_LABELS = (
 
 
 def yes(_: str) -> bool:
-    """Everything may be deleted."""
+    """Allow every deletion."""
     return True
 
 
 def no(_: str) -> bool:
-    """Nothing may be deleted."""
+    """Allow no deletion."""
     return False
 
 
 def endpoint(number: int, **fields: Any) -> Endpoint:
-    """One of many endpoints of a crowd."""
+    """Return the endpoint with this number."""
     fields.setdefault("ports", HTTP)
     return Endpoint(f"10.21.{number // 250}.{number % 250 + 1}", **fields)
 
 
-class Server:
-    """Keeps our slices as an API server does: defaults filled in, versions counted."""
+class SliceStore:
+    """The managed slices of one service, by name."""
 
     def __init__(self, limit: int = 100, *, key: ServiceKey = CART) -> None:
         self.objects: dict[str, Manifest] = {}
@@ -58,7 +58,7 @@ class Server:
         )
 
     def sync(self, remote: Remote, deletable: Callable[[str], bool] = yes) -> list[str]:
-        """Plan and carry out; returns the operations."""
+        """Plan, apply the changes and return their operations."""
         changes = self.plan(remote, deletable)
         for change in changes:
             self.apply(change)
@@ -108,7 +108,7 @@ class Server:
         return manifest
 
     def holds(self) -> dict[str, dict[str, tuple[bool, bool, bool]]]:
-        """Conditions by source cluster and "address ports"."""
+        """Return the conditions by source cluster and by "address ports"."""
         found: dict[str, dict[str, tuple[bool, bool, bool]]] = {}
         for manifest in self.objects.values():
             cluster = manifest["metadata"]["labels"]["multicluster.kubernetes.io/source-cluster"]

@@ -1,4 +1,4 @@
-"""An importer and its planning over a simulated cluster."""
+"""Runs a real importer and planner against a simulated cluster."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from replicator.origins.decisions import Rules, Setting, Subject, counting
 from replicator.routing.staleness import Policy, Rule
 from tests.support.clock import FakeClock
 from tests.support.decisions import decision
-from tests.support.routing import Remotes, StaticCluster, planning_of
+from tests.support.routing import FakeRemoteView, StaticCluster, planning_of
 
 CART = ServiceKey("shop", "cart")
 
 
-class Bed:
-    """An importer over a simulated cluster whose refusals are scripted."""
+class ImporterHarness:
+    """Cluster mesa, which imports shop/cart from scripted remote clusters."""
 
     def __init__(
         self,
@@ -42,7 +42,7 @@ class Bed:
         self.known = {"fjord"}
         self.queue: WorkQueue[ServiceKey] = WorkQueue(self.clock)
         self.leads = True
-        self.others = Remotes(
+        self.others = FakeRemoteView(
             view=lambda key: self.view if key == CART else {},
             deletable=lambda cluster: cluster in self.known,
             heard_at=lambda: self.fresh_at,
@@ -62,11 +62,11 @@ class Bed:
         return LocalService(key, (pod,) if self.ready_here else (), ExportedService())
 
     async def decide(self, *decisions: tuple[str, Subject, Setting]) -> None:
-        """Have these decisions hold, and nothing else."""
+        """Replace all decisions with these."""
         self.others.rules = Rules(counting(decision(*one) for one in decisions))
         await self.settle()
 
-    def offer(self, *addresses: str, cluster: str = "fjord") -> None:
+    def set_remote(self, *addresses: str, cluster: str = "fjord") -> None:
         self.view[cluster] = Endpoints(Endpoint(a, (Port("http", 8080),)) for a in addresses)
 
     @property
@@ -80,28 +80,28 @@ class Bed:
         found = set()
         for manifest in self.cluster.owned(CART):
             for entry in manifest["endpoints"]:
-                told = entry["conditions"]
-                flags = (told["ready"], told["serving"], told["terminating"])
+                state = entry["conditions"]
+                flags = (state["ready"], state["serving"], state["terminating"])
                 found.add((entry["addresses"][0], *flags))
         return found
 
     async def settle(self) -> None:
         self.queue.add(CART)
-        await self.quiet()
+        await self.drain_queue()
 
-    async def quiet(self) -> None:
-        """Let the workers finish what is queued."""
+    async def drain_queue(self) -> None:
+        """Let the workers process the queue."""
         for _ in range(20):
             await self.clock.settle()
 
-    async def hear(self, *clusters: str) -> None:
-        """A sign of life of each, and a look at what it changes."""
+    async def heartbeat(self, *clusters: str) -> None:
+        """Record a heartbeat of each cluster, and review the routes."""
         self.clock.advance(0.5)
         self.fresh_at |= dict.fromkeys(clusters, self.clock.monotonic())
         await self.review()
 
-    async def pass_by(self, seconds: float, *alive: str) -> None:
-        """Time passes, in a few looks; ``alive`` give a sign of life every 30 s."""
+    async def advance(self, seconds: float, *alive: str) -> None:
+        """Advance the clock in steps. The clusters in ``alive`` send a heartbeat every 30 s."""
         until = self.clock.monotonic() + seconds
         step = 30.0 if alive else max(30.0, seconds / 10)
         while self.clock.monotonic() < until:
@@ -110,25 +110,25 @@ class Bed:
             await self.review()
 
     async def review(self) -> None:
-        """As the agent does with every tick."""
+        """Review the routes, as the agent does on every tick."""
         self.others.current = self.current
         self.planning.review()
-        await self.quiet()
+        await self.drain_queue()
 
     def counters(self) -> dict[str, int]:
-        """Writes by operation."""
+        """Return the number of writes by operation."""
         return self.importer.counters().writes
 
 
 @contextlib.asynccontextmanager
-async def at_work(made: Bed) -> AsyncIterator[Bed]:
-    """A bed whose importer runs."""
+async def running_importer(harness: ImporterHarness) -> AsyncIterator[ImporterHarness]:
+    """Run the harness's cluster and importer."""
     running = [
-        asyncio.create_task(made.cluster.run(lambda _: None, made.queue.notice)),
-        asyncio.create_task(made.importer.run()),
+        asyncio.create_task(harness.cluster.run(lambda _: None, harness.queue.notice)),
+        asyncio.create_task(harness.importer.run()),
     ]
     try:
-        yield made
+        yield harness
     finally:
         for task in running:
             task.cancel()

@@ -12,7 +12,7 @@ from replicator.routing.model import DataPath, Reachability
 from tests.clusters.makers import CART, entry, object_of, slice_of
 from tests.support.clock import FakeClock
 from tests.support.decisions import decision
-from tests.support.routing import Remotes, planning_of
+from tests.support.routing import FakeRemoteView, planning_of
 
 WEB = (Port("http", 8080),)
 NETWORKS = {"east": 1, "west": 2, "north": 3}
@@ -23,7 +23,7 @@ def annotations(values):
     return {f"replicator.dev/{name.replace('_', '-')}": text for name, text in values.items()}
 
 
-class Region:
+class RoutingHarness:
     """Cluster east. West and north each publish two endpoints of shop/cart."""
 
     def __init__(self, **settings):
@@ -36,7 +36,7 @@ class Region:
         )
         self.catalog.health = ClusterHealth
         self.remote, self.exports, self.events, self.heard = {}, {}, [], {}
-        self.others = Remotes(
+        self.others = FakeRemoteView(
             view=lambda _: self.remote,
             exports=lambda _: self.exports,
             deletable=lambda name: name in self.remote or self.others.dropped(name),
@@ -97,7 +97,7 @@ class Region:
         manifest["metadata"]["annotations"] |= annotations(values)
         self.catalog.upsert(manifest)
 
-    def dark(self, *names):
+    def set_unreachable(self, *names):
         """Set the probe results; west is nearer than north."""
         state = {True: Reachability.UNREACHABLE, False: Reachability.REACHABLE}
         self.router.set_paths(
@@ -111,7 +111,7 @@ class Region:
             for n, zone in enumerate(zones, 1)
         ]
 
-    def dark_zones(self, **zones):
+    def set_unreachable_zones(self, **zones):
         """Set the probe results: both clusters are reachable, except in these zones."""
         self.router.set_paths(
             {
@@ -147,7 +147,7 @@ class Region:
     def slices(self):
         return [one for one in self.catalog.owned(CART) if one["kind"] == "EndpointSlice"]
 
-    def on(self, seconds=0.0, proxied=None):
+    def active_clusters(self, seconds=0.0, proxied=None):
         """The clusters that a consumer of our slices uses, whether it reads ready or serving."""
         self.settle(seconds)
         found = [

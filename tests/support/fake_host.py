@@ -1,4 +1,4 @@
-"""A host that remembers what a loop wanted done."""
+"""A host for the replication loop that records effects instead of performing them."""
 
 from __future__ import annotations
 

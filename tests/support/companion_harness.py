@@ -1,4 +1,4 @@
-"""Real controllers and replicas in virtual time, over an API server that lives in a catalog."""
+"""Runs real controllers and replicas in virtual time over a fake API server."""
 
 import asyncio
 from contextlib import asynccontextmanager
@@ -21,8 +21,8 @@ from replicator.controllers.remote_view import RemoteView
 from replicator.metrics import Metrics
 from replicator.origins.decisions import Subject
 from tests.support.clock import FakeClock
-from tests.support.decisions import bring
-from tests.support.replicas import CART, World
+from tests.support.decisions import submit_decision
+from tests.support.replica_mesh import CART, ReplicaMesh
 
 COMPANION = node_companion_name("cart")
 HTTP = {"name": "http", "port": 80, "targetPort": 8080, "protocol": "TCP"}
@@ -50,7 +50,7 @@ class _Unmanaged(UnmanagedSlices):
     __call__ = UnmanagedSlices.of  # A catalog has this attribute, and a cluster this method.
 
 
-class Api(ServiceCatalog):
+class FakeApiServer(ServiceCatalog):
     """Stores Services, allocates node ports, and writes the slices of Services with selectors."""
 
     def __init__(self, config):
@@ -172,17 +172,17 @@ class MemoryStore:
         return True
 
 
-class Site:
+class CompanionCluster:
     """One cluster. Its Nodes are n1 and n2, and it has a ready pod on n1."""
 
-    def __init__(self, fleet, name, number):
-        self.fleet, self.name, self.tasks, self.api = fleet, name, [], None
+    def __init__(self, harness, name, number):
+        self.harness, self.name, self.tasks, self.api = harness, name, [], None
         self.store, self.first_pod = MemoryStore(), f"10.{number}.0.1"
         self.addresses = [f"172.18.{number}.{n}" for n in (1, 2)]
 
     @property
     def node(self):
-        return self.fleet.world[self.name]
+        return self.harness.mesh[self.name]
 
     def start(self, mode="mcs", **source):
         """Start an agent, in place of the running one."""
@@ -190,7 +190,7 @@ class Site:
         settings = {"clusterset": "test", "cluster": self.name, "source": source}
         text = yaml.safe_dump(settings | {"target": {"mode": mode}}).encode()
         config, former = parse_config(text, Path("agent.yaml"), {}), self.api
-        self.api = api = Api(config)
+        self.api = api = FakeApiServer(config)
         if former is None:
             api.nodes = {f"n{n}": node(f"n{n}", a) for n, a in enumerate(self.addresses, 1)}
             api.running = {self.first_pod: ("n1", "ready")}
@@ -199,8 +199,8 @@ class Site:
                 setattr(api, name, getattr(former, name))
         if config.source.advertise == "pods":
             api.nodes = {} if former is None else api.nodes
-        replica, clock = self.node.replica, self.fleet.clock
-        peers = [name for name in self.fleet.sites if name != self.name]
+        replica, clock = self.node.replica, self.harness.clock
+        peers = [name for name in self.harness.sites if name != self.name]
         self.local = LocalCluster(
             *(config, (api, None if mode == "none" else api), replica),
             *(RemoteView(replica, peers, clock.monotonic), clock, Metrics(self.name, peers)),
@@ -236,15 +236,17 @@ class Site:
         if self.local.exporter.synced.is_set() and self.node.replica.own.dirty:
             self.node.publish()
 
-    def sees(self, other):
+    def visible_addresses(self, other):
         """Return what this cluster has received of another: addresses with their port numbers."""
         rows = (
-            self.node.remote(other.name).index.visible(CART) if self.node.sees(other.name) else []
+            self.node.remote(other.name).index.visible(CART)
+            if self.node.visible_addresses(other.name)
+            else []
         )
         return {one.address: [port.port for port in one.ports] for _, one in rows if one.ready}
 
     def decide(self, kind, cluster, setting):
-        return bring(self.node, kind, Subject(cluster.name), setting)
+        return submit_decision(self.node, kind, Subject(cluster.name), setting)
 
     def problems(self):
         return {one["code"]: one["message"] for one in self.companions.problems()}
@@ -253,12 +255,14 @@ class Site:
         return " ".join(self.companions.notes(ServiceKey("shop", "cart")))
 
 
-class Fleet:
+class CompanionHarness:
     def __init__(self, *names):
-        self.world = World(*names)
-        self.world.mesh()
-        self.clock = FakeClock(monotonic=0.0, wall_ns=self.world[names[0]].wall_ns)
-        self.sites = {name: Site(self, name, number) for number, name in enumerate(names, 1)}
+        self.mesh = ReplicaMesh(*names)
+        self.mesh.connect_all()
+        self.clock = FakeClock(monotonic=0.0, wall_ns=self.mesh[names[0]].wall_ns)
+        self.sites = {
+            name: CompanionCluster(self, name, number) for number, name in enumerate(names, 1)
+        }
 
     async def run(self, seconds=3.0, observe=lambda: None):
         """Let time pass. Returns the distinct successive results of ``observe``."""
@@ -267,17 +271,17 @@ class Fleet:
             for site in self.sites.values():
                 site.step()
             await self.clock.run_for(_STEP)
-            self.world.run(_STEP)
+            self.mesh.run(_STEP)
             seen += [] if seen[-1:] == [state := observe()] else [state]
         return seen
 
 
 @asynccontextmanager
-async def fleet_of(*names):
-    fleet = Fleet(*names)
+async def running_clusters(*names):
+    harness = CompanionHarness(*names)
     try:
-        yield fleet
+        yield harness
     finally:
-        for site in fleet.sites.values():
+        for site in harness.sites.values():
             site.stop()
-        await fleet.clock.settle()
+        await harness.clock.settle()

@@ -1,4 +1,4 @@
-"""Agents as far as their links go: a replica and its links, nothing stored, time as told."""
+"""A replica with real link management, a fake clock and no journal."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ from replicator.replication.startup import Start
 from replicator.transport.base import Refusal
 from testbed.signers import FakeSigner, FakeVerifier
 from tests.support.clock import FakeClock
-from tests.support.hosts import FakeHost
-from tests.support.replicas import CART, local
+from tests.support.fake_host import FakeHost
+from tests.support.replica_mesh import CART, local
 
 
-class Party(FakeHost):
-    """One agent as far as its links go."""
+class LinkedReplica(FakeHost):
+    """The replication and link layers of one agent."""
 
     def __init__(
         self, clock: FakeClock, cluster: str, peers: tuple[str, ...], life: str = "i"
@@ -45,7 +45,7 @@ class Party(FakeHost):
         self.publish("10.0.0.1")
 
     def admit(self, peer: PeerIdentity) -> Refusal | None:
-        """Turn everybody away while ``refusal`` is set."""
+        """Reject every peer while ``refusal`` is set."""
         del peer
         return self.refusal
 
@@ -62,11 +62,11 @@ class Party(FakeHost):
         self.seal()
 
     def seal(self) -> None:
-        """Sign what waits, and tell it."""
+        """Sign and publish the pending changes."""
         self.replica.own.seal(self.clock.wall_ns())
         self.loop.perform(self.replica.published(self.clock.monotonic()))
 
-    def sees(self, cluster: str) -> list[str]:
+    def visible_addresses(self, cluster: str) -> list[str]:
         remote = self.replica.remotes.get(cluster)
         return [] if remote is None else [row.address for _, row in remote.index.visible(CART)]
 

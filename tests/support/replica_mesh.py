@@ -1,7 +1,7 @@
-"""A simulation in which only what a test says happens: nobody dials, publishes or writes to disk.
+"""A replication simulation that a test drives step by step.
 
-:class:`World` is the simulator's stage and its monitor, which looks at each node after every event.
-A :class:`Node` is a cluster with its disk and its agent, whichever life that is in.
+Nothing dials, publishes or saves unless the test requests it. The simulator's monitor checks every
+node after each event. A :class:`Node` is a cluster with its disk and its current agent.
 """
 
 from __future__ import annotations
@@ -34,19 +34,19 @@ _PORTS = (Port("http", 8080),)
 
 
 def local(*addresses: str, key: ServiceKey = CART, ready: bool = True) -> LocalService:
-    """An exported service with these endpoints."""
+    """Return an exported service with these endpoints."""
     endpoints = tuple(Endpoint(address, _PORTS, ready=ready) for address in addresses)
     return LocalService(key, endpoints, ExportedService())
 
 
 def live(elements: OriginSet) -> dict[bytes, bytes]:
-    """What readers see of a set, with the stamps left out."""
+    """Return the elements that are not deleted, without their stamps."""
     return {element: value for element, _, value in elements.live()}
 
 
 @dataclass(frozen=True)
 class Sent:
-    """One message as it left a node."""
+    """A message that a node sent."""
 
     at: float
     sender: str
@@ -56,12 +56,12 @@ class Sent:
 
     @property
     def entries(self) -> int:
-        """How many entries it carries."""
+        """The number of entries in the message."""
         return len(self.message.entries) if isinstance(self.message, m.Transfer) else 0
 
 
-class _Undecided(ExpectedDecisions):
-    """Members may lie here, so what they tell is not believed."""
+class _NoExpectedDecisions(ExpectedDecisions):
+    """Records no expected decisions, because scripted members may forge them."""
 
     __slots__ = ()
 
@@ -69,24 +69,24 @@ class _Undecided(ExpectedDecisions):
         pass
 
 
-class _Witness(Monitor):
-    """Owners may state here what no cluster says."""
+class _PermissiveMonitor(Monitor):
+    """A monitor that accepts any state that an owner signs."""
 
     def sealed(self, process: Process, batch: OwnBatch) -> None:
         self.remember(batch.head, process.replica.own.elements)
 
     def remember(self, head: Head, elements: OriginSet) -> None:
-        """What the owner's state was at ``head``."""
+        """Record the owner's state at ``head``."""
         self.truth.marks[head.origin, head.version, head.root] = live_mark(elements)
 
 
-class _Life(Process):
-    """One life of a node's agent, of which the node hears."""
+class _RecordingProcess(Process):
+    """One run of a node's agent. It records its effects on the node."""
 
     def __init__(self, node: Node, *known: Any) -> None:
         self.node = node
         super().__init__(*known)
-        self.decided = _Undecided(node.name)
+        self.decided = _NoExpectedDecisions(node.name)
 
     def signer(self) -> FakeSigner:
         return self.node.signer
@@ -106,10 +106,10 @@ class _Life(Process):
 
 
 class Node:
-    """One cluster, and what its agent did."""
+    """A cluster, with a record of its agent's effects."""
 
-    def __init__(self, world: World, name: str, plan: Plan) -> None:
-        self.world = world
+    def __init__(self, mesh: ReplicaMesh, name: str, plan: Plan) -> None:
+        self.mesh = mesh
         self.name = name
         self.site = Site(name, plan)
         self.site.base = 0.0
@@ -117,17 +117,17 @@ class Node:
         self.signer = FakeSigner(name)
         self.verifier = FakeVerifier()
         self.gated = False
-        """Publish and relay, from the next life on, only when the gates after a start are open."""
+        """Whether the startup checks delay publishing and relaying after the next restart."""
         self.notices: list[Notice] = []
         self.changed: list[Changed] = []
         self.reviewed: list[frozenset[ServiceKey]] = []
-        """Services to be written anew since policies changed, one set a time."""
+        """The services to reconcile after each change of decisions."""
         self._skew_ns = 0
 
     @property
     def process(self) -> Process:
-        """Its present life."""
-        return self.world.processes[self.name]
+        """The current agent process."""
+        return self.mesh.processes[self.name]
 
     @property
     def replica(self) -> Replica:
@@ -139,22 +139,21 @@ class Node:
 
     @property
     def facts(self) -> dict[str, bytes]:
-        """The small facts it keeps."""
+        """The key-value records in the journal."""
         return self.disk.facts
 
     @property
     def may_publish(self) -> bool:
-        """Whether its first head may be issued."""
+        """Whether the agent may issue its first head."""
         return self.process.loop.may_publish
 
     @property
     def wall_ns(self) -> int:
-        """Its wall clock."""
-        return self.site.wall_ns(self.world.now)
+        return self.site.wall_ns(self.mesh.now)
 
     @property
     def skew_ns(self) -> int:
-        """How far that is ahead."""
+        """How far the wall clock is ahead."""
         return self._skew_ns
 
     @skew_ns.setter
@@ -162,77 +161,77 @@ class Node:
         self.site.jump(value - self._skew_ns)
         self._skew_ns = value
 
-    # ---- its own cluster -----------------------------------------------------------------------
+    # The local cluster
 
-    def say(self, *addresses: str, key: ServiceKey = CART, ready: bool = True) -> None:
-        """The cluster changed; the change waits for the next head."""
+    def set_endpoints(self, *addresses: str, key: ServiceKey = CART, ready: bool = True) -> None:
+        """Change a service. The change is published with the next head."""
         self.site.put(local(*addresses, key=key, ready=ready))
-        self.process.reconcile(key, self.world.now)
+        self.process.reconcile(key, self.mesh.now)
 
     def seal(self) -> None:
-        """Make a batch of what waits; it is neither stored nor sent."""
-        self.world.seal(self.process)
+        """Seal the pending changes into a batch, without storing or sending it."""
+        self.mesh.seal(self.process)
 
     def store(self) -> None:
-        """The sealed batch is on disk."""
-        self.world.store(self.process)
+        """Write the sealed batch to disk."""
+        self.mesh.store(self.process)
 
     def send(self) -> None:
-        """The stored batch may be sent."""
-        self.world.publish(self.process)
+        """Publish the stored batch."""
+        self.mesh.publish(self.process)
 
     def publish(self, *addresses: str, key: ServiceKey = CART, ready: bool = True) -> None:
-        """The cluster changed (if anything is given); have it published at once."""
+        """Set the endpoints, if any are given, and publish all pending changes."""
         if addresses:
-            self.say(*addresses, key=key, ready=ready)
+            self.set_endpoints(*addresses, key=key, ready=ready)
         self.seal()
         self.store()
         self.send()
 
     def withdraw(self, key: ServiceKey = CART) -> None:
-        """The service has no endpoints any more; publish that."""
-        self.say(key=key)
+        """Remove all endpoints of a service and publish the change."""
+        self.set_endpoints(key=key)
         self.publish()
 
     def perform(self, effects: list[Effect]) -> None:
-        """Carry out what the replica asks for."""
-        self.world.act(self.process, effects)
+        """Perform the replica's effects."""
+        self.mesh.act(self.process, effects)
 
     def save(self) -> None:
-        """Have all remote commits on disk."""
+        """Write all remote commits to disk."""
         self.disk.sync()
 
-    # ---- what it shows -------------------------------------------------------------------------
+    # Replicated state
 
     def remote(self, cluster: str) -> RemoteOrigin:
-        """What it knows of another origin, or of the claim to be one."""
+        """Return the replica of a remote origin, even if it is only claimed."""
         return self.replica.remotes.get(cluster) or self.replica.claimed[cluster]
 
     def version(self, cluster: str) -> Version:
-        """What it has committed of an origin."""
+        """Return the committed version of an origin."""
         remote = self.replica.remotes.get(cluster)
         return ZERO if remote is None else remote.version
 
-    def sees(self, cluster: str, key: ServiceKey = CART) -> list[str]:
-        """Visible addresses of a service, with ``!`` for those that are not ready."""
+    def visible_addresses(self, cluster: str, key: ServiceKey = CART) -> list[str]:
+        """Return a service's visible addresses. A trailing ``!`` marks one that is not ready."""
         remote = self.replica.remotes.get(cluster)
         index = self.replica.own.index if cluster == self.name else remote and remote.index
         rows = index.visible(key) if index else []
         return [row.address + ("" if row.ready else "!") for _, row in rows]
 
     def events(self) -> list[str]:
-        """Names of its notices."""
+        """Return the names of the logged events."""
         return [notice.event for notice in self.notices]
 
     def session(self, cluster: str) -> int:
-        """Number of its open session with ``cluster``."""
+        """Return the number of the open session with ``cluster``."""
         return next(n for n, s in self.replica.sessions.items() if s.cluster == cluster)
 
 
-class World(Stage):
-    """Nodes, links and time."""
+class ReplicaMesh(Stage):
+    """Nodes, their links and simulated time."""
 
-    monitor: _Witness
+    monitor: _PermissiveMonitor
 
     def __init__(
         self, *names: str, tick: float = 0.1, chunk_bytes: int = CHUNK_BYTES, jitter: float = 0.0
@@ -240,10 +239,13 @@ class World(Stage):
         plan = Plan(0, names, 0.0, tick=tick, chunk=chunk_bytes, jitter=jitter)
         self.nodes = {name: Node(self, name, plan) for name in names}
         self.sent: list[Sent] = []
-        """What was sent since the test last cleared it."""
+        """All sent messages. A test may clear the list."""
         sites = {name: node.site for name, node in self.nodes.items()}
         super().__init__(
-            plan, sites, _Witness(), lambda site, *more: _Life(self.nodes[site.name], site, *more)
+            plan,
+            sites,
+            _PermissiveMonitor(),
+            lambda site, *more: _RecordingProcess(self.nodes[site.name], site, *more),
         )
         for name in names:
             self.start(name)
@@ -252,7 +254,7 @@ class World(Stage):
         return self.nodes[name]
 
     def run(self, seconds: float) -> None:
-        """Let so much time pass."""
+        """Advance the simulation by ``seconds``."""
         super().run(self.now + seconds)
 
     def begin(self, name: str, disk: Disk, skew_ns: int = 0) -> Process:
@@ -267,19 +269,17 @@ class World(Stage):
         self.sent.append(Sent(self.now, process.cluster, receiver, decode(frame), frame))
         super().post(process, across, frame)
 
-    # ---- links ---------------------------------------------------------------------------------
+    # Links
 
     @property
     def links(self) -> list[Link]:
-        """Those that are open at one end at least."""
+        """The links that have at least one open end."""
         return list(dict.fromkeys(pipe.link for pipe in self.network.pipes()))
 
     def between(self, one: str, other: str) -> list[Link]:
-        """The links between two nodes."""
         return self.network.between(one, other)
 
     def connect(self, dialler: str, listener: str, delay: float = 0.01) -> Link:
-        """Put up a link."""
         for route in ((dialler, listener), (listener, dialler)):
             self.network.set_delay(route, delay)
         link = self.network.link(self[dialler].process, self[listener].process)
@@ -287,13 +287,13 @@ class World(Stage):
         self.open(link.dialler, dialled=True)
         return link
 
-    def mesh(self) -> None:
-        """Link everybody with everybody."""
+    def connect_all(self) -> None:
+        """Connect every pair of nodes."""
         for one, other in combinations(sorted(self.nodes), 2):
             self.connect(one, other)
 
     def cut(self, one: str, other: str | None = None) -> None:
-        """Break the links of ``one`` (to ``other``); frames under way are lost."""
+        """Break the links of ``one``, or only those to ``other``. Frames in flight are lost."""
         for link in self.links:
             names = {link.dialler.process.cluster, link.listener.process.cluster}
             if one in names and other in {None, *names}:
@@ -301,7 +301,7 @@ class World(Stage):
                     self.gone(pipe)
 
     def crash(self, name: str, *, empty: bool = False) -> None:
-        """Kill a node and start it again with what is on its disk (``empty``: a new disk)."""
+        """Kill a node and restart it from its disk, or from an ``empty`` one."""
         process = self.processes[name]
         across = [pipe.link.across(pipe) for pipe in self.network.pipes(process)]
         process.disk.crash(0)
@@ -313,16 +313,16 @@ class World(Stage):
         for pipe in across:
             self.gone(pipe)
 
-    # ---- what was said -------------------------------------------------------------------------
+    # Observations
 
     def digests(self) -> set[bytes]:
-        """The digests of all nodes."""
+        """Return the distinct digests of all nodes."""
         return {node.replica.announcements.digest() for node in self.nodes.values()}
 
     def transfers(self, receiver: str | None = None) -> list[Sent]:
-        """Transfers with entries that were sent (to ``receiver``)."""
+        """Return the non-empty transfers that were sent, optionally only to ``receiver``."""
         return [sent for sent in self.sent if sent.entries and receiver in {None, sent.receiver}]
 
     def snapshots(self) -> list[Sent]:
-        """Snapshot chunks that were sent."""
+        """Return the snapshot chunks that were sent."""
         return [x for x in self.sent if isinstance(x.message, m.Transfer) and x.message.snapshot]

@@ -1,4 +1,4 @@
-"""A KubernetesCluster against the scripted API server, on a fake clock."""
+"""Runs the Kubernetes backend against the scripted API server, on a fake clock."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ CART = ServiceKey("shop", "cart")
 
 
 class PlainConnection:
-    """Plain HTTP with a token that a 401 replaces by the next one."""
+    """A plain HTTP connection that switches to its next token after a 401."""
 
     def __init__(self, *tokens: str) -> None:
         self.url = ""
@@ -45,7 +45,7 @@ class PlainConnection:
 def cart_slice(
     version: str | None, *addresses: str, name: str = "cart-aa1", **labels: str
 ) -> dict[str, Any]:
-    """A slice of shop/cart as the API server shows it."""
+    """Return a slice of shop/cart as the API server serves it."""
     metadata: dict[str, Any] = {
         "name": name,
         "namespace": "shop",
@@ -65,7 +65,7 @@ def cart_slice(
 
 
 def slice_list(version: str, *items: dict[str, Any], token: str | None = None) -> dict[str, Any]:
-    """A page of slices."""
+    """Return one page of a list of slices."""
     metadata = {"resourceVersion": version, **({"continue": token} if token else {})}
     return {
         "kind": "EndpointSliceList",
@@ -75,8 +75,8 @@ def slice_list(version: str, *items: dict[str, Any], token: str | None = None) -
     }
 
 
-class Bed:
-    """Everything of one test; ``api`` hands the test what ``memory`` leaves to it."""
+class BackendHarness:
+    """The backend and its server. ``api`` yields the requests that ``memory`` does not answer."""
 
     def __init__(
         self,
@@ -96,7 +96,7 @@ class Bed:
         self.usable: list[str] = []
 
     def addresses(self, key: ServiceKey = CART) -> list[str]:
-        """Addresses of the service at present."""
+        """Return the service's current local addresses."""
         return [endpoint.address for endpoint in self.cluster.local(key).endpoints]
 
     def counter(self, name: str) -> int:
@@ -123,21 +123,21 @@ class Bed:
         assert exchange.query["resourceVersion"] == version
         return await exchange.stream()
 
-    async def sees(self, *addresses: str) -> None:
+    async def wait_for_addresses(self, *addresses: str) -> None:
         """Wait until the service has exactly these addresses."""
         await eventually(lambda: self.addresses() == list(addresses), f"has {self.addresses()}")
 
 
 @asynccontextmanager
-async def bed_of(
+async def running_backend(
     *scripted: str,
     export: ExportMode = ExportMode.ALL,
     settings: KubernetesSettings | None = None,
     memory: MemoryApi | None = None,
     connection: PlainConnection | None = None,
     run: bool = True,
-) -> AsyncIterator[Bed]:
-    """A running cluster; the named collections are answered by the test, all others by memory."""
+) -> AsyncIterator[BackendHarness]:
+    """Run a backend. The test answers reads of the ``scripted`` resources itself."""
     clock = FakeClock()
     memory = memory or MemoryApi()
     memory.scripted = set(scripted)
@@ -153,15 +153,15 @@ async def bed_of(
             rng=Random(1),
             settings=settings or KubernetesSettings(),
         )
-        bed = Bed(clock, memory, api, connection, cluster)
+        backend = BackendHarness(clock, memory, api, connection, cluster)
         if not run:
-            yield bed
+            yield backend
             return
         task = asyncio.create_task(
-            cluster.run(bed.local.append, bed.owned.append, bed.usable.append)
+            cluster.run(backend.local.append, backend.owned.append, backend.usable.append)
         )
         try:
-            yield bed
+            yield backend
         finally:
             task.cancel()
             await asyncio.gather(task, return_exceptions=True)

@@ -1,4 +1,4 @@
-"""A stand-in for the API server that holds what mode mcs writes, and makers of exports."""
+"""Applies the plans of mode mcs to an object store, and builds exports."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from clusters.multicluster.plan import Circumstances, full_plan, observed_of
 from clusters.names import exporters_since
 from clusters.slices.plan import Plan
 from tests.clusters.makers import CART
-from tests.clusters.slices.slice_server import yes
+from tests.clusters.slices.slice_store import yes
 
 HTTP = {"name": "http", "port": 80, "protocol": "TCP"}
 START_NS = 1_772_362_800_000_000_000
@@ -22,15 +22,15 @@ GRPC = {"name": "grpc", "port": 90, "protocol": "TCP"}
 
 
 def export(at: int | None = 0, **fields: Any) -> ExportedService:
-    """An export that began ``at`` seconds past a full minute, of a Service with these fields."""
+    """Return an export with these Service fields, created ``at`` seconds after 10:00."""
     fields.setdefault("type", "ClusterSetIP")
     fields.setdefault("ports", [HTTP])
     created = None if at is None else f"2026-03-01T10:00:{at:02}Z"
     return ExportedService(created, tuple(sorted(fields.items())))
 
 
-class Server:
-    """Keeps objects as an API server does: versions, addresses, a status of its own."""
+class ImportStore:
+    """The objects of one import, by kind and name."""
 
     def __init__(self, key: ServiceKey = CART, families: tuple[str, ...] = ("IPv4",)) -> None:
         self.key = key
@@ -46,7 +46,7 @@ class Server:
         deletable: Callable[[str], bool] = yes,
         **given: Any,
     ) -> Plan:
-        """What is to be written now."""
+        """Plan against the stored objects, one second after the previous plan."""
         self.seconds += 1
         now = instant(START_NS + self.seconds * 1_000_000_000)
         observed = observed_of(self.key, list(self.objects.values()))
@@ -59,7 +59,7 @@ class Server:
         )
 
     def sync(self, *arguments: Any, **given: Any) -> list[str]:
-        """Plan and carry out until nothing is left; returns the writes."""
+        """Plan and apply until no change is left, and return the writes."""
         done: list[str] = []
         for _ in range(6):
             changes = self.plan(*arguments, **given).changes
@@ -96,7 +96,7 @@ class Server:
         self.objects[name] = stored
 
     def _defaults(self, spec: Manifest, before: Manifest) -> None:
-        """Choose addresses, and fill in what a Service leaves out."""
+        """Allocate cluster IPs and fill in a Service's defaults."""
         policy = spec.setdefault("ipFamilyPolicy", "SingleStack")
         asked = spec.get("ipFamilies") or list(self.families)
         assert set(asked) <= set(self.families)
@@ -111,15 +111,14 @@ class Server:
             assert "sessionAffinityConfig" not in spec
 
     def of(self, kind: str) -> Manifest:
-        """The only object of a kind."""
+        """Return the only object of a kind."""
         (found,) = (item for (held, _), item in self.objects.items() if held == kind)
         return found
 
     def slices(self) -> list[Manifest]:
-        """All EndpointSlices."""
         return [item for (kind, _), item in self.objects.items() if kind == "EndpointSlice"]
 
 
 def conditions(manifest: Manifest) -> dict[str, Manifest]:
-    """Conditions of an object by type."""
+    """Return an object's conditions by type."""
     return {item["type"]: item for item in manifest["status"]["conditions"]}

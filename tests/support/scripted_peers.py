@@ -1,4 +1,4 @@
-"""Peers played by a test: an author makes heads and transfers, a puppet says them to one node."""
+"""Peers and origins that a test controls message by message."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from replicator.protocol import messages as m
 from replicator.protocol.codec import decode, encode
 from replicator.replication.effects import Effect
 from testbed.signers import FakeSigner
-from tests.support.replicas import CART, Node, World, local
+from tests.support.replica_mesh import CART, Node, ReplicaMesh, local
 
 
-class Author:
-    """An origin without a replica: makes heads, records and transfers for scripted peers."""
+class ScriptedOrigin:
+    """An origin without a replica. It creates the heads, records and transfers to send."""
 
-    def __init__(self, world: World, cluster: str, *, epoch: int = 1, key: str = "1") -> None:
-        self.world = world
+    def __init__(self, mesh: ReplicaMesh, cluster: str, *, epoch: int = 1, key: str = "1") -> None:
+        self.mesh = mesh
         self.cluster = cluster
         self.signer = FakeSigner(cluster, key)
         self.own = OwnOrigin(
@@ -27,7 +27,7 @@ class Author:
 
     @property
     def wall_ns(self) -> int:
-        return WALL_NS + round(self.world.now * 1e9)
+        return WALL_NS + round(self.mesh.now * 1e9)
 
     @property
     def head(self) -> Head:
@@ -44,83 +44,83 @@ class Author:
         return m.Advert(head.origin, head.version, head.floor, head.root[:8])
 
     def publish(self, *addresses: str, key: ServiceKey = CART, ready: bool = True) -> Head:
-        """State one service and sign a head."""
+        """Set the endpoints of one service and sign a head."""
         stated = elements_of(self.cluster, local(*addresses, key=key, ready=ready))
         self.own.state(key, stated, self.wall_ns)
         head = self.own.seal(self.wall_ns).head
         self.own.published()
-        self.world.monitor.remember(head, self.own.elements)
+        self.mesh.monitor.remember(head, self.own.elements)
         return head
 
     def transfer(self, after: int = 0, *, snapshot: bool = True) -> m.Transfer:
-        """Everything after a stamp, with the head."""
+        """Return the entries after a stamp, with the head."""
         head = self.head
         entries = tuple(self.own.elements.since(after, 1 << 30).entries)
         return m.Transfer(head.origin, head.epoch, snapshot, after, head.stamp, entries, head)
 
     def signed(self, head: Head) -> Head:
-        """``head`` with a signature that is good."""
+        """Return ``head`` with a valid signature."""
         return head.signed(self.signer.sign(head.canonical()))
 
 
-class Puppet:
-    """A peer played by the test: one session of one node."""
+class ScriptedPeer:
+    """The remote end of one session of a node."""
 
     def __init__(self, node: Node, cluster: str, *, dialled: bool = False) -> None:
         self.node = node
         self.cluster = cluster
         self.number, effects = node.replica.open_session(
-            cluster, dialled=dialled, now=node.world.now
+            cluster, dialled=dialled, now=node.mesh.now
         )
         self.effects: list[Effect] = list(effects)
 
     def hello(self, **fields: object) -> list[Effect]:
-        """Introduce ourselves, with ``fields`` changed."""
+        """Send a Hello, with ``fields`` overridden."""
         usual: dict[str, object] = {
             "minor": 0,
             "clusterset": "set",
             "cluster": self.cluster,
-            "instance": f"{self.cluster}-puppet",
+            "instance": f"{self.cluster}-scripted",
             "uid": f"uid-{self.cluster}",
             "software": "test",
             "frame_limit": 1 << 20,
         }
-        return self.say(m.Hello(**{**usual, **fields}))  # type: ignore[arg-type]
+        return self.send(m.Hello(**{**usual, **fields}))  # type: ignore[arg-type]
 
-    def say(self, *messages: m.Message) -> list[Effect]:
-        """Send messages; what the node wants done for the last one."""
+    def send(self, *messages: m.Message) -> list[Effect]:
+        """Send messages, and return the node's effects for the last one."""
         for message in messages:
-            self.effects = self.raw(encode(message))
+            self.effects = self.send_frame(encode(message))
         return self.effects
 
-    def raw(self, frame: bytes) -> list[Effect]:
-        """Send any bytes."""
-        node, world = self.node, self.node.world
-        effects = node.replica.receive(self.number, frame, world.now, node.wall_ns)
+    def send_frame(self, frame: bytes) -> list[Effect]:
+        """Send arbitrary bytes."""
+        node, mesh = self.node, self.node.mesh
+        effects = node.replica.receive(self.number, frame, mesh.now, node.wall_ns)
         node.perform(effects)
         return effects
 
-    def heard(self) -> list[m.Message]:
-        """What the node has to say, all of it."""
+    def received(self) -> list[m.Message]:
+        """Consume and return the node's outgoing messages."""
         messages = []
         while frames := self.node.replica.pull(self.number):
             messages += [decode(frame) for frame in frames]
         return messages
 
-    def serve(self, author: Author) -> None:
-        """Be the source of an origin: advert, record, snapshot."""
-        self.say(m.Heads((author.advert,)), author.record, author.transfer())
+    def serve(self, author: ScriptedOrigin) -> None:
+        """Send an origin's advert, record and snapshot."""
+        self.send(m.Heads((author.advert,)), author.record, author.transfer())
 
-    def prove(self, author: Author, head: Head | None = None) -> list[m.Want]:
-        """Show the signed head if it is asked for; whatever else is wanted."""
+    def send_head_if_wanted(self, author: ScriptedOrigin, head: Head | None = None) -> list[m.Want]:
+        """Send the signed head if the node requested it, and return its other requests."""
         head = head or author.head
-        wants = [one for one in self.heard() if isinstance(one, m.Want)]
+        wants = [one for one in self.received() if isinstance(one, m.Want)]
         others = [one for one in wants if one.version != head.version]
         if len(others) < len(wants):
             alone = m.Transfer(head.origin, head.epoch, False, head.stamp, head.stamp, (), head)  # noqa: FBT003
-            self.say(author.record, alone)
+            self.send(author.record, alone)
         return others
 
-    def gone(self) -> None:
-        """The link broke."""
-        self.node.perform(self.node.replica.close_session(self.number, self.node.world.now))
+    def disconnect(self) -> None:
+        """Close the session, as if the link broke."""
+        self.node.perform(self.node.replica.close_session(self.number, self.node.mesh.now))

@@ -1,8 +1,6 @@
-"""A journal in memory, for tests of what stands on one: the same answers, and faults on demand.
+"""An in-memory journal with fault injection.
 
-What is persisted lives in a :class:`Disk`, which outlives the journal as a real disk outlives an
-agent: open a second journal on the same disk to see what a restart would find.  A full or failing
-disk is asked for with :meth:`MemoryJournal.fail`.
+Data is kept in a :class:`Disk`. To simulate a restart, open a second journal on the same disk.
 """
 
 from __future__ import annotations
@@ -37,31 +35,30 @@ class _Contents:
 
 
 class Disk:
-    """What survives a journal that is closed or dropped."""
+    """Storage that outlives a journal."""
 
     def __init__(self) -> None:
-        """An empty disk."""
         self.contents = _Contents()
         self.locked = False
 
 
 class MemoryJournal(Journal):
-    """:class:`Journal` without files.  Shares nothing with it but the interface."""
+    """An independent implementation of :class:`Journal` that uses no files."""
 
     def __init__(self, disk: Disk | None = None) -> None:
-        """Lock ``disk`` (a new one if none is given); ``journal_locked`` if another holds it."""
+        """Lock ``disk``, or a new one. Raise ``journal_locked`` if it is in use."""
         self.disk = Disk() if disk is None else disk
         if self.disk.locked:
             message = "the disk is in use by another journal"
             raise JournalError(message, cure="close that one first", code="journal_locked")
         self.disk.locked = True
         self.commits = 0
-        """Transactions that were kept."""
+        """The number of committed transactions."""
         self._failures: list[JournalError] = []
         self._open = True
 
     def fail(self, error: JournalError, *, times: int = 1) -> None:
-        """Let the next ``times`` writes raise ``error`` and change nothing."""
+        """Make the next ``times`` writes raise ``error`` without changing anything."""
         self._failures += [error] * times
 
     def _begin(self) -> _Contents:
@@ -80,7 +77,6 @@ class MemoryJournal(Journal):
             raise JournalError(message, cure="open the journal again")
 
     async def load(self) -> tuple[OwnState | None, list[RemoteState]]:
-        """See :class:`Journal`."""
         self._check()
         contents = self.disk.contents
         own = None
@@ -93,7 +89,6 @@ class MemoryJournal(Journal):
         return own, remotes
 
     async def persist_own(self, batch: OwnBatch) -> float:
-        """See :class:`Journal`; takes no time."""
         contents = self._begin()
         contents.version = (batch.epoch, batch.ceiling, batch.last_stamp)
         contents.head = contents.head if batch.head is None else batch.head
@@ -102,7 +97,6 @@ class MemoryJournal(Journal):
         return 0.0
 
     async def persist_remote(self, commits: Sequence[Store]) -> None:
-        """See :class:`Journal`."""
         contents = self._begin()
         for commit in commits:
             kept = _Remote(commit.head, commit.record)
@@ -114,20 +108,17 @@ class MemoryJournal(Journal):
         self._commit(contents)
 
     async def begin_remote(self) -> int:
-        """See :class:`Journal`."""
         contents = self._begin()
         contents.draft = {}
         self._commit(contents)
         return 1
 
     async def draft_remote(self, number: int, entries: Sequence[Entry]) -> None:
-        """See :class:`Journal`."""
         contents = self._begin()
         _apply(contents.draft, entries, 0)
         self._commit(contents)
 
     async def finish_remote(self, number: int, commit: Store) -> None:
-        """See :class:`Journal`."""
         contents = self._begin()
         kept = _Remote(commit.head, commit.record, contents.draft)
         _apply(kept.entries, commit.entries or (), commit.floor)
@@ -135,25 +126,21 @@ class MemoryJournal(Journal):
         self._commit(contents)
 
     async def drop_remote(self, clusters: Iterable[str]) -> None:
-        """See :class:`Journal`."""
         contents = self._begin()
         for origin in clusters:
             contents.remotes.pop(origin, None)
         self._commit(contents)
 
     async def remember(self, key: str, value: bytes) -> None:
-        """See :class:`Journal`."""
         contents = self._begin()
         contents.facts[key] = value
         self._commit(contents)
 
     async def recall(self, key: str) -> bytes | None:
-        """See :class:`Journal`."""
         self._check()
         return self.disk.contents.facts.get(key)
 
     async def close(self) -> None:
-        """See :class:`Journal`."""
         if self._open:
             self._open = False
             self.disk.locked = False

@@ -1,4 +1,4 @@
-"""One face for the two transports, so that one suite runs on both; and TLS on loopback."""
+"""A common interface to the in-memory and TLS transports, for the contract tests."""
 
 from __future__ import annotations
 
@@ -29,12 +29,10 @@ DIAL_SECONDS = 10.0
 
 
 def identity(cluster: str) -> PeerIdentity:
-    """A cluster of the tests' clusterset."""
     return PeerIdentity(CLUSTERSET, cluster)
 
 
 def tls_files(folder: Path) -> Tls:
-    """The three files in ``folder``."""
     return Tls(folder / "tls.crt", folder / "tls.key", folder / "ca.crt")
 
 
@@ -47,7 +45,7 @@ def live_tls(
     issued: Issued | None = None,
     refused: Sequence[str] = (),
 ) -> LiveTls:
-    """Write a pair of ``cluster`` into ``folder`` and load it; ``refused`` may change later."""
+    """Write and load a cluster's certificate. The caller may modify ``refused`` later."""
     roots = (issuer.certificate,) if trust is None else trust
     certificates.write(folder, issued or certificates.pair(issuer, cluster), roots)
     files = tls_files(folder)
@@ -59,22 +57,18 @@ def _refusing(files: Tls, refused: Sequence[str]) -> Tls:
     return replace(files, refused=tuple(refused))
 
 
-class Wire(Protocol):
+class Transport(Protocol):
     """A transport under test."""
 
     def listener(
         self, cluster: str, admit: Admit = admit_all, bounds: Bounds | None = None
-    ) -> Listener:
-        """A listener of ``cluster``."""
-        ...
+    ) -> Listener: ...
 
-    def dialer(self, cluster: str) -> Dialer:
-        """A dialer for ``cluster``."""
-        ...
+    def dialer(self, cluster: str) -> Dialer: ...
 
 
-class MemoryWire:
-    """The twin in memory."""
+class MemoryTransport:
+    """The in-memory transport."""
 
     def __init__(self) -> None:
         self.network = MemoryNetwork(max_frame=FRAME_LIMIT)
@@ -88,7 +82,7 @@ class MemoryWire:
         return self.network.dialer(identity(cluster))
 
 
-class TlsWire:
+class TlsTransport:
     """Mutual TLS on loopback."""
 
     def __init__(self, folder: Path) -> None:
@@ -112,13 +106,13 @@ class TlsWire:
 
 
 def url_of(listener: Listener) -> str:
-    """Where a started listener is dialled."""
+    """Return the URL of a started listener."""
     host, port = listener.address
     return f"https://{host}:{port}"
 
 
-class Meeting:
-    """A handler of links that hands them to the test and keeps them until the test lets go."""
+class LinkCollector:
+    """A link handler that passes each link to the test and keeps it open until :meth:`end`."""
 
     def __init__(self) -> None:
         self._links: asyncio.Queue[Link] = asyncio.Queue()
@@ -133,7 +127,7 @@ class Meeting:
             self.ended += 1
 
     async def link(self) -> Link:
-        """The next link."""
+        """Wait for the next link."""
         async with asyncio.timeout(DIAL_SECONDS):
             return await self._links.get()
 
@@ -143,13 +137,13 @@ class Meeting:
 
 
 async def echo(link: Link) -> None:
-    """A handler that sends back what it gets."""
+    """A link handler that echoes each frame."""
     while True:
         await link.send(await link.receive())
 
 
 async def eventually(condition: Callable[[], bool], seconds: float = 10.0) -> None:
-    """Return once ``condition`` holds; it is looked at whenever the loop gets round to it."""
+    """Poll until ``condition`` holds."""
     async with asyncio.timeout(seconds):
         while not condition():  # noqa: ASYNC110 - conditions of any kind
             await asyncio.sleep(0.005)
