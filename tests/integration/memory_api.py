@@ -14,9 +14,12 @@ import json
 from dataclasses import dataclass, field
 from typing import Any
 
+from clusters.model import ChangeOp
 from tests.integration.scripted_api import Exchange, Stream
+from tests.support.write_rules import WriteRejectedError, check_write, next_revision
 
 Object = dict[str, Any]
+_OPERATIONS = {"POST": ChangeOp.CREATE, "PUT": ChangeOp.UPDATE, "DELETE": ChangeOp.DELETE}
 KINDS = {
     "endpointslices": ("EndpointSlice", "discovery.k8s.io/v1"),
     "endpoints": ("Endpoints", "v1"),
@@ -61,7 +64,6 @@ class MemoryApi:
         """Accepted writes of the agent: (method, name)."""
         self.scripted: set[str] = set()
         """The resources whose lists and watches the test answers."""
-        self._uids = 0
         self._compacted = 0
         self._history: list[_Change] = []
         self._tokens: dict[str, _Snapshot] = {}
@@ -77,18 +79,11 @@ class MemoryApi:
     def put(self, plural: str, manifest: Object) -> Object:
         """Create or replace an object as another client, and return the stored object."""
         kind, api_version = KINDS[plural]
-        stored = copy.deepcopy(manifest)
-        metadata = stored.setdefault("metadata", {})
-        key = (metadata.get("namespace", ""), metadata["name"])
+        key = (manifest["metadata"].get("namespace", ""), manifest["metadata"]["name"])
         known = self.objects[plural].get(key)
-        stored.update(kind=kind, apiVersion=api_version)
         self.version += 1
-        if known is None:
-            self._uids += 1
-            metadata.setdefault("uid", f"00000000-0000-4000-8000-{self._uids:012d}")
-        else:
-            metadata["uid"] = known["metadata"]["uid"]
-        metadata["resourceVersion"] = str(self.version)
+        stored = next_revision(manifest, known, self.version)
+        stored.update(kind=kind, apiVersion=api_version)
         self.objects[plural][key] = stored
         self._record(plural, "ADDED" if known is None else "MODIFIED", stored)
         return stored
@@ -212,57 +207,31 @@ class MemoryApi:
             code, reason, details = self.refuse_writes.pop(0)
             exchange.refuse(code, reason, "refused by the test", **details)
             return
-        known = self.objects[plural].get((namespace, name or exchange.body["metadata"]["name"]))
-        match exchange.method:
-            case "POST":
-                self._create(exchange, plural, namespace, known)
-            case "PUT":
-                self._replace(exchange, plural, name or "", known)
-            case _:
-                self._delete(exchange, plural, namespace, name or "", known)
-
-    def _create(
-        self, exchange: Exchange, plural: str, namespace: str, known: Object | None
-    ) -> None:
-        space = self.objects["namespaces"].get(("", namespace))
-        if space is None:
-            exchange.refuse(
-                404, "NotFound", f'namespaces "{namespace}" not found', kind="namespaces"
-            )
-        elif space.get("status", {}).get("phase") == "Terminating":
-            causes = [{"reason": "NamespaceTerminating"}]
-            exchange.refuse(403, "Forbidden", "namespace is being terminated", causes=causes)
-        elif known is not None:
-            exchange.refuse(409, "AlreadyExists", "already exists")
-        else:
-            self._accept(exchange, plural)
-
-    def _replace(self, exchange: Exchange, plural: str, name: str, known: Object | None) -> None:
-        wanted = exchange.body["metadata"].get("resourceVersion")
-        if known is None:
-            exchange.refuse(404, "NotFound", f"{name} not found", kind=plural)
-        elif wanted not in {None, known["metadata"]["resourceVersion"]}:
-            exchange.refuse(409, "Conflict", "the object has been modified")
-        else:
-            self._accept(exchange, plural)
-
-    def _accept(self, exchange: Exchange, plural: str) -> None:
-        self.writes.append((exchange.method, exchange.body["metadata"]["name"]))
-        stored = self.put(plural, exchange.body)
-        exchange.answer(stored, 201 if exchange.method == "POST" else 200)
-
-    def _delete(
-        self, exchange: Exchange, plural: str, namespace: str, name: str, known: Object | None
-    ) -> None:
-        uid = exchange.body.get("preconditions", {}).get("uid")
-        if known is None:
-            exchange.refuse(404, "NotFound", f"{name} not found", kind=plural)
-        elif uid not in {None, known["metadata"]["uid"]}:
-            exchange.refuse(409, "Conflict", "the UID in the precondition differs")
-        else:
-            self.writes.append(("DELETE", name))
+        op, body = _OPERATIONS[exchange.method], exchange.body
+        if op is ChangeOp.CREATE and self._rejects_namespace(exchange, namespace):
+            return
+        name = name or body["metadata"]["name"]
+        manifest = {"metadata": body.get("preconditions", {})} if op is ChangeOp.DELETE else body
+        try:
+            check_write(op, manifest, self.objects[plural].get((namespace, name)))
+        except WriteRejectedError as error:
+            exchange.refuse(error.code, error.reason, f"{name}: {error}", kind=plural)
+            return
+        self.writes.append((exchange.method, name))
+        if op is ChangeOp.DELETE:
             self.remove(plural, namespace, name)
             exchange.answer({"kind": "Status", "apiVersion": "v1", "status": "Success"})
+        else:
+            exchange.answer(self.put(plural, body), 201 if op is ChangeOp.CREATE else 200)
+
+    def _rejects_namespace(self, exchange: Exchange, name: str) -> bool:
+        namespace = self.objects["namespaces"].get(("", name))
+        if namespace is None:
+            exchange.refuse(404, "NotFound", f'namespaces "{name}" not found', kind="namespaces")
+        elif namespace.get("status", {}).get("phase") == "Terminating":
+            causes = [{"reason": "NamespaceTerminating"}]
+            exchange.refuse(403, "Forbidden", "namespace is being terminated", causes=causes)
+        return exchange.done.done()
 
 
 def _line(kind: str, plural: str, stored: Object) -> bytes:

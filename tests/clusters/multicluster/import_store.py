@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import copy
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from clusters.model import ChangeOp, Endpoint, ExportedService, Manifest, ServiceKey, SliceChange
+from clusters.model import Endpoint, ExportedService, Manifest, ServiceKey, SliceChange
 from clusters.multicluster.conditions import instant
 from clusters.multicluster.merge import merge
 from clusters.multicluster.plan import Circumstances, full_plan, observed_of
@@ -14,6 +13,7 @@ from clusters.names import exporters_since
 from clusters.slices.plan import Plan
 from tests.clusters.makers import CART
 from tests.clusters.slices.slice_store import yes
+from tests.support.write_rules import apply_change
 
 HTTP = {"name": "http", "port": 80, "protocol": "TCP"}
 START_NS = 1_772_362_800_000_000_000
@@ -72,28 +72,15 @@ class ImportStore:
         raise AssertionError(message)
 
     def apply(self, change: SliceChange) -> None:
-        """Carry out one write; anything an API server would refuse is an error here."""
-        name = change.kind, change.name
-        if change.op is ChangeOp.DELETE:
-            del self.objects[name]
-            return
-        assert (name in self.objects) == (change.op is ChangeOp.UPDATE)
+        key = change.kind, change.name
+        before = self.objects.get(key, {})
         self.version += 1
-        before = self.objects.get(name, {"metadata": {"uid": f"uid-{self.version}"}})
-        stored = copy.deepcopy(change.manifest)
-        if change.op is ChangeOp.UPDATE:
-            assert stored["metadata"]["resourceVersion"] == before["metadata"]["resourceVersion"]
-        if change.subresource == "status":
-            stored = {**copy.deepcopy(before), "status": stored["status"]}
-        elif change.kind == "ServiceImport":
-            stored.pop("status", None)
-            if "status" in before:
-                stored["status"] = before["status"]
-        stored["metadata"]["uid"] = before["metadata"]["uid"]
-        stored["metadata"]["resourceVersion"] = str(self.version)
-        if change.kind == "Service":
+        stored = apply_change(self.objects, key, change, self.version)
+        if stored and change.kind == "ServiceImport" and not change.subresource:
+            stored.pop("status", None)  # Only a write to the subresource changes it.
+            stored.update({"status": before["status"]} if "status" in before else {})
+        if stored and change.kind == "Service":
             self._defaults(stored["spec"], before.get("spec", {}))
-        self.objects[name] = stored
 
     def _defaults(self, spec: Manifest, before: Manifest) -> None:
         """Allocate cluster IPs and fill in a Service's defaults."""

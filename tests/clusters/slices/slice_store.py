@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-import copy
 import json
 import re
 from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
-from clusters.model import ChangeOp, Endpoint, Manifest, Port, ServiceKey, SliceChange
+from clusters.model import Endpoint, Manifest, Port, ServiceKey, SliceChange
 from clusters.slices.plan import plan
 from tests.clusters.makers import CART
+from tests.support.write_rules import apply_change
 
 HTTP = (Port("http", 8080),)
 Remote = Mapping[str, Collection[Endpoint]]
@@ -65,21 +65,11 @@ class SliceStore:
         return [change.op.value for change in changes]
 
     def apply(self, change: SliceChange) -> None:
-        if change.op is ChangeOp.DELETE:
-            del self.objects[change.name]
-            return
-        assert (change.name in self.objects) == (change.op is ChangeOp.UPDATE)
         self.version += 1
-        stored = self.accept(copy.deepcopy(change.manifest))
-        stored["metadata"]["resourceVersion"] = str(self.version)
-        stored["metadata"].setdefault("uid", f"uid-{self.version}")
-        if change.op is ChangeOp.UPDATE:
-            before = self.objects[change.name]
-            assert change.manifest["addressType"] == before["addressType"]
-            assert stored["metadata"]["uid"] == before["metadata"]["uid"]
-        self.objects[change.name] = stored
+        if stored := apply_change(self.objects, change.name, change, self.version):
+            self.accept(stored)
 
-    def accept(self, manifest: Manifest) -> Manifest:
+    def accept(self, manifest: Manifest) -> None:
         """Validate as the API server does, and fill in its defaults."""
         metadata = manifest["metadata"]
         label = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
@@ -105,7 +95,6 @@ class SliceStore:
             assert label.fullmatch(entry.get("hostname", "a"))
             assert not {"nodeName", "zone", "targetRef", "hints"} & entry.keys()
         manifest["endpoints"].reverse()
-        return manifest
 
     def holds(self) -> dict[str, dict[str, tuple[bool, bool, bool]]]:
         """Return the conditions by source cluster and by "address ports"."""
