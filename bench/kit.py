@@ -21,9 +21,10 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, rule, run_state_machine_as_test
 
 from bench import machine
-from crdt.testing import Budget, Crdt, Event, Network, Sync, deep, examine
+from crdt.testing import Budget, Crdt, Event, Network, Sync, deep, examine, ours
 from crdt.testing.check import first_breach
 from crdt.testing.network import by_deltas
+from crdt.testing.planted import PLANTED
 from crdt.testing.run_laws import specification, validity
 from crdt.testing.schedule import operations, optional_events, pairs
 
@@ -31,8 +32,8 @@ _PAGE = Path(__file__).parent.parent / "docs" / "crdt-kit" / "detection.md"
 _LEAST_SECONDS = 0.3
 _GROUPS = {
     "Bugs used for tuning": deep.TUNED,
-    "Bugs written after tuning": deep.UNTUNED,
-    "Beyond the default budget": deep.BEYOND,
+    "Bugs written after the random schedules were tuned": deep.UNTUNED,
+    "Bugs written after all tuning": deep.HELD_OUT,
 }
 _HEAD = """# Detection rate of the test kit
 
@@ -50,8 +51,10 @@ The table counts the seeds, out of {seeds}, on which each search found the bug.
   **CPU time** of the kit's slowest seed for that bug, and at least {least} s to cover its startup.
 - **Twin** is the CPU time of a full default check of the correct type, with seed 0.
 
-The last group needs eight specific events. It includes `removals_by_value`, which was written after
-the tuning and has no `equal`; with `equal`, the kit finds it within 100 schedules.
+The search was tuned against the first group, so its rates are optimistic. The symmetric schedules
+were designed from the counterexamples of `double_transfer` and `removals_by_value`. The second
+group predates those schedules but did not shape them. The third group was written last and measured
+once. All three groups have the same authors as the search, so rates for other bugs may be lower.
 
 {summary}
 """
@@ -120,22 +123,49 @@ def baseline(crdt: Crdt[Any], start: int, seconds: float) -> bool:
     return bool(found)
 
 
-def measure(make: Callable[..., Crdt[Any]], seeds: int) -> Row:
-    """Run both searches on a bug, and the kit on its twin."""
-    began = process_time()
-    alarms = sum(not finding.held for finding in examine(make(bug=False)))
-    twin, found, slowest = process_time() - began, 0, 0.0
+def searched(make: Callable[[], Crdt[Any]], seeds: int) -> tuple[int, float]:
+    """Return on how many seeds the kit finds a bug, and the time of its slowest seed."""
+    found, slowest = 0, 0.0
     for start in range(seeds):
         began = process_time()
         found += first_breach(make(), Budget(seed=start)) is not None
         slowest = max(slowest, process_time() - began)
-    plain = sum(baseline(make(), start, max(slowest, _LEAST_SECONDS)) for start in range(seeds))
-    row = Row(f"`{make.__name__}`: {make.__doc__}", found, plain, slowest, twin, alarms)
-    print(row, file=sys.stderr, flush=True)
-    return row
+    print(f"{make.__name__}: kit {found}, {slowest:.2f} s", file=sys.stderr, flush=True)
+    return found, slowest
 
 
-def page(groups: dict[str, list[Row]], seeds: int) -> str:
+def checked(crdt: Crdt[Any]) -> tuple[float, int]:
+    """Return the time of a default check of a correct type, and its false alarms."""
+    began = process_time()
+    alarms = sum(not finding.held for finding in examine(crdt))
+    seconds = process_time() - began
+    print(f"{crdt.name}: {alarms} alarms, {seconds:.1f} s", file=sys.stderr, flush=True)
+    return seconds, alarms
+
+
+def measure(seeds: int) -> tuple[dict[str, list[Row]], str]:
+    """Return the rows of each group, and a summary of the shallow bugs and this library's types."""
+    makes = [make for group in reversed(_GROUPS.values()) for make in group]
+    kit = {make: searched(make, seeds) for make in makes}
+    shallow = [searched(one.make, seeds)[0] for one in PLANTED]
+    own = {crdt.name: checked(crdt) for crdt in (ours.origin_sets(), ours.lww_element_set())}
+    twins = {make: checked(make(bug=False)) for make in makes}
+    rows = {}
+    for make, (found, slowest) in kit.items():
+        seconds = max(slowest, _LEAST_SECONDS)
+        plain = sum(baseline(make(), start, seconds) for start in range(seeds))
+        print(f"{make.__name__}: machine {plain}", file=sys.stderr, flush=True)
+        rows[make] = Row(f"`{make.__name__}`: {make.__doc__}", found, plain, slowest, *twins[make])
+    times = " and ".join(f"`{name}` took {one[0]:.1f} s" for name, one in own.items())
+    others = (
+        f"The kit found the {len(shallow)} shallower bugs of `crdt.testing.planted` in "
+        f"{sum(shallow)} of {seeds * len(shallow)} runs. A default check of {times}, with "
+        f"{sum(alarms for _, alarms in own.values())} false alarms."
+    )
+    return {title: [rows[make] for make in group] for title, group in _GROUPS.items()}, others
+
+
+def page(groups: dict[str, list[Row]], others: str, seeds: int) -> str:
     """Format the results as Markdown."""
     rows = [row for group in groups.values() for row in group]
     twins, about = [row.twin for row in rows], machine.describe()
@@ -151,7 +181,7 @@ def page(groups: dict[str, list[Row]], seeds: int) -> str:
         cpu=about["machine"]["cpu"],
         seeds=seeds,
         least=_LEAST_SECONDS,
-        summary=summary,
+        summary=f"{summary}\n\n{others}",
     )
     lines = [head]
     for title, group in groups.items():
@@ -171,10 +201,7 @@ def main(argv: Sequence[str] | None = None) -> None:
     parser.add_argument("--seeds", type=int, default=20, help="seeds per bug (default: 20)")
     parser.add_argument("--docs", action="store_true", help="update docs/crdt-kit/detection.md")
     options = parser.parse_args(argv)
-    groups = {
-        title: [measure(make, options.seeds) for make in makes] for title, makes in _GROUPS.items()
-    }
-    text = page(groups, options.seeds)
+    text = page(*measure(options.seeds), options.seeds)
     print(text)
     if options.docs:
         _PAGE.write_text(text, encoding="utf-8")

@@ -1,24 +1,29 @@
 """Draws the arguments of operations from their Hypothesis strategies, and simplifies them.
 
-Each strategy is sampled once per search, because a draw costs more than most steps of a schedule.
+A strategy of plain values is sampled once per search, because a draw costs more than most steps of
+a schedule, and because repeated values make operations conflict. Any other strategy is drawn for
+each operation, inside one Hypothesis example per schedule.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from dataclasses import replace
+from enum import Enum
 from functools import partial
 from itertools import takewhile
 from operator import is_not
-from typing import TypeVar
+from typing import TypeVar, cast
 
 from hypothesis import HealthCheck, Phase, Verbosity, given, seed, settings
-from hypothesis.errors import Flaky
-from hypothesis.strategies import SearchStrategy, lists, tuples
+from hypothesis.control import current_build_context
+from hypothesis.errors import Flaky, Unsatisfiable
+from hypothesis.strategies import DataObject, SearchStrategy, tuples
 
 from crdt.testing.laws import Contrast
 from crdt.testing.render import render
-from crdt.testing.schedule import Do, Schedule, alike
+from crdt.testing.schedule import Do, Event, Schedule, alike
 from crdt.testing.shorten import shorten
 from crdt.testing.subject import Crdt
 
@@ -36,12 +41,21 @@ _FEW = 8
 _VARIANTS = 50
 
 
+class _Unpooled(list[object]):
+    """Samples of a strategy whose values must not be reused; only trial calls use them."""
+
+
 class _Found(Exception):  # noqa: N818 - never leaves this module
     """Signals a counterexample so that Hypothesis shrinks it."""
 
 
 def search(
-    cases: SearchStrategy[T], judge: Callable[[T], Contrast | None], examples: int, start: int = 0
+    cases: SearchStrategy[T],
+    judge: Callable[[T], Contrast | None],
+    examples: int,
+    start: int = 0,
+    *,
+    shrink: bool = True,
 ) -> tuple[T, Contrast] | None:
     """Return the simplest case that ``judge`` rejects and its mismatch, or None.
 
@@ -55,7 +69,7 @@ def search(
         max_examples=examples,
         database=None,
         deadline=None,
-        phases=(Phase.generate, Phase.shrink),
+        phases=(Phase.generate, Phase.shrink) if shrink else (Phase.generate,),
         suppress_health_check=list(HealthCheck),
         report_multiple_bugs=False,
         print_blob=False,
@@ -71,40 +85,117 @@ def search(
     try:
         attempt()
     except (_Found, Flaky):
+        if not found:
+            raise
         return found[-1]
     return None
 
 
-def _linked(crdt: Crdt[S], start: int) -> dict[int, list[object]]:
-    """Sample the strategies that use ``shared`` within one example, so that their values agree."""
-    strategies = (one for operation in crdt.operations.values() for one in operation.arguments)
-    linked = {id(one): one for one in strategies if "shared(" in repr(one)}
-    samples: list[tuple[list[object], ...]] = []
-    if linked:
-        parts = (lists(one, min_size=_FEW, max_size=_FEW) for one in linked.values())
-        search(tuples(*parts), samples.append, _FEW, start)
-    return dict(zip(linked, samples[-1], strict=True)) if samples else {}
+def _is_plain(value: object) -> bool:
+    """Return whether several operations can receive ``value`` without affecting each other."""
+    if type(value) is dict:
+        return all(map(_is_plain, value.items()))
+    if type(value) in {list, tuple, set, frozenset}:  # operations receive copies of these
+        return all(map(_is_plain, cast("Iterable[object]", value)))
+    with suppress(Exception):  # a value's own methods may raise anything
+        hash(value)
+        repr(value)
+        return value is None or isinstance(value, Enum) or type(value).__eq__ is not object.__eq__
+    return False
+
+
+def _sample(strategy: SearchStrategy[object], size: int, start: int) -> list[object]:
+    """Draw up to ``size`` values, each in an example of its own; none if the strategy is empty."""
+    values: list[object] = []
+    reusable = True
+
+    def keep(value: object) -> None:
+        nonlocal reusable
+        values.append(value)
+        # Hypothesis has no public way to tell that a strategy used `shared`, as `uuids` does.
+        example = vars(current_build_context().data)
+        linked = any(held for name, held in example.items() if "shared" in name)
+        reusable = reusable and not linked and _is_plain(value)
+
+    with suppress(Unsatisfiable):
+        search(strategy, keep, size, start)
+    return values if reusable else _Unpooled(values)
+
+
+def _pool(strategy: SearchStrategy[object], size: int, start: int) -> dict[str, object] | _Unpooled:
+    """Return a strategy's distinct values by their ``repr``, unless they must not be reused."""
+    # A strategy with side effects, such as a counter of IDs, differs between two equal runs.
+    first, second = (_sample(strategy, _FEW, start) for _ in range(2))
+    if isinstance(first, _Unpooled) or repr(first) != repr(second):
+        return _Unpooled(first)
+    exhausted = 0 < len(first) < _FEW
+    values = first if exhausted else _sample(strategy, size, start)
+    if isinstance(values, _Unpooled):
+        return values
+    distinct = {repr(value): value for value in values}
+    ambiguous = any(distinct[repr(v)] != v and v == v for v in values)  # noqa: PLR0124 - NaN
+    return _Unpooled(values) if ambiguous else distinct
+
+
+def _simplicity(value: object) -> tuple[int, str]:
+    text = render(value)
+    # Texts with an address differ between runs, so they keep the order of their draws.
+    return len(text), "" if "0x" in text else text
 
 
 def drawn(crdt: Crdt[S], size: int, start: int) -> Pools:
-    """Sample up to ``size`` values for each argument of each operation."""
+    """Sample up to ``size`` values for each argument of each operation.
+
+    An operation with an empty strategy is left out. Raises ValueError if none remains.
+    """
     by_strategy: dict[int, list[object]] = {}
-    by_values: dict[frozenset[str], list[object]] = {}
-    linked = _linked(crdt, start)
+    by_values: dict[frozenset[tuple[type, str]], list[object]] = {}
 
     def pool(strategy: SearchStrategy[object]) -> list[object]:
         if id(strategy) not in by_strategy:
-            values = linked.get(id(strategy), [])
-            if not values:
-                search(strategy, values.append, size, start)
-            distinct = {render(value): value for value in values}
-            # Texts with an address differ between runs, so they keep the order of their draws.
-            order = sorted(distinct, key=lambda text: (len(text), "" if "0x" in text else text))
-            fresh = [distinct[text] for text in order]
-            by_strategy[id(strategy)] = by_values.setdefault(frozenset(distinct), fresh)
+            found = _pool(strategy, size, start)
+            if isinstance(found, _Unpooled):
+                by_strategy[id(strategy)] = found
+            else:
+                key = frozenset((type(value), text) for text, value in found.items())
+                values = sorted(found.values(), key=_simplicity)
+                by_strategy[id(strategy)] = by_values.setdefault(key, values)
         return by_strategy[id(strategy)]
 
-    return {name: list(map(pool, one.arguments)) for name, one in sorted(crdt.operations.items())}
+    pools = {name: list(map(pool, one.arguments)) for name, one in sorted(crdt.operations.items())}
+    pools = {name: lists for name, lists in pools.items() if all(lists)}
+    if not pools:
+        raise ValueError(f"{crdt.name}: no operation has arguments to draw; relax their strategies")
+    linked = {
+        id(values): (values, strategy)
+        for name, lists in pools.items()
+        for values, strategy in zip(lists, crdt.operations[name].arguments, strict=True)
+        if isinstance(values, _Unpooled)
+    }
+    if linked and (samples := _sample(tuples(*(one for _, one in linked.values())), _FEW, start)):
+        together = cast("tuple[object, ...]", samples[-1])  # from one example, so that they agree
+        for (values, _), value in zip(linked.values(), together, strict=True):
+            values[:] = [value]
+    return pools
+
+
+def is_pooled(pools: Pools) -> bool:
+    """Return whether schedules can take all their arguments from ``pools``."""
+    return not any(isinstance(pool, _Unpooled) for lists in pools.values() for pool in lists)
+
+
+def redrawn(crdt: Crdt[S], pools: Pools, schedule: Schedule, data: DataObject) -> Schedule:
+    """Replace each argument that must not be reused with a new draw from ``data``."""
+
+    def fresh(event: Event) -> Event:
+        if not isinstance(event, Do):
+            return event
+        strategies = crdt.operations[event.operation].arguments
+        given = zip(pools[event.operation], strategies, event.arguments, strict=True)
+        values = (data.draw(one) if isinstance(p, _Unpooled) else old for p, one, old in given)
+        return replace(event, arguments=tuple(values))
+
+    return replace(schedule, events=tuple(map(fresh, schedule.events)))
 
 
 def _substituted(schedule: Schedule, pools: Pools) -> Iterator[Schedule]:
@@ -113,7 +204,8 @@ def _substituted(schedule: Schedule, pools: Pools) -> Iterator[Schedule]:
         (id(pool), id(value)): (pool, value)
         for event in schedule.events
         if isinstance(event, Do)
-        for pool, value in zip(pools[event.operation], event.arguments, strict=True)
+        for pool, value in zip(pools.get(event.operation, ()), event.arguments, strict=False)
+        if not isinstance(pool, _Unpooled)
     }
 
     def swapped(event: Do, pool: list[object], old: object, new: object) -> Do:
@@ -124,7 +216,10 @@ def _substituted(schedule: Schedule, pools: Pools) -> Iterator[Schedule]:
 
     for pool, old in used.values():
         for new in takewhile(partial(is_not, old), pool[:_FEW]):
-            events = (swapped(e, pool, old, new) if type(e) is Do else e for e in schedule.events)
+            events = (
+                swapped(e, pool, old, new) if type(e) is Do and e.operation in pools else e
+                for e in schedule.events
+            )
             yield replace(schedule, events=tuple(events))
 
 
@@ -140,7 +235,9 @@ def simplified(
     while (simpler := next(filter(breaks, _substituted(schedule, pools)), None)) is not None:
         schedule = simpler
     names = {event.operation for event in schedule.events if isinstance(event, Do)}
-    if any(len(pool) > 3 * _FEW for name in names for pool in pools[name]):
+    used = (pool for name in names for pool in pools.get(name, ()))
+    if any(len(pool) > 3 * _FEW or isinstance(pool, _Unpooled) for pool in used):
         # A sample of a large strategy may lack its simplest values.
-        schedule, _ = search(alike(crdt, schedule), judge, _VARIANTS) or (schedule, None)
+        with suppress(Unsatisfiable):  # all arguments together may exceed Hypothesis's limits
+            schedule, _ = search(alike(crdt, schedule), judge, _VARIANTS) or (schedule, None)
     return shorten(schedule, breaks)

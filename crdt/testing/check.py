@@ -32,13 +32,13 @@ from crdt.testing.laws import Contrast, Law, StateLaw, Statement, guard
 from crdt.testing.report import Report, reported, reported_states
 from crdt.testing.schedule import NAMES as REPLICAS
 from crdt.testing.schedule import Schedule
-from crdt.testing.search import Breach, breaches, evaluate
+from crdt.testing.search import Breach, breaches, evaluate, replayed
 from crdt.testing.subject import DELIVERIES, Crdt, Delivery
 
 S = TypeVar("S")
 L = TypeVar("L", bound=Statement)
 
-SCHEDULES = 1500
+SCHEDULES = 2000
 """Default number of schedules."""
 EXAMPLES = 200
 """Default number of triples of states that :func:`examine_states` draws."""
@@ -149,13 +149,13 @@ def _search(
     crdt: Crdt[S], laws: Sequence[Law[S]], pools: Pools, budget: Budget
 ) -> Iterator[Breach[S]]:
     cases = generated(crdt, pools, budget.replicas, budget.longest, budget.seed)
-    return breaches(crdt, laws, cases, budget.examples)
+    return breaches(crdt, laws, cases, pools, budget.examples)
 
 
 def _shrunk(crdt: Crdt[S], breach: Breach[S], pools: Pools) -> Report:
     law, schedule, found, fast = breach
-    shortest = simplified(fast, schedule, partial(guard, evaluate, fast, law), pools)
-    again = guard(evaluate, crdt, law, shortest)
+    shortest = simplified(fast, schedule, partial(replayed, fast, law), pools)
+    again = replayed(crdt, law, shortest)
     return reported(crdt, law, shortest if again else schedule, again or found)
 
 

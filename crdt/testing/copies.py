@@ -11,7 +11,7 @@ from contextlib import suppress
 from copy import deepcopy
 from io import BytesIO
 from types import FunctionType
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 from weakref import WeakValueDictionary
 
 T = TypeVar("T")
@@ -46,10 +46,29 @@ def _dumps(value: object) -> bytes:
     return data.getvalue()
 
 
+class _Frozen(bytes):
+    """A pickled value."""
+
+    __slots__ = ()
+
+
+def frozen(value: T) -> T:
+    """Capture ``value`` for repeated copying; only :func:`clone` can read the result.
+
+    The value is pickled once, which saves more than half the cost of each copy.
+    """
+    if type(value) not in _ATOMS and not hasattr(value, "__deepcopy__"):
+        with suppress(Exception):  # a type's own pickling code may raise anything
+            return cast("T", _Frozen(_dumps(value)))
+    return deepcopy(value)
+
+
 def clone(value: T) -> T:
-    """Return a deep copy of ``value``."""
+    """Return a deep copy of ``value``, or of the value that :func:`frozen` captured in it."""
     if type(value) in _ATOMS:
         return value
+    if isinstance(value, _Frozen):
+        return cast("T", pickle.loads(value))  # noqa: S301 - see the module docstring
     if not hasattr(value, "__deepcopy__"):
         with suppress(Exception):  # a type's own pickling code may raise anything
             copy: T = pickle.loads(_dumps(value))  # noqa: S301 - see the module docstring

@@ -19,6 +19,7 @@ TUNED: tuple[Callable[..., Crdt[Any]], ...] = (
     *(states.reparented_orphans, states.counted_tombstones, states.reused_dots),
     *(states.wall_clock_tags, messages.context_without_gaps, messages.overtaking_remove),
     *(messages.skipped_siblings, messages.short_memory, messages.single_pass, messages.long_cycle),
+    *(states.double_transfer, states.removals_by_value),
 )
 """The bugs against which the search was tuned."""
 
@@ -31,7 +32,10 @@ UNTUNED: tuple[Callable[..., Crdt[Any]], ...] = (
     ),
     *(untuned.all_or_nothing, untuned.one_deferred_remove, untuned.equal_positions),
 )
-"""The bugs that were written after the tuning."""
+"""The bugs that were written after the random schedules were tuned."""
 
-BEYOND: tuple[Callable[..., Crdt[Any]], ...] = (states.double_transfer, untuned.removals_by_value)
-"""The bugs that the default budget often misses."""
+HELD_OUT: tuple[Callable[..., Crdt[Any]], ...] = (
+    *(untuned.majority_collection, untuned.criss_cross),
+    *(untuned.recovered_clock, untuned.truncated_ranking),
+)
+"""The bugs that were written after all tuning."""

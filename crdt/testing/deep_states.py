@@ -297,6 +297,22 @@ def counted_tombstones(*, bug: bool = True) -> Crdt[Tagged]:
     return replace(or_set(), name="tombstones compared by count", delta=delta, equal=None)
 
 
+def removals_by_value(*, bug: bool = True) -> Crdt[Dotted]:
+    """A delta omits the removal of a dot if the sender still has the element under another dot."""
+
+    def make(held: Dotted, known: Dotted) -> tuple[Dotted, frozenset[Dot]]:
+        gone = known.live - held.live - held.unseen(known.live)
+        if bug:
+            gone = frozenset(dot for dot in gone if dot[2] not in held.values())
+        return Dotted(known.unseen(held.live), held.clock), gone
+
+    def apply(held: Dotted, delta: tuple[Dotted, frozenset[Dot]]) -> Dotted:
+        news, gone = delta
+        return Dotted(held.live - gone | held.unseen(news.live), largest(held.clock, news.clock))
+
+    return replace(dotted_set("removals by value", Dotted.join), delta=Delta(make, apply))
+
+
 def reused_dots(*, bug: bool = True) -> Crdt[Dotted]:
     """After a restart from an older state, a writer numbers its writes again."""
 

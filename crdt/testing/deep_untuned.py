@@ -1,4 +1,4 @@
-"""Planted bugs that were written after the search was tuned, to estimate how well it generalizes.
+"""Planted bugs that the search was not tuned against, to estimate how well it generalizes.
 
 Each function describes the broken type, or its correct twin if ``bug`` is False. Do not tune the
 search against them.
@@ -15,10 +15,13 @@ from fractions import Fraction
 from operator import or_
 from typing import Any
 
+from hypothesis import strategies as st
+
 from crdt.testing import meanings
 from crdt.testing.correct import (
     ELEMENTS,
     Counts,
+    Tag,
     Tagged,
     g_counter,
     join_tagged,
@@ -26,8 +29,8 @@ from crdt.testing.correct import (
     newer_counts,
     or_set,
 )
-from crdt.testing.deep_states import LETTERS, PLACES, Dot, Dotted, dotted_set
-from crdt.testing.subject import At, Crdt, Delta, Did, in_place, operation
+from crdt.testing.deep_states import LETTERS, PLACES, Dot, Dotted
+from crdt.testing.subject import Allowed, At, Crdt, Delta, Did, in_place, operation
 
 
 def wrapped_length(*, bug: bool = True) -> Crdt[Counts]:
@@ -78,22 +81,6 @@ def one_remove_cleared(*, bug: bool = True) -> Crdt[Dotted]:
         view=lambda held: frozenset(e for e, _ in held.values() if (e, False) not in held.values()),
         meaning=remove_wins,
     )
-
-
-def removals_by_value(*, bug: bool = True) -> Crdt[Dotted]:
-    """A delta omits the removal of a dot if the sender still has the element under another dot."""
-
-    def make(held: Dotted, known: Dotted) -> tuple[Dotted, frozenset[Dot]]:
-        gone = known.live - held.live - held.unseen(known.live)
-        if bug:
-            gone = frozenset(dot for dot in gone if dot[2] not in held.values())
-        return Dotted(known.unseen(held.live), held.clock), gone
-
-    def apply(held: Dotted, delta: tuple[Dotted, frozenset[Dot]]) -> Dotted:
-        news, gone = delta
-        return Dotted(held.live - gone | held.unseen(news.live), largest(held.clock, news.clock))
-
-    return replace(dotted_set("removals by value", Dotted.join), delta=Delta(make, apply))
 
 
 def dropped_tombstones(*, bug: bool = True) -> Crdt[Tagged]:
@@ -190,4 +177,109 @@ def equal_positions(*, bug: bool = True) -> Crdt[frozenset[Any]]:
         operations={"insert": operation(insert, PLACES, LETTERS)},
         view=lambda items: "".join(value for _, value in sorted(items)),
         meaning=meanings.sequence,
+    )
+
+
+Acknowledged = tuple[str, dict[Tag, str], dict[Tag, frozenset[str]]]
+"""A replica's name, its adds, and the replicas that have acknowledged each tombstone."""
+
+
+def majority_collection(*, bug: bool = True) -> Crdt[Acknowledged]:
+    """A set collects a tombstone once two of the three replicas have acknowledged it."""
+
+    def merge(a: Acknowledged, b: Acknowledged) -> Acknowledged:
+        dead = {
+            tag: frozenset({a[0], *a[2].get(tag, ()), *b[2].get(tag, ())}) for tag in a[2] | b[2]
+        }
+        stable = {tag for tag, replicas in dead.items() if bug and len(replicas) > 1}
+        adds = {tag: element for tag, element in (a[1] | b[1]).items() if tag not in stable}
+        return a[0], adds, {tag: dead[tag] for tag in dead.keys() - stable}
+
+    def add(held: Acknowledged, at: At, element: str) -> Acknowledged:
+        return held[0], held[1] | {(at.replica, at.time): element}, held[2]
+
+    def remove(held: Acknowledged, _: At, element: str) -> Acknowledged:
+        dead = {tag: frozenset({held[0]}) for tag, e in held[1].items() if e == element}
+        return held[0], held[1], dead | held[2]
+
+    return Crdt(
+        name="tombstones collected by majority",
+        new=lambda name: (name, {}, {}),
+        merge=merge,
+        operations={"add": operation(add, ELEMENTS), "remove": operation(remove, ELEMENTS)},
+        view=lambda held: frozenset(e for tag, e in held[1].items() if tag not in held[2]),
+        meaning=meanings.add_wins,
+    )
+
+
+Versioned = tuple[int, frozenset[Tag], frozenset[frozenset[Tag]]]
+"""A count, its version, and its ancestors' versions; a version is a set of increments."""
+
+
+def criss_cross(*, bug: bool = True) -> Crdt[Versioned]:
+    """A three-way merge uses only one base if two versions have several latest common ancestors."""
+
+    def merge(a: Versioned, b: Versioned) -> Versioned:
+        base = max(map(len, a[2] & b[2])) if bug else len(a[1] & b[1])
+        return a[0] + b[0] - base, a[1] | b[1], a[2] | b[2] | {a[1] | b[1]}
+
+    def increment(held: Versioned, at: At) -> Versioned:
+        version = held[1] | {(at.replica, at.time)}
+        return held[0] + 1, version, held[2] | {version}
+
+    return Crdt(
+        name="three-way merge",
+        new=lambda _: (0, frozenset(), frozenset({frozenset()})),
+        merge=merge,
+        operations={"increment": operation(increment)},
+        view=lambda held: held[0],
+        meaning=meanings.total,
+    )
+
+
+Clocked = tuple[int, tuple[int, str, str]]
+"""A Lamport clock, and the time, writer and value of the latest write; a clear writes ""."""
+
+
+def recovered_clock(*, bug: bool = True) -> Crdt[Clocked]:
+    """A restart recovers the Lamport clock from live values only, so a tombstone hides a write."""
+
+    def write(held: Clocked, at: At, value: str = "") -> Clocked:
+        return held[0] + 1, max(held[1], (held[0] + 1, f"{at.replica}{at.restarts}", value))
+
+    def unobserved(done: Sequence[Did]) -> Allowed:
+        observed = {number for did in done for number in did.seen}
+        values = ["".join(did.arguments) for did in done if did.number not in observed] or [""]
+        return Allowed(f"one of {values}", values.__contains__)
+
+    return Crdt(
+        name="clock recovered from live values",
+        new=lambda _: (0, (0, "", "")),
+        merge=lambda a, b: (max(a[0], b[0]), max(a[1], b[1])),
+        operations={"set": operation(write, LETTERS), "clear": operation(write)},
+        view=lambda held: held[1][2],
+        meaning=unobserved,
+        restarts=lambda saved, _: (0 if bug and not saved[1][2] else saved[1][0], saved[1]),
+    )
+
+
+def truncated_ranking(*, bug: bool = True) -> Crdt[Tagged]:
+    """A maximum with removal merges only the two highest scores, so it forgets the third."""
+    right, scores = or_set(), st.sampled_from("1234")
+
+    def ranking(held: Tagged) -> list[str]:
+        return sorted({score for tag, score in held.adds.items() if tag not in held.dead})
+
+    def merge(a: Tagged, b: Tagged) -> Tagged:
+        both = join_tagged(a, b)
+        dropped = ranking(both)[:-2] if bug else []
+        return both._replace(adds={tag: s for tag, s in both.adds.items() if s not in dropped})
+
+    return Crdt(
+        name="highest score",
+        new=right.new,
+        merge=merge,
+        operations={name: operation(one.run, scores) for name, one in right.operations.items()},
+        view=lambda held: ranking(held)[-1:],
+        meaning=lambda done: sorted(map(str, meanings.add_wins(done)))[-1:],
     )

@@ -7,7 +7,8 @@ each replica has seen, so that most messages carry news. It needs no partition e
 partition only loses messages, and some messages are never delivered.
 
 A schedule has one of three shapes: a free mix of events, rounds of concurrent operations between
-exchanges, or a few operations whose messages all arrive late and in a random order.
+exchanges, or a few operations whose messages all arrive late and in a random order. Every fourth
+schedule instead follows a symmetric plan from :mod:`crdt.testing.phases`.
 
 Source: Groce, Zhang, Eide, Chen, Regehr, "Swarm Testing" (ISSTA 2012).
 """
@@ -23,6 +24,7 @@ from typing import Generic, TypeVar
 
 from crdt.testing.arguments import Pools
 from crdt.testing.network import may_receive, needed
+from crdt.testing.phases import Plan, plans
 from crdt.testing.schedule import (
     TICKS,
     Deliver,
@@ -44,6 +46,10 @@ S = TypeVar("S")
 _LENGTHS = (0.15, 0.15, 0.2, 0.2, 0.3, 0.3, 0.4, 0.6, 1.0)
 """Lengths of schedules, as shares of the longest."""
 _SHORTEST = 6
+_PLANNED = 4
+"""One in this many schedules follows a plan."""
+_EACH = 3
+"""The number of values that a writer tries, if its plan tries several."""
 _WARM_UP = 10
 """The number of initial schedules that are short, because those shrink fastest."""
 
@@ -77,6 +83,7 @@ class _Builder(Generic[S]):
         """How many values each argument takes; None for all."""
         palettes = {id(pool): self._palette(pool) for lists in pools.values() for pool in lists}
         self.values = {name: [palettes[id(one)] for one in lists] for name, lists in pools.items()}
+        self.pools = pools
         self.dealt = Counter[str]() if choice((True, False, False)) else None
         """If set, each operation takes its values in turn, so that consecutive calls differ."""
         self.opening: list[str] = []
@@ -191,6 +198,42 @@ class _Builder(Generic[S]):
         for fault in self.faults:
             fault()
 
+    def follow(self, plan: Plan, longest: int) -> tuple[Event, ...]:
+        """Add the events of a symmetric plan."""
+        choice, sample = self.random.choice, self.random.sample
+        hub, *spokes = sample(self.replicas, len(self.replicas))
+        writers = {"hub": [hub], "spokes": spokes, "all": [hub, *spokes]}
+        inward, outward = [(one, hub) for one in spokes], [(hub, one) for one in spokes]
+        pairs = {"none": [], "to the hub": inward, "from the hub": outward}
+        pools = {id(pool): pool for lists in self.pools.values() for pool in lists}
+        values = {key: sample(pool, min(len(pool), _EACH)) for key, pool in pools.items()}
+        fixed = choice((0, 1))  # the first of several arguments is often a key or an index
+        self.replies = 0.0
+
+        def perform(replica: int, name: str, number: int) -> None:
+            lists = [values[id(pool)] for pool in self.pools[name]]
+            kept = fixed if len(lists) > 1 else 0
+            arguments = (one[number * (at >= kept) % len(one)] for at, one in enumerate(lists))
+            self._perform(replica, name, tuple(arguments))
+            if self.faults and choice((True, False, False)):
+                choice(self.faults)()
+
+        if plan.opening is not None:
+            perform(hub, plan.opening, 0)
+            self._spread()
+        for name, group, exchange in plan.phases:
+            each = max((len(values[id(pool)]) for pool in self.pools[name]), default=2)
+            for replica in writers[group]:
+                numbers = {"same": [0], "different": [len(self.operations)], "each": range(each)}
+                for number in numbers[plan.values]:
+                    perform(replica, name, number)
+            if exchange == "all":
+                self._spread()
+            for source, target in pairs.get(exchange, ()):
+                if not self.seen[source] <= self.seen[target]:
+                    self._transfer(source, target)
+        return tuple(self.events[:longest])
+
     def _gossip(self) -> None:
         self._transfer(*self._pair())
 
@@ -218,16 +261,19 @@ class _Builder(Generic[S]):
         return name, tuple(values)
 
     def do(self, replica: int | None = None) -> None:
-        choice = self.random.choice
-        self.active = replica = self._who() if replica is None else replica
-        ticks = choice(TICKS) if self.clock == "skewed" else 1
+        replica = self._who() if replica is None else replica
+        if self.scripts:
+            self._perform(replica, *next(self.scripts[replica]))
+        else:
+            name = self.opening.pop() if self.opening else self.random.choice(self.names)
+            self._perform(replica, *self._call(name))
+
+    def _perform(self, replica: int, name: str, arguments: tuple[object, ...]) -> None:
+        self.active = replica
+        ticks = self.random.choice(TICKS) if self.clock == "skewed" else 1
         if self.clock == "synchronized":
             ticks += max(self.clocks) - self.clocks[replica]
         self.clocks[replica] += ticks
-        if self.scripts:
-            name, arguments = next(self.scripts[replica])
-        else:
-            name, arguments = self._call(self.opening.pop() if self.opening else choice(self.names))
         self.events.append(Do(replica, name, arguments, ticks))
         needs = needed(self.crdt, self.seen[replica], lambda n: self.operations[n][0] == replica)
         self.seen[replica] |= {len(self.operations)}
@@ -330,11 +376,18 @@ def generated(
 ) -> Iterator[tuple[Schedule, bool]]:
     """Yield schedules without end, each with whether it delivers operations instead of states."""
     random = Random(seed)  # noqa: S311 - a reproducible search
+    modes = [False] * crdt.merges + [True] * (crdt.effect is not None)
+    planned = {pushes: plans(crdt, pools, random) for pushes in modes}
     for number in count():
-        pushes = not crdt.merges or (crdt.effect is not None and number % 2 == 1)
-        size = random.choice((replicas, replicas, replicas, random.randint(2, replicas)))
-        share = 0 if number < _WARM_UP else random.choice(_LENGTHS)
-        length = min(longest, max(_SHORTEST, round(longest * share)))
-        events = _Builder(crdt, pools, size, random, pushes=pushes).build(length, longest)
-        schedule = Schedule(size, events, stepwise=True)
+        pushes = modes[number % len(modes)]
+        if number >= _WARM_UP and number // len(modes) % _PLANNED == 0:
+            builder = _Builder(crdt, pools, replicas, random, pushes=pushes)
+            events = builder.follow(next(planned[pushes]), longest)
+        else:
+            size = random.choice((replicas, replicas, replicas, random.randint(2, replicas)))
+            share = 0 if number < _WARM_UP else random.choice(_LENGTHS)
+            length = min(longest, max(_SHORTEST, round(longest * share)))
+            builder = _Builder(crdt, pools, size, random, pushes=pushes)
+            events = builder.build(length, longest)
+        schedule = Schedule(len(builder.replicas), events, stepwise=True)
         yield _last_writers_first(schedule) if random.choice((True, False)) else schedule, pushes

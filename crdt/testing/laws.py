@@ -132,7 +132,7 @@ def commutative(crdt: Crdt[S], states: States[S], schedule: Schedule) -> Contras
 def associative(crdt: Crdt[S], states: States[S], _: Schedule) -> Contrast | None:
     """Check that the grouping of merges does not affect the result."""
     a, b, c = states
-    left, right = crdt.merged(a, b, c), crdt.merged(a, crdt.merged(b, c))
+    left, right = crdt.merged(a, b, c), crdt.merge(crdt.copy(a), crdt.merged(b, c))
     return contrast(crdt, "merge(merge(a, b), c)", left, "merge(a, merge(b, c))", right)
 
 

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from typing import Any, Generic, TypeVar, assert_never, cast
 
-from crdt.testing.copies import clone, fingerprint, snapshot
+from crdt.testing.copies import clone, fingerprint, frozen, snapshot
 from crdt.testing.schedule import (
     Deliver,
     Do,
@@ -90,6 +90,7 @@ class Network(Generic[S]):
         self.touched: int | None = None
         """The replica whose state the last event may have changed."""
         self._broadcast: list[tuple[object, frozenset[int]]] = []
+        self._frozen: dict[int, S] = {}
         self._in_order = True
         self._restarts = [0 for _ in names]
         self._saved: dict[int, tuple[Any, frozenset[int]]] = {}
@@ -128,6 +129,18 @@ class Network(Generic[S]):
                 assert_never(event)
         return happened
 
+    def _touch(self, replica: int) -> None:
+        self.touched = replica
+        self._frozen.pop(replica, None)
+
+    def _captured(self, replica: int) -> S:
+        """Return the current state of ``replica`` in a form that only ``crdt.copy`` may read."""
+        if self.crdt.copy is not clone:
+            return self.crdt.copy(self.states[replica])
+        if replica not in self._frozen:
+            self._frozen[replica] = frozen(self.states[replica])
+        return self._frozen[replica]
+
     def _at(self, replica: int, ticks: int) -> At:
         self.clocks[replica] += ticks
         return At(self.names[replica], self.clocks[replica], self._restarts[replica])
@@ -144,7 +157,7 @@ class Network(Generic[S]):
         did = Did(len(self.done), at, event.operation, event.arguments, seen, view)
         self.done.append(did)
         self.seen[replica] |= {did.number}
-        self.touched = replica
+        self._touch(replica)
 
     def _receive(self, replica: int, number: int) -> bool:
         message, needs = self._broadcast[number]
@@ -155,7 +168,7 @@ class Network(Generic[S]):
         if message is not None and self.crdt.effect is not None:
             self.states[replica] = self.crdt.effect(self.states[replica], clone(message))
         self.seen[replica] = seen | {number}
-        self.touched = replica
+        self._touch(replica)
         return True
 
     def _save(self, replica: int) -> None:
@@ -173,7 +186,7 @@ class Network(Generic[S]):
         self._restarts[replica] += 1
         at = self._at(replica, 1)
         self.states[replica] = crdt.restarts(state, at) if callable(crdt.restarts) else state
-        self.touched = replica
+        self._touch(replica)
         if self._deltas is not None:
             # Its connections close, so no delta relies on a summary from before the restart.
             ends = enumerate((message.source, message.target) for message in self.messages)
@@ -190,7 +203,7 @@ class Network(Generic[S]):
             delta = self._deltas.make(mine, clone(self._known[source][target]))
             content = _DeltaPayload(self._deltas, clone(delta), clone(self._deltas.summary(mine)))
         elif self.crdt.merges:
-            content = self.crdt.copy(mine)
+            content = self._captured(source)
         self.messages.append(Message(source, target, content, self.seen[source]))
         return True
 
@@ -209,7 +222,7 @@ class Network(Generic[S]):
             for operation in sorted(message.seen):
                 self._receive(target, operation)
         self.seen[target] |= message.seen
-        self.touched = target
+        self._touch(target)
         return True
 
     def is_causal(self, replica: int) -> bool:
@@ -280,6 +293,13 @@ class Network(Generic[S]):
     def visible(self, replica: int) -> list[Did]:
         """The operations that the state of ``replica`` includes."""
         return [did for did in self.done if did.number in self.seen[replica]]
+
+
+def operands(network: Network[S]) -> list[S]:
+    """Return the replicas' states for ``merged``, in the form that it copies fastest."""
+    if network.crdt.copy is not clone:
+        return network.states
+    return list(map(network._captured, range(len(network.states))))  # noqa: SLF001 - same module
 
 
 def by_deltas(crdt: Crdt[S]) -> Crdt[S]:

@@ -19,6 +19,7 @@ from crdt.origin_set import OriginSet
 from crdt.staging import Staging
 from crdt.stamp import Stamp
 from crdt.testing import meanings
+from crdt.testing.copies import clone
 from crdt.testing.correct import ELEMENTS
 from crdt.testing.subject import At, Crdt, Delta, Did, in_place, operation
 from crdt.version import Origin, Version
@@ -71,14 +72,18 @@ def version_vector() -> Crdt[VersionVector]:
 
 @dataclass(slots=True)
 class Holding:
-    """A replica's set and current head for each known origin."""
+    """A replica's set and current head for each known origin; copies share unchanged sets."""
 
     sets: dict[str, OriginSet] = field(default_factory=dict)
     heads: dict[str, Head] = field(default_factory=dict)
 
+    def _writable(self, origin: str) -> OriginSet:
+        mine = self.sets[origin] = clone(self.sets[origin]) if origin in self.sets else OriginSet()
+        return mine
+
     def publish(self, at: At, entries: Sequence[Entry], *, collect: bool = False) -> None:
         """Advance the replica's own set to ``at.time``; ``collect`` also advances the floor."""
-        mine = self.sets.setdefault(at.replica, OriginSet())
+        mine = self._writable(at.replica)
         floor = at.time if collect else mine.floor
         mine.advance(entries, version=Version(1, at.time), floor=floor)
         self.heads[at.replica] = Head(
@@ -97,9 +102,9 @@ class Holding:
     def pull(self, other: Holding) -> None:
         """Transfer every origin for which ``other`` has a later version."""
         for name, head in sorted(other.heads.items()):
-            mine = self.sets.setdefault(name, OriginSet())
-            if head.version <= mine.version:
+            if name in self.sets and head.version <= self.sets[name].version:
                 continue
+            mine = self._writable(name)
             replaces = not mine.can_continue(head)
             start = 0 if replaces else mine.version.stamp
             staging = Staging(epoch=head.epoch, start=start, replaces=replaces)
@@ -156,6 +161,7 @@ def origin_sets() -> Crdt[Holding]:
             "remove": operation(in_place(_remove), ELEMENTS),
         },
         view=Holding.view,
+        copy=lambda held: Holding(dict(held.sets), dict(held.heads)),
         equal=lambda a, b: a.roots() == b.roots(),
         meaning=_expected_view,
     )

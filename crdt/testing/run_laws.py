@@ -29,7 +29,7 @@ def inflation(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
         before = crdt.copy(network.states[event.replica])
         network.step(event)
         after = network.states[event.replica]
-        both = crdt.merged(after, before)
+        both = crdt.merge(crdt.copy(after), before if crdt.order is None else crdt.copy(before))
         found = contrast(crdt, "merge(after, before)", both, "after the operation", after)
         if found is not None:
             return found

@@ -11,31 +11,44 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from copy import deepcopy
 from dataclasses import replace
-from itertools import islice
+from itertools import islice, starmap
 from random import Random
 from typing import Generic, NamedTuple, TypeVar
 
+from hypothesis import strategies as st
+from hypothesis.errors import Frozen, InvalidState
+
+from crdt.testing.arguments import Pools, is_pooled, redrawn, search
 from crdt.testing.catalogue import laws_of
 from crdt.testing.copies import clone
 from crdt.testing.laws import Contrast, Law, RunLaw, StateLaw, guard
-from crdt.testing.network import Network, played
+from crdt.testing.network import Network, operands, played
 from crdt.testing.schedule import Do, Schedule
 from crdt.testing.subject import Crdt
 
 S = TypeVar("S")
 
+Case = tuple[Schedule, bool]
+"""A schedule, and whether it delivers operations instead of states."""
+
 _THOROUGH = 30
 """The number of initial schedules on which every law has a turn."""
 _CHEAP = frozenset({"commutative", "associative", "delta is state"})
 """The laws that have a turn on every schedule."""
+_MERGES_ONLY = frozenset({"commutative", "associative", "any order"})
+"""The laws that read their states only through ``copy``."""
 _WEIGHTS = {"any order": 2, "inflation": 2, "round trip": 2}
 """Extra turns for the laws that deep bugs violate and that no watch implies."""
 _TURN_SHARE = 0.4
 """The share of schedules on which one of the other laws has a turn."""
 _DELTA_SHARE = 0.3
 """The share of schedules on which a type with deltas exchanges nothing else."""
+_SHORT = 8
+"""A run with deltas always follows the last operation if it is among this many events."""
 _CUTS = 8
 """The number of points in a run at which a single selected law about states is checked."""
+_BATCH = 50
+"""The number of schedules per Hypothesis run, if arguments are drawn for each schedule."""
 _PUSHED = laws_of("effect") | laws_of("meaning") | laws_of("invariant")
 """The laws that apply to a type with a merge while it exchanges operations."""
 
@@ -60,6 +73,17 @@ def evaluate(crdt: Crdt[S], law: Law[S], schedule: Schedule) -> Contrast | None:
     return law.holds(crdt, _three(played(crdt, schedule).states), schedule)
 
 
+def replayed(
+    crdt: Crdt[S], law: Law[S], schedule: Schedule, expired: Contrast | None = None
+) -> Contrast | None:
+    """Like :func:`evaluate`, but treat an exception of the type as a violation.
+
+    Returns ``expired`` if an argument works only inside its Hypothesis example, as ``data()`` does.
+    """
+    found = guard(evaluate, crdt, law, schedule)
+    return expired if found and isinstance(found.error, Frozen | InvalidState) else found
+
+
 def _stepped(
     crdt: Crdt[S],
     laws: Sequence[Law[S]],
@@ -77,10 +101,11 @@ def _stepped(
             for law, watch in watches:
                 yield law, steps, guard(watch, network.touched)
         if steps in cuts:
-            three, prefix = _three(network.states), _prefix(schedule, steps)
+            prefix = _prefix(schedule, steps)
             for one in turns:
                 if isinstance(one, StateLaw):
-                    yield one, steps, guard(one.holds, crdt, three, prefix)
+                    states = operands(network) if one.name in _MERGES_ONLY else network.states
+                    yield one, steps, guard(one.holds, crdt, _three(states), prefix)
     for one in turns:
         if isinstance(one, RunLaw):
             # Many schedules end with all replicas up to date, so half the exchanges start earlier.
@@ -128,33 +153,83 @@ def _turns(laws: list[Law[S]], random: Random) -> list[Law[S]]:
     return turns
 
 
-def breaches(
-    crdt: Crdt[S], laws: Sequence[Law[S]], cases: Iterator[tuple[Schedule, bool]], examples: int
-) -> Iterator[Breach[S]]:
-    """Yield the first violation of each law in ``examples`` schedules, without shrinking it."""
-    fast = replace(crdt, copy=clone) if crdt.copy is deepcopy else crdt
-    pending = list(laws)
-    random = Random(0)  # noqa: S311 - a reproducible search
-    for number, (schedule, pushes) in enumerate(islice(cases, examples)):
-        if not pending:
-            return
+class _Search(Generic[S]):
+    """The laws that have not been violated yet, and the description that checks them."""
+
+    def __init__(self, crdt: Crdt[S], laws: Sequence[Law[S]]) -> None:
+        self.crdt, self.pending = crdt, list(laws)
+        self.fast = replace(crdt, copy=clone) if crdt.copy is deepcopy else crdt
+        self.cuts = max(1, _CUTS // max(1, len(laws)))
+
+    def suspects(self, number: int, case: Case) -> list[Breach[S]]:
+        """Run a schedule; its ``number`` decides which laws have a turn."""
+        schedule, pushes = case
+        random = Random(number)  # noqa: S311 - a reproducible search
         apply = [
             law
-            for law in pending
-            if not crdt.merges
+            for law in self.pending
+            if not self.crdt.merges
             or (law.name in _PUSHED if pushes else law.name != "operation convergence")
         ]
         if not apply:
-            continue
+            return []
         turns = apply if number < _THOROUGH else _turns(apply, random)
         deltas = [law for law in apply if law.name == "delta convergence"]
         if deltas and number >= _THOROUGH and (deltas == apply or random.random() < _DELTA_SHARE):
             apply = turns = deltas
-        cuts = {_cut(schedule, random) for _ in range(max(1, _CUTS // len(laws)))}
-        for law, prefix, found, used in _suspects(fast, apply, turns, schedule, cuts):
-            confirmed = guard(evaluate, crdt, law, prefix)
-            if confirmed is None and used is not crdt:
-                fast = crdt  # the faster copy may be unfaithful to this type
+        cuts = {_cut(schedule, random) for _ in range(self.cuts)}
+        found = _suspects(self.fast, apply, turns, schedule, cuts)
+        steps = max(at for at, event in enumerate(schedule.events, 1) if isinstance(event, Do))
+        for law in deltas if steps <= _SHORT else ():
+            prefix = _prefix(schedule, steps)
+            mismatch = guard(evaluate, self.fast, law, prefix)
+            if mismatch is not None and all(one.law is not law for one in found):
+                found.append(Breach(law, prefix, mismatch, self.fast))
+        return found
+
+    def redrawn_suspects(
+        self, cases: Iterator[tuple[int, Case]], pools: Pools, examples: int, start: int
+    ) -> list[Breach[S]]:
+        """Run each schedule in a Hypothesis example that draws its arguments, until one fails."""
+        suspects: list[Breach[S]] = []
+        assigned: dict[bytes, tuple[int, Case] | None] = {}
+
+        def judge(data: st.DataObject) -> Contrast | None:
+            # Hypothesis requires that equal draws lead to equal draws, so a draw selects the case.
+            token = data.draw(st.binary(min_size=8, max_size=8))
+            if token not in assigned:
+                assigned[token] = next(cases, None)
+            if not suspects and (case := assigned[token]) is not None:
+                number, (schedule, pushes) = case
+                schedule = redrawn(self.crdt, pools, schedule, data)
+                suspects.extend(self.suspects(number, (schedule, pushes)))
+            return suspects[0].contrast if suspects else None
+
+        search(st.data(), judge, examples, start, shrink=False)
+        return suspects
+
+    def confirmed(self, suspects: list[Breach[S]]) -> Iterator[Breach[S]]:
+        """Yield the suspects that are not an effect of the faster copy."""
+        for law, prefix, found, used in suspects:
+            confirmed = replayed(self.crdt, law, prefix, found)
+            if confirmed is None and used is not self.crdt:
+                self.fast = self.crdt  # the faster copy may be unfaithful to this type
                 continue
-            pending.remove(law)
+            self.pending.remove(law)
             yield Breach(law, prefix, confirmed or found, used)
+
+
+def breaches(
+    crdt: Crdt[S], laws: Sequence[Law[S]], cases: Iterator[Case], pools: Pools, examples: int
+) -> Iterator[Breach[S]]:
+    """Yield the first violation of each law in ``examples`` schedules, without shrinking it."""
+    state, numbered = _Search(crdt, laws), enumerate(cases)
+    if is_pooled(pools):
+        rounds = starmap(state.suspects, islice(numbered, examples))
+    else:
+        batches = (
+            (numbered, pools, min(_BATCH, examples - n), n) for n in range(0, examples, _BATCH)
+        )
+        rounds = starmap(state.redrawn_suspects, batches)
+    while state.pending and (suspects := next(rounds, None)) is not None:
+        yield from state.confirmed(suspects)

@@ -7,7 +7,7 @@ reports only what cannot be intended, names the function and gives the fix.
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from copy import deepcopy
 from functools import partial
@@ -16,12 +16,15 @@ from random import Random
 from traceback import walk_tb
 from typing import Any, Generic, NamedTuple, TypeVar, cast
 
-from hypothesis.strategies import SearchStrategy
+from hypothesis.strategies import SearchStrategy, lists
 
-from crdt.testing.arguments import Pools
+from crdt.testing.arguments import Pools, is_pooled, search
 from crdt.testing.catalogue import NAMES, laws_of
 from crdt.testing.copies import UNKNOWN, clone, containers_copied, snapshot
+from crdt.testing.laws import Contrast, guard
 from crdt.testing.render import short
+from crdt.testing.schedule import Do, Event
+from crdt.testing.schedule import operations as any_operation
 from crdt.testing.subject import At, Crdt, InPlace, Operation
 
 S = TypeVar("S")
@@ -29,6 +32,7 @@ T = TypeVar("T")
 
 _ALL = frozenset(NAMES)
 _IMMUTABLE = (type(None), int, float, str, bytes, tuple, frozenset)
+_RUNS = 50
 _STEPS = 12
 """Operations per trial run of a single replica."""
 
@@ -119,19 +123,35 @@ def check_operations(crdt: Crdt[S]) -> None:
                 raise TypeError(f"{where} got {short(given, 32)} instead of a strategy; pass {fix}")
 
 
+def _may_change(crdt: Crdt[S], pools: Pools) -> bool:
+    random = Random(0)  # noqa: S311 - reproducible
+
+    def sampled() -> Do:
+        name = random.choice(list(pools))
+        return Do(0, name, tuple(random.choice(pool) for pool in pools[name]))
+
+    def changes(events: Iterable[Event]) -> Contrast | None:
+        idle, busy = crdt.new("a"), crdt.new("a")
+        for time, do in enumerate((event for event in events if isinstance(event, Do)), 1):
+            busy = crdt.perform(do.operation, busy, At("a", time), do.arguments)
+            if not crdt.agree(idle, busy):
+                return Contrast("a", "changed", "a", "new")
+        return None
+
+    with suppress(Exception):  # the search reports the type's own exceptions with a history
+        if is_pooled(pools):
+            changed = any(changes(sampled() for _ in range(_STEPS)) for _ in range(_RUNS))
+        else:
+            runs = lists(any_operation(crdt, 1), min_size=1, max_size=_STEPS)
+            changed = search(runs, partial(guard, changes), _RUNS, shrink=False) is not None
+        if not changed:
+            return False
+    return True
+
+
 def check_changes(crdt: Crdt[S], pools: Pools) -> None:
     """Raise ValueError unless some operation makes a view differ from that of a new replica."""
-    random = Random(0)  # noqa: S311 - reproducible
-    try:
-        for _ in range(50):
-            idle, busy = crdt.new("a"), crdt.new("a")
-            for time in range(1, _STEPS):
-                name = random.choice(list(pools))
-                arguments = [random.choice(pool) for pool in pools[name]]
-                busy = crdt.perform(name, busy, At("a", time), arguments)
-                if not crdt.agree(idle, busy):
-                    return
-    except Exception:  # noqa: BLE001 - the search reports it with a history
+    if _may_change(crdt, pools):
         return
     raise ValueError(
         f"{crdt.name}: no operation changed the view of a single replica, so nothing is "

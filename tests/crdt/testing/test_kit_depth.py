@@ -24,15 +24,16 @@ from crdt.testing import (
 from crdt.testing.arguments import drawn
 from crdt.testing.check import first_breach
 from crdt.testing.correct import g_set, lww_set, or_set
-from crdt.testing.deep import BEYOND, TUNED, UNTUNED
-from crdt.testing.deep_states import folded_increments
-from crdt.testing.deep_untuned import dropped_tombstones, removals_by_value
+from crdt.testing.deep import HELD_OUT, TUNED, UNTUNED
+from crdt.testing.deep_states import folded_increments, removals_by_value
+from crdt.testing.deep_untuned import dropped_tombstones
 from crdt.testing.generator import generated
 from crdt.testing.meanings import everything_added
 from crdt.testing.planted import PLANTED, tied_register
 
-EVERY = (*TUNED, *UNTUNED, *BEYOND)
+EVERY = (*TUNED, *UNTUNED, *HELD_OUT)
 RARE = {"common_element", "surviving_element", "counted_tombstones", "wall_clock_tags"}
+RARE |= {"removals_by_value"}
 """These can take a second or more, so only the slow tests search for them."""
 
 
@@ -45,7 +46,7 @@ def test_a_correct_twin_passes_a_short_search(make):
     check_laws(make(bug=False), budget=Budget(examples=5))
 
 
-@pytest.mark.parametrize("make", [m for m in (*TUNED, *UNTUNED) if name(m) not in RARE], ids=name)
+@pytest.mark.parametrize("make", [m for m in EVERY if name(m) not in RARE], ids=name)
 def test_a_deep_bug_is_found_and_its_twin_passes_the_same_schedule(make):
     breach = first_breach(make(), Budget())
     assert not examine(make(), breach.schedule, laws=[breach.law.name])[0].held
@@ -53,7 +54,7 @@ def test_a_deep_bug_is_found_and_its_twin_passes_the_same_schedule(make):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("make", [*TUNED, *UNTUNED, *(one.make for one in PLANTED)], ids=name)
+@pytest.mark.parametrize("make", [*EVERY, *(one.make for one in PLANTED)], ids=name)
 def test_the_defaults_find_a_planted_bug_on_19_of_20_seeds(make):
     missed = [seed for seed in range(20) if first_breach(make(), Budget(seed=seed)) is None]
     assert len(missed) <= 1
@@ -100,7 +101,10 @@ def test_schedules_stay_within_a_small_budget():
 
 
 def test_values_from_a_large_strategy_repeat_so_that_operations_conflict():
-    wide = {label: operation(one.run, st.uuids()) for label, one in lww_set().operations.items()}
+    wide = {
+        label: operation(one.run, st.integers(0, 2**128))
+        for label, one in lww_set().operations.items()
+    }
     forgetful = replace(lww_set(), merge=lambda a, b: a | b, operations=wide)
     (finding,) = examine(forgetful, laws=["commutative"], budget=Budget(examples=50))
     first, second = finding.report.schedule.events
