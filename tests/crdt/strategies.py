@@ -14,7 +14,7 @@ nanotimes = st.integers(0, MAX_NANOTIME) | st.sampled_from([0, 1, MAX_NANOTIME -
 stamps = st.builds(Stamp, nanotimes, clusters)
 
 few_stamps = st.builds(Stamp, st.integers(0, 3), st.sampled_from(["fjord", "mesa"]))
-"""So few that equal ones meet often."""
+"""Stamps from a small range, so that ties are frequent."""
 
 _edges = {
     sign * (1 << bits) + step for bits in range(65) for sign in (1, -1) for step in (-1, 0, 1)
@@ -34,15 +34,15 @@ values = st.recursive(
 few_entries = st.builds(
     LWWEntry, few_stamps, removed=st.booleans(), value=st.sampled_from([None, 0, 1, "x"])
 )
-statements = st.lists(st.tuples(st.sampled_from("abc"), few_entries), max_size=12)
+updates = st.lists(st.tuples(st.sampled_from("abc"), few_entries), max_size=12)
 
 
-def folded(stated: list[tuple[str, LWWEntry]]) -> LWWElementSet[str]:
-    """A set that took these statements."""
+def set_of(given_updates: list[tuple[str, LWWEntry]]) -> LWWElementSet[str]:
+    """Return an LWW set with these entries applied."""
     result: LWWElementSet[str] = LWWElementSet()
-    for element, entry in stated:
+    for element, entry in given_updates:
         result.put(element, entry)
     return result
 
 
-sets = statements.map(folded)
+sets = updates.map(set_of)

@@ -1,4 +1,4 @@
-"""A copy of a set or of a digest is another one."""
+"""A copy of a set or digest is independent of its original."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ from crdt import (
 )
 
 
-def state(held: LWWElementSet[int], number: int) -> None:
+def add_to_lww_set(held: LWWElementSet[int], number: int) -> None:
     held.add(number, Stamp(number, "fjord"))
 
 
-def record(digest: MerkleDigest, number: int) -> None:
+def add_to_digest(digest: MerkleDigest, number: int) -> None:
     digest.replace(key_hash(pack(number)), None, entry_digest(pack(number)))
 
 
@@ -35,16 +35,16 @@ def advance(held: OriginSet, number: int) -> None:
 @pytest.mark.parametrize(
     ("make", "put", "seen"),
     [
-        (LWWElementSet, state, set),
-        (MerkleDigest, record, MerkleDigest.root),
+        (LWWElementSet, add_to_lww_set, set),
+        (MerkleDigest, add_to_digest, MerkleDigest.root),
         (OriginSet, advance, OriginSet.root),
     ],
     ids=["LWWElementSet", "MerkleDigest", "OriginSet"],
 )
-def test_a_copy_and_its_original_go_their_own_ways(
+def test_updates_to_a_copy_and_its_original_do_not_affect_each_other(
     make: Callable[[], Any], put: Callable[[Any, int], None], seen: Callable[[Any], object]
 ) -> None:
-    def holding(*numbers: int) -> object:
+    def expected_with(*numbers: int) -> object:
         fresh = make()
         for number in numbers:
             put(fresh, number)
@@ -57,5 +57,5 @@ def test_a_copy_and_its_original_go_their_own_ways(
     other = copy(original)
     put(other, 100)
     put(original, 101)
-    assert seen(other) == holding(*many, 100)
-    assert seen(original) == holding(*many, 101)
+    assert seen(other) == expected_with(*many, 100)
+    assert seen(original) == expected_with(*many, 101)

@@ -21,7 +21,7 @@ from crdt import (
 from crdt.testing import Budget, check_laws, ours
 
 
-def filled(count):
+def origin_set_of_size(count):
     entries = [(pack([1, n]), n + 1, 0, pack(n)) for n in range(count)]
     return OriginSet.restored(Version(1, count), 0, entries)
 
@@ -38,8 +38,8 @@ def test_version_vectors_merge_by_origin_and_shard():
 
 
 @pytest.mark.parametrize("count", [3, 2000])
-def test_a_set_checks_itself(count):
-    elements = filled(count)
+def test_integrity_checks_pass_on_an_intact_set(count):
+    elements = origin_set_of_size(count)
     assert all(map(elements.sound, range(16)))
     assert all(map(elements.vouched, [*elements.held(), b"absent"]))
     assert elements.nodes(0) == b"\0" + elements.root()
@@ -47,7 +47,7 @@ def test_a_set_checks_itself(count):
 
 
 def test_the_nodes_of_a_level_hash_to_the_root():
-    elements = filled(200)
+    elements = origin_set_of_size(200)
     children = bytearray(elements.nodes(1))
     del children[::33]
     assert blake2b(b"\1" + children, digest_size=32).digest() == elements.root()
@@ -55,7 +55,7 @@ def test_the_nodes_of_a_level_hash_to_the_root():
 
 @pytest.mark.parametrize("mends", [True, False])
 def test_only_a_repair_replaces_the_committed_version(mends):
-    elements = filled(3)
+    elements = origin_set_of_size(3)
     head = Head(Origin("east"), 1, None, 3, 0, 3, elements.root(), 0, 0, b"")
     assert b"east" in head.canonical()
     assert not head.outdoes(head)

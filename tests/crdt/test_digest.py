@@ -1,4 +1,4 @@
-"""The incremental digest against its definition."""
+"""The incremental Merkle digest matches the reference definition."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from crdt.digest import (
 )
 from tests.support.reference_model import root_of
 
-# Keys drawn from few bytes share long prefixes, so tries get deep, and often whole keys.
+# Keys drawn from few byte values share long prefixes, which makes tries deep and keys collide.
 deep_keys = st.lists(st.sampled_from([0, 1, 16, 255]), min_size=8, max_size=8).map(bytes)
 wide_keys = st.integers(0, 255).map(lambda number: bytes([number]) + bytes(7))
 same_keys = st.sampled_from([bytes(8), bytes(7) + b"\x01"])
@@ -29,19 +29,19 @@ digests = st.integers(0, 200).map(lambda number: number.to_bytes(DIGEST_SIZE, "b
 records = st.tuples(deep_keys | wide_keys | same_keys, digests).map(b"".join)
 
 
-def drawn_by(seed: int, count: int) -> set[bytes]:
-    """Many records from one seed: drawing each by itself would take most of the test's time."""
-    dice = Random(seed)
-    keys = [bytes(dice.choices([0, 1, 16, 255], k=KEY_SIZE)) for _ in range(1 + count // 2)]
-    return {dice.choice(keys) + dice.randbytes(DIGEST_SIZE) for _ in range(count)}
+def random_records(seed: int, count: int) -> set[bytes]:
+    """Generate records from one seed, which is much faster than drawing each one."""
+    random = Random(seed)
+    keys = [bytes(random.choices([0, 1, 16, 255], k=KEY_SIZE)) for _ in range(1 + count // 2)]
+    return {random.choice(keys) + random.randbytes(DIGEST_SIZE) for _ in range(count)}
 
 
-large_sets = st.builds(drawn_by, st.integers(0, 2**32), st.integers(50, 200))
+large_sets = st.builds(random_records, st.integers(0, 2**32), st.integers(50, 200))
 record_sets = st.sets(records, max_size=20) | large_sets
 
 
 def change(digest: MerkleDigest, old: bytes | None, new: bytes | None) -> None:
-    """Replace whole records of one key."""
+    """Replace the record ``old`` with ``new``; both have the same key, and either may be None."""
     key = (old or new or b"")[:KEY_SIZE]
     digest.replace(
         key,
@@ -51,7 +51,7 @@ def change(digest: MerkleDigest, old: bytes | None, new: bytes | None) -> None:
 
 
 def built(items: set[bytes] | list[bytes]) -> MerkleDigest:
-    """Put one record after the other."""
+    """Build a digest by inserting one record at a time."""
     digest = MerkleDigest()
     for item in items:
         change(digest, None, item)
@@ -59,7 +59,7 @@ def built(items: set[bytes] | list[bytes]) -> MerkleDigest:
 
 
 @given(record_sets)
-def test_the_root_is_the_one_of_the_definition(items: set[bytes]) -> None:
+def test_the_root_matches_the_reference_definition(items: set[bytes]) -> None:
     assert built(items).root() == MerkleDigest(items).root() == root_of(items)
 
 
@@ -71,7 +71,7 @@ def test_the_root_does_not_depend_on_the_order_of_changes(items: set[bytes], see
 
 
 @given(record_sets, st.data())
-def test_incremental_equals_rebuilt_after_any_changes(
+def test_the_incremental_root_equals_the_rebuilt_root_after_any_changes(
     items: set[bytes], data: st.DataObject
 ) -> None:
     digest = MerkleDigest(items)
@@ -112,7 +112,7 @@ def test_any_single_difference_changes_the_root(items: set[bytes], data: st.Data
 
 @pytest.mark.parametrize("prefix", [0, 1, 7], ids=lambda depth: f"{depth} shared bytes")
 @pytest.mark.parametrize("spread", [1, 16], ids=["neighbours", "apart"])
-def test_a_leaf_splits_above_its_limit_and_comes_together_at_it(prefix: int, spread: int) -> None:
+def test_a_leaf_splits_above_its_limit_and_merges_at_it(prefix: int, spread: int) -> None:
     def item(number: int) -> bytes:
         place = number * spread % 256
         return bytes(prefix) + bytes([place]) + number.to_bytes(RECORD_SIZE - prefix - 1, "big")
@@ -145,9 +145,9 @@ def test_elements_that_share_a_key_hash_are_all_kept(count: int) -> None:
         assert digest.root() == root_of([*items, *near])
 
 
-def test_a_key_found_across_two_records_is_not_taken_for_one() -> None:
+def test_key_bytes_inside_other_records_are_not_mistaken_for_a_record() -> None:
     key = bytes(range(100, 100 + KEY_SIZE))
-    # The wanted key also stands across the digests of records that sort before and after it.
+    # The key's bytes also occur inside one digest, and across two adjacent records.
     before = bytes(KEY_SIZE) + bytes(4) + key + bytes(4)
     across = b"\x01" * KEY_SIZE + bytes(12) + key[:4]
     joined = key[4:] + bytes(RECORD_SIZE - 4)
@@ -163,7 +163,7 @@ def test_a_key_found_across_two_records_is_not_taken_for_one() -> None:
     assert absent.root() == root_of(items - {own})
 
 
-def test_taking_out_what_is_not_there_is_an_error_and_changes_nothing() -> None:
+def test_removing_a_missing_record_raises_and_changes_nothing() -> None:
     key = b"k" * KEY_SIZE
     shared = [key + bytes(DIGEST_SIZE), key + b"\x01" * DIGEST_SIZE]
     for items in ([], shared, [bytes([place]) * RECORD_SIZE for place in range(LEAF_RECORDS + 9)]):
@@ -175,7 +175,7 @@ def test_taking_out_what_is_not_there_is_an_error_and_changes_nothing() -> None:
         assert digest.root() == root_of(items)
 
 
-def test_records_of_another_length_are_refused_and_change_nothing() -> None:
+def test_a_record_of_the_wrong_length_is_rejected_and_changes_nothing() -> None:
     with pytest.raises(ValueError, match=r"expected key_hash\(element\) \(8 bytes"):
         MerkleDigest([b"ab", b"c"])
     with pytest.raises(ValueError, match="expected key_hash"):
@@ -187,7 +187,7 @@ def test_records_of_another_length_are_refused_and_change_nothing() -> None:
     assert digest.root() == MerkleDigest().root()
 
 
-def test_the_former_digest_is_asked_for_only_when_keys_collide() -> None:
+def test_the_old_digest_is_computed_only_when_keys_collide() -> None:
     asked: Counter[str] = Counter()
 
     def old() -> bytes:
@@ -203,7 +203,7 @@ def test_the_former_digest_is_asked_for_only_when_keys_collide() -> None:
     assert asked == {"old": 1}
 
 
-def test_sizes_are_those_on_the_wire() -> None:
+def test_hashes_have_their_declared_sizes() -> None:
     assert len(key_hash(b"x")) == KEY_SIZE
     assert len(entry_digest(b"x")) == DIGEST_SIZE
     assert len(MerkleDigest().root()) == ROOT_SIZE

@@ -1,4 +1,4 @@
-"""Logs in the order of stamps: read from anywhere, kept short, and never rewritten at once."""
+"""``EntryLog`` reads in stamp order from any position, and compacts in bounded steps."""
 
 from __future__ import annotations
 
@@ -12,19 +12,19 @@ from crdt.entry_log import SEGMENT, EntryLog
 
 
 def key(number: int) -> bytes:
-    """Element number ``number``."""
+    """Return the element with this number."""
     return b"e%d" % number
 
 
 class Entries(Mapping[bytes, Stored]):
-    """What is current, counting how often it is asked."""
+    """The current entries, with a count of lookups."""
 
     def __init__(self) -> None:
         self.now: dict[bytes, Stored] = {}
-        self.asked = 0
+        self.lookups = 0
 
     def __getitem__(self, element: bytes) -> Stored:
-        self.asked += 1
+        self.lookups += 1
         return self.now[element]
 
     def __iter__(self) -> Iterator[bytes]:
@@ -35,7 +35,7 @@ class Entries(Mapping[bytes, Stored]):
 
 
 def put(log: EntryLog, entries: Entries, number: int, stamp: int) -> None:
-    """One more position."""
+    """Store an entry and append it to the log."""
     entries.now[key(number)] = stored_of(stamp, ADD, NIL)
     log.append(stamp, key(number))
 
@@ -51,7 +51,7 @@ def current(log: EntryLog, entries: Entries, after: int = -1) -> list[int]:
     st.integers(-1, 41),
     st.integers(0, 41),
 )
-def test_what_is_current_is_read_in_order_whatever_was_swept_and_forgotten(
+def test_current_entries_are_read_in_order_after_any_sweep_and_forget(
     numbers: list[int], after: int, floor: int
 ) -> None:
     log, entries = EntryLog(), Entries()
@@ -63,7 +63,7 @@ def test_what_is_current_is_read_in_order_whatever_was_swept_and_forgotten(
     assert current(log, entries, after) == [s for s in wanted if s > max(after, floor)]
 
 
-def test_a_long_log_is_read_from_any_stamp() -> None:
+def test_a_log_of_several_segments_is_readable_from_any_stamp() -> None:
     log = EntryLog()
     for stamp in range(0, 6 * SEGMENT, 2):
         log.append(stamp, key(stamp))
@@ -72,7 +72,7 @@ def test_a_long_log_is_read_from_any_stamp() -> None:
         assert stamps == list(range(after + 1 + (after + 1) % 2, 6 * SEGMENT, 2))
 
 
-def test_a_log_is_put_behind_another_and_goes_on() -> None:
+def test_a_log_accepts_appends_after_it_is_extended() -> None:
     for size in (3, SEGMENT - 1, SEGMENT, 2 * SEGMENT + 5):
         log, more = EntryLog(), EntryLog()
         for stamp in range(1, 11):
@@ -85,7 +85,7 @@ def test_a_log_is_put_behind_another_and_goes_on() -> None:
         assert len(log) == 11 + size
 
 
-def test_positions_up_to_a_stamp_are_forgotten() -> None:
+def test_forget_drops_positions_up_to_a_stamp() -> None:
     log = EntryLog()
     for stamp in range(3 * SEGMENT):
         log.append(stamp, key(stamp))
@@ -99,14 +99,14 @@ def test_positions_up_to_a_stamp_are_forgotten() -> None:
     assert list(log.after(-1)) == [(3 * SEGMENT + 1, key(1))]
 
 
-def test_no_put_sweeps_more_than_a_little_and_the_log_stays_short() -> None:
+def test_each_sweep_is_bounded_and_keeps_the_log_short() -> None:
     log, entries = EntryLog(), Entries()
     number, most = 3 * SEGMENT, 0
     for stamp in range(12 * number):
         put(log, entries, stamp * 7 % number, stamp)
-        before = entries.asked
+        before = entries.lookups
         log.sweep(entries, len(entries), 1)
-        most = max(most, entries.asked - before)
+        most = max(most, entries.lookups - before)
         assert len(log) <= 2 * number + 64
     assert 0 < most <= SEGMENT
     assert current(log, entries) == list(range(11 * number, 12 * number))

@@ -1,4 +1,4 @@
-"""Heads: what is signed is everything but the signature."""
+"""A head's signed bytes cover every field except the signature."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def test_changing_any_field_changes_the_bytes_to_sign(field: str, data: st.DataO
 
 
 @given(heads, heads)
-def test_two_heads_have_the_same_bytes_exactly_when_they_are_equal(a: Head, b: Head) -> None:
+def test_heads_have_equal_bytes_only_if_they_are_equal(a: Head, b: Head) -> None:
     assert (a.canonical() == b.canonical()) is (a == b)
 
 
@@ -66,7 +66,7 @@ def test_changing_any_part_of_the_origin_or_base_changes_the_bytes(
 
 
 @given(heads, st.binary(max_size=80))
-def test_the_signature_is_carried_but_not_covered(head: Head, signature: bytes) -> None:
+def test_the_signature_is_excluded_from_the_signed_bytes(head: Head, signature: bytes) -> None:
     signed = head.signed(signature)
     assert signed.signature == signature
     assert signed.canonical() == head.canonical()
@@ -74,14 +74,16 @@ def test_the_signature_is_carried_but_not_covered(head: Head, signature: bytes) 
 
 
 @given(heads)
-def test_the_bytes_are_messagepack_under_a_context_of_their_own(head: Head) -> None:
+def test_the_signed_bytes_are_messagepack_with_a_context_string(head: Head) -> None:
     context, *fields = msgpack.unpackb(head.canonical())
     assert context == "replicator.head.1"
     assert fields == head.fields()
 
 
 @given(heads, numbers, numbers, st.binary(max_size=8))
-def test_a_reissue_states_the_same(head: Head, issued: int, observed: int, key_id: bytes) -> None:
+def test_a_reissued_head_has_the_same_state(
+    head: Head, issued: int, observed: int, key_id: bytes
+) -> None:
     again = replace(head, issued_at=issued, observed_at=observed, key_id=key_id, signature=b"s")
     assert again.same_state(head)
     assert again.version == head.version == Version(head.epoch, head.stamp)
@@ -89,7 +91,9 @@ def test_a_reissue_states_the_same(head: Head, issued: int, observed: int, key_i
 
 @pytest.mark.parametrize("field", ["epoch", "stamp", "floor", "count", "root"])
 @given(data=st.data())
-def test_another_content_or_version_is_another_state(field: str, data: st.DataObject) -> None:
+def test_a_head_with_different_content_or_version_has_a_different_state(
+    field: str, data: st.DataObject
+) -> None:
     head = data.draw(heads)
     other: Any = data.draw(FIELDS[field])
     assume(other != getattr(head, field))

@@ -1,4 +1,4 @@
-"""The laws of the LWW-Element-Set, and case C38."""
+"""``LWWElementSet`` satisfies the merge laws and resolves equal stamps deterministically."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from crdt import CanonicalError, LWWElementSet, LWWEntry, Stamp
-from tests.crdt.strategies import few_entries, folded, sets, statements
+from tests.crdt.strategies import few_entries, set_of, sets, updates
 
 CASE = yaml.safe_load((Path(__file__).parents[1] / "data/cases/C38-tie.yaml").read_text("utf-8"))
 Set = LWWElementSet[str]
@@ -39,28 +39,32 @@ def test_merge_changes_neither_argument(a: Set, b: Set) -> None:
     assert (dict(a.entries()), dict(b.entries())) == before
 
 
-@given(statements, st.randoms(use_true_random=False))
-def test_any_order_and_repetition_of_statements_ends_alike(
-    stated: list[tuple[str, LWWEntry]], dice: object
+@given(updates, st.randoms(use_true_random=False))
+def test_reordered_and_duplicated_updates_produce_the_same_set(
+    given_updates: list[tuple[str, LWWEntry]], random: object
 ) -> None:
-    again = stated + stated[::2]
-    dice.shuffle(again)  # type: ignore[attr-defined]
-    assert folded(again) == folded(stated)
+    again = given_updates + given_updates[::2]
+    random.shuffle(again)  # type: ignore[attr-defined]
+    assert set_of(again) == set_of(given_updates)
 
 
-@given(statements)
-def test_compaction_answers_like_full_add_and_remove_sets(
-    stated: list[tuple[str, LWWEntry]],
+@given(updates)
+def test_one_entry_per_element_is_equivalent_to_full_add_and_remove_sets(
+    given_updates: list[tuple[str, LWWEntry]],
 ) -> None:
-    compact = folded(stated)
+    compact = set_of(given_updates)
     for element in "abcd":
-        adds = [entry.stamp for name, entry in stated if name == element and not entry.removed]
-        removes = [entry.stamp for name, entry in stated if name == element and entry.removed]
+        adds = [
+            entry.stamp for name, entry in given_updates if name == element and not entry.removed
+        ]
+        removes = [
+            entry.stamp for name, entry in given_updates if name == element and entry.removed
+        ]
         present = bool(adds) and (not removes or max(adds) > max(removes))
         assert (element in compact) is present
         assert (element in set(compact)) is present
         if present:
-            newest = [e for n, e in stated if n == element and e.stamp == max(adds)]
+            newest = [e for n, e in given_updates if n == element and e.stamp == max(adds)]
             found = compact.entry(element)
             assert found is not None
             assert found.order() == max(entry.order() for entry in newest)
@@ -68,7 +72,7 @@ def test_compaction_answers_like_full_add_and_remove_sets(
 
 
 @given(sets, sets)
-def test_a_delta_is_all_that_the_other_lacks_and_no_more(a: Set, b: Set) -> None:
+def test_a_delta_contains_exactly_what_the_receiver_lacks(a: Set, b: Set) -> None:
     delta = a.delta(b)
     assert b.merge(delta) == a.merge(b)
     for element, entry in delta.entries():
@@ -78,14 +82,14 @@ def test_a_delta_is_all_that_the_other_lacks_and_no_more(a: Set, b: Set) -> None
 
 
 @given(sets, st.sampled_from("abc"), few_entries)
-def test_put_says_whether_the_set_changed(a: Set, element: str, entry: LWWEntry) -> None:
+def test_put_returns_whether_the_set_changed(a: Set, element: str, entry: LWWEntry) -> None:
     before = a.merge(LWWElementSet())
     assert a.put(element, entry) is (a != before)
 
 
 @given(few_entries, few_entries)
-def test_two_statements_under_one_stamp_are_counted_once(a: LWWEntry, b: LWWEntry) -> None:
-    both = folded([("a", a), ("a", b)])
+def test_different_entries_with_one_stamp_count_as_one_conflict(a: LWWEntry, b: LWWEntry) -> None:
+    both = set_of([("a", a), ("a", b)])
     conflict = a.stamp == b.stamp and a.order() != b.order()
     assert both.same_stamp_conflicts == conflict
 
@@ -109,7 +113,7 @@ def test_a_later_remove_beats_an_add_its_writer_never_saw() -> None:
     assert "a" not in here.merge(there)
 
 
-def test_a_value_without_canonical_bytes_is_refused_and_nothing_is_kept() -> None:
+def test_a_value_without_a_canonical_form_is_rejected_and_not_stored() -> None:
     elements = LWWElementSet[str]()
     with pytest.raises(CanonicalError):
         elements.add("a", Stamp(1, "fjord"), object())
@@ -117,25 +121,26 @@ def test_a_value_without_canonical_bytes_is_refused_and_nothing_is_kept() -> Non
     assert repr(elements) == "LWWElementSet(present=[], entries=0)"
 
 
-def test_a_set_differs_from_other_things_and_has_no_hash() -> None:
+def test_an_lww_set_is_unhashable_and_unequal_to_a_builtin_set() -> None:
     assert LWWElementSet[str]() != set()
     with pytest.raises(TypeError):
         hash(LWWElementSet[str]())
 
 
-def stated_by(case: list[dict[str, object]]) -> list[LWWEntry]:
-    """The statements of the case file."""
+def entries_of(case: list[dict[str, object]]) -> list[LWWEntry]:
+    """Convert the rows of the case file to entries."""
     return [
         LWWEntry(Stamp.parse(row["tag"]), removed=row["op"] == "remove", value=row["value"])
         for row in case
     ]
 
 
+@pytest.mark.covers("C38")
 @pytest.mark.parametrize("order", list(permutations(range(4))), ids=str)
-def test_c38_every_order_with_repeated_prefixes_ends_in_one_state(order: tuple[int, ...]) -> None:
-    entries = stated_by(CASE["statements"])
+def test_every_delivery_order_with_repeated_prefixes_converges(order: tuple[int, ...]) -> None:
+    entries = entries_of(CASE["statements"])
     delivered = [entries[at] for at in order]
-    winner = stated_by([{"op": "add", **CASE["winner"]}])[0]
+    winner = entries_of([{"op": "add", **CASE["winner"]}])[0]
     for again in range(len(order) + 1):
         replicas = [LWWElementSet[str]() for _ in range(CASE["replicas"])]
         for turn, replica in enumerate(replicas):
@@ -149,13 +154,14 @@ def test_c38_every_order_with_repeated_prefixes_ends_in_one_state(order: tuple[i
         assert found.order() == winner.order()
 
 
+@pytest.mark.covers("C38")
 @pytest.mark.parametrize("order", list(permutations(range(4), 2)), ids=str)
-def test_c38_of_two_values_under_one_tag_the_larger_bytes_win(order: tuple[int, int]) -> None:
-    entries = stated_by(CASE["statements"])
+def test_the_larger_value_wins_between_equal_stamps(order: tuple[int, int]) -> None:
+    entries = entries_of(CASE["statements"])
     pair = [entries[at] for at in order]
-    both = folded([("a", entry) for entry in pair])
+    both = set_of([("a", entry) for entry in pair])
     if {*order} == {0, 1}:
-        expected = stated_by([{"op": "add", **CASE["of_the_equal_tags"]}])[0]
+        expected = entries_of([{"op": "add", **CASE["of_the_equal_tags"]}])[0]
         found = both.entry("a")
         assert found is not None
         assert found.order() == expected.order()

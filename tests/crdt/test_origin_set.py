@@ -1,4 +1,4 @@
-"""One origin's set: situations of the rules C1 to C10 by name, and properties of operations."""
+"""``OriginSet`` follows the replication rules C1 to C10, and commits only the owner's state."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ from crdt import (
     pack,
 )
 from crdt.entries import ADD, NIL, REMOVE, entry_bytes
-from tests.crdt.origin import (
-    PLENTY,
+from tests.crdt.origin_history import (
+    UNLIMITED,
     OwnerHistory,
     add,
     changes_between,
     element,
-    picture,
+    observable_state,
     pull,
     remove,
     staged,
@@ -49,8 +49,8 @@ steps = st.lists(
 )
 
 
-def grown(batches: list[list[tuple[int, int]]], floors: list[int]) -> OwnerHistory:
-    """An owner that published these batches (value 0 removes), each with a floor below its end."""
+def owner_after(batches: list[list[tuple[int, int]]], floors: list[int]) -> OwnerHistory:
+    """Return an owner that published these batches, in which the value 0 is a remove."""
     owner = OwnerHistory()
     owner.publish([add(number, number + 1, 7) for number in range(4)])
     for batch, lag in zip(batches, floors, strict=True):
@@ -68,10 +68,10 @@ def grown(batches: list[list[tuple[int, int]]], floors: list[int]) -> OwnerHisto
 
 @st.composite
 def owners(draw: st.DrawFn) -> OwnerHistory:
-    """An owner with a few heads and floor moves behind it."""
+    """Generate an owner that has published several heads and floors."""
     batches = draw(steps)
     lags = st.lists(st.integers(0, 25), min_size=len(batches), max_size=len(batches))
-    return grown(batches, draw(lags))
+    return owner_after(batches, draw(lags))
 
 
 def at_head(owner: OwnerHistory, head: Head) -> OriginSet:
@@ -100,17 +100,17 @@ def test_entry_bytes_are_messagepack_of_kind_key_stamp_op_and_value(
 @pytest.mark.parametrize(
     "key", [[128, "fjord"], [2**40], [-1, "x"], [1, *range(15)], [1, *range(99)]]
 )
-def test_an_element_of_another_layout_stays_whole_in_its_entry_bytes(key: list[object]) -> None:
+def test_an_element_with_another_layout_is_embedded_whole_in_entry_bytes(key: list[object]) -> None:
     data = entry_bytes(pack(key), 5, REMOVE, NIL)
     assert msgpack.unpackb(data) == [key, 5, 1, None]
 
 
 @pytest.mark.parametrize("data", [b"", b"\x90", b"\x91", b"\xc0", b"junk"])
-def test_entry_bytes_of_any_element_raise_nothing(data: bytes) -> None:
+def test_entry_bytes_accepts_a_malformed_element(data: bytes) -> None:
     assert entry_bytes(data, 1, ADD, NIL).endswith(data + b"\x01\x00\xc0")
 
 
-def test_an_operation_that_is_none_makes_other_bytes_than_those_that_are() -> None:
+def test_each_op_code_produces_different_entry_bytes() -> None:
     made = {entry_bytes(element(1), 1, op, NIL) for op in (0, 1, 2, 255)}
     assert len(made) == 4
 
@@ -119,7 +119,7 @@ def test_an_operation_that_is_none_makes_other_bytes_than_those_that_are() -> No
 
 
 @given(owners())
-def test_a_set_answers_for_its_elements(owner: OwnerHistory) -> None:
+def test_lookups_and_iteration_match_the_published_state(owner: OwnerHistory) -> None:
     elements, state = owner.elements, owner.states[owner.head.version]
     for number in range(12):
         key = element(number)
@@ -133,7 +133,7 @@ def test_a_set_answers_for_its_elements(owner: OwnerHistory) -> None:
 
 
 @given(owners(), st.data())
-def test_since_gives_every_current_entry_of_its_interval_whatever_the_budget(
+def test_since_returns_current_entries_in_order_within_any_budget(
     owner: OwnerHistory, data: st.DataObject
 ) -> None:
     elements = owner.elements
@@ -152,26 +152,28 @@ def test_since_gives_every_current_entry_of_its_interval_whatever_the_budget(
 
 
 @given(owners(), st.integers(0, 200))
-def test_chunks_of_any_budget_together_are_one_transfer(owner: OwnerHistory, budget: int) -> None:
+def test_chunks_of_any_budget_concatenate_to_the_full_transfer(
+    owner: OwnerHistory, budget: int
+) -> None:
     chunks = transfer(owner.elements, 0, budget)
     assert [entry for _, _, entries in chunks for entry in entries] == owner.elements.since(
-        0, PLENTY
+        0, UNLIMITED
     ).entries
     assert [start for start, _, _ in chunks[1:]] == [to for _, to, _ in chunks[:-1]]
     assert chunks[-1][1] == owner.stamp
 
 
 @given(owners())
-def test_a_set_restored_from_its_entries_is_the_same_set(owner: OwnerHistory) -> None:
+def test_a_set_restored_from_its_entries_equals_the_original(owner: OwnerHistory) -> None:
     shuffled = sorted(owner.elements.entries())
     again = OriginSet.restored(owner.elements.version, owner.elements.floor, shuffled)
-    assert picture(again) == picture(owner.elements)
+    assert observable_state(again) == observable_state(owner.elements)
 
 
 # Staging
 
 
-def test_a_chunk_after_a_gap_is_refused_and_nothing_of_it_is_kept() -> None:
+def test_a_chunk_after_a_gap_is_rejected_and_not_staged() -> None:
     staging = Staging(epoch=1, start=5, replaces=False)
     with pytest.raises(GapError):
         staging.add(6, 9, [add(1, 7)])
@@ -198,25 +200,25 @@ def test_any_chunking_order_repetition_and_loss_commits_the_owners_state_or_noth
             assert low > max(reached)
         else:
             reached.add(to)
-    before, old = picture(replica), state_of(replica)
+    before, old = observable_state(replica), state_of(replica)
     if max(reached) < head.stamp:
         with pytest.raises(CrdtError):
             replica.commit(staging, head)
-        assert picture(replica) == before
+        assert observable_state(replica) == before
         for low, to, entries in cuts[0]:
             staging.add(low, to, entries)
     changes = replica.commit(staging, head)
-    assert picture(replica) == picture(owner.elements)
+    assert observable_state(replica) == observable_state(owner.elements)
     assert changes == changes_between(old, state_of(replica), head.version)
 
 
 @given(owners(), st.data())
-def test_chunks_of_successive_heads_may_make_one_transfer(
+def test_one_transfer_can_combine_chunks_of_successive_heads(
     owner: OwnerHistory, data: st.DataObject
 ) -> None:
     middle = data.draw(st.sampled_from(owner.heads))
     source = at_head(owner, middle)
-    entries, to, _ = source.since(0, data.draw(budget_like))
+    entries, to, _ = source.since(0, data.draw(budgets))
     head = owner.head
     staging = Staging(epoch=head.epoch, start=0, replaces=True)
     staging.add(0, to, entries)
@@ -224,18 +226,18 @@ def test_chunks_of_successive_heads_may_make_one_transfer(
     for chunk in transfer(owner.elements, to):
         staging.add(*chunk)
     if head.floor > middle.stamp:
-        # C7: a tombstone this transfer needed may be gone.  Never a wrong state, at worst none.
+        # Rule C7: a required tombstone may have been collected, so the commit may fail.
         try:
             replica.commit(staging, head)
         except MismatchError:
-            assert picture(replica) == picture(OriginSet())
+            assert observable_state(replica) == observable_state(OriginSet())
             return
     else:
         replica.commit(staging, head)
-    assert picture(replica) == picture(owner.elements)
+    assert observable_state(replica) == observable_state(owner.elements)
 
 
-def test_chunks_of_two_heads_with_the_older_one_repeated_make_one_delta() -> None:
+def test_a_delta_commits_when_a_chunk_of_an_older_head_is_repeated() -> None:
     owner = OwnerHistory()
     owner.publish([add(9, 1)])
     replica = owner.replica()
@@ -246,28 +248,28 @@ def test_chunks_of_two_heads_with_the_older_one_repeated_make_one_delta() -> Non
     newer = transfer(owner.elements, older[1])
     staging = staged(owner.head, 1, [older, *newer, older])
     replica.commit(staging, owner.head)
-    assert picture(replica) == picture(owner.elements)
+    assert observable_state(replica) == observable_state(owner.elements)
 
 
 @pytest.mark.parametrize("back", [0, 1, 2, 9], ids=lambda back: f"{back} before the committed")
-def test_a_chunk_that_overlaps_what_is_committed_puts_nothing_twice(back: int) -> None:
+def test_a_chunk_that_overlaps_committed_entries_adds_no_duplicates(back: int) -> None:
     owner = OwnerHistory()
     owner.publish([add(number, number + 1) for number in range(9)])
     replica = owner.replica()
     owner.publish([add(1, 10)])
     staging = staged(owner.head, 9, transfer(owner.elements, 9 - back))
     replica.commit(staging, owner.head)
-    assert picture(replica) == picture(owner.elements)
+    assert observable_state(replica) == observable_state(owner.elements)
 
 
-budget_like = st.integers(0, 300)
+budgets = st.integers(0, 300)
 
 
-# Forgery: nothing but the owner's state is ever committed
+# Forged transfers
 
 
 def forged_entries(entries: list[Entry], stamp: int) -> list[list[Entry]]:
-    """Every list of entries that differs from an honest one in a single field or entry."""
+    """Return every variant of ``entries`` that differs in a single field or entry."""
     found = [[*entries, (element(90), stamp, ADD, b"\x01")], [*entries, remove(91, stamp)]]
     for at, (key, when, op, value) in enumerate(entries):
         others: list[Entry | None] = [
@@ -297,24 +299,24 @@ def test_a_forged_dropped_or_added_entry_is_never_committed(
     replica = at_head(owner, first)
     replaces = replaces or not replica.can_continue(head)
     start = 0 if replaces else first.stamp
-    entries = owner.elements.since(start, PLENTY).entries
+    entries = owner.elements.since(start, UNLIMITED).entries
     forged = data.draw(st.sampled_from(forged_entries(entries, head.stamp)))
     staging = staged(head, start, [(start, head.stamp, forged)], replaces=replaces)
-    before = picture(replica)
+    before = observable_state(replica)
     honest = at_head(owner, first)
     honest_state = after({} if replaces else state_of(honest), entries, head.floor)
     seen = -1 if replaces else first.stamp
     taken = [entry for entry in forged if seen < entry[1] <= head.stamp]
     if after({} if replaces else state_of(honest), taken, head.floor) == honest_state:
         replica.commit(staging, head)
-        assert picture(replica) == picture(owner.elements)
+        assert observable_state(replica) == observable_state(owner.elements)
         return
     with pytest.raises(MismatchError) as caught:
         replica.commit(staging, head)
     assert caught.value.code == "root_mismatch"
-    assert picture(replica) == before
+    assert observable_state(replica) == before
     pull(replica, owner.elements, head)
-    assert picture(replica) == picture(owner.elements)
+    assert observable_state(replica) == observable_state(owner.elements)
 
 
 @pytest.mark.parametrize("replaces", [False, True], ids=["delta", "snapshot"])
@@ -332,7 +334,7 @@ def test_a_forged_dropped_or_added_entry_is_never_committed(
     ],
     ids=str,
 )
-def test_a_head_that_its_entries_do_not_reproduce_is_not_committed(
+def test_a_head_that_does_not_match_the_entries_is_not_committed(
     *, lie: dict[str, Any], replaces: bool
 ) -> None:
     owner = OwnerHistory()
@@ -341,33 +343,33 @@ def test_a_head_that_its_entries_do_not_reproduce_is_not_committed(
     owner.publish([remove(2, 6), add(4, 7), remove(1, 8)], stamp=9)
     start = 0 if replaces else 5
     staging = staged(owner.head, start, transfer(owner.elements, start), replaces=replaces)
-    before = picture(replica)
+    before = observable_state(replica)
     wrong = replace(owner.head, **lie)
     with pytest.raises(CrdtError) as caught:
         replica.commit(staging, wrong)
     assert type(caught.value) in (MismatchError, ContinuityError)
-    assert picture(replica) == before
+    assert observable_state(replica) == before
     replica.commit(staging, owner.head)
-    assert picture(replica) == picture(owner.elements)
+    assert observable_state(replica) == observable_state(owner.elements)
 
 
-def test_a_mismatch_puts_back_collected_and_superseded_tombstones() -> None:
+def test_a_mismatch_restores_collected_and_superseded_tombstones() -> None:
     owner = OwnerHistory()
     owner.publish([remove(1, 1), remove(2, 2), remove(3, 3), add(4, 4)])
     replica = owner.replica()
     owner.publish([add(2, 5), remove(4, 6)], stamp=7, floor=3)
-    before = picture(replica)
+    before = observable_state(replica)
     staging = staged(owner.head, 4, transfer(owner.elements, 4))
     with pytest.raises(MismatchError):
         replica.commit(staging, replace(owner.head, root=bytes(32)))
-    assert picture(replica) == before
-    # What was put back is found again by the next floor move.
+    assert observable_state(replica) == before
+    # The next commit still collects the restored tombstones.
     replica.commit(staging, owner.head)
-    assert picture(replica) == picture(owner.elements)
+    assert observable_state(replica) == observable_state(owner.elements)
     assert state_of(replica).keys() == {element(2), element(4)}
 
 
-def test_a_mismatch_leaves_the_tombstones_in_the_order_floors_need() -> None:
+def test_tombstones_are_collected_in_order_after_a_mismatch() -> None:
     owner = OwnerHistory()
     owner.publish([remove(1, 1), remove(2, 2), remove(3, 3), add(4, 4), add(5, 5)])
     replica = owner.replica()
@@ -379,11 +381,11 @@ def test_a_mismatch_leaves_the_tombstones_in_the_order_floors_need() -> None:
     for floor, left in ((1, {2, 3, 4}), (6, set())):
         owner.publish(stamp=owner.stamp + 1, floor=floor)
         pull(replica, owner.elements, owner.head)
-        assert picture(replica) == picture(owner.elements)
+        assert observable_state(replica) == observable_state(owner.elements)
         assert state_of(replica).keys() == {element(number) for number in {*left, 5}}
 
 
-# Forward only, and by which way (C6, C7, C8, C10)
+# Versions, floors and epochs (rules C6, C7, C8 and C10)
 
 
 def test_a_head_at_or_before_the_committed_version_is_stale() -> None:
@@ -395,10 +397,10 @@ def test_a_head_at_or_before_the_committed_version_is_stale() -> None:
         for replaces in (False, True):
             with pytest.raises(StaleError):
                 replica.commit(Staging(epoch=head.epoch, start=99, replaces=replaces), head)
-    assert picture(replica) == picture(owner.elements)
+    assert observable_state(replica) == observable_state(owner.elements)
 
 
-def test_a_transfer_that_did_not_reach_the_head_is_a_gap() -> None:
+def test_committing_an_incomplete_transfer_raises_gap_error() -> None:
     owner = OwnerHistory()
     owner.publish([add(1, 1)])
     replica = owner.replica()
@@ -413,7 +415,8 @@ def test_a_transfer_that_did_not_reach_the_head_is_a_gap() -> None:
     assert replica.version == Version(1, 1)
 
 
-def test_c8_an_old_delta_replayed_after_the_floor_moved_inserts_nothing() -> None:
+@pytest.mark.covers("C8")
+def test_an_old_delta_replayed_after_the_floor_advanced_inserts_nothing() -> None:
     owner = OwnerHistory()
     owner.publish([add(1, 1)])
     owner.publish([add(2, 2)])
@@ -429,11 +432,12 @@ def test_c8_an_old_delta_replayed_after_the_floor_moved_inserts_nothing() -> Non
         staging.add(*chunk)
     assert replica.commit(staging, head) == [Change(element(5), None, b"\x01", 5)]
     assert replica.entry(element(2)) is None
-    assert picture(replica) == picture(owner.elements)
+    assert observable_state(replica) == observable_state(owner.elements)
 
 
+@pytest.mark.covers("C7")
 @pytest.mark.parametrize("above", [-1, 0, 1], ids=["vv - 1", "vv", "vv + 1"])
-def test_c7_a_delta_may_start_at_the_floor_but_not_below_it(above: int) -> None:
+def test_a_delta_may_start_at_the_floor_but_not_below_it(above: int) -> None:
     owner = OwnerHistory()
     owner.publish([add(number, number) for number in range(1, 11)])
     replica = owner.replica()
@@ -442,20 +446,20 @@ def test_c7_a_delta_may_start_at_the_floor_but_not_below_it(above: int) -> None:
     delta = staged(head, 10, transfer(owner.elements, 10))
     assert replica.can_continue(head) is (above <= 0)
     if above > 0:
-        before = picture(replica)
+        before = observable_state(replica)
         with pytest.raises(ContinuityError):
             replica.commit(delta, head)
-        assert picture(replica) == before
+        assert observable_state(replica) == before
         delta = staged(head, 0, transfer(owner.elements, 0), replaces=True)
     changes = replica.commit(delta, head)
     assert [(change.element, change.after) for change in changes] == [
         (element(3), None),
         (element(4), None),
     ]
-    assert picture(replica) == picture(owner.elements)
+    assert observable_state(replica) == observable_state(owner.elements)
 
 
-def test_a_replica_with_nothing_takes_no_delta() -> None:
+def test_an_empty_replica_rejects_a_delta() -> None:
     owner = OwnerHistory()
     head = owner.publish([add(1, 1)])
     replica = OriginSet()
@@ -473,10 +477,10 @@ def test_a_tombstone_at_or_below_the_floor_is_never_kept(owner: OwnerHistory) ->
     replica = OriginSet()
     if head.floor:
         replica.commit(staged(head, 0, [(0, head.stamp, chunk)], replaces=True), head)
-        assert picture(replica) == picture(owner.elements)
+        assert observable_state(replica) == observable_state(owner.elements)
 
 
-OURS = b"the root of the replica"
+REPLICA_ROOT = b"the root of the replica"
 
 
 def epochs() -> tuple[OwnerHistory, list[Head]]:
@@ -488,49 +492,52 @@ def epochs() -> tuple[OwnerHistory, list[Head]]:
     return owner, heads
 
 
+@pytest.mark.covers("C10")
 @pytest.mark.parametrize("at", [0, 1], ids=["before the base", "at the base"])
-def test_c10_a_delta_leads_into_a_new_epoch_from_up_to_its_base(at: int) -> None:
+def test_a_replica_at_or_before_the_base_enters_a_new_epoch_by_delta(at: int) -> None:
     owner, heads = epochs()
     replica = at_head(owner, heads[at])
     assert replica.can_continue(owner.head)
     pull(replica, owner.elements, owner.head)
-    assert picture(replica) == picture(owner.elements)
+    assert observable_state(replica) == observable_state(owner.elements)
 
 
-def test_c10_beyond_the_base_only_a_snapshot_leads_into_a_new_epoch() -> None:
+@pytest.mark.covers("C10")
+def test_a_replica_beyond_the_base_needs_a_snapshot_to_enter_a_new_epoch() -> None:
     owner, heads = epochs()
     replica = at_head(owner, heads[2])
-    before = picture(replica)
+    before = observable_state(replica)
     with pytest.raises(ContinuityError):
         replica.commit(staged(owner.head, 30, transfer(owner.elements, 30)), owner.head)
-    assert picture(replica) == before
+    assert observable_state(replica) == before
     changes = pull(replica, owner.elements, owner.head)
-    assert picture(replica) == picture(owner.elements)
-    # What the fenced writer had added is gone for readers as well.
+    assert observable_state(replica) == observable_state(owner.elements)
+    # Readers also see the removal of what the fenced writer had added.
     assert Change(element(30), b"\x01", None, 41) in changes
 
 
+@pytest.mark.covers("C10")
 @pytest.mark.parametrize(
     "lie",
     [
         {"base": None},
-        {"base": Base(0, 20, OURS)},
-        {"base": Base(2, 20, OURS)},
+        {"base": Base(0, 20, REPLICA_ROOT)},
+        {"base": Base(2, 20, REPLICA_ROOT)},
         {"base": Base(1, 20, bytes(32))},
-        {"base": Base(1, 19, OURS)},
-        {"base": Base(1, 99, OURS)},
+        {"base": Base(1, 19, REPLICA_ROOT)},
+        {"base": Base(1, 99, REPLICA_ROOT)},
     ],
     ids=["none", "older epoch", "same epoch", "another root", "before us", "beyond the head"],
 )
-def test_c10_a_base_that_is_not_ours_needs_a_snapshot(lie: dict[str, Any]) -> None:
+def test_a_base_that_does_not_match_the_replica_requires_a_snapshot(lie: dict[str, Any]) -> None:
     owner, heads = epochs()
     replica = at_head(owner, heads[1])
-    if lie["base"] is not None and lie["base"].root == OURS:
+    if lie["base"] is not None and lie["base"].root == REPLICA_ROOT:
         lie = {"base": lie["base"]._replace(root=replica.root())}
     assert not replica.can_continue(replace(owner.head, **lie))
 
 
-def test_a_new_epoch_may_not_continue_to_an_earlier_stamp_than_its_base() -> None:
+def test_a_head_with_a_stamp_before_its_base_is_rejected() -> None:
     owner = OwnerHistory()
     owner.publish([add(1, 10)])
     replica = owner.replica()
@@ -538,10 +545,10 @@ def test_a_new_epoch_may_not_continue_to_an_earlier_stamp_than_its_base() -> Non
     earlier = replace(owner.head, epoch=2, base=base, stamp=5)
     with pytest.raises(ContinuityError):
         replica.commit(Staging(epoch=2, start=10, replaces=False), earlier)
-    assert picture(replica) == picture(owner.elements)
+    assert observable_state(replica) == observable_state(owner.elements)
 
 
-def test_of_two_states_signed_for_one_version_all_replicas_end_on_the_larger_root() -> None:
+def test_conflicting_heads_of_one_version_converge_on_the_larger_root() -> None:
     one, two = OwnerHistory(), OwnerHistory()
     heads = [one.publish([add(1, 1), add(2, 2)]), two.publish([add(1, 1), add(3, 2)])]
     owners = {heads[0].root: one, heads[1].root: two}
@@ -557,24 +564,24 @@ def test_of_two_states_signed_for_one_version_all_replicas_end_on_the_larger_roo
         else:
             with pytest.raises(StaleError):
                 replica.commit(staging, second.head)
-        assert picture(replica) == picture(large.elements)
+        assert observable_state(replica) == observable_state(large.elements)
 
 
-# What readers are told
+# Reported changes
 
 
 @given(owners(), st.data())
-def test_a_commit_tells_exactly_how_the_live_view_changed(
+def test_a_commit_reports_exactly_the_changes_to_live_elements(
     owner: OwnerHistory, data: st.DataObject
 ) -> None:
     first = data.draw(st.sampled_from(owner.heads[:-1]))
     replica = at_head(owner, first)
-    changes = pull(replica, owner.elements, owner.head, data.draw(budget_like))
+    changes = pull(replica, owner.elements, owner.head, data.draw(budgets))
     expected = changes_between(owner.states[first.version], state_of(replica), owner.head.version)
     assert changes == expected
 
 
-def test_elements_removed_while_older_tombstones_are_collected_are_told_once() -> None:
+def test_removals_are_reported_once_while_older_tombstones_are_collected() -> None:
     owner = OwnerHistory()
     owner.publish([add(1, 1), remove(2, 2), add(3, 3)])
     replica = owner.replica()
@@ -588,19 +595,19 @@ def test_elements_removed_while_older_tombstones_are_collected_are_told_once() -
     staging.add(6, 7, [])
     changes = replica.commit(staging, head)
     assert changes == [Change(element(1), b"\x01", None, 4), Change(element(3), b"\x01", None, 6)]
-    assert picture(replica) == picture(owner.elements)
+    assert observable_state(replica) == observable_state(owner.elements)
 
 
-def test_a_removed_element_whose_tombstone_is_gone_is_told_with_the_heads_stamp() -> None:
+def test_a_removal_without_a_tombstone_is_reported_with_the_head_stamp() -> None:
     owner = OwnerHistory()
     owner.publish([add(1, 1)])
     replica = owner.replica()
     owner.publish([remove(1, 2)], stamp=3, floor=3)
-    # Only a snapshot leads over that floor, and its readers still hear of the remove.
+    # This floor requires a snapshot, which must still report the removal.
     assert pull(replica, owner.elements, owner.head) == [Change(element(1), b"\x01", None, 3)]
 
 
-def test_a_new_stamp_on_the_same_value_is_no_change_for_readers() -> None:
+def test_a_new_stamp_with_the_same_value_reports_no_change() -> None:
     owner = OwnerHistory()
     owner.publish([add(1, 1)])
     replica = owner.replica()
@@ -609,7 +616,7 @@ def test_a_new_stamp_on_the_same_value_is_no_change_for_readers() -> None:
     assert replica.get(element(1)) == (2, b"\x01")
 
 
-def test_both_halves_of_a_swap_come_in_one_commit() -> None:
+def test_a_remove_and_an_add_in_one_batch_commit_atomically() -> None:
     owner = OwnerHistory()
     owner.publish([add(1, 1)])
     replica = owner.replica()
@@ -624,7 +631,7 @@ def test_both_halves_of_a_swap_come_in_one_commit() -> None:
     assert [key for key, _, _ in replica.live()] == [element(2)]
 
 
-# The owner's step
+# Publishing
 
 
 @pytest.mark.parametrize(
@@ -640,15 +647,15 @@ def test_both_halves_of_a_swap_come_in_one_commit() -> None:
     ],
     ids=["repeated", "older", "falling", "equal", "beyond", "back", "older epoch"],
 )
-def test_an_owner_whose_stamps_do_not_rise_is_refused(
+def test_advance_rejects_stamps_that_do_not_increase(
     entries: list[Entry], version: Version
 ) -> None:
     elements = OriginSet()
     elements.advance([add(1, 2), add(7, 5)], version=Version(1, 5), floor=0)
-    before = picture(elements)
+    before = observable_state(elements)
     with pytest.raises(StaleError):
         elements.advance(entries, version=version, floor=0)
-    assert picture(elements) == before
+    assert observable_state(elements) == before
 
 
 def test_an_owner_may_publish_the_same_state_in_a_new_epoch() -> None:
@@ -659,7 +666,7 @@ def test_an_owner_may_publish_the_same_state_in_a_new_epoch() -> None:
     assert (elements.version, elements.root()) == (Version(2, 5), root)
 
 
-def test_long_churn_keeps_the_log_short_and_right() -> None:
+def test_the_log_stays_bounded_and_correct_under_churn() -> None:
     owner, replica = OwnerHistory(), OriginSet()
     owner.publish([add(number, number + 1) for number in range(20)])
     pull(replica, owner.elements, owner.head)
@@ -675,10 +682,10 @@ def test_long_churn_keeps_the_log_short_and_right() -> None:
             limit = 2 * len(elements) + 64
             assert len(elements._log) <= limit
             assert len(elements._tombstones) <= limit
-    assert picture(replica) == picture(owner.elements)
+    assert observable_state(replica) == observable_state(owner.elements)
 
 
-def test_flapping_without_a_floor_move_does_not_grow_the_tombstone_queue() -> None:
+def test_flapping_with_a_fixed_floor_does_not_grow_the_tombstone_queue() -> None:
     elements = OriginSet()
     for stamp in range(1, 2001):
         entry = add(1, stamp) if stamp % 2 else remove(1, stamp)
@@ -688,7 +695,7 @@ def test_flapping_without_a_floor_move_does_not_grow_the_tombstone_queue() -> No
     assert (len(elements), elements.live_count) == (0, 0)
 
 
-def test_entries_beyond_a_head_wait_for_the_next() -> None:
+def test_staged_entries_after_the_head_are_not_committed() -> None:
     owner = OwnerHistory()
     first = owner.publish([add(1, 1)])
     replica = OriginSet()
@@ -697,11 +704,11 @@ def test_entries_beyond_a_head_wait_for_the_next() -> None:
     staging = Staging(epoch=second.epoch, start=1, replaces=False)
     staging.add(1, 9, [add(2, 2), add(3, 9)])
     replica.commit(staging, second)
-    assert picture(replica) == picture(owner.elements)
+    assert observable_state(replica) == observable_state(owner.elements)
 
 
-def test_from_nothing_only_a_snapshot_leads_anywhere() -> None:
-    # Even for an origin that counts its epochs from 0, or claims to continue from nothing.
+def test_an_empty_set_cannot_continue_to_any_head() -> None:
+    # This includes a head in epoch 0 and a head whose base is the empty set.
     owner, nothing = OwnerHistory(), OriginSet()
     head = owner.publish([add(1, 1)])
     assert not nothing.can_continue(replace(head, epoch=0))
@@ -710,16 +717,16 @@ def test_from_nothing_only_a_snapshot_leads_anywhere() -> None:
 
 
 @pytest.mark.parametrize("replaces", [True, False])
-def test_a_state_beyond_the_bytes_allowed_is_not_committed(*, replaces: bool) -> None:
+def test_a_state_over_the_size_limit_is_not_committed(*, replaces: bool) -> None:
     owner = OwnerHistory()
     owner.publish([add(1, 1)])
     replica = owner.replica()
     owner.publish([add(2, 2), add(3, 3)])
     start = 0 if replaces else 1
     staging = staged(owner.head, start, transfer(owner.elements, start), replaces=replaces)
-    before, size = picture(replica), owner.elements.size
+    before, size = observable_state(replica), owner.elements.size
     with pytest.raises(FullError):
         replica.swap(staging, owner.head, size - 1)
-    assert picture(replica) == before
+    assert observable_state(replica) == before
     replica.swap(staging, owner.head, size)
-    assert picture(replica) == picture(owner.elements)
+    assert observable_state(replica) == observable_state(owner.elements)

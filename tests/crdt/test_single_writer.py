@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from crdt import LWWElementSet, LWWEntry, OriginSet, Stamp
 from crdt.entries import REMOVE
 from crdt.testing.strategies import origin_entries
-from tests.crdt.origin import OwnerHistory, add, element, pull, remove
+from tests.crdt.origin_history import OwnerHistory, add, element, pull, remove
 
 
 def as_lww(entries):

@@ -1,4 +1,4 @@
-"""Commits worked out beside the committed state: prepared or not, the same comes of them."""
+"""Preparing a staged transfer is invisible to readers and does not change its commit."""
 
 from __future__ import annotations
 
@@ -11,13 +11,21 @@ from hypothesis import strategies as st
 from crdt import GapError, MismatchError, OriginSet, Staging
 from crdt.digest import MerkleDigest
 from crdt.entries import record_of, stored_of
-from tests.crdt.origin import OwnerHistory, add, picture, pull, remove, staged, transfer
+from tests.crdt.origin_history import (
+    OwnerHistory,
+    add,
+    observable_state,
+    pull,
+    remove,
+    staged,
+    transfer,
+)
 
 
 def prepared(
     replica: OriginSet, owner: OwnerHistory, start: int, *, replaces: bool, budget: int = 40
 ) -> Staging:
-    """A transfer of small chunks to the owner's head, each prepared as it came."""
+    """Stage small chunks up to the owner's head, and prepare after each one."""
     staging = Staging(epoch=owner.head.epoch, start=start, replaces=replaces)
     for first, to, entries in transfer(owner.elements, start, budget):
         staging.add(first, to, entries)
@@ -26,7 +34,7 @@ def prepared(
 
 
 @pytest.mark.parametrize("replaces", [True, False])
-def test_a_prepared_commit_is_the_commit(*, replaces: bool) -> None:
+def test_prepared_and_unprepared_commits_have_the_same_result(*, replaces: bool) -> None:
     owner = OwnerHistory()
     owner.publish([add(number, number + 1) for number in range(80)])
     one, other = owner.replica(), owner.replica()
@@ -40,13 +48,13 @@ def test_a_prepared_commit_is_the_commit(*, replaces: bool) -> None:
     whole = staged(owner.head, start, transfer(owner.elements, start), replaces=replaces)
     assert not whole.is_prepared(owner.head.stamp)
     assert one.commit(staging, owner.head) == other.commit(whole, owner.head)
-    assert picture(one) == picture(other) == picture(owner.elements)
+    assert observable_state(one) == observable_state(other) == observable_state(owner.elements)
 
 
-def test_what_is_prepared_is_not_seen_and_is_told_step_by_step() -> None:
+def test_prepare_reports_changes_incrementally_and_leaves_the_set_unchanged() -> None:
     owner = OwnerHistory()
     owner.publish([add(1, 1), add(2, 2)])
-    replica, before = owner.replica(), picture(owner.elements)
+    replica, before = owner.replica(), observable_state(owner.elements)
     owner.publish([add(1, 3, "x"), remove(2, 4), add(3, 5)])
     staging = Staging(epoch=1, start=2, replaces=False)
     told = []
@@ -54,17 +62,15 @@ def test_what_is_prepared_is_not_seen_and_is_told_step_by_step() -> None:
         staging.add(first, to, entries)
         told.append(replica.prepare(staging))
         assert replica.prepare(staging) == []
-        assert picture(replica) == before
+        assert observable_state(replica) == before
     assert [len(changes) for changes in told] == [1, 1, 1]
     changes = replica.commit(staging, owner.head)
     assert sorted(change for some in told for change in some) == changes
 
 
 @pytest.mark.parametrize("replaces", [True, False])
-def test_a_staging_serves_one_commit(*, replaces: bool) -> None:
-    # Found by the state machine of test_origin_replication.py: a snapshot was committed, the owner
-    # moved its floor, and the same staging was to lead on to that head.  It had given its entries
-    # away, but still said that it had them, so an honest transfer seemed not to add up.
+def test_a_committed_staging_cannot_be_reused(*, replaces: bool) -> None:
+    # A commit takes over the staged entries, so reuse would look like a root mismatch.
     owner = OwnerHistory()
     owner.publish([add(1, 1)])
     replica = owner.replica()
@@ -72,19 +78,19 @@ def test_a_staging_serves_one_commit(*, replaces: bool) -> None:
     start = 0 if replaces else 1
     staging = staged(owner.head, start, transfer(owner.elements, start), replaces=replaces)
     replica.commit(staging, owner.head)
-    before = picture(replica)
+    before = observable_state(replica)
     owner.publish(stamp=3, floor=3)
     for first in (0, 2):
         with pytest.raises(GapError):
             staging.add(first, 3, [add(3, 3)])
     with pytest.raises(GapError):
         replica.commit(staging, owner.head)
-    assert picture(replica) == before
+    assert observable_state(replica) == before
     pull(replica, owner.elements, owner.head)
-    assert picture(replica) == picture(owner.elements)
+    assert observable_state(replica) == observable_state(owner.elements)
 
 
-def test_a_transfer_out_of_order_is_committed_all_the_same() -> None:
+def test_a_transfer_with_entries_out_of_order_still_commits() -> None:
     owner = OwnerHistory()
     owner.publish([add(1, 1), add(2, 2), add(3, 3)])
     replica = OriginSet()
@@ -95,10 +101,10 @@ def test_a_transfer_out_of_order_is_committed_all_the_same() -> None:
     replica.prepare(staging)
     assert not staging.is_prepared(3)
     replica.commit(staging, owner.head)
-    assert picture(replica) == picture(owner.elements)
+    assert observable_state(replica) == observable_state(owner.elements)
 
 
-def test_what_was_prepared_for_another_version_is_made_anew() -> None:
+def test_a_draft_prepared_for_another_version_is_rebuilt() -> None:
     owner = OwnerHistory()
     owner.publish([add(1, 1)])
     replica = owner.replica()
@@ -110,25 +116,25 @@ def test_what_was_prepared_for_another_version_is_made_anew() -> None:
     staging.add(3, 3, [])
     assert not replica.prepare(staging)
     replica.commit(staging, owner.head)
-    assert picture(replica) == picture(owner.elements)
+    assert observable_state(replica) == observable_state(owner.elements)
 
 
-def test_what_did_not_add_up_can_be_committed_under_the_right_head() -> None:
+def test_a_staging_commits_with_the_correct_head_after_a_mismatch() -> None:
     owner = OwnerHistory()
     owner.publish([add(1, 1), remove(2, 2)])
     replica = owner.replica()
     owner.publish([add(3, 3)], stamp=4, floor=2)
     staging = prepared(replica, owner, 2, replaces=False)
-    before = picture(replica)
+    before = observable_state(replica)
     with pytest.raises(MismatchError):
         replica.commit(staging, replace(owner.head, root=bytes(32)))
-    assert picture(replica) == before
+    assert observable_state(replica) == before
     replica.commit(staging, owner.head)
-    assert picture(replica) == picture(owner.elements)
+    assert observable_state(replica) == observable_state(owner.elements)
 
 
 @pytest.mark.parametrize("floor", [True, False])
-def test_a_commit_is_told_in_slices(*, floor: bool) -> None:
+def test_the_changes_of_a_swap_can_be_read_in_slices(*, floor: bool) -> None:
     owner = OwnerHistory()
     owner.publish([add(number, number + 1) for number in range(30)])
     replica = owner.replica()
@@ -140,22 +146,20 @@ def test_a_commit_is_told_in_slices(*, floor: bool) -> None:
     if floor:
         owner.publish(stamp=owner.stamp + 1, floor=owner.stamp)
     start = 0 if floor else stamp
-    former = replica.swap(prepared(replica, owner, start, replaces=floor), owner.head)
+    replaced = replica.swap(prepared(replica, owner, start, replaces=floor), owner.head)
     slices = []
-    while not former.told:
-        slices.append(former.differences(4))
+    while not replaced.told:
+        slices.append(replaced.differences(4))
         assert len(slices[-1]) <= 4
     changed = {change.element: change for some in slices for change in some}
     assert len(changed) == sum(map(len, slices)) == 13
-    assert former.differences(4) == []
+    assert replaced.differences(4) == []
 
 
 @given(
     st.lists(st.binary(min_size=1, max_size=6), unique=True, min_size=1, max_size=200), st.data()
 )
-def test_a_fork_of_a_digest_and_the_digest_go_their_own_ways(
-    keys: list[bytes], data: st.DataObject
-) -> None:
+def test_a_digest_and_its_fork_are_independent(keys: list[bytes], data: st.DataObject) -> None:
     stored = stored_of(1, 0, b"\x01")
     digest = MerkleDigest(record_of(key, stored) for key in keys)
     root = digest.root()

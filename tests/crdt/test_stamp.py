@@ -1,4 +1,4 @@
-"""Stamps: text form, order, and everything that is not one."""
+"""Parsing, formatting, validation and ordering of stamps."""
 
 from __future__ import annotations
 
@@ -21,17 +21,18 @@ CASE = yaml.safe_load(
 
 
 @given(stamps)
-def test_a_stamp_reads_back_from_its_text(stamp: Stamp) -> None:
+def test_parse_inverts_str(stamp: Stamp) -> None:
     assert Stamp.parse(str(stamp)) == stamp
 
 
 @given(clusters, nanotimes)
-def test_the_text_is_the_cluster_and_the_decimal_nanotime(cluster: str, nanotime: int) -> None:
+def test_a_stamp_formats_as_cluster_and_decimal_nanotime(cluster: str, nanotime: int) -> None:
     assert str(Stamp(nanotime, cluster)) == f"{cluster}:{nanotime}"
 
 
+@pytest.mark.covers("C36")
 @pytest.mark.parametrize("row", CASE["json"], ids=lambda row: row["document"])
-def test_c36_only_a_narrow_decimal_string_is_a_nanotime(row: dict[str, Any]) -> None:
+def test_parse_nanotime_accepts_only_canonical_decimal_strings(row: dict[str, Any]) -> None:
     given_value = json.loads(row["document"])["t"]
     if "error" not in row:
         assert parse_nanotime(given_value) == row["nanotime"]
@@ -41,8 +42,9 @@ def test_c36_only_a_narrow_decimal_string_is_a_nanotime(row: dict[str, Any]) -> 
     assert caught.value.code == row["error"]
 
 
+@pytest.mark.covers("C36")
 @pytest.mark.parametrize("row", CASE["json"], ids=lambda row: row["document"])
-def test_c36_holds_inside_a_tag_as_well(row: dict[str, Any]) -> None:
+def test_stamp_parse_applies_the_same_nanotime_rules(row: dict[str, Any]) -> None:
     given_value = json.loads(row["document"])["t"]
     if row.get("error") == "tag_not_string":
         with pytest.raises(StampError) as caught:
@@ -56,33 +58,34 @@ def test_c36_holds_inside_a_tag_as_well(row: dict[str, Any]) -> None:
         assert Stamp.parse(f"fjord:{given_value}") == Stamp(row["nanotime"], "fjord")
 
 
-def test_c36_a_nanotime_through_a_double_is_another_one() -> None:
+@pytest.mark.covers("C36")
+def test_a_nanotime_loses_precision_as_a_double_but_not_as_a_string() -> None:
     assert int(float(CASE["nanotime"])) == CASE["through_a_double"] != CASE["nanotime"]
     assert parse_nanotime(str(CASE["nanotime"])) == CASE["nanotime"]
 
 
 @given(st.text(max_size=30) | st.text("0123456789_+-. e\u0661", max_size=25))
-def test_a_nanotime_text_is_either_read_back_exactly_or_refused(text: str) -> None:
+def test_any_nanotime_text_round_trips_or_is_rejected(text: str) -> None:
     try:
         value = parse_nanotime(text)
     except StampError as error:
-        assert error.code == "bad_tag"  # noqa: PT017 - both outcomes are right
+        assert error.code == "bad_tag"  # noqa: PT017 - both outcomes are valid
     else:
         assert str(value) == text
 
 
 @given(st.text(max_size=80) | st.text("fjord:-0123456789", max_size=90))
-def test_a_tag_is_either_read_back_exactly_or_refused(text: str) -> None:
+def test_any_stamp_text_round_trips_or_is_rejected(text: str) -> None:
     try:
         stamp = Stamp.parse(text)
     except StampError as error:
-        assert error.code == "bad_tag"  # noqa: PT017 - both outcomes are right
+        assert error.code == "bad_tag"  # noqa: PT017 - both outcomes are valid
     else:
         assert str(stamp) == text
 
 
 @pytest.mark.parametrize("text", ["", "fjord", "fjord:", ":1", "fjord:1:2", "fjord: 1", "Fjord:1"])
-def test_a_malformed_tag_is_refused(text: str) -> None:
+def test_a_malformed_stamp_is_rejected(text: str) -> None:
     with pytest.raises(StampError) as caught:
         Stamp.parse(text)
     assert caught.value.code == "bad_tag"
@@ -91,39 +94,39 @@ def test_a_malformed_tag_is_refused(text: str) -> None:
 @pytest.mark.parametrize(
     "cluster", ["", "-a", "a-", "A", "a.b", "a_b", "\u00e4", "a" * 64, "a\n", None, 7]
 )
-def test_a_cluster_that_is_no_dns_label_is_refused(cluster: Any) -> None:
+def test_a_cluster_name_that_is_not_a_dns_label_is_rejected(cluster: Any) -> None:
     with pytest.raises(StampError):
         Stamp(1, cluster)
 
 
-def test_a_cluster_of_63_characters_is_taken() -> None:
+def test_a_cluster_name_of_63_characters_is_accepted() -> None:
     assert Stamp.parse(f"{'a' * 63}:1").cluster == "a" * 63
 
 
 @pytest.mark.parametrize("nanotime", [-1, MAX_NANOTIME + 1, True, 1.0, "1", None])
-def test_a_nanotime_that_is_no_integer_in_range_is_refused(nanotime: Any) -> None:
+def test_a_non_integer_or_out_of_range_nanotime_is_rejected(nanotime: Any) -> None:
     with pytest.raises(StampError):
         Stamp(nanotime, "fjord")
 
 
-def test_a_nanotime_with_too_many_digits_to_print_is_refused() -> None:
+def test_a_nanotime_with_too_many_digits_to_print_is_rejected() -> None:
     with pytest.raises(StampError):
         Stamp(10**5000, "fjord")
 
 
 @given(stamps, stamps)
-def test_order_is_time_first_and_then_the_clusters_bytes(a: Stamp, b: Stamp) -> None:
+def test_stamps_order_by_time_and_then_by_cluster_bytes(a: Stamp, b: Stamp) -> None:
     expected = (a.nanotime, a.cluster.encode()) < (b.nanotime, b.cluster.encode())
     assert (a < b) is expected
     assert (a >= b) is not expected
     assert (a == b) is (not a < b and not b < a)
 
 
-def test_order_never_looks_at_the_text() -> None:
+def test_stamps_order_numerically_not_lexically() -> None:
     assert Stamp(9, "mesa") < Stamp(10, "fjord")
     assert Stamp(10, "fjord") < Stamp(10, "mesa")
 
 
-def test_a_stamp_has_no_order_with_other_things() -> None:
+def test_ordering_a_stamp_against_a_string_raises_type_error() -> None:
     with pytest.raises(TypeError):
         _ = Stamp(1, "fjord") < "fjord:2"

@@ -1,7 +1,7 @@
-"""Adapters of packages whose states are kept by an engine: documents with text, maps and sets.
+"""Adapters for packages that keep their documents in a native engine.
 
-A state cannot be copied by Python, so each adapter says how: a new document with the same peer
-takes the whole update of the other.
+Python cannot copy such a state, so each adapter creates a document with the same peer ID and
+applies the original's full update to it.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ def _insert(text: Any, length: int, place: int, letter: str) -> None:
 
 
 def pycrdt_types() -> Iterator[Crdt[Any]]:
-    """Text, Array and Map of Yrs, by its pycrdt bindings; deltas by state vector."""
+    """Describe pycrdt's Text, Array and Map, with deltas relative to a state vector."""
     pycrdt = import_module("pycrdt")
 
     def made(kind: str, operations: dict[str, Any], view: Callable[[Any], object]) -> Crdt[Any]:
@@ -83,7 +83,7 @@ def pycrdt_types() -> Iterator[Crdt[Any]]:
 
 
 def y_py_types() -> Iterator[Crdt[Any]]:
-    """Text of Yrs, by its older y-py bindings."""
+    """Describe the text type of y-py, the older bindings for Yrs."""
     y_py = import_module("y_py")
 
     def twin(doc: Any) -> Any:
@@ -216,7 +216,7 @@ def nexus_types() -> Iterator[Crdt[Any]]:
 
 
 def crdt_merge_types() -> Iterator[Crdt[Any]]:
-    """The plain types of crdt-merge, which take times and names from the caller."""
+    """Describe crdt-merge, whose caller supplies timestamps and replica names."""
     made = import_module("crdt_merge")
 
     def form(kind: Any) -> Form[Any]:

@@ -1,4 +1,4 @@
-"""Adapters of packages written in plain Python, whose states Python can copy."""
+"""Adapters for pure Python packages, whose states ``deepcopy`` can copy."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from crdt.testing.meanings import add_wins, everything_added, last_stated, total
 
 LETTERS = st.sampled_from("xy")
 NAMES = "abc"
-"""What the replicas are called, for types that must know all of them beforehand."""
+"""The replica names, for types that need all of them in advance."""
 MERGE = in_place(lambda mine, theirs: mine.merge(theirs))
 
 
-def _done(name: str, *arguments: str) -> InPlace:
-    """A call of the method ``name``; ``arguments`` say which of at's fields come first."""
+def _method_call(name: str, *arguments: str) -> InPlace:
+    """Call the method ``name``, passing the fields of ``at`` named in ``arguments`` first."""
     return in_place(
         lambda state, at, *drawn: getattr(state, name)(*(getattr(at, a) for a in arguments), *drawn)
     )
@@ -28,19 +28,19 @@ def _done(name: str, *arguments: str) -> InPlace:
 
 def _adds_and_removes() -> dict[str, Any]:
     return {
-        "add": operation(_done("add"), LETTERS),
-        "remove": operation(_done("remove"), LETTERS),
+        "add": operation(_method_call("add"), LETTERS),
+        "remove": operation(_method_call("remove"), LETTERS),
     }
 
 
-def _gone_for_ever(done: Sequence[Did]) -> frozenset[str]:
-    """A two-phase set: added, and never removed."""
+def _two_phase_meaning(done: Sequence[Did]) -> frozenset[str]:
+    """Specify a two-phase set: the elements that were added and never removed."""
     adds = {did.arguments[0] for did in done if did.name == "add"}
     return frozenset(adds - {did.arguments[0] for did in done if did.name == "remove"})
 
 
-class _Times:
-    """Stands for the class ``datetime`` of a package that reads the clock by itself."""
+class _FakeDatetime:
+    """Replaces ``datetime`` in a package that reads the clock itself."""
 
     time = 0
 
@@ -50,7 +50,7 @@ class _Times:
 
 
 def python3_crdt_types() -> Iterator[Crdt[Any]]:
-    """python3-crdt; its counters must be told of every node, and its LWW set reads the clock."""
+    """Describe python3-crdt; its counters need all node names and its LWW set reads the clock."""
 
     def counter(kind: Any) -> Any:
         def new(name: str) -> Any:
@@ -69,13 +69,13 @@ def python3_crdt_types() -> Iterator[Crdt[Any]]:
 
     def timed(name: str) -> InPlace:
         def change(state: Any, at: At, letter: str) -> None:
-            # Its stamps have no replica in them: keep those of two replicas apart.
-            _Times.time = at.time * len(NAMES) + NAMES.index(at.replica)
+            # Its stamps do not include the replica, so each replica gets different times.
+            _FakeDatetime.time = at.time * len(NAMES) + NAMES.index(at.replica)
             getattr(state, name)(letter)
 
         return in_place(change)
 
-    increments = {"increment": operation(_done("inc", "replica"))}
+    increments = {"increment": operation(_method_call("inc", "replica"))}
     yield Crdt(
         name="GCounter",
         new=counter(import_module("py3crdt.gcounter").GCounter),
@@ -88,7 +88,7 @@ def python3_crdt_types() -> Iterator[Crdt[Any]]:
         name="PNCounter",
         new=counter(import_module("py3crdt.pncounter").PNCounter),
         merge=MERGE,
-        operations=increments | {"decrement": operation(_done("dec", "replica"))},
+        operations=increments | {"decrement": operation(_method_call("dec", "replica"))},
         view=query,
         meaning=total,
     )
@@ -96,7 +96,7 @@ def python3_crdt_types() -> Iterator[Crdt[Any]]:
         name="GSet",
         new=import_module("py3crdt.gset").GSet,
         merge=MERGE,
-        operations={"add": operation(_done("add"), LETTERS)},
+        operations={"add": operation(_method_call("add"), LETTERS)},
         view=seen,
         meaning=everything_added,
     )
@@ -106,10 +106,10 @@ def python3_crdt_types() -> Iterator[Crdt[Any]]:
         merge=MERGE,
         operations=_adds_and_removes(),
         view=seen,
-        meaning=_gone_for_ever,
+        meaning=_two_phase_meaning,
     )
     lww = import_module("py3crdt.lww")
-    lww.datetime = _Times  # type: ignore[attr-defined]  # it takes its times from there
+    lww.datetime = _FakeDatetime  # type: ignore[attr-defined]  # it takes its times from there
     yield Crdt(
         name="LWWElementSet",
         new=lww.LWWElementSet,
@@ -142,7 +142,7 @@ def python3_crdt_types() -> Iterator[Crdt[Any]]:
 
 
 def crdts_types() -> Iterator[Crdt[Any]]:
-    """crdts: a replica gets the other's ``history()`` of updates, as its manual says."""
+    """Describe crdts, whose replicas exchange ``history()`` as its manual shows."""
     crdts = import_module("crdts")
 
     def clock() -> Any:
@@ -165,12 +165,12 @@ def crdts_types() -> Iterator[Crdt[Any]]:
     def read(state: Any) -> object:
         return state.read()
 
-    yield made("GSet", {"add": operation(_done("add"), LETTERS)}, view=read)
+    yield made("GSet", {"add": operation(_method_call("add"), LETTERS)}, view=read)
     yield made(
         "ORSet",
         {
-            "add": operation(_done("observe"), LETTERS),
-            "remove": operation(_done("remove"), LETTERS),
+            "add": operation(_method_call("observe"), LETTERS),
+            "remove": operation(_method_call("remove"), LETTERS),
         },
         view=lambda state: frozenset(state.read()),
     )
@@ -178,8 +178,8 @@ def crdts_types() -> Iterator[Crdt[Any]]:
     yield made(
         "PNCounter",
         {
-            "increment": operation(_done("increase"), amounts),
-            "decrement": operation(_done("decrease"), amounts),
+            "increment": operation(_method_call("increase"), amounts),
+            "decrement": operation(_method_call("decrease"), amounts),
         },
         view=read,
         meaning=total,
@@ -193,7 +193,7 @@ def crdts_types() -> Iterator[Crdt[Any]]:
 
 
 def xotl_types() -> Iterator[Crdt[Any]]:
-    """xotl.crdt; equality is that of views, since its own compares the process as well."""
+    """Describe xotl.crdt; states are compared by view, because its ``==`` includes the process."""
     process = import_module("xotl.crdt.base").Process
 
     def made(module: str, kind: str, operations: dict[str, Any], meaning: Any) -> Crdt[Any]:
@@ -207,9 +207,9 @@ def xotl_types() -> Iterator[Crdt[Any]]:
             meaning=meaning,
         )
 
-    counts = {"increment": operation(_done("incr"))}
-    downs = counts | {"decrement": operation(_done("decr"))}
-    adds = {"add": operation(_done("add"), LETTERS)}
+    counts = {"increment": operation(_method_call("incr"))}
+    downs = counts | {"decrement": operation(_method_call("decr"))}
+    adds = {"add": operation(_method_call("add"), LETTERS)}
     sets = {
         "set": operation(in_place(lambda s, at, v: s.set(v, _timestamp=at.time)), LETTERS),
     }
@@ -222,7 +222,7 @@ def xotl_types() -> Iterator[Crdt[Any]]:
 
 
 def link_types() -> Iterator[Crdt[Any]]:
-    """link.crdt; Python 3.10 took away the name that it imports Set by, so it is put back."""
+    """Describe link.crdt, and restore the ``collections.Set`` alias that Python 3.10 removed."""
     collections.Set = collections.abc.Set  # type: ignore[attr-defined]
 
     def made(module: str, kind: str, operations: dict[str, Any], meaning: Any = None) -> Crdt[Any]:
@@ -237,15 +237,18 @@ def link_types() -> Iterator[Crdt[Any]]:
         )
 
     counts = {
-        "increment": operation(_done("increment"), st.integers(1, 3)),
-        "decrement": operation(_done("decrement"), st.integers(1, 3)),
+        "increment": operation(_method_call("increment"), st.integers(1, 3)),
+        "decrement": operation(_method_call("decrement"), st.integers(1, 3)),
     }
     sets = {
-        "add": operation(_done("add"), LETTERS),
-        "discard": operation(_done("discard"), LETTERS),
+        "add": operation(_method_call("add"), LETTERS),
+        "discard": operation(_method_call("discard"), LETTERS),
     }
-    flags = {"enable": operation(_done("enable")), "disable": operation(_done("disable"))}
+    flags = {
+        "enable": operation(_method_call("enable")),
+        "disable": operation(_method_call("disable")),
+    }
     yield made("counter", "Counter", counts, total)
     yield made("set", "Set", sets)
-    yield made("register", "Register", {"set": operation(_done("assign"), LETTERS)})
+    yield made("register", "Register", {"set": operation(_method_call("assign"), LETTERS)})
     yield made("flag", "Flag", flags)

@@ -1,8 +1,8 @@
-"""Runs the kit over CRDT packages from PyPI and writes the page about it.
+"""Runs the test kit on CRDT packages from PyPI and writes the survey page.
 
-``PYTHONPATH=. python tests/crdt/testing/survey/run.py docs/crdt-kit/survey.md`` at the top of
-the repository, in an environment with the packages; what is not installed is left out and said to
-be.  A script, since some of the packages install a package of tests of their own.
+Run ``PYTHONPATH=. python tests/crdt/testing/survey/run.py docs/crdt-kit/survey.md`` from the
+repository root, in an environment with the packages. The page notes any that are not installed.
+This is a script because some of the packages install their own ``tests`` package.
 """
 
 from __future__ import annotations
@@ -74,7 +74,7 @@ NOTES = {
 
 
 class Row(NamedTuple):
-    """What was found of one type."""
+    """The findings for one type."""
 
     name: str
     findings: list[Finding]
@@ -86,7 +86,7 @@ class Row(NamedTuple):
 
 
 def surveyed(adapter: Adapter) -> list[Row]:
-    """The findings of every type of a package."""
+    """Check every type of a package."""
     return [Row(crdt.name, examine(crdt, budget=BUDGET)) for crdt in adapter()]
 
 
@@ -111,7 +111,7 @@ def _lines(package: str, rows: list[Row]) -> Iterator[str]:
         yield "| type | law | shortest history found | difference |"
         yield "| --- | --- | --- | --- |"
     for row in rows:
-        # A type that cannot even be made breaks all laws in one way.
+        # If a type cannot be constructed, every law fails with the same error.
         told = row.broken[:1] if len(row.broken) == len(row.findings) else row.broken
         for finding in told:
             assert finding.report is not None
@@ -123,7 +123,7 @@ def _lines(package: str, rows: list[Row]) -> Iterator[str]:
 
 
 def page() -> str:
-    """The whole page."""
+    """Return the page as Markdown."""
     lines, absent = [], []
     for package, adapter in PACKAGES.items():
         try:
@@ -135,12 +135,12 @@ def page() -> str:
         lines += _lines(package, surveyed(adapter))
     if absent:
         lines += [f"Not installed, so not tested: {', '.join(absent)}.", ""]
-    head = HEAD.format(python=platform.python_version(), **vars_of())
+    head = HEAD.format(python=platform.python_version(), **budget_fields())
     return head + "\n".join(lines).rstrip() + "\n"
 
 
-def vars_of() -> dict[str, int]:
-    """The budget's numbers by name."""
+def budget_fields() -> dict[str, int]:
+    """Return the budget's fields by name."""
     return {name: getattr(BUDGET, name) for name in ("examples", "replicas", "longest")}
 
 

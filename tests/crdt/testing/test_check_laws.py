@@ -1,4 +1,4 @@
-"""The kit is silent about right types, and finds every planted mistake in time."""
+"""The kit accepts correct types, reports planted bugs and rejects invalid requests."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ from crdt.testing.planted import PLANTED, Planted, early_collection, tied_regist
 
 Cells = dict[str, tuple[int, str, str]]
 
-RIGHT = [
+CORRECT = [
     *(g_counter, lww_register, lww_set, or_set, g_set, log, epochs),
     *(lww_element_set, origin_sets),
 ]
@@ -44,34 +44,34 @@ FEW = Budget(examples=15)
 SOME = Budget(examples=100)
 
 
-@pytest.mark.parametrize("make", RIGHT, ids=lambda make: make.__name__)
-def test_a_right_type_passes_every_law(make: Callable[[], Crdt[Any]]) -> None:
+@pytest.mark.parametrize("make", CORRECT, ids=lambda make: make.__name__)
+def test_a_correct_type_passes_every_law(make: Callable[[], Crdt[Any]]) -> None:
     check_laws(make(), budget=FEW)
 
 
-@pytest.mark.parametrize("make", RIGHT, ids=lambda make: make.__name__)
-def test_a_right_type_passes_the_convergence_machine(make: Callable[[], Crdt[Any]]) -> None:
+@pytest.mark.parametrize("make", CORRECT, ids=lambda make: make.__name__)
+def test_a_correct_type_passes_the_convergence_machine(make: Callable[[], Crdt[Any]]) -> None:
     machine = convergence_machine(make())
     few = settings(machine.TestCase.settings, max_examples=4, derandomize=True, database=None)
     run_state_machine_as_test(machine, settings=few)
 
 
 @pytest.mark.parametrize("mistake", PLANTED, ids=lambda mistake: mistake.make.__name__)
-def test_a_planted_mistake_is_found_and_its_history_is_short(mistake: Planted) -> None:
+def test_a_planted_bug_is_found_with_a_short_history(mistake: Planted) -> None:
     (finding,) = examine(mistake.make(), laws=[mistake.law])
     assert finding.report is not None
     assert 1 <= len(finding.report.history) <= 6
     assert mistake.story
 
 
-def test_there_are_at_least_ten_planted_mistakes_and_each_breaks_a_law_that_exists() -> None:
+def test_planted_bugs_are_distinct_and_name_known_laws() -> None:
     assert len({mistake.make for mistake in PLANTED}) == len(PLANTED) >= 10
     assert {mistake.law for mistake in PLANTED} <= set(NAMES)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("make", [tied_register, early_collection], ids=lambda m: m.__name__)
-def test_the_convergence_machine_finds_mistakes_too(make: Callable[[], Crdt[Any]]) -> None:
+def test_the_convergence_machine_finds_planted_bugs(make: Callable[[], Crdt[Any]]) -> None:
     machine = convergence_machine(make())
     many = settings(machine.TestCase.settings, max_examples=400, derandomize=True, database=None)
     # Which law breaks first depends on the constants that Hypothesis finds in imported modules.
@@ -81,7 +81,7 @@ def test_the_convergence_machine_finds_mistakes_too(make: Callable[[], Crdt[Any]
     assert len(caught.value.reports[0].history) <= 6
 
 
-def test_a_seed_given_to_pytest_neither_changes_the_search_nor_makes_it_warn(
+def test_the_pytest_hypothesis_seed_neither_changes_the_search_nor_warns(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     usual = examine(early_collection(), laws=["convergence"])
@@ -89,8 +89,8 @@ def test_a_seed_given_to_pytest_neither_changes_the_search_nor_makes_it_warn(
     assert examine(early_collection(), laws=["convergence"]) == usual
 
 
-def test_the_convergence_machine_finds_a_writer_whose_clock_is_behind_what_it_has_seen() -> None:
-    """It converges, but a later merge undoes what was set: a broken map passed the machine."""
+def test_the_convergence_machine_finds_a_write_that_a_later_merge_undoes() -> None:
+    """The register converges, but its writer's clock can be behind a value that it has seen."""
 
     def put(cell: tuple[int, str, str], at: At, value: str) -> tuple[int, str, str]:
         own = cell[0] if cell[1] == at.replica else 0
@@ -109,7 +109,7 @@ def test_the_convergence_machine_finds_a_writer_whose_clock_is_behind_what_it_ha
         run_state_machine_as_test(machine, settings=few)
 
 
-def test_a_stamp_that_a_replica_uses_twice_is_found_within_the_usual_budget() -> None:
+def test_the_default_budget_finds_a_reused_stamp() -> None:
     def put(cells: Cells, at: At, key: str, value: str) -> Cells:
         own = max((time for time, writer, _ in cells.values() if writer == at.replica), default=0)
         return cells | {key: (own + 1, at.replica, value)}
@@ -131,19 +131,19 @@ def test_a_stamp_that_a_replica_uses_twice_is_found_within_the_usual_budget() ->
     assert not finding.held
 
 
-def test_a_machine_of_no_type_cannot_tell() -> None:
+def test_the_base_convergence_machine_is_abstract() -> None:
     with pytest.raises(NotImplementedError):
         ConvergenceMachine().teardown()
 
 
-def test_a_machine_without_operations_is_refused() -> None:
+def test_a_machine_for_a_type_without_operations_is_rejected() -> None:
     nothing: Crdt[int] = Crdt(name="nothing", new=lambda _: 0, merge=max)
     with pytest.raises(ValueError, match="nothing has no operations: define some"):
         convergence_machine(nothing)
 
 
-class Waiting:
-    """A store with async methods, of which a plain call runs nothing."""
+class AsyncStore:
+    """A store whose methods do nothing unless they are awaited."""
 
     def __init__(self, _: str) -> None:
         self.held: list[str] = []
@@ -151,7 +151,7 @@ class Waiting:
     async def add(self, at: Any) -> None:
         self.held.append(at.replica)
 
-    async def merge(self, other: Waiting) -> None:
+    async def merge(self, other: AsyncStore) -> None:
         self.held = sorted({*self.held, *other.held})
 
 
@@ -165,7 +165,9 @@ def _appending(**given: Any) -> Crdt[list[int]]:
 
 
 @pytest.mark.parametrize("check", [examine, convergence_machine])
-def test_a_type_whose_operations_show_nothing_is_refused(check: Callable[..., object]) -> None:
+def test_a_type_whose_operations_never_change_the_view_is_rejected(
+    check: Callable[..., object],
+) -> None:
     one: list[int] = []
     for given in (
         {"view": lambda _: None},
@@ -176,11 +178,11 @@ def test_a_type_whose_operations_show_nothing_is_refused(check: Callable[..., ob
             check(_appending(**given))
 
 
-def test_async_functions_that_nobody_awaits_are_told_of() -> None:
+def test_an_async_function_is_reported_as_a_wiring_mistake() -> None:
     waiting = Crdt(
         name="waiting",
-        new=Waiting,
-        merge=in_place(Waiting.merge),
+        new=AsyncStore,
+        merge=in_place(AsyncStore.merge),
         view=lambda store: store.held,
         operations={"add": operation(in_place(lambda store, at: store.add(at)))},
     )
@@ -188,7 +190,7 @@ def test_async_functions_that_nobody_awaits_are_told_of() -> None:
         check_laws(waiting, budget=FEW)
 
 
-def test_the_arguments_of_a_shortest_history_are_simple() -> None:
+def test_shrinking_simplifies_arguments() -> None:
     numbered = {"set": operation(lambda _held, _at, value: value, st.integers())}
     latest: Crdt[int] = Crdt(
         name="latest", new=lambda _: 0, merge=lambda _, b: b, operations=numbered
@@ -198,8 +200,8 @@ def test_the_arguments_of_a_shortest_history_are_simple() -> None:
     assert finding.report.history[0] == "a: set(1) at 1"
 
 
-def test_what_a_restart_forgets_is_found_by_going_on() -> None:
-    """Tags are counted in memory only, so after a restart an add takes one that is dead."""
+def test_round_trip_finds_lost_state_that_only_later_updates_reveal() -> None:
+    """The tag counter is not serialized, so an add after loading reuses a removed tag."""
 
     def add(state: Any, _: Any) -> Any:
         count, live, dead = state
@@ -221,7 +223,7 @@ def test_what_a_restart_forgets_is_found_by_going_on() -> None:
     assert finding.report.contrast.left == "load(dump(a)), after updates"
 
 
-def test_states_alone_are_enough_for_the_laws_of_merge() -> None:
+def test_merge_laws_can_be_checked_on_a_strategy_of_states() -> None:
     check_laws(lww_element_set(), kit.lww_sets(), budget=FEW)
     floats: Crdt[int] = Crdt(name="difference", new=lambda _: 0, merge=lambda a, b: abs(a - b))
     findings = examine_states(floats, st.integers(0, 9), laws=["idempotent", "commutative"])
@@ -259,7 +261,7 @@ def test_all_broken_laws_are_reported_together_and_reproducibly() -> None:
     assert again == [report.text() for report in caught.value.reports]
 
 
-def test_an_unknown_law_and_a_type_without_operations_are_refused() -> None:
+def test_an_unknown_law_and_a_type_without_operations_are_rejected() -> None:
     with pytest.raises(ValueError, match="unknown laws \\['funny'\\]; choose from equality, "):
         examine(g_counter(), laws=["funny"])
     bare: Crdt[int] = Crdt(name="bare", new=lambda _: 0, merge=max)
@@ -267,20 +269,20 @@ def test_an_unknown_law_and_a_type_without_operations_are_refused() -> None:
         examine(bare)
 
 
-def test_the_last_line_of_a_report_plays_its_history_again() -> None:
+def test_the_last_line_of_a_report_replays_its_history() -> None:
     tied = tied_register()
     wordy = operation(tied.operations["set"].run, st.text(min_size=40))
     (finding,) = examine(replace(tied, operations={"set": wordy}), laws=["convergence"])
     assert finding.report is not None
     line = finding.report.text().splitlines()[-1]
-    again = eval(line, dict(vars(crdt.testing)))  # noqa: S307 - written by the kit, just now
+    again = eval(line, dict(vars(crdt.testing)))  # noqa: S307 - generated by the kit
     with pytest.raises(LawBroken) as caught:
         check_laws(tied, again, laws=["convergence"])
     assert caught.value.reports[0].history == finding.report.history
     check_laws(lww_register(), again)
 
 
-def test_a_meaning_that_knows_none_of_the_operations_is_refused() -> None:
+def test_a_meaning_that_matches_no_operation_name_is_rejected() -> None:
     right = g_counter()
     renamed = replace(right, operations={"inc": right.operations["increment"]})
     for refused in (examine, convergence_machine):
@@ -305,12 +307,14 @@ def test_a_meaning_that_knows_none_of_the_operations_is_refused() -> None:
         ),
     ],
 )
-def test_a_request_that_cannot_be_met_is_refused(check: Callable[[], object], words: str) -> None:
+def test_an_invalid_budget_or_law_selection_is_rejected(
+    check: Callable[[], object], words: str
+) -> None:
     with pytest.raises(ValueError, match=words):
         check()
 
 
-def test_a_type_that_raises_breaks_the_law_that_called_it() -> None:
+def test_an_exception_in_the_type_violates_the_law_under_check() -> None:
     def merge(a: dict[str, int], b: dict[str, int]) -> dict[str, int]:
         return {name: max(a[name], b[name]) for name in a}
 
@@ -333,7 +337,7 @@ def test_a_type_that_raises_breaks_the_law_that_called_it() -> None:
     assert stopped in finding.report.text()
 
 
-def test_a_report_names_the_operation_at_which_the_type_raised() -> None:
+def test_a_report_names_the_operation_that_raised() -> None:
     def push(held: tuple[str, ...], _: At, element: str) -> tuple[str, ...]:
         if element in held:
             raise ValueError("twice")
@@ -355,16 +359,16 @@ def test_a_report_names_the_operation_at_which_the_type_raised() -> None:
     assert "stopped at a: push('x') at 2: ValueError: twice" in text
 
 
-def test_a_type_that_is_not_always_alike_is_told_of_all_the_same() -> None:
+def test_a_nondeterministic_violation_is_still_reported() -> None:
     turns = iter(range(10_000))
 
-    def moody(a: int, b: int) -> int:
+    def flaky_merge(a: int, b: int) -> int:
         return max(a, b) + (next(turns) in {3, 10, 17, 24, 31, 38})
 
     rare: Crdt[int] = Crdt(
-        name="moody",
+        name="flaky",
         new=lambda _: 0,
-        merge=moody,
+        merge=flaky_merge,
         operations={"tick": operation(lambda s, _: s + 1)},
     )
     findings = examine(rare, laws=["commutative"])
@@ -393,7 +397,7 @@ def _order_crdt(order: Callable[[int, int], bool]) -> Crdt[int]:
         (lambda a, b: a == b or b == a + 1, "ordered", "a"),
     ],
 )
-def test_a_wrong_order_is_objected_to(
+def test_an_inconsistent_order_is_reported(
     order: Callable[[int, int], bool], law: str, left: str
 ) -> None:
     (finding,) = examine(_order_crdt(order), laws=[law])
@@ -401,7 +405,7 @@ def test_a_wrong_order_is_objected_to(
     assert finding.report.contrast.left == left
 
 
-def test_a_state_that_differs_from_its_own_copy_says_that_equality_is_missing() -> None:
+def test_a_state_that_differs_from_its_copy_violates_equality() -> None:
     class Bare:
         pass
 
@@ -415,7 +419,7 @@ def test_a_state_that_differs_from_its_own_copy_says_that_equality_is_missing() 
     assert not finding.held
 
 
-def test_a_merge_that_damages_its_first_argument_is_impure_unless_it_is_in_place() -> None:
+def test_a_merge_that_mutates_its_first_argument_without_in_place_is_impure() -> None:
     def merge(a: set[str], b: set[str]) -> set[str]:
         a |= b
         return a
@@ -431,7 +435,7 @@ def test_a_merge_that_damages_its_first_argument_is_impure_unless_it_is_in_place
     assert finding.report.contrast.left.startswith("a after merge(a, b)")
 
 
-def test_a_written_form_that_merges_otherwise_is_objected_to() -> None:
+def test_a_deserialized_state_that_merges_differently_violates_round_trip() -> None:
     class Count:
         def __init__(self, value: int, *, read: bool = False) -> None:
             self.value, self.read = value, read

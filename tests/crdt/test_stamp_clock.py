@@ -1,4 +1,4 @@
-"""The stamp clock under wall clocks of every temper."""
+"""``StampClock`` issues increasing stamps whatever the wall clock does."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ walls = st.lists(
 
 
 def issue(clock: StampClock, readings: list[int]) -> list[int]:
-    """What the clock issues until its readings, or time itself, end."""
+    """Return the stamps issued for these wall clock readings, skipping those that overflow."""
     issued = []
     for wall in readings:
         try:
@@ -36,14 +36,14 @@ def issue(clock: StampClock, readings: list[int]) -> list[int]:
 
 
 @given(walls)
-def test_stamps_rise_strictly_for_any_wall_clock(readings: list[int]) -> None:
+def test_stamps_increase_strictly_for_any_wall_clock(readings: list[int]) -> None:
     issued = issue(StampClock(), readings)
     assert all(before < after for before, after in pairwise(issued))
     assert all(0 < stamp <= MAX_NANOTIME for stamp in issued)
 
 
 @given(walls)
-def test_every_stamp_is_the_wall_or_one_more_than_the_last(readings: list[int]) -> None:
+def test_a_stamp_is_the_wall_time_or_the_previous_stamp_plus_one(readings: list[int]) -> None:
     clock = StampClock()
     for wall in readings:
         last = clock.last
@@ -52,7 +52,7 @@ def test_every_stamp_is_the_wall_or_one_more_than_the_last(readings: list[int]) 
 
 
 @given(walls)
-def test_no_stamp_is_above_the_ceiling(readings: list[int]) -> None:
+def test_no_stamp_exceeds_the_ceiling(readings: list[int]) -> None:
     clock = StampClock()
     for wall in readings:
         before = clock.ceiling
@@ -62,7 +62,7 @@ def test_no_stamp_is_above_the_ceiling(readings: list[int]) -> None:
 
 
 @given(walls)
-def test_the_ceiling_moves_only_when_a_stamp_needs_it(readings: list[int]) -> None:
+def test_the_ceiling_advances_only_when_a_stamp_exceeds_it(readings: list[int]) -> None:
     clock = StampClock()
     for wall in readings:
         before = clock.ceiling
@@ -82,7 +82,9 @@ def test_a_restart_from_the_durable_ceiling_never_reuses_a_stamp(
 
 
 @given(walls, walls)
-def test_a_clean_stop_goes_on_from_the_exact_stamp(first: list[int], second: list[int]) -> None:
+def test_a_restart_after_a_clean_shutdown_resumes_from_the_last_stamp(
+    first: list[int], second: list[int]
+) -> None:
     clock = StampClock()
     issue(clock, first)
     again = StampClock(last=clock.last)
@@ -90,33 +92,32 @@ def test_a_clean_stop_goes_on_from_the_exact_stamp(first: list[int], second: lis
     assert issue(again, second) == issue(clock, second)
 
 
-def test_a_wall_set_back_a_day_still_yields_newer_stamps() -> None:
+def test_stamps_increase_after_the_wall_clock_steps_back_a_day() -> None:
     clock = StampClock()
     first = clock.next(NOW)
     assert clock.next(NOW - 24 * HOUR) == first + 1
 
 
-def test_seconds_as_a_float_are_refused_whether_or_not_they_are_behind() -> None:
+def test_a_float_wall_time_is_rejected_and_leaves_the_clock_unchanged() -> None:
     for clock in (StampClock(), StampClock(last=NOW)):
         last = clock.last
         with pytest.raises(StampError, match=r"use time\.time_ns\(\)"):
-            clock.next(1_764_655_200.5)  # type: ignore[arg-type]  # what the test is about
+            clock.next(1_764_655_200.5)  # type: ignore[arg-type]  # the invalid input under test
         assert clock.last == last
 
 
 @pytest.mark.parametrize("kept", [{"last": 1.5}, {"ceiling": float(NOW)}, {"last": "5"}])
-def test_a_clock_does_not_start_from_what_lost_its_digits(kept: dict[str, Any]) -> None:
-    """It issued 2.5, which no stamp takes."""
+def test_a_non_integer_initial_value_is_rejected(kept: dict[str, Any]) -> None:
     with pytest.raises(StampError, match="must be integers"):
         StampClock(**kept)
 
 
-def test_a_frozen_wall_counts_on() -> None:
+def test_stamps_increment_while_the_wall_clock_is_frozen() -> None:
     clock = StampClock()
     assert [clock.next(NOW) for _ in range(3)] == [NOW, NOW + 1, NOW + 2]
 
 
-def test_the_year_2262_is_the_end_and_changes_nothing() -> None:
+def test_overflow_raises_and_leaves_the_clock_unchanged() -> None:
     clock = StampClock(last=MAX_NANOTIME - 1)
     assert clock.next(0) == clock.ceiling == MAX_NANOTIME
     for wall in (0, MAX_NANOTIME, MAX_NANOTIME + 1):
@@ -125,7 +126,7 @@ def test_the_year_2262_is_the_end_and_changes_nothing() -> None:
     assert clock.last == clock.ceiling == MAX_NANOTIME
 
 
-def test_a_wall_beyond_2262_spoils_nothing() -> None:
+def test_the_clock_recovers_from_a_wall_time_beyond_2262() -> None:
     clock = StampClock()
     clock.next(NOW)
     with pytest.raises(StampError):

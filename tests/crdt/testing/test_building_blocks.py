@@ -1,4 +1,4 @@
-"""The strategies make values that hold what they promise; the references say what they ought."""
+"""The kit's strategies, meanings, value formatting, schedule shrinking and copies."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ few = settings(max_examples=30)
 
 @few
 @given(kit.stamps(), kit.stamps(close=True), kit.elements(), kit.elements(close=True))
-def test_stamps_and_elements_have_their_form(
+def test_generated_stamps_and_elements_are_well_formed(
     stamp: Stamp, close: Stamp, element: bytes, near: bytes
 ) -> None:
     assert Stamp.parse(str(stamp)) == stamp
@@ -35,7 +35,7 @@ def test_stamps_and_elements_have_their_form(
 
 @few
 @given(kit.lww_sets(), kit.lww_sets(close=False), kit.entries())
-def test_sets_are_sets_of_the_library(
+def test_generated_lww_sets_use_known_elements_and_merge(
     near: LWWElementSet[str], far: LWWElementSet[str], entry: object
 ) -> None:
     assert set(near) | set(far) <= set("xyz")
@@ -44,7 +44,7 @@ def test_sets_are_sets_of_the_library(
 
 @few
 @given(kit.origin_sets(), kit.origin_sets(close=False, collected=False))
-def test_origin_sets_keep_their_floor(near: OriginSet, far: OriginSet) -> None:
+def test_generated_origin_sets_have_a_valid_floor(near: OriginSet, far: OriginSet) -> None:
     assert near.floor <= near.version.stamp
     assert near.version <= Version(1, near.version.stamp)
     assert far.floor == 0
@@ -52,13 +52,13 @@ def test_origin_sets_keep_their_floor(near: OriginSet, far: OriginSet) -> None:
 
 @few
 @given(schedules(lww_set(), replicas=3, longest=6))
-def test_schedules_are_of_two_or_three_replicas(schedule: Schedule) -> None:
+def test_generated_schedules_respect_the_replica_and_length_limits(schedule: Schedule) -> None:
     assert schedule.names in {("a", "b"), ("a", "b", "c")}
     assert len(schedule.events) <= 6
     assert all(event.replica < schedule.replicas for event in schedule.events if type(event) is Do)
 
 
-def test_most_schedules_are_about_as_long_as_they_may_be() -> None:
+def test_most_generated_schedules_are_near_the_maximum_length() -> None:
     lengths: list[int] = []
 
     @settings(max_examples=100, derandomize=True, database=None)
@@ -75,7 +75,7 @@ def did(number: int, name: str, *arguments: Any, seen: tuple[int, ...] = ()) -> 
     return Did(number, At("a", number), name, arguments, frozenset(seen))
 
 
-def test_meanings_of_a_few_operations() -> None:
+def test_counter_register_and_set_meanings_compute_the_expected_views() -> None:
     done = [did(1, "increment"), did(2, "increment", 3), did(3, "decrement", 2), did(4, "read")]
     assert total(done) == 2
     assert total([did(1, "increment", "key", 3), did(2, "decrement", "key")]) == 2
@@ -87,7 +87,7 @@ def test_meanings_of_a_few_operations() -> None:
     assert add_wins([*stated[:1], did(2, "remove", "x", seen=(1,))]) == frozenset()
 
 
-def test_values_are_written_alike_on_every_run() -> None:
+def test_values_are_rendered_deterministically() -> None:
     assert render({"b": {3, 1}, "a": [(), (1,)]}) == "{'a': [(), (1,)], 'b': {1, 3}}"
     assert render(frozenset()) == "{}"
     assert render((1, "x")) == "(1, 'x')"
@@ -95,7 +95,7 @@ def test_values_are_written_alike_on_every_run() -> None:
     assert call("add", ("x", 1)) == "add('x', 1)"
 
 
-def test_the_shortest_schedule_keeps_what_matters_and_names_replicas_in_order() -> None:
+def test_shorten_drops_irrelevant_events_and_renumbers_replicas() -> None:
     def two_adds(schedule: Schedule) -> bool:
         adds = [event for event in schedule.events if isinstance(event, Do)]
         return len(adds) == 2 and adds[0].replica != adds[1].replica
@@ -105,7 +105,7 @@ def test_the_shortest_schedule_keeps_what_matters_and_names_replicas_in_order() 
     assert found == Schedule(2, (Do(0, "add", ("x",), 1), Do(1, "add", ("y",), 1)))
 
 
-def test_an_event_that_only_kept_two_clocks_alike_is_taken_out() -> None:
+def test_shorten_drops_events_that_only_align_clocks() -> None:
     def same_time(schedule: Schedule) -> bool:
         clocks = [0, 0]
         for event in schedule.events:
@@ -118,7 +118,7 @@ def test_an_event_that_only_kept_two_clocks_alike_is_taken_out() -> None:
     assert [event.ticks for event in found.events if isinstance(event, Do)] == [1, 1]
 
 
-def test_messages_are_renumbered_with_their_replicas() -> None:
+def test_shorten_renumbers_the_replicas_of_messages() -> None:
     events = (Do(2, "add", ("x",)), Sync(2, 1), Send(1, 2), Split(1), Deliver(0), Heal())
     kinds = [type(event) for event in events]
     found = shorten(Schedule(3, events), lambda less: [type(e) for e in less.events] == kinds)
@@ -127,7 +127,7 @@ def test_messages_are_renumbered_with_their_replicas() -> None:
     )
 
 
-def test_a_message_whose_delay_does_not_matter_arrives_at_once() -> None:
+def test_shorten_replaces_an_irrelevant_delay_with_a_sync() -> None:
     def arrives(schedule: Schedule) -> bool:
         return all(played(g_set(), schedule).states)
 
@@ -135,7 +135,7 @@ def test_a_message_whose_delay_does_not_matter_arrives_at_once() -> None:
     assert shorten(Schedule(2, late), arrives).events == (late[0], Sync(0, 1))
 
 
-def test_a_replica_that_may_not_be_renamed_keeps_its_number() -> None:
+def test_shorten_keeps_a_replica_number_that_the_failure_needs() -> None:
     def at_c(schedule: Schedule) -> bool:
         return any(isinstance(event, Do) and event.replica == 2 for event in schedule.events)
 
@@ -143,7 +143,7 @@ def test_a_replica_that_may_not_be_renamed_keeps_its_number() -> None:
     assert shorten(kept, at_c) == kept
 
 
-def test_a_view_may_be_the_state_itself_or_what_is_read_of_it() -> None:
+def test_agree_compares_states_without_a_view_and_views_otherwise() -> None:
     crdt: Crdt[int] = Crdt(name="n", new=lambda _: 0, merge=max, equal=lambda a, b: a == b)
     assert crdt.agree(1, 1)
     assert not crdt.agree(1, 2)
@@ -151,7 +151,7 @@ def test_a_view_may_be_the_state_itself_or_what_is_read_of_it() -> None:
 
 
 @pytest.mark.parametrize("name", ["fjord", "mesa"])
-def test_close_clusters_are_few(name: str) -> None:
+def test_close_clusters_come_from_three_names(name: str) -> None:
     assert re.fullmatch(r"[a-z]+", name)
 
     @settings(max_examples=20)

@@ -1,4 +1,4 @@
-"""An origin with its whole history, and transfers cut from any copy of it, for tests."""
+"""Test helpers: an origin that records its history, and transfers between copies of its set."""
 
 from __future__ import annotations
 
@@ -9,22 +9,22 @@ from crdt import Base, Change, Entry, Head, OriginSet, Staging, Version, pack
 from crdt.entries import ADD, NIL, REMOVE
 from tests.support.reference_model import State, after, live, root
 
-PLENTY = 1 << 40
-"""A budget that everything fits into."""
+UNLIMITED = 1 << 40
+"""A byte budget that fits any transfer."""
 
 
 def element(number: int) -> bytes:
-    """Key number ``number`` of the cluster fjord."""
+    """Return the element with this number in the cluster fjord."""
     return pack([1, "fjord", "shop", number])
 
 
 def add(number: int, stamp: int, value: object = 1) -> Entry:
-    """An add of :func:`element`."""
+    """Return an entry that adds :func:`element`."""
     return (element(number), stamp, ADD, pack(value))
 
 
 def remove(number: int, stamp: int) -> Entry:
-    """A remove of :func:`element`."""
+    """Return an entry that removes :func:`element`."""
     return (element(number), stamp, REMOVE, NIL)
 
 
@@ -33,8 +33,8 @@ def state_of(elements: OriginSet) -> dict[bytes, tuple[int, int, bytes]]:
     return {entry[0]: entry[1:] for entry in elements.entries()}
 
 
-def picture(elements: OriginSet) -> object:
-    """Everything that can be seen of a set from outside."""
+def observable_state(elements: OriginSet) -> object:
+    """Return everything that the public interface shows of a set."""
     return (
         elements.version,
         elements.floor,
@@ -43,13 +43,13 @@ def picture(elements: OriginSet) -> object:
         len(elements),
         elements.live_count,
         elements.tombstone_count,
-        elements.since(-1, PLENTY),
+        elements.since(-1, UNLIMITED),
         elements.since(elements.version.stamp // 2, 100),
     )
 
 
 def changes_between(old: State, new: State, version: Version) -> list[Change]:
-    """What readers must be told."""
+    """Return the changes that a commit from ``old`` to ``new`` must report."""
     before, now = live(old), live(new)
     return [
         Change(key, before.get(key), now.get(key), new[key][0] if key in new else version.stamp)
@@ -60,7 +60,7 @@ def changes_between(old: State, new: State, version: Version) -> list[Change]:
 
 @dataclass
 class OwnerHistory:
-    """The owner of an origin, every head it published and every state it had."""
+    """An origin's owner, with every head that it published and the state at each."""
 
     elements: OriginSet = field(default_factory=OriginSet)
     heads: list[Head] = field(default_factory=list)
@@ -81,7 +81,7 @@ class OwnerHistory:
     def publish(
         self, entries: Sequence[Entry] = (), *, stamp: int = 0, floor: int | None = None
     ) -> Head:
-        """Advance to a head at ``stamp``, at least the newest entry's or the present one."""
+        """Publish a head at ``stamp``, or at the newest entry's stamp if that is later."""
         newest = entries[-1][1] if entries else self.stamp
         version = Version(self.epoch, max(stamp, newest))
         floor = self.elements.floor if floor is None else floor
@@ -93,7 +93,7 @@ class OwnerHistory:
         return self.head
 
     def describe(self) -> Head:
-        """The head of the present state."""
+        """Return the head of the current state."""
         elements = self.elements
         return Head(
             origin="fjord",
@@ -109,7 +109,7 @@ class OwnerHistory:
         )
 
     def open_epoch(self, *, base: Head | None, stamp: int | None = None) -> Head:
-        """A new writer continues from ``base`` (or from nothing, perhaps at an earlier stamp)."""
+        """Start a new epoch from ``base``, or without a base and optionally at an earlier stamp."""
         self.epoch += 1
         if base is None:
             self.base = None
@@ -125,14 +125,14 @@ class OwnerHistory:
         return self.publish()
 
     def replica(self) -> OriginSet:
-        """A replica at the present head."""
+        """Return a replica at the current head."""
         return OriginSet.restored(
             self.elements.version, self.elements.floor, self.elements.entries()
         )
 
 
 def transfer(
-    source: OriginSet, start: int, budget: int = PLENTY
+    source: OriginSet, start: int, budget: int = UNLIMITED
 ) -> list[tuple[int, int, list[Entry]]]:
     """All chunks from ``start`` to the source's version."""
     chunks = []
@@ -151,14 +151,16 @@ def staged(
     *,
     replaces: bool = False,
 ) -> Staging:
-    """A staging that took these chunks."""
+    """Return a staging that has received these chunks."""
     staging = Staging(epoch=head.epoch, start=start, replaces=replaces)
     for first, to, entries in chunks:
         staging.add(first, to, entries)
     return staging
 
 
-def pull(replica: OriginSet, source: OriginSet, head: Head, budget: int = PLENTY) -> list[Change]:
+def pull(
+    replica: OriginSet, source: OriginSet, head: Head, budget: int = UNLIMITED
+) -> list[Change]:
     """Bring ``replica`` to ``head``, as a delta where it can continue, else by snapshot."""
     replaces = not replica.can_continue(head)
     start = 0 if replaces else replica.version.stamp

@@ -1,4 +1,4 @@
-"""The code on the pages about the kit runs, and prints what they say."""
+"""The examples in the kit's guide and README run and print the documented output."""
 
 from __future__ import annotations
 
@@ -37,11 +37,11 @@ BLOCKS = [
 IDS = ["own", "mutable", "operations", "starfish", "pycrdt", "broken", "again", "machine", "readme"]
 
 
-def test_the_pages_have_their_examples() -> None:
+def test_every_example_has_a_test_id() -> None:
     assert len(BLOCKS) == len(IDS)
 
 
-def test_the_operation_based_library_takes_at_most_15_lines() -> None:
+def test_the_operation_based_library_example_has_at_most_15_lines_and_no_class() -> None:
     (block,) = (block for block in BLOCKS if block.needs == "starfish_wal")
     assert len([line for line in block.code.splitlines() if line]) <= 15
     assert "class " not in block.code
@@ -49,7 +49,7 @@ def test_the_operation_based_library_takes_at_most_15_lines() -> None:
 
 @pytest.mark.parametrize("block", BLOCKS, ids=IDS)
 @pytest.mark.parametrize("most", [30, pytest.param(None, marks=pytest.mark.slow)])
-def test_an_example_runs_and_prints_what_the_page_shows(block: Block, most, monkeypatch) -> None:
+def test_an_example_runs_and_prints_the_documented_output(block: Block, most, monkeypatch) -> None:
     most = most and most * (8 if block.printed else 1)
     monkeypatch.setattr(check, "generated", lambda *given: islice(generated(*given), most))
     if block.needs is not None:
