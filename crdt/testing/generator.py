@@ -215,7 +215,7 @@ class _Builder(Generic[S]):
             kept = fixed if len(lists) > 1 else 0
             arguments = (one[number * (at >= kept) % len(one)] for at, one in enumerate(lists))
             self._perform(replica, name, tuple(arguments))
-            if self.faults and choice((True, False, False)):
+            if self.faults and self.random.randrange(3) == 0:
                 choice(self.faults)()
 
         if plan.opening is not None:

@@ -1,0 +1,34 @@
+"""Symmetric plans are distinct, and start with an operation that has an effect."""
+
+from dataclasses import replace
+from itertools import islice
+from random import Random
+
+import pytest
+from hypothesis import strategies as st
+
+from crdt.testing import operation
+from crdt.testing.arguments import drawn
+from crdt.testing.correct import g_counter, or_set
+from crdt.testing.phases import plans
+
+
+def first_plans(subject, number):
+    return list(islice(plans(subject, drawn(subject, 30, 0), Random(0)), number))
+
+
+def test_plans_do_not_repeat_and_grow_once_the_short_ones_run_out():
+    found = first_plans(g_counter(), 300)
+    assert len(set(found)) == 300
+    assert (len(found[0].phases), len(found[-1].phases)) == (2, 3)
+
+
+def test_a_plan_does_not_start_with_a_remove():
+    starts = {plan.opening or plan.phases[0].operation for plan in first_plans(or_set(), 50)}
+    assert starts == {"add"}
+
+
+def test_a_type_whose_strategies_are_all_empty_is_rejected():
+    empty = replace(g_counter(), operations={"increment": operation(max, st.nothing())})
+    with pytest.raises(ValueError, match="no operation has arguments to draw"):
+        first_plans(empty, 1)
