@@ -14,6 +14,10 @@ BIN := $(VENV)/bin
 PY := "$(BIN)/python"
 STAMP := $(VENV)/.made
 QUICK := not e2e and not sim and not slow
+# The tests of the logic that needs no I/O. docs/development/testing.md states the rule.
+UNIT := tests/crdt/test_*.py tests/clusters/test_*.py tests/replicator/test_*.py \
+  $(addprefix tests/clusters/,lease multicluster reading slices) \
+  $(addprefix tests/replicator/,companions config controllers offline origins probing protocol replication routing)
 LOCK := uv pip compile pyproject.toml --extra xds --universal --python-version 3.11 --no-annotate --quiet \
   --no-emit-index-url --no-emit-find-links \
   --custom-compile-command "make lock"
@@ -23,7 +27,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help demo test test-all coverage check format e2e e2e-all install-test conformance chaos soak sim sim-long exhaustive mutants fuzz bench docs pictures manifests lowest release version lock clean
+.PHONY: help demo unit test test-all coverage check format e2e e2e-all install-test conformance chaos soak sim sim-long exhaustive mutants fuzz bench docs pictures manifests lowest release version lock clean
 
 help: ## List the targets
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1\t/p' Makefile | expand -t 14
@@ -46,6 +50,9 @@ $(STAMP): pyproject.toml requirements-dev.lock
 
 demo: $(STAMP) ## Watch clients fail over between five local regions (ARGS=--keep for a playground)
 	$(PY) -m replicator demo $(ARGS)
+
+unit: $(STAMP) ## Run the unit tests only, for use while editing
+	$(PY) -m pytest -n 2 --dist worksteal -m "$(QUICK) and not hypothesis" $(UNIT) $(ARGS)
 
 test: $(STAMP) ## Run the quick tests
 ifeq ($(COVERAGE),)
