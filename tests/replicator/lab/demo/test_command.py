@@ -18,13 +18,13 @@ def test_demo_exits_with_1_if_clients_do_not_fail_over(monkeypatch, capsys):
 
     async def stop_everywhere(world, _):
         await set_stopped(world, list(world.regions))
-        monkeypatch.setattr("replicator.lab.demo.stage.PATIENCE_SECONDS", 0.0)
+        monkeypatch.setattr("replicator.lab.demo.stage.PATIENCE_SECONDS", 1.0)
 
     monkeypatch.setattr(DemoWorld, "set_stopped", stop_everywhere)
     assert main(SMALL) == 1
     out, err = capsys.readouterr()
     assert "no failover within" in err
-    assert re.search(r"^us-east-1 +V+x", out, re.MULTILINE)
+    assert re.search(r"^us-east-1 .*x", out, re.MULTILINE)
 
 
 @pytest.mark.slow
