@@ -125,7 +125,7 @@ def svg(shown: Picture, acts: Sequence[str]) -> str:
         x = _LEFT + column * _CHART / COLUMNS
         parts.append(f'<text class="quiet" x="{x - 2:.1f}" y="{_TOP - 6}">| {act}</text>\n')
     for at, cell in enumerate([*shown.regions, FAILED]):
-        x = _LEFT + at * 104
+        x = 16 + at * 126
         parts.append(
             f'<rect x="{x}" y="{bottom - 10}" width="10" height="10" fill="{_FILLS[cell]}"/>'
             f'<text class="quiet" x="{x + 15}" y="{bottom}">{cell}</text>\n'
