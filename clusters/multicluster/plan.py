@@ -58,8 +58,6 @@ class Circumstances:
     """The error from the last write of this service, or "" if it succeeded."""
     memory: PlanCache | None = None
     """The cache from the previous plan of this service."""
-    owner_first: bool = True
-    """If True, dependents wait for the ServiceImport; otherwise they are planned with no owner."""
     routed: bool = False
     """True if the router supplied the endpoints, so the list is complete and its ports final."""
     last_valid: str = ""
@@ -135,8 +133,7 @@ def _objects(
         return _removal(key, endpoints if given.routed else {}, observed, given, held=held)
     if existing is None:
         main = import_change(key, merged, None, observed.derived, given.refusal)
-        rest = Plan() if given.owner_first else _dependents(key, merged, endpoints, observed, given)
-        return Plan(_present(main, *rest.changes), rest.refused)
+        return Plan(_present(main))
     if existing["metadata"].get("deletionTimestamp") is not None:
         return Plan()
     if held:

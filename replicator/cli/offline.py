@@ -2,28 +2,27 @@
 
 from __future__ import annotations
 
+import os
 import time
 from enum import StrEnum
 from itertools import islice
+from pathlib import Path
 from typing import Annotated
 
 import typer
 
-from clusters.clock import SystemClock
 from clusters.errors import ManifestError
 from clusters.folder.manifests import Located, parse_documents, parse_manifests
 from clusters.folder.validation import validation_errors
-from clusters.multicluster.conditions import instant
 from crdt import Stamp, StampError
 from crdt.stamp import parse_nanotime
+from replicator.config import Config, parse_config
 from replicator.console.output import DocumentFormat, emit, read_file, shown_name, warn
 from replicator.errors import InputError
 from replicator.formats import Json
-from replicator.formats.plan_input import (
-    PlanInput,
-)
+from replicator.formats.plan_input import PlanInput
 from replicator.offline.encode import Encoder, StreamEncoder, encode_objects
-from replicator.offline.plan import plan_multicluster, plan_objects
+from replicator.offline.plan import Planned, needs_mcs, plan_objects
 
 _WARNINGS_PER_FILE = 20
 
@@ -132,6 +131,14 @@ def _check(cluster: str) -> None:
         raise InputError(message, cure="pass a valid cluster name") from error
 
 
+def _settings(file: str, cluster: str) -> Config:
+    config = parse_config(read_file(file), Path(file), os.environ)
+    if config.cluster != cluster:
+        message = f"{shown_name(file)} configures cluster {config.cluster}, not {cluster}"
+        raise InputError(message, cure=f"pass the configuration of {cluster}, or change --cluster")
+    return config
+
+
 def plan(
     files: Annotated[
         list[str],
@@ -145,28 +152,48 @@ def plan(
         typer.Option(
             "--existing",
             metavar="FILE",
-            help="Print only the changes needed to update these existing objects.",
+            help="The cluster's Services, slices and imports. Print only the changes to them.",
         ),
     ] = None,
     mode: Annotated[
-        PlanMode, typer.Option("--mode", help="Target mode to plan for.")
-    ] = PlanMode.ENDPOINTSLICES,
+        PlanMode | None,
+        typer.Option(
+            "--mode",
+            help="Target mode. Default: that of --config; else mcs if --existing has a global "
+            "Service or an import; else endpointslices.",
+        ),
+    ] = None,
+    config: Annotated[
+        str | None,
+        typer.Option(
+            "--config", metavar="FILE", help="The agent's configuration, instead of the defaults."
+        ),
+    ] = None,
     output: Annotated[
         DocumentFormat, typer.Option("--output", "-o", help="Output format.")
     ] = DocumentFormat.JSON,
 ) -> None:
-    """Preview the Kubernetes objects that an agent would write in a cluster."""
+    """Preview the Kubernetes objects that an agent would write in a cluster.
+
+    The agent's own routing runs on the input, including the drains and weights in a snapshot.
+    Global Services and their policies come from --existing.
+
+    The preview cannot know probe verdicts, latencies or stale clusters, so every cluster counts as
+    healthy. It shows the state after all delays, assumes that the ServiceImport CRD is installed,
+    and does not verify signatures. It omits Events, companion Services, and the UIDs, cluster IPs
+    and status of new objects. The output of encode has no exports, so it yields only slices.
+    """
     _check(cluster)
+    settings = None if config is None else _settings(config, cluster)
     inputs = _read_inputs(files)
     warnings: list[str] = []
     objects = [] if existing is None else _objects([existing], warnings)
-    if mode is PlanMode.MCS:
-        now = instant(SystemClock().wall_ns())
-        planned = plan_multicluster(
-            cluster, inputs.items, inputs.exports, objects, now=now, knows=inputs.knows
-        )
+    form = mode or (settings and settings.target.form)
+    if form == "none":
+        planned = Planned(["target.mode is none, so the agent writes nothing"])
     else:
-        planned = plan_objects(cluster, inputs.items, objects, knows=inputs.knows)
+        mcs = form == PlanMode.MCS if form else needs_mcs(cluster, objects)
+        planned = plan_objects(cluster, inputs, objects, mcs=mcs, config=settings)
     for warning in (*warnings, *planned.warnings):
         warn(f"warning: {warning}")
     emit(planned.listing() if existing is None else planned.writes(), output.value)

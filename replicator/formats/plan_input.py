@@ -12,6 +12,8 @@ from crdt import Stamp
 from replicator.errors import InputError
 from replicator.formats import Json
 from replicator.formats.items import Item, parse_endpoint, parse_item, parse_tag
+from replicator.formats.snapshot import decode_raw
+from replicator.origins.decisions import Decision, decision_of
 
 _CURE = "pass the output of `encode` or `snapshot export`"
 _ELEMENT_FIELDS = 4
@@ -29,10 +31,12 @@ class PublishedExport:
 
 @dataclass(slots=True)
 class PlanInput:
-    """The endpoints and exports of all documents read so far."""
+    """The endpoints, exports and operator decisions of all documents read so far."""
 
     items: list[Item] = field(default_factory=list)
     exports: list[PublishedExport] = field(default_factory=list)
+    decisions: list[Decision] = field(default_factory=list)
+    """Their signatures are not verified."""
     _complete: list[frozenset[str] | None] = field(default_factory=list)
 
     def knows(self, cluster: str) -> bool:
@@ -70,6 +74,8 @@ class PlanInput:
             elif row.get("op") == "add" and element[0] == "endpoint" and endpoints:
                 key = _entry_key(element, where)
                 found.append(Item(key, _entry_endpoint(element, value, where), stamp))
+            elif row.get("op") == "add" and element[0] == "decision":
+                self.decisions += filter(None, [_entry_decision(row, where)])
         self.items += (item for item in found if (item.stamp.cluster, item.key) in exported)
 
 
@@ -100,6 +106,15 @@ def _entry_export(value: Json, where: str) -> ExportedService:
         message = f"{where}: the value is not a valid export state"
         raise InputError(message, cure=_CURE)
     return ExportedService(created_at, tuple(sorted(properties.items())))
+
+
+def _entry_decision(row: Json, where: str) -> Decision | None:
+    """Return the decision in an entry, or None if an agent would ignore it as malformed."""
+    try:
+        element, _, _, value = decode_raw(str(row.get("raw")))
+    except ValueError as error:
+        raise InputError(f"{where}: raw is not a valid entry", cure=_CURE) from error
+    return decision_of(element, value)
 
 
 def _entry(row: object, where: str) -> tuple[Stamp, list[Any]]:

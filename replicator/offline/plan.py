@@ -1,103 +1,39 @@
-"""Computes the objects and writes for a cluster from ``encode`` or ``snapshot export`` output.
+"""Runs the agent's routing and planning on files, until the planned objects stop changing.
 
-Only endpoints with importable addresses are written (rule E8). If an endpoint appears more than
-once, the newest stamp wins. This module performs no I/O.
+This module only supplies the inputs that an agent gets from its replica and its cluster. Every
+cluster counts as reachable and live, and the result is the steady state. It performs no I/O.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Iterable
+from dataclasses import dataclass, field, replace
+from typing import cast
 
 from clusters import names
-from clusters.addresses import opt_in_range
+from clusters.base import Cluster
+from clusters.clock import SystemClock
 from clusters.errors import ManifestError
 from clusters.folder.manifests import Located
-from clusters.model import ChangeOp, Endpoint, ExportedService, Manifest, PortSet, ServiceKey
-from clusters.multicluster.merge import carried_by_all, merge
-from clusters.multicluster.offer import HEADLESS
-from clusters.multicluster.plan import Circumstances, observed_of
-from clusters.multicluster.plan import full_plan as full_multicluster_plan
-from clusters.names import IMPORT_KIND, SliceOwner, exporters_since, owner_of
+from clusters.model import ChangeOp, ExportedService, LocalService, Manifest, ServiceKey
+from clusters.multicluster.plan import managed
 from clusters.reading.catalog import ServiceCatalog
+from clusters.reading.objects import service_label
 from clusters.settings import ExportMode, NamespaceFilter
-from clusters.slices.plan import ENDPOINTS, MOST_ENDPOINTS, Plan, full_plan
-from crdt import Stamp
+from clusters.work_queue import WorkQueue
+from replicator.config import Config
+from replicator.controllers.inventory import Inventory, InventorySettings
+from replicator.controllers.planning import Planning
 from replicator.errors import InputError
 from replicator.formats import Json
-from replicator.formats.items import Item
-from replicator.formats.plan_input import PublishedExport
-from replicator.origins.elements import endpoint_value, may_be_visible
-from replicator.units import plural
+from replicator.formats.plan_input import PlanInput
+from replicator.offline.plan_view import FileView
+from replicator.routing.decide import FAILBACK_SECONDS
+from replicator.routing.withdrawals import Guard
 
-
-@dataclass(slots=True)
-class Wanted:
-    """The newest endpoint items, indexed by service, source cluster and identity."""
-
-    found: dict[ServiceKey, dict[str, dict[tuple[str, PortSet], Item]]] = field(
-        default_factory=dict
-    )
-    warnings: list[str] = field(default_factory=list)
-
-    def take(self, item: Item) -> None:
-        """Record an item, or a warning if its address cannot be imported."""
-        cluster = item.stamp.cluster
-        if not may_be_visible(item.endpoint.address):
-            network = opt_in_range(item.endpoint.address)
-            why = (
-                f"is imported only where `networks` lists {network}"
-                if network
-                else "is not an importable address"
-            )
-            self.warnings.append(f"{item.key} of {cluster}: {item.endpoint.address!a} {why}")
-            return
-        rows = self.found.setdefault(item.key, {}).setdefault(cluster, {})
-        current = rows.get(item.endpoint.identity)
-        if current is None or _rank(current) < _rank(item):
-            rows[item.endpoint.identity] = item
-
-    def remote(self, key: ServiceKey) -> dict[str, list[Endpoint]]:
-        """Return a service's endpoints by source cluster."""
-        return {
-            cluster: [item.endpoint for item in rows.values()]
-            for cluster, rows in self.found.get(key, {}).items()
-        }
-
-
-def _rank(item: Item) -> tuple[Stamp, bytes]:
-    """Rank by stamp, then by canonical bytes, as the replicated set does."""
-    return (item.stamp, endpoint_value(item.endpoint))
-
-
-def _always_complete(_: str) -> bool:
-    """Treat the input as complete for every cluster."""
-    return True
-
-
-def plan_objects(
-    cluster: str,
-    items: Iterable[Item],
-    existing: Iterable[Located] = (),
-    knows: Callable[[str], bool] = _always_complete,
-) -> Planned:
-    """Plan the EndpointSlices that ``cluster`` would write for remote endpoints.
-
-    Only managed slices in ``existing`` are considered. A source cluster's endpoints are deleted
-    only if ``knows`` reports that its state is complete. Raises :class:`InputError` with the
-    location of an invalid object.
-    """
-    wanted = Wanted()
-    for item in items:
-        if item.stamp.cluster != cluster:
-            wanted.take(item)
-    catalog = index_of(cluster, existing)
-    written = Planned(list(wanted.warnings))
-    for key in sorted({*wanted.found, *catalog.owned_services()}):
-        remote, observed = wanted.remote(key), catalog.owned(key)
-        plan = full_plan(key, remote, observed, deletable=knows)
-        written.add(key, observed, plan)
-    return written
+_Objects = dict[tuple[str, str], Manifest]
+_PASSES = 10
+"""Enough for a ServiceImport, its dependents, its status and the end of a failback delay."""
 
 
 @dataclass(slots=True)
@@ -110,23 +46,14 @@ class Planned:
         default_factory=lambda: {op: [] for op in ChangeOp}
     )
 
-    def add(self, key: ServiceKey, observed: Iterable[Manifest], plan: Plan) -> None:
-        """Add one service's plan, applied on top of its ``observed`` objects."""
-        current = {_named(manifest): manifest for manifest in observed}
-        for change in plan.changes:
-            self.by_op[change.op].append(change.manifest)
-            if change.op is ChangeOp.DELETE:
-                current.pop(_named(change.manifest), None)
-            else:
-                current[_named(change.manifest)] = change.manifest
-        self.objects += (current[name] for name in sorted(current))
-        self.warnings += [
-            (
-                f"{key} of {item.cluster}: {plural(item.endpoints, 'endpoint')} not "
-                f"written: {item.reason}"
-            )
-            for item in plan.refused
-        ]
+    def add(self, before: _Objects, after: _Objects) -> None:
+        """Add the final objects of one service, and the writes that lead to them."""
+        for name in sorted(after):
+            self.objects.append(after[name])
+            if after[name] != before.get(name):
+                op = ChangeOp.UPDATE if name in before else ChangeOp.CREATE
+                self.by_op[op].append(after[name])
+        self.by_op[ChangeOp.DELETE] += (before[name] for name in sorted(before.keys() - after))
 
     def listing(self) -> Json:
         """Return the resulting objects as a Kubernetes List."""
@@ -137,109 +64,168 @@ class Planned:
         return {f"{op.value}s": manifests for op, manifests in self.by_op.items()}
 
 
-def _named(manifest: Manifest) -> tuple[str, str]:
-    return manifest["kind"], manifest["metadata"]["name"]
+class _SkippingClock(SystemClock):
+    """Skips ahead instead of waiting for delays to end."""
+
+    elapsed = 0.0
+
+    def monotonic(self) -> float:
+        return self.elapsed
 
 
-def index_of(
-    cluster: str, existing: Iterable[Located], *, multicluster: bool = False
-) -> ServiceCatalog:
-    """Index existing objects by service. Raises :class:`InputError` for an invalid object."""
-    catalog = ServiceCatalog(
-        cluster=cluster,
-        export=ExportMode.ALL,
-        namespaces=NamespaceFilter(),
-        multicluster=multicluster,
+class _FileCluster(ServiceCatalog):
+    """The existing objects. The input supplies the local endpoints and exports that they lack."""
+
+    def __init__(
+        self, settings: InventorySettings, config: Config | None, existing: Iterable[Located]
+    ) -> None:
+        super().__init__(
+            cluster=settings.cluster,
+            export=config.source.export if config else ExportMode.SERVICE_EXPORT,
+            namespaces=config.source.namespaces if config else NamespaceFilter(),
+            multicluster=settings.mcs,
+        )
+        self.published: dict[ServiceKey, LocalService] = {}
+        self._listed: set[tuple[str, str | None]] = set()
+        for item in existing:
+            try:
+                self.upsert(item.manifest, force=True)
+            except ManifestError as error:
+                raise InputError(f"{item.place}: {error.message}", cure=error.cure) from error
+            if item.manifest.get("kind") == "EndpointSlice" and not names.is_imported(
+                item.manifest
+            ):
+                namespace = names.reference(item.manifest).namespace
+                self._listed.add((namespace, service_label(item.manifest)[0]))
+
+    def local(self, key: ServiceKey) -> LocalService:
+        local, published = super().local(key), self.published.get(key)
+        if published is None:
+            return local
+        name = (local.joined and local.joined.backend) or key.name
+        if not local.endpoints and (key.namespace, name) not in self._listed:
+            local = replace(local, endpoints=published.endpoints)
+        described = local.export is not None and local.export.properties
+        return local if described else replace(local, export=published.export)
+
+    def objects(self, key: ServiceKey) -> _Objects:
+        """Return the objects of a service that the agent may write."""
+        owned = self.owned(key)
+        exports = [one for one in owned if one["kind"] == "ServiceExport"]
+        return {(one["kind"], one["metadata"]["name"]): one for one in managed(owned) + exports}
+
+    def service_import(self, key: ServiceKey) -> Manifest | None:
+        return next((one for one in self.owned(key) if one["kind"] == names.IMPORT_KIND), None)
+
+
+def needs_mcs(cluster: str, existing: Iterable[Located]) -> bool:
+    """Return whether ``existing`` has a global Service or another object of ``mcs`` mode."""
+    objects = _FileCluster(InventorySettings(cluster, mcs=True), None, existing)
+    owned = (one for key in objects.owned_services() for one in objects.owned(key))
+    return any(objects.local(key).joined for key in objects.services()) or any(
+        one["kind"] != "EndpointSlice" or names.LABEL_PROXIED in names.texts(one, "labels")
+        for one in owned
     )
-    for item in existing:
-        try:
-            catalog.upsert(item.manifest)
-        except ManifestError as error:
-            message = f"{item.place}: {error.message}"
-            raise InputError(message, cure=error.cure) from error
-    return catalog
 
 
-def plan_multicluster(
+def plan_objects(
     cluster: str,
-    items: Iterable[Item],
-    exports: Iterable[PublishedExport],
+    inputs: PlanInput,
     existing: Iterable[Located] = (),
     *,
-    now: str,
-    knows: Callable[[str], bool] = _always_complete,
+    mcs: bool = False,
+    config: Config | None = None,
 ) -> Planned:
-    """Plan the ServiceImports, derived Services and EndpointSlices of ``cluster`` in mcs mode.
+    """Return what the agent of ``cluster`` would write, with ``config`` or the default settings.
 
-    Local endpoints are included. A snapshot contains exports, so the whole ServiceImport is
-    planned. ``encode`` output contains only endpoints, so only slices are planned, with the
-    endpoints' own ports and the existing ServiceImport, if any, as their owner.
-
-    ``now`` is the transition time of changed conditions. See :func:`plan_objects` for ``knows`` and
-    errors.
+    Raises :class:`InputError` with the location of an invalid object.
     """
-    wanted = Wanted()
-    for item in items:
-        wanted.take(item)
-    published = _newest(exports)
-    catalog = index_of(cluster, existing, multicluster=True)
-    written = Planned(list(wanted.warnings))
-    given = Circumstances(knows, now, owner_first=False)
-    for key in sorted({*wanted.found, *published, *catalog.owned_services()}):
-        if not names.can_exist(key):
-            written.warnings.append(f"{key}: not written: bad_service_name")
+    settings, clock = InventorySettings(cluster, mcs, guard=Guard(fresh_for=0)), _SkippingClock()
+    if config is not None:
+        namespaces, fallback = config.target.namespaces, config.target.fallback
+        settings = replace(
+            settings, allowed=config.allowed, namespaces=namespaces, fallback=fallback
+        )
+    target = _FileCluster(settings, config, existing)
+    guessed = _assumed_exports(inputs, target) if mcs else {}
+    others = FileView(settings, inputs, guessed, clock)
+    target.published = others.local
+    inventory = Inventory(settings, (cast("Cluster", target),) * 2, others, clock)
+    inventory.listed, inventory.imports_served = True, mcs
+    planning, planned = Planning(inventory, WorkQueue(clock), clock), Planned(others.warnings)
+    for key in sorted(inventory.services() | others.local.keys() | target.owned_services()):
+        before = target.objects(key)
+        planned.warnings += _settle(key, planning, target, clock)
+        after = {
+            name: _printable(one, before.get(name)) for name, one in target.objects(key).items()
+        }
+        if key in guessed:  # Only the slices follow from endpoints alone.
+            before, after = (
+                {name: one for name, one in some.items() if name[0] == "EndpointSlice"}
+                for some in (before, after)
+            )
+        planned.add(before, after)
+    return planned
+
+
+def _settle(
+    key: ServiceKey, planning: Planning, target: _FileCluster, clock: _SkippingClock
+) -> list[str]:
+    """Apply the plans of one service to ``target`` until none has a write. Return the warnings."""
+    found, warnings = target.service_import(key), list[str]()
+    foreign = found is not None and not names.is_our_import(found)
+    for number in range(_PASSES):
+        clock.elapsed += FAILBACK_SECONDS
+        changes = [one for one in planning.plan(key) if one.kind != "Event"]
+        if foreign and any(one.kind == names.IMPORT_KIND for one in changes):
+            warnings = [f"{key}: another controller manages the existing ServiceImport"]
+            changes = [one for one in changes if one.kind != names.IMPORT_KIND]
+        for change in changes:
+            if change.op is ChangeOp.DELETE:
+                target.delete(change.manifest)
+            else:
+                target.upsert(change.manifest, force=True)
+        if number and not changes:  # The first plan may have started a failback delay.
+            break
+    return warnings + [f"{key}: {one.message}" for one in planning.warnings.get(key, ())]
+
+
+def _printable(manifest: Manifest, before: Manifest | None) -> Manifest:
+    """Remove what depends on the API server's response to a create: owner UIDs and the status."""
+    if manifest is before:
+        return manifest
+    metadata = dict(manifest["metadata"])
+    if owners := [one for one in metadata.pop("ownerReferences", None) or () if one.get("uid")]:
+        metadata["ownerReferences"] = owners
+    kept = {name: value for name, value in manifest.items() if before or name != "status"}
+    return kept | {"metadata": metadata}
+
+
+def _assumed_exports(inputs: PlanInput, target: _FileCluster) -> dict[ServiceKey, ExportedService]:
+    """Describe the imports whose exports the input lacks, so that they carry every named port.
+
+    A global Service without a ServiceImport needs no such description.
+    """
+    described = {one.key for one in inputs.exports}
+    ports: dict[ServiceKey, dict[str, str]] = {}
+    for item in inputs.items:
+        if item.key not in described:
+            named = {port.name: port.protocol for port in item.endpoint.ports or ()}
+            ports.setdefault(item.key, {}).update(named)
+    assumed = {}
+    for key, named in ports.items():
+        found = target.service_import(key)
+        if found is None and target.local(key).joined is not None:
             continue
-        current = [one for one in catalog.owned(key) if one["kind"] != "ServiceExport"]
-        known, endpoints = published.get(key), wanted.remote(key)
-        observed = observed_of(key, current)
-        merged = merge(known or {}, exporters_since(observed.service_import), now)
-        foreign = [one for one in current if _is_foreign(one)]
-        if known and foreign:
-            written.warnings.append(f"{key}: another controller manages the existing ServiceImport")
-        if foreign or (known is None and endpoints):
-            carried = endpoints if merged is None else carried_by_all(merged, endpoints)
-            plan = _slices(key, carried, current, knows)
-        else:
-            plan = full_multicluster_plan(key, merged, endpoints, observed, given)
-        written.add(key, [one for one in current if one not in foreign], plan)
-    return written
-
-
-def _newest(exports: Iterable[PublishedExport]) -> dict[ServiceKey, dict[str, ExportedService]]:
-    """Return the newest export for each service and cluster."""
-    found: dict[ServiceKey, dict[str, ExportedService]] = {}
-    for published in sorted(exports, key=_stamp):
-        found.setdefault(published.key, {})[published.stamp.cluster] = published.export
-    return found
-
-
-def _stamp(published: PublishedExport) -> Stamp:
-    return published.stamp
-
-
-def _is_foreign(manifest: Manifest) -> bool:
-    return manifest["kind"] == IMPORT_KIND and not names.is_our_import(manifest)
-
-
-def _slices(
-    key: ServiceKey,
-    endpoints: Mapping[str, Sequence[Endpoint]],
-    current: Iterable[Manifest],
-    knows: Callable[[str], bool],
-) -> Plan:
-    """Plan only the slices of the existing ServiceImport, whichever controller manages it."""
-    objects = list(current)
-    imports = [one for one in objects if one["kind"] == IMPORT_KIND]
-    spec = imports[0].get("spec") if imports else None
-    headless = isinstance(spec, dict) and spec.get("type") == HEADLESS
-    return full_plan(
-        key,
-        endpoints,
-        observed_of(key, objects).slices,
-        limit=MOST_ENDPOINTS if headless else ENDPOINTS,
-        deletable=knows,
-        belonging=SliceOwner(
-            owner=owner_of(imports[0]) if imports else None,
-            proxied=None if headless else names.derived_name(key),
-        ),
-    )
+        listed = [
+            {"name": name, "port": number, "protocol": protocol}
+            for number, (name, protocol) in enumerate(sorted(named.items()) or [("", "TCP")], 1)
+        ]
+        spec = (found or {}).get("spec")
+        spec = spec if isinstance(spec, dict) else {}
+        properties = (
+            ("ports", spec.get("ports") or listed),
+            ("type", spec.get("type", "ClusterSetIP")),
+        )
+        assumed[key] = ExportedService(None, properties)
+    return assumed

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from clusters import names
-from clusters.model import ChangeOp, Endpoint, Manifest, Port, ServiceKey
+from clusters.model import Endpoint, Manifest, Port, ServiceKey
 from clusters.multicluster.plan import observed_of
 from tests.clusters.makers import CART, object_of
 from tests.clusters.multicluster.import_store import GRPC, HTTP, ImportStore, conditions, export
@@ -481,29 +481,6 @@ def test_a_frozen_import_with_a_malformed_spec_gets_no_new_slices() -> None:
     server.of("ServiceImport")["spec"] = "x"
     only_us = {"fjord": EXPORTS["fjord"]}
     assert server.sync(only_us, HERE, lambda c: c == "fjord") == ["delete EndpointSlice"]
-
-
-# ---- without an import -----------------------------------------------------------------------
-
-
-def test_without_owner_first_all_objects_are_planned_without_owners() -> None:
-    found = ImportStore().plan(EXPORTS, BOTH, owner_first=False).changes
-    assert [(change.op, change.kind) for change in found] == [
-        (ChangeOp.CREATE, "ServiceImport"),
-        (ChangeOp.CREATE, "Service"),
-        (ChangeOp.CREATE, "EndpointSlice"),
-        (ChangeOp.CREATE, "EndpointSlice"),
-    ]
-    assert not [c for c in found if "ownerReferences" in c.manifest["metadata"]]
-
-
-def test_owner_references_to_a_missing_import_are_removed() -> None:
-    server = ImportStore()
-    server.sync(EXPORTS, BOTH)
-    del server.objects["ServiceImport", "cart"]
-    changes = server.plan(EXPORTS, BOTH, owner_first=False).changes
-    assert [change.op for change in changes] == [ChangeOp.CREATE, *[ChangeOp.UPDATE] * 3]
-    assert not [c for c in changes if "ownerReferences" in c.manifest["metadata"]]
 
 
 # ---- ownership ---------------------------------------------------------------------------------

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 
 from clusters.folder.manifests import Located
 from clusters.model import Endpoint, Port, ServiceKey
-from clusters.names import derived_name
+from clusters.names import ANNOTATION_EXPORTED, derived_name
 from crdt import Stamp
 from replicator.errors import InputError
 from replicator.formats.items import Item, item_of, parse_item
@@ -168,6 +168,37 @@ def test_the_default_mode_plans_only_slices(tmp_path: Path, capsys: Capture) -> 
         assert run_json(capsys, *arguments, "--mode", mode) == found
 
 
+def test_by_default_a_global_service_gets_standby_slices_beside_its_ready_pods(
+    tmp_path: Path, capsys: Capture
+) -> None:
+    metadata = {"annotations": {"replicator.dev/global": "true", "replicator.dev/min-ready": "x"}}
+    spec = {"selector": {"app": "cart"}, "ports": [{"name": "http", "port": 80}]}
+    service = object_of("Service", "cart", metadata=metadata, spec=spec)
+    objects = yaml.safe_dump_all([service, slice_of("cart-1", entry("10.20.1.4"))])
+    path, existing = write(tmp_path, "e.json", document(item())), write(tmp_path, "x.yaml", objects)
+    out, err = run_both(capsys, "plan", path, "--cluster", "fjord", "--existing", existing)
+    (made,) = json.loads(out)["creates"]
+    assert made["metadata"]["labels"]["kubernetes.io/service-name"] == "cart"
+    assert made["endpoints"][0]["conditions"]["ready"] is False
+    assert "min-ready has the invalid value" in err
+
+
+@pytest.mark.parametrize(
+    ("target", "warning"),
+    [({"mode": "none"}, "writes nothing"), ({"namespaces": {"exclude": ["shop"]}}, "excluded")],
+)
+def test_settings_that_prevent_writes_yield_no_objects_and_a_warning(
+    target: dict[str, Any], warning: str, tmp_path: Path, capsys: Capture
+) -> None:
+    config = write(tmp_path, "c.yaml", {"clusterset": "set", "cluster": "fjord", "target": target})
+    arguments = ("plan", write(tmp_path, "e.json", document(item())), "--config", config)
+    out, err = run_both(capsys, *arguments, "--cluster", "fjord")
+    assert json.loads(out)["items"] == []
+    assert warning in err
+    with pytest.raises(InputError, match="configures cluster fjord, not ridge"):
+        run(capsys, *arguments, "--cluster", "ridge")
+
+
 def test_own_endpoints_are_not_written_in_their_own_cluster(
     tmp_path: Path, capsys: Capture
 ) -> None:
@@ -243,7 +274,8 @@ def test_mcs_mode_makes_an_existing_service_import_the_slice_owner(
     tmp_path: Path, capsys: Capture, kind: str, *, proxied: bool
 ) -> None:
     path = write(tmp_path, "e.json", document(item(4)))
-    there = object_of("ServiceImport", "cart", metadata={"uid": "u-1"}, spec={"type": kind})
+    metadata = {"uid": "u-1", "annotations": {ANNOTATION_EXPORTED: "{}"}}
+    there = object_of("ServiceImport", "cart", metadata=metadata, spec={"type": kind})
     there["apiVersion"] = "multicluster.x-k8s.io/v1beta1"
     existing = write(tmp_path, "have.yaml", yaml.safe_dump(there))
     writes = mcs(capsys, path, "--existing", existing)
@@ -282,7 +314,7 @@ def test_mcs_mode_warns_about_and_keeps_a_foreign_service_import(
     existing = write(tmp_path, "have.yaml", yaml.safe_dump_all(objects))
     arguments = ("plan", path, "--cluster", "fjord", "--mode", "mcs", "--existing", existing)
     out, err = run_both(capsys, *arguments)
-    assert [row["kind"] for row in json.loads(out)["creates"]] == ["EndpointSlice"]
+    assert json.loads(out)["creates"] == []
     assert err == "warning: shop/cart: another controller manages the existing ServiceImport\n"
 
 
@@ -463,11 +495,11 @@ def test_parsing_arbitrary_json_returns_an_item_or_raises_input_error(
 def test_planning_is_idempotent(mesa: list[Endpoint], tundra: list[Endpoint]) -> None:
     items = [Item(CART, found, Stamp(1, "mesa")) for found in mesa]
     items += [Item(ServiceKey("shop", "till"), found, Stamp(1, "tundra")) for found in tundra]
-    planned = plan_objects("fjord", items)
+    planned = plan_objects("fjord", PlanInput(items, _complete=[None]))
     existing = [Located(manifest, "f", 1) for manifest in planned.objects]
-    again = plan_objects("fjord", items, existing)
+    again = plan_objects("fjord", PlanInput(items, _complete=[None]), existing)
     assert again.writes() == {"creates": [], "updates": [], "deletes": []}
     assert again.objects == planned.objects
     assert len(planned.writes()["creates"]) == len(planned.objects)
-    gone = plan_objects("fjord", [], existing)
+    gone = plan_objects("fjord", PlanInput(_complete=[None]), existing)
     assert (gone.objects, len(gone.writes()["deletes"])) == ([], len(existing))
