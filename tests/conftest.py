@@ -9,8 +9,9 @@ import signal
 import pytest
 from hypothesis import HealthCheck, Phase, settings
 
-# Read when the product is first imported, here and in the processes that tests start.
-os.environ["CLUSTERS_FREEZE_VALUES"] = "1"
+from clusters import immutable
+
+immutable.FROZEN = True  # Before any value type is imported.
 
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     # A shell ignores SIGINT in background jobs, and child processes would inherit that.

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from time import gmtime, strftime
+from datetime import UTC, datetime
 
 from clusters.model import ChangeOp, ExportValidity, Manifest, SliceChange
 from clusters.multicluster.conflicts import messages, reasons
@@ -39,7 +39,7 @@ _INVALID_MESSAGES = {
 
 def instant(wall_ns: int) -> str:
     """Format a time as a Kubernetes timestamp with whole seconds."""
-    return strftime("%Y-%m-%dT%H:%M:%SZ", gmtime(wall_ns // 1_000_000_000))
+    return datetime.fromtimestamp(wall_ns // 1_000_000_000, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 def export_conditions(
