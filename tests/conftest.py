@@ -41,6 +41,15 @@ settings.load_profile("quick")
 gc.set_threshold(20_000, 10, 10)
 
 
+def pytest_addoption(parser):
+    parser.addoption("--covers", metavar="ID", help="run only the tests of a requirement, as P24")
+
+
+def pytest_collection_modifyitems(config, items):
+    if wanted := config.getoption("covers"):
+        items[:] = [x for x in items if any(wanted in m.args for m in x.iter_markers("covers"))]
+
+
 def pytest_collection_finish():
     """Keep the imported modules and collected tests out of every later garbage collection."""
     gc.freeze()

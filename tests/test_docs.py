@@ -9,6 +9,7 @@ import pytest
 import yaml
 
 from deploy import reference
+from deploy.reference import traceability
 
 ROOT = Path(__file__).parent.parent
 DOCS = ROOT / "docs"
@@ -100,11 +101,23 @@ def test_documented_rbac_equals_the_rendered_chart():
     assert set(re.findall(row, read("reference/rbac-and-ports.md"), re.MULTILINE)) == granted
 
 
-def test_each_property_names_its_tests_and_gaps():
-    row = r"^\| (\d+) \| .+? \| (full|partial|none) \| (.+) \|$"
-    rows = re.findall(row, read("development/properties.md"), re.MULTILINE)
-    assert rows
-    assert [int(number) for number, *_ in rows] == list(range(1, len(rows) + 1))
-    for number, coverage, tests in rows:
-        assert bool(_TEST.findall(tests)) is (coverage != "none"), number
-        assert ("Missing:" in tests) is (coverage != "full"), number
+@pytest.mark.parametrize("page", traceability.PAGES)
+def test_traceability_tables_match_the_markers(page):
+    assert read(page).splitlines() == traceability.render(page).splitlines(), "run `make docs`"
+
+
+def test_each_marker_names_a_documented_requirement():
+    known = traceability.requirements()
+    assert len(known) == len(set(known)), "an identifier is defined twice"
+    assert traceability.tests_by_requirement().keys() - set(known) == set()
+
+
+def test_each_traced_requirement_has_a_test():
+    traced = traceability.requirements(traceability.PAGES)
+    assert set(traced) - traceability.tests_by_requirement().keys() == set()
+
+
+def test_properties_are_numbered_consecutively():
+    found = traceability.requirements(("development/properties.md",))
+    assert found
+    assert found == [f"P{number}" for number in range(1, len(found) + 1)]

@@ -26,38 +26,40 @@ SIGNATURES, START, GUARD, VIEW = (
 MUTANTS = {
     # merge and stamps
     "merge/never": "crdt/test_lww_set::merge_is_commutative",
-    "stamps/last": "crdt/test_clock::a_frozen_wall_counts_on",
-    "stamps/first": "crdt/test_clock::a_frozen_wall_counts_on",
-    "ceiling/last": "crdt/test_clock::a_restart_from_the_durable_ceiling_never_reuses_a_stamp",
+    "stamps/last": "crdt/test_stamp_clock::stamps_increment_while_the_wall_clock_is_frozen",
+    "stamps/first": "crdt/test_stamp_clock::stamps_increment_while_the_wall_clock_is_frozen",
+    "ceiling/last": "crdt/test_stamp_clock"
+    "::a_restart_from_the_durable_ceiling_never_reuses_a_stamp",
     "unchanged/never": f"{OWN}::unchanged_value_gets_no_new_stamp",
-    "root/skip": "crdt/test_digest::incremental_equals_rebuilt_after_any_changes",
+    "root/skip": "crdt/test_digest::the_incremental_root_equals_the_rebuilt_root_after_any_changes",
     # C1 to C13
-    "C1/never": f"{SET}::an_owner_whose_stamps_do_not_rise_is_refused",
-    "durable/skip": "replicator/agent/test_publisher::nothing_is_sent_before_the_journal_has_it",
-    "C2/never": f"{SET}::a_chunk_after_a_gap_is_refused_and_nothing_of_it_is_kept",
+    "C1/never": f"{SET}::advance_rejects_stamps_that_do_not_increase",
+    "durable/skip": "replicator/agent/test_publisher"
+    "::a_batch_is_not_sent_until_the_journal_has_stored_it",
+    "C2/never": f"{SET}::a_chunk_after_a_gap_is_rejected_and_not_staged",
     "C3/last": f"{OWN}::previous_state_is_served_while_a_batch_is_sealed",
     "C4/last": f"{OWN}::previous_state_is_served_while_a_batch_is_sealed",
     "C4 head/last": "replicator/replication/test_sending"
     "::bulk_transfer_is_sent_one_bounded_chunk_per_pull",
-    "C5 reached/first": f"{SET}::a_transfer_that_did_not_reach_the_head_is_a_gap",
-    "C5 reached/last": f"{SET}::a_transfer_that_did_not_reach_the_head_is_a_gap",
-    "C5 root/first": f"{SET}::a_head_that_its_entries_do_not_reproduce_is_not_committed",
-    "C5 root/last": f"{SET}::a_head_that_its_entries_do_not_reproduce_is_not_committed",
+    "C5 reached/first": f"{SET}::committing_an_incomplete_transfer_raises_gap_error",
+    "C5 reached/last": f"{SET}::committing_an_incomplete_transfer_raises_gap_error",
+    "C5 root/first": f"{SET}::a_head_that_does_not_match_the_entries_is_not_committed",
+    "C5 root/last": f"{SET}::a_head_that_does_not_match_the_entries_is_not_committed",
     "forward/never": f"{SET}::a_head_at_or_before_the_committed_version_is_stale",
     "C6/last": "replicator/replication/test_resuming"
     "::partial_transfer_of_a_newer_head_is_not_resumed_from_an_older_one",
-    "C7/first": f"{SET}::from_nothing_only_a_snapshot_leads_anywhere",
-    "C7/last": f"{SET}::c7_a_delta_may_start_at_the_floor_but_not_below_it",
+    "C7/first": f"{SET}::an_empty_set_cannot_continue_to_any_head",
+    "C7/last": f"{SET}::a_delta_may_start_at_the_floor_but_not_below_it",
     "C7 sender/last": f"{TRANSFER}::peer_below_the_floor_gets_a_snapshot",
-    "C8/never": f"{SET}::c8_an_old_delta_replayed_after_the_floor_moved_inserts_nothing",
+    "C8/never": f"{SET}::an_old_delta_replayed_after_the_floor_advanced_inserts_nothing",
     "C9/never": "replicator/replication/test_replica"
     "::restarted_agent_does_not_relay_until_its_view_is_current",
-    "C10 base/last": f"{SET}::c10_a_base_that_is_not_ours_needs_a_snapshot",
-    "C10 root/always": f"{SET}::c10_a_base_that_is_not_ours_needs_a_snapshot",
+    "C10 base/last": f"{SET}::a_base_that_does_not_match_the_replica_requires_a_snapshot",
+    "C10 root/always": f"{SET}::a_base_that_does_not_match_the_replica_requires_a_snapshot",
     "C10 epoch/last": f"{OWN}::higher_epoch_takes_effect_only_with_the_next_batch",
     "C11/never": f"{REMOTE}::stored_origin_is_restored_only_if_it_matches_its_head",
     "C11 torn/skip": "replicator/agent/test_recorder"
-    "::after_a_write_that_failed_an_origin_is_stored_whole",
+    "::the_whole_origin_is_rewritten_after_a_failed_write",
     "C12/always": f"{START}::agent_without_state_waits_for_every_peer_or_thirty_seconds",
     "C13/never": f"{OWN}::moving_the_floor_publishes_a_new_head_and_drops_tombstones",
     # authorization
@@ -78,8 +80,8 @@ MUTANTS = {
     "silence/always": f"{GUARD}::withdrawal_is_held_only_after_the_cluster_was_silent",
     "silence/never": f"{GUARD}::withdrawal_is_held_if_total_or_over_half_and_at_least_the_minimum",
     "current/always": f"{START}::view_is_current_after_syncing_with_two_peers_or_all_or_a_timeout",
-    "heard/last": f"{VIEW}::nothing_is_deletable_before_its_cluster_was_heard_in_this_life",
-    "confirmed/first": f"{VIEW}::whoever_is_named_may_be_a_member_until_the_view_is_current",
+    "heard/last": f"{VIEW}::a_cluster_is_not_deletable_after_a_restart_until_it_reconnects",
+    "confirmed/first": f"{VIEW}::any_cluster_counts_as_a_member_until_the_view_is_current",
     "mass/first": f"{GUARD}::withdrawal_is_held_if_total_or_over_half_and_at_least_the_minimum",
     "mass/last": f"{GUARD}::withdrawal_is_held_if_total_or_over_half_and_at_least_the_minimum",
 }
@@ -125,6 +127,7 @@ def test_the_mutation_tests_pass_without_a_mutant() -> None:
     assert done.returncode == 0, done.stdout
 
 
+@pytest.mark.covers("P50")
 @pytest.mark.slow
 @pytest.mark.parametrize("mutant", MUTANTS)
 def test_a_mutant_fails_its_test(mutant: str) -> None:

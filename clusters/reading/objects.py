@@ -365,7 +365,7 @@ def _subset_claim(entry: object, ports: PortSet, *, ready: bool) -> Claim:
 
 
 def is_leader_election(manifest: Manifest) -> bool:
-    """Return whether the object is a leader election lock, which changes constantly (case C17)."""
+    """Return whether the object is a leader election lock, which changes constantly (case EC17)."""
     return ANNOTATION_LEADER in texts(manifest, "annotations")
 
 

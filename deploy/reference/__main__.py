@@ -1,7 +1,9 @@
 """Updates the generated pages of the manual."""
 
-from deploy.reference import DOCS, PAGES, render
+from deploy.reference import DOCS, PAGES, render, traceability
 
 if __name__ == "__main__":
     for page in PAGES:
         (DOCS / page).write_text(render(page), "utf-8")
+    for page in traceability.PAGES:
+        (DOCS / page).write_text(traceability.render(page), "utf-8")

@@ -1,4 +1,4 @@
-"""Canonical address text, and addresses that must not be replicated (rule E8, case C29)."""
+"""Canonical address text, and addresses that must not be replicated (rule E8, case EC29)."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.clusters.makers import load_case
 ROWS: list[dict[str, Any]] = load_case("addresses")["rows"]
 
 
-@pytest.mark.covers("C29")
+@pytest.mark.covers("EC29")
 @pytest.mark.parametrize("row", ROWS, ids=lambda row: f"{row['family']} {row['text']!r}"[:60])
 def test_each_address_spelling_is_canonicalized_or_rejected_with_a_reason(
     row: dict[str, Any],
@@ -78,7 +78,7 @@ v4 = st.ip_addresses(v=4) | st.builds(
 )
 
 
-@pytest.mark.covers("P62")
+@pytest.mark.covers("P62", "T10")
 @given(v4, st.integers(0, 2**32 - 1), st.integers(0, 2**64 - 1))
 def test_a_rejected_ipv4_address_is_rejected_in_every_ipv6_embedding(
     address: IPv4Address, other: int, network: int

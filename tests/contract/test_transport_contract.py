@@ -213,6 +213,7 @@ async def test_the_link_is_closed_when_its_handler_returns(harness: TransportHar
     assert (await closed(ours)).close_code == 1000
 
 
+@pytest.mark.covers("P43")
 async def test_a_handler_that_fails_ends_its_own_link_only(harness: TransportHarness) -> None:
     async def fail_on_demand(link: Link) -> None:
         while await link.receive() != b"fail":
@@ -227,6 +228,7 @@ async def test_a_handler_that_fails_ends_its_own_link_only(harness: TransportHar
     assert await other.receive() == b"fine"
 
 
+@pytest.mark.covers("EC56")
 async def test_stopping_closes_links_with_1001_and_ends_their_handlers(
     harness: TransportHarness,
 ) -> None:
@@ -240,6 +242,7 @@ async def test_stopping_closes_links_with_1001_and_ends_their_handlers(
         await harness.dial(listener)
 
 
+@pytest.mark.covers("EC56")
 @pytest.mark.parametrize("kind", ["memory", "tls"])
 @in_virtual_time
 async def test_stopping_takes_no_longer_than_the_grace_period(kind: str, tmp_path: Path) -> None:

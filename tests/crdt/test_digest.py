@@ -58,11 +58,13 @@ def built(items: set[bytes] | list[bytes]) -> MerkleDigest:
     return digest
 
 
+@pytest.mark.covers("P5")
 @given(record_sets)
 def test_the_root_matches_the_reference_definition(items: set[bytes]) -> None:
     assert built(items).root() == MerkleDigest(items).root() == root_of(items)
 
 
+@pytest.mark.covers("P5")
 @given(record_sets, st.integers(0, 2**32))
 def test_the_root_does_not_depend_on_the_order_of_changes(items: set[bytes], seed: int) -> None:
     shuffled = sorted(items)
@@ -70,6 +72,7 @@ def test_the_root_does_not_depend_on_the_order_of_changes(items: set[bytes], see
     assert built(shuffled).root() == built(sorted(items)).root()
 
 
+@pytest.mark.covers("P5")
 @given(record_sets, st.data())
 def test_the_incremental_root_equals_the_rebuilt_root_after_any_changes(
     items: set[bytes], data: st.DataObject
@@ -97,6 +100,7 @@ def test_the_incremental_root_equals_the_rebuilt_root_after_any_changes(
     assert digest.root() == MerkleDigest().root()
 
 
+@pytest.mark.covers("P6")
 @given(record_sets.filter(bool), st.data())
 def test_any_single_difference_changes_the_root(items: set[bytes], data: st.DataObject) -> None:
     root = MerkleDigest(items).root()
@@ -129,6 +133,7 @@ def test_a_leaf_splits_above_its_limit_and_merges_at_it(prefix: int, spread: int
         assert digest.root() == roots[count]
 
 
+@pytest.mark.covers("P38")
 @pytest.mark.parametrize("count", [2, LEAF_RECORDS, LEAF_RECORDS + 1, 3 * LEAF_RECORDS])
 def test_elements_that_share_a_key_hash_are_all_kept(count: int) -> None:
     key = b"\x5a" * KEY_SIZE

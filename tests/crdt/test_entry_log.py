@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -99,6 +100,7 @@ def test_forget_drops_positions_up_to_a_stamp() -> None:
     assert list(log.after(-1)) == [(3 * SEGMENT + 1, key(1))]
 
 
+@pytest.mark.covers("P44")
 def test_each_sweep_is_bounded_and_keeps_the_log_short() -> None:
     log, entries = EntryLog(), Entries()
     number, most = 3 * SEGMENT, 0

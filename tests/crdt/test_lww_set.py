@@ -13,20 +13,23 @@ from hypothesis import strategies as st
 from crdt import CanonicalError, LWWElementSet, LWWEntry, Stamp
 from tests.crdt.strategies import few_entries, set_of, sets, updates
 
-CASE = yaml.safe_load((Path(__file__).parents[1] / "data/cases/C38-tie.yaml").read_text("utf-8"))
+CASE = yaml.safe_load((Path(__file__).parents[1] / "data/cases/EC38-tie.yaml").read_text("utf-8"))
 Set = LWWElementSet[str]
 
 
+@pytest.mark.covers("P1")
 @given(sets, sets)
 def test_merge_is_commutative(a: Set, b: Set) -> None:
     assert a.merge(b) == b.merge(a)
 
 
+@pytest.mark.covers("P1")
 @given(sets, sets, sets)
 def test_merge_is_associative(a: Set, b: Set, c: Set) -> None:
     assert a.merge(b).merge(c) == a.merge(b.merge(c))
 
 
+@pytest.mark.covers("P1")
 @given(sets)
 def test_merge_is_idempotent_and_the_empty_set_is_neutral(a: Set) -> None:
     assert a.merge(a) == a == a.merge(Set()) == Set().merge(a)
@@ -39,6 +42,7 @@ def test_merge_changes_neither_argument(a: Set, b: Set) -> None:
     assert (dict(a.entries()), dict(b.entries())) == before
 
 
+@pytest.mark.covers("P1")
 @given(updates, st.randoms(use_true_random=False))
 def test_reordered_and_duplicated_updates_produce_the_same_set(
     given_updates: list[tuple[str, LWWEntry]], random: object
@@ -48,6 +52,7 @@ def test_reordered_and_duplicated_updates_produce_the_same_set(
     assert set_of(again) == set_of(given_updates)
 
 
+@pytest.mark.covers("P2")
 @given(updates)
 def test_one_entry_per_element_is_equivalent_to_full_add_and_remove_sets(
     given_updates: list[tuple[str, LWWEntry]],
@@ -135,7 +140,7 @@ def entries_of(case: list[dict[str, object]]) -> list[LWWEntry]:
     ]
 
 
-@pytest.mark.covers("C38")
+@pytest.mark.covers("EC38")
 @pytest.mark.parametrize("order", list(permutations(range(4))), ids=str)
 def test_every_delivery_order_with_repeated_prefixes_converges(order: tuple[int, ...]) -> None:
     entries = entries_of(CASE["statements"])
@@ -154,7 +159,7 @@ def test_every_delivery_order_with_repeated_prefixes_converges(order: tuple[int,
         assert found.order() == winner.order()
 
 
-@pytest.mark.covers("C38")
+@pytest.mark.covers("EC38")
 @pytest.mark.parametrize("order", list(permutations(range(4), 2)), ids=str)
 def test_the_larger_value_wins_between_equal_stamps(order: tuple[int, int]) -> None:
     entries = entries_of(CASE["statements"])

@@ -110,6 +110,7 @@ def test_entry_bytes_accepts_a_malformed_element(data: bytes) -> None:
     assert entry_bytes(data, 1, ADD, NIL).endswith(data + b"\x01\x00\xc0")
 
 
+@pytest.mark.covers("P6")
 def test_each_op_code_produces_different_entry_bytes() -> None:
     made = {entry_bytes(element(1), 1, op, NIL) for op in (0, 1, 2, 255)}
     assert len(made) == 4
@@ -132,6 +133,7 @@ def test_lookups_and_iteration_match_the_published_state(owner: OwnerHistory) ->
     }
 
 
+@pytest.mark.covers("P14")
 @given(owners(), st.data())
 def test_since_returns_current_entries_in_order_within_any_budget(
     owner: OwnerHistory, data: st.DataObject
@@ -180,6 +182,7 @@ def test_a_chunk_after_a_gap_is_rejected_and_not_staged() -> None:
     assert (staging.position, staging.entries) == (5, {})
 
 
+@pytest.mark.covers("P15")
 @given(owners(), st.data())
 def test_any_chunking_order_repetition_and_loss_commits_the_owners_state_or_nothing(
     owner: OwnerHistory, data: st.DataObject
@@ -291,6 +294,7 @@ def forged_entries(entries: list[Entry], stamp: int) -> list[list[Entry]]:
     return found
 
 
+@pytest.mark.covers("P6")
 @given(owner=owners(), replaces=st.booleans(), data=st.data())
 def test_a_forged_dropped_or_added_entry_is_never_committed(
     *, owner: OwnerHistory, replaces: bool, data: st.DataObject
@@ -415,7 +419,7 @@ def test_committing_an_incomplete_transfer_raises_gap_error() -> None:
     assert replica.version == Version(1, 1)
 
 
-@pytest.mark.covers("C8")
+@pytest.mark.covers("C8", "P21")
 def test_an_old_delta_replayed_after_the_floor_advanced_inserts_nothing() -> None:
     owner = OwnerHistory()
     owner.publish([add(1, 1)])
@@ -435,7 +439,7 @@ def test_an_old_delta_replayed_after_the_floor_advanced_inserts_nothing() -> Non
     assert observable_state(replica) == observable_state(owner.elements)
 
 
-@pytest.mark.covers("C7")
+@pytest.mark.covers("C7", "P16")
 @pytest.mark.parametrize("above", [-1, 0, 1], ids=["vv - 1", "vv", "vv + 1"])
 def test_a_delta_may_start_at_the_floor_but_not_below_it(above: int) -> None:
     owner = OwnerHistory()
@@ -502,7 +506,7 @@ def test_a_replica_at_or_before_the_base_enters_a_new_epoch_by_delta(at: int) ->
     assert observable_state(replica) == observable_state(owner.elements)
 
 
-@pytest.mark.covers("C10")
+@pytest.mark.covers("C10", "P32")
 def test_a_replica_beyond_the_base_needs_a_snapshot_to_enter_a_new_epoch() -> None:
     owner, heads = epochs()
     replica = at_head(owner, heads[2])
@@ -616,6 +620,7 @@ def test_a_new_stamp_with_the_same_value_reports_no_change() -> None:
     assert replica.get(element(1)) == (2, b"\x01")
 
 
+@pytest.mark.covers("P20")
 def test_a_remove_and_an_add_in_one_batch_commit_atomically() -> None:
     owner = OwnerHistory()
     owner.publish([add(1, 1)])

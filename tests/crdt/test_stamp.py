@@ -16,7 +16,7 @@ from crdt.stamp import MAX_NANOTIME, parse_nanotime
 from tests.crdt.strategies import clusters, nanotimes, stamps
 
 CASE = yaml.safe_load(
-    (Path(__file__).parents[1] / "data/cases/C36-nanotime-precision.yaml").read_text("utf-8")
+    (Path(__file__).parents[1] / "data/cases/EC36-nanotime-precision.yaml").read_text("utf-8")
 )
 
 
@@ -30,7 +30,7 @@ def test_a_stamp_formats_as_cluster_and_decimal_nanotime(cluster: str, nanotime:
     assert str(Stamp(nanotime, cluster)) == f"{cluster}:{nanotime}"
 
 
-@pytest.mark.covers("C36")
+@pytest.mark.covers("EC36")
 @pytest.mark.parametrize("row", CASE["json"], ids=lambda row: row["document"])
 def test_parse_nanotime_accepts_only_canonical_decimal_strings(row: dict[str, Any]) -> None:
     given_value = json.loads(row["document"])["t"]
@@ -42,7 +42,7 @@ def test_parse_nanotime_accepts_only_canonical_decimal_strings(row: dict[str, An
     assert caught.value.code == row["error"]
 
 
-@pytest.mark.covers("C36")
+@pytest.mark.covers("EC36")
 @pytest.mark.parametrize("row", CASE["json"], ids=lambda row: row["document"])
 def test_stamp_parse_applies_the_same_nanotime_rules(row: dict[str, Any]) -> None:
     given_value = json.loads(row["document"])["t"]
@@ -58,7 +58,7 @@ def test_stamp_parse_applies_the_same_nanotime_rules(row: dict[str, Any]) -> Non
         assert Stamp.parse(f"fjord:{given_value}") == Stamp(row["nanotime"], "fjord")
 
 
-@pytest.mark.covers("C36")
+@pytest.mark.covers("EC36")
 def test_a_nanotime_loses_precision_as_a_double_but_not_as_a_string() -> None:
     assert int(float(CASE["nanotime"])) == CASE["through_a_double"] != CASE["nanotime"]
     assert parse_nanotime(str(CASE["nanotime"])) == CASE["nanotime"]

@@ -35,6 +35,7 @@ def issue(clock: StampClock, readings: list[int]) -> list[int]:
     return issued
 
 
+@pytest.mark.covers("P7")
 @given(walls)
 def test_stamps_increase_strictly_for_any_wall_clock(readings: list[int]) -> None:
     issued = issue(StampClock(), readings)
@@ -51,6 +52,7 @@ def test_a_stamp_is_the_wall_time_or_the_previous_stamp_plus_one(readings: list[
             assert stamp == max(last + 1, wall) == clock.last
 
 
+@pytest.mark.covers("P8")
 @given(walls)
 def test_no_stamp_exceeds_the_ceiling(readings: list[int]) -> None:
     clock = StampClock()
@@ -70,6 +72,7 @@ def test_the_ceiling_advances_only_when_a_stamp_exceeds_it(readings: list[int]) 
             assert clock.ceiling == before
 
 
+@pytest.mark.covers("P8")
 @given(walls, walls)
 def test_a_restart_from_the_durable_ceiling_never_reuses_a_stamp(
     first: list[int], second: list[int]
@@ -92,6 +95,7 @@ def test_a_restart_after_a_clean_shutdown_resumes_from_the_last_stamp(
     assert issue(again, second) == issue(clock, second)
 
 
+@pytest.mark.covers("P9")
 def test_stamps_increase_after_the_wall_clock_steps_back_a_day() -> None:
     clock = StampClock()
     first = clock.next(NOW)
@@ -117,6 +121,7 @@ def test_stamps_increment_while_the_wall_clock_is_frozen() -> None:
     assert [clock.next(NOW) for _ in range(3)] == [NOW, NOW + 1, NOW + 2]
 
 
+@pytest.mark.covers("P7")
 def test_overflow_raises_and_leaves_the_clock_unchanged() -> None:
     clock = StampClock(last=MAX_NANOTIME - 1)
     assert clock.next(0) == clock.ceiling == MAX_NANOTIME

@@ -43,6 +43,7 @@ NO_SERVICE = {"Valid": ("False", "NoService"), "Ready": ("False", "Failed")}
 PORT_CONFLICT = {"Valid": ("True", "Valid"), "Conflict": ("True", "PortConflict")}
 
 
+@pytest.mark.covers("K1")
 async def test_an_export_is_imported_everywhere_until_it_is_deleted(
     mcs: MulticlusterMesh, name: str
 ) -> None:
@@ -71,6 +72,7 @@ async def test_an_export_is_imported_everywhere_until_it_is_deleted(
     await mcs.expect_nowhere(name)
 
 
+@pytest.mark.covers("K3", "K4")
 async def test_an_import_merges_two_exporters_and_is_deleted_with_the_last(
     mcs: MulticlusterMesh, name: str
 ) -> None:
@@ -91,6 +93,7 @@ async def test_an_import_merges_two_exporters_and_is_deleted_with_the_last(
     await mcs.expect_nowhere(name)
 
 
+@pytest.mark.covers("K7")
 async def test_a_port_conflict_is_reported_on_both_exports_and_spares_the_older(
     mcs: MulticlusterMesh, name: str
 ) -> None:
@@ -124,6 +127,7 @@ async def test_a_port_conflict_is_reported_on_both_exports_and_spares_the_older(
         assert await mcs.slices(cluster, name, "east") == agreed[cluster]
 
 
+@pytest.mark.covers("K8")
 async def test_an_export_without_a_service_is_invalid_and_not_imported(
     mcs: MulticlusterMesh, name: str
 ) -> None:
@@ -159,6 +163,7 @@ async def test_a_recreated_service_is_unexported_and_exported_again(
         assert {c["cluster"] for c in one.service_import["status"]["clusters"]} == {"east"}
 
 
+@pytest.mark.covers("K2")
 async def test_an_import_is_written_once_its_namespace_exists(
     mcs: MulticlusterMesh, name: str
 ) -> None:

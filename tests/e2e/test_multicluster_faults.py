@@ -58,6 +58,7 @@ async def test_restarting_all_agents_rewrites_no_import_object(
         assert [call for call in writes if call.name in made or name in str(call.name)] == []
 
 
+@pytest.mark.covers("K13")
 async def test_agents_restarted_twice_while_cut_off_delete_nothing(
     mcs: MulticlusterMesh, name: str
 ) -> None:

@@ -81,6 +81,7 @@ async def wait_for_next_second(mcs: MulticlusterMesh, cluster: str, name: str) -
         await admin.delete(f"/api/v1/namespaces/shop/configmaps/{made['metadata']['name']}")
 
 
+@pytest.mark.covers("K5")
 async def test_the_oldest_remaining_export_wins_conflicts(mcs: MulticlusterMesh, name: str) -> None:
     # North sorts before west, so this shows that age decides.
     sticky = {"sessionAffinity": "ClientIP"}
@@ -127,6 +128,7 @@ async def test_the_oldest_remaining_export_wins_conflicts(mcs: MulticlusterMesh,
         assert found["spec"]["type"] == "ClusterSetIP"
 
 
+@pytest.mark.covers("K9")
 async def test_a_headless_import_has_no_ip_and_keeps_hostnames(
     mcs: MulticlusterMesh, name: str
 ) -> None:
@@ -145,6 +147,7 @@ async def test_a_headless_import_has_no_ip_and_keeps_hostnames(
         assert derived["items"] == []
 
 
+@pytest.mark.covers("K10")
 async def test_a_dual_stack_export_gets_an_ip_for_each_supported_family(
     mcs: MulticlusterMesh, name: str
 ) -> None:
@@ -169,6 +172,7 @@ async def test_a_dual_stack_export_gets_an_ip_for_each_supported_family(
     await mcs.expect_export("east", name)
 
 
+@pytest.mark.covers("K10")
 async def test_an_unsupported_ip_family_is_reported_only_in_that_cluster(
     mcs: MulticlusterMesh, name: str
 ) -> None:

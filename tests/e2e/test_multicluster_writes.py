@@ -193,6 +193,7 @@ async def test_unmanaged_objects_with_the_imports_name_are_left_alone(
     assert len(asked) <= 2 + (time.monotonic() - began) // 50
 
 
+@pytest.mark.covers("K12")
 async def test_a_local_service_with_the_imports_name_keeps_only_local_endpoints(
     mcs: MulticlusterMesh, name: str
 ) -> None:

@@ -114,6 +114,7 @@ async def test_a_service_recreated_while_all_agents_are_down_has_only_new_endpoi
         assert found == {"10.1.23.2": False, "10.1.23.3": True}
 
 
+@pytest.mark.covers("EC56")
 async def test_stopping_an_agent_withdraws_no_endpoints(mesh: Mesh, name: str) -> None:
     await offer(mesh.planes["a"].admin, name, {"10.1.24.1": True})
     found = await mesh.expect_in_others(name, {"10.1.24.1": True}, source="a")

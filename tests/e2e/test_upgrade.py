@@ -41,6 +41,7 @@ def former() -> Path:
     return home
 
 
+@pytest.mark.covers("P47")
 async def test_a_rolling_upgrade_and_rollback_lose_no_endpoint(
     former: Path, tmp_path: Path
 ) -> None:

@@ -17,6 +17,7 @@ SMALL = {
 }
 
 
+@pytest.mark.covers("P28")
 @pytest.mark.parametrize("name", sorted(SMALL))
 def test_every_event_order_in_a_small_scope_satisfies_all_properties(name: str) -> None:
     outcome = explore(SMALL[name])

@@ -85,6 +85,7 @@ async def tls_agents(tmp_path: Path) -> AsyncIterator[TlsClusterset]:
         await made.stop()
 
 
+@pytest.mark.covers("EC50", "EC62", "P39")
 async def test_rotating_leaf_intermediate_and_root_loses_no_endpoint(
     tls_agents: TlsClusterset,
 ) -> None:

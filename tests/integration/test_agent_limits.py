@@ -107,7 +107,7 @@ async def test_an_overloaded_agent_rejects_new_peers_and_keeps_existing_ones(
     assert mesa.agent.links.admit(tundra.tls.identity) is None, "a configured peer"
 
 
-@pytest.mark.covers("C70")
+@pytest.mark.covers("EC70")
 async def test_a_remote_address_in_a_local_slice_is_exported_and_counted_as_a_loop(
     agents: AgentHarness,
 ) -> None:

@@ -47,6 +47,7 @@ async def test_a_manifest_is_replicated_updated_and_deleted_in_other_clusters(
     assert agents.written("fjord") == {}
 
 
+@pytest.mark.covers("EC56", "EC79")
 async def test_a_graceful_restart_changes_no_remote_slice(agents: AgentHarness) -> None:
     agents.export("fjord", "10.20.1.4")
     await agents.start_all()
@@ -82,7 +83,7 @@ async def test_a_killed_agent_catches_up_on_changes_after_a_restart(agents: Agen
     assert agents["fjord"].agent.replica.own.epoch == 1
 
 
-@pytest.mark.covers("P22")
+@pytest.mark.covers("EC79", "P22")
 async def test_restoring_an_older_journal_resurrects_no_endpoint(agents: AgentHarness) -> None:
     agents.export("fjord", "10.20.1.4", "10.20.1.5")
     await agents.start_all()
@@ -132,6 +133,7 @@ def _recording(apply: Callable[[Any], Any], written: list[Any]) -> Callable[[Any
     return recording
 
 
+@pytest.mark.covers("P30")
 async def test_a_lost_journal_opens_a_new_epoch_without_changing_remote_slices(
     agents: AgentHarness,
 ) -> None:
@@ -230,7 +232,7 @@ async def test_a_partitioned_cluster_keeps_its_slices_and_catches_up(agents: Age
     await agents.wait_replicated("fjord", "10.20.1.9")
 
 
-@pytest.mark.covers("C49")
+@pytest.mark.covers("EC49")
 async def test_a_stale_cluster_is_written_not_ready_and_restored_when_it_returns(
     agents: AgentHarness,
 ) -> None:
@@ -366,6 +368,7 @@ async def test_watchers_see_own_and_remote_changes_as_they_are_committed(
         assert {change["origin"] for change in changes} == {"fjord"}
 
 
+@pytest.mark.covers("P39")
 async def test_a_renewed_certificate_signs_heads_immediately(agents: AgentHarness) -> None:
     agents.export("fjord", "10.20.1.4")
     await agents.start_all()
@@ -386,7 +389,7 @@ async def test_a_renewed_certificate_signs_heads_immediately(agents: AgentHarnes
     await agents.wait_replicated("fjord", "10.20.1.5")
 
 
-@pytest.mark.covers("C50")
+@pytest.mark.covers("EC50")
 async def test_a_forgotten_cluster_is_removed_everywhere_until_it_is_admitted(
     agents: AgentHarness,
 ) -> None:
@@ -484,6 +487,7 @@ async def test_a_cluster_forgotten_through_its_own_agent_is_removed_elsewhere(
     assert mesa.agent.replica.own.epoch == 2
 
 
+@pytest.mark.covers("P55")
 async def test_a_decision_that_reaches_no_peer_is_reported_as_unconfirmed(
     agents: AgentHarness,
 ) -> None:
@@ -515,6 +519,7 @@ async def test_admitting_a_cluster_that_is_down_needs_no_confirmation_from_it(
     assert (result["told"], result["untold"], result["notes"]) == (["tundra"], [], [])
 
 
+@pytest.mark.covers("P54", "T2")
 async def test_a_decision_signed_with_a_cluster_certificate_is_rejected(
     agents: AgentHarness,
 ) -> None:

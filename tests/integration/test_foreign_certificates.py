@@ -28,6 +28,7 @@ def live(issuer: Issuer, folder: Path, cluster: str, clusterset: str = "prod") -
     return LiveTls(tls_files(folder), who, now, clusterset=clusterset)
 
 
+@pytest.mark.covers("T12")
 @pytest.mark.parametrize("shape", ISSUER_PROFILES.values(), ids=ISSUER_PROFILES)
 async def test_third_party_certificates_open_links_and_sign_heads(
     shape: IssuerProfile, tmp_path: Path

@@ -236,7 +236,7 @@ def answer_empty_object(exchange: Exchange) -> bool:
     return True
 
 
-@pytest.mark.covers("C61")
+@pytest.mark.covers("EC61")
 async def test_a_legacy_cluster_ca_is_trusted(tmp_path: Path) -> None:
     context = server_tls_context(tmp_path, Authority(), "kubernetes")
     async with ScriptedApi(FakeClock(), answerer=answer_empty_object, tls=context) as api:

@@ -38,7 +38,7 @@ def bookmark(version: str) -> dict[str, Any]:
     return event("BOOKMARK", {"kind": "EndpointSlice", "metadata": {"resourceVersion": version}})
 
 
-@pytest.mark.covers("C01")
+@pytest.mark.covers("EC01")
 async def test_a_stalled_watch_is_reopened_without_a_relist() -> None:
     async with running_backend("endpointslices", settings=KubernetesSettings()) as kube:
         await kube.listed("4100")
@@ -61,7 +61,7 @@ async def test_a_stalled_watch_is_reopened_without_a_relist() -> None:
         assert kube.local == [CART]
 
 
-@pytest.mark.covers("C01")
+@pytest.mark.covers("EC01")
 async def test_a_watch_request_without_a_response_is_retried_after_30_seconds() -> None:
     async with running_backend("endpointslices") as kube:
         await kube.listed("4100")
@@ -72,7 +72,7 @@ async def test_a_watch_request_without_a_response_is_retried_after_30_seconds() 
         assert kube.counter('watch_errors_total{reason="api_unreachable"}') == 1
 
 
-@pytest.mark.covers("C02")
+@pytest.mark.covers("EC02")
 @pytest.mark.parametrize("framing", ["chunked", "length", "until_close", "status"])
 async def test_410_gone_causes_a_relist_in_every_http_framing(framing: str) -> None:
     added, gone = (CASES / "gone.jsonl").read_bytes().splitlines(keepends=True)
@@ -104,7 +104,7 @@ async def test_410_gone_causes_a_relist_in_every_http_framing(framing: str) -> N
         assert not versions & {"None", "0", ""}
 
 
-@pytest.mark.covers("C03")
+@pytest.mark.covers("EC03")
 async def test_a_relist_finds_a_missed_deletion_and_queues_only_that_service() -> None:
     aa1, bb2 = cart_slice("480", A), cart_slice("490", B, name="cart-bb2")
     other = cart_slice("470", "10.20.9.9", name="pay-cc3")
@@ -144,7 +144,7 @@ async def test_a_changed_cluster_uid_blocks_the_relist_and_keeps_the_state() -> 
         assert kube.addresses() == [B]
 
 
-@pytest.mark.covers("C04")
+@pytest.mark.covers("EC04")
 @pytest.mark.parametrize("line", [1, 2, 3, 4, 5, 6])
 async def test_watch_errors_other_than_410_cause_no_relist(line: int) -> None:
     text = (CASES / "refusals.jsonl").read_bytes().splitlines(keepends=True)[line - 1]
@@ -169,7 +169,7 @@ async def test_watch_errors_other_than_410_cause_no_relist(line: int) -> None:
             assert not kube.cluster.health().synced
 
 
-@pytest.mark.covers("C04")
+@pytest.mark.covers("EC04")
 async def test_a_forbidden_list_is_reported_until_rbac_allows_it() -> None:
     async with running_backend("endpointslices") as kube:
         for _ in range(3):
@@ -182,7 +182,7 @@ async def test_a_forbidden_list_is_reported_until_rbac_allows_it() -> None:
         assert kube.cluster.health().synced
 
 
-@pytest.mark.covers("C05")
+@pytest.mark.covers("EC05")
 async def test_watch_events_of_several_megabytes_are_decoded() -> None:
     padded = cart_slice("11", A, name="cart-big")
     padded["metadata"]["annotations"] = {"example.test/padding": "x" * 300_000}
@@ -203,7 +203,7 @@ async def test_watch_events_of_several_megabytes_are_decoded() -> None:
         assert kube.counter("watch_line_too_long_total") == 0
 
 
-@pytest.mark.covers("C05")
+@pytest.mark.covers("EC05")
 async def test_an_oversized_event_causes_a_relist_without_blocking_other_events() -> None:
     settings = KubernetesSettings(watch=WatchSettings(line_bytes=20_000))
     huge = cart_slice("11", A, name="cart-huge")
@@ -229,7 +229,7 @@ async def test_an_oversized_event_causes_a_relist_without_blocking_other_events(
 CUT = b'{"type":"MODIFIED","object":{"metadata":{"name":"cart-aa1","resourceVersion":"77"'
 
 
-@pytest.mark.covers("C07")
+@pytest.mark.covers("EC07")
 @pytest.mark.parametrize("ending", ["cut", "end", "until_close"])
 async def test_a_truncated_event_is_dropped_and_the_watch_resumes_quietly(ending: str) -> None:
     async with running_backend("endpointslices") as kube:
@@ -251,7 +251,7 @@ async def call_sync(action: Any) -> None:
     action()
 
 
-@pytest.mark.covers("C07")
+@pytest.mark.covers("EC07")
 @pytest.mark.parametrize("ending", ["cut", "end", "until_close"])
 async def test_a_complete_event_without_a_final_newline_is_applied(ending: str) -> None:
     whole = json.dumps(bookmark("78")).encode()
@@ -292,7 +292,7 @@ async def test_an_event_with_invalid_utf_8_causes_a_relist() -> None:
         assert kube.counter('watch_relists_total{reason="watch_useless"}') == 1
 
 
-@pytest.mark.covers("C09")
+@pytest.mark.covers("EC09")
 async def test_a_reconnect_does_not_read_stale_state_from_a_lagging_server() -> None:
     async with running_backend("endpointslices") as kube:
         first = await kube.listed("7000", cart_slice("6990", "10.20.1.9"))
@@ -303,7 +303,7 @@ async def test_a_reconnect_does_not_read_stale_state_from_a_lagging_server() -> 
         assert kube.local == [CART]
 
 
-@pytest.mark.covers("C10")
+@pytest.mark.covers("EC10")
 @pytest.mark.parametrize("version", ["1001", "1150"], ids=["another", "given_twice"])
 async def test_the_audit_detects_and_logs_a_rewound_resource_version(version: str) -> None:
     async with running_backend("endpointslices") as kube:
@@ -327,7 +327,7 @@ async def test_the_audit_detects_and_logs_a_rewound_resource_version(version: st
         assert kube.counter("watch_history_rewound_total") == 1
 
 
-@pytest.mark.covers("C10")
+@pytest.mark.covers("EC10")
 async def test_two_resource_version_too_large_errors_cause_a_relist() -> None:
     details: dict[str, Any] = {
         "causes": [{"reason": "ResourceVersionTooLarge"}],
@@ -364,7 +364,7 @@ async def test_an_audit_of_a_changing_collection_reports_no_rewind() -> None:
         assert kube.addresses() == [B]
 
 
-@pytest.mark.covers("C11")
+@pytest.mark.covers("EC11")
 async def test_a_bookmark_only_advances_the_resource_version() -> None:
     lines = (CASES / "bookmarks.jsonl").read_bytes()
     async with running_backend("endpointslices") as kube:
@@ -379,7 +379,7 @@ async def test_a_bookmark_only_advances_the_resource_version() -> None:
         assert kube.local == [CART]
 
 
-@pytest.mark.covers("C13")
+@pytest.mark.covers("EC13", "P42")
 async def test_dropped_watch_requests_back_off_without_a_relist() -> None:
     memory = MemoryApi()
     async with running_backend(memory=memory) as kube:
@@ -406,7 +406,7 @@ async def test_dropped_watch_requests_back_off_without_a_relist() -> None:
         assert all(one.is_watch for one in kube.api.log[before:])
 
 
-@pytest.mark.covers("C13")
+@pytest.mark.covers("EC13")
 async def test_only_one_list_is_in_flight() -> None:
     async with running_backend("endpointslices", "services", "namespaces", "endpoints") as kube:
         lists = 0
@@ -422,7 +422,7 @@ async def test_only_one_list_is_in_flight() -> None:
             exchange.answer({"metadata": {"resourceVersion": "5"}, "items": []})
 
 
-@pytest.mark.covers("C14")
+@pytest.mark.covers("EC14")
 async def test_a_401_reloads_the_token_and_retries_at_once() -> None:
     connection = PlainConnection("tok-1", "tok-2")
     async with running_backend("endpointslices", connection=connection) as kube:
@@ -436,7 +436,7 @@ async def test_a_401_reloads_the_token_and_retries_at_once() -> None:
         assert connection.renewed == 1
 
 
-@pytest.mark.covers("C14")
+@pytest.mark.covers("EC14")
 async def test_a_second_401_is_reported_without_logging_the_token() -> None:
     connection = PlainConnection("tok-secret-1", "tok-secret-2")
     async with running_backend("endpointslices", connection=connection) as kube:
@@ -451,7 +451,7 @@ async def test_a_second_401_is_reported_without_logging_the_token() -> None:
         assert any(one.get("code") == "api_unauthorized" for one in logs)
 
 
-@pytest.mark.covers("C16")
+@pytest.mark.covers("EC16")
 async def test_a_crashed_watch_task_is_restarted_and_resumes() -> None:
     connection = CrashingConnection()
     async with running_backend("endpointslices", connection=connection) as kube:
@@ -472,7 +472,7 @@ async def test_a_crashed_watch_task_is_restarted_and_resumes() -> None:
         assert kube.cluster.health().failed_tasks == ()
 
 
-@pytest.mark.covers("C16")
+@pytest.mark.covers("EC16")
 async def test_three_watch_crashes_in_five_minutes_mark_the_task_as_failed() -> None:
     connection = CrashingConnection()
     connection.crashes = 3
@@ -498,7 +498,7 @@ class CrashingConnection(PlainConnection):
         return await super().route()
 
 
-@pytest.mark.covers("C17")
+@pytest.mark.covers("EC17")
 async def test_leader_election_and_timestamp_only_updates_queue_no_service() -> None:
     lines = (CASES / "leader_election.jsonl").read_bytes().splitlines(keepends=True)
     async with running_backend("endpoints") as kube:
@@ -517,7 +517,7 @@ async def test_leader_election_and_timestamp_only_updates_queue_no_service() -> 
         assert kube.local == [CART]
 
 
-@pytest.mark.covers("C18")
+@pytest.mark.covers("EC18")
 async def test_mirrored_endpoints_are_not_counted_twice() -> None:
     backend: dict[str, Any] = {
         "metadata": {"name": "ledger", "namespace": "shop"},
@@ -550,7 +550,7 @@ async def test_mirrored_endpoints_are_not_counted_twice() -> None:
         assert kube.addresses(ledger) == both
 
 
-@pytest.mark.covers("C18")
+@pytest.mark.covers("EC18")
 async def test_a_deprecation_warning_is_logged_once() -> None:
     warning = {"Warning": '299 - "v1 Endpoints is deprecated in v1.33+"'}
     async with running_backend("endpoints") as kube:
@@ -565,7 +565,7 @@ async def test_a_deprecation_warning_is_logged_once() -> None:
         assert [one["event"] for one in logs if "deprecated" in str(one)] == ["api_server_warning"]
 
 
-@pytest.mark.covers("C70")
+@pytest.mark.covers("EC70")
 @pytest.mark.parametrize("stripped", [False, True])
 async def test_our_own_slices_are_never_read_as_local_endpoints(*, stripped: bool) -> None:
     name = "crdt-replicator.cart.mesa-1q7xk2"
@@ -589,7 +589,7 @@ async def test_our_own_slices_are_never_read_as_local_endpoints(*, stripped: boo
         assert len(kube.cluster.owned(CART)) == 1
 
 
-@pytest.mark.covers("C70")
+@pytest.mark.covers("EC70")
 async def test_slices_of_another_importer_are_never_read_as_local_endpoints() -> None:
     async with running_backend() as kube:
         await kube.cluster.wait_synced()

@@ -193,7 +193,7 @@ async def test_a_delete_without_a_uid_succeeds() -> None:
         assert backend.memory.objects["endpointslices"] == {}
 
 
-@pytest.mark.covers("C69")
+@pytest.mark.covers("EC69")
 async def test_a_write_to_a_missing_namespace_sends_no_request_until_it_exists() -> None:
     late = ServiceKey("late", "pay")
     async with running_backend() as backend:
@@ -210,7 +210,7 @@ async def test_a_write_to_a_missing_namespace_sends_no_request_until_it_exists()
         assert await write(backend, "10.9.0.1", key=late) == 1
 
 
-@pytest.mark.covers("C69")
+@pytest.mark.covers("EC69")
 async def test_writes_to_a_terminating_namespace_wait_until_it_is_recreated() -> None:
     async with running_backend() as backend:
         await backend.cluster.wait_synced()
@@ -277,6 +277,7 @@ async def test_a_422_is_not_retryable_and_does_not_block_other_writes() -> None:
         assert await write(backend, "10.9.0.1", key=CART) == 1
 
 
+@pytest.mark.covers("P42")
 async def test_a_throttled_write_reports_retry_after() -> None:
     async with running_backend() as backend:
         await backend.cluster.wait_synced()

@@ -1,6 +1,6 @@
 """Real TLS listeners and dialers on loopback: authentication, errors and frame limits.
 
-These tests cover the edge cases C51, C57, C61 and C63.
+These tests cover the edge cases EC51, EC57, EC61 and EC63.
 """
 
 from __future__ import annotations
@@ -299,7 +299,7 @@ async def test_draining_answers_503_with_connection_close(harness: TlsHarness) -
     assert (answer.status, answer.code, answer.headers["connection"]) == (503, "draining", "close")
 
 
-# ---- identity (C57, C51) -------------------------------------------------------------------------
+# ---- identity (EC57, EC51) -----------------------------------------------------------------------
 
 
 def without_names(ca: Authority) -> Issued:
@@ -310,6 +310,7 @@ def named(*values: x509.GeneralName) -> Callable[[Authority], Issued]:
     return lambda ca: changed(pair(ca), ca, instead=[names(*values)])
 
 
+@pytest.mark.covers("EC57")
 @pytest.mark.parametrize(
     "made",
     [
@@ -331,6 +332,7 @@ async def test_a_certificate_without_a_usable_identity_returns_403(
     assert not harness.links
 
 
+@pytest.mark.covers("EC57")
 async def test_a_certificate_of_another_cluster_returns_403(harness: TlsHarness) -> None:
     answer = await harness.ask(await harness.listen(), request(), pair(harness.ca, "tundra"))
     assert (answer.status, answer.code) == (403, "identity_mismatch")
@@ -358,8 +360,9 @@ async def test_an_aborted_link_keeps_its_byte_counter(harness: TlsHarness) -> No
     assert link.bytes_sent >= before > 0
 
 
+@pytest.mark.covers("EC51")
 async def test_two_clustersets_with_one_ca_reject_each_other(harness: TlsHarness) -> None:
-    """Both sides detect the mismatch from the certificates alone (C51)."""
+    """Both sides detect the mismatch from the certificates alone (EC51)."""
     other = Authority("staging", harness.ca.certificate, harness.ca.key)
     issued = issue(other, "fjord-stg", ["127.0.0.1"], now())
     folder = harness.folder / "staging"
@@ -382,7 +385,7 @@ def live_tls_of(folder: Path, ca: Authority, issued: Issued, who: PeerIdentity) 
     return LiveTls(tls_files(folder), who, now)
 
 
-# ---- TLS verification (C61) ----------------------------------------------------------------------
+# ---- TLS verification (EC61) ---------------------------------------------------------------------
 
 
 class UnvalidatedTls(LiveTls):
@@ -411,6 +414,7 @@ def without_authority_key_id(ca: Authority) -> Issued:
     return changed(pair(ca), ca, without=[x509.AuthorityKeyIdentifier])
 
 
+@pytest.mark.covers("EC61")
 @pytest.mark.parametrize(
     ("made", "code", "words"),
     [
@@ -456,6 +460,7 @@ async def test_an_untrusted_client_ca_is_reported_as_a_trust_problem(harness: Tl
     assert "trust" in str(error)
 
 
+@pytest.mark.covers("EC61")
 @pytest.mark.parametrize(
     ("made", "words"),
     [
@@ -677,7 +682,7 @@ async def test_the_dialer_ignores_proxy_environment_variables(
     assert proxied == []
 
 
-@pytest.mark.covers("C54")
+@pytest.mark.covers("EC54")
 async def test_a_peer_hostname_is_resolved_on_every_dial(
     harness: TlsHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -792,6 +797,7 @@ def memory_below(limit: int) -> Iterator[None]:
         tracemalloc.stop()
 
 
+@pytest.mark.covers("EC63")
 @pytest.mark.parametrize("size", [(1 << 16) + 1, (1 << 16) + 200, 1 << 25])
 async def test_the_frame_limit_applies_to_the_decompressed_size(
     harness: TlsHarness, size: int
@@ -805,6 +811,7 @@ async def test_the_frame_limit_applies_to_the_decompressed_size(
     assert (await closed(harness.links[0])).close_code == 1009
 
 
+@pytest.mark.covers("EC63")
 async def test_the_dialer_also_limits_the_decompressed_size(harness: TlsHarness) -> None:
     listener = await harness.listen()
     dialer = TlsDialer(harness.live("fjord"), now, max_frame=1 << 16)
@@ -815,6 +822,7 @@ async def test_the_dialer_also_limits_the_decompressed_size(harness: TlsHarness)
     assert (await closed(ours)).close_code == 1009
 
 
+@pytest.mark.covers("EC63")
 async def test_messages_are_decompressed_only_as_they_are_consumed(harness: TlsHarness) -> None:
     """One read of the socket can bring hundreds of small messages that inflate to the limit."""
     taken = 0

@@ -1,4 +1,4 @@
-"""Certificates and bundles that change while agents run (cases C59 and C62)."""
+"""Certificates and bundles that change while agents run (cases EC59 and EC62)."""
 
 from __future__ import annotations
 
@@ -101,10 +101,11 @@ def pem(*issued: Issued | Authority) -> bytes:
     return certificates_pem([item.certificate for item in issued])
 
 
+@pytest.mark.covers("EC59")
 async def test_the_old_key_pair_is_served_until_both_new_files_match(
     clusters: TwoClusters, ca: Authority
 ) -> None:
-    """No handshake fails meanwhile, and one reload error is counted (C59)."""
+    """No handshake fails meanwhile, and one reload error is counted (EC59)."""
     old, new = await clusters.connect_both_ways(), pair(ca, "mesa")
     mesa = clusters.live["mesa"]
     clusters.put("mesa", certificate=pem(new))
@@ -162,7 +163,7 @@ async def test_a_link_is_trusted_until_it_expires_or_its_ca_leaves_the_bundle(
     await link.close()
 
 
-@pytest.mark.covers("P39")
+@pytest.mark.covers("P39", "P56")
 async def test_a_revoked_key_loses_its_link_and_cannot_reconnect(clusters: TwoClusters) -> None:
     """The revocation applies even while the other TLS files are invalid."""
     await clusters.connect_both_ways()
@@ -248,11 +249,12 @@ async def test_a_certificate_of_another_cluster_or_ca_is_not_loaded(
     await clusters.connect_both_ways()
 
 
+@pytest.mark.covers("EC62")
 @pytest.mark.parametrize("order", list(permutations(range(3))))
 async def test_ca_rotation_fails_no_handshake_in_any_file_order(
     clusters: TwoClusters, ca: Authority, order: tuple[int, ...]
 ) -> None:
-    """Add the new CA, replace the certificates, then remove the old CA (C62)."""
+    """Add the new CA, replace the certificates, then remove the old CA (EC62)."""
     new_ca = authority()
     mesa, fjord = pair(new_ca, "mesa"), pair(new_ca, "fjord")
     steps: list[list[tuple[str, dict[str, bytes]]]] = [
@@ -280,6 +282,7 @@ async def test_ca_rotation_fails_no_handshake_in_any_file_order(
     assert clusters.live["fjord"].credentials.roots == (new_ca.certificate,)
 
 
+@pytest.mark.covers("EC62")
 async def test_an_expired_ca_in_the_bundle_is_harmless(
     clusters: TwoClusters, ca: Authority
 ) -> None:
@@ -289,6 +292,7 @@ async def test_an_expired_ca_in_the_bundle_is_harmless(
     await clusters.connect_both_ways()
 
 
+@pytest.mark.covers("EC62")
 @pytest.mark.parametrize(
     "quirk",
     [

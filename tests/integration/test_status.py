@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
+import pytest
+
 from replicator.api.findings import assess
 from tests.integration.agent_harness import WITH_STANDBY, AgentHarness
 from tests.support.virtual_loop import in_virtual_time
@@ -22,6 +24,7 @@ async def churn(agents: AgentHarness) -> None:
         await agents.clock.sleep(0.2)
 
 
+@pytest.mark.covers("P63")
 @in_virtual_time
 async def test_status_stays_converged_under_churn_and_names_a_frozen_peer(
     tmp_path: Path,

@@ -180,6 +180,7 @@ async def test_a_leader_without_its_api_server_replicates_but_goes_stale_until_i
         assert (await agents.query("mesa-a", "status"))["findings"] == []
 
 
+@pytest.mark.covers("P32")
 @in_virtual_time
 async def test_a_leader_that_alone_is_cut_off_yields_to_its_successor_and_exits_later(tmp_path):
     async with AgentHarness(tmp_path, WITH_STANDBY) as agents:

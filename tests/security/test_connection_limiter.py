@@ -70,7 +70,7 @@ async def open_idle_connections(stack: AsyncExitStack, address: tuple[str, int])
     await asyncio.sleep(0.1)
 
 
-@pytest.mark.covers("P61")
+@pytest.mark.covers("P61", "T9")
 async def test_peer_connects_despite_thousands_of_idle_connections(
     stack: AsyncExitStack, tmp_path: Path
 ) -> None:
@@ -89,7 +89,7 @@ async def test_peer_connects_despite_thousands_of_idle_connections(
     await link.close()
 
 
-@pytest.mark.covers("P61")
+@pytest.mark.covers("P61", "T9")
 @pytest.mark.parametrize("name", HTTP)
 async def test_http_listeners_respond_despite_thousands_of_idle_connections(
     stack: AsyncExitStack, name: str
@@ -184,7 +184,7 @@ async def leaked_bytes(attempt: Callable[[], Awaitable[None]]) -> int:
         gc.enable()
 
 
-@pytest.mark.covers("P61")
+@pytest.mark.covers("P61", "T9")
 @pytest.mark.parametrize("payload", [b"", b"GET / HTTP/1.1\r\n\r\n", None])
 async def test_failed_inbound_handshakes_do_not_leak_memory(
     stack: AsyncExitStack, tmp_path: Path, payload: bytes | None
@@ -266,7 +266,7 @@ async def test_closed_links_do_not_leak_memory(
     assert await leaked_bytes(open_and_close) < 10 * 32 << 10
 
 
-@pytest.mark.covers("P58")
+@pytest.mark.covers("P58", "T5")
 async def test_dialer_rejects_an_endless_http_response(
     stack: AsyncExitStack, tmp_path: Path
 ) -> None:

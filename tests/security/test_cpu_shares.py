@@ -124,7 +124,7 @@ async def discard_frames(link: Link) -> None:
             await link.receive()
 
 
-@pytest.mark.covers("P58")
+@pytest.mark.covers("P58", "T5")
 @in_virtual_time
 async def test_flood_of_snapshot_requests_barely_delays_other_peers() -> None:
     """Eight links send requests continuously, and each response takes 20 ms to build."""
@@ -156,7 +156,7 @@ async def test_flood_of_snapshot_requests_barely_delays_other_peers() -> None:
             task.cancel()
 
 
-@pytest.mark.covers("P58")
+@pytest.mark.covers("P58", "T5")
 @in_virtual_time
 async def test_flood_of_expensive_frames_barely_delays_other_peers() -> None:
     """Eight links send frames continuously, and each frame takes 20 ms to handle."""

@@ -70,7 +70,7 @@ class AgentMesh:
         assert self.members["tundra"].visible_addresses("fjord") == [address]
 
 
-@pytest.mark.covers("P32")
+@pytest.mark.covers("P32", "T1")
 @in_virtual_time
 async def test_duplicate_agents_report_a_rival_writer_and_the_survivor_wins() -> None:
     async with AsyncExitStack() as stack, asyncio.TaskGroup() as group:

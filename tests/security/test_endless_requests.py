@@ -147,7 +147,7 @@ async def send_until_closed(writer: asyncio.StreamWriter, stream: Iterator[bytes
     return taken
 
 
-@pytest.mark.covers("P61")
+@pytest.mark.covers("P61", "T9")
 @pytest.mark.parametrize("to", ["peers", "health", "operators"])
 async def test_endless_requests_are_cut_off_while_replication_continues(
     agents: TlsAgents, caplog: pytest.LogCaptureFixture, to: str
@@ -204,7 +204,7 @@ SLOW_STREAMS: dict[str, Callable[[], Iterator[bytes]]] = {
 }
 
 
-@pytest.mark.covers("P61")
+@pytest.mark.covers("P61", "T9")
 @pytest.mark.parametrize("greets", [False, True])
 async def test_link_that_never_completes_a_message_is_closed_on_time(
     agents: TlsAgents, *, greets: bool

@@ -35,6 +35,7 @@ def forged_adverts(count: int) -> list[m.Heads]:
     return [m.Heads(tuple(rows[at : at + 1000])) for at in range(0, count, 1000)]
 
 
+@pytest.mark.covers("P53")
 def test_flood_of_forged_origins_is_bounded_and_does_not_block_real_ones() -> None:
     mesh = ReplicaMesh("fjord", "mesa")
     mesh["mesa"].publish("10.40.1.4")
@@ -67,7 +68,7 @@ def test_relay_with_more_origins_than_the_claim_limit_is_fully_synced() -> None:
     assert set(mesh["fjord"].replica.remotes) == set(authors)
 
 
-@pytest.mark.covers("P53")
+@pytest.mark.covers("P53", "T6")
 @settings(max_examples=30, deadline=None)
 @given(
     st.lists(
@@ -101,7 +102,7 @@ def test_forged_adverts_do_not_affect_convergence(
         assert remote.supply.highest == remote.version
 
 
-@pytest.mark.covers("P53")
+@pytest.mark.covers("P53", "T6")
 @pytest.mark.parametrize("ahead", [Version(1, 2**62), Version(7, 1)])
 def test_unproven_advert_does_not_replace_a_working_source(ahead: Version) -> None:
     mesh = ReplicaMesh("fjord", "mesa")
@@ -177,7 +178,7 @@ said = st.tuples(
 )
 
 
-@pytest.mark.covers("P60")
+@pytest.mark.covers("P60", "T4")
 @example(1, [(0, 40, 200, True)] * 5)
 @given(st.integers(1, 3), st.lists(said, min_size=1, max_size=5))
 def test_staged_data_of_forged_origins_is_bounded_and_freed_on_disconnect(

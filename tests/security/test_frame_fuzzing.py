@@ -209,7 +209,7 @@ class FuzzedAgent:
 steps = st.tuples(st.integers(0, 14), messages, st.lists(damages, max_size=3))
 
 
-@pytest.mark.covers("P58")
+@pytest.mark.covers("P58", "T5")
 @given(st.lists(steps, max_size=8))
 def test_corrupted_frame_has_bounded_cost_and_closes_only_its_own_link(
     script: list[tuple[int, m.Message, list[Damage]]],

@@ -59,7 +59,7 @@ def test_head_signed_with_a_superseded_key_is_rejected_with_a_fix() -> None:
     assert "; give all agents of that cluster the same" in refusal.detail
 
 
-@pytest.mark.covers("P56")
+@pytest.mark.covers("P56", "T7")
 @settings(max_examples=40, deadline=None)
 @given(
     st.sampled_from(["key_succeeded", "certificate_ended", "key_refused"]),
@@ -128,6 +128,7 @@ def test_owner_with_a_new_key_overrides_state_signed_with_its_stolen_key() -> No
     assert mesh["fjord"].remote("mesa").version > Version(7, TOP)
 
 
+@pytest.mark.covers("P56")
 def test_expired_operator_key_cannot_sign_a_backdated_decision() -> None:
     mesh = ReplicaMesh("fjord", "mesa")
     for node in mesh.nodes.values():
@@ -167,6 +168,7 @@ def test_decision_expires_everywhere_with_its_operator_certificate() -> None:
     assert all(node.replica.decisions.table == {} for node in mesh.nodes.values())
 
 
+@pytest.mark.covers("T7")
 def test_decisions_expiring_with_their_certificate_are_reported_a_month_ahead() -> None:
     mesh, day = ReplicaMesh("fjord", "mesa"), 86400 * 10**9
     mesh.connect("fjord", "mesa")
@@ -243,6 +245,7 @@ def test_renewed_intermediate_ca_replaces_the_cached_chain(
     assert node.visible_addresses("mesa") == ["10.40.1.5"]
 
 
+@pytest.mark.covers("P56")
 def test_revoked_key_cannot_evade_revocation_by_signature_malleability() -> None:
     """Anyone can turn a valid ECDSA signature (r, s) into the valid signature (r, n - s)."""
     root = authority()

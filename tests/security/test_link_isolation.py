@@ -98,7 +98,7 @@ class FailingDialer:
         return await self.dialer.dial(url, cluster, timeout)
 
 
-@pytest.mark.covers("P51")
+@pytest.mark.covers("P51", "T1")
 @pytest.mark.parametrize("dialled", [True, False], ids=["dialled", "accepted"])
 async def test_exception_while_handling_a_frame_closes_only_that_link(
     agents: LinkedAgents, *, dialled: bool
@@ -133,7 +133,7 @@ async def test_exception_while_handling_a_frame_closes_only_that_link(
     assert not any(task.done() for task in agents.tasks)
 
 
-@pytest.mark.covers("P51")
+@pytest.mark.covers("P51", "T1")
 async def test_exception_while_dialling_is_retried_and_spares_other_links(
     agents: LinkedAgents,
 ) -> None:

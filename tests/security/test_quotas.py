@@ -69,7 +69,7 @@ def cut(chunk: m.Transfer, size: int) -> list[m.Transfer]:
     return found or [chunk]
 
 
-@pytest.mark.covers("P57")
+@pytest.mark.covers("P57", "T4")
 @settings(max_examples=150, deadline=None)
 @given(st.lists(st.lists(services, max_size=6), min_size=1, max_size=6), st.integers(1, 50))
 def test_state_within_the_owners_quota_is_accepted_by_replicas_in_any_chunks(
@@ -116,7 +116,7 @@ def test_namespace_that_exceeds_the_quota_leaves_room_for_others(crowd: list[End
     assert writer.own.left_out == {sandbox.key}
 
 
-@pytest.mark.covers("P57")
+@pytest.mark.covers("P57", "T4")
 def test_namespace_full_of_tombstones_leaves_room_for_others() -> None:
     """Whose pods were replaced then had no endpoints elsewhere."""
     writer, api = author(Quota(elements=400)), ServiceKey("payments", "api")
@@ -168,7 +168,7 @@ def offer(follower: RemoteOrigin, writer: ScriptedOrigin, size: int, times: int)
     return None
 
 
-@pytest.mark.covers("P60")
+@pytest.mark.covers("P53", "P60", "T4")
 @settings(max_examples=150, deadline=None)
 @given(
     st.lists(st.lists(services, max_size=8), min_size=1, max_size=8),
@@ -191,6 +191,7 @@ def test_replica_never_commits_state_that_exceeds_the_quota(
             assert fits == (code is None)
 
 
+@pytest.mark.covers("P60")
 def test_peer_over_quota_keeps_its_link_and_its_last_valid_state() -> None:
     mesh = ReplicaMesh("fjord")
     mesh["fjord"].publish()

@@ -43,7 +43,7 @@ rows = st.builds(
 )
 
 
-@pytest.mark.covers("P62")
+@pytest.mark.covers("P62", "T1")
 @settings(max_examples=300, deadline=None)
 @given(st.lists(st.lists(rows, min_size=1, max_size=5), min_size=1, max_size=5))
 @example(

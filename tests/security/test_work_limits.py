@@ -89,7 +89,7 @@ def allocated(work: Callable[[], object]) -> tuple[int, int]:
     return held, peak
 
 
-@pytest.mark.covers("P58")
+@pytest.mark.covers("P58", "T5")
 @given(st.sampled_from([b"\x90", b"\x80", b"\x01", b"\xa0", b"\x91\x01"]), st.integers(1, 60))
 @settings(max_examples=60, deadline=None)
 def test_validating_an_entry_allocates_in_proportion_to_its_size(
@@ -138,7 +138,7 @@ def test_trust_store_does_not_retain_extra_certificates_of_a_chain() -> None:
     assert held < len(others) * 8192
 
 
-@pytest.mark.covers("P58")
+@pytest.mark.covers("P58", "T5")
 def test_one_change_to_a_large_origin_does_not_copy_its_index() -> None:
     """A multi-chunk transfer prepares its changes in a fork of the visible index."""
     elements = OriginSet()
@@ -192,7 +192,7 @@ def test_checking_a_held_withdrawal_does_not_scan_the_others() -> None:
     assert CountingKey.compared < 20
 
 
-@pytest.mark.covers("P58")
+@pytest.mark.covers("P58", "T5")
 def test_out_of_order_chunk_does_not_rebuild_the_origin() -> None:
     """A peer can start a transfer with entries that are newer than the head it sends next."""
     mesh = ReplicaMesh("fjord")
@@ -337,7 +337,7 @@ def test_answer_to_a_remote_query_stops_growing_at_the_size_limit() -> None:
     assert ANSWER_LIMIT < len(body) < 2 * ANSWER_LIMIT
 
 
-@pytest.mark.covers("P58")
+@pytest.mark.covers("P58", "T5")
 def test_unread_answers_to_remote_queries_use_bounded_memory() -> None:
     mesh = ReplicaMesh("fjord")
     asker = ScriptedPeer(mesh["fjord"], "mesa")
@@ -352,7 +352,7 @@ def test_unread_answers_to_remote_queries_use_bounded_memory() -> None:
     assert sum(map(len, session.take_outbox())) < 5 << 20
 
 
-@pytest.mark.covers("P58")
+@pytest.mark.covers("P58", "T5")
 def test_stray_slice_with_our_labels_adds_little_planning_memory() -> None:
     """Matching the stray slice against every port set must not multiply the cost of a plan."""
     stated = [Endpoint("10.0.0.1", (Port("http", number),)) for number in range(1, 201)]

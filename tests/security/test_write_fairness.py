@@ -95,7 +95,7 @@ class ImportingAgent:
         return longest
 
 
-@pytest.mark.covers("P58")
+@pytest.mark.covers("P58", "T5")
 @in_virtual_time
 async def test_thousands_of_problems_of_one_kind_do_not_hide_another_kind() -> None:
     fjord = ImportingAgent(0)
@@ -108,7 +108,7 @@ async def test_thousands_of_problems_of_one_kind_do_not_hide_another_kind() -> N
     assert shown[-1]["message"].startswith("3980 more")
 
 
-@pytest.mark.covers("P58")
+@pytest.mark.covers("P58", "T5")
 @pytest.mark.parametrize("many", [40, 400])
 @pytest.mark.parametrize("planning", [0.0003, 0.005])
 def test_mass_churn_in_one_cluster_does_not_delay_writes_for_another(
@@ -135,7 +135,7 @@ def test_mass_churn_in_one_cluster_does_not_delay_writes_for_another(
     run()
 
 
-@pytest.mark.covers("P58")
+@pytest.mark.covers("P58", "T5")
 @pytest.mark.parametrize("whose", ["mesa", ""], ids=["remote", "local"])
 def test_mass_churn_in_one_namespace_does_not_delay_writes_for_another(
     whose: str,
@@ -175,7 +175,7 @@ async def test_initial_sync_does_not_delay_live_changes() -> None:
         task.cancel()
 
 
-@pytest.mark.covers("P51")
+@pytest.mark.covers("P51", "T1")
 @in_virtual_time
 async def test_exception_in_one_service_does_not_block_writes_of_others() -> None:
     fjord = ImportingAgent(0)
@@ -193,7 +193,7 @@ async def test_exception_in_one_service_does_not_block_writes_of_others() -> Non
         task.cancel()
 
 
-@pytest.mark.covers("P58")
+@pytest.mark.covers("P58", "T5")
 @in_virtual_time
 async def test_write_failures_of_deleted_services_are_not_retained() -> None:
     """A peer can keep creating services with new names."""

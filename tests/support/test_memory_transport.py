@@ -84,6 +84,7 @@ async def test_nobody_dials_across_a_cut_of_either_direction() -> None:
     await network.dialer(identity("fjord")).dial("https://memory:1", "mesa", 1.0)
 
 
+@pytest.mark.covers("P18")
 async def test_a_firewall_stops_dials_in_one_direction_and_no_link() -> None:
     network = MemoryNetwork()
     ours, theirs = await ends(network)

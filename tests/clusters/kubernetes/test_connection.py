@@ -52,6 +52,7 @@ def swap(link: Path, content: str) -> None:
     fresh.rename(link)
 
 
+@pytest.mark.covers("EC14")
 async def test_a_token_file_is_reloaded_every_60_seconds(tmp_path: Path, clock: FakeClock) -> None:
     swap(tmp_path / "token", "tok-1")
     connection = connect(write(tmp_path / "c", kubeconfig({"tokenFile": "token"})), clock)
@@ -64,6 +65,7 @@ async def test_a_token_file_is_reloaded_every_60_seconds(tmp_path: Path, clock: 
     assert await token_of(connection) == "tok-2"
 
 
+@pytest.mark.covers("EC14")
 async def test_a_rejected_token_is_reloaded_immediately(tmp_path: Path, clock: FakeClock) -> None:
     swap(tmp_path / "token", "tok-1")
     connection = connect(write(tmp_path / "c", kubeconfig({"tokenFile": "token"})), clock)
@@ -205,6 +207,7 @@ async def test_a_plugin_runs_again_before_its_credential_expires(
     assert await token_of(connection) == "tok-2"
 
 
+@pytest.mark.covers("EC14")
 async def test_a_failing_plugin_raises_and_is_retried(tmp_path: Path, clock: FakeClock) -> None:
     gate = tmp_path / "open"
     code = (
@@ -369,6 +372,7 @@ async def test_insecure_skip_tls_verify_disables_verification(
     assert route.tls.verify_mode is ssl.CERT_NONE
 
 
+@pytest.mark.covers("EC15")
 async def test_the_proxy_choice_is_logged_without_the_password(
     tmp_path: Path, clock: FakeClock
 ) -> None:

@@ -117,6 +117,7 @@ async def test_plugin_cluster_info_omits_unset_fields() -> None:
     assert json.loads(credential.token)["spec"]["cluster"] == {"server": "https://api.test"}
 
 
+@pytest.mark.covers("EC14")
 async def test_a_failing_plugins_stderr_is_truncated_and_redacted() -> None:
     code = f"import sys; sys.stderr.write('no login: {JWT} ' + 'x' * 900); sys.exit(1)"
     with pytest.raises(CredentialsError) as raised:

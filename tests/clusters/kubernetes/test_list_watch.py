@@ -137,6 +137,7 @@ def test_the_first_request_is_a_consistent_paginated_list(driver: Driver) -> Non
     assert driver.machine.last_event_age(driver.now) is None
 
 
+@pytest.mark.covers("EC09")
 def test_no_list_requests_resource_version_zero(driver: Driver) -> None:
     queries = [driver.expect_list().query]
     driver.list("7000")
@@ -345,6 +346,7 @@ def test_a_watch_requests_bookmarks_and_a_timeout(driver: Driver) -> None:
     }
 
 
+@pytest.mark.covers("EC01")
 def test_a_silent_watch_is_resumed_5_seconds_after_its_timeout(
     driver: Driver,
 ) -> None:
@@ -363,6 +365,7 @@ def test_a_silent_watch_is_resumed_5_seconds_after_its_timeout(
     assert driver.machine.counters[Series(Count.STALLS)] == 1
 
 
+@pytest.mark.covers("EC01")
 def test_a_watch_silent_past_its_deadline_is_reported(driver: Driver) -> None:
     driver.watching()
     driver.now += 300
@@ -408,6 +411,7 @@ def test_error_responses_do_not_make_the_view_current(driver: Driver) -> None:
     assert driver.machine.outdated_seconds(driver.now) == driver.now
 
 
+@pytest.mark.covers("EC02")
 def test_an_expired_resource_version_triggers_an_immediate_relist(driver: Driver) -> None:
     driver.watching("4100")
     for event in WatchDecoder().feed((CASES / "gone.jsonl").read_bytes()):
@@ -441,6 +445,7 @@ def test_repeated_410_after_fresh_lists_backs_off(driver: Driver) -> None:
     assert driver.now - now > 60
 
 
+@pytest.mark.covers("EC04")
 @pytest.mark.parametrize("line", [1, 2, 3, 4, 5, 6])
 def test_watch_errors_other_than_410_resume_from_the_same_version(
     line: int, driver: Driver
@@ -464,6 +469,7 @@ def test_watch_errors_other_than_410_resume_from_the_same_version(
     assert driver.machine.version == "500"
 
 
+@pytest.mark.covers("EC04")
 def test_a_forbidden_watch_names_the_rbac_rule_without_shared_backoff(driver: Driver) -> None:
     driver.watching()
     driver.event(ErrorStatus(ApiStatus(403, "Forbidden", "no")))
@@ -518,6 +524,7 @@ def test_a_forbidden_list_names_the_verb_and_discards_its_pages(driver: Driver) 
     assert driver.expect_list().query == {"limit": "500"}
 
 
+@pytest.mark.covers("EC07")
 def test_a_broken_stream_is_resumed_immediately(driver: Driver) -> None:
     driver.watching("500")
     driver.machine.ended(driver.now, clean=False)
@@ -621,6 +628,7 @@ def test_invalid_utf8_in_a_watch_triggers_a_relist(driver: Driver) -> None:
     assert driver.relists(Relist.WATCH_USELESS) == 1
 
 
+@pytest.mark.covers("EC05")
 def test_an_oversized_watch_line_schedules_a_relist_and_keeps_watching(
     driver: Driver,
 ) -> None:
@@ -663,6 +671,7 @@ def test_repeated_oversized_watch_lines_back_off_their_relists(
 # ---- periodic relists and rewound resource versions --------------------------------------------
 
 
+@pytest.mark.covers("EC10")
 def test_a_full_relist_happens_within_ten_minutes(driver: Driver) -> None:
     driver.list("1200")
     listed = driver.now
@@ -697,6 +706,7 @@ def test_a_due_periodic_relist_precedes_the_next_watch(driver: Driver) -> None:
     assert driver.relists(Relist.AUDIT) == 1
 
 
+@pytest.mark.covers("EC10")
 def test_a_second_version_too_large_error_triggers_an_immediate_relist(driver: Driver) -> None:
     driver.list("1200")
     assert driver.expect_watch() == "1200"
@@ -743,6 +753,7 @@ def test_version_too_large_on_a_list_only_backs_off(driver: Driver) -> None:
 # ---- API server outages ------------------------------------------------------------------------
 
 
+@pytest.mark.covers("EC13")
 def test_watchers_share_one_backoff_in_an_outage_and_resume_without_lists() -> None:
     rng = Random(3)
     server = BackOff(SETTINGS, rng)

@@ -12,6 +12,7 @@ PROXY = "http://192.0.2.99:3128"
 LIST = "10.96.0.0/12,.svc,.cluster.local"
 
 
+@pytest.mark.covers("EC15")
 def test_a_server_matched_by_no_proxy_is_reached_directly() -> None:
     environ = {"HTTPS_PROXY": PROXY, "NO_PROXY": LIST}
 

@@ -71,12 +71,14 @@ def test_an_object_without_metadata_is_still_an_event(body: dict[str, Any]) -> N
     )
 
 
+@pytest.mark.covers("EC11")
 def test_bookmarks_carry_only_a_resource_version() -> None:
     events = decode((CASES / "bookmarks.jsonl").read_bytes())
 
     assert events[1:] == [Bookmark("4150"), Bookmark("4190"), Bookmark(None)]
 
 
+@pytest.mark.covers("EC02")
 def test_an_expired_status_decodes_as_an_error() -> None:
     added, gone = decode((CASES / "gone.jsonl").read_bytes())
 
@@ -100,6 +102,7 @@ def test_an_error_event_without_a_status_has_no_code() -> None:
     assert event.status.code is None
 
 
+@pytest.mark.covers("EC04")
 def test_each_kind_of_error_line_is_classified() -> None:
     throttled, internal, wordy, unknown, empty, bare = (
         one(text) for text in (CASES / "refusals.jsonl").read_bytes().splitlines()
@@ -147,6 +150,7 @@ def test_blank_lines_and_carriage_returns_are_ignored() -> None:
     )
 
 
+@pytest.mark.covers("EC07")
 def test_a_truncated_last_line_is_dropped() -> None:
     cut = b'{"type":"MODIFIED","object":{"metadata":{"name":"cart-aa1","resourceVersion":"77"'
 
@@ -154,6 +158,7 @@ def test_a_truncated_last_line_is_dropped() -> None:
     assert decode(line("ADDED", name="a"), cut) == decode(line("ADDED", name="a"))
 
 
+@pytest.mark.covers("EC07")
 def test_a_complete_last_line_needs_no_newline() -> None:
     assert decode(line("BOOKMARK", resourceVersion="78")[:-1]) == [Bookmark("78")]
 
@@ -177,6 +182,7 @@ def test_a_line_of_exactly_the_size_limit_is_decoded() -> None:
     assert decode(text, limit=len(text) - 2) == [LineTooLong(None, "a")]
 
 
+@pytest.mark.covers("EC05")
 def test_an_oversized_line_is_named_and_skipped() -> None:
     small = line("ADDED", namespace="shop", name="cart")
     huge = line("ADDED", name="cart-huge", namespace="shop", annotations={"x": "y" * 5000})

@@ -62,6 +62,7 @@ def assert_settles(sim):
     assert sim.writes(leader)
 
 
+@pytest.mark.covers("P33")
 @pytest.mark.parametrize("seed", range(20))
 def test_two_agents_never_publish_in_one_epoch(seed):
     sim = run_with_faults(seed)

@@ -93,6 +93,7 @@ def test_a_good_export_is_valid_ready_and_without_conflict() -> None:
     }
 
 
+@pytest.mark.covers("K8")
 @pytest.mark.parametrize(
     ("standing", "why"),
     [
@@ -123,6 +124,7 @@ def test_an_export_that_is_not_published_yet_is_pending(exports: dict[str, Any])
     )
 
 
+@pytest.mark.covers("K7")
 def test_every_export_reports_a_conflict_until_it_is_resolved() -> None:
     both = {"mesa": export(1), "fjord": export(2, ports=[GRPC], sessionAffinity="ClientIP")}
     for cluster in both:

@@ -33,6 +33,7 @@ def by_client(seconds: int) -> dict[str, Any]:
 # ---- precedence --------------------------------------------------------------------------------
 
 
+@pytest.mark.covers("K5")
 @pytest.mark.parametrize(
     ("mesa", "tundra", "oldest"),
     [
@@ -288,6 +289,7 @@ PORTS: Table = [
 ]
 
 
+@pytest.mark.covers("K6")
 @pytest.mark.parametrize(
     ("older", "younger", "union", "of_older", "of_younger"),
     [row[1:] for row in PORTS],

@@ -57,6 +57,7 @@ def served(found: Merged | None, cluster: str) -> tuple[set[Port], frozenset[str
     return {port for port in found.ports if port.name in names}, names
 
 
+@pytest.mark.covers("K6")
 @given(exports, st.randoms(use_true_random=False))
 def test_any_order_of_exports_gives_the_same_result(
     given_exports: dict[str, ExportedService], rng: Any
@@ -66,6 +67,7 @@ def test_any_order_of_exports_gives_the_same_result(
     assert merge(dict(shuffled)) == merge(given_exports)
 
 
+@pytest.mark.covers("K6")
 @given(exports, properties, endpoint_sets)
 def test_a_younger_export_never_changes_what_an_older_one_serves(
     given_exports: dict[str, ExportedService], fields: dict[str, Any], endpoints: list[Endpoint]
@@ -85,7 +87,7 @@ def test_a_younger_export_never_changes_what_an_older_one_serves(
         )
 
 
-@pytest.mark.covers("P59")
+@pytest.mark.covers("K6", "P59", "T8")
 @given(exports, st.one_of(st.none(), st.integers(0, 3)), properties, endpoint_sets)
 def test_a_late_export_cannot_change_an_established_service(
     given_exports: dict[str, ExportedService],
@@ -109,6 +111,7 @@ def test_a_late_export_cannot_change_an_established_service(
         )
 
 
+@pytest.mark.covers("K6")
 @given(exports)
 def test_merged_ports_are_valid_for_one_service_and_all_have_a_source(
     given_exports: dict[str, ExportedService],
@@ -129,6 +132,7 @@ def test_merged_ports_are_valid_for_one_service_and_all_have_a_source(
     assert not messages(()) + reasons(())
 
 
+@pytest.mark.covers("K6")
 @given(exports, endpoint_sets)
 def test_endpoints_keep_their_address_and_lose_at_most_ports(
     given_exports: dict[str, ExportedService], endpoints: list[Endpoint]
@@ -152,6 +156,7 @@ names = st.sampled_from(
 )
 
 
+@pytest.mark.covers("K6")
 @given(st.dictionaries(names, json_values), st.one_of(st.none(), st.text(max_size=30)))
 def test_arbitrary_remote_export_fields_never_fail_the_merge(
     fields: dict[str, Any], created_at: str | None

@@ -223,6 +223,7 @@ def test_a_younger_conflicting_export_updates_only_the_import() -> None:
     assert done == ["update ServiceImport", "update ServiceImport status"]
 
 
+@pytest.mark.covers("K11")
 def test_unexported_labels_are_removed_and_foreign_labels_are_kept() -> None:
     server = ImportStore()
     server.sync({"fjord": export(1, exportedLabels={"tier": "gold"})}, HERE)
@@ -334,6 +335,7 @@ def test_foreign_owners_and_server_defaults_cause_no_writes() -> None:
     assert "managedFields" not in _service(server)["metadata"]
 
 
+@pytest.mark.covers("K4")
 def test_a_second_ip_family_is_added_and_never_removed() -> None:
     server = ImportStore(families=("IPv4", "IPv6"))
     one, two = export(1, ipFamilies=["IPv4"]), export(1, ipFamilies=["IPv4", "IPv6"])

@@ -265,7 +265,7 @@ def test_an_object_without_a_name_is_refused_and_changes_nothing(
     assert found.services() == frozenset()
 
 
-@pytest.mark.covers("E11")
+@pytest.mark.covers("E11", "EC70")
 def test_unlabelled_and_imported_objects_are_listed_as_unassigned() -> None:
     found = catalog()
     found.upsert(slice_of("stray", entry("10.20.1.4"), service=None))
@@ -317,7 +317,7 @@ def test_a_slice_without_a_service_label_is_reported_once() -> None:
     assert found.upsert(mirrored).errors == (), "its controller left the label out on purpose"
 
 
-@pytest.mark.covers("M8")
+@pytest.mark.covers("EC70", "M8")
 def test_managed_slices_stay_owned_after_their_metadata_is_stripped() -> None:
     mine = own_slice()
     assert catalog().upsert(mine) == OWNED

@@ -15,7 +15,7 @@ from tests.clusters.makers import CART
 from tests.clusters.slices.slice_store import HTTP, SliceStore, endpoint, no, yes
 
 
-@pytest.mark.covers("C24")
+@pytest.mark.covers("EC24")
 def test_a_new_slice_has_its_labels_ports_and_explicit_conditions() -> None:
     (change,) = SliceStore().plan(
         {"mesa": [endpoint(0, ready=False, serving=True, terminating=True)]}
@@ -39,7 +39,7 @@ def test_a_new_slice_has_its_labels_ports_and_explicit_conditions() -> None:
     assert "ownerReferences" not in manifest["metadata"]
 
 
-@pytest.mark.covers("C28")
+@pytest.mark.covers("EC28")
 def test_source_clusters_families_and_port_sets_are_never_mixed() -> None:
     server = SliceStore()
     remote = {
@@ -71,7 +71,7 @@ def test_slice_names_are_stable_bounded_and_unique_per_key() -> None:
     assert change.name == "crdt-replicator.cart.mesa-g1f32k79341umtnb"
 
 
-@pytest.mark.covers("C68")
+@pytest.mark.covers("EC68")
 def test_converged_slices_need_no_further_writes() -> None:
     server = SliceStore()
     remote = {"mesa": [endpoint(number, hostname="db-0") for number in range(5)]}
@@ -79,7 +79,7 @@ def test_converged_slices_need_no_further_writes() -> None:
     assert [server.sync(remote) for _ in range(100)] == [[]] * 100
 
 
-@pytest.mark.covers("C68")
+@pytest.mark.covers("EC68")
 @pytest.mark.parametrize(
     "edit",
     [
@@ -113,7 +113,7 @@ def test_null_and_empty_port_lists_read_back_are_the_same() -> None:
     assert server.sync(remote) == []
 
 
-@pytest.mark.covers("C76")
+@pytest.mark.covers("EC76")
 @pytest.mark.parametrize(
     "edit",
     [
@@ -182,7 +182,7 @@ def test_an_update_keeps_foreign_labels_annotations_and_owners() -> None:
     assert "managedFields" not in metadata
 
 
-@pytest.mark.covers("C34")
+@pytest.mark.covers("EC34")
 def test_one_changed_endpoint_in_thirteen_slices_costs_one_write() -> None:
     server = SliceStore()
     many_endpoints = [endpoint(number) for number in range(1237)]
@@ -197,7 +197,7 @@ def test_one_changed_endpoint_in_thirteen_slices_costs_one_write() -> None:
     assert server.sync({"mesa": many_endpoints}) == []
 
 
-@pytest.mark.covers("C34")
+@pytest.mark.covers("EC34")
 def test_a_rolling_restart_never_repacks_unrelated_slices() -> None:
     server = SliceStore()
     many_endpoints = {number: endpoint(number) for number in range(1237)}
@@ -237,7 +237,7 @@ def test_new_endpoints_fill_existing_slices_and_empty_slices_are_deleted() -> No
     assert server.sync({}) == ["delete", "delete"]
 
 
-@pytest.mark.covers("C68")
+@pytest.mark.covers("EC68")
 def test_a_cluster_without_endpoints_gets_no_slice() -> None:
     assert SliceStore().plan({"mesa": []}) == []
 
@@ -251,7 +251,7 @@ def test_a_smaller_limit_moves_only_what_no_longer_fits() -> None:
     assert [len(item["endpoints"]) for item in server.objects.values()] == [3, 3]
 
 
-@pytest.mark.covers("C78")
+@pytest.mark.covers("EC78")
 def test_node_and_zone_are_omitted_and_the_pod_goes_to_an_annotation() -> None:
     remote = {"mesa": [endpoint(0, node="n-1", zone="zone-a", pod="cart-0")]}
     (change,) = SliceStore().plan(remote)
@@ -268,7 +268,7 @@ def test_an_oversized_pod_name_annotation_is_omitted() -> None:
     assert server.sync(remote) == []
 
 
-@pytest.mark.covers("C32")
+@pytest.mark.covers("EC32")
 def test_addresses_under_one_host_name_stay_one_endpoint() -> None:
     server = SliceStore()
     remote = {
@@ -375,7 +375,7 @@ def test_a_slice_of_the_wrong_family_is_replaced_under_another_name() -> None:
     assert server.sync(remote, no) == ["create"]
 
 
-@pytest.mark.covers("C72")
+@pytest.mark.covers("EC72")
 def test_copies_of_a_slice_are_deleted_once_and_the_original_stays() -> None:
     server = SliceStore()
     remote = {"mesa": [endpoint(0)]}
@@ -405,7 +405,7 @@ def test_a_managed_slice_without_a_source_cluster_is_left_alone() -> None:
     assert server.sync({}) == []
 
 
-@pytest.mark.covers("C79")
+@pytest.mark.covers("EC79")
 def test_no_endpoint_is_removed_while_its_cluster_is_incompletely_known() -> None:
     server = SliceStore(limit=2)
     remote = {"mesa": [endpoint(n, pod=f"p-{n}") for n in range(3)], "tundra": [endpoint(7)]}
@@ -423,7 +423,7 @@ def test_no_endpoint_is_removed_while_its_cluster_is_incompletely_known() -> Non
     assert server.sync({}) == ["delete", "delete"]
 
 
-@pytest.mark.covers("C79")
+@pytest.mark.covers("EC79")
 def test_an_incompletely_known_cluster_keeps_addresses_sharing_a_hostname() -> None:
     server = SliceStore()
     one, other = (endpoint(number, hostname="db-2") for number in (3, 4))
@@ -434,7 +434,7 @@ def test_an_incompletely_known_cluster_keeps_addresses_sharing_a_hostname() -> N
     assert server.sync({"mesa": [one]}, no) == []
 
 
-@pytest.mark.covers("C32")
+@pytest.mark.covers("EC32")
 def test_proxied_slices_have_one_address_per_endpoint() -> None:
     """kube-proxy uses only the first address of an endpoint."""
     remote = {"mesa": [endpoint(number, hostname="web") for number in (3, 4)]}

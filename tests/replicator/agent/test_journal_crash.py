@@ -7,6 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from replicator.agent.journal import Journal
 
 _WRITER = """
@@ -62,6 +64,7 @@ async def _check(folder: Path, acknowledged: int) -> int:
     return number
 
 
+@pytest.mark.covers("P28")
 async def test_sigkill_loses_no_acknowledged_batch_and_leaves_no_partial_one(
     tmp_path: Path,
 ) -> None:

@@ -75,6 +75,7 @@ async def test_a_truncated_journal_is_rejected_and_not_modified(
     assert contents(tmp_path) == before
 
 
+@pytest.mark.covers("P29")
 @pytest.mark.parametrize("name", ["own.db", "remote.db"])
 async def test_a_flipped_bit_is_detected_or_harmless(tmp_path: Path, name: str) -> None:
     """Flip a bit in every 397th byte. A flip in free space changes nothing."""
@@ -142,6 +143,7 @@ async def test_a_temporary_file_left_by_a_crash_does_not_prevent_creation(tmp_pa
     assert await read_all(tmp_path) == ((None, []), None)
 
 
+@pytest.mark.covers("P29")
 @pytest.mark.parametrize("tail", [0, 1, 31, 33, 4000, 4152])
 async def test_a_truncated_wal_loses_only_whole_batches(tmp_path: Path, tail: int) -> None:
     journal = await Journal.open(tmp_path / "live")
@@ -198,6 +200,7 @@ async def test_a_read_only_state_directory_is_rejected() -> None:
     assert "writable" in error.cure
 
 
+@pytest.mark.covers("P29")
 async def test_read_only_journal_files_are_rejected_at_startup() -> None:
     with unprivileged() as folder:
         os.seteuid(os.getuid())
@@ -211,6 +214,7 @@ async def test_read_only_journal_files_are_rejected_at_startup() -> None:
     assert error.code == "journal_read_only"
 
 
+@pytest.mark.covers("P29")
 async def test_a_disk_error_rolls_back_the_batch_and_the_journal_stays_usable(
     tmp_path: Path,
 ) -> None:

@@ -78,7 +78,7 @@ async def agents() -> AsyncIterator[TwoAgents]:
         await listener.stop(0.1)
 
 
-@pytest.mark.covers("P39")
+@pytest.mark.covers("EC50", "P39", "T7")
 async def test_a_link_is_reopened_within_a_minute_of_certificate_expiry(
     agents: TwoAgents,
 ) -> None:
@@ -109,6 +109,7 @@ async def test_a_peer_that_rejects_the_hello_is_redialed_with_backoff(agents: Tw
     assert agents["fjord"].linked
 
 
+@pytest.mark.covers("P42")
 async def test_redialing_honours_the_peers_retry_after(agents: TwoAgents) -> None:
     await agents.start(("fjord", "mesa"))
     await agents.run_for(3)
@@ -124,7 +125,7 @@ async def test_redialing_honours_the_peers_retry_after(agents: TwoAgents) -> Non
     assert agents["fjord"].linked
 
 
-@pytest.mark.covers("C54")
+@pytest.mark.covers("EC54")
 async def test_a_link_recovers_promptly_after_an_hour_long_partition(agents: TwoAgents) -> None:
     await agents.start(("fjord", "mesa"))
     await agents.run_for(3)
@@ -137,7 +138,7 @@ async def test_a_link_recovers_promptly_after_an_hour_long_partition(agents: Two
     assert agents["fjord"].visible_addresses("mesa") == ["10.0.0.2"]
 
 
-@pytest.mark.covers("C51")
+@pytest.mark.covers("EC51")
 async def test_a_repeated_rejection_is_logged_once(agents: TwoAgents) -> None:
     await agents.start(("fjord", "mesa"))
     agents["mesa"].refusal = Refusal(409, "clusterset_mismatch", "another clusterset")

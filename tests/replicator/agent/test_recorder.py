@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
+import pytest
+
 from crdt import Entry, Origin, OriginSet
 from replicator.agent.recorder import Recorder
 from replicator.errors import JournalError
@@ -150,6 +152,7 @@ def addresses(count: int) -> list[str]:
     return [f"10.20.{at >> 8}.{at & 255}" for at in range(count)]
 
 
+@pytest.mark.covers("P44")
 async def test_a_large_origin_is_stored_in_chunks() -> None:
     stored = LargeOrigin()
     stored.take(*addresses(200))

@@ -12,6 +12,7 @@ from replicator.agent.redial import Redial
 AGENTS = 50
 
 
+@pytest.mark.covers("EC54")
 @pytest.mark.parametrize(
     ("seconds", "timeout"), [(0, 1.0), (300, 3.0), (600, 5.0), (86400, 5.0), (-5, 1.0)]
 )
@@ -30,6 +31,7 @@ def test_a_successful_link_resets_the_timeout_and_the_backoff() -> None:
     assert redial.refused(0.999, None) < 2.0
 
 
+@pytest.mark.covers("EC54")
 def test_an_unanswered_dial_is_retried_every_second_with_jitter() -> None:
     assert (Redial.unanswered(0.0), Redial.unanswered(0.5)) == (0.5, 1.0)
     assert Redial.unanswered(0.999) < 1.5

@@ -20,6 +20,7 @@ def in_transit(seconds: float, *, late: bool = False) -> dict[str, Any]:
     return {"cluster": "tundra", "seconds": seconds, "late": late}
 
 
+@pytest.mark.covers("P63")
 @pytest.mark.parametrize(
     ("change", "code", "expected"),
     [

@@ -119,7 +119,7 @@ async def request_forever(session: aiohttp.ClientSession) -> None:
             await answer.read()
 
 
-@pytest.mark.covers("C56")
+@pytest.mark.covers("EC56")
 async def test_stop_waits_for_running_requests_but_not_idle_connections() -> None:
     asked, answered = asyncio.Event(), asyncio.Event()
 

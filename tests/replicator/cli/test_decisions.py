@@ -111,7 +111,7 @@ def test_a_new_decision_supersedes_the_order_of_the_previous_one(
     assert (made.order, made.epoch) == (7, 5)
 
 
-@pytest.mark.covers("P54")
+@pytest.mark.covers("P54", "T3")
 def test_an_unverifiable_previous_decision_exits_4_without_signing(
     capsys: Capture, served: ServedViews
 ) -> None:
@@ -256,6 +256,7 @@ def test_history_marks_replaced_decisions_and_warns_about_gaps(
     assert "some earlier ones are missing" in done.error
 
 
+@pytest.mark.covers("EC50")
 def test_admit_lists_the_decisions_still_in_force_for_the_cluster(
     capsys: Capture, served: ServedViews
 ) -> None:

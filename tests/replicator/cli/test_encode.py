@@ -44,6 +44,9 @@ def write(folder: Path, name: str, text: str) -> str:
     return str(path)
 
 
+@pytest.mark.covers(
+    "EC17", "EC18", "EC19", "EC23", "EC24", "EC27", "EC28", "EC29", "EC32", "EC33", "EC35", "EC70"
+)
 @pytest.mark.parametrize("case", CASES, ids=case_id)
 def test_manifests_encode_to_the_expected_items_in_every_input_format(
     case: dict[str, Any], tmp_path: Path, capsys: Capture
@@ -102,6 +105,7 @@ def stream(case: dict[str, Any]) -> list[dict[str, Any]]:
     return events
 
 
+@pytest.mark.covers("EC17", "EC18", "EC19", "EC21", "EC28", "EC35")
 @pytest.mark.parametrize("case", STREAMS, ids=case_id)
 def test_watch_events_encode_to_the_expected_changes(
     case: dict[str, Any], tmp_path: Path, capsys: Capture
@@ -231,7 +235,7 @@ def test_the_system_option_includes_system_services(tmp_path: Path, capsys: Capt
 STATUS = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure"}
 
 
-@pytest.mark.covers("C02", "C04")
+@pytest.mark.covers("EC02", "EC04")
 @pytest.mark.parametrize(
     ("event", "reason"),
     [
@@ -263,7 +267,7 @@ def test_an_error_or_malformed_event_is_skipped_with_its_line_number(
     assert len(found["items"]) == 2
 
 
-@pytest.mark.covers("C11")
+@pytest.mark.covers("EC11")
 def test_bookmarks_change_nothing(tmp_path: Path, capsys: Capture) -> None:
     shell = {"kind": "EndpointSlice", "metadata": {"resourceVersion": "9"}, "endpoints": None}
     events = [
@@ -277,7 +281,7 @@ def test_bookmarks_change_nothing(tmp_path: Path, capsys: Capture) -> None:
     assert found["skipped"] == []
 
 
-@pytest.mark.covers("C05")
+@pytest.mark.covers("EC05")
 def test_long_lines_are_read_and_one_over_the_limit_is_skipped(
     tmp_path: Path, capsys: Capture
 ) -> None:
@@ -303,7 +307,7 @@ def test_a_stream_with_a_byte_order_mark_and_crlf_is_read(
     assert [change["line"] for change in found["changes"]] == [1]
 
 
-@pytest.mark.covers("C07")
+@pytest.mark.covers("EC07")
 @pytest.mark.parametrize(
     "end", ['{"type":"MODIFIED","object":{"metadata":{"name":"a","res', '{"type":"ADDED","obj', "{"]
 )
@@ -389,7 +393,7 @@ def test_a_cluster_id_must_be_a_dns_label(cluster: str, tmp_path: Path, capsys: 
         run(capsys, "encode", path, "--cluster", cluster)
 
 
-@pytest.mark.covers("C36")
+@pytest.mark.covers("EC36")
 @pytest.mark.parametrize(
     "at", ["+5", "017", "1_764", "١٧٦٤", "1.5", " 17", "9223372036854775808", "now", "-1"]
 )
@@ -400,7 +404,7 @@ def test_an_invalid_at_timestamp_is_rejected(at: str, tmp_path: Path, capsys: Ca
     assert caught.value.code == "bad_tag"
 
 
-@pytest.mark.covers("C36")
+@pytest.mark.covers("EC36")
 def test_the_maximum_at_timestamp_leaves_room_for_only_one_item(
     tmp_path: Path, capsys: Capture
 ) -> None:

@@ -44,6 +44,7 @@ def folder(tmp_path: Path) -> Path:
     return tmp_path / "my mesh"
 
 
+@pytest.mark.covers("T12")
 def test_init_creates_ca_operator_and_cluster_directories_with_private_keys(
     capsys: Capture, folder: Path
 ) -> None:

@@ -189,6 +189,7 @@ def test_invalid_usage_exits_2_with_the_usage_on_stderr(
     assert "Traceback" not in done.err
 
 
+@pytest.mark.covers("EC81")
 @pytest.mark.parametrize(
     ("error", "status"),
     [

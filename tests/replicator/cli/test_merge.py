@@ -31,7 +31,7 @@ def write(path: Path, *entries: dict[str, Any], encoding: str = "utf-8") -> str:
     return str(path)
 
 
-@pytest.mark.covers("C38")
+@pytest.mark.covers("EC38")
 def test_merge_is_commutative_associative_and_idempotent(tmp_path: Path, capsys: Capture) -> None:
     for order in permutations(OPS):
         first, *rest = (statement(*op) for op in order)
@@ -43,7 +43,7 @@ def test_merge_is_commutative_associative_and_idempotent(tmp_path: Path, capsys:
         }
 
 
-@pytest.mark.covers("C36")
+@pytest.mark.covers("EC36")
 @pytest.mark.parametrize(
     ("tag", "code"),
     [(6, "tag_not_string"), ("mesa:06", "bad_tag"), ("Mesa:6", "bad_tag"), ("mesa:6.0", "bad_tag")],

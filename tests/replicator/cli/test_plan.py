@@ -50,7 +50,7 @@ def document(*items: dict[str, Any]) -> dict[str, Any]:
     return {"cluster": "mesa", "items": list(items), "skipped": []}
 
 
-@pytest.mark.covers("C78", "C24")
+@pytest.mark.covers("EC78", "EC24")
 def test_plan_turns_encode_output_into_slices_without_local_fields(
     tmp_path: Path, capsys: Capture
 ) -> None:
@@ -87,7 +87,7 @@ def test_plan_turns_encode_output_into_slices_without_local_fields(
     assert run_json(capsys, "plan", again, "--cluster", "fjord") == found
 
 
-@pytest.mark.covers("C70")
+@pytest.mark.covers("EC70")
 def test_encode_skips_planned_slices_even_without_their_labels(
     tmp_path: Path, capsys: Capture
 ) -> None:
@@ -104,7 +104,7 @@ def test_encode_skips_planned_slices_even_without_their_labels(
         assert [row["reason"] for row in found["skipped"]] == ["own_output"]
 
 
-@pytest.mark.covers("C68")
+@pytest.mark.covers("EC68")
 def test_plan_with_existing_lists_only_the_needed_writes(tmp_path: Path, capsys: Capture) -> None:
     elements = write(tmp_path, "e.json", document(item(4), item(5)))
     nothing = write(tmp_path, "none.yaml", "")
@@ -123,7 +123,7 @@ def test_plan_with_existing_lists_only_the_needed_writes(tmp_path: Path, capsys:
     assert last["deletes"] == first["creates"]
 
 
-@pytest.mark.covers("C79")
+@pytest.mark.covers("EC79")
 def test_slices_of_clusters_absent_from_the_input_are_not_deleted(
     tmp_path: Path, capsys: Capture
 ) -> None:
@@ -338,7 +338,7 @@ def test_mcs_mode_rejects_an_invalid_export_entry(
         mcs(capsys, path)
 
 
-@pytest.mark.covers("C36")
+@pytest.mark.covers("EC36")
 @pytest.mark.parametrize(
     ("tag", "code"),
     [
@@ -370,7 +370,7 @@ def test_a_malformed_tag_is_rejected_with_its_item_index(
     assert "items[0]" in str(caught.value)
 
 
-@pytest.mark.covers("C36")
+@pytest.mark.covers("EC36")
 def test_a_tag_is_parsed_without_loss_of_precision() -> None:
     text = "mesa:1764655200123456789"
     assert str(parse_item({**item(), "tag": text}, "x").stamp) == text

@@ -53,6 +53,7 @@ def test_fresh_peers_exit_0_with_empty_stderr(capsys: Capture, served: ServedVie
     assert (done.status, done.err) == (0, "")
 
 
+@pytest.mark.covers("EC01", "EC81")
 def test_a_stale_cluster_is_named_and_exits_1(capsys: Capture, served: ServedViews) -> None:
     stale = cluster("fjord", state="stale", staleness_seconds=61.2)
     served.views.status_document["clusters"][0] = stale
@@ -101,6 +102,7 @@ def test_a_never_connected_peer_is_named_and_exits_1(
     assert "tundra" in done.out
 
 
+@pytest.mark.covers("EC81")
 def test_an_unreachable_agent_exits_3_with_empty_stdout(
     capsys: Capture, served: ServedViews
 ) -> None:

@@ -148,6 +148,7 @@ async def test_a_denied_write_is_reported_with_its_fix_and_logged_once(
     assert harness.importer.counters().errors["write_denied"] > 3
 
 
+@pytest.mark.covers("P43")
 async def test_one_rejected_object_does_not_block_the_others(harness: ImporterHarness) -> None:
     def refuse(change: SliceChange) -> WriteError | None:
         if "fjord" in str(change.manifest):
@@ -197,7 +198,7 @@ def _deleted(harness: ImporterHarness) -> None:
     harness.cluster.remove("EndpointSlice", "shop", manifest["metadata"]["name"])
 
 
-@pytest.mark.covers("C76")
+@pytest.mark.covers("EC76")
 @pytest.mark.parametrize("tamper", [_edited, _unlabelled, _deleted])
 async def test_external_edits_are_reverted_at_once_and_with_backoff_if_repeated(
     harness: ImporterHarness, tamper: Callable[[ImporterHarness], None]

@@ -85,7 +85,7 @@ def test_an_unconfirmed_export_neither_creates_nor_deletes_an_import() -> None:
     assert [change.name for change in unconfirmed() if "mesa" in change.name] == []
 
 
-@pytest.mark.covers("C69")
+@pytest.mark.covers("EC69")
 def test_imported_objects_are_deleted_from_an_excluded_namespace() -> None:
     harness = PlannerHarness()
     harness.export_locally()
@@ -102,7 +102,7 @@ def test_imported_objects_are_deleted_from_an_excluded_namespace() -> None:
     assert harness.plan(namespaces=NamespaceFilter(("shop",), ("kube-*",))) == []
 
 
-@pytest.mark.covers("P62")
+@pytest.mark.covers("P62", "T11")
 @pytest.mark.parametrize(
     "key", [API_SERVER_SERVICE, *(ServiceKey(one, "dns") for one in sorted(CLOSED_NAMESPACES))]
 )

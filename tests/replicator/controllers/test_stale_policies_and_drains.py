@@ -18,6 +18,7 @@ async def harness() -> AsyncIterator[ImporterHarness]:
         yield made
 
 
+@pytest.mark.covers("P13")
 async def test_a_clusters_slices_are_not_deleted_until_its_state_is_known(
     harness: ImporterHarness,
 ) -> None:
@@ -48,7 +49,7 @@ async def import_from_fjord(harness: ImporterHarness, *, ready_here: bool = True
     assert harness.conditions == UP
 
 
-@pytest.mark.covers("C49")
+@pytest.mark.covers("EC49")
 async def test_the_default_stale_policy_keeps_endpoints_ready_indefinitely(
     harness: ImporterHarness,
 ) -> None:
@@ -60,7 +61,7 @@ async def test_the_default_stale_policy_keeps_endpoints_ready_indefinitely(
     assert harness.counters() == {"create": 1}
 
 
-@pytest.mark.covers("C49")
+@pytest.mark.covers("EC49")
 async def test_the_not_ready_policy_turns_stale_endpoints_off_and_restores_them() -> None:
     async with running_importer(ImporterHarness(Policy.NOT_READY)) as harness:
         await import_from_fjord(harness)
@@ -99,7 +100,7 @@ async def test_the_not_ready_policy_preserves_the_terminating_condition() -> Non
         assert harness.conditions == {("10.20.1.4", False, False, True)}
 
 
-@pytest.mark.covers("C49")
+@pytest.mark.covers("EC49")
 async def test_the_withdraw_policy_deletes_stale_endpoints_and_restores_them() -> None:
     async with running_importer(ImporterHarness(Policy.WITHDRAW)) as harness:
         harness.known.add("tundra")
@@ -151,7 +152,7 @@ async def test_withdrawn_endpoints_return_when_no_others_remain() -> None:
         assert harness.written == ["10.20.1.4", "10.20.1.5"]
 
 
-@pytest.mark.covers("C79")
+@pytest.mark.covers("EC79")
 async def test_a_restart_preserves_the_readiness_of_stale_and_fresh_clusters() -> None:
     async with running_importer(ImporterHarness(Policy.NOT_READY)) as harness:
         harness.known.add("tundra")

@@ -139,6 +139,7 @@ def test_export_with_too_many_properties_is_left_out() -> None:
         assert (origin.unfit == set()) == fits
 
 
+@pytest.mark.covers("P7")
 @given(st.lists(st.integers(0, 2**63 - 1000), min_size=1, max_size=12))
 def test_stamps_increase_for_any_wall_clock_readings(walls: list[int]) -> None:
     origin = own()

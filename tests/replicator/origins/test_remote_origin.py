@@ -87,6 +87,7 @@ def test_committed_delta_returns_its_entries_for_the_journal() -> None:
     assert pair.in_sync()
 
 
+@pytest.mark.covers("P20")
 def test_staged_chunks_are_invisible_until_the_head_arrives() -> None:
     pair = OriginAndReplica()
     pair.author.publish("10.20.1.4", "10.20.1.5", "10.20.1.6")
@@ -99,6 +100,7 @@ def test_staged_chunks_are_invisible_until_the_head_arrives() -> None:
     assert pair.in_sync()
 
 
+@pytest.mark.covers("P15")
 @settings(max_examples=60)
 @given(st.data())
 def test_reordered_repeated_or_lost_chunks_never_commit_a_partial_state(
@@ -122,6 +124,7 @@ def addresses(count: int) -> list[str]:
     return [f"10.{at >> 16}.{at >> 8 & 255}.{at & 255}" for at in range(count)]
 
 
+@pytest.mark.covers("P44")
 def test_large_snapshot_is_visible_at_once_and_reported_in_batches() -> None:
     pair, count = OriginAndReplica(), 2 * SLICE + 100
     pair.author.publish(*addresses(count))
@@ -191,6 +194,7 @@ def test_delta_with_repeated_chunks_journals_each_entry_once() -> None:
     assert pair.in_sync()
 
 
+@pytest.mark.covers("P16")
 def test_restarted_snapshot_discards_its_earlier_chunks() -> None:
     # The floor moved during the snapshot, so an endpoint that was sent is gone, and so is its
     # tombstone. Keeping the first chunks would make the count permanently wrong.
@@ -252,6 +256,7 @@ def test_outdated_transfer_does_not_disturb_one_in_progress() -> None:
     assert first.version < second.version
 
 
+@pytest.mark.covers("P32")
 def test_transfer_from_an_older_epoch_is_ignored() -> None:
     pair = OriginAndReplica()
     zombie = ScriptedOrigin(pair.author.mesh, "fjord")
@@ -291,6 +296,7 @@ def test_reissued_head_with_a_bad_signature_is_rejected() -> None:
     assert pair.in_sync()
 
 
+@pytest.mark.covers("P39")
 def test_head_signed_with_a_new_key_needs_the_new_certificate_record() -> None:
     pair = OriginAndReplica()
     pair.author.publish("10.20.1.4")
@@ -326,6 +332,7 @@ FORGERIES = {
 }
 
 
+@pytest.mark.covers("P34")
 @pytest.mark.parametrize("name", FORGERIES)
 def test_a_head_with_any_changed_field_is_not_committed(name: str) -> None:
     pair = OriginAndReplica()
@@ -352,6 +359,7 @@ def altered(entries: tuple[Entry, ...], how: str) -> tuple[Entry, ...]:
     }[how]
 
 
+@pytest.mark.covers("P34")
 @pytest.mark.parametrize("how", ["dropped", "value", "op", "stamp", "added"])
 @pytest.mark.parametrize("snapshot", [True, False])
 def test_forged_entries_under_a_valid_head_are_never_visible(how: str, *, snapshot: bool) -> None:
@@ -368,6 +376,7 @@ def test_forged_entries_under_a_valid_head_are_never_visible(how: str, *, snapsh
     assert pair.in_sync()
 
 
+@pytest.mark.covers("P35")
 def test_entries_of_another_transfer_cause_a_mismatch() -> None:
     pair, other = OriginAndReplica(), OriginAndReplica()
     pair.author.publish("10.20.1.4")
@@ -465,6 +474,7 @@ def test_transfer_over_the_size_limit_is_rejected() -> None:
     assert pair.remote.intake.staging is None
 
 
+@pytest.mark.covers("P29")
 def test_stored_origin_is_restored_only_if_it_matches_its_head() -> None:
     pair = OriginAndReplica()
     pair.author.publish("10.20.1.4")

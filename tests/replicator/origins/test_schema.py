@@ -77,6 +77,7 @@ def test_valid_entries_of_every_kind_are_accepted_only_from_their_owner(key, val
         assert rejection_code(key, content, op, cluster="other") == "not_owner"
 
 
+@pytest.mark.covers("P4")
 @pytest.mark.parametrize(("key", "value"), GOOD)
 def test_fields_appended_to_a_value_are_accepted_and_preserved(
     key: list[Any], value: list[Any]
@@ -96,7 +97,7 @@ def test_entries_of_unknown_kinds_are_accepted(kind: int, key: list[Any], value:
     assert kind not in KINDS or kind == DECISION, "only decisions may skip the schema check"
 
 
-@pytest.mark.covers("C57")
+@pytest.mark.covers("EC57")
 @pytest.mark.parametrize("owner", ["mesa", "", None, 7, b"fjord", ["fjord"], "Fjord"])
 def test_element_of_another_cluster_is_rejected(owner: object) -> None:
     for key, value in GOOD:
@@ -203,7 +204,7 @@ def test_non_canonical_encoding_is_rejected(name: str) -> None:
     assert rejection_code([99, "fjord"], NOT_CANONICAL[name]) == "bad_entry"
 
 
-@pytest.mark.covers("C65")
+@pytest.mark.covers("EC65")
 @pytest.mark.parametrize("raw", [b"\xd4\x2ax", b"\xd6\xff\x00\x00\x00\x01", b"\xc7\x00\x2a"])
 def test_msgpack_extension_types_are_rejected_even_in_unknown_kinds(raw: bytes) -> None:
     assert rejection_code([99, "fjord"], raw) == "ext_not_allowed"
@@ -227,6 +228,7 @@ def test_nesting_deeper_than_sixteen_levels_is_rejected(*, maps: bool) -> None:
         assert rejection_code(b"\x93\x63\xa5fjord" + nested(depth, maps=maps)) == "bad_entry"
 
 
+@pytest.mark.covers("P3")
 @given(st.binary(max_size=60), st.binary(max_size=60), st.integers(0, 1))
 def test_random_bytes_are_rejected_with_a_protocol_error(
     element: bytes, value: bytes, op: int
@@ -253,6 +255,7 @@ def test_corrupted_entry_is_rejected_unless_it_is_still_canonical(
         assert unpack(element)[1] == "fjord"
 
 
+@pytest.mark.covers("P3")
 @pytest.mark.parametrize(("key", "value"), GOOD)
 def test_truncated_entry_is_rejected(key: list[Any], value: list[Any]) -> None:
     element, content = pack(key), pack(value)
@@ -280,6 +283,7 @@ COSTLY = {
 }
 
 
+@pytest.mark.covers("P58")
 @pytest.mark.parametrize("name", COSTLY)
 def test_validating_a_pathological_entry_takes_bounded_calls_and_memory(name: str) -> None:
     value, code = COSTLY[name]

@@ -96,6 +96,7 @@ def test_services_are_indexed_separately_and_listed_in_order() -> None:
     assert owner.index.export(ServiceKey("no", "such")) is None
 
 
+@pytest.mark.covers("P40")
 def test_forbidden_address_is_stored_but_hidden() -> None:
     owner = IndexedSet()
     row = Endpoint("127.0.0.1", None)
@@ -146,6 +147,7 @@ def test_cluster_info_follows_the_cluster_element() -> None:
     assert owner.index.cluster() is None
 
 
+@pytest.mark.covers("P47")
 def test_elements_of_unknown_kinds_affect_no_service() -> None:
     owner = IndexedSet()
     newer = pack([99, "fjord", "shop", "cart"])

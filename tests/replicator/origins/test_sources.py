@@ -118,6 +118,7 @@ def test_end_of_a_sources_avoidance_is_reported_once() -> None:
     assert not supply.forgiven(2.0)
 
 
+@pytest.mark.covers("P42")
 def test_failed_source_is_retried_immediately_and_then_with_backoff() -> None:
     supply = Supply()
     now = failed_at = 0.0

@@ -40,6 +40,7 @@ def test_a_peer_that_asks_for_a_snapshot_gets_one() -> None:
     assert Cursor(Version(1, 9), snapshot=True).has_work(head(9))
 
 
+@pytest.mark.covers("P16")
 @pytest.mark.parametrize(("floor", "snapshot"), [(4, False), (5, False), (6, True)])
 def test_peer_below_the_floor_gets_a_snapshot(floor: int, *, snapshot: bool) -> None:
     assert aimed(Cursor(Version(1, 5)), head(9, floor=floor))[0] is snapshot
@@ -86,6 +87,7 @@ def test_delta_in_progress_restarts_when_the_epoch_changes() -> None:
     assert aimed(cursor, head(9, epoch=2, base=Base(1, 6, ROOT))) == (False, 5, 2)
 
 
+@pytest.mark.covers("P16")
 def test_snapshot_in_progress_restarts_only_if_the_floor_passes_its_head() -> None:
     cursor = Cursor(ZERO)
     cursor.aim(head(9))

@@ -63,6 +63,7 @@ def rejection_code(frame: bytes) -> str:
     return caught.value.code
 
 
+@pytest.mark.covers("P3")
 @given(messages)
 def test_every_message_round_trips(message: m.Message) -> None:
     assert decode(encode(message)) == message
@@ -86,6 +87,7 @@ def test_certificate_record_round_trips(record: m.Record) -> None:
     assert decode_record(encode_record(record)) == record
 
 
+@pytest.mark.covers("P3")
 @given(frame=st.binary(max_size=300), ours=st.booleans())
 def test_decoding_random_bytes_raises_only_protocol_errors(*, frame: bytes, ours: bool) -> None:
     with suppress(ProtocolError):
@@ -103,6 +105,7 @@ def test_decoding_a_corrupted_frame_raises_only_protocol_errors(
         decode(bytes(frame))
 
 
+@pytest.mark.covers("P3")
 @pytest.mark.parametrize("message", SAMPLES, ids=lambda message: type(message).__name__)
 def test_truncated_frame_is_rejected(message: m.Message) -> None:
     frame = encode(message)
@@ -115,6 +118,7 @@ def test_frame_with_trailing_bytes_is_rejected(message: m.Message) -> None:
     assert rejection_code(encode(message) + b"\xc0") == "bad_frame"
 
 
+@pytest.mark.covers("P47")
 @pytest.mark.parametrize("message", SAMPLES, ids=lambda message: type(message).__name__)
 def test_fields_appended_by_a_newer_version_are_ignored(message: m.Message) -> None:
     assert decode(packed([*fields_of(message), "new", [1.5, [None]], -7])) == message
@@ -156,7 +160,7 @@ def test_oversized_frame_is_rejected_before_parsing() -> None:
     assert rejection_code(b"\x01" + b"\xc1" * FRAME_LIMIT) == "too_large"
 
 
-# MessagePack extension types (case C65), tested alone and in fields that the decoder ignores.
+# MessagePack extension types (case EC65), tested alone and in fields that the decoder ignores.
 EXTENSIONS = {
     "extension 42": "d42a78",
     "an empty extension": "c7002a",
@@ -168,7 +172,7 @@ EXTENSIONS = {
 }
 
 
-@pytest.mark.covers("C65")
+@pytest.mark.covers("EC65")
 @pytest.mark.parametrize("text", EXTENSIONS.values(), ids=EXTENSIONS.keys())
 def test_msgpack_extension_types_are_rejected_anywhere_in_a_frame(text: str) -> None:
     raw = bytes.fromhex(text)
@@ -179,7 +183,7 @@ def test_msgpack_extension_types_are_rejected_anywhere_in_a_frame(text: str) -> 
     assert rejection_code(b"\x01\x94" + appended + raw) == "ext_not_allowed"
 
 
-@pytest.mark.covers("C36")
+@pytest.mark.covers("EC36")
 @pytest.mark.parametrize("wrong", [1.0, 2**63, 2**64 - 1, -1, True, "7", None])
 def test_timestamp_that_is_not_a_63_bit_integer_is_rejected(wrong: object) -> None:
     assert decode(packed([7, INT63, 0, 0, b""])) == m.Beat(INT63, 0, 0, b"")

@@ -1,4 +1,4 @@
-"""Case C57: a certificate identifies a cluster by exactly one URI in exactly one form."""
+"""Case EC57: a certificate identifies a cluster by exactly one URI in exactly one form."""
 
 from __future__ import annotations
 
@@ -87,12 +87,14 @@ def test_label_must_be_between_one_and_the_maximum_length() -> None:
     assert not is_label("")
 
 
+@pytest.mark.covers("EC57")
 def test_certificate_identity_comes_from_its_uri_san() -> None:
     issuer = authority()
     issued = changed(pair(issuer), issuer, instead=[names(uri(GOOD), x509.DNSName("other"))])
     assert identity_of(issued.certificate) == PeerIdentity("prod", "mesa")
 
 
+@pytest.mark.covers("EC57")
 @pytest.mark.parametrize(
     "values",
     [
@@ -115,6 +117,7 @@ def test_certificate_without_exactly_one_identity_uri_is_rejected(
     assert caught.value.code == "no_cluster_identity"
 
 
+@pytest.mark.covers("EC57")
 def test_common_name_is_not_used_as_an_identity() -> None:
     issuer = authority()
     issued = changed(pair(issuer, "mesa"), issuer, without=[x509.SubjectAlternativeName])

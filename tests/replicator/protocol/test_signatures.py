@@ -250,6 +250,7 @@ def test_unknown_certificate_extension_is_rejected_only_if_critical() -> None:
                 assert rejection_code(*found, trust(root)) == code
 
 
+@pytest.mark.covers("P34")
 @pytest.mark.parametrize("field", [name for name in Head.__slots__ if name != "signature"])
 def test_changing_any_field_of_a_head_fails_verification(field: str) -> None:
     head, record = signed(ISSUED)
@@ -269,6 +270,7 @@ def _stepped(value: object) -> object:
     return value + 1 if isinstance(value, int) else value
 
 
+@pytest.mark.covers("P34")
 def test_corrupted_signature_is_rejected() -> None:
     head, record = signed(ISSUED)
     for at in range(len(head.signature)):
@@ -279,7 +281,7 @@ def test_corrupted_signature_is_rejected() -> None:
         assert rejection_code(head.signed(bad_length), record) == "bad_signature"
 
 
-@pytest.mark.covers("C57")
+@pytest.mark.covers("EC57", "T2")
 def test_head_signed_with_another_clusters_key_is_rejected() -> None:
     mesa = pair(ROOT, "mesa")
     head, record = signed(mesa)
@@ -392,6 +394,7 @@ def test_certificate_issued_by_a_non_ca_is_rejected() -> None:
     assert rejection_code(*signed(ISSUED), trust(usage)) == "untrusted_chain"
 
 
+@pytest.mark.covers("P39")
 def test_record_whose_key_id_does_not_match_its_certificate_is_rejected() -> None:
     head, record = signed(ISSUED)
     other = pair(ROOT)
@@ -421,6 +424,7 @@ def broken_chains() -> dict[str, bytes]:
 BROKEN = broken_chains()
 
 
+@pytest.mark.covers("P52")
 @pytest.mark.parametrize("name", BROKEN)
 def test_malformed_certificate_in_a_chain_raises_a_protocol_error(name: str) -> None:
     key_id = key_id_of(BROKEN[name])
@@ -440,7 +444,7 @@ def test_truncated_certificate_raises_a_protocol_error() -> None:
         assert rejection_code(head, Record(head.origin, key_id, (good[:length],))) is not None
 
 
-@pytest.mark.covers("C57")
+@pytest.mark.covers("EC57")
 @pytest.mark.parametrize(
     "extensions",
     [

@@ -163,6 +163,7 @@ def test_stamp_parsing_and_ordering_match_the_vectors() -> None:
     assert all(Stamp.parse(a) < Stamp.parse(b) for a, b in pairwise(found["ascending"]))
 
 
+@pytest.mark.covers("P4")
 @pytest.mark.parametrize("case", cases("entries"))
 def test_entry_bytes_and_digest_match_the_vectors(case: Json) -> None:
     element, value = pack(value_of(case["element"])), pack(value_of(case["value"]))
@@ -224,6 +225,7 @@ def test_head_encoding_and_signature_match_the_vectors(case: Json) -> None:
     public.verify(head.signature, data, ec.ECDSA(SHA256()))
 
 
+@pytest.mark.covers("P39")
 @pytest.mark.parametrize("case", cases("verification"))
 def test_head_verification_matches_the_vectors(case: Json) -> None:
     found = FILES["verification.json"]
@@ -242,6 +244,7 @@ def test_head_verification_matches_the_vectors(case: Json) -> None:
 # ---- frames -------------------------------------------------------------------------------------
 
 
+@pytest.mark.covers("P3")
 @pytest.mark.parametrize("case", cases("frames"))
 def test_frame_encoding_and_decoding_match_the_vectors(case: Json) -> None:
     frame, fields = bytes.fromhex(case["hex"]), value_of(case["fields"])
@@ -316,6 +319,7 @@ def test_rtt_and_clock_offset_match_the_vectors(case: Json) -> None:
 # ---- histories ----------------------------------------------------------------------------------
 
 
+@pytest.mark.covers("P15", "P21")
 @pytest.mark.parametrize("case", cases("histories"))
 def test_transfer_outcomes_match_the_vectors(case: Json) -> None:
     found = FILES["histories.json"]

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 
+import pytest
+
 from replicator.lab.simulation.network import Pipe
 from replicator.lab.simulation.process import Process
 from replicator.protocol import messages as m
@@ -69,6 +71,7 @@ def session_with(node: Node, cluster: str) -> Session:
     return node.replica.sessions[node.session(cluster)]
 
 
+@pytest.mark.covers("P63")
 def test_healthy_peers_under_churn_are_never_reported_as_differing_or_late() -> None:
     mesh = busy_world()
     moving = []

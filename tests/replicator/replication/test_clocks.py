@@ -114,6 +114,7 @@ def test_four_timestamps_give_the_rtt_and_the_offset_within_half_the_rtt(
     assert abs(found.offset_ns - offset) * 2 <= there + back + 1
 
 
+@pytest.mark.covers("EC45")
 def test_clock_stepping_back_never_gives_a_negative_rtt() -> None:
     assert exchange(1000, 2000, 2000, 10).rtt_ns == 0
 
@@ -129,6 +130,7 @@ def test_clock_filter_uses_the_lowest_rtt_of_the_last_eight_samples() -> None:
     assert clock.best() == Exchange(5, 5)
 
 
+@pytest.mark.covers("EC45")
 def test_clock_filter_discards_samples_from_before_a_clock_step() -> None:
     clock = ClockFilter()
     clock.add(Exchange(1, 0))

@@ -87,7 +87,7 @@ def rejects(mesh: ReplicaMesh, receiver: str) -> list[str]:
     return [message.code for message in sent if isinstance(message, m.Reject)]
 
 
-@pytest.mark.covers("P24")
+@pytest.mark.covers("EC50", "P24")
 def test_forgotten_cluster_is_removed_everywhere_and_its_links_are_rejected() -> None:
     mesh = started("fjord", "mesa", "tundra")
     isolate_until_stale(mesh, "mesa")
@@ -303,6 +303,7 @@ def test_new_replica_learns_a_forget_decision_whose_author_is_forgotten() -> Non
     assert mesh["steppe"].visible_addresses("mesa") == []
 
 
+@pytest.mark.covers("P27")
 def test_origin_whose_commit_carries_its_own_forget_decision_is_dropped() -> None:
     # mesa republishes the decision like any member, and then links to a peer that lacks it.
     mesh = started("fjord", "mesa", "tundra")
@@ -324,7 +325,7 @@ def test_origin_whose_commit_carries_its_own_forget_decision_is_dropped() -> Non
     assert rejects(mesh, "mesa") == ["cluster_forgotten"]
 
 
-@pytest.mark.covers("C47")
+@pytest.mark.covers("EC47", "EC49")
 def test_relays_neither_refresh_a_dead_cluster_nor_revive_a_forgotten_one() -> None:
     mesh = started("fjord", "mesa", "tundra", meshed=False)
     mesh.connect("fjord", "mesa")
@@ -356,7 +357,7 @@ def test_relays_neither_refresh_a_dead_cluster_nor_revive_a_forgotten_one() -> N
     assert len({fjord.replica.announcements.digest(), tundra.replica.announcements.digest()}) == 1
 
 
-@pytest.mark.covers("C47")
+@pytest.mark.covers("EC47")
 def test_repeated_decisions_about_one_cluster_occupy_one_element() -> None:
     mesh = started("fjord", "mesa", "tundra")
     isolate_until_stale(mesh, "mesa")
@@ -464,7 +465,7 @@ def test_admission_found_on_disk_after_a_restart_opens_a_new_epoch() -> None:
     assert mesa.replica.own.epoch == 2
 
 
-@pytest.mark.covers("C41")
+@pytest.mark.covers("EC41")
 def test_rebuilt_cluster_with_a_new_uid_joins_after_forget_and_admit() -> None:
     mesh = started("mesa")
     mesa = mesh["mesa"]
@@ -529,7 +530,7 @@ def forged(by: str, kind: str = MEMBER, setting: Setting = FORGOTTEN) -> list[De
     ]
 
 
-@pytest.mark.covers("P54")
+@pytest.mark.covers("P54", "T3")
 @pytest.mark.parametrize("number", range(4))
 def test_decision_forged_by_a_member_has_no_effect(number: int) -> None:
     mesh = started("fjord", "mesa", "tundra")
@@ -643,6 +644,7 @@ def test_drain_applies_everywhere_and_requeues_the_affected_services() -> None:
     assert len(mesh.digests()) == 1
 
 
+@pytest.mark.covers("P27")
 def test_conflicting_drains_converge_after_a_partition() -> None:
     mesh = started("fjord", "mesa", "tundra")
     mesh.cut("tundra")

@@ -7,7 +7,7 @@ import pytest
 from tests.support.replica_mesh import ReplicaMesh
 
 
-@pytest.mark.covers("C10")
+@pytest.mark.covers("C10", "P31")
 def test_agent_that_reused_an_epoch_opens_a_higher_one_on_reconnecting() -> None:
     mesh = ReplicaMesh("fjord", "mesa", "tundra")
     mesh["fjord"].publish("10.20.1.4", "10.20.1.5")

@@ -8,6 +8,7 @@ from replicator.agent.views.clusters import Freshness, milliseconds, state_of
 from replicator.origins.commits import Commit, Commits
 
 
+@pytest.mark.covers("P36")
 @pytest.mark.parametrize(
     ("age", "direct", "state"),
     [

@@ -63,7 +63,7 @@ def test_uid_conflict_error_gives_the_fix_for_each_cause() -> None:
     assert "`replicator forget mesa`, then `replicator admit mesa`" in str(caught.value)
 
 
-@pytest.mark.covers("C41")
+@pytest.mark.covers("EC41")
 @pytest.mark.parametrize(
     ("uid", "code"),
     [("uid-fjord", "peer_is_self_or_duplicate"), ("uid-other", "cluster_id_conflict")],

@@ -116,12 +116,13 @@ def test_message_before_the_hello_closes_the_session(message: m.Message) -> None
     assert closed(peer.send(message)) == [(1008, "hello_expected")]
 
 
+@pytest.mark.covers("P47")
 def test_unknown_message_type_is_ignored() -> None:
     _, peer, _ = synced_with_peer()
     assert peer.send(m.Unknown(99)) == []
 
 
-@pytest.mark.covers("C41", "C51", "C57")
+@pytest.mark.covers("EC41", "EC51", "EC57")
 @pytest.mark.parametrize(
     ("fields", "code"),
     [
@@ -147,7 +148,7 @@ def test_hello_with_a_conflicting_identity_gets_only_a_reject(
 # ---- forged and replayed data --------------------------------------------------------------------
 
 
-@pytest.mark.covers("C57")
+@pytest.mark.covers("EC57", "P40")
 def test_transfer_with_an_element_of_another_cluster_is_rejected() -> None:
     mesh, peer, author = synced_with_peer()
     stolen = ScriptedOrigin(mesh, "fjord")
@@ -211,7 +212,7 @@ FORGED: dict[str, Callable[[ScriptedOrigin], m.Transfer]] = {
 }
 
 
-@pytest.mark.covers("C57")
+@pytest.mark.covers("EC57", "P34")
 @pytest.mark.parametrize("name", FORGED)
 def test_relay_with_a_forged_head_is_replaced_but_keeps_its_link(name: str) -> None:
     mesh, (liar, honest), author = relayed("mesa", "steppe")
@@ -243,6 +244,7 @@ def test_head_from_an_untrusted_ca_backs_off_without_closing_the_relay() -> None
     assert mesh["fjord"].version("tundra") == ZERO
 
 
+@pytest.mark.covers("P35")
 def test_incomplete_transfer_is_retried_as_a_snapshot_then_from_another_relay() -> None:
     mesh, (relay, other), author = relayed("mesa", "steppe")
     real = author.transfer()
@@ -259,6 +261,7 @@ def test_incomplete_transfer_is_retried_as_a_snapshot_then_from_another_relay() 
     assert mesh["fjord"].replica.receiving.mismatches == 2
 
 
+@pytest.mark.covers("P38")
 def test_source_with_repeated_digest_mismatches_is_retried_with_backoff() -> None:
     mesh, peer, author = synced_with_peer()
     author.publish("10.40.1.5")
@@ -284,6 +287,7 @@ def test_source_with_repeated_digest_mismatches_is_retried_with_backoff() -> Non
     assert mismatch_problems(remotes) == []
 
 
+@pytest.mark.covers("P36")
 def test_relay_that_replays_an_old_head_is_replaced() -> None:
     mesh, (liar, honest), author = relayed("mesa", "steppe")
     old = author.transfer()
@@ -321,6 +325,7 @@ def test_relay_that_sends_only_chunks_beyond_a_gap_is_replaced() -> None:
     assert len(wants(honest)) == 1
 
 
+@pytest.mark.covers("P32")
 def test_writer_of_an_older_epoch_is_replaced_and_then_ignored() -> None:
     mesh, zombie, old = synced_with_peer()
     old.publish("10.66.6.6")
@@ -471,6 +476,7 @@ class ErraticPeer:
             self.peer.hello()
 
 
+@pytest.mark.covers("P12")
 @settings(max_examples=60)
 @given(st.lists(st.tuples(st.integers(0, 30), messages, st.integers(0, 9)), max_size=25))
 def test_arbitrary_message_sequences_expose_only_signed_states(

@@ -50,6 +50,7 @@ def line(*names: str) -> ReplicaMesh:
 # ---- direct links and relays ---------------------------------------------------------------------
 
 
+@pytest.mark.covers("P45", "P46")
 def test_full_mesh_sends_each_change_to_each_cluster_once() -> None:
     mesh = meshed("fjord", "mesa", "tundra")
     for number in range(5):
@@ -81,6 +82,7 @@ def test_slow_direct_link_is_not_treated_as_stalled(jitter: float) -> None:
     assert "source_stalled" not in mesh["tundra"].events()
 
 
+@pytest.mark.covers("P4")
 def test_relay_forwards_entries_unchanged_including_unknown_kinds() -> None:
     mesh = line("fjord", "mesa", "tundra")
     newer = (pack([99, "fjord", "new kind"]), pack([1, {"x": None}]))
@@ -100,6 +102,7 @@ def test_relay_forwards_entries_unchanged_including_unknown_kinds() -> None:
     assert len(mesh.digests()) == 1
 
 
+@pytest.mark.covers("P18")
 @pytest.mark.parametrize("shape", ["line", "star", "ring"])
 def test_any_connected_topology_converges(shape: str) -> None:
     names = ["a", "b", "c", "d", "e"]
@@ -121,6 +124,7 @@ def test_any_connected_topology_converges(shape: str) -> None:
         ]
 
 
+@pytest.mark.covers("P45")
 def test_relay_is_used_only_while_the_direct_link_is_down() -> None:
     mesh = meshed("fjord", "mesa", "tundra")
     mesh.cut("fjord", "tundra")
@@ -157,6 +161,7 @@ def test_unchanged_service_does_not_advance_the_version() -> None:
 # ---- when changes are sent -----------------------------------------------------------------------
 
 
+@pytest.mark.covers("P14")
 def test_batch_is_not_sent_or_advertised_before_it_is_on_disk() -> None:
     mesh = meshed("fjord", "mesa")
     before = mesh["mesa"].version("fjord")
@@ -183,6 +188,7 @@ def test_batch_is_not_sent_or_advertised_before_it_is_on_disk() -> None:
     assert any(isinstance(x, m.Transfer) for x in late.received())
 
 
+@pytest.mark.covers("P19")
 def test_peer_that_joins_during_continuous_batches_gets_the_state() -> None:
     mesh = published("fjord", "mesa")
     busy = mesh["fjord"]
@@ -214,6 +220,7 @@ def test_change_made_while_a_batch_is_stored_goes_into_the_next_batch() -> None:
     assert mesh["mesa"].visible_addresses("fjord") == ["10.20.1.5"]
 
 
+@pytest.mark.covers("P13")
 def test_restarted_agent_does_not_relay_until_its_view_is_current() -> None:
     mesh = ReplicaMesh("fjord", "mesa", "steppe", "tundra")
     mesh["mesa"].publish()
@@ -231,6 +238,7 @@ def test_restarted_agent_does_not_relay_until_its_view_is_current() -> None:
     assert mesh["tundra"].visible_addresses("fjord") == ["10.20.1.4"]
 
 
+@pytest.mark.covers("P41")
 def test_slow_reader_gets_the_latest_state_without_a_backlog() -> None:
     mesh = meshed("fjord", "mesa")
     mesh.window = 1000
@@ -251,6 +259,7 @@ def test_slow_reader_gets_the_latest_state_without_a_backlog() -> None:
     assert mesh["mesa"].visible_addresses("fjord") == ["10.20.1.4"]
 
 
+@pytest.mark.covers("P41")
 def test_adverts_do_not_pile_up_for_a_peer_that_does_not_read() -> None:
     mesh = published("fjord")
     peer = ScriptedPeer(mesh["fjord"], "mesa")
@@ -262,6 +271,7 @@ def test_adverts_do_not_pile_up_for_a_peer_that_does_not_read() -> None:
     assert len(peer.received()) < 10
 
 
+@pytest.mark.covers("P19")
 def test_bootstrap_does_not_block_changes_of_other_origins() -> None:
     mesh = published("fjord", "mesa", "tundra", chunk_bytes=300)
     mesh.window = 500
@@ -299,6 +309,7 @@ def test_restarted_replica_resumes_with_deltas() -> None:
     assert mesh.snapshots() == []
 
 
+@pytest.mark.covers("P28")
 def test_commits_lost_in_a_crash_are_fetched_again() -> None:
     mesh = meshed("fjord", "mesa")
     mesh["mesa"].save()
@@ -339,6 +350,7 @@ def test_origin_restarted_with_a_new_key_is_accepted_by_an_empty_peer() -> None:
     assert "peer_rejected" not in mesh["mesa"].events()
 
 
+@pytest.mark.covers("P30")
 def test_disk_loss_opens_a_higher_epoch_without_withdrawing_endpoints() -> None:
     mesh = meshed("fjord", "mesa", "tundra")
     mesh["fjord"].publish("10.20.1.4", "10.20.1.5")
@@ -366,6 +378,7 @@ def test_disk_loss_opens_a_higher_epoch_without_withdrawing_endpoints() -> None:
     assert len(mesh.digests()) == 1
 
 
+@pytest.mark.covers("P31")
 @pytest.mark.parametrize("minutes_behind", [0, 1])
 def test_agent_converges_after_disk_loss_with_no_peer_reachable_at_startup(
     minutes_behind: int,
@@ -394,6 +407,7 @@ def test_agent_converges_after_disk_loss_with_no_peer_reachable_at_startup(
 # ---- tombstones ---------------------------------------------------------------------------------
 
 
+@pytest.mark.covers("P26")
 def test_tombstones_are_collected_once_every_member_has_acknowledged() -> None:
     mesh = published("fjord", "mesa", "tundra")
     mesh["fjord"].replica.expect_members(["mesa", "tundra"], 0.0)
@@ -415,6 +429,7 @@ def test_tombstones_are_collected_once_every_member_has_acknowledged() -> None:
     assert acknowledged["tundra"].version == own.elements.version
 
 
+@pytest.mark.covers("P25")
 def test_tombstones_are_collected_under_continuous_churn() -> None:
     mesh = published("fjord", "mesa")
     mesh["fjord"].replica.expect_members(["mesa"], 0.0)
@@ -428,6 +443,7 @@ def test_tombstones_are_collected_under_continuous_churn() -> None:
     assert mesh["mesa"].remote("fjord").elements.tombstone_count <= most
 
 
+@pytest.mark.covers("P22", "P23")
 def test_stale_relay_cannot_permanently_resurrect_a_deleted_endpoint() -> None:
     mesh = meshed("fjord", "mesa", "tundra")
     mesh["fjord"].publish("10.20.1.4", "10.20.1.5")

@@ -212,6 +212,7 @@ def two_relays(held: ScriptedOrigin, mesh: ReplicaMesh) -> tuple[ScriptedPeer, S
     return first, second
 
 
+@pytest.mark.covers("P37")
 def test_equivocation_is_reported_with_both_heads_and_the_larger_root_wins() -> None:
     mesh = ReplicaMesh("fjord")
     smaller, larger = forks(mesh)
@@ -284,7 +285,7 @@ def test_equivocation_from_the_current_source_resolves_to_the_larger_root() -> N
     assert mesh["fjord"].remote("tundra").head == larger.head
 
 
-@pytest.mark.covers("C38")
+@pytest.mark.covers("EC38", "P37")
 @pytest.mark.parametrize("order", list(permutations([0, 1, 0])))
 def test_replicas_with_different_states_of_one_version_converge(
     order: tuple[int, ...],

@@ -17,7 +17,7 @@ def started(*names: str) -> ReplicaMesh:
     return mesh
 
 
-@pytest.mark.covers("C40")
+@pytest.mark.covers("EC40")
 def test_endpoint_flapping_during_a_partition_converges_without_snapshots() -> None:
     mesh = started("fjord", "mesa", "tundra")
     fjord, mesa, tundra = mesh.nodes.values()
@@ -46,7 +46,7 @@ def test_endpoint_flapping_during_a_partition_converges_without_snapshots() -> N
     assert mesh.snapshots() == []
 
 
-@pytest.mark.covers("C41")
+@pytest.mark.covers("EC41")
 def test_second_cluster_with_the_same_id_is_rejected_and_the_first_is_kept() -> None:
     mesh = started("mesa")
     mesa = mesh["mesa"]
@@ -71,7 +71,7 @@ def test_second_cluster_with_the_same_id_is_rejected_and_the_first_is_kept() -> 
     assert [x.code for x in again.received() if isinstance(x, m.Reject)] == ["cluster_id_conflict"]
 
 
-@pytest.mark.covers("C51")
+@pytest.mark.covers("EC51")
 def test_peer_from_another_clusterset_is_rejected_before_any_data_is_sent() -> None:
     mesh = started("fjord")
     fjord = mesh["fjord"]
@@ -85,7 +85,7 @@ def test_peer_from_another_clusterset_is_rejected_before_any_data_is_sent() -> N
     assert len(fjord.notices) == 1
 
 
-@pytest.mark.covers("C45")
+@pytest.mark.covers("EC45", "P11")
 @pytest.mark.parametrize("step_hours", [3, -27])
 def test_wall_clock_step_causes_no_staleness_and_no_tombstone_collection(step_hours: int) -> None:
     mesh = started("fjord", "mesa")
@@ -112,7 +112,7 @@ def test_wall_clock_step_causes_no_staleness_and_no_tombstone_collection(step_ho
     assert len(mesh.digests()) == 1
 
 
-@pytest.mark.covers("C57")
+@pytest.mark.covers("EC57", "P35")
 def test_relay_cannot_delete_an_element_of_another_origin() -> None:
     mesh = started("steppe")
     steppe = mesh["steppe"]
@@ -137,6 +137,7 @@ def test_relay_cannot_delete_an_element_of_another_origin() -> None:
     assert steppe.version("mesa") == (0, 0)
 
 
+@pytest.mark.covers("P10")
 def test_stamps_of_another_cluster_do_not_advance_the_local_clock() -> None:
     mesh = ReplicaMesh("fjord", "mesa")
     mesh["mesa"].skew_ns = 3600 * 10**9
@@ -153,6 +154,7 @@ def test_stamps_of_another_cluster_do_not_advance_the_local_clock() -> None:
     assert head.stamp < mesh["fjord"].version("mesa").stamp
 
 
+@pytest.mark.covers("P9")
 def test_changes_replicate_after_a_restart_with_the_clock_a_day_behind() -> None:
     mesh = ReplicaMesh("fjord", "mesa")
     for node in mesh.nodes.values():

@@ -62,7 +62,7 @@ def whole(mesh: ReplicaMesh) -> int:
     return len(mesh["fjord"].replica.own.elements)
 
 
-@pytest.mark.covers("C6")
+@pytest.mark.covers("C6", "P16")
 @snapshot_and_delta
 def test_interrupted_transfer_resumes_from_another_peer(*, known: bool) -> None:
     mesh = half_transferred(known=known)
@@ -78,7 +78,7 @@ def test_interrupted_transfer_resumes_from_another_peer(*, known: bool) -> None:
     assert mesh["tundra"].events() == []
 
 
-@pytest.mark.covers("C7")
+@pytest.mark.covers("C7", "P16")
 def test_snapshot_interrupted_below_the_floor_restarts() -> None:
     mesh = half_transferred(floor=True)
     mesh.cut("mesa", "tundra")
@@ -135,7 +135,7 @@ def synced_through_relay() -> tuple[ReplicaMesh, ScriptedPeer, ScriptedPeer, Scr
     return mesh, *peers, author
 
 
-@pytest.mark.covers("C6")
+@pytest.mark.covers("C6", "P16")
 @pytest.mark.parametrize("how", ["gone", "refused", "stalled"])
 def test_new_source_that_is_behind_is_asked_from_the_committed_version(how: str) -> None:
     # The first source sent part of a newer head than the second holds. Keeping that part would hide
@@ -169,7 +169,7 @@ def test_new_source_that_is_behind_is_asked_from_the_committed_version(how: str)
     assert mesh["fjord"].visible_addresses("tundra") == ["10.60.1.4!", "10.60.1.5!"]
 
 
-@pytest.mark.covers("C6")
+@pytest.mark.covers("C6", "P16")
 def test_partial_transfer_of_a_newer_head_is_not_resumed_from_an_older_one() -> None:
     # The part ends exactly at the second source's version, but lacks an entry that the first source
     # had already superseded.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import msgpack
+import pytest
 
 from crdt import ZERO, Entry, Head, Origin, OriginSet, Version, pack
 from replicator.origins.transfer import Cursor, Served
@@ -147,6 +148,7 @@ def test_pull_size_is_bounded_and_bulk_transfers_progress_under_load() -> None:
     assert again[0].origin not in origins
 
 
+@pytest.mark.covers("P41")
 def test_superseded_changes_collapse_while_a_peer_does_not_read() -> None:
     elements, link, outflow = OriginSet(), session(fjord=Version(1, 1)), Outflow()
     element = pack([99, "fjord"])
@@ -186,6 +188,7 @@ def test_cache_of_encoded_chunks_is_bounded() -> None:
     assert len(outflow._cache) == 256
 
 
+@pytest.mark.covers("P19")
 def test_transfer_in_progress_continues_to_a_newer_head() -> None:
     link, outflow = session(fjord=ZERO), Outflow(chunk_bytes=100)
     elements = OriginSet()

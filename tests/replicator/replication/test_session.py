@@ -141,7 +141,7 @@ def test_heartbeat_exchange_measures_rtt_and_clock_offset() -> None:
     assert link.peer_digest == b"b"
 
 
-@pytest.mark.covers("C45")
+@pytest.mark.covers("EC45")
 @pytest.mark.parametrize("step_seconds", [3 * 3600, -27 * 3600])
 def test_wall_clock_step_does_not_affect_session_timers(step_seconds: int) -> None:
     link = session()

@@ -27,6 +27,7 @@ def test_agent_without_state_waits_for_every_peer_or_thirty_seconds() -> None:
     assert may_publish(begun, frozenset(), 130.0)
 
 
+@pytest.mark.covers("P13")
 @pytest.mark.parametrize(
     ("configured", "caught_up", "current"),
     [

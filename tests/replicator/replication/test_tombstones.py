@@ -79,6 +79,7 @@ def test_acknowledgement_of_another_epoch_does_not_move_the_floor() -> None:
     assert new_floor(owned(2, 3), [at(6), at(6, epoch=EPOCH + 1)], NOW) is None
 
 
+@pytest.mark.covers("P26")
 def test_member_silent_for_an_hour_does_not_hold_back_the_floor() -> None:
     elements = owned(2, 3)
     assert new_floor(elements, [at(6), at(1, ago=LAG_SECONDS - 1)], NOW) is None
@@ -86,6 +87,7 @@ def test_member_silent_for_an_hour_does_not_hold_back_the_floor() -> None:
     assert new_floor(elements, [at(1, ago=LAG_SECONDS)], NOW) == 6
 
 
+@pytest.mark.covers("P25")
 def test_at_most_ten_thousand_tombstones_are_kept_for_a_lagging_member() -> None:
     behind = [at(0)]
     assert new_floor(owned(0, KEPT_ALWAYS), behind, NOW) is None
@@ -95,6 +97,7 @@ def test_at_most_ten_thousand_tombstones_are_kept_for_a_lagging_member() -> None
     assert new_floor(elements, [at(9)], NOW) == 9
 
 
+@pytest.mark.covers("P25")
 def test_tombstone_limit_of_a_large_origin_is_a_fifth_of_its_elements() -> None:
     live = 5 * (KEPT_ALWAYS + 10)
     elements = owned(live, KEPT_ALWAYS + 13)
@@ -103,6 +106,7 @@ def test_tombstone_limit_of_a_large_origin_is_a_fifth_of_its_elements() -> None:
     assert new_floor(elements, [at(0)], NOW) is None
 
 
+@pytest.mark.covers("P44")
 def test_many_tombstones_are_collected_in_bounded_steps() -> None:
     elements = owned(0, 2 * COLLECTED_AT_ONCE + 5)
     left = []

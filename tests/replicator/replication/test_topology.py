@@ -49,6 +49,7 @@ def test_a_small_clusterset_is_a_full_mesh(number: int) -> None:
     assert chosen("c0", others("c0", everybody), rtts) == {*everybody[1:]}
 
 
+@pytest.mark.covers("P46")
 @given(
     number=st.integers(MESH_CLUSTERS + 1, 70),
     seed=st.integers(0, 2**32),

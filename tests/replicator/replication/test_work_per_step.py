@@ -10,6 +10,8 @@ from collections.abc import Callable
 from cProfile import Profile
 from typing import TypeVar
 
+import pytest
+
 from clusters.model import Endpoint, Port, ServiceKey
 from crdt import Head, OriginSet, Version
 from crdt.entries import ADD, NIL, REMOVE
@@ -122,6 +124,7 @@ class ProfiledReplica:
         self.take("again", snapshot=True)
 
 
+@pytest.mark.covers("P44")
 def test_calls_per_replication_step_do_not_grow_with_the_origin() -> None:
     small, large = ProfiledReplica(SMALL), ProfiledReplica(LARGE)
     small.run_all_phases(SMALL)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -11,6 +12,7 @@ START, LIMIT = 1000.0, 60.0
 HEARD, UNSURE, SILENT = Liveness.HEARD, Liveness.UNSURE, Liveness.SILENT
 
 
+@pytest.mark.covers("EC79")
 def test_stored_cluster_is_heard_only_after_its_second_heartbeat() -> None:
     silence = Heartbeats(START, LIMIT, ["fjord"])
     assert silence.standing("fjord", LIMIT, START) is UNSURE

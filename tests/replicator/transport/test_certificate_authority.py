@@ -1,4 +1,4 @@
-"""Case C61: issued certificates pass strict verification, and the check reports each defect."""
+"""Case EC61: issued certificates pass strict verification, and the check reports each defect."""
 
 from __future__ import annotations
 
@@ -235,7 +235,7 @@ def test_check_reports_ca_defects_that_fail_a_handshake(
     assert handshake(fjord.parent, mesa.parent) is not None
 
 
-@pytest.mark.covers("C61")
+@pytest.mark.covers("EC61")
 def test_check_names_each_missing_extension_with_or_without_a_bundle(
     tmp_path: Path,
 ) -> None:
@@ -326,7 +326,7 @@ def intermediate_ca(root: Authority) -> Authority:
     return Authority(CLUSTERSET, certificate, key)
 
 
-# ---- bundles: overlap and quirks (C62) ---------------------------------------------------------
+# ---- bundles: overlap and quirks (EC62) ---------------------------------------------------------
 
 
 def test_both_cas_in_a_bundle_are_trusted(tmp_path: Path) -> None:

@@ -22,6 +22,7 @@ def credentials(ca: Authority, issued: Issued, *roots: Authority) -> Credentials
     return Credentials(identity("fjord"), (issued.certificate,), issued.key, trusted)
 
 
+@pytest.mark.covers("EC61")
 @pytest.mark.parametrize("make", [server_context, client_context])
 def test_contexts_require_tls_1_3_mutual_authentication_and_strict_checks(
     make: Callable[[Credentials], ssl.SSLContext],
@@ -56,6 +57,7 @@ def _without(kind: type[x509.ExtensionType]) -> Callable[[Authority], Issued]:
     return lambda ca: changed(pair(ca), ca, without=[kind])
 
 
+@pytest.mark.covers("EC61")
 @pytest.mark.parametrize(
     ("make", "words"),
     [
@@ -66,7 +68,7 @@ def _without(kind: type[x509.ExtensionType]) -> Callable[[Authority], Issued]:
 def test_credentials_that_strict_peers_reject_fail_the_self_handshake(
     make: Callable[[Authority], Issued], words: str
 ) -> None:
-    """Case C61: this also holds on Python versions whose default settings accept them."""
+    """Case EC61: this also holds on Python versions whose default settings accept them."""
     ca = authority()
     bad = credentials(ca, make(ca))
     with pytest.raises(PkiError, match=words) as caught:

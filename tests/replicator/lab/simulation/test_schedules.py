@@ -25,6 +25,7 @@ def run_checked(seed: int, shape: Shape) -> SimulationReport:
     return report
 
 
+@pytest.mark.covers("P8", "P12", "P13", "P14", "P17", "P22", "P28")
 @pytest.mark.parametrize("part", range(PARTS))
 def test_short_fault_schedules_satisfy_all_properties(part: int) -> None:
     reports = [run_checked(seed, QUICK_SHAPES[seed % 2]) for seed in range(part, QUICK, PARTS)]
@@ -58,6 +59,7 @@ def test_minutes_of_churn_and_faults_satisfy_all_properties(seed: int) -> None:
     run_checked(seed, Shape(seconds=120.0, churn=2.0))
 
 
+@pytest.mark.covers("P24", "P27", "P55")
 @pytest.mark.parametrize("part", range(2))
 def test_random_membership_decisions_converge(part: int) -> None:
     """Properties 24 and 27. With only two or three regions, some forget each other."""

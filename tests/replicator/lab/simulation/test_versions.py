@@ -82,7 +82,7 @@ def _stamps(world: World, name: str) -> list[tuple[bytes, int]]:
     return [(element, stamp) for element, stamp, _ in live if unpack(element)[0] in {1, 2}]
 
 
-@pytest.mark.covers("P47")
+@pytest.mark.covers("P4", "P47")
 def test_rollback_keeps_appended_fields_and_removes_unknown_kinds() -> None:
     world = world_of(r1=Release.NEWER)
     appended = {element: value for element, _, value in own(world, "r1").elements.live()}
@@ -134,6 +134,7 @@ def test_removing_a_region_removes_it_from_the_older_regions() -> None:
     assert plan.without(["r2"]).older == ()
 
 
+@pytest.mark.covers("P47")
 @pytest.mark.parametrize("seeds", [12, pytest.param(40, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("part", range(2))
 def test_random_upgrades_and_rollbacks_satisfy_all_properties(part: int, seeds: int) -> None:

@@ -1,4 +1,4 @@
-# C36: nanoseconds do not fit a double.  A tag's time that went through a number of 53 bits is another
+# EC36: nanoseconds do not fit a double.  A tag's time that went through a number of 53 bits is another
 # tag, so in JSON it is decimal text under one narrow pattern, and in MessagePack an integer.
 nanotime: 1764655200123456789
 through_a_double: 1764655200123456768

@@ -1,4 +1,4 @@
-# C38: equal tags, and merges that depend on the order.  Four statements about one element reach three
+# EC38: equal tags, and merges that depend on the order.  Four statements about one element reach three
 # replicas in every order, prefixes sent again; all must end alike.  Two of them carry one tag with
 # different values: a writer's defect or a forgery, settled by the larger canonical bytes and counted.
 element: shop/cart 10.20.1.4 http/8080
