@@ -91,7 +91,10 @@ class Inventory:
             self.others.release(key)
         # A cluster that was down returns with new pods, so its old addresses must not be kept.
         exempt = unconfirmed | self.unreachable
-        held = unconfirmed | self.withdrawals.kept(key, remote, owned, exempt)
+        slices = self._slices.update(key, owned)
+        unstable = set(filter(self.withdrawals.is_unstable, {one.cluster for one in slices}))
+        guarded = [one.manifest for one in slices if one.cluster in unstable]
+        held = unconfirmed | self.withdrawals.kept(key, remote, guarded, exempt)
 
         def deletable(cluster: str) -> bool:
             local = cluster == settings.cluster
@@ -99,7 +102,7 @@ class Inventory:
 
         view = ServiceView(
             *(key, settings.cluster, self.source.local(key), remote, owned),
-            *(self._slices.update(key, owned), deletable, unconfirmed, self.source.pods()),
+            *(slices, deletable, unconfirmed, self.source.pods()),
             unheard=unheard,
         )
         if self.target is None or not settings.namespaces.admits_service(key):
