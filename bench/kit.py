@@ -33,7 +33,7 @@ _LEAST_SECONDS = 0.3
 _GROUPS = {
     "Bugs used for tuning": deep.TUNED,
     "Bugs written after the random schedules were tuned": deep.UNTUNED,
-    "Bugs written after all tuning": deep.HELD_OUT,
+    "Bugs held out from all tuning": deep.HELD_OUT,
 }
 _HEAD = """# Detection rate of the test kit
 
@@ -53,8 +53,8 @@ The table counts the seeds, out of {seeds}, on which each search found the bug.
 
 The search was tuned against the first group, so its rates are optimistic. The symmetric schedules
 were designed from the counterexamples of `double_transfer` and `removals_by_value`. The second
-group predates those schedules but did not shape them. The third group was written last and measured
-once. All three groups have the same authors as the search, so rates for other bugs may be lower.
+group predates those schedules but did not shape them. The third group did not shape any part of the
+search. All three groups have the same authors as the search, so rates for other bugs may be lower.
 
 {summary}
 """

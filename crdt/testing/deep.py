@@ -38,4 +38,4 @@ HELD_OUT: tuple[Callable[..., Crdt[Any]], ...] = (
     *(untuned.majority_collection, untuned.criss_cross),
     *(untuned.recovered_clock, untuned.truncated_ranking),
 )
-"""The bugs that were written after all tuning."""
+"""The bugs that were held out from all tuning."""

@@ -20,7 +20,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from itertools import count, cycle, permutations
 from random import Random
-from typing import Generic, TypeVar
+from typing import Generic, NamedTuple, TypeVar
 
 from crdt.testing.arguments import Pools
 from crdt.testing.network import may_receive, needed
@@ -52,6 +52,14 @@ _EACH = 3
 """The number of values that a writer tries, if its plan tries several."""
 _WARM_UP = 10
 """The number of initial schedules that are short, because those shrink fastest."""
+
+
+class Case(NamedTuple):
+    """A schedule; it ``pushes`` operations instead of states, and may follow a symmetric plan."""
+
+    schedule: Schedule
+    pushes: bool
+    planned: bool
 
 
 class _Builder(Generic[S]):
@@ -204,7 +212,8 @@ class _Builder(Generic[S]):
         hub, *spokes = sample(self.replicas, len(self.replicas))
         writers = {"hub": [hub], "spokes": spokes, "all": [hub, *spokes]}
         inward, outward = [(one, hub) for one in spokes], [(hub, one) for one in spokes]
-        pairs = {"none": [], "to the hub": inward, "from the hub": outward}
+        # In a full exchange the hub sends first, because a stale state does the most harm early.
+        pairs = {"none": [], "to the hub": inward, "from the hub": outward, "all": outward}
         pools = {id(pool): pool for lists in self.pools.values() for pool in lists}
         values = {key: sample(pool, min(len(pool), _EACH)) for key, pool in pools.items()}
         fixed = choice((0, 1))  # the first of several arguments is often a key or an index
@@ -227,11 +236,11 @@ class _Builder(Generic[S]):
                 numbers = {"same": [0], "different": [len(self.operations)], "each": range(each)}
                 for number in numbers[plan.values]:
                     perform(replica, name, number)
-            if exchange == "all":
-                self._spread()
-            for source, target in pairs.get(exchange, ()):
+            for source, target in pairs[exchange]:
                 if not self.seen[source] <= self.seen[target]:
                     self._transfer(source, target)
+            if exchange == "all":
+                self._spread()
         return tuple(self.events[:longest])
 
     def _gossip(self) -> None:
@@ -373,14 +382,15 @@ def _last_writers_first(schedule: Schedule) -> Schedule:
 
 def generated(
     crdt: Crdt[S], pools: Pools, replicas: int, longest: int, seed: int
-) -> Iterator[tuple[Schedule, bool]]:
-    """Yield schedules without end, each with whether it delivers operations instead of states."""
+) -> Iterator[Case]:
+    """Yield schedules without end."""
     random = Random(seed)  # noqa: S311 - a reproducible search
     modes = [False] * crdt.merges + [True] * (crdt.effect is not None)
     planned = {pushes: plans(crdt, pools, random) for pushes in modes}
     for number in count():
         pushes = modes[number % len(modes)]
-        if number >= _WARM_UP and number // len(modes) % _PLANNED == 0:
+        follows = number >= _WARM_UP and number // len(modes) % _PLANNED == 0
+        if follows:
             builder = _Builder(crdt, pools, replicas, random, pushes=pushes)
             events = builder.follow(next(planned[pushes]), longest)
         else:
@@ -390,4 +400,6 @@ def generated(
             builder = _Builder(crdt, pools, size, random, pushes=pushes)
             events = builder.build(length, longest)
         schedule = Schedule(len(builder.replicas), events, stepwise=True)
-        yield _last_writers_first(schedule) if random.choice((True, False)) else schedule, pushes
+        if random.choice((True, False)):
+            schedule = _last_writers_first(schedule)
+        yield Case(schedule, pushes, follows)

@@ -21,15 +21,13 @@ from hypothesis.errors import Frozen, InvalidState
 from crdt.testing.arguments import Pools, is_pooled, redrawn, search
 from crdt.testing.catalogue import laws_of
 from crdt.testing.copies import clone
+from crdt.testing.generator import Case
 from crdt.testing.laws import Contrast, Law, RunLaw, StateLaw, guard
 from crdt.testing.network import Network, operands, played
 from crdt.testing.schedule import Do, Schedule
 from crdt.testing.subject import Crdt
 
 S = TypeVar("S")
-
-Case = tuple[Schedule, bool]
-"""A schedule, and whether it delivers operations instead of states."""
 
 _THOROUGH = 30
 """The number of initial schedules on which every law has a turn."""
@@ -44,7 +42,7 @@ _TURN_SHARE = 0.4
 _DELTA_SHARE = 0.3
 """The share of schedules on which a type with deltas exchanges nothing else."""
 _SHORT = 8
-"""A run with deltas always follows the last operation if it is among this many events."""
+"""A planned schedule also runs with deltas if its operations are among this many first events."""
 _CUTS = 8
 """The number of points in a run at which a single selected law about states is checked."""
 _BATCH = 50
@@ -163,7 +161,7 @@ class _Search(Generic[S]):
 
     def suspects(self, number: int, case: Case) -> list[Breach[S]]:
         """Run a schedule; its ``number`` decides which laws have a turn."""
-        schedule, pushes = case
+        schedule, pushes, planned = case
         random = Random(number)  # noqa: S311 - a reproducible search
         apply = [
             law
@@ -179,12 +177,11 @@ class _Search(Generic[S]):
             apply = turns = deltas
         cuts = {_cut(schedule, random) for _ in range(self.cuts)}
         found = _suspects(self.fast, apply, turns, schedule, cuts)
-        steps = max(at for at, event in enumerate(schedule.events, 1) if isinstance(event, Do))
-        for law in deltas if steps <= _SHORT else ():
-            prefix = _prefix(schedule, steps)
-            mismatch = guard(evaluate, self.fast, law, prefix)
+        short = not any(isinstance(event, Do) for event in schedule.events[_SHORT:])
+        for law in deltas if planned and short else ():
+            mismatch = guard(evaluate, self.fast, law, schedule)
             if mismatch is not None and all(one.law is not law for one in found):
-                found.append(Breach(law, prefix, mismatch, self.fast))
+                found.append(Breach(law, schedule, mismatch, self.fast))
         return found
 
     def redrawn_suspects(
@@ -200,9 +197,9 @@ class _Search(Generic[S]):
             if token not in assigned:
                 assigned[token] = next(cases, None)
             if not suspects and (case := assigned[token]) is not None:
-                number, (schedule, pushes) = case
-                schedule = redrawn(self.crdt, pools, schedule, data)
-                suspects.extend(self.suspects(number, (schedule, pushes)))
+                number, one = case
+                schedule = redrawn(self.crdt, pools, one.schedule, data)
+                suspects.extend(self.suspects(number, one._replace(schedule=schedule)))
             return suspects[0].contrast if suspects else None
 
         search(st.data(), judge, examples, start, shrink=False)

@@ -88,7 +88,7 @@ def test_the_seed_selects_the_schedules_and_is_printed():
         return list(islice(generated(or_set(), drawn(or_set(), 30, seed), 3, 40, seed), 100))
 
     assert first(1) == first(1) != first(2)
-    lengths = {len(schedule.events) for schedule, _ in first(1)}
+    lengths = {len(schedule.events) for schedule, *_ in first(1)}
     assert min(lengths) <= 8
     assert max(lengths) == 40
     with pytest.raises(LawBroken, match=r"found with Budget\(seed=7\)"):
@@ -96,7 +96,7 @@ def test_the_seed_selects_the_schedules_and_is_printed():
 
 
 def test_schedules_stay_within_a_small_budget():
-    for schedule, _ in islice(generated(or_set(), drawn(or_set(), 30, 0), 2, 1, 0), 50):
+    for schedule, *_ in islice(generated(or_set(), drawn(or_set(), 30, 0), 2, 1, 0), 50):
         assert (schedule.replicas, [type(event) for event in schedule.events]) == (2, [Do])
 
 
