@@ -118,7 +118,6 @@ fuzz: $(STAMP) ## Fuzz the parsers (ARGS="--seconds 3600 frame")
 	$(PY) -m tests.fuzz $(ARGS)
 
 bench: $(STAMP) ## Run the benchmarks (ARGS=--quick, or ARGS="PART --docs" to update the manual)
-	-$(PY) -m pip install --quiet --disable-pip-version-check "loro>=1.19"
 	$(PY) -m bench $(ARGS)
 
 docs: $(STAMP) ## Regenerate the reference pages and build the manual in site/

@@ -1,22 +1,14 @@
 """Runs the benchmarks and prints their results and targets.
 
 ``python -m bench`` runs every part except those that need Kubernetes (the last four).
-``python -m bench delay heal --docs`` runs two parts and updates only those in the manual.
+``python -m bench delay xds --docs`` runs two parts and updates only those in the manual.
 
 delay       replication latency, CPU and bytes, compared with etcd and Serf
-cost        CPU profile of one change, from the manifest to the written slices
 sustained   sustained throughput, compared with etcd
-heal        convergence time after a partition
 regions     CPU use with 2 to 50 clusters
-merge       the crdt package alone, compared with pycrdt and Loro
-memory      memory of an empty agent and per element
-frames      bytes per change
-steps       initial load and longest event loop step with 100,000 elements
 scale       an empty agent joins ten clusters with up to 1,000,000 endpoints
-lists       throughput and latency of the HTTP API
 xds         latency of an endpoint change to 200 xDS streams
 shedding    peer connection success during a burst of anonymous connections
-commands    CPU time of the CLI, agent startup and the simulator
 kubernetes  latency, CPU and memory between two real API servers
 writes      initial sync, drain and mass failover, compared with a bare client
 nodeports   publishing through node ports, compared with a bare client
@@ -38,24 +30,16 @@ from pathlib import Path
 from typing import Any
 
 from bench import (
-    commands,
-    cost,
     delay,
-    frames,
-    heal,
     kube_node_ports,
     kube_writes,
     kubernetes,
     kubernetes_report,
-    lists,
     machine,
-    memory,
-    merge,
     regions,
     report,
     scale,
     shedding,
-    steps,
     sustained,
     xds,
 )
@@ -71,8 +55,6 @@ class Run:
     """Options of a benchmark run."""
 
     quick: bool
-    before: str | None
-    """A commit that the ``cost`` part also measures."""
 
 
 def _delay(run: Run) -> dict[str, Any]:
@@ -82,33 +64,20 @@ def _delay(run: Run) -> dict[str, Any]:
         return asyncio.run(delay.measure(network, (1.0, 5.0, 20.0), 4, 10.0))
 
 
-def _merge(run: Run) -> dict[str, Any]:
-    sizes = [10**power for power in range(2, 5 if run.quick else 7)]
-    return merge.measure(5_000 if run.quick else 20_000, sizes, 3)
-
-
 _ROWS: dict[str, Callable[[Run], dict[str, Any]]] = {
     "delay": _delay,
-    "cost": lambda run: asyncio.run(cost.measure(30.0, run.before)),
-    "merge": _merge,
-    "frames": lambda _: frames.measure(_SEED),
     "sustained": lambda _: asyncio.run(sustained.measure(20.0, _SEED)),
-    "heal": lambda _: asyncio.run(heal.measure((10, 100, 1000, 10_000), 60.0, _SEED)),
     "regions": lambda _: asyncio.run(regions.measure((2, 5, 10, 20, 50), 30.0)),
-    "memory": lambda _: asyncio.run(memory.measure(100_000, _SEED)),
-    "steps": lambda _: steps.measure(100_000),
     "scale": lambda run: scale.measure(SCALE_SIZES[: 2 if run.quick else None]),
-    "lists": lambda _: asyncio.run(lists.measure(2000, 10, 10.0, _SEED)),
     "xds": lambda _: asyncio.run(xds.measure(200, 200)),
     "shedding": lambda _: shedding.measure(),
-    "commands": lambda _: asyncio.run(commands.measure(_SEED)),
     "kubernetes": lambda _: kubernetes.measure(_SEED),
-    "writes": lambda run: kube_writes.measure({100: 1}) if run.quick else kube_writes.measure(),
+    "writes": lambda run: kube_writes.measure({1000: 1}) if run.quick else kube_writes.measure(),
     "nodeports": lambda run: kube_node_ports.measure(quick=run.quick),
     "slices": lambda _: scale.measure_slices(SLICE_SIZES),
 }
 _USUAL = tuple(row for row in _ROWS if row not in kubernetes_report.PARTS)
-_QUICK = ("delay", "merge", "frames")
+_QUICK = ("delay", "xds")
 
 
 def measured(rows: Sequence[str], run: Run) -> dict[str, Any]:
@@ -143,7 +112,6 @@ def pages(name: str, results: dict[str, Any]) -> dict[str, str]:
 
 def _write(results: dict[str, Any]) -> None:
     """Store the measured parts and regenerate their pages."""
-    results["rows"].get("cost", {}).pop("before", None)  # The manual shows only current figures.
     for name, mine in (
         ("benchmarks", report.PARTS),
         ("benchmarks-kubernetes", kubernetes_report.PARTS),
@@ -166,14 +134,13 @@ def main(argv: Sequence[str] | None = None) -> int:
     )
     parser.add_argument("rows", nargs="*", metavar="PART", help="parts to run")
     parser.add_argument("--quick", action="store_true", help="run fewer and shorter parts")
-    parser.add_argument("--before", metavar="COMMIT", help="also run the cost part on COMMIT")
     parser.add_argument("--json", type=Path, metavar="FILE", help="write the raw results to FILE")
     parser.add_argument("--docs", action="store_true", help="update these parts in docs/results")
     options = parser.parse_args(argv)
     if unknown := [row for row in options.rows if row not in _ROWS]:
         parser.error(f"unknown part {unknown[0]!r}; choose from {' '.join(_ROWS)}")
     rows = options.rows or (_QUICK if options.quick else _USUAL)
-    results = measured(rows, Run(options.quick, options.before))
+    results = measured(rows, Run(options.quick))
     if options.json is not None:
         text = json.dumps(results, indent=1, sort_keys=True) + "\n"
         options.json.write_text(text, encoding="utf-8")

@@ -239,7 +239,7 @@ def ratios(systems: dict[str, Any]) -> dict[str, Any]:
     return {
         name: {
             rate: {
-                part: round(one["everywhere_ms"][part] / found[rate]["everywhere_ms"][part], 3)
+                part: one["everywhere_ms"][part] / found[rate]["everywhere_ms"][part]
                 for part in ("p50", "p90", "p99")
                 if one["everywhere_ms"][part] and found[rate]["everywhere_ms"][part]
             }

@@ -124,7 +124,7 @@ class _Run:
                 found.append(1e3 * (used - idle * seconds / during) / _CHANGES)
         small, large = map(median, costs.values())
         cpu = {str(size): round(median(found), 3) for size, found in costs.items()}
-        return {"cpu_ms": cpu, "ratio": round(large / small, 3)}
+        return {"cpu_ms": cpu, "ratio": large / small}
 
     async def next_companion(self) -> asyncio.Task[float]:
         """Return a task that ends with the time at which the next companion appears."""

@@ -238,7 +238,7 @@ def medians(runs: Sequence[Any]) -> Any:  # noqa: ANN401 - nested JSON
     if isinstance(runs[0], dict):
         return {name: medians([run[name] for run in runs]) for name in runs[0]}
     numbers = [one for one in runs if one is not None]
-    return round(median(numbers), 3) if numbers else None
+    return median(numbers) if numbers else None
 
 
 def measure(plan: Mapping[int, int] = WRITE_RUNS) -> dict[str, Any]:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from bench.report import Results, conditions, number, section
+from collections.abc import Iterator, Sequence
+
+from bench.report import Results, conditions, markdown, number, section
 
 _INTRODUCTION = """# Kubernetes benchmarks
 
@@ -28,10 +30,8 @@ PARTS = {
         baseline, "bare writes", is a plain client with the agent's service account. It repeats the
         agent's one write per service, 16 at a time, plus the writes that cause a failover. During
         the initial sync, other services change up to 20 times per second; their "live" latency
-        excludes the network delay. Each figure is a median over runs on fresh clusters: 3 runs with
-        100 services, 15 with 1,000, 7 with 2,000 and 1 with 5,000. Single ratios vary widely on
-        shared cores; the raw results list them.
-        See [Missed targets](missed-targets.md) for the profile.""",
+        excludes the network delay. Each figure is a median over runs on fresh clusters: 5 runs with
+        1,000 services and 3 with 2,000.""",
     ),
     "nodeports": (
         "Node ports",
@@ -53,6 +53,22 @@ PARTS = {
 """The title and method of each part on this page."""
 
 
+def _ranges(found: Results) -> Iterator[str]:
+    """Render the lowest and highest ratio of the single runs."""
+    phases = {"failover": "Mass failover", "drain": "Drain", "sync": "Initial sync"}
+    rows = [
+        [f"{int(size):,} services", *(_range(one["ratios"], phase) for phase in phases)]
+        for size, one in found.items()
+    ]
+    yield from markdown(("Range of the ratios", *phases.values()), rows)
+    yield ""
+
+
+def _range(runs: Sequence[Results], phase: str) -> str:
+    ratios = [run[phase] for run in runs]
+    return f"{number(min(ratios))} to {number(max(ratios))}"
+
+
 def page(results: Results) -> str:
     lines = [_INTRODUCTION]
     for part, (title, method) in PARTS.items():
@@ -60,4 +76,6 @@ def page(results: Results) -> str:
         if part == "kubernetes" and (found := results["rows"].get(part)):
             versions = f"Kubernetes {found['kubernetes']} and etcd {found['etcd']}"
             lines.append(f"The run used {versions}, {number(found['one_way_ms'])} ms apart.\n")
+        if part == "writes" and (found := results["rows"].get(part)):
+            lines += _ranges(found)
     return "\n".join([*lines, *conditions(results)]) + "\n"

@@ -27,15 +27,6 @@ def status_of(folder: Path) -> dict[str, int]:
     return {name: int(number) for name, number in found}
 
 
-def wake_ups(pid: int) -> dict[str, int]:
-    """Count the voluntary context switches of a process's main thread and other threads."""
-    slept = {
-        int(task.name): status_of(task)["voluntary_ctxt_switches"]
-        for task in Path(f"/proc/{pid}/task").iterdir()
-    }
-    return {"loop": slept.pop(pid), "threads": sum(slept.values())}
-
-
 async def scraped(port: int) -> dict[str, float]:
     """Scrape an agent's metrics, by series."""
     async with aiohttp.request("GET", f"http://127.0.0.1:{port}/metrics") as answer:

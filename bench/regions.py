@@ -121,7 +121,7 @@ async def _probing(network: Namespaces, seconds: float) -> dict[str, float]:
         before = await _accepted(pods)
         quiet = await _spent(agents, clock.sleep(seconds))
         rate = (await _accepted(pods) - before) / seconds / len(pods)
-    return {"quiet_percent": round(100 * quiet, 3), "probes_per_second": round(rate, 1)}
+    return {"quiet_percent": 100 * quiet, "probes_per_second": round(rate, 1)}
 
 
 async def _spent(agents: Agents, work: Awaitable[None]) -> float:

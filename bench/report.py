@@ -15,7 +15,6 @@ Results = Mapping[str, Any]
 Rows = Sequence[Sequence[str]]
 
 HEADINGS = ("Measurement", "Result", "Target", "Status")
-_SIZES = ("owner_us", "publish"), ("replica_us", "verify and commit")
 _AMONG = ("cpu_ms_per_change", "ms per change"), ("quiet_percent", "% of a core when idle")
 _PERCENTILES = ("p50", "p90", "p99", "max")
 _NETWORKS = {
@@ -29,7 +28,7 @@ These benchmarks measure replication without Kubernetes; see also the
 journals on disk. *Added latency* is latency minus the one-way network delay.
 
 The page is generated from [the raw results](benchmarks.json). `make bench` runs every part in about
-half an hour, and `make bench ARGS=--quick` runs a short selection. The comparisons need etcd. Serf,
+15 minutes, and `make bench ARGS=--quick` runs a short selection. The comparisons need etcd. Serf,
 probes, and byte and packet counts need root and iproute2; Serf also needs Go.
 """
 _UNSEEN = """A change is *unseen* if some region's watch never reported it. Replicator transfers
@@ -45,22 +44,11 @@ PARTS = {
         for Serf. Latency lasts until watches in all other regions report the change. The systems
         run together and take turns receiving changes. Rates are per region.""",
     ),
-    "cost": (
-        "CPU profile",
-        """Each of five regions replaces five endpoints per second for 30 s. An agent reads, signs
-        and sends its own changes. It verifies and stores the others, writes them to a directory
-        target and reports them to one watcher. The next part measures batched changes.""",
-    ),
     "sustained": (
         "Sustained throughput",
         """One of five agents changes its 20,000 endpoints as fast as it can, and the clock stops
         when all others have the last change. Five etcd members with the same network delays then
         receive 256 concurrent puts.""",
-    ),
-    "heal": (
-        "Recovery from a partition",
-        """One of five regions is partitioned for 60 s while another changes. The time runs from the
-        end of the partition until every region has all earlier changes.""",
     ),
     "regions": (
         "Number of clusters",
@@ -68,29 +56,12 @@ PARTS = {
         with the clusterset, because each cluster signs and distributes a new head every 10 s. A
         size is left out if its idle agents saturate both cores.""",
     ),
-    "merge": (
-        "Merge speed",
-        """The `crdt` package runs alone, without network or disk. It verifies the element count and
-        Merkle root of each delta; pycrdt and Loro have no such check.""",
-    ),
-    "memory": ("Memory", "An agent is measured when almost empty and with 100,000 elements."),
-    "frames": (
-        "Frame size",
-        """Sizes are compressed and include the signed head, but no TLS, TCP or IP headers. Random
-        changes are spread over 1,000 services; a rollout replaces the endpoints of one service.""",
-    ),
-    "steps": (
-        "Initial load",
-        """An empty receiver verifies, commits and stores 100,000 elements without a network, then
-        applies large deltas and a second snapshot.""",
-    ),
     "scale": (
         "Joining a clusterset",
         """An empty agent receives, verifies and stores 1,000,000 endpoints from ten clusters over
         mutual TLS. It writes no EndpointSlices. Heartbeats are due every 2 s and probes every
         0.5 s. [Sizing](../operations/sizing.md) describes the method.""",
     ),
-    "lists": ("HTTP API", "Clients repeatedly list the endpoints of one of 2,000 services."),
     "xds": (
         "xDS updates",
         """The time runs from renaming a manifest in the agent's source directory until a client
@@ -102,7 +73,6 @@ PARTS = {
         from 32 loopback addresses, 20 at a time. Meanwhile a configured peer connects 1,000 times,
         without retries. Clients and listener share one event loop.""",
     ),
-    "commands": ("Commands", "Each figure is the CPU time of a command."),
 }
 """The title and method of each part on this page."""
 
@@ -122,10 +92,7 @@ def figures(results: Results, part: str) -> Iterator[list[str]]:
         value = look_up(results["rows"], figure.path)
         if figure.part == part and (value, figure.target) != (None, None):
             result = "-" if value is None else f"{number(value)} {figure.unit}".strip()
-            sign = ">=" if figure.at_least else "<="
-            target = (
-                "" if figure.target is None else f"{sign} {number(figure.target)} {figure.unit}"
-            )
+            target = "" if figure.target is None else f"<= {number(figure.target)} {figure.unit}"
             yield [figure.label, result, target, figure.verdict(value)]
 
 
@@ -240,12 +207,6 @@ def _delay(found: Results) -> Iterator[str]:
     yield _UNSEEN
 
 
-def _cost(found: Results) -> Iterator[str]:
-    parts = sorted(found["now"]["ms"].items(), key=lambda item: -item[1])
-    yield from markdown(("Component", "CPU ms"), [[name, number(ms)] for name, ms in parts])
-    yield ""
-
-
 def pictures(results: Results) -> dict[str, str]:
     """Return the SVG plots by file name."""
     rows, made = results["rows"], dict[str, str]()
@@ -263,14 +224,6 @@ def pictures(results: Results) -> dict[str, str]:
         }
         title = "Median latency in ms at 1 change/s per region"
         made["benchmarks-delay.svg"] = plots.bars(title, ("one-way delay", *systems), pairs)
-    if "merge" in rows:
-        curves = {label: _curve(rows["merge"]["lone_change"], key) for key, label in _SIZES}
-        title = "Microseconds of CPU for one change, by the number of elements in the set"
-        made["benchmarks-merge.svg"] = plots.lines(title, curves)
-    if "heal" in rows:
-        title = "Seconds to converge, by the number of missed changes"
-        healed = {"60 s partition": _curve(rows["heal"]["missed"], "seconds")}
-        made["benchmarks-heal.svg"] = plots.lines(title, healed)
     if "regions" in rows:
         title = "CPU of an agent, by the number of regions"
         among = rows["regions"]["among"]
@@ -290,11 +243,10 @@ def _size(item: tuple[str, Any]) -> int:
 
 def page(results: Results) -> str:
     lines, plotted = [_INTRODUCTION], pictures(results)
-    details = {"delay": _delay, "cost": _cost}
     for part, (title, method) in PARTS.items():
         lines += section(results, part, title, method)
-        if part in details and part in results["rows"]:
-            lines += details[part](results["rows"][part])
+        if part == "delay" and part in results["rows"]:
+            lines += _delay(results["rows"][part])
         if (file := f"benchmarks-{part}.svg") in plotted:
             lines.append(f"![{title}]({file})\n")
     return "\n".join([*lines, *conditions(results)]) + "\n"

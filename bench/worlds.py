@@ -93,14 +93,6 @@ async def started(churns: Mapping[str, Churn], *, direct: bool) -> AsyncIterator
             await world.stop()
 
 
-@contextlib.asynccontextmanager
-async def running(churns: Mapping[str, Churn], *, direct: bool) -> AsyncIterator[Bench]:
-    """Like :func:`started`, but wait until every agent is ready and connected."""
-    async with started(churns, direct=direct) as world:
-        await world.wait_ready(world.clock.monotonic() + READY_SECONDS, _silent)
-        yield world
-
-
 def counter(status: Mapping[str, Any]) -> int:
     """Return the number of source events so far, before coalescing."""
     return int(status["source"]["counters"].get("simulated_changes_total", 0))
