@@ -26,7 +26,7 @@ RUN printf '%s\n' '#!/opt/replicator/bin/python3' 'from replicator.cli.main impo
 FROM ${BASE}
 LABEL org.opencontainers.image.title="crdt-replicator" \
       org.opencontainers.image.description="Replicates service endpoints between clusters" \
-      org.opencontainers.image.version="1.1.0" \
+      org.opencontainers.image.version="1.2.0" \
       org.opencontainers.image.licenses="Apache-2.0"
 RUN rm -rf /usr/local/bin/pip* /usr/local/lib/python3*/ensurepip /usr/local/lib/python3*/site-packages/pip* \
     && install --directory --owner=65532 --group=65532 /var/lib/replicator
