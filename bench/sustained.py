@@ -65,7 +65,7 @@ async def _ours(seconds: float, seed: int) -> dict[str, Any]:
         calm = await _bystander(world)
     async with started(_churns(_FAR_ABOVE, seconds, seed), direct=False) as world:
         events, spent = await _arrived(world, seconds)
-        used = sum(world.usage(region).cpu_seconds for region in REGIONS)
+        used = sum(world.cpu_seconds(region) for region in REGIONS)
         beside = await _bystander(world)
     return {
         "changes": events,

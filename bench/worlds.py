@@ -1,6 +1,6 @@
 """Runs real agents in a :class:`World` with per-region churn and reads their resource usage.
 
-CPU time and resident memory come from the kernel, and counters from the agents' APIs. With
+CPU time comes from the kernel, and counters from the agents' APIs. With
 ``direct``, the agents connect without a relay.
 """
 
@@ -10,36 +10,19 @@ import asyncio
 import contextlib
 import tempfile
 from collections.abc import AsyncIterator, Mapping
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from bench.members import cpu_seconds, status_of
+from bench.members import cpu_seconds
 from clusters.clock import SystemClock
 from replicator.lab.harness.processes import AGENT, Churn, World
 from replicator.lab.harness.relay import one_way_ms
-
-READY_SECONDS = 90.0
 
 
 def no_delay(_: str, __: str) -> float:
     """Links without delay."""
     return 0.0
-
-
-def _silent(_: str) -> None:
-    """Discard a progress message."""
-
-
-@dataclass(frozen=True, slots=True)
-class Usage:
-    """A process's total CPU time and current memory."""
-
-    cpu_seconds: float
-    resident_bytes: int
-    mapped_bytes: int
-    """The file-backed part of resident memory: the code of Python and its libraries."""
 
 
 class Bench(World):
@@ -70,11 +53,9 @@ class Bench(World):
         }
         return {**document, "health": f"127.0.0.1:{self._health[region]}"}
 
-    def usage(self, region: str) -> Usage:
-        """CPU and memory of a region's agent, from the kernel."""
-        pid = self._processes[region].pid
-        kibibytes = status_of(Path(f"/proc/{pid}"))
-        return Usage(cpu_seconds(pid), kibibytes["VmRSS"] << 10, kibibytes["RssFile"] << 10)
+    def cpu_seconds(self, region: str) -> float:
+        """The CPU time of a region's agent, from the kernel."""
+        return cpu_seconds(self._processes[region].pid)
 
     async def status(self, region: str) -> dict[str, Any]:
         """The status of one region."""

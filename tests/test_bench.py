@@ -13,11 +13,13 @@ from bench import kubernetes_report, report
 from bench.__main__ import pages
 from bench.delay import Way, figures, ratios
 from bench.sightings import Sightings, spread
-from bench.targets import FIGURES
+from bench.targets import FIGURES, Figure
 from replicator import __version__
 from replicator.lab.harness.relay import REGIONS, one_way_ms
 
 DOCS = Path(__file__).parent.parent / "docs" / "results"
+_SIZE = {"quiet_percent": 1.0, "cpu_ms_per_change": 1.0}
+_RATIOS = {"failover": 1.0, "drain": 123.4, "sync": 1.0}
 
 
 def test_benchmark_pages_match_their_raw_results() -> None:
@@ -36,8 +38,12 @@ def test_every_part_has_figures_and_a_section():
 @pytest.mark.parametrize(
     ("name", "part", "result"),
     [
-        ("benchmarks", "xds", {"p99_ms": 123.4}),
-        ("benchmarks-kubernetes", "writes", {"1000": {"ratio": {"drain": 123.4}}}),
+        (
+            "benchmarks",
+            "regions",
+            {"among": {"5": _SIZE, "10": _SIZE}, "probing": {"quiet_percent": 123.4}},
+        ),
+        ("benchmarks-kubernetes", "writes", {"1000": {"ratio": _RATIOS, "ratios": [_RATIOS]}}),
     ],
 )
 def test_rerunning_a_part_updates_only_that_part(name, part, result, tmp_path, monkeypatch):
@@ -55,6 +61,13 @@ def test_rerunning_a_part_updates_only_that_part(name, part, result, tmp_path, m
     }
     lines = (tmp_path / f"{name}.md").read_text("utf-8").splitlines()
     assert any("123.4" in line and "missed" in line for line in lines)
+
+
+@pytest.mark.parametrize(
+    ("value", "verdict"), [(0.61, "met"), (0.6101, "missed"), (None, "not measured")]
+)
+def test_a_result_is_compared_with_its_target_before_rounding(value, verdict):
+    assert Figure("delay.ratio", "Latency", "x", 0.61).verdict(value) == verdict
 
 
 def way(origin: str, over_delay: float, *, without: str = "") -> Way:
