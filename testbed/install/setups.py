@@ -18,9 +18,9 @@ from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
 from testbed.kube.build import BuildError
-from testbed.kube.credentials import together
+from testbed.kube.credentials import merge_kubeconfigs
 from testbed.kube.tools import helm
-from testbed.nodes.clusters import whole_clusters
+from testbed.nodes.clusters import clusters_with_nodes
 from testbed.nodes.programs import run
 from testbed.nodes.topology import Topology
 
@@ -66,8 +66,8 @@ async def installed(
 ) -> AsyncIterator[dict[str, Cluster]]:
     """Start the first of ``CLUSTERS`` and install the code in ``source``; all agents are ready."""
     archive = image_archive(folder / "image.tar", source)
-    async with whole_clusters(setup.topology, folder / "clusters", images=[archive]) as made:
-        kubeconfig = together(
+    async with clusters_with_nodes(setup.topology, folder / "clusters", images=[archive]) as made:
+        kubeconfig = merge_kubeconfigs(
             dict(zip(CLUSTERS, made.values(), strict=False)), folder / "kubeconfig"
         )
         clusters = [

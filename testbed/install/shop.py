@@ -25,9 +25,9 @@ Answer = tuple[float, str]
 """The time of a reply on the client's clock, and the replying cluster or ``-``."""
 
 
-def open_shop(cluster: Cluster) -> None:
+def deploy_shop(cluster: Cluster) -> None:
     """Create the workload, or revert a test's changes to it."""
-    said = f"TCP-LISTEN:8080,fork,reuseaddr SYSTEM:'echo {cluster.name}'"
+    listener = f"TCP-LISTEN:8080,fork,reuseaddr SYSTEM:'echo {cluster.name}'"
     annotations = {"replicator.dev/global": "true", "replicator.dev/affinity": "local"}
     port = {"name": "http", "port": 80, "targetPort": 8080}
     service = {
@@ -37,13 +37,16 @@ def open_shop(cluster: Cluster) -> None:
         "spec": {"selector": {"app": "cart"}, "ports": [port]},
     }
     namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}}
-    pods = _deployment("cart", f"exec socat {said}"), _deployment("client", "exec sleep infinity")
+    pods = (
+        _deployment("cart", f"exec socat {listener}"),
+        _deployment("client", "exec sleep infinity"),
+    )
     manifest = cluster.kubeconfig.with_name(f"{cluster.name}.yaml")
     manifest.write_text(yaml.safe_dump_all([namespace, service, *pods]), encoding="utf-8")
     cluster.kubectl("apply", "--filename", str(manifest))
 
 
-def is_open(cluster: Cluster) -> None:
+def wait_for_shop(cluster: Cluster) -> None:
     """Wait until the workload has rolled out."""
     cluster.kubectl(*SHOP, "rollout", "status", "deployment", f"--timeout={READY}")
 
@@ -67,20 +70,22 @@ def _deployment(name: str, command: str) -> dict[str, object]:
 
 def set_affinity(cluster: Cluster, affinity: str) -> None:
     """Set the Service's affinity annotation."""
-    told = f"replicator.dev/affinity={affinity}"
-    cluster.kubectl(*SHOP, "annotate", "service", "cart", "--overwrite", told)
+    annotation = f"replicator.dev/affinity={affinity}"
+    cluster.kubectl(*SHOP, "annotate", "service", "cart", "--overwrite", annotation)
 
 
-def answered(cluster: Cluster, *by: str, times: int = 1, name: str = NAME) -> list[Answer]:
+def wait_for_replies(cluster: Cluster, *by: str, times: int = 1, name: str = NAME) -> list[Answer]:
     """Send requests until ``times`` consecutive replies come from ``by``; return all replies."""
-    with asking(cluster, *by, times=times, name=name) as answers:
+    with collect_replies(cluster, *by, times=times, name=name) as answers:
         pass
     return answers
 
 
 @contextmanager
-def asking(cluster: Cluster, *by: str, times: int = 1, name: str = NAME) -> Iterator[list[Answer]]:
-    """Run :func:`answered` during the block. The yielded list is filled when the block ends."""
+def collect_replies(
+    cluster: Cluster, *by: str, times: int = 1, name: str = NAME
+) -> Iterator[list[Answer]]:
+    """Run :func:`wait_for_replies` during the block, and fill the yielded list when it ends."""
     command = "exec", "deployment/client", "--", "python3", "-c", CLIENT, name, ",".join(by)
     client_program = cluster.command(*SHOP, *command, str(times))
     answers: list[Answer] = []
@@ -94,7 +99,7 @@ def asking(cluster: Cluster, *by: str, times: int = 1, name: str = NAME) -> Iter
     assert client.returncode == 0, f"{name} in {cluster.name} was answered by {answers[-20:]}"
 
 
-def joined(cluster: Cluster) -> dict[str, list[dict[str, Any]]]:
+def imported_endpoints(cluster: Cluster) -> dict[str, list[dict[str, Any]]]:
     """Return the endpoints of each imported slice, by the slice's UID."""
     found = cluster.kubectl(*SHOP, "get", "endpointslices", "-l", SOURCE, "-o", "json")
     return {item["metadata"]["uid"]: item["endpoints"] for item in json.loads(found)["items"]}
@@ -106,10 +111,10 @@ def address(cluster: Cluster, app: str = "cart") -> str:
     return cluster.kubectl(*SHOP, "get", "pods", "-l", f"app={app}", *newest)
 
 
-def shows(cluster: Cluster, of: str, path: str, wanted: str, seconds: int = 60) -> None:
+def wait_for_slices(cluster: Cluster, of: str, path: str, wanted: str, seconds: int = 60) -> None:
     """Wait until the JSONPath ``path`` of the slices with the label ``of`` equals ``wanted``."""
-    said = f"jsonpath={{.items[*].{path}}}"
-    get = cluster.command(*SHOP, "get", "endpointslices", "-l", of, "-o", said)
+    listener = f"jsonpath={{.items[*].{path}}}"
+    get = cluster.command(*SHOP, "get", "endpointslices", "-l", of, "-o", listener)
     until = 'until [ "$("$@")" = "$0" ]; do sleep 0.2; done'
     cluster.run("timeout", str(seconds), "sh", "-c", until, wanted, *get)
 
@@ -119,8 +124,8 @@ def scale(cluster: Cluster, replicas: int) -> None:
     cluster.kubectl(*SHOP, "scale", "deployment", "cart", f"--replicas={replicas}")
 
 
-def renew(cluster: Cluster) -> str:
+def restart_pods(cluster: Cluster) -> str:
     """Restart the Service's pods, and return the new pod's IP address."""
     cluster.kubectl(*SHOP, "rollout", "restart", "deployment", "cart")
-    is_open(cluster)
+    wait_for_shop(cluster)
     return address(cluster)

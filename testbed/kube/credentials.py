@@ -85,7 +85,7 @@ def write_kubeconfig(path: Path, *, server: str, ca: Path, user: str, token: str
     return path
 
 
-def together(kubeconfigs: Mapping[str, Path], path: Path) -> Path:
+def merge_kubeconfigs(kubeconfigs: Mapping[str, Path], path: Path) -> Path:
     """Merge kubeconfigs into one file, with a context named after each key."""
     made: dict[str, Any] = {"apiVersion": "v1", "kind": "Config", "current-context": ""}
     made |= {"clusters": [], "users": [], "contexts": []}

@@ -28,7 +28,7 @@ NAMESPACES = ("--mount", "--pid", "--fork", "--ipc", "--uts", "--mount-proc", "-
 
 
 @asynccontextmanager
-async def whole_clusters(
+async def clusters_with_nodes(
     topology: Topology, folder: Path, *, images: Sequence[Path] = ()
 ) -> AsyncIterator[dict[str, Path]]:
     """Run clusters ``c1`` ... ``cN`` with ready nodes, and yield admin kubeconfigs.

@@ -28,7 +28,7 @@ def main() -> None:
     signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
     socket.sethostname(spec["name"])
     prepare(spec)
-    Parts(spec).run()
+    Components(spec).run()
 
 
 def prepare(spec: dict[str, Any]) -> None:
@@ -52,7 +52,7 @@ def mount(*words: str) -> None:
     subprocess.run(["/bin/mount", *words], check=True)
 
 
-class Parts:
+class Components:
     """The node's running components."""
 
     def __init__(self, spec: dict[str, Any]) -> None:

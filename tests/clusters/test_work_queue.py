@@ -149,7 +149,7 @@ def fill(queue):
     return list(iter(lambda: _fetch(queue), None))
 
 
-def test_one_flow_leaves_room_for_another():
+def test_one_source_cluster_cannot_take_every_concurrency_slot():
     queue = WorkQueue(FakeClock())
     queue.add_all([f"mesa-{number}" for number in range(50)], "mesa")
     assert len(fill(queue)) == 6

@@ -23,20 +23,20 @@ from testbed.agent_programs import Agents
 from testbed.agents import ACCOUNT
 from testbed.install.setups import Setup, installed
 from testbed.kube.build import BuildError
-from testbed.kube.credentials import together
-from testbed.nodes.clusters import whole_clusters
+from testbed.kube.credentials import merge_kubeconfigs
+from testbed.nodes.clusters import clusters_with_nodes
 from testbed.nodes.faults import cut_off
 from testbed.nodes.topology import Topology
 from tests.e2e.multicluster import RBAC
 
-from .bare import bare_clusters
-from .given import given_clusters
+from .control_planes import control_planes
+from .existing_clusters import existing_clusters
 from .specs import chosen, outcome, passed, shares, table
 from .suite import Suite, SuiteError, executable
 
 
 def main() -> int:
-    """Run; 0 when everything that ran passed, 1 when something did not, 2 when it cannot run."""
+    """Return 0 if all selected specs pass, 1 if any fails, and 2 if the suite cannot run."""
     options = _options()
     try:
         return asyncio.run(_run(options, executable(options.suite)))
@@ -102,20 +102,22 @@ async def _clusters(
     async with AsyncExitStack() as stack:
         kubeconfig, contexts = options.kubeconfig, [x for x in options.contexts.split(",") if x]
         if options.nodes:
-            whole = whole_clusters(Topology(options.clusters, options.dual), folder)
-            kubeconfig = together(await stack.enter_async_context(whole), folder / "kubeconfig")
+            whole = clusters_with_nodes(Topology(options.clusters, options.dual), folder)
+            kubeconfig = merge_kubeconfigs(
+                await stack.enter_async_context(whole), folder / "kubeconfig"
+            )
         if kubeconfig is not None:
-            given = given_clusters(_read(kubeconfig), contexts, folder / "given")
+            given = existing_clusters(_read(kubeconfig), contexts, folder / "given")
             yield kubeconfig.absolute(), await stack.enter_async_context(given)
             return
-        bare = bare_clusters(options.clusters, folder, dual=options.dual)
+        bare = control_planes(options.clusters, folder, dual=options.dual)
         planes = await stack.enter_async_context(bare)
         accounts = {}
         for name, plane in planes.items():
             await plane.create_from(RBAC)
             accounts[name] = await plane.service_account_kubeconfig(*ACCOUNT)
         admins = {name: plane.admin_kubeconfig for name, plane in planes.items()}
-        yield together(admins, folder / "kubeconfig"), accounts
+        yield merge_kubeconfigs(admins, folder / "kubeconfig"), accounts
 
 
 def _fresh(parent: Path | None) -> Path:

@@ -46,17 +46,17 @@ def services_in(namespace: str = NAMESPACE) -> str:
     return f"/api/v1/namespaces/{namespace}/services"
 
 
-def called(name: str) -> Mapping[str, str]:
-    """Query for the one object of a name."""
+def by_name(name: str) -> Mapping[str, str]:
+    """Return the query for the object with this name."""
     return {"fieldSelector": f"metadata.name={name}"}
 
 
 def of_service(name: str) -> Mapping[str, str]:
-    """Query for whatever is labelled as being for a service."""
+    """Return the query for all objects with a service's label."""
     return {"labelSelector": f"{IMPORTED_SERVICE_LABEL}={name}"}
 
 
-def ours_of(name: str) -> Mapping[str, str]:
+def managed_slices_of(name: str) -> Mapping[str, str]:
     """Query for the agent's slices. Kubernetes' own slices also copy the Service's labels."""
     labels = f"{IMPORTED_SERVICE_LABEL}={name},{MANAGER_LABEL}={OUR_MANAGER}"
     return {"labelSelector": labels}
@@ -149,7 +149,7 @@ class MulticlusterMesh(Mesh):
             exports_in(),
             has_conditions(wanted, said),
             what=f"the ServiceExport {name} in {cluster} says {dict(wanted)} {list(said)}",
-            query=called(name),
+            query=by_name(name),
             seconds=EXPECT_SECONDS,
         )
         return found[0]
@@ -169,7 +169,7 @@ class MulticlusterMesh(Mesh):
             imports_in(namespace),
             lambda imports: _is_finished(imports, sources),
             what=f"cluster {cluster} has a ready ServiceImport {name} of {sorted(sources)}",
-            query=called(name),
+            query=by_name(name),
             seconds=seconds,
         )
         owner = {found[0]["metadata"]["uid"]}
@@ -183,7 +183,7 @@ class MulticlusterMesh(Mesh):
             )
             for kind, path, query in (
                 ("a Service", services_in(namespace), of_service(name)),
-                ("slices", slices_in(namespace), ours_of(name)),
+                ("slices", slices_in(namespace), managed_slices_of(name)),
             )
         ]
         return Imported(found[0], derived[0], slices)
@@ -193,7 +193,7 @@ class MulticlusterMesh(Mesh):
     ) -> None:
         """Wait until ``cluster`` has no object of the imported service."""
         for path, query in (
-            (imports_in(namespace), called(name)),
+            (imports_in(namespace), by_name(name)),
             (slices_in(namespace), of_service(name)),
             (services_in(namespace), of_service(name)),
         ):
@@ -244,18 +244,18 @@ class MulticlusterMesh(Mesh):
         slices = await admin.get(slices_in(NAMESPACE), {"labelSelector": IMPORTED_SERVICE_LABEL})
         derived = await admin.get(services_in(), {"labelSelector": IMPORTED_SERVICE_LABEL})
         imports = await admin.get(imports_in())
-        ours = [one for one in slices["items"] + derived["items"] if is_of_sentinel(one)]
+        ours = [one for one in slices["items"] + derived["items"] if is_sentinel(one)]
         return names(ours) | {name for name in names(imports["items"]) if name.startswith(SENTINEL)}
 
 
-def is_of_sentinel(one: Object) -> bool:
+def is_sentinel(one: Object) -> bool:
     """Return whether the object's label names a sentinel Service."""
     service: str = one["metadata"]["labels"][IMPORTED_SERVICE_LABEL]
     return service.startswith(SENTINEL)
 
 
 def _is_finished(imports: Objects, sources: set[str]) -> bool:
-    """Whether an import has an address, is ready, and is of exactly these clusters."""
+    """Return whether an import has an IP, is ready and lists exactly these clusters."""
     if not imports or not imports[0].get("spec", {}).get("ips"):
         return False
     status = imports[0].get("status", {})

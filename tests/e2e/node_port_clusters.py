@@ -14,7 +14,7 @@ from testbed.kube.ports import free_ports
 from testbed.objects import NAMESPACE, NODES, PODS, SERVICES, SLICES, SOURCE_LABEL, pod
 
 from .consumers.cluster import Cluster
-from .multicluster import apply_crds, called
+from .multicluster import apply_crds, by_name
 from .test_chart import objects, render
 
 SYSTEM = "replicator-system"
@@ -96,12 +96,12 @@ class Member(Cluster):
             SERVICES,
             lambda found: bool(found) and accept(found[0]),
             what=f"{service} has a matching companion",
-            query=called(node_companion_name(service)),
+            query=by_name(node_companion_name(service)),
         )
         return {"apiVersion": "v1", "kind": "Service"} | found
 
     async def no_companion(self, service):
-        query = called(node_companion_name(service))
+        query = by_name(node_companion_name(service))
         await self.api.wait_for(SERVICES, lambda found: not found, what="it is gone", query=query)
 
     @staticmethod

@@ -100,7 +100,7 @@ class Releases(ChaosWorld):
         return log.exists() and "that wrote it, or move the state" in log.read_text("utf-8")
 
 
-async def upgrade_and_go_back(folder: Path, former: Program, newer: Program) -> None:
+async def upgrade_and_roll_back(folder: Path, former: Program, newer: Program) -> None:
     """Upgrade and roll back, and fail if an endpoint is lost, resurrected or duplicated."""
     script = parse(SCRIPT, "the upgrade")
     world = Releases(folder, script, former, newer)

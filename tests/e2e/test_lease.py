@@ -117,7 +117,7 @@ class LeaderAndStandby:
         self._operators: dict[str, int] = {}
 
     async def start(self, stack: AsyncExitStack) -> None:
-        """Make configurations and start all three."""
+        """Write the configurations and start all three agents."""
         names = ("one", "two", "watcher")
         ports = free_ports(9)
         peers = dict(zip(names, ports[:3], strict=True))
@@ -175,7 +175,7 @@ class LeaderAndStandby:
         pytest.fail("no single leader was elected")
 
     def seen(self, service: str) -> list[str]:
-        """Addresses that the watcher has written of a service."""
+        """Return the addresses of a service that the observing agent has written."""
         found = []
         for path in (self.folder / "watcher").glob("target/*/*.yaml"):
             with contextlib.suppress(FileNotFoundError):
@@ -186,7 +186,7 @@ class LeaderAndStandby:
         return sorted(found)
 
     async def expect(self, service: str, *addresses: str) -> None:
-        """Wait until the watcher has written exactly these."""
+        """Wait until the observing agent has written exactly these addresses."""
         for _ in range(1200):
             if self.seen(service) == sorted(addresses):
                 return

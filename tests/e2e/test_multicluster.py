@@ -23,7 +23,7 @@ from testbed.objects import (
 from .multicluster import (
     REMOVED_SECONDS,
     MulticlusterMesh,
-    called,
+    by_name,
     conditions,
     export_of,
     exports_in,
@@ -138,7 +138,7 @@ async def test_an_export_without_a_service_is_invalid_and_not_imported(
 
     await mcs.flush()
     for plane in mcs.planes.values():
-        assert (await plane.admin.get(imports_in(), called(name)))["items"] == []
+        assert (await plane.admin.get(imports_in(), by_name(name)))["items"] == []
 
 
 async def test_a_recreated_service_is_unexported_and_exported_again(
@@ -171,7 +171,7 @@ async def test_an_import_is_written_once_its_namespace_exists(
     await mcs.offer("east", name, {"10.3.5.1": True}, name)
     await mcs.expect_import("east", name, {"east"}, namespace=name)
     await mcs.flush()
-    with_it = await mcs.planes["west"].admin.get(NAMESPACES, called(name))
+    with_it = await mcs.planes["west"].admin.get(NAMESPACES, by_name(name))
     assert with_it["items"] == []
 
     await mcs.planes["west"].create_namespace(name)
@@ -192,7 +192,7 @@ async def test_exports_work_in_a_namespace_that_was_deleted_and_recreated(
     )
     for plane in mcs.planes.values():
         await plane.admin.wait_for(
-            NAMESPACES, lambda left: not left, what="the namespace is gone", query=called(name)
+            NAMESPACES, lambda left: not left, what="the namespace is gone", query=by_name(name)
         )
         await plane.create_namespace(name)
     await mcs.offer("east", name, {"10.3.6.2": True}, name)

@@ -15,7 +15,7 @@ from .multicluster import (
     Imported,
     MulticlusterMesh,
     apply_crds,
-    called,
+    by_name,
     imports_in,
     remove_crds,
     services_in,
@@ -120,7 +120,7 @@ async def _restored(mcs: MulticlusterMesh, name: str, path: str, mark: str) -> I
             for one in found
         ),
         what=f"{path} is written again",
-        query=called(own),
+        query=by_name(own),
     )
     return await mcs.expect_import("west", name, {"east"})
 

@@ -15,12 +15,12 @@ from testbed.objects import SERVICES, SLICES, SOURCE_LABEL, endpoint, endpoint_s
 from .multicluster import (
     VALID,
     MulticlusterMesh,
-    called,
+    by_name,
     conditions,
     export_of,
     exports_in,
     imports_in,
-    ours_of,
+    managed_slices_of,
     services_in,
 )
 
@@ -51,7 +51,7 @@ async def slices_of(
         SLICES,
         lambda found: readiness(found) == wanted,
         what=f"{cluster} has {wanted} for {name}",
-        query=ours_of(name),
+        query=managed_slices_of(name),
     )
 
 
@@ -61,7 +61,7 @@ async def import_of(mcs: MulticlusterMesh, cluster: str, name: str, **wanted: ob
         imports_in(),
         lambda held: bool(held) and wanted.items() <= held[0].get("spec", {}).items(),
         what=f"{cluster} imports {name} with {wanted}",
-        query=called(name),
+        query=by_name(name),
     )
     return found[0]
 
@@ -123,7 +123,7 @@ async def test_the_oldest_remaining_export_wins_conflicts(mcs: MulticlusterMesh,
             imports_in(),
             lambda held: {p["port"] for p in held[0]["spec"]["ports"]} == {81, 90},
             what=f"{cluster} imports what east alone declares",
-            query=called(name),
+            query=by_name(name),
         )
         assert found["spec"]["type"] == "ClusterSetIP"
 
@@ -143,7 +143,7 @@ async def test_a_headless_import_has_no_ip_and_keeps_hostnames(
         assert one["metadata"]["labels"][SOURCE_LABEL] == "east"
         found = await import_of(mcs, cluster, name, type="Headless")
         assert "ips" not in found["spec"]
-        derived = await mcs.planes[cluster].admin.get(services_in(), ours_of(name))
+        derived = await mcs.planes[cluster].admin.get(services_in(), managed_slices_of(name))
         assert derived["items"] == []
 
 
@@ -187,7 +187,7 @@ async def test_an_unsupported_ip_family_is_reported_only_in_that_cluster(
         imports_in(),
         lambda held: conditions(held[0]).get("Ready") == ("False", "IPFamilyNotSupported"),
         what="north says that it cannot have an address",
-        query=called(name),
+        query=by_name(name),
     )
     assert "ips" not in found[0]["spec"]
     # Other services still replicate to north.

@@ -26,10 +26,10 @@ from testbed.objects import (
 
 from .multicluster import (
     MulticlusterMesh,
-    called,
+    by_name,
     exports_in,
     imports_in,
-    ours_of,
+    managed_slices_of,
     services_in,
 )
 
@@ -209,8 +209,8 @@ async def test_a_local_service_with_the_imports_name_keeps_only_local_endpoints(
     own = await west.get(SLICES, {"labelSelector": f"kubernetes.io/service-name={name}"})
     assert names(own["items"]) == {name}
     assert readiness(own["items"]) == {"10.4.46.1": True}
-    theirs = await west.get(SLICES, ours_of(name))
+    theirs = await west.get(SLICES, managed_slices_of(name))
     assert {
         each["metadata"]["labels"]["kubernetes.io/service-name"] for each in theirs["items"]
     } == {one.derived["metadata"]["name"]}
-    assert len((await west.get(services_in(), called(name)))["items"]) == 1
+    assert len((await west.get(services_in(), by_name(name)))["items"]) == 1

@@ -23,7 +23,7 @@ from .multicluster import (
     export_of,
     has_conditions,
     imports_in,
-    ours_of,
+    managed_slices_of,
     remove_crds,
 )
 
@@ -71,7 +71,7 @@ async def test_imports_are_written_once_in_the_served_version(
             slices_in(NAMESPACE),
             lambda found: readiness(found) == {address: True},
             what=f"{address} is imported",
-            query=ours_of(name),
+            query=managed_slices_of(name),
         )
 
     kubeconfigs = {"older": await plane.service_account_kubeconfig(*ACCOUNT)}

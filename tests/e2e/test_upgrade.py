@@ -13,7 +13,7 @@ from deploy.release import Commit, export, run
 from replicator.lab.harness.processes import AGENT
 from testbed.kube.build import cache_folder
 
-from .releases import former_commit, upgrade_and_go_back
+from .releases import former_commit, upgrade_and_roll_back
 
 pytestmark = pytest.mark.e2e
 
@@ -45,4 +45,4 @@ def former() -> Path:
 async def test_a_rolling_upgrade_and_rollback_lose_no_endpoint(
     former: Path, tmp_path: Path
 ) -> None:
-    await upgrade_and_go_back(tmp_path, (*python(former), "-m", "replicator", "agent"), AGENT)
+    await upgrade_and_roll_back(tmp_path, (*python(former), "-m", "replicator", "agent"), AGENT)

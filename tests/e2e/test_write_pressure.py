@@ -92,11 +92,11 @@ async def create(stack, api, path, body):
 
 async def webhook(stack, plane, seconds, status):
     """Answer the tenant's slice updates after ``seconds`` with this HTTP status."""
-    called = asyncio.Event()
+    by_name = asyncio.Event()
 
     async def review(request):
         body = await request.json()
-        called.set()
+        by_name.set()
         await asyncio.sleep(seconds)
         response = {"uid": body.pop("request")["uid"], "allowed": True}
         return web.json_response({**body, "response": response}, status=status)
@@ -122,7 +122,7 @@ async def webhook(stack, plane, seconds, status):
     }
     await create(stack, plane.admin, WEBHOOKS, {"webhooks": [hook]})
     name = (await plane.admin.get(slices_in(TENANT)))["items"][0]["metadata"]["name"]
-    while not called.is_set():
+    while not by_name.is_set():
         with suppress(ApiError):
             await plane.admin.patch(f"{slices_in(TENANT)}/{name}?dryRun=All", {})
 

@@ -160,7 +160,7 @@ class _Walk:
         )
 
 
-def essence(value: object) -> int:
+def state_hash(value: object) -> int:
     """Return a process-local 64-bit hash of the state that can affect future behaviour.
 
     All attributes of the production core are included by default, so a new one cannot be missed.

@@ -18,7 +18,7 @@ from replicator.lab.simulation.invariants import Monitor, Truth, Violation
 from replicator.lab.simulation.plan import READY_BIT, Plan, names_of
 from replicator.lab.simulation.process import Process
 from replicator.lab.simulation.region import Site
-from tests.exhaustive.copies import essence, restored, saved
+from tests.exhaustive.copies import restored, saved, state_hash
 
 TICK_SECONDS = 1.1
 """One time step, long enough for every heartbeat to become due."""
@@ -132,7 +132,7 @@ class Explorer:
     def intern(self, state: State) -> None:
         """Replace each loaded replica with its index."""
         for name, cell in state.loaded.items():
-            key = (name, essence(cell))
+            key = (name, state_hash(cell))
             number = self._numbers.get(key)
             if number is None:
                 process = cell.process

@@ -10,7 +10,7 @@ import pytest_asyncio
 from testbed.install import scenarios, workload
 from testbed.install.clusters import Cluster, in_parallel
 from testbed.install.setups import SETUPS, OtherSetupError, kept_or_installed
-from testbed.install.shop import is_open, open_shop
+from testbed.install.shop import deploy_shop, wait_for_shop
 from testbed.install.traffic import Traffic, sending
 
 Installed = dict[str, Cluster]
@@ -32,7 +32,7 @@ async def regions(
 @pytest.fixture
 def clusters(regions: Installed) -> Installed:
     """The clusters, with the shop workload restored in each."""
-    for step in (open_shop, is_open):
+    for step in (deploy_shop, wait_for_shop):
         in_parallel(step, regions.values())
     return regions
 

@@ -55,7 +55,7 @@ def fresh(east, west, north):
         in_parallel(reinstall, (east, west))
 
 
-def test_the_guides_lead_from_empty_clusters_to_a_failover(fresh, tmp_path):
+def test_the_guides_commands_install_the_agents_and_fail_over(fresh, tmp_path):
     """The testbed replaces the steps that need kind, Docker or pip."""
     script = [
         *commands("kind.md", "1. Create", "2. Build", "Clean up"),

@@ -8,7 +8,15 @@ import sys
 import pytest
 
 from testbed.install.clusters import Cluster
-from testbed.install.shop import ADDRESSES, SOURCE, answered, joined, renew, set_affinity, shows
+from testbed.install.shop import (
+    ADDRESSES,
+    SOURCE,
+    imported_endpoints,
+    restart_pods,
+    set_affinity,
+    wait_for_replies,
+    wait_for_slices,
+)
 from testbed.nodes import network
 
 pytestmark = [
@@ -36,20 +44,22 @@ async def test_a_global_service_without_affinity_reaches_all_clusters(clusters: 
     for cluster in clusters.values():
         set_affinity(cluster, "none")
         for name in clusters:
-            answered(cluster, name)
+            wait_for_replies(cluster, name)
 
 
-async def test_nothing_is_lost_when_the_leader_is_killed(clusters: Installed) -> None:
+async def test_killing_the_leader_keeps_the_imported_slices_and_replication_resumes(
+    clusters: Installed,
+) -> None:
     east, west = clusters["east"], clusters["west"]
-    answered(east, "east", times=20)
-    before, leader = joined(east), east.leader()
+    wait_for_replies(east, "east", times=20)
+    before, leader = imported_endpoints(east), east.leader()
     assert before
 
     east.agents("delete", leader, "--grace-period=0", "--force")
-    shows(east, f"{SOURCE}=west", ADDRESSES, renew(west))
+    wait_for_slices(east, f"{SOURCE}=west", ADDRESSES, restart_pods(west))
 
     assert east.leader() != leader
-    assert joined(east).keys() == before.keys()
+    assert imported_endpoints(east).keys() == before.keys()
 
 
 async def test_no_route_leads_out_of_the_clusters(regions: Installed) -> None:

@@ -15,13 +15,13 @@ from testbed.install.shop import (
     SHOP,
     SOURCE,
     address,
-    answered,
-    asking,
-    joined,
-    renew,
+    collect_replies,
+    imported_endpoints,
+    restart_pods,
     scale,
     set_affinity,
-    shows,
+    wait_for_replies,
+    wait_for_slices,
 )
 from testbed.nodes.faults import cut_off
 from testbed.nodes.files import PROXY_SYNC_MS
@@ -42,9 +42,9 @@ SOON = 20
 
 async def test_clients_fail_over_when_all_local_pods_are_gone(clusters: Installed) -> None:
     west = clusters["west"]
-    answered(west, "west", times=50)
+    wait_for_replies(west, "west", times=50)
 
-    with asking(west, "east", "north", times=50) as answers:
+    with collect_replies(west, "east", "north", times=50) as answers:
         scale(west, 0)
 
     last = max(at for at, by in answers if by == "west")
@@ -57,7 +57,7 @@ async def test_clients_fail_over_when_all_local_pods_are_gone(clusters: Installe
     assert first - last < 2 + PROXY_SYNC_MS / 1000
 
     scale(west, 1)
-    answered(west, "west", times=50)
+    wait_for_replies(west, "west", times=50)
 
 
 async def test_the_clusterset_name_reaches_only_exporting_clusters(clusters: Installed) -> None:
@@ -66,7 +66,7 @@ async def test_the_clusterset_name_reaches_only_exporting_clusters(clusters: Ins
         _export(cluster)
     for cluster in clusters.values():
         for exporter in exporters:
-            answers = answered(cluster, exporter.name, name=f"{NAME}.clusterset.local")
+            answers = wait_for_replies(cluster, exporter.name, name=f"{NAME}.clusterset.local")
             assert "west" not in {by for _, by in answers}
 
     for cluster in exporters:
@@ -74,18 +74,18 @@ async def test_the_clusterset_name_reaches_only_exporting_clusters(clusters: Ins
     for cluster in clusters.values():
         gone = "--for=delete", f"--timeout={SOON}s"
         cluster.kubectl(*SHOP, "wait", "serviceimport/cart", *gone)
-        shows(cluster, MULTICLUSTER, "metadata.name", "", SOON)
+        wait_for_slices(cluster, MULTICLUSTER, "metadata.name", "", SOON)
 
 
 async def test_removing_the_global_annotation_deletes_remote_slices(clusters: Installed) -> None:
     east, *others = clusters.values()
     for cluster in others:
-        shows(cluster, f"{SOURCE}=east", ADDRESSES, address(east))
+        wait_for_slices(cluster, f"{SOURCE}=east", ADDRESSES, address(east))
 
     east.kubectl(*SHOP, "annotate", "service", "cart", "replicator.dev/global-")
 
     for cluster in others:
-        shows(cluster, f"{SOURCE}=east", "metadata.name", "", SOON)
+        wait_for_slices(cluster, f"{SOURCE}=east", "metadata.name", "", SOON)
 
 
 async def test_a_terminating_endpoint_is_imported_as_terminating(clusters: Installed) -> None:
@@ -96,10 +96,10 @@ async def test_a_terminating_endpoint_is_imported_as_terminating(clusters: Insta
     at = address(east, "client")
     selector = {"spec": {"selector": {"app": "client"}}}
     east.kubectl(*SHOP, "patch", "service", "cart", "--patch", json.dumps(selector))
-    shows(west, f"{SOURCE}=east", ADDRESSES, at)
+    wait_for_slices(west, f"{SOURCE}=east", ADDRESSES, at)
 
     east.kubectl(*SHOP, "delete", pod, "--grace-period=60", "--wait=false")
-    shows(west, f"{SOURCE}=east", TERMINATING, at)
+    wait_for_slices(west, f"{SOURCE}=east", TERMINATING, at)
 
     east.kubectl(*SHOP, "delete", pod, "--grace-period=0", "--force")
 
@@ -110,21 +110,21 @@ async def test_a_partitioned_cluster_keeps_its_imports_across_agent_restarts(
     """The agents restart twice without peers or stored state, and still fail over."""
     west, north = clusters["west"], clusters["north"]
     for name in ("east", "west"):
-        shows(north, f"{SOURCE}={name}", ADDRESSES, address(clusters[name]))
-    answered(north, "north", times=50)
-    before = joined(north)
+        wait_for_slices(north, f"{SOURCE}={name}", ADDRESSES, address(clusters[name]))
+    wait_for_replies(north, "north", times=50)
+    before = imported_endpoints(north)
 
     with cut_off(north.addresses.index):
-        renewed = renew(west)
+        renewed = restart_pods(west)
         for replicas, others_count in ((0, "true"), (1, "false")):
             north.agents("delete", "pods", "--all", "--grace-period=0", "--force")
             north.agents("rollout", "status", "deployment", f"--timeout={READY}")
             scale(north, replicas)
-            shows(north, f"{SOURCE}=west", "endpoints[*].conditions.ready", others_count)
-        answered(north, "north", times=50)
-        assert joined(north) == before
+            wait_for_slices(north, f"{SOURCE}=west", "endpoints[*].conditions.ready", others_count)
+        wait_for_replies(north, "north", times=50)
+        assert imported_endpoints(north) == before
 
-    shows(north, f"{SOURCE}=west", ADDRESSES, renewed)
+    wait_for_slices(north, f"{SOURCE}=west", ADDRESSES, renewed)
     north.agree()
 
 

@@ -15,7 +15,7 @@ import yaml
 from replicator.api.findings import assess
 from replicator.errors import InputError, RefusedError
 from tests.integration.agent_harness import WITH_STANDBY, AgentHarness
-from tests.replicator.cli.command import Done, run
+from tests.replicator.cli.command import CommandResult, run
 from tests.support.virtual_loop import in_virtual_time
 
 NAMES = ("fjord-a", "mesa-a")
@@ -135,7 +135,7 @@ async def test_queries_other_than_config_can_be_relayed_to_a_known_cluster(tmp_p
 
 async def run_cli(
     agents: AgentHarness, capsys: pytest.CaptureFixture[str], *arguments: str
-) -> Done:
+) -> CommandResult:
     """Run a command against fjord's agent."""
     agent = agents.address("fjord-a")
     return await asyncio.to_thread(run, capsys, *arguments, "--agent", agent)

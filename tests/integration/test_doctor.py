@@ -35,7 +35,9 @@ def findings(agents: AgentHarness) -> str:
 
 @pytest.mark.parametrize("fault", EXPECTED_FINDINGS)
 @in_virtual_time
-async def test_each_injected_fault_yields_its_finding(tmp_path: Path, fault: Fault) -> None:
+async def test_doctor_reports_the_expected_finding_for_each_injected_fault(
+    tmp_path: Path, fault: Fault
+) -> None:
     async with AgentHarness(tmp_path, WITH_STANDBY) as agents:
         for cluster, net in (("fjord", 20), ("mesa", 40)):
             agents.export(cluster, f"10.{net}.1.1")

@@ -18,7 +18,7 @@ from pathlib import Path
 from tests.long.code import ROOT, Code, code_of_tree
 from tests.long.ledger import Run, blocks, merged, missing, read, write
 from tests.long.page import WANTED, page_of
-from tests.long.search import searched
+from tests.long.search import run_block
 
 LEDGER = ROOT / "docs" / "results" / "sim-long.json"
 BLOCK = 250
@@ -59,7 +59,7 @@ def search(arguments: argparse.Namespace, code: Code) -> int:
     for block in blocks(missing(seeds, runs, code.code), BLOCK):
         if time.monotonic() >= end:
             break
-        found = searched(block, code)
+        found = run_block(block, code)
         runs = _save(arguments.ledger, [*runs, found])
         sys.stdout.write(
             f"seeds {found.first} to {found.last}: {len(found.violations)} violations,"

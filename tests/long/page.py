@@ -17,14 +17,14 @@ is unchanged from the commits below.
 """
 
 
-def counted(runs: Sequence[Run]) -> int:
+def clean_schedules(runs: Sequence[Run]) -> int:
     """Return the schedules that count toward the target. One violation voids all parts."""
     return 0 if any(run.violations for run in runs) else sum(run.schedules for run in runs)
 
 
 def page_of(runs: Sequence[Run]) -> str:
     """Render the parts of one run."""
-    clean = counted(runs)
+    clean = clean_schedules(runs)
     verdict = "met" if clean >= WANTED else "not met"
     lines = [
         _INTRODUCTION,

@@ -20,7 +20,7 @@ def _replay(seed: int, shape: Shape, found: Found) -> dict[str, Any]:
     return {"seed": seed, "rule": small.rule, "detail": small.detail, "replay": replay}
 
 
-def searched(
+def run_block(
     seeds: range,
     code: Code,
     runner: Callable[[Plan], SimulationReport] = run,

@@ -15,7 +15,7 @@ from tests.long.__main__ import _arguments as arguments_of
 from tests.long.code import Code
 from tests.long.ledger import Run, blocks, merged, missing, read, write
 from tests.long.page import page_of
-from tests.long.search import searched
+from tests.long.search import run_block
 
 CODE = Code("c0de", "abc1234")
 
@@ -110,7 +110,7 @@ def test_a_block_totals_its_events_faults_and_violations() -> None:
     def small(seed: int, _: Shape, found: Found) -> dict[str, Any]:
         return {"seed": seed, "rule": found.rule, "detail": found.detail, "replay": "again"}
 
-    run = searched(range(5, 9), CODE, runner, small)
+    run = run_block(range(5, 9), CODE, runner, small)
     assert (run.first, run.last, run.schedules) == (5, 8, 4)
     assert run.totals == {"events": 4, "checks": 8, "frames": 12, "commits": 20, "starts": 24}
     assert run.faults.pop("data-path outage") >= 4

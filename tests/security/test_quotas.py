@@ -118,7 +118,7 @@ def test_namespace_that_exceeds_the_quota_leaves_room_for_others(crowd: list[End
 
 @pytest.mark.covers("P57", "T4")
 def test_namespace_full_of_tombstones_leaves_room_for_others() -> None:
-    """Whose pods were replaced then had no endpoints elsewhere."""
+    """Otherwise a service whose pods are replaced would have no endpoints in other clusters."""
     writer, api = author(Quota(elements=400)), ServiceKey("payments", "api")
     for turn in range(20):
         crowd = tuple(Endpoint(f"10.9.{turn}.{number}", (Port("", 80),)) for number in range(100))

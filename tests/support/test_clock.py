@@ -1,4 +1,4 @@
-"""The fake clock itself."""
+"""Timers, cancellation and wall clock steps of :class:`FakeClock`."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import asyncio
 from tests.support.clock import FakeClock
 
 
-async def test_a_sleep_ends_when_the_clock_was_advanced_far_enough() -> None:
+async def test_sleep_returns_when_the_clock_reaches_its_deadline() -> None:
     clock = FakeClock()
     sleeping = asyncio.ensure_future(clock.sleep(2))
     await clock.settle()
@@ -20,7 +20,7 @@ async def test_a_sleep_ends_when_the_clock_was_advanced_far_enough() -> None:
     assert (clock.sleepers, clock.next_wake) == (0, None)
 
 
-async def test_running_for_a_while_wakes_sleepers_in_order() -> None:
+async def test_run_for_wakes_sleepers_in_deadline_order() -> None:
     clock = FakeClock()
     woken: list[float] = []
     began = clock.monotonic()
@@ -38,7 +38,7 @@ async def test_running_for_a_while_wakes_sleepers_in_order() -> None:
     assert clock.monotonic() - began == 10
 
 
-async def test_a_cancelled_sleep_is_forgotten_and_no_time_is_no_wait() -> None:
+async def test_cancelled_sleep_leaves_no_timer_and_zero_sleep_returns_at_once() -> None:
     clock = FakeClock()
     sleeping = asyncio.ensure_future(clock.sleep(1))
     await clock.settle()
@@ -49,7 +49,7 @@ async def test_a_cancelled_sleep_is_forgotten_and_no_time_is_no_wait() -> None:
     await clock.sleep(0)
 
 
-def test_the_wall_clock_steps_alone() -> None:
+def test_stepping_the_wall_clock_does_not_change_the_monotonic_clock() -> None:
     clock = FakeClock(wall_ns=10)
     before = clock.monotonic()
     clock.set_wall_ns(5)

@@ -1,4 +1,4 @@
-"""The gate lets nothing through that is below its threshold, and names what to mend."""
+"""The coverage gate fails below a threshold, and names the files and lines that lack coverage."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ PROJECT: dict[str, Any] = {
 
 
 def entry(lines: int, covered: int, branches: int = 0, reached: int = 0) -> dict[str, Any]:
-    """One file of a report."""
+    """Return one file's entry in a coverage report."""
     return {
         "summary": {
             "num_statements": lines,
@@ -46,13 +46,13 @@ def entry(lines: int, covered: int, branches: int = 0, reached: int = 0) -> dict
     }
 
 
-def judged(**files: dict[str, Any]) -> tuple[list[str], bool]:
-    """The verdict on files named with __ for / and without their ending."""
+def run_gate(**files: dict[str, Any]) -> tuple[list[str], bool]:
+    """Run the gate on these files. The keyword ``a__b`` stands for ``a/b.py``."""
     named = {name.replace("__", "/") + ".py": value for name, value in files.items()}
     return judge({"files": named}, PROJECT)
 
 
-def test_the_pure_modules_are_those_kept_from_asyncio() -> None:
+def test_modules_that_may_not_import_asyncio_count_as_pure() -> None:
     assert pure_modules(PROJECT) == {"crdt", "replicator.protocol.codec"}
 
 
@@ -68,33 +68,33 @@ def test_the_pure_modules_are_those_kept_from_asyncio() -> None:
         ("crdtx/a.py", False),
     ],
 )
-def test_a_file_is_pure_as_its_module_is(file: str, *, pure: bool) -> None:
+def test_file_is_pure_only_inside_a_pure_module_or_package(file: str, *, pure: bool) -> None:
     assert is_pure(file, pure_modules(PROJECT)) == pure
 
 
-def test_full_coverage_passes() -> None:
-    lines, good = judged(crdt__stamp=entry(10, 10, 4, 4), replicator__agent=entry(10, 9))
-    assert good
+def test_coverage_at_the_thresholds_passes() -> None:
+    lines, passed = run_gate(crdt__stamp=entry(10, 10, 4, 4), replicator__agent=entry(10, 9))
+    assert passed
     assert lines == ["pure: 100.00 % of 1 files", "replicator: 90.00 % of 1 other files"]
 
 
 def test_one_branch_missing_in_a_pure_file_fails_and_is_named() -> None:
-    lines, good = judged(crdt__stamp=entry(10, 10, 4, 3), crdt__head=entry(1000, 1000))
-    assert not good
+    lines, passed = run_gate(crdt__stamp=entry(10, 10, 4, 3), crdt__head=entry(1000, 1000))
+    assert not passed
     assert lines[-1] == "  crdt/stamp.py: 92.86 % of 100 %, missing 1->7"
 
 
-def test_the_rest_of_a_package_is_taken_together() -> None:
-    lines, good = judged(replicator__a=entry(10, 5), replicator__b=entry(90, 90))
-    assert good
+def test_files_that_are_not_pure_share_one_threshold_per_package() -> None:
+    lines, passed = run_gate(replicator__a=entry(10, 5), replicator__b=entry(90, 90))
+    assert passed
     assert len(lines) == 2
 
 
 def test_a_package_below_its_threshold_fails_and_its_weak_files_are_named() -> None:
-    lines, good = judged(
+    lines, passed = run_gate(
         replicator__a=entry(10, 5), replicator__b=entry(10, 10), clusters__c=entry(10, 10)
     )
-    assert not good
+    assert not passed
     assert lines[1:] == [
         "clusters: 100.00 % of 1 other files",
         "replicator: 75.00 % of 2 other files",
@@ -102,7 +102,9 @@ def test_a_package_below_its_threshold_fails_and_its_weak_files_are_named() -> N
     ]
 
 
-def test_the_status_follows_the_verdict(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_gate_exits_0_on_pass_1_on_failure_and_2_on_invalid_input(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     report = tmp_path / "coverage.json"
     report.write_text(json.dumps({"files": {"crdt/stamp.py": entry(1, 1)}}), encoding="utf-8")
     assert main([str(report)]) == 0

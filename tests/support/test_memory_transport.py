@@ -1,4 +1,4 @@
-"""What only the twin in memory can do: be cut, one way or both, broken and healed."""
+"""Fault injection in the in-memory transport: partitions, firewalls and connection resets."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from tests.support.memory_transport import MemoryNetwork
 from tests.support.transports import LinkCollector, identity
 
 
-async def ends(network: MemoryNetwork) -> tuple[Link, Link]:
-    meeting = LinkCollector()
+async def open_link(network: MemoryNetwork) -> tuple[Link, Link]:
+    collector = LinkCollector()
     listener = network.listener(identity("mesa"))
-    await listener.start(meeting)
+    await listener.start(collector)
     url = f"https://memory:{listener.address[1]}"
     ours = await network.dialer(identity("fjord")).dial(url, "mesa", 1.0)
-    return ours, await meeting.link()
+    return ours, await collector.link()
 
 
 async def settle() -> None:
@@ -27,9 +27,9 @@ async def settle() -> None:
         await asyncio.sleep(0)
 
 
-async def test_a_cut_holds_frames_and_healing_delivers_them_in_order() -> None:
+async def test_partition_buffers_frames_and_delivers_them_in_order_after_healing() -> None:
     network = MemoryNetwork()
-    ours, theirs = await ends(network)
+    ours, theirs = await open_link(network)
     await ours.send(b"0")
     assert await theirs.receive() == b"0"
     network.cut("fjord", "mesa")
@@ -43,9 +43,9 @@ async def test_a_cut_holds_frames_and_healing_delivers_them_in_order() -> None:
     assert await theirs.receive() == b"2"
 
 
-async def test_a_one_way_cut_lets_the_other_way_pass() -> None:
+async def test_one_way_partition_does_not_block_the_reverse_direction() -> None:
     network = MemoryNetwork()
-    ours, theirs = await ends(network)
+    ours, theirs = await open_link(network)
     network.cut("fjord", "mesa", one_way=True)
     await ours.send(b"held")
     await theirs.send(b"passes")
@@ -57,9 +57,9 @@ async def test_a_one_way_cut_lets_the_other_way_pass() -> None:
     assert await theirs.receive() == b"held"
 
 
-async def test_a_close_does_not_cross_a_cut() -> None:
+async def test_close_reaches_the_peer_only_after_the_partition_heals() -> None:
     network = MemoryNetwork()
-    ours, theirs = await ends(network)
+    ours, theirs = await open_link(network)
     network.cut("fjord", "mesa")
     await theirs.close(1000, "bye")
     receiving = asyncio.create_task(ours.receive())
@@ -73,9 +73,9 @@ async def test_a_close_does_not_cross_a_cut() -> None:
         await ours.send(b"late")
 
 
-async def test_nobody_dials_across_a_cut_of_either_direction() -> None:
+async def test_dial_fails_during_a_partition_in_either_direction() -> None:
     network = MemoryNetwork()
-    await ends(network)
+    await open_link(network)
     for one, other in (("fjord", "mesa"), ("mesa", "fjord")):
         network.cut(one, other, one_way=True)
         with pytest.raises(TransportError):
@@ -85,9 +85,9 @@ async def test_nobody_dials_across_a_cut_of_either_direction() -> None:
 
 
 @pytest.mark.covers("P18")
-async def test_a_firewall_stops_dials_in_one_direction_and_no_link() -> None:
+async def test_firewall_blocks_dials_from_one_cluster_and_keeps_existing_links() -> None:
     network = MemoryNetwork()
-    ours, theirs = await ends(network)
+    ours, theirs = await open_link(network)
     network.firewall("fjord", "mesa")
     with pytest.raises(TransportError):
         await network.dialer(identity("fjord")).dial("https://memory:1", "mesa", 1.0)
@@ -98,9 +98,9 @@ async def test_a_firewall_stops_dials_in_one_direction_and_no_link() -> None:
     await network.dialer(identity("fjord")).dial("https://memory:1", "mesa", 1.0)
 
 
-async def test_a_broken_link_loses_what_was_under_way_on_both_ends() -> None:
+async def test_severed_link_drops_frames_in_flight_and_closes_both_ends() -> None:
     network = MemoryNetwork()
-    ours, theirs = await ends(network)
+    ours, theirs = await open_link(network)
     await ours.send(b"lost")
     network.sever("fjord", "tundra")
     network.sever("mesa", "fjord")
@@ -110,9 +110,9 @@ async def test_a_broken_link_loses_what_was_under_way_on_both_ends() -> None:
         assert caught.value.close_code is None
 
 
-async def test_a_sender_that_waits_across_a_cut_ends_when_the_link_breaks() -> None:
+async def test_send_blocked_by_a_partition_raises_when_the_link_is_severed() -> None:
     network = MemoryNetwork()
-    ours, _ = await ends(network)
+    ours, _ = await open_link(network)
     network.cut("fjord", "mesa")
     sending = asyncio.create_task(ours.send(b"x" * (HIGH_WATER + 1)))
     await settle()
@@ -124,7 +124,7 @@ async def test_a_sender_that_waits_across_a_cut_ends_when_the_link_breaks() -> N
 
 async def test_a_frame_above_the_receivers_limit_closes_with_1009() -> None:
     network = MemoryNetwork(max_frame=10)
-    ours, theirs = await ends(network)
+    ours, theirs = await open_link(network)
     ours._max_frame = 100  # type: ignore[attr-defined]
     await ours.send(b"x" * 11)
     with pytest.raises(LinkClosed) as caught:
@@ -135,9 +135,9 @@ async def test_a_frame_above_the_receivers_limit_closes_with_1009() -> None:
     assert caught.value.close_code == 1009
 
 
-async def test_another_clusterset_is_refused() -> None:
+async def test_dial_from_another_clusterset_is_rejected() -> None:
     network = MemoryNetwork()
-    await ends(network)
+    await open_link(network)
     dialer = network.dialer(PeerIdentity("staging", "fjord"))
     with pytest.raises(RefusedError) as caught:
         await dialer.dial("https://memory:1", "mesa", 1.0)

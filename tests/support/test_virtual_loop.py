@@ -1,4 +1,4 @@
-"""The loop on which whole agents are tested."""
+"""Virtual time, threads and frozen processes on :class:`VirtualLoop`."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def loop() -> VirtualLoop:
 
 
 @in_virtual_time
-async def test_an_hour_takes_no_time() -> None:
+async def test_sleep_advances_both_virtual_clocks_by_its_exact_duration() -> None:
     clock = VirtualClock()
     start, wall_ns = clock.monotonic(), clock.wall_ns()
     await clock.sleep(3600)
@@ -25,7 +25,7 @@ async def test_an_hour_takes_no_time() -> None:
 
 
 @in_virtual_time
-async def test_time_stands_still_while_a_thread_works() -> None:
+async def test_virtual_time_does_not_advance_while_a_thread_runs() -> None:
     clock = VirtualClock()
     before = clock.monotonic()
     timer = asyncio.create_task(clock.sleep(0.001))
@@ -36,13 +36,13 @@ async def test_time_stands_still_while_a_thread_works() -> None:
 
 
 @in_virtual_time
-async def test_a_frozen_process_goes_on_where_it_stopped() -> None:
-    clock, told = VirtualClock(), []
+async def test_frozen_process_runs_no_timers_until_it_is_thawed() -> None:
+    clock, ticks = VirtualClock(), []
 
     async def work() -> None:
         while True:
             await clock.sleep(1)
-            told.append(clock.monotonic())
+            ticks.append(clock.monotonic())
 
     context = copy_context()
     context.run(PROCESS.set, "one")
@@ -51,8 +51,8 @@ async def test_a_frozen_process_goes_on_where_it_stopped() -> None:
     await clock.sleep(2.5)
     loop().freeze("one")
     await clock.sleep(10)
-    assert told == [start + 1, start + 2]
+    assert ticks == [start + 1, start + 2]
     loop().thaw("one")
     await clock.sleep(1.1)
-    assert told == [start + 1, start + 2, start + 12.5, start + 13.5]
+    assert ticks == [start + 1, start + 2, start + 12.5, start + 13.5]
     task.cancel()

@@ -17,7 +17,7 @@ from tests.clusters.folder.watched_directory import (
     CART,
     MARKER,
     WatchedDirectory,
-    is_soon,
+    is_debouncing,
     text_of,
     watch_directory,
 )
@@ -63,11 +63,11 @@ async def test_a_rename_during_startup_does_not_end_the_initial_scan(root: Path)
     clock = FakeClock()
     (root / "cart.yaml").write_text(text_of(ONE))
     async with watch_directory(root, clock, synced=False) as source:
-        await source.until(lambda: is_soon(clock))
+        await source.until(lambda: is_debouncing(clock))
         (root / ".marker.new").write_text(text_of(TWO, service="marker"))
         (root / ".marker.new").rename(root / "zz-marker.yaml")
         await source.has(TWO, key=MARKER)
-        await source.until(lambda: is_soon(clock))
+        await source.until(lambda: is_debouncing(clock))
         assert (source.addresses(), source.folder.synced.is_set()) == ([], False)
         await source.quiet(clock)
         await source.until(source.folder.synced.is_set)
@@ -99,7 +99,7 @@ async def test_a_file_being_written_is_read_only_after_the_debounce(root: Path) 
         with (root / "cart.yaml").open("w") as file:
             file.write(whole[:half])
             file.flush()
-            await source.until(lambda: is_soon(clock))
+            await source.until(lambda: is_debouncing(clock))
             file.write(whole[half:])
         await source.quiet(clock)
         await source.has(ONE, TWO)
@@ -188,7 +188,7 @@ async def test_an_editors_backup_rename_withdraws_no_endpoints(root: Path) -> No
         await source.quiet(clock)
         await source.has(ONE)
         (root / "cart.yaml").rename(root / "cart.yaml~")
-        await source.until(lambda: is_soon(clock))
+        await source.until(lambda: is_debouncing(clock))
         (root / "cart.yaml").write_text(text_of(TWO))
         await source.quiet(clock)
         await source.has(TWO)

@@ -88,8 +88,8 @@ class WatchedDirectory:
 
     async def quiet(self, clock: FakeClock) -> None:
         """Advance the clock until no debounced rescan is pending."""
-        await self.until(lambda: is_soon(clock))
-        while is_soon(clock):
+        await self.until(lambda: is_debouncing(clock))
+        while is_debouncing(clock):
             clock.advance(QUIET_SECONDS)
             await self.until(lambda: clock.sleepers)
 
@@ -101,7 +101,7 @@ class WatchedDirectory:
         await self.has(address, key=MARKER)
 
 
-def is_soon(clock: FakeClock) -> bool:
+def is_debouncing(clock: FakeClock) -> bool:
     """Return whether a change is waiting for the debounce interval to end."""
     return clock.next_wake is not None and clock.next_wake < 2 * QUIET_SECONDS
 

@@ -26,6 +26,6 @@ def kubeconfig(
 
 
 def write(path: Path, config: dict[str, Any]) -> str:
-    """Write it and return the path as text."""
+    """Write a kubeconfig and return its path as a string."""
     path.write_text(yaml.safe_dump(config), encoding="utf-8")
     return str(path)

@@ -219,7 +219,7 @@ def test_an_acquisition_in_flight_at_shutdown_is_released(sim):
     assert not sim.publishers
 
 
-def test_a_standby_stops_without_a_write(sim):
+def test_a_stopping_standby_does_not_write_the_lease(sim):
     leader, standby = leader_and_standby(sim)
     sim.tell(standby, standby.elector.stop)
     assert standby.elector.finished

@@ -85,7 +85,7 @@ def export_conditions(
     }
 
 
-def test_a_good_export_is_valid_ready_and_without_conflict() -> None:
+def test_a_published_export_is_valid_ready_and_without_conflict() -> None:
     assert export_conditions(ExportValidity.VALID, {"fjord": export(1), "mesa": export(2)}) == {
         "Valid": ("True", "Valid", ""),
         "Ready": ("True", "Exported", ""),

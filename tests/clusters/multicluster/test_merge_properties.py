@@ -50,7 +50,7 @@ exports = st.dictionaries(
 
 
 def served(found: Merged | None, cluster: str) -> tuple[set[Port], frozenset[str]]:
-    """Ports of the service that lead to ``cluster``, and their names."""
+    """Return the service's ports that ``cluster`` serves, and their names."""
     if found is None:
         return set(), frozenset()
     names = found.carried(cluster)

@@ -604,7 +604,7 @@ def test_an_export_status_change_touches_only_owned_objects() -> None:
     assert catalog(ExportMode.SERVICE_EXPORT).upsert(export).owned == frozenset()
 
 
-def test_export_standing_reflects_the_services_existence_and_type() -> None:
+def test_export_validity_reflects_the_services_existence_and_type() -> None:
     found = multicluster()
     assert found.local(CART).standing is ExportValidity.NO_SERVICE
     found.upsert(object_of("ServiceExport", "cart"))

@@ -335,7 +335,9 @@ VARIED: dict[str, list[object]] = {
 
 
 @given(st.fixed_dictionaries({name: st.sampled_from(VARIED[name]) for name in VARIED}))
-def test_reusing_earlier_claims_does_not_change_the_reading(fields: Manifest) -> None:
+def test_parsing_a_slice_with_cached_endpoints_equals_parsing_from_scratch(
+    fields: Manifest,
+) -> None:
     def whole(given: Manifest) -> Manifest:
         return {**slice_of("s", given), **given}
 

@@ -26,7 +26,7 @@ def test_a_mistyped_opt_in_annotation_gets_a_suggested_fix(name, value, fix):
     assert fixes == ([fix] if fix else [])
 
 
-def test_a_label_is_a_typo_only_without_the_annotation():
+def test_an_opt_in_label_is_reported_only_if_the_annotation_is_missing():
     marks = {GLOBAL_ANNOTATION: "true"}
     assert "make it an annotation" in next(opt_in_typos({}, marks))
     assert list(opt_in_typos(marks, marks)) == []

@@ -18,7 +18,7 @@ REMOTES = st.dictionaries(st.sampled_from(["mesa", "tundra", "atoll"]), endpoint
 
 
 def wanted(remote: Remote) -> dict[str, set[str]]:
-    """What a server must hold for ``remote``: by cluster, addresses with ports."""
+    """Return the addresses and ports that the slices must have for ``remote``, by cluster."""
     found = {
         cluster: {f"{item.address} {item.ports}" for item in endpoints}
         for cluster, endpoints in remote.items()

@@ -1,7 +1,6 @@
-"""Makes the vector files beside it: ``python -m tests.data.vectors.generate``.
+"""Generates the protocol's test vectors: ``python -m tests.data.vectors.generate``.
 
-Nothing in them is typed by hand.  A test compares the files with what this makes, and reads them
-with a decoder that shares no code with the project.
+A test compares the stored files with this output, and reads them with an independent decoder.
 """
 
 from __future__ import annotations
@@ -15,7 +14,7 @@ from tests.data.vectors import histories, refusals, sets, wire
 from tests.data.vectors.notation import Json
 
 FOLDER = Path(__file__).parent
-MAKERS: dict[str, Callable[[], Json]] = {
+GENERATORS: dict[str, Callable[[], Json]] = {
     "canonical.json": sets.canonical,
     "stamps.json": sets.stamps,
     "entries.json": sets.entries,
@@ -30,7 +29,7 @@ MAKERS: dict[str, Callable[[], Json]] = {
 
 
 def text_of(document: Json) -> str:
-    """A file's text: one line for each case, so that differences can be read."""
+    """Format a vector file with one case per line, so that diffs are readable."""
     rows = []
     for key, value in document.items():
         if isinstance(value, list) and value and not isinstance(value[0], str):
@@ -43,8 +42,8 @@ def text_of(document: Json) -> str:
 
 def main() -> None:
     """Write all files."""
-    for name, maker in MAKERS.items():
-        text = text_of(maker())
+    for name, generator in GENERATORS.items():
+        text = text_of(generator())
         (FOLDER / name).write_text(text, encoding="utf-8")
         sys.stdout.write(f"{name}: {len(text)} bytes\n")
 

@@ -1,4 +1,4 @@
-"""Vectors of transfers: frames in order, and what a receiver makes of each."""
+"""Transfer vectors: sequences of frames, and the receiver's outcome for each frame."""
 
 from __future__ import annotations
 
@@ -22,23 +22,23 @@ _ORIGIN = "fjord"
 
 
 def element(number: int) -> bytes:
-    """An endpoint of the histories."""
+    """Return the element of the endpoint with this number."""
     return pack([1, "fjord", "shop", "cart", f"10.20.1.{number}", None])
 
 
 def add(number: int, at: int, flags: int = 3) -> Entry:
-    """Its add, ``at`` ns after the beginning."""
+    """Return an entry that adds an endpoint, stamped ``at`` ns after ``AT``."""
     return (element(number), AT + at, ADD, pack([flags, None, None, None, None]))
 
 
 def remove(number: int, at: int) -> Entry:
-    """Its remove."""
+    """Return an entry that removes an endpoint."""
     return (element(number), AT + at, REMOVE, NIL)
 
 
 @dataclass
 class Owner:
-    """The origin: a set, and its heads."""
+    """An origin that publishes entries and signs heads."""
 
     elements: OriginSet
     epoch: int = 1
@@ -46,14 +46,14 @@ class Owner:
     issued: int = 0
 
     def publish(self, *entries: Entry, at: int = 0, floor: int | None = None) -> Head:
-        """A batch and its head, at the last entry or ``at`` ns after the beginning."""
+        """Apply a batch and return its head, stamped no earlier than ``at`` ns after ``AT``."""
         stamp = max(AT + at, *(entry[1] for entry in entries), self.elements.version.stamp)
         floor = self.elements.floor if floor is None else AT + floor
         self.elements.advance(entries, version=Version(self.epoch, stamp), floor=floor)
         return self.head()
 
     def head(self) -> Head:
-        """The present state, signed once more."""
+        """Sign a new head for the current state."""
         self.issued += 1
         elements = self.elements
         head = Head(
@@ -71,7 +71,7 @@ class Owner:
         return FJORD.signed(head)
 
     def transfer(self, head: Head, after: int | None = None) -> m.Transfer:
-        """All of the present state (or what came after ``after``), with ``head``."""
+        """Return a snapshot, or the delta since ``after``, that ends with ``head``."""
         start = 0 if after is None else AT + after
         entries = tuple(self.elements.since(start, 1 << 30).entries)
         return m.Transfer(_ORIGIN, self.epoch, after is None, start, head.stamp, entries, head)
@@ -83,18 +83,18 @@ def owner(count: int = 3) -> tuple[Owner, Head]:
     return made, made.publish(*(add(number, number) for number in range(1, count + 1)))
 
 
-def cut(chunk: m.Transfer, at: int) -> list[m.Transfer]:
-    """A transfer in two chunks, the first with ``at`` entries."""
+def split(chunk: m.Transfer, at: int) -> list[m.Transfer]:
+    """Split a transfer into two chunks, the first with ``at`` entries."""
     middle = chunk.entries[at - 1][1]
     first = replace(chunk, to=middle, entries=chunk.entries[:at], head=None)
     return [first, replace(chunk, start=middle, entries=chunk.entries[at:])]
 
 
-def _pieces() -> list[m.Transfer]:
+def _chunks() -> list[m.Transfer]:
     one, head = owner()
-    first, second = cut(one.transfer(head), 2)
+    first, second = split(one.transfer(head), 2)
     delta = one.transfer(one.publish(remove(1, 10), add(4, 11)), 3)
-    return [second, first, first, second, *cut(delta, 1), delta]
+    return [second, first, first, second, *split(delta, 1), delta]
 
 
 def _floors() -> list[m.Transfer]:
@@ -103,7 +103,7 @@ def _floors() -> list[m.Transfer]:
     old = add(1, 1)
     chunks.append(one.transfer(one.publish(at=11, floor=10), 10))
     head = one.publish(add(4, 20))
-    # Removed and collected meanwhile: an old entry in a new delta is dead (C8).
+    # A delta must not resurrect an entry whose tombstone has been collected (C8).
     late = replace(one.transfer(head, 0), entries=(old, add(4, 20)))
     chunks.append(late)
     one.publish(remove(2, 30))
@@ -138,7 +138,7 @@ def _epochs() -> list[m.Transfer]:
     return [first, second, late, whole, one.transfer(head, 10), one.transfer(head)]
 
 
-def _issues() -> list[m.Transfer]:
+def _reissued_heads() -> list[m.Transfer]:
     one, head = owner()
     whole = one.transfer(head)
     again = m.Transfer(_ORIGIN, 1, False, head.stamp, head.stamp, (), one.head())  # noqa: FBT003
@@ -156,11 +156,11 @@ def _forks() -> list[m.Transfer]:
 
 
 _HISTORIES = {
-    "chunks, a gap, a repeat, a delta, old news": _pieces,
+    "chunks, a gap, a repeat, a delta, old news": _chunks,
     "floors, an old entry in a new delta, a floor above the replica": _floors,
     "entries and heads that were tampered with": _forged,
     "epochs with and without a base, and a writer of an old one": _epochs,
-    "a head issued again": _issues,
+    "a head issued again": _reissued_heads,
     "two states signed for one version": _forks,
 }
 
@@ -187,7 +187,7 @@ def _steps(chunks: Sequence[m.Transfer]) -> list[Json]:
 
 
 def histories() -> Json:
-    """Transfers and what they lead to."""
+    """Return the transfer sequences and their expected outcomes."""
     return {
         "about": "protocol.md section 10: frames of one source in order, from nothing committed, "
         "with the record already there; the outcome of each, and the committed state after it",

@@ -1,6 +1,6 @@
-"""Keys and certificates of the vectors: published, made from fixed numbers, good for nothing else.
+"""Keys and certificates for the test vectors. The private keys are public: use them nowhere else.
 
-Signatures after RFC 6979 depend on key and data alone, so the same bytes are made every time.
+Signatures are deterministic (RFC 6979), so every run generates the same bytes.
 """
 
 from __future__ import annotations
@@ -56,13 +56,15 @@ def leaf_of(clusterset: str, cluster: str, key: ec.EllipticCurvePrivateKey, seri
     return _certificate(cluster, key, serial, names)
 
 
-_ISSUES = x509.KeyUsage(*[position == 5 for position in range(9)])
-ROOT = _certificate("root", ROOT_KEY, 1, x509.BasicConstraints(ca=True, path_length=0), _ISSUES)
+_CERT_SIGN_USAGE = x509.KeyUsage(*[position == 5 for position in range(9)])
+ROOT = _certificate(
+    "root", ROOT_KEY, 1, x509.BasicConstraints(ca=True, path_length=0), _CERT_SIGN_USAGE
+)
 
 
 @dataclass(frozen=True)
 class Writer:
-    """Who signs heads of one cluster."""
+    """The key and certificate that sign one cluster's heads."""
 
     cluster: str
     key: ec.EllipticCurvePrivateKey
@@ -70,20 +72,20 @@ class Writer:
 
     @property
     def key_id(self) -> bytes:
-        """As heads name it."""
+        """The key ID that a head carries."""
         return key_id_of(self.leaf)
 
     @property
     def record(self) -> Record:
-        """What the heads are verified by."""
+        """The certificate record that verifies the heads."""
         return Record(self.cluster, self.key_id, (self.leaf,))
 
     def signed(self, head: Head) -> Head:
-        """``head`` with its signature."""
+        """Return ``head`` with its signature."""
         data = head.canonical()
         return head.signed(self.key.sign(data, ec.ECDSA(SHA256(), deterministic_signing=True)))
 
 
 FJORD = Writer("fjord", FJORD_KEY, leaf_of(CLUSTERSET, "fjord", FJORD_KEY, 2))
 MESA = Writer("mesa", MESA_KEY, leaf_of(CLUSTERSET, "mesa", MESA_KEY, 3))
-STRANGER = Writer("fjord", FJORD_KEY, leaf_of("elsewhere", "fjord", FJORD_KEY, 4))
+OTHER_CLUSTERSET = Writer("fjord", FJORD_KEY, leaf_of("elsewhere", "fjord", FJORD_KEY, 4))

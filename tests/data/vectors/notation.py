@@ -1,7 +1,7 @@
-"""How values of the wire are written in JSON, and read back.
+"""The JSON notation for wire values in the vector files.
 
-Null, booleans, texts and lists are themselves.  Numbers that a double holds exactly are numbers,
-other integers ``{"int": "decimal"}``, floats ``{"float": "text"}``, bytes ``{"hex": "..."}``, maps
+Null, booleans, strings, lists and integers that fit a double exactly are plain JSON. Other integers
+are ``{"int": "decimal"}``, floats ``{"float": "text"}``, bytes ``{"hex": "..."}`` and maps
 ``{"map": [[key, value], ...]}``.
 """
 
@@ -13,8 +13,8 @@ Json = Any
 _EXACT = 2**53
 
 
-def noted(value: object) -> Json:
-    """``value`` in the notation."""
+def to_notation(value: object) -> Json:
+    """Convert a wire value to the JSON notation."""
     match value:
         case bytes():
             return {"hex": value.hex()}
@@ -23,14 +23,14 @@ def noted(value: object) -> Json:
         case int() if not isinstance(value, bool) and not -_EXACT < value < _EXACT:
             return {"int": str(value)}
         case dict():
-            return {"map": [[noted(key), noted(item)] for key, item in value.items()]}
+            return {"map": [[to_notation(key), to_notation(item)] for key, item in value.items()]}
         case list() | tuple():
-            return [noted(item) for item in value]
+            return [to_notation(item) for item in value]
     return value
 
 
 def value_of(note: Json) -> Any:
-    """The value that ``note`` stands for."""
+    """Convert the JSON notation to a wire value."""
     match note:
         case {"hex": text}:
             return bytes.fromhex(text)
@@ -46,14 +46,14 @@ def value_of(note: Json) -> Any:
 
 
 def bytes_of(case: dict[str, Json]) -> bytes:
-    """The bytes of a case: its ``hex``, or its ``parts``, each repeated so many times."""
+    """Return a case's bytes, from its ``hex`` or its run-length encoded ``parts``."""
     if "hex" in case:
         return bytes.fromhex(case["hex"])
     return b"".join(bytes.fromhex(part) * times for part, times in case["parts"])
 
 
-def shown(data: bytes) -> dict[str, Json]:
-    """``data`` as a case that :func:`bytes_of` reads; a long run at its end is counted."""
+def bytes_case(data: bytes) -> dict[str, Json]:
+    """Encode ``data`` for :func:`bytes_of`. A long trailing run is run-length encoded."""
     rest = data.rstrip(data[-1:])
     if len(data) - len(rest) < 1000:
         return {"hex": data.hex()}

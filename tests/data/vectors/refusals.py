@@ -1,4 +1,4 @@
-"""Vectors of frames that are refused, with their codes."""
+"""Vectors of invalid frames and their error codes."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from itertools import count
 from crdt import pack
 from replicator.protocol.codec import FRAME_LIMIT
 from tests.data.vectors.keys import FJORD
-from tests.data.vectors.notation import Json, shown
+from tests.data.vectors.notation import Json, bytes_case
 from tests.data.vectors.wire import AT, HEADS, MESSAGES, fields_of, items_of
 
 _TYPES = dict(
@@ -27,7 +27,7 @@ def _frame(value: object) -> bytes:
 
 
 def _changed(name: str, change: dict[int, object]) -> bytes:
-    """A good message with some fields, counted from 0 without the type, changed or cut off."""
+    """Encode a message with fields changed or removed. Index 0 is the field after the type."""
     message = MESSAGES[name]
     fields = fields_of(message)
     for at, value in change.items():
@@ -134,9 +134,9 @@ def _transfers() -> list[tuple[str, bytes, str]]:
 
 
 def refused() -> Json:
-    """Frames that cost the link."""
+    """Return the frames that make the receiver close the link."""
     rows = [*_forms(), *_fields(), *_transfers()]
     return {
         "about": "protocol.md section 7: frames that are refused, and the code of the Reject",
-        "cases": [{"name": name, "code": code, **shown(frame)} for name, frame, code in rows],
+        "cases": [{"name": name, "code": code, **bytes_case(frame)} for name, frame, code in rows],
     }

@@ -5,7 +5,7 @@ from __future__ import annotations
 from crdt import Entry, MerkleDigest, Stamp, pack
 from crdt.digest import entry_digest, key_hash
 from crdt.entries import ADD, NIL, REMOVE, entry_bytes
-from tests.data.vectors.notation import Json, noted, shown
+from tests.data.vectors.notation import Json, bytes_case, to_notation
 
 _VALUES: dict[str, list[object]] = {
     "integer": [
@@ -27,9 +27,9 @@ _SAME = "for n from 1 to count: a record of eight bytes 0x5a and n in 16 bytes, 
 
 
 def canonical() -> Json:
-    """Values and their bytes."""
+    """Return values and their canonical encodings."""
     cases = [
-        {"name": f"{name} {at}", "value": noted(value), "hex": pack(value).hex()}
+        {"name": f"{name} {at}", "value": to_notation(value), "hex": pack(value).hex()}
         for name, values in _VALUES.items()
         for at, value in enumerate(values)
     ]
@@ -37,14 +37,14 @@ def canonical() -> Json:
 
 
 def stamps() -> Json:
-    """Texts of stamps, good and refused, and their order."""
+    """Return valid and invalid stamp strings, and the order of stamps."""
     good = [Stamp(0, "a"), Stamp(1_764_655_200_123_456_789, "fjord"), Stamp(2**63 - 1, "a" * 63)]
     bad = ["", "fjord", "fjord:", ":1", "fjord:01", "fjord:+1", "fjord:1 ", "fjord:1_0", "Fjord:1"]
     bad += ["fjord:-1", "fjord:9223372036854775808", "fjord:1e3", "fjord:\u0661", "a:b:1", "-a:1"]
     order = [Stamp(9, "mesa"), Stamp(10, "a"), Stamp(10, "a-b"), Stamp(10, "ab"), Stamp(99, "a")]
     return {
         "about": "protocol.md section 2: the text form, what is refused, and stamps in order",
-        "good": [[str(stamp), stamp.cluster, noted(stamp.nanotime)] for stamp in good],
+        "good": [[str(stamp), stamp.cluster, to_notation(stamp.nanotime)] for stamp in good],
         "refused": [*([text, "bad_tag"] for text in bad), [7, "tag_not_string"]],
         "ascending": [str(stamp) for stamp in order],
     }
@@ -85,10 +85,10 @@ def _entry(name: str, key: list[object], stamp: int, value: object) -> Json:
     data = entry_bytes(element, stamp, op, content)
     return {
         "name": name,
-        "element": noted(key),
-        "stamp": noted(stamp),
+        "element": to_notation(key),
+        "stamp": to_notation(stamp),
         "op": op,
-        "value": noted(value),
+        "value": to_notation(value),
         "element_hex": element.hex(),
         "value_hex": content.hex(),
         "entry_hex": data.hex(),
@@ -133,13 +133,19 @@ def _refused() -> list[tuple[str, bytes, int, bytes, str]]:
 
 
 def entries() -> Json:
-    """Entries with their bytes, and what is no entry of fjord."""
+    """Return valid entries with their encodings, and entries that are invalid for fjord."""
     refused = [
-        {"name": name, "element": shown(element), "op": op, "value": shown(value), "code": code}
+        {
+            "name": name,
+            "element": bytes_case(element),
+            "op": op,
+            "value": bytes_case(value),
+            "code": code,
+        }
         for name, element, op, value, code in _refused()
     ]
     edges = [
-        {"name": name, "element": shown(element), "op": ADD, "value": shown(value)}
+        {"name": name, "element": bytes_case(element), "op": ADD, "value": bytes_case(value)}
         for name, element, value in [
             ("sixteen levels", pack([99, "fjord"]), _nested(16)),
             ("the largest", pack([99, "fjord"]), pack("x" * 65_525)),
@@ -156,7 +162,7 @@ def entries() -> Json:
 
 
 def made(count: int) -> list[Entry]:
-    """The entries of the rule."""
+    """Generate ``count`` entries by the rule that the digest vectors describe."""
     found: list[Entry] = []
     for n in range(1, count + 1):
         address = f"10.0.{n // 250}.{n % 250 + 1}"
@@ -172,7 +178,7 @@ def _records(items: list[Entry]) -> list[bytes]:
 
 
 def digests() -> Json:
-    """Roots of sets."""
+    """Return the Merkle roots of generated sets."""
     by_rule = [
         {
             "rule": "entries",

@@ -1,4 +1,4 @@
-"""Vectors of heads, records, frames and what is refused."""
+"""Vectors of heads, certificate records, frames and head verification."""
 
 from __future__ import annotations
 
@@ -15,17 +15,17 @@ from tests.data.vectors.keys import (
     FJORD_NUMBER,
     MESA,
     MESA_NUMBER,
+    OTHER_CLUSTERSET,
     ROOT,
     ROOT_NUMBER,
-    STRANGER,
     Writer,
 )
-from tests.data.vectors.notation import Json, noted
+from tests.data.vectors.notation import Json, to_notation
 
 AT = 1_790_000_000_000_000_000
-"""Within the validity of the certificates."""
+"""A time at which the certificates are valid."""
 END = 2_082_758_400_000_000_000
-"""When they end."""
+"""The time at which the certificates expire."""
 SECOND = 1_000_000_000
 DAY = 86_400 * SECOND
 START = 1_767_225_600_000_000_000
@@ -48,18 +48,18 @@ def items_of(head: Head) -> list[object]:
 
 
 def _record(record: m.Record) -> Json:
-    return noted([record.origin, record.key_id, list(record.chain)])
+    return to_notation([record.origin, record.key_id, list(record.chain)])
 
 
 def heads() -> Json:
-    """Heads, what of them is signed, and the keys."""
+    """Return heads, their signed bytes and the signing keys."""
     cases = []
     for name, (writer, head) in HEADS.items():
         signed = writer.signed(head)
         cases.append(
             {
                 "name": name,
-                "items": noted(items_of(signed)),
+                "items": to_notation(items_of(signed)),
                 "signed_hex": signed.canonical().hex(),
                 "encoded_hex": encode_head(signed).hex(),
             }
@@ -75,15 +75,15 @@ def heads() -> Json:
     }
 
 
-def _verified() -> list[tuple[str, Head, m.Record, str]]:
-    """Cases as of a moment within the validity of the certificates."""
+def _verification_cases() -> list[tuple[str, Head, m.Record, str]]:
+    """Return the verification cases for a time at which the certificates are valid."""
     head, record = FJORD.signed(_PLAIN), FJORD.record
     mesa, mesa_record = MESA.signed(HEADS["a head signed with P-256"][1]), MESA.record
     stolen = FJORD.signed(replace(head, origin="mesa"))
     taken, other = replace(record, origin="mesa"), replace(record, origin="tundra")
     exchanged = replace(record, chain=mesa_record.chain)
     flipped = replace(head, root=b"\x80" + head.root[1:])
-    elsewhere = STRANGER.signed(replace(_PLAIN, key_id=STRANGER.key_id))
+    elsewhere = OTHER_CLUSTERSET.signed(replace(_PLAIN, key_id=OTHER_CLUSTERSET.key_id))
 
     return [
         ("ECDSA P-384", head, record, "good"),
@@ -94,14 +94,14 @@ def _verified() -> list[tuple[str, Head, m.Record, str]]:
         ("a record of another origin", head, other, "unknown_key"),
         ("a record of another key", head, replace(mesa_record, origin=_ORIGIN), "unknown_key"),
         ("a key id that is not the leaf's", head, exchanged, "unknown_key"),
-        ("a certificate cut short", *_cut(), "untrusted_chain"),
+        ("a certificate cut short", *_truncated_certificate(), "untrusted_chain"),
         ("another cluster's certificate", stolen, taken, "identity_mismatch"),
-        ("another clusterset", elsewhere, STRANGER.record, "identity_mismatch"),
+        ("another clusterset", elsewhere, OTHER_CLUSTERSET.record, "identity_mismatch"),
     ]
 
 
-def _dated() -> list[tuple[str, int, str]]:
-    """The first case at other moments."""
+def _validity_cases() -> list[tuple[str, int, str]]:
+    """Return the outcomes of verifying a valid head at other times."""
     return [
         ("a day before the certificate", START - DAY, "good"),
         ("more than a day before it", START - DAY - SECOND, "certificate_not_valid"),
@@ -110,15 +110,17 @@ def _dated() -> list[tuple[str, int, str]]:
     ]
 
 
-def _cut() -> tuple[Head, m.Record]:
+def _truncated_certificate() -> tuple[Head, m.Record]:
     writer = Writer("fjord", FJORD.key, FJORD.leaf[:-1])
     return writer.signed(replace(_PLAIN, key_id=writer.key_id)), writer.record
 
 
 def verification() -> Json:
-    """Heads with their records, and whether they are to be believed at a moment."""
-    judged = [(name, head, record, AT, outcome) for name, head, record, outcome in _verified()]
-    judged += [(name, *judged[0][1:3], now, outcome) for name, now, outcome in _dated()]
+    """Return heads with their records, and the outcome of verifying each at a given time."""
+    judged = [
+        (name, head, record, AT, outcome) for name, head, record, outcome in _verification_cases()
+    ]
+    judged += [(name, *judged[0][1:3], now, outcome) for name, now, outcome in _validity_cases()]
     return {
         "about": "protocol.md section 5: the rule of verification, against one root",
         "clusterset": CLUSTERSET,
@@ -126,7 +128,7 @@ def verification() -> Json:
         "cases": [
             {
                 "name": name,
-                "head": noted(items_of(head)),
+                "head": to_notation(items_of(head)),
                 "record": _record(record),
                 "now": str(now),
                 "outcome": outcome,
@@ -174,8 +176,8 @@ def _items_of_advert(advert: m.Advert) -> list[object]:
     return items if reach is None else [*items, [*reach.version, reach.clusters]]
 
 
-def fields_of(message: m.Message) -> list[object]:  # noqa: PLR0911 - one a message
-    """The fields of a message in wire order, the type left out."""
+def fields_of(message: m.Message) -> list[object]:  # noqa: PLR0911 - one per message type
+    """Return a message's fields in wire order, without its type."""
     match message:
         case m.Record(origin, key_id, chain):
             return [origin, key_id, list(chain)]
@@ -199,9 +201,9 @@ def fields_of(message: m.Message) -> list[object]:  # noqa: PLR0911 - one a mess
 
 
 def frames() -> Json:
-    """Messages with their frames, and frames that say the same in another way."""
-    stop = noted(["fjord"])
-    advert = noted([[["a", 1, 2, 0, b""]]])
+    """Return messages with their frames, and alternative encodings of the same messages."""
+    stop = to_notation(["fjord"])
+    advert = to_notation([[["a", 1, 2, 0, b""]]])
     tolerated = [
         ("appended fields", "Stop", stop, "9405a5666a6f7264ca0000000092c0c2"),
         ("lengths and integers not shortest", "Stop", stop, "dc0002cd0005da0005666a6f7264"),
@@ -218,7 +220,7 @@ def frames() -> Json:
             {
                 "name": name,
                 "message": type(message).__name__,
-                "fields": noted(fields_of(message)),
+                "fields": to_notation(fields_of(message)),
                 "hex": encode(message).hex(),
             }
             for name, message in MESSAGES.items()
@@ -245,7 +247,7 @@ def summaries() -> Json:
         "about": "protocol.md section 9: digest of all heads, and round trip and offset in ns",
         "digests": [
             {
-                "heads": noted(case),
+                "heads": to_notation(case),
                 "hex": blake2b(pack(sorted(case)), digest_size=8).hexdigest(),
             }
             for case in cases

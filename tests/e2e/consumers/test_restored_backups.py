@@ -10,7 +10,7 @@ from clusters.model import Endpoint, Port, ServiceKey
 from clusters.names import SliceOwner
 from clusters.slices.plan import full_plan
 from testbed.objects import NAMESPACE, SERVICES, SLICES
-from tests.e2e.multicluster import called, imports_in, of_service, ours_of
+from tests.e2e.multicluster import by_name, imports_in, managed_slices_of, of_service
 
 from .cluster import EXPORTS
 
@@ -46,14 +46,14 @@ async def serves(cluster, name, owner, address):
         return bool(found) and all(uids == [owner] for uids in owners)
 
     api, what = cluster.api, f"the restored import {name} owns its objects"
-    await api.wait_for(SLICES, adopted, what=what, query=ours_of(name))
+    await api.wait_for(SLICES, adopted, what=what, query=managed_slices_of(name))
     [derived] = await api.wait_for(SERVICES, adopted, what=what, query=of_service(name))
     await cluster.routes(derived["metadata"]["name"], address)
     await api.wait_for(
         imports_in(),
         lambda found: [one["spec"].get("ips") for one in found] == [derived["spec"]["clusterIPs"]],
         what=f"the import {name} has the derived Service's address",
-        query=called(name),
+        query=by_name(name),
     )
 
 

@@ -7,7 +7,7 @@ import pytest
 from testbed.agent_programs import change_config
 from testbed.kube.crds import multicluster_crds
 from testbed.objects import NAMESPACE, PODS, SERVICES, SLICES, local, names
-from tests.e2e.multicluster import apply_crds, called, imports_in, of_service, remove_crds
+from tests.e2e.multicluster import apply_crds, by_name, imports_in, of_service, remove_crds
 
 from . import OLD_CRDS, POD_RANGES
 from .cluster import EXPORTS
@@ -56,7 +56,7 @@ async def test_imports_work_with_crds_that_serve_only_v1alpha1(
             imports_in(version="v1alpha1"),
             lambda found: any(one["spec"].get("ips") for one in found),
             what="the import has an address",
-            query=called(name),
+            query=by_name(name),
         )
         [derived] = (await fjord.api.get(SERVICES, of_service(name)))["items"]
         assert imported["spec"]["ips"] == derived["spec"]["clusterIPs"]

@@ -73,7 +73,7 @@ def _cluster_statement(cluster: str) -> tuple[bytes, int, bytes]:
 
 
 def mesa_entries() -> list[Entry]:
-    """One service of one endpoint."""
+    """Return the entries of one service with one endpoint."""
     live = elements_of("mesa", service(CART, Endpoint("10.40.0.1", HTTP)))
     return stamped(
         [_cluster_statement("mesa"), *((element, ADD, value) for element, value in live.items())]
@@ -177,7 +177,7 @@ def entries_of(document: Json, cluster: str) -> list[Json]:
 
 
 def with_head(document: Json, cluster: str, head: bytes) -> Json:
-    """A copy whose head of ``cluster`` is these bytes."""
+    """Return a copy in which these bytes replace the head of ``cluster``."""
     other = copy.deepcopy(document)
     origin(other, cluster)["head"] = b64encode(head).decode()
     return other

@@ -12,7 +12,7 @@ from replicator.cli.main import main
 
 
 @dataclass(frozen=True, slots=True)
-class Done:
+class CommandResult:
     """The exit status and output of a command."""
 
     status: int
@@ -33,9 +33,9 @@ class Done:
         return self.err.removeprefix("replicator: ").rstrip("\n")
 
 
-def run(capsys: pytest.CaptureFixture[str], *arguments: object) -> Done:
+def run(capsys: pytest.CaptureFixture[str], *arguments: object) -> CommandResult:
     """Run ``replicator ARGUMENTS``."""
     capsys.readouterr()
     status = main([str(argument) for argument in arguments])
     out, err = capsys.readouterr()
-    return Done(status, out, err)
+    return CommandResult(status, out, err)

@@ -12,7 +12,7 @@ from replicator.cli import offline, snapshot
 
 
 def run_both(capsys: pytest.CaptureFixture[str], *arguments: str) -> tuple[str, str]:
-    """Standard output and error of one command; input errors are raised as they are."""
+    """Return a command's stdout and stderr. Input errors propagate."""
     app = typer.Typer()
     offline.register(app)
     snapshot.register(app)

@@ -10,12 +10,12 @@ from typing import Any
 import pytest
 
 from tests.replicator.api.signed_snapshots import SignedClusterset
-from tests.replicator.cli.command import Done, run
+from tests.replicator.cli.command import CommandResult, run
 
 Capture = pytest.CaptureFixture[str]
 
 
-def run_diff(capsys: Capture, folder: Path, one: object, other: object) -> Done:
+def run_diff(capsys: Capture, folder: Path, one: object, other: object) -> CommandResult:
     """Write two snapshot documents and compare them."""
     files = folder / "one.json", folder / "other.json"
     for file, document in zip(files, (one, other), strict=True):

@@ -14,14 +14,14 @@ from replicator.api.address import TcpAddress
 from replicator.config import Config, Peer, load_config
 from replicator.protocol.identity import PeerIdentity
 from replicator.transport.certificate_check import check
-from tests.replicator.cli.command import Done, run
+from tests.replicator.cli.command import CommandResult, run
 from tests.support.certificates import handshake
 
 FILES = {"agent.yaml", "ca.crt", "tls.crt", "tls.key", "values.yaml"}
 Capture = pytest.CaptureFixture[str]
 
 
-def init(capsys: Capture, folder: Path, *members: str, clusterset: str = "prod") -> Done:
+def init(capsys: Capture, folder: Path, *members: str, clusterset: str = "prod") -> CommandResult:
     """Run ``init`` for the given members."""
     options = [f"--cluster={member}" for member in members]
     return run(capsys, "init", folder, "--clusterset", clusterset, *options)

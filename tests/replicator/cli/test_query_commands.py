@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from replicator.origins.decisions import Subject
-from tests.replicator.cli.command import Done, run
+from tests.replicator.cli.command import CommandResult, run
 from tests.support.decisions import decision, shown
 from tests.support.fake_views import FakeViews, ServedViews, change, cluster, item, peer
 
@@ -22,7 +22,7 @@ def served() -> Iterator[ServedViews]:
         yield agent
 
 
-def ask(capsys: Capture, served: ServedViews, *arguments: str) -> Done:
+def ask(capsys: Capture, served: ServedViews, *arguments: str) -> CommandResult:
     """Run a command against ``served``."""
     return run(capsys, *arguments, "--agent", served.address)
 

@@ -116,7 +116,7 @@ def test_invalid_options_exit_2(
     assert message in done.error
 
 
-def test_only_none_runs_no_steps(capsys: Capture) -> None:
+def test_the_option_only_none_runs_no_fault_steps(capsys: Capture) -> None:
     words = shlex.split("simulate --seed 7 --regions 3 --seconds 3 --steps 30 --only none")
     document = run(capsys, *words, "-o", "json").document
     assert document["reports"][0]["steps"] == 0

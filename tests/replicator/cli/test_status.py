@@ -16,7 +16,7 @@ import pytest
 from replicator.api.address import UnixAddress
 from replicator.api.findings import with_findings
 from replicator.origins.decisions import Subject
-from tests.replicator.cli.command import Done, run
+from tests.replicator.cli.command import CommandResult, run
 from tests.support.decisions import decision, shown
 from tests.support.fake_views import (
     FakeViews,
@@ -36,7 +36,7 @@ def served() -> Iterator[ServedViews]:
         yield agent
 
 
-def status(capsys: Capture, served: ServedViews, *more: str) -> Done:
+def status(capsys: Capture, served: ServedViews, *more: str) -> CommandResult:
     """Run ``replicator status`` against ``served``."""
     return run(capsys, "status", "--agent", served.address, *more)
 

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.replicator.cli.command import Done, run
+from tests.replicator.cli.command import CommandResult, run
 from tests.support.fake_views import FakeViews, ServedViews, change
 
 Capture = pytest.CaptureFixture[str]
@@ -26,7 +26,7 @@ def served() -> Iterator[ServedViews]:
         yield agent
 
 
-def watch(capsys: Capture, served: ServedViews, *more: str) -> Done:
+def watch(capsys: Capture, served: ServedViews, *more: str) -> CommandResult:
     """Run ``replicator watch`` against ``served``."""
     return run(capsys, "watch", "--agent", served.address, *more)
 

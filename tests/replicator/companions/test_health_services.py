@@ -91,7 +91,7 @@ OBSTACLES = {
 
 
 @pytest.mark.parametrize("obstacle", OBSTACLES)
-async def test_the_check_passes_while_no_other_cluster_can_take_over(
+async def test_the_health_check_passes_while_no_other_cluster_can_take_over(
     harness, east, west, drained, obstacle
 ):
     OBSTACLES[obstacle](east, west)
@@ -168,7 +168,7 @@ async def test_a_renamed_check_is_created_before_the_old_one_is_deleted(harness,
         ({"spec": {"selector": None}, "backend": "missing"}, "BackendNotFound"),
     ],
 )
-async def test_a_mistake_gives_an_event_and_keeps_the_existing_check(
+async def test_invalid_health_service_settings_emit_an_event_and_keep_the_check(
     harness, east, changes, reason
 ):
     east.api.service("taken", **{"global": ""})
@@ -189,7 +189,9 @@ async def test_the_annotation_on_a_service_export_gives_an_event(harness, east):
 
 
 @pytest.mark.parametrize(("mode", "passing"), [("shadow", True), ("none", False)])
-async def test_only_shadow_mode_leaves_the_check_alone(harness, east, mode, passing):
+async def test_a_drain_fails_the_health_check_in_every_mode_except_shadow(
+    harness, east, mode, passing
+):
     east.start(mode).decide(decisions.DRAIN, east, decisions.DRAINED)
     await harness.run()
     assert passes(east) == passing

@@ -97,7 +97,7 @@ def test_each_node_has_the_conditions_of_its_best_pod_after_any_history(history)
         before = after
 
 
-def test_the_last_ready_node_stands_in_until_its_successor_has_settled():
+def test_the_last_ready_node_stays_ready_until_its_successor_has_settled():
     tracker = tracking(("n0", "ready"))
     tracker.slice_changed("a", slice_of([("n0", "draining"), ("n1", "ready")]))
     assert states(tracker.endpoints(PORTS, 10)) == {"n0": "ready"}

@@ -66,7 +66,7 @@ async def test_names_are_stable_distinct_and_short_enough():
     assert all(len(name) <= 63 and "--" not in name for name in long)
 
 
-async def test_a_renamed_copy_of_a_companion_is_not_ours(east, port):
+async def test_a_renamed_copy_of_a_companion_is_not_treated_as_managed(east, port):
     copy = deepcopy(east.api.get(COMPANION))
     copy["metadata"]["name"] = "mine"
     assert companion_of(copy) is None
@@ -259,7 +259,7 @@ async def test_a_missing_backend_keeps_the_companion(harness, east, west):
 
 
 @pytest.mark.parametrize(("target", "opts_out"), [(3306, True), (22, True), (8080, False)])
-async def test_a_pod_port_that_is_spared_from_probes_opts_out(
+async def test_a_target_port_that_is_exempt_from_probes_disables_node_port_probes(
     harness, east, west, target, opts_out
 ):
     east.api.service(spec={"ports": [HTTP | {"targetPort": target}]})

@@ -46,7 +46,7 @@ def exporting(pods=0, settings=None, **policy):
     st.sets(st.sampled_from(DECISIONS)),
     st.integers(0, 3),
 )
-def test_outputs_agree_and_an_agent_with_empty_state_changes_nothing(
+def test_xds_and_discovery_match_the_slices_and_a_new_agent_rewrites_nothing(
     policy, dark, decisions, shared
 ):
     east = exporting(**policy)

@@ -58,7 +58,9 @@ def test_a_restored_derived_service_is_replaced_if_the_new_namespace_imports_the
         ("derived-0123456789", {}, {}),
     ],
 )
-def test_a_users_service_that_resembles_a_derived_one_is_not_ours(name, annotations, spec):
+def test_a_users_service_that_resembles_a_derived_one_is_not_treated_as_managed(
+    name, annotations, spec
+):
     east = RoutingHarness()
     east.catalog.upsert(
         object_of("Service", name, metadata={"annotations": annotations}, spec=spec)

@@ -297,7 +297,9 @@ async def test_a_failed_event_does_not_affect_its_service(latency):
     ],
 )
 @in_virtual_time
-async def test_removal_after_a_rejected_write(status, new, other, soon, finally_):
+async def test_old_slice_outlives_a_rejected_replacement_only_while_it_is_needed(
+    status, new, other, soon, finally_
+):
     async with serving() as server:
         old = change("old", "a", "b", op=ChangeOp.DELETE)
         server.objects = {"old": old.manifest, "other": change("other", *other).manifest}

@@ -19,7 +19,7 @@ def head(
     return Head("fjord", epoch, base, stamp, floor, 1, ROOT, issued or stamp, 0, b"k")
 
 
-def aimed(cursor: Cursor, at: Head) -> tuple[bool, int, int]:
+def next_chunk(cursor: Cursor, at: Head) -> tuple[bool, int, int]:
     """(snapshot, position, epoch) of the next chunk."""
     cursor.aim(at)
     return (cursor.snapshot, cursor.position, cursor.epoch)
@@ -28,22 +28,22 @@ def aimed(cursor: Cursor, at: Head) -> tuple[bool, int, int]:
 def test_peer_without_state_gets_a_snapshot() -> None:
     cursor = Cursor(ZERO)
     assert cursor.has_work(head(9))
-    assert aimed(cursor, head(9)) == (True, 0, 1)
+    assert next_chunk(cursor, head(9)) == (True, 0, 1)
 
 
 def test_peer_that_is_behind_gets_a_delta() -> None:
-    assert aimed(Cursor(Version(1, 5)), head(9)) == (False, 5, 1)
+    assert next_chunk(Cursor(Version(1, 5)), head(9)) == (False, 5, 1)
 
 
 def test_a_peer_that_asks_for_a_snapshot_gets_one() -> None:
-    assert aimed(Cursor(Version(1, 5), snapshot=True), head(9)) == (True, 0, 1)
+    assert next_chunk(Cursor(Version(1, 5), snapshot=True), head(9)) == (True, 0, 1)
     assert Cursor(Version(1, 9), snapshot=True).has_work(head(9))
 
 
 @pytest.mark.covers("P16")
 @pytest.mark.parametrize(("floor", "snapshot"), [(4, False), (5, False), (6, True)])
 def test_peer_below_the_floor_gets_a_snapshot(floor: int, *, snapshot: bool) -> None:
-    assert aimed(Cursor(Version(1, 5)), head(9, floor=floor))[0] is snapshot
+    assert next_chunk(Cursor(Version(1, 5)), head(9, floor=floor))[0] is snapshot
 
 
 @pytest.mark.parametrize(
@@ -62,7 +62,7 @@ def test_new_epoch_is_sent_as_a_delta_only_if_its_base_covers_the_peer(
 ) -> None:
     # A base beyond its own head is invalid, and must not produce a chunk that runs backwards.
     cursor = Cursor(Version(1, 5))
-    assert aimed(cursor, head(9, epoch=3, base=base)) == (snapshot, 0 if snapshot else 5, 3)
+    assert next_chunk(cursor, head(9, epoch=3, base=base)) == (snapshot, 0 if snapshot else 5, 3)
 
 
 def test_peer_that_is_ahead_gets_nothing() -> None:
@@ -74,17 +74,17 @@ def test_delta_in_progress_continues_to_a_newer_head() -> None:
     cursor = Cursor(Version(1, 5))
     cursor.aim(head(9))
     cursor.sent(7, None)
-    assert aimed(cursor, head(12)) == (False, 7, 1)
+    assert next_chunk(cursor, head(12)) == (False, 7, 1)
     cursor.sent(12, head(12))
     assert not cursor.has_work(head(12))
-    assert aimed(cursor, head(15)) == (False, 12, 1)
+    assert next_chunk(cursor, head(15)) == (False, 12, 1)
 
 
 def test_delta_in_progress_restarts_when_the_epoch_changes() -> None:
     cursor = Cursor(Version(1, 5))
     cursor.aim(head(9))
     cursor.sent(7, None)
-    assert aimed(cursor, head(9, epoch=2, base=Base(1, 6, ROOT))) == (False, 5, 2)
+    assert next_chunk(cursor, head(9, epoch=2, base=Base(1, 6, ROOT))) == (False, 5, 2)
 
 
 @pytest.mark.covers("P16")
@@ -92,8 +92,8 @@ def test_snapshot_in_progress_restarts_only_if_the_floor_passes_its_head() -> No
     cursor = Cursor(ZERO)
     cursor.aim(head(9))
     cursor.sent(4, None)
-    assert aimed(cursor, head(12, floor=9)) == (True, 4, 1)
-    assert aimed(cursor, head(13, floor=10)) == (True, 0, 1)
+    assert next_chunk(cursor, head(12, floor=9)) == (True, 4, 1)
+    assert next_chunk(cursor, head(13, floor=10)) == (True, 0, 1)
     assert cursor.first == 13
 
 
@@ -101,7 +101,7 @@ def test_snapshot_in_progress_restarts_when_the_epoch_changes() -> None:
     cursor = Cursor(ZERO)
     cursor.aim(head(9))
     cursor.sent(4, None)
-    assert aimed(cursor, head(9, epoch=2)) == (True, 0, 2)
+    assert next_chunk(cursor, head(9, epoch=2)) == (True, 0, 2)
 
 
 def test_reissued_head_is_sent_once() -> None:

@@ -103,7 +103,7 @@ def test_replacing_every_pod_is_not_an_outage(seed, size, lag):
 
 
 @given(seeds, failures)
-def test_only_blocked_targets_left_is_not_an_outage(seed, result):
+def test_cluster_with_only_blocked_targets_left_becomes_unverified(seed, result):
     path = SimulatedPath(cart_and_vault(), seed=seed).fail(in_vault, result).run(20)
     path.publish(CART, [])
     assert path.fail(result=result).run(20).states == ["reachable", "unverified"]
@@ -125,7 +125,7 @@ def test_unreachable_cluster_without_probe_targets_becomes_unverified():
     assert path.run(4).state == "unreachable"
 
 
-def test_outage_outlasts_the_services_that_revealed_it():
+def test_cluster_stays_unreachable_after_the_probed_services_are_removed():
     path = SimulatedPath({CART: pods(2)}).run(5).fail().run(5)
     path.publish(VAULT, pods(2, "10.2.0."))
     path.publish(CART, [])
@@ -171,7 +171,7 @@ def test_rise_in_latency_is_not_an_outage():
 
 
 @given(st.lists(st.floats(0.034, 0.047), min_size=2, max_size=5))
-def test_band_ignores_drift_around_an_edge_and_short_spikes(rtts):
+def test_latency_band_ignores_drift_around_a_boundary_and_short_spikes(rtts):
     path = SimulatedPath({CART: pods(1)}, rtt=rtts[0])
     before = path.run(5).monitor.path
     for rtt in rtts:
@@ -236,7 +236,7 @@ def test_default_deny_with_one_exception_is_not_an_outage(seed, number, index, r
 
 
 @given(seeds, st.integers(0, 35), failures)
-def test_unreachable_cluster_recovers_through_a_port_that_is_no_witness(seed, index, result):
+def test_unreachable_cluster_recovers_when_any_one_service_answers(seed, index, result):
     path = SimulatedPath(many_services(36), seed=seed).run(10).fail(result=result).run(10)
     path.fail(lambda target: target.kind.service.name != f"s{index}", result)
     assert path.run(48).state == "reachable"

@@ -172,14 +172,14 @@ def test_dead_node_in_a_working_zone_gives_no_verdict(seed, result):
     assert path.fail(lambda target: target.node in {"a0", "a1"}, result).run(20).zone_history == []
 
 
-def test_zone_that_never_answered_gets_a_verdict_only_after_it_has():
+def test_zone_is_not_marked_unreachable_until_it_has_answered_once():
     path = SimulatedPath({CART: spread()}).fail(in_zones("a")).run(60)
     assert (path.zone_history, set(path.monitor.state.zones)) == ([], {"b", "c"})
     assert path.heal().run(5).fail(in_zones("a")).run(DETECTION_SECONDS).dead_zones == {"a"}
 
 
 @pytest.mark.parametrize("zone", [None, "", "z" * 300])
-def test_endpoints_without_a_usable_zone_get_no_verdict_and_prove_none(zone):
+def test_endpoints_without_a_valid_zone_do_not_affect_zone_verdicts(zone):
     path = SimulatedPath({CART: spread("a") + pods(2, "10.9.0.", zone=zone)}).run(5)
     path.fail(lambda target: target.zone is None).run(20).heal().run(5)
     assert (path.fail(in_zones("a")).run(20).zone_history, path.states) == ([], ["reachable"])
@@ -193,7 +193,7 @@ def test_endpoints_without_node_names_get_a_verdict():
 
 @pytest.mark.parametrize("zones", ["ab", "abc"])
 @pytest.mark.parametrize("unready", [False, True])
-def test_verdict_stands_while_the_endpoints_of_the_zone_are_away(zones, unready):
+def test_zone_stays_unreachable_while_its_endpoints_are_absent_or_not_ready(zones, unready):
     path = dead_zone(zones)
     away = [replace(pod, ready=pod.zone != "a") for pod in spread(zones)]
     path.publish(CART, [pod for pod in away if pod.ready or unready])

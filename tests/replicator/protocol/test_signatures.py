@@ -184,19 +184,19 @@ def test_a_trust_domain_may_have_dots() -> None:
     assert rejection_code(head, record) == "identity_mismatch"
 
 
-def of_cert_manager() -> list[tuple[x509.ExtensionType, bool]]:
+def cert_manager_extensions() -> list[tuple[x509.ExtensionType, bool]]:
     """Return cert-manager's default extensions, which include no extended key usage."""
     usage = x509.KeyUsage(*[position in {0, 2} for position in range(9)])
     return [IDENTITY, (usage, True), (x509.BasicConstraints(ca=False, path_length=None), True)]
 
 
-def of_spire() -> list[tuple[x509.ExtensionType, bool]]:
+def spire_extensions() -> list[tuple[x509.ExtensionType, bool]]:
     """An X.509-SVID: both extended usages."""
     usages = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
-    return [*of_cert_manager(), (x509.ExtendedKeyUsage(usages), False)]
+    return [*cert_manager_extensions(), (x509.ExtendedKeyUsage(usages), False)]
 
 
-@pytest.mark.parametrize("extensions", [of_cert_manager(), of_spire()])
+@pytest.mark.parametrize("extensions", [cert_manager_extensions(), spire_extensions()])
 def test_cert_manager_and_spire_certificates_are_accepted(
     extensions: list[tuple[x509.ExtensionType, bool]],
 ) -> None:

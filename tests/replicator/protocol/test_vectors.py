@@ -52,7 +52,7 @@ from tests.replicator.protocol.vector_receiver import Receiver
 
 ROOT = Path(__file__).parents[3]
 FILES: dict[str, Json] = {
-    name: json.loads((generate.FOLDER / name).read_text("utf-8")) for name in generate.MAKERS
+    name: json.loads((generate.FOLDER / name).read_text("utf-8")) for name in generate.GENERATORS
 }
 
 
@@ -109,9 +109,9 @@ def message_of(name: str, fields: list[Any]) -> m.Message:
 # ---- the files ----------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("name", generate.MAKERS)
+@pytest.mark.parametrize("name", generate.GENERATORS)
 def test_vector_files_match_their_generator(name: str) -> None:
-    made = generate.text_of(generate.MAKERS[name]())
+    made = generate.text_of(generate.GENERATORS[name]())
     assert (generate.FOLDER / name).read_text("utf-8") == made
     assert json.loads(made) == FILES[name]
 
@@ -366,4 +366,4 @@ def test_independent_receiver_outcomes_match_the_vectors(case: Json) -> None:
 def test_protocol_page_names_the_vector_directory_and_no_file_is_stray() -> None:
     page = (ROOT / "docs" / "reference" / "protocol.md").read_text("utf-8")
     assert "`tests/data/vectors/`" in page
-    assert {path.name for path in generate.FOLDER.glob("*.json")} == set(generate.MAKERS)
+    assert {path.name for path in generate.FOLDER.glob("*.json")} == set(generate.GENERATORS)

@@ -16,7 +16,7 @@ LIST, LISTS, LEVELS, FRAME = 2048, 4096, 1024, 1 << 20
 
 
 class Refused(Exception):  # noqa: N818 - what the page calls it
-    """A frame or entry is refused; ``code`` says why."""
+    """A frame or entry is invalid; ``code`` is the protocol's error code."""
 
     def __init__(self, code: str = "bad_frame") -> None:
         super().__init__(code)

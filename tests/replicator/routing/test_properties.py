@@ -149,7 +149,7 @@ def test_an_unreachable_zone_is_used_only_if_nothing_reachable_is_ready(case, do
 
 
 @given(inputs())
-def test_the_fallback_is_the_route_without_local_and_set_aside_clusters(case):
+def test_the_fallback_equals_the_route_over_the_usable_remote_clusters(case):
     case = replace(case, ports=frozenset({("http", "TCP"), ("grpc", "TCP")}))
     listed = {
         n: Endpoints(one for one in found if one.ports) for n, found in case.endpoints.items()

@@ -14,7 +14,7 @@ def test_an_agent_does_not_import_grpc_by_default():
     assert subprocess.check_output([sys.executable, "-c", code], text=True) == "False\n"
 
 
-async def test_even_a_standby_names_the_missing_extra(monkeypatch):
+async def test_a_missing_xds_extra_is_a_config_error_even_on_a_standby(monkeypatch):
     monkeypatch.setitem(sys.modules, "replicator.xds.server", None)
     listeners = {"operator": "127.0.0.1:0", "health": None, "xds": {"listen": "127.0.0.1:0"}}
     config = Config.model_validate({"clusterset": "demo", "cluster": "east", **listeners})

@@ -79,7 +79,7 @@ def test_an_unnamed_local_port_matches_only_unnamed_remote_ports(name, expected,
 
 @pytest.mark.parametrize("kind", ["global", "exported", "plain"])
 @pytest.mark.parametrize("target", ["cart.shop", "cart.shop:80", "cart.shop:5000"])
-def test_a_name_keeps_its_port_without_local_pods(kind, target):
+def test_an_xds_name_resolves_to_the_same_port_without_local_pods(kind, target):
     east = region(Port("grpc", 6000), Port("admin", 5000), kind=kind, target=5000)
     set_pods(east, "grpc")
     assert dial(east, target) == ["10.2.0.1:6000"]

@@ -192,7 +192,7 @@ async def test_a_service_that_cannot_be_rendered_does_not_affect_others(harness)
     assert harness.codes() == ["xds_render_failed"]
 
 
-async def test_wrong_requests_are_reported_until_the_client_leaves(harness):
+async def test_unknown_resources_and_types_are_reported_until_the_client_disconnects(harness):
     await harness.start()
     client = await harness.client("cart", "cart.shop:80", "new.shop:grpc")
     assert addresses(await client.receive()) == {"cart.shop:80": [], "new.shop:grpc": []}

@@ -51,7 +51,7 @@ def attach(east, address, service="cart", **labels):
 IMPORTED = {"multicluster.kubernetes.io/source-cluster": "elsewhere"}
 
 
-def test_leftovers_of_a_selector_keep_local_clients(east):
+def test_slices_left_by_a_removed_selector_block_an_evacuation(east):
     with_backend(east)
     assert predict(east, "east", "evacuate") == ["moved"]
     east.pods(1)
@@ -60,7 +60,7 @@ def test_leftovers_of_a_selector_keep_local_clients(east):
     assert predict(east, "east", "drain") == [], "a plain drain does not concern local clients"
 
 
-def test_a_leftover_endpoints_object_keeps_local_clients(east):
+def test_a_leftover_endpoints_object_blocks_an_evacuation(east):
     with_backend(east)
     subsets = [{"addresses": [{"ip": "10.1.0.1"}], "ports": [{"name": "http", "port": 8080}]}]
     east.catalog.upsert(object_of("Endpoints", "cart", subsets=subsets))

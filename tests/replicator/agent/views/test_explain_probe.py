@@ -81,7 +81,7 @@ def test_every_port_is_tried_in_every_zone_and_no_target_twice():
         (Port("dns", 53, "UDP"), "not_tcp"),
     ],
 )
-async def test_spared_and_udp_ports_are_skipped_with_a_reason(east, port, reason):
+async def test_exempt_and_udp_ports_are_skipped_with_a_reason(east, port, reason):
     east.service({"ports": [{"name": port.name, "port": 80, "protocol": port.protocol}]})
     east.remote = {"west": [Endpoint("10.2.0.1", (port,))], "north": []}
     report, clusters, skipped = await probe(east)

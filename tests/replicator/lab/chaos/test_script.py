@@ -74,7 +74,7 @@ def test_an_invalid_fault_field_is_reported_with_its_location(fault: str, messag
         ("shop/cart", [], "applies only to an installation"),
     ],
 )
-def test_services_are_validated(services, clusters, error):
+def test_invalid_services_in_a_script_are_rejected_with_the_reason(services, clusters, error):
     text = f"services: [{services}]\nfaults: [{{fault: kill, region: a, traffic: moves}}]"
     with pytest.raises(ConfigError, match=error):
         parse(text.encode(), "my.yaml", clusters)

@@ -13,7 +13,7 @@ from tests.support.virtual_loop import VirtualClock, in_virtual_time
 OUTAGE = "fault: command, break: [x], mend: [y], traffic: moves"
 
 
-class Scripted:
+class ScriptedRoutes:
     """``timeline`` maps seconds since the fault began to the regions in use, one letter each."""
 
     def __init__(self, timeline):
@@ -36,16 +36,16 @@ class Scripted:
         yield
 
 
-async def judged(fault, timeline, service="shop/cart"):
+async def run_fault(fault, timeline, service="shop/cart"):
     text = f"services: [{service}]\nfaults: [{{{fault}, region: c}}]"
     script = parse(text.encode(), "test", [*"abc"])
-    (result,) = await Run(script, Scripted(timeline), VirtualClock(), lambda _: None).all()
+    (result,) = await Run(script, ScriptedRoutes(timeline), VirtualClock(), lambda _: None).all()
     return result
 
 
 @in_virtual_time
 async def test_failover_and_failback_are_measured():
-    result = await judged(OUTAGE, {2: "ab", 21: "abc"})
+    result = await run_fault(OUTAGE, {2: "ab", 21: "abc"})
     assert (result.routing.failover, result.routing.failback, result.broken) == (2, 11, ())
 
 
@@ -65,8 +65,10 @@ async def test_failover_and_failback_are_measured():
     ],
 )
 @in_virtual_time
-async def test_wrong_routing_fails(fault, timeline, failure):
-    (found,) = (await judged(fault, timeline)).broken
+async def test_a_fault_fails_if_traffic_does_not_move_as_the_script_expects(
+    fault, timeline, failure
+):
+    (found,) = (await run_fault(fault, timeline)).broken
     assert failure in found
 
 
@@ -75,12 +77,12 @@ async def test_wrong_routing_fails(fault, timeline, failure):
 )
 @in_virtual_time
 async def test_scripts_for_version_1_0_still_pass(fault):
-    assert (await judged(fault, {2: "ab"})).passed
+    assert (await run_fault(fault, {2: "ab"})).passed
 
 
 @in_virtual_time
 async def test_routes_that_cannot_be_observed_are_an_error():
     with pytest.raises(CheckFailedError, match="shop/typo"):
-        await judged(OUTAGE, {}, "shop/typo")
+        await run_fault(OUTAGE, {}, "shop/typo")
     with pytest.raises(CheckFailedError, match="cannot list EndpointSlices in a"):
-        await judged(OUTAGE, {-inf: None})
+        await run_fault(OUTAGE, {-inf: None})

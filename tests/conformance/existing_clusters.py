@@ -70,7 +70,7 @@ class ExistingCluster:
 
 
 @asynccontextmanager
-async def given_clusters(
+async def existing_clusters(
     config: dict[str, Any], contexts: list[str], folder: Path
 ) -> AsyncIterator[dict[str, Path]]:
     """Prepare the named contexts, or all of them; yield the agents' kubeconfigs."""

@@ -24,7 +24,7 @@ MORE_CONTROLLERS = ("deployment-controller", "replicaset-controller", "statefuls
 
 
 @asynccontextmanager
-async def bare_clusters(
+async def control_planes(
     count: int, folder: Path, *, dual: bool
 ) -> AsyncIterator[dict[str, ControlPlane]]:
     """Run the clusters ``c1`` to ``cN``, with the MCS CRDs, for the duration of the block."""
