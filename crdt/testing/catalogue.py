@@ -7,7 +7,7 @@ from typing import TypeVar
 from crdt.testing import laws
 from crdt.testing import run_laws as runs
 from crdt.testing.laws import RunLaw, StateLaw
-from crdt.testing.meanings import check_names
+from crdt.testing.meanings import check_names, ignored_operations
 from crdt.testing.subject import Crdt, Delivery
 
 S = TypeVar("S")
@@ -60,6 +60,8 @@ def skipped_laws(crdt: Crdt[S], *, operations: bool = True) -> dict[str, str]:
     skipped = {}
     for name in NAMES:
         field = _FIELDS.get(name, "merge")
+        if field in {"order", "delta"} and not crdt.merges:
+            field = "merge"
         given = crdt.merges if field == "merge" else getattr(crdt, field) is not None
         if name not in checked:
             skipped[name] = "operations instead of states" if given else f"`{field}`"
@@ -74,6 +76,8 @@ def coverage(crdt: Crdt[S], *, operations: bool = True) -> list[str]:
     lines = [f"  skipped (needs {need}): {', '.join(names)}" for need, names in groups.items()]
     if crdt.merges and crdt.has_view and crdt.equal is None:
         lines.append("  without `equal`, the laws compare only views and miss hidden differences")
+    if operations and (ignored := ignored_operations(crdt)):
+        lines.append(f"  `meaning` does not recognize and ignores: {', '.join(ignored)}")
     return lines
 
 

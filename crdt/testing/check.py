@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import takewhile
-from typing import TypeVar
+from typing import TypeVar, cast
 
 from hypothesis import strategies as st
 from hypothesis.strategies import SearchStrategy
@@ -29,6 +29,7 @@ from crdt.testing.catalogue import (
 )
 from crdt.testing.generator import generated
 from crdt.testing.laws import Contrast, Law, StateLaw, Statement, guard
+from crdt.testing.render import short
 from crdt.testing.report import Report, reported, reported_states
 from crdt.testing.schedule import NAMES as REPLICAS
 from crdt.testing.schedule import Schedule
@@ -107,6 +108,22 @@ class Budget:
 _DEFAULT_BUDGET = Budget()
 
 
+def _check_call(crdt: object, budget: object = _DEFAULT_BUDGET) -> None:
+    """Raise TypeError if ``crdt`` or ``budget`` has the wrong type."""
+    if not isinstance(crdt, Crdt):
+        raise TypeError(f"got {short(crdt, 32)}; describe the type with Crdt(name=..., new=...)")
+    if not isinstance(budget, Budget):
+        raise TypeError(f"`budget` is {short(budget, 32)}; pass Budget(examples=...)")
+
+
+def _check_effect(crdt: Crdt[S]) -> None:
+    if crdt.effect is None:
+        raise ValueError(
+            f"{crdt.name}: the search for the weakest delivery needs `effect`; "
+            "states and requested deltas are always reordered and duplicated"
+        )
+
+
 def _mistakes(crdt: Crdt[S], laws: Sequence[Statement], pools: Pools | None) -> dict[str, Report]:
     """Return a report for each law that a mistake in the description makes meaningless."""
     reports: dict[str, Report] = {}
@@ -173,6 +190,7 @@ def examine(
     function that ``crdt`` does not provide. If a function in ``crdt`` is wired wrongly, the report
     of each affected law explains that mistake.
     """
+    _check_call(crdt, budget)
     wiring.check_operations(crdt)
     known: list[Law[S]] = [*state_laws(crdt), *run_laws(crdt)]
     chosen = _select(known, laws, skipped_laws(crdt))
@@ -197,6 +215,7 @@ def examine_states(
     seed: int = 0,
 ) -> list[Finding]:
     """Like :func:`examine`, but draw states from a strategy instead of running operations."""
+    _check_call(crdt)
     chosen = _select(state_laws(crdt), laws, skipped_laws(crdt, operations=False))
     if not chosen:
         raise ValueError(f"{crdt.name} has no `merge`, so it needs operations instead of states")
@@ -234,6 +253,8 @@ def weakest_delivery(
     diverged even in causal order without duplicates. Runs up to four searches. Raises
     :class:`LawBroken` for a mistake in the description.
     """
+    _check_call(crdt, budget)
+    _check_effect(crdt)
     laws = _select(run_laws(crdt), ["operation convergence"], skipped_laws(crdt))
     pools, mistakes = prepared(crdt, laws, budget)
     if mistakes:
@@ -271,6 +292,11 @@ def check_laws(
     A search of all laws ends with a summary of the skipped laws, in the exception or on standard
     error. ``weakest`` adds the result of :func:`weakest_delivery` to it.
     """
+    _check_call(crdt, budget)
+    if isinstance(cast("object", states), Budget):
+        raise TypeError("pass the budget by keyword: check_laws(crdt, budget=Budget(...))")
+    if weakest:
+        _check_effect(crdt)
     if states is None or isinstance(states, Schedule):
         findings = examine(crdt, states, laws=laws, budget=budget)
     else:
@@ -292,7 +318,7 @@ def check_laws(
 def _select(known: Sequence[L], wanted: Iterable[str] | None, skipped: dict[str, str]) -> list[L]:
     if wanted is None:
         return list(known)
-    names = set(wanted)
+    names = {wanted} if isinstance(wanted, str) else set(wanted)
     if not names:
         raise ValueError("laws is empty: list at least one, or omit it to check all")
     unknown = names - set(NAMES)

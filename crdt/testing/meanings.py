@@ -202,6 +202,12 @@ _KNOWN: tuple[tuple[Meaning, tuple[str, ...]], ...] = (
 )
 
 
+def ignored_operations(crdt: Crdt[S]) -> list[str]:
+    """Return the operations of ``crdt`` that its built-in meaning does not recognize."""
+    known = (names for meaning, names in _KNOWN if crdt.meaning is meaning)
+    return [name for names in known for name in crdt.operations if name not in names]
+
+
 def check_names(crdt: Crdt[S]) -> None:
     """Raise ValueError if ``crdt`` uses a built-in meaning that matches none of its operations."""
     for meaning, names in _KNOWN:

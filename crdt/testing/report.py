@@ -62,7 +62,8 @@ class Report:
             lines += ["states", *(f"  {line}" for line in self.history)]
         else:
             steps = len(self.recording.steps) - 1
-            lines += [f"shortest history found ({steps} steps)", text_diagram(self.recording), ""]
+            length = "1 step" if steps == 1 else f"{steps} steps"
+            lines += [f"shortest history found ({length})", text_diagram(self.recording), ""]
             lines += ["views after each step", view_table(self.recording)]
         if self.contrast.then:
             lines += ["", "then the law performs", *(f"  {line}" for line in self.contrast.then)]

@@ -203,6 +203,10 @@ class Crdt(Generic[S]):
             )
         if not self.merges and (self.delta is not None or self.order is not None):
             raise ValueError(f"{self.name}: `delta` and `order` need `merge`")
+        if self.delta and not hasattr(self.delta, "make"):
+            raise TypeError(f"{self.name}: `delta` must be Delta(make, apply, summary)")
+        if self.form and not hasattr(self.form, "dump"):
+            raise TypeError(f"{self.name}: `form` must be Form(dump, load)")
 
     @property
     def merges(self) -> bool:

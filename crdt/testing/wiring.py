@@ -31,6 +31,8 @@ S = TypeVar("S")
 T = TypeVar("T")
 
 _ALL = frozenset(NAMES)
+_SAME_START = frozenset({"neutral", "convergence", "meaning", "operation convergence"})
+"""The laws that require all new replicas to have the same view."""
 _IMMUTABLE = (type(None), int, float, str, bytes, tuple, frozenset)
 _RUNS = 50
 _STEPS = 12
@@ -153,9 +155,13 @@ def check_changes(crdt: Crdt[S], pools: Pools) -> None:
     """Raise ValueError unless some operation makes a view differ from that of a new replica."""
     if _may_change(crdt, pools):
         return
+    fix = "check that `view` returns a value and that `new` creates independent states"
+    runs = (one.run for one in crdt.operations.values())
+    if crdt.effect is not None and any(isinstance(run, InPlace) for run in runs):
+        fix += "; remove `in_place` from an operation that only returns its message"
     raise ValueError(
         f"{crdt.name}: no operation changed the view of a single replica, so nothing is "
-        "tested; check that `view` returns a value and that `new` creates independent states"
+        f"tested; {fix}"
     )
 
 
@@ -189,9 +195,32 @@ class _Trial(Generic[S]):
 
     def basics(self) -> None:
         crdt = self.crdt
-        state = self._required("`new`", "; it must return an initial state", crdt.new, "a")
+        fix = "; it must return an initial state, given the replica's name"
+        state = self._required("`new`", fix, crdt.new, "a")
         self._required("`view`", " on a new state", crdt.view, state)
         self._comparable(state, self._copied(state) if self.copies else crdt.new("a"))
+
+    def start(self) -> None:
+        """Detect a class, such as ``set``, that takes the replica's name for its contents."""
+        crdt, new = self.crdt, cast("Callable[..., S]", self.crdt.new)
+        if (
+            isinstance(new, type)
+            and not crdt.agree(new("a"), new("b"))
+            and crdt.agree(new(), new())
+        ):
+            text = (
+                f"`new` puts the replica's name in the view; pass `lambda name: {new.__name__}()`"
+            )
+            raise _MistakeError(Mistake(text, _SAME_START))
+
+    def load(self) -> None:
+        """Detect a ``form.load`` that returns nothing."""
+        form, state = self.crdt.form, self.crdt.new("a")
+        if form and not isinstance(state, _IMMUTABLE) and form.load(form.dump(state)) is None:
+            text = (
+                "`form.load` returned None; it must return a state, given the result of `form.dump`"
+            )
+            raise _MistakeError(Mistake(text, laws_of("form")))
 
     def _required(self, label: str, fix: str, function: Callable[[Any], T], given: object) -> T:
         try:
@@ -279,7 +308,14 @@ class _Trial(Generic[S]):
         """Perform one operation at a new replica and send the result to another."""
         crdt = self.crdt
         arguments = [containers_copied(choose(pool)) for pool in self.pools[name]]
-        state, message = self._emit(name, crdt.new("a"), At("a", 1), arguments)
+        state = crdt.new("a")
+        copies = self.copies and crdt.copy is not deepcopy
+        copy = crdt.copy(state) if copies else state
+        before = snapshot(crdt.view(copy)) if copies else UNKNOWN
+        state, message = self._emit(name, state, At("a", 1), arguments)
+        if before is not UNKNOWN and crdt.view(copy) != before:
+            text = f"the operation {name!r} also changed a copy of the state; `copy` must be deep"
+            raise _MistakeError(Mistake(text))
         if self.copies:
             self._comparable(state, self._copied(state))
         if crdt.effect is not None and message is not None:
@@ -305,7 +341,7 @@ def mistakes(crdt: Crdt[S], pools: Pools | None) -> Iterator[Mistake]:
     if pools is None:
         return
     trial = _Trial(crdt, pools)
-    steps: list[Callable[[], None]] = [trial.basics]
+    steps: list[Callable[[], None]] = [trial.basics, trial.start, trial.load]
     steps += [partial(trial.operate, name, itemgetter(at)) for name in pools for at in (0, -1)]
     for step in steps:
         with suppress(Exception):  # the search reports the type's own exceptions with a history

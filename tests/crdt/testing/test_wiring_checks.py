@@ -1,6 +1,7 @@
 """A mistake in a description is explained in one line that names the function and the fix."""
 
 import re
+from copy import copy
 from dataclasses import replace
 from operator import eq
 from threading import Lock
@@ -24,6 +25,7 @@ from crdt.testing import (
     weakest_delivery,
 )
 from crdt.testing.correct import g_counter
+from crdt.testing.meanings import everything_added
 from crdt.testing.planted import sharing_merge, tied_register
 
 FEW = Budget(examples=10)
@@ -70,6 +72,8 @@ MISTAKES = [
     ({"new": lambda name: {}[name]}, "`new` raised KeyError"),
     ({"new": lambda _: [Lock()], "view": len}, "if deepcopy cannot copy the state, provide `copy`"),
     ({"copy": lambda _: None}, "`copy` returned None"),
+    ({"copy": copy}, "'add' also changed a copy of the state; `copy` must be deep"),
+    ({"form": Form(vars, lambda _: None)}, "`form.load` returned None"),
     ({"merge": Bag.merge}, "`merge` returned None, not a state; if it mutates its first argument"),
     ({"merge": in_place(Bag.union)}, "`merge` returns a new state and leaves its argument alone"),
     ({"merge": lambda a, b: a.items | b.items}, "`merge` returned {'x'}, not a state"),
@@ -143,6 +147,8 @@ def test_a_malformed_operation_is_a_short_type_error(operations, words):
     ("changes", "kind", "words"),
     [
         ({"merge": None}, TypeError, "pass `merge` for states, or `effect`"),
+        ({"form": (repr, set)}, TypeError, "`form` must be Form"),
+        ({"delta": max}, TypeError, "`delta` must be Delta"),
         ({"duplicates": True}, ValueError, "need `effect`"),
         (PUSHED | {"delivery": "total"}, ValueError, "choose from 'causal', 'fifo', 'any'"),
         (PUSHED | {"order": eq}, ValueError, "need `merge`"),
@@ -188,3 +194,60 @@ def test_skipped_laws_are_listed_with_what_they_need(capsys):
     }
     with pytest.raises(LawBroken, match=r"skipped \(needs `meaning`\): meaning"):
         check_laws(replace(tied_register(), meaning=None), budget=FEW)
+
+
+def test_a_class_that_takes_the_name_for_its_contents_is_explained_in_one_line():
+    grow = Crdt(name="set", new=set, merge=set.union, **adds(lambda held, _, item: held | {item}))
+    with pytest.raises(LawBroken) as caught:
+        check_laws(grow, budget=FEW)
+    assert str(caught.value) == (
+        "set: `new` puts the replica's name in the view; pass `lambda name: set()`"
+    )
+
+
+def test_a_class_with_an_optional_replica_name_passes():
+    class Named(Bag):
+        def __init__(self, name=None):
+            super().__init__()
+            self.name = name
+
+    check_laws(bag(new=Named), budget=FEW)
+
+
+def test_a_shallow_copy_passes_if_no_function_mutates_a_state():
+    add = adds(lambda held, _, item: held | {item})
+    grow = Crdt(name="set", new=lambda _: frozenset(), merge=frozenset.union, copy=copy, **add)
+    check_laws(grow, budget=FEW)
+
+
+def test_an_in_place_operation_that_only_returns_its_message_gets_a_hint():
+    with pytest.raises(ValueError, match="remove `in_place` from an operation"):
+        check_laws(bag(**PUSHED | adds(in_place(lambda _held, _at, item: item))), budget=FEW)
+
+
+@pytest.mark.parametrize(
+    ("call", "kind", "words"),
+    [
+        (lambda: check_laws(Bag), TypeError, "describe the type with Crdt("),
+        (lambda: examine(bag(), budget=100), TypeError, "`budget` is 100; pass Budget("),
+        (lambda: check_laws(bag(), FEW), TypeError, "pass the budget by keyword"),
+        (lambda: check_laws(bag(), weakest=True), ValueError, "weakest delivery needs `effect`"),
+    ],
+)
+def test_a_wrong_call_is_rejected_with_its_fix(call, kind, words):
+    with pytest.raises(kind, match=re.escape(words)):
+        call()
+
+
+def test_a_single_law_can_be_selected_by_its_name():
+    assert [finding.law for finding in examine(bag(), laws="pure", budget=FEW)] == ["pure"]
+
+
+def test_a_type_without_merge_is_not_told_to_add_options_that_it_would_reject():
+    assert {"`order`", "`delta`"}.isdisjoint(skipped_laws(bag(**PUSHED)).values())
+
+
+def test_the_summary_lists_the_operations_that_a_built_in_meaning_ignores():
+    add = bag().operations["add"]
+    with pytest.raises(LawBroken, match=r"does not recognize and ignores: put$"):
+        check_laws(bag(operations={"add": add, "put": add}, meaning=everything_added), budget=FEW)
