@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
+from clusters.addresses import opt_in_range
 from clusters.json_values import mapping
 from clusters.model import Endpoint, ExportedService, ServiceKey
 from crdt import Stamp
@@ -46,6 +47,7 @@ class PlanInput:
     def read(self, document: object, source: str) -> None:
         """Add a document's exports and its ``items``, or else the endpoints in its ``entries``.
 
+        A snapshot's ``items`` omit the addresses of opt-in ranges, so ``entries`` supplies those.
         Raises :class:`InputError` with the location; see :func:`parse_item` for the codes.
         """
         if not isinstance(document, dict):
@@ -71,12 +73,18 @@ class PlanInput:
                 key = _entry_key(element, where)
                 self.exports.append(PublishedExport(key, _entry_export(value, where), stamp))
                 exported.add((stamp.cluster, key))
-            elif row.get("op") == "add" and element[0] == "endpoint" and endpoints:
-                key = _entry_key(element, where)
-                found.append(Item(key, _entry_endpoint(element, value, where), stamp))
+            elif row.get("op") == "add" and element[0] == "endpoint":
+                if endpoints or _is_opt_in(element):
+                    key = _entry_key(element, where)
+                    found.append(Item(key, _entry_endpoint(element, value, where), stamp))
             elif row.get("op") == "add" and element[0] == "decision":
                 self.decisions += filter(None, [_entry_decision(row, where)])
         self.items += (item for item in found if (item.stamp.cluster, item.key) in exported)
+
+
+def _is_opt_in(element: list[Any]) -> bool:
+    address = element[_ELEMENT_FIELDS] if len(element) > _ELEMENT_FIELDS else None
+    return isinstance(address, str) and bool(opt_in_range(address))
 
 
 def _items(rows: list[Any], source: str) -> Iterator[Item]:

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 from typing import cast
 
 from clusters import names
+from clusters.addresses import AllowLists
 from clusters.base import Cluster
 from clusters.clock import SystemClock
 from clusters.errors import ManifestError
@@ -24,11 +25,13 @@ from clusters.work_queue import WorkQueue
 from replicator.config import Config
 from replicator.controllers.inventory import Inventory, InventorySettings
 from replicator.controllers.planning import Planning
+from replicator.controllers.service_view import ServiceView
 from replicator.errors import InputError
 from replicator.formats import Json
 from replicator.formats.plan_input import PlanInput
 from replicator.offline.plan_view import FileView
 from replicator.routing.decide import FAILBACK_SECONDS
+from replicator.routing.model import Output
 from replicator.routing.withdrawals import Guard
 
 _Objects = dict[tuple[str, str], Manifest]
@@ -102,11 +105,15 @@ class _FileCluster(ServiceCatalog):
         local, published = super().local(key), self.published.get(key)
         if published is None:
             return local
-        name = (local.joined and local.joined.backend) or key.name
-        if not local.endpoints and (key.namespace, name) not in self._listed:
+        if not self.lists_endpoints(local):
             local = replace(local, endpoints=published.endpoints)
         described = local.export is not None and local.export.properties
         return local if described else replace(local, export=published.export)
+
+    def lists_endpoints(self, local: LocalService) -> bool:
+        """Return whether the objects say which endpoints a local service has."""
+        name = (local.joined and local.joined.backend) or local.key.name
+        return bool(local.endpoints) or (local.key.namespace, name) in self._listed
 
     def objects(self, key: ServiceKey) -> _Objects:
         """Return the objects of a service that the agent may write."""
@@ -116,6 +123,21 @@ class _FileCluster(ServiceCatalog):
 
     def service_import(self, key: ServiceKey) -> Manifest | None:
         return next((one for one in self.owned(key) if one["kind"] == names.IMPORT_KIND), None)
+
+
+class _FileInventory(Inventory):
+    """Keeps the slices of the local cluster, like a remote one's, if no file has their source."""
+
+    def read(self, key: ServiceKey, only: str | None = None) -> ServiceView:
+        view = super().read(key, only)
+        if not self.settings.mcs or self.others.deletable(view.cluster):
+            return view
+        imported = any(one.cluster == view.cluster for one in view.slices_of(Output.IMPORT))
+        listed = cast("_FileCluster", self.source).lists_endpoints(view.local)
+        if not listed or (imported and view.local.export is None):
+            view.deletable = self.others.deletable
+            view.imported = view.imported and self._import_of(view)
+        return view
 
 
 def needs_mcs(cluster: str, existing: Iterable[Located]) -> bool:
@@ -140,7 +162,10 @@ def plan_objects(
 
     Raises :class:`InputError` with the location of an invalid object.
     """
-    settings, clock = InventorySettings(cluster, mcs, guard=Guard(fresh_for=0)), _SkippingClock()
+    settings = InventorySettings(
+        cluster, mcs, guard=Guard(fresh_for=0), allowed=AllowLists(cluster)
+    )
+    clock = _SkippingClock()
     if config is not None:
         namespaces, fallback = config.target.namespaces, config.target.fallback
         settings = replace(
@@ -150,7 +175,7 @@ def plan_objects(
     guessed = _assumed_exports(inputs, target) if mcs else {}
     others = FileView(settings, inputs, guessed, clock)
     target.published = others.local
-    inventory = Inventory(settings, (cast("Cluster", target),) * 2, others, clock)
+    inventory = _FileInventory(settings, (cast("Cluster", target),) * 2, others, clock)
     inventory.listed, inventory.imports_served = True, mcs
     planning, planned = Planning(inventory, WorkQueue(clock), clock), Planned(others.warnings)
     for key in sorted(inventory.services() | others.local.keys() | target.owned_services()):
@@ -217,8 +242,10 @@ def _assumed_exports(inputs: PlanInput, target: _FileCluster) -> dict[ServiceKey
         found = target.service_import(key)
         if found is None and target.local(key).joined is not None:
             continue
+        # A number that differs from the local export's would lose the merge.
+        local = {port.name: port.port for port in target.local(key).ports}
         listed = [
-            {"name": name, "port": number, "protocol": protocol}
+            {"name": name, "port": local.get(name) or number, "protocol": protocol}
             for number, (name, protocol) in enumerate(sorted(named.items()) or [("", "TCP")], 1)
         ]
         spec = (found or {}).get("spec")
