@@ -117,10 +117,10 @@ def _show(
 def _check_moves(result: Json, agent: str, what: WhatIf) -> bool:
     """Add the clients that a decision leaves in place to its result; return whether all move.
 
-    This runs after the decision, so that neither a slow nor a failing query can delay a drain.
+    This runs after the decision and its writes, so that the queries cannot delay a drain.
     """
     try:
-        found = predict(agent, what)
+        found = predict(agent, what, decided=True)
     except ReplicatorError as error:
         result["notes"].append(f"could not check which clients move: {error.message}")
         found = {"unmoved": [], "unchecked": [], "checked": []}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections import Counter
 from textwrap import wrap
 from typing import Annotated
@@ -47,6 +48,7 @@ _CAUSES = {
 _TITLES = ("SERVICE", "CLIENTS IN", "VIA", "EFFECT", "NOW", "AFTERWARDS", "READY/MIN")
 _MOST_PAGES = 10_000
 _WIDTH = 80
+_POLL_SECONDS, _MOST_POLLS = 0.5, 20
 
 
 def why_unanswered(error: ReplicatorError) -> str:
@@ -79,8 +81,23 @@ def impact_at(agent: str, cluster: str, what: WhatIf) -> tuple[list[Json], bool]
     raise nonsense(cluster, "the list does not end")
 
 
-def predict(agent: str, what: WhatIf) -> Json:
-    """Collect the impact on the clients of every cluster that responds."""
+def _let_writes_finish(agent: str, cluster: str, what: WhatIf) -> None:
+    """Wait while a cluster's rerouting advances, because a prediction competes with it for CPU."""
+    client, before = connect(agent, cluster), None
+    query = {"cluster": what.cluster, "service": what.service, "order": 0}
+    for _ in range(_MOST_POLLS):
+        pending = client.drain_progress(query).get("pending")
+        if not pending or pending == before:
+            return
+        before = pending
+        time.sleep(_POLL_SECONDS)
+
+
+def predict(agent: str, what: WhatIf, *, decided: bool = False) -> Json:
+    """Collect the impact on the clients of every cluster that responds.
+
+    ``decided`` means that the clusters are already applying the change.
+    """
     selection(what.service or None, what.cluster)
     items, checked, manual, unchecked = list[Json](), list[str](), list[str](), list[Json]()
     for row in sorted(connect(agent).items("clusters"), key=lambda row: not row["self"]):
@@ -88,6 +105,8 @@ def predict(agent: str, what: WhatIf) -> Json:
         if name == what.cluster and what.scenario == OUTAGE and not row["self"]:
             continue
         try:
+            if decided:
+                _let_writes_finish(agent, name, what)
             rows, automatic = impact_at(agent, name, what)
         except ReplicatorError as error:
             if row["self"]:

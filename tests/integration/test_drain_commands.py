@@ -8,6 +8,7 @@ import pytest
 from clusters.errors import WriteError
 from clusters.model import ServiceKey
 from replicator.agent.views import drains as drain_views
+from replicator.cli import impact
 from replicator.errors import UnreachableError
 from replicator.routing.model import Output
 from replicator.transport.certificate_authority import issue_operator, save_pair
@@ -68,6 +69,28 @@ async def test_predictions_cover_every_reachable_cluster_and_change_nothing(agen
     waited = await cli("drain", "tundra", "--wait")
     assert waited.status == 0
     assert "could not confirm tundra" in waited.err
+
+
+@pytest.mark.parametrize("command", ["drain fjord", "weight fjord 50"])
+@pytest.mark.parametrize("pending", [[3, 1, 0], [3, 2, 2]], ids=["finished", "stalled"])
+async def test_a_decision_is_checked_only_after_its_writes_stop_advancing(
+    agents, cli, monkeypatch, command, pending
+):
+    left, seen, views = list(pending), [], drain_views.DrainViews
+    imports, progress, predict = agents["mesa"].local.imports, views.progress, views.impact
+
+    def slow_progress(self, *query):
+        return progress(self, *query) | {"pending": left.pop(0) if self.imports is imports else 0}
+
+    def recorded_impact(self, *query):
+        seen.append(len(left))
+        return predict(self, *query)
+
+    monkeypatch.setattr(impact, "_POLL_SECONDS", 0)
+    monkeypatch.setattr(views, "progress", slow_progress)
+    monkeypatch.setattr(views, "impact", recorded_impact)
+    done = await cli(*command.split(), "-o", "json")
+    assert (done.status, done.document["unchecked"], set(seen)) == (0, [], {0})
 
 
 async def test_an_evacuation_lasts_only_as_long_as_its_drain(agents, cli):
