@@ -123,6 +123,7 @@ class LWWElementSet(AbstractSet[E], Generic[E]):
 
     def merge(self, other: LWWElementSet[E]) -> LWWElementSet[E]:
         """Return a new set with the winning entry of each element; both inputs are unchanged."""
+        _require_set(other)
         result: LWWElementSet[E] = LWWElementSet()
         result._entries = dict(self._entries)
         for element, entry in other._entries.items():
@@ -131,6 +132,7 @@ class LWWElementSet(AbstractSet[E], Generic[E]):
 
     def delta(self, known: LWWElementSet[E]) -> LWWElementSet[E]:
         """Return the entries that ``known`` lacks; merging them equals merging the whole set."""
+        _require_set(known)
         result: LWWElementSet[E] = LWWElementSet()
         for element, entry in self._entries.items():
             theirs = known._entries.get(element)
@@ -171,3 +173,9 @@ class LWWElementSet(AbstractSet[E], Generic[E]):
 
     def __repr__(self) -> str:
         return f"LWWElementSet(present={list(self)!r}, entries={len(self._entries)})"
+
+
+def _require_set(other: object) -> None:
+    if not isinstance(other, LWWElementSet):
+        message = f"expected an LWWElementSet, not {type(other).__name__}; use add() with a stamp"
+        raise TypeError(message)

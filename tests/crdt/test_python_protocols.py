@@ -124,6 +124,12 @@ def test_reprs_show_the_state():
     assert repr(StampClock(last=5)) == "StampClock(last=5, ceiling=5)"
 
 
+@pytest.mark.parametrize("method", ["merge", "delta"])
+def test_combining_with_a_plain_set_is_rejected_with_the_fix(method):
+    with pytest.raises(TypeError, match=r"not set; use add\(\) with a stamp"):
+        getattr(LWWElementSet(), method)({"a"})
+
+
 def test_a_stamp_error_is_a_value_error():
     with pytest.raises(ValueError, match="not a tag") as caught:
         Stamp.parse("east")

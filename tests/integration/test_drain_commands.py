@@ -89,8 +89,9 @@ async def test_a_decision_is_checked_only_after_its_writes_stop_advancing(
     monkeypatch.setattr(impact, "_POLL_SECONDS", 0)
     monkeypatch.setattr(views, "progress", slow_progress)
     monkeypatch.setattr(views, "impact", recorded_impact)
-    done = await cli(*command.split(), "-o", "json")
-    assert (done.status, done.document["unchecked"], set(seen)) == (0, [], {0})
+    done = await cli(*command.split())
+    assert (done.status, set(seen)) == (0, {0})
+    assert "could not check" not in done.err
 
 
 async def test_an_evacuation_lasts_only_as_long_as_its_drain(agents, cli):

@@ -218,6 +218,9 @@ class FakeViews:
     def impact(self, *_: object) -> Json:
         return {"items": [], "next": None, "automatic": True}
 
+    def progress(self, *_: object) -> Json:
+        return {"received": True, "pending": 0, "shadowed": 0, "error": None}
+
     def snapshot(self) -> Json:
         return copy.deepcopy(self.snapshot_document)
 
