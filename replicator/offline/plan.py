@@ -172,12 +172,15 @@ def plan_objects(
             settings, allowed=config.allowed, namespaces=namespaces, fallback=fallback
         )
     target = _FileCluster(settings, config, existing)
-    guessed = _assumed_exports(inputs, target) if mcs else {}
+    guessed, warnings = _assumed_exports(inputs, target) if mcs else ({}, [])
     others = FileView(settings, inputs, guessed, clock)
     target.published = others.local
     inventory = _FileInventory(settings, (cast("Cluster", target),) * 2, others, clock)
     inventory.listed, inventory.imports_served = True, mcs
-    planning, planned = Planning(inventory, WorkQueue(clock), clock), Planned(others.warnings)
+    planning, planned = (
+        Planning(inventory, WorkQueue(clock), clock),
+        Planned(warnings + others.warnings),
+    )
     for key in sorted(inventory.services() | others.local.keys() | target.owned_services()):
         before = target.objects(key)
         planned.warnings += _settle(key, planning, target, clock)
@@ -226,10 +229,12 @@ def _printable(manifest: Manifest, before: Manifest | None) -> Manifest:
     return kept | {"metadata": metadata}
 
 
-def _assumed_exports(inputs: PlanInput, target: _FileCluster) -> dict[ServiceKey, ExportedService]:
+def _assumed_exports(
+    inputs: PlanInput, target: _FileCluster
+) -> tuple[dict[ServiceKey, ExportedService], list[str]]:
     """Describe the imports whose exports the input lacks, so that they carry every named port.
 
-    A global Service without a ServiceImport needs no such description.
+    A global Service without a ServiceImport needs no such description. Also returns warnings.
     """
     described = {one.key for one in inputs.exports}
     ports: dict[ServiceKey, dict[str, str]] = {}
@@ -237,11 +242,16 @@ def _assumed_exports(inputs: PlanInput, target: _FileCluster) -> dict[ServiceKey
         if item.key not in described:
             named = {port.name: port.protocol for port in item.endpoint.ports or ()}
             ports.setdefault(item.key, {}).update(named)
-    assumed = {}
+    assumed, warnings = {}, []
     for key, named in ports.items():
         found = target.service_import(key)
         if found is None and target.local(key).joined is not None:
             continue
+        if "" in named and len(named) > 1:
+            warnings.append(
+                f"{key}: an import cannot mix named and unnamed ports, so endpoints may be "
+                "missing; name the ports in every cluster, or pass a snapshot"
+            )
         # A number that differs from the local export's would lose the merge.
         local = {port.name: port.port for port in target.local(key).ports}
         listed = [
@@ -255,4 +265,4 @@ def _assumed_exports(inputs: PlanInput, target: _FileCluster) -> dict[ServiceKey
             ("type", spec.get("type", "ClusterSetIP")),
         )
         assumed[key] = ExportedService(None, properties)
-    return assumed
+    return assumed, warnings

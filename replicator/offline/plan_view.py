@@ -83,6 +83,9 @@ class FileView(RemoteView):
         invalid = {key for key in invalid if not can_exist(key)}
         self.warnings += (f"{key}: not written: bad_service_name" for key in sorted(invalid))
         rows: list[tuple[int, bytes, bytes, str]] = []
+        # A cluster without an export in the input is assumed to export like the others.
+        alike = {one.key: ExportedService(None, one.export.properties) for one in inputs.exports}
+        assumed = {**alike, **assumed}
         try:
             for item in (one for one in inputs.items if one.key not in invalid):
                 name, export = item.stamp.cluster, assumed.get(item.key, ExportedService())

@@ -51,3 +51,18 @@ def test_encoded_endpoints_are_planned_beside_a_local_export(tmp_path, capsys):
 def test_local_addresses_need_no_opt_in(tmp_path, capsys):
     path = write(tmp_path, "e.json", document(item(4, "fjord") | {"address": "198.18.0.5"}))
     assert addresses(mcs(capsys, path)["items"]) == ["198.18.0.5"]
+
+
+def test_encoded_endpoints_are_planned_beside_a_snapshot_of_another_cluster(tmp_path, capsys):
+    snapshot = write(tmp_path, "s.json", snapshot_entries(mesa=DECLARED))
+    encoded = write(tmp_path, "e.json", document(item(9, "tundra")) | {"cluster": "tundra"})
+    alone = addresses(mcs(capsys, snapshot)["items"])
+    assert addresses(mcs(capsys, snapshot, encoded)["items"]) == sorted([*alone, "10.40.1.9"])
+
+
+def test_mixed_named_and_unnamed_ports_get_a_warning(tmp_path, capsys):
+    unnamed = item(5, "tundra")
+    unnamed["ports"][0]["name"] = ""
+    path = write(tmp_path, "e.json", document(item(4), unnamed))
+    _, err = run_both(capsys, "plan", path, "--cluster", "fjord", "--mode", "mcs")
+    assert "shop/cart: an import cannot mix named and unnamed ports" in err
