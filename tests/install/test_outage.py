@@ -111,7 +111,7 @@ def test_probes_that_are_blocked_from_the_start_move_no_traffic(traffic, east, n
             outages.delete_checkpoint(east)
             stack.enter_context(faults.dropped(probes))
         traffic.holds(HEALTHY, QUIET)
-        assert "failover" in east.replicator("doctor", statuses=(0, 1))
+        assert "has accepted a probe" in east.replicator("doctor", statuses=(0, 1))
 
 
 def test_a_flapping_path_fails_over_once(traffic, north):

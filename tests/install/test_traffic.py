@@ -122,9 +122,13 @@ async def test_a_partitioned_cluster_keeps_its_imports_across_agent_restarts(
             scale(north, replicas)
             wait_for_slices(north, f"{SOURCE}=west", "endpoints[*].conditions.ready", others_count)
         wait_for_replies(north, "north", times=50)
-        assert imported_endpoints(north) == before
+        # The slices and addresses remain, but an unreachable cluster is not a fallback.
+        off = {"conditions": {"ready": False, "serving": False, "terminating": False}}
+        kept = {uid: [one | off for one in endpoints] for uid, endpoints in before.items()}
+        assert imported_endpoints(north) == kept
 
     wait_for_slices(north, f"{SOURCE}=west", ADDRESSES, renewed)
+    wait_for_slices(north, f"{SOURCE}=west", "endpoints[*].conditions.serving", "true")
     north.agree()
 
 
