@@ -120,10 +120,15 @@ async def test_a_wait_for_timeout_shows_the_last_observed_objects(
     planes: Planes, name: str
 ) -> None:
     await planes["c"].admin.create(SERVICES, service(name))
+    only = {"fieldSelector": f"metadata.name={name}"}
 
-    with pytest.raises(AssertionError, match=rf'(?s)a thousand of it.*"name": "{name}"'):
+    with pytest.raises(AssertionError, match=rf'(?s)a second Service.*"name": "{name}"'):
         await planes["c"].admin.wait_for(
-            SERVICES, lambda found: len(found) > 1_000, what="a thousand of it", seconds=0.5
+            SERVICES,
+            lambda found: len(found) > 1,
+            what="a second Service",
+            query=only,
+            seconds=2,
         )
 
 

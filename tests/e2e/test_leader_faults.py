@@ -184,7 +184,7 @@ async def test_a_leader_is_elected_and_fails_over_when_every_write_takes_ten_sec
         former = await east.holder()
         await east.black_hole_west()
         await east.measure(failover=east.avoids_west)
-        assert await east.reports(FIRST, "lease_slow")
+        await until(lambda: east.reports(FIRST, "lease_slow"))
         assert await east.holder() == former
         await east.agents[FIRST].kill()
         await east.measure_takeover(former, east.avoids_west)

@@ -192,3 +192,7 @@ async def test_an_unsupported_ip_family_is_reported_only_in_that_cluster(
     assert "ips" not in found[0]["spec"]
     # Other services still replicate to north.
     await mcs.flush()
+    # North retries the rejected Service once a minute, which the write counts of other tests would
+    # include.
+    await mcs.planes["west"].admin.delete(f"{exports_in()}/{name}")
+    await mcs.expect_nowhere(name)
