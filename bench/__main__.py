@@ -5,7 +5,7 @@
 
 delay       replication latency, CPU and bytes, compared with etcd and Serf
 sustained   sustained throughput, compared with etcd
-regions     CPU use with 2 to 50 clusters
+regions     CPU use with 2 to 20 clusters
 scale       an empty agent joins ten clusters with up to 1,000,000 endpoints
 xds         latency of an endpoint change to 200 xDS streams
 shedding    peer connection success during a burst of anonymous connections
@@ -67,7 +67,7 @@ def _delay(run: Run) -> dict[str, Any]:
 _ROWS: dict[str, Callable[[Run], dict[str, Any]]] = {
     "delay": _delay,
     "sustained": lambda _: asyncio.run(sustained.measure(20.0, _SEED)),
-    "regions": lambda _: asyncio.run(regions.measure((2, 5, 10, 20, 50), 30.0)),
+    "regions": lambda _: asyncio.run(regions.measure((2, 5, 10, 20), 30.0)),
     "scale": lambda run: scale.measure(SCALE_SIZES[: 2 if run.quick else None]),
     "xds": lambda _: asyncio.run(xds.measure(200, 200)),
     "shedding": lambda _: shedding.measure(),

@@ -52,9 +52,9 @@ PARTS = {
     ),
     "regions": (
         "Number of clusters",
-        """The CPU use of an agent is measured in clustersets of 2 to 50 clusters. Idle cost grows
+        """The CPU use of an agent is measured in clustersets of 2 to 20 clusters. Idle cost grows
         with the clusterset, because each cluster signs and distributes a new head every 10 s. A
-        size is left out if its idle agents saturate both cores.""",
+        size is left out if its idle agents saturate both cores, as 50 do.""",
     ),
     "scale": (
         "Joining a clusterset",

@@ -72,7 +72,7 @@ FIGURES = (
     Figure("sustained.replicator.others_times_calm", "Slowdown of another cluster, p50", "x"),
     Figure("regions.probing.quiet_percent", "Idle agent, 4 peers, probes on", "% of a core", 1.5),
     Figure("regions.among.5.quiet_percent", "Idle agent, 4 peers, no probes", "% of a core"),
-    Figure("regions.among.50.quiet_percent", "Idle agent, 49 peers, no probes", "% of a core"),
+    Figure("regions.among.20.quiet_percent", "Idle agent, 19 peers, no probes", "% of a core"),
     Figure("scale.plain.1000000.cpu_seconds", "Startup and join", "s of CPU"),
     Figure("scale.plain.1000000.peak_mebibytes", "Peak memory", "MiB"),
     Figure("scale.plain.1000000.longest_step_ms", "Longest event loop step", "ms of CPU"),
