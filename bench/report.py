@@ -28,7 +28,7 @@ These benchmarks measure replication without Kubernetes; see also the
 journals on disk. *Added latency* is latency minus the one-way network delay.
 
 The page is generated from [the raw results](benchmarks.json). `make bench` runs every part in about
-15 minutes, and `make bench ARGS=--quick` runs a short selection. The comparisons need etcd. Serf,
+23 minutes, and `make bench ARGS=--quick` runs a short selection. The comparisons need etcd. Serf,
 probes, and byte and packet counts need root and iproute2; Serf also needs Go.
 """
 _UNSEEN = """A change is *unseen* if some region's watch never reported it. Replicator transfers
