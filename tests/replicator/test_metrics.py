@@ -85,7 +85,7 @@ def test_forgetting_a_cluster_removes_its_series() -> None:
 
 
 @pytest.mark.parametrize("count", Count)
-def test_source_and_target_counters_add_up_once_under_their_status_key(count):
+def test_source_and_target_totals_are_summed_and_not_counted_again_when_set_twice(count):
     metrics = Metrics("fjord")
     series = Series(count, "other" if count.reasons else None)
     for _ in range(2):

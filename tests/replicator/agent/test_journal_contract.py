@@ -87,7 +87,7 @@ async def test_a_later_entry_replaces_an_earlier_one(reopen: Open) -> None:
     assert (await journal.load())[0] == expected
 
 
-async def test_a_batch_without_a_head_keeps_the_stored_one(reopen: Open) -> None:
+async def test_a_batch_without_a_head_keeps_the_stored_head(reopen: Open) -> None:
     journal = await reopen()
     await journal.persist_own(batch((b"a", 1, ADD, b"x"), head=None))
     own, _ = await journal.load()
@@ -101,7 +101,9 @@ async def test_a_batch_without_a_head_keeps_the_stored_one(reopen: Open) -> None
 
 
 @pytest.mark.parametrize("floor", [1, 2, 3])
-async def test_the_floor_collects_tombstones_but_no_live_entries(reopen: Open, floor: int) -> None:
+async def test_raising_the_floor_deletes_tombstones_but_no_live_entries(
+    reopen: Open, floor: int
+) -> None:
     journal = await reopen()
     live = (b"live", 1, ADD, b"x")
     dead = (b"dead", 2, REMOVE, b"\xc0")
@@ -126,7 +128,9 @@ async def test_a_tombstone_at_the_floor_of_its_own_batch_is_not_stored(reopen: O
     assert own.entries == remotes[0].entries == []
 
 
-async def test_a_remote_delta_adds_and_a_snapshot_replaces(reopen: Open) -> None:
+async def test_a_remote_delta_adds_to_the_stored_origin_and_a_snapshot_replaces_it(
+    reopen: Open,
+) -> None:
     journal = await reopen()
     await journal.persist_remote([commit((b"a", 1, ADD, b"x"), (b"b", 2, ADD, b"y"))])
     await journal.persist_remote([commit((b"b", 3, ADD, b"z"), head=b"h2")])
@@ -154,7 +158,9 @@ async def test_commits_in_one_call_are_applied_in_order(reopen: Open) -> None:
     assert (await journal.load())[1][0].entries == [first, second]
 
 
-async def test_a_draft_replaces_its_origin_only_when_finished(reopen: Open) -> None:
+async def test_an_origin_written_in_chunks_replaces_the_stored_one_only_when_finished(
+    reopen: Open,
+) -> None:
     journal = await reopen()
     old, new, last = (b"old", 1, ADD, b"x"), (b"new", 2, ADD, b"y"), (b"last", 4, ADD, b"z")
     gone = (b"gone", 3, REMOVE, b"\xc0")
@@ -177,7 +183,7 @@ async def test_a_draft_replaces_its_origin_only_when_finished(reopen: Open) -> N
     assert remotes[0].entries == remotes[2].entries == [old]
 
 
-async def test_an_unfinished_draft_is_discarded_on_restart(reopen: Open) -> None:
+async def test_an_unfinished_chunked_write_is_discarded_on_restart(reopen: Open) -> None:
     journal = await reopen()
     old = (b"old", 1, ADD, b"x")
     await journal.persist_remote([commit(old)])
@@ -206,7 +212,7 @@ async def test_dropping_an_origin_deletes_only_its_data(reopen: Open) -> None:
     assert remotes[0] == RemoteState("mesa", b"h", b"record", [(b"c", 5, ADD, b"3")])
 
 
-async def test_remembered_values_can_be_overwritten_and_survive_a_restart(reopen: Open) -> None:
+async def test_key_value_records_can_be_overwritten_and_survive_a_restart(reopen: Open) -> None:
     journal = await reopen()
     await journal.remember("uid/mesa", b"\x00one")
     await journal.remember("uid/fjord", b"")

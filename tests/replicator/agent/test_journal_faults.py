@@ -77,7 +77,9 @@ async def test_a_truncated_journal_is_rejected_and_not_modified(
 
 @pytest.mark.covers("P29")
 @pytest.mark.parametrize("name", ["own.db", "remote.db"])
-async def test_a_flipped_bit_is_detected_or_harmless(tmp_path: Path, name: str) -> None:
+async def test_a_flipped_bit_in_a_journal_file_is_detected_or_changes_no_loaded_data(
+    tmp_path: Path, name: str
+) -> None:
     """Flip a bit in every 397th byte. A flip in free space changes nothing."""
     await populate(tmp_path)
     path = tmp_path / name
@@ -321,7 +323,9 @@ async def test_a_second_agent_is_rejected_with_the_pid_of_the_first(tmp_path: Pa
     assert await read_all(tmp_path) == ((None, []), None)
 
 
-async def test_the_wal_size_stays_bounded(tmp_path: Path) -> None:
+async def test_the_wal_stays_under_24_mib_during_repeated_writes_and_is_removed_on_close(
+    tmp_path: Path,
+) -> None:
     journal = await Journal.open(tmp_path)
     for _ in range(60):
         await journal.persist_remote([remote(1, count=3000)])

@@ -99,7 +99,9 @@ async def test_a_single_agent_acquires_the_lease_at_once_and_keeps_it(candidate:
 
 
 @pytest.mark.parametrize("fault", [hang, fail])
-async def test_a_leader_reports_an_outage_and_recovers_from_it(candidate, fault):
+async def test_a_leader_reports_leader_cut_off_only_until_the_lease_is_readable_again(
+    candidate, fault
+):
     reconnects = []
     candidate.leadership.on_reconnect = lambda: reconnects.append(1)
     await candidate.clock.run_for(5)
@@ -157,7 +159,9 @@ class Target:
 
 @pytest.mark.parametrize("kind", ["slice", "checkpoint"])
 @pytest.mark.parametrize("deposed", [False, True])
-async def test_a_write_after_a_conflict_needs_a_read_of_the_lease(candidate, kind, deposed):
+async def test_a_write_after_a_conflict_is_sent_only_if_the_agent_still_holds_the_lease(
+    candidate, kind, deposed
+):
     await candidate.clock.run_for(2.5)
     target = Target()
     write = FencedStore(target, candidate.leadership).write
@@ -173,7 +177,9 @@ async def test_a_write_after_a_conflict_needs_a_read_of_the_lease(candidate, kin
     assert target.writes == (1 if deposed else 2)
 
 
-async def test_a_leader_retries_removing_the_former_label_and_restores_its_own(candidate):
+async def test_a_leader_retries_unlabelling_the_former_leader_pod_and_restores_its_own_label(
+    candidate,
+):
     labels, failures = {"old": "leader"}, [ClusterUnavailableError("busy")] * 3
 
     async def label(pod, role):
@@ -211,7 +217,7 @@ def test_an_agent_publishes_the_address_of_its_health_listener(health, pod_ip, a
 @pytest.mark.parametrize(
     "answer", [Answer("one", leading=True), Answer("one", leading=False), None]
 )
-async def test_a_standby_reads_the_answer_from_the_health_listener(answer):
+async def test_a_standby_gets_the_leaders_state_from_the_leaders_health_listener(answer):
     server = HealthServer(None, TcpAddress("127.0.0.1", 0), answer and (lambda: answer))
     await server.start()
     address = str(server.address)

@@ -204,7 +204,7 @@ async def test_a_closed_link_frees_its_session_without_garbage_collection(
 
 
 @pytest.mark.parametrize(("size", "per_turn"), [(0, 25), (300, 25), (15_000, 1)])
-async def test_a_link_reads_many_live_changes_per_turn_but_only_one_snapshot_chunk(
+async def test_a_link_yields_to_the_event_loop_after_many_small_messages_or_one_large_one(
     size, per_turn, monkeypatch
 ):
     harness, link = LinksHarness(), IdleLink("c1")

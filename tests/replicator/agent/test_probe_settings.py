@@ -26,7 +26,7 @@ def test_probes_default_to_on_only_inside_the_source_cluster(tmp_path, text, env
     assert (not ProbeSettings(config, environ, None).scope().disabled) == enabled
 
 
-def test_reload_keeps_the_last_valid_settings(tmp_path):
+def test_reloading_invalid_probe_settings_keeps_the_last_valid_ones(tmp_path):
     file = tmp_path / "agent.yaml"
     file.write_text(BASE)
     reload = follow_config(file, {})

@@ -45,7 +45,7 @@ async def test_a_dropped_origin_is_deleted_and_can_be_stored_again() -> None:
     assert journal.disk.contents.remotes[tundra].entries.keys() == {b"3"}
 
 
-async def test_a_failed_drop_is_retried() -> None:
+async def test_a_failed_deletion_of_an_origin_from_the_journal_is_retried() -> None:
     journal = MemoryJournal(Disk())
     mesh = ReplicaMesh("fjord")
     node, author = mesh["fjord"], ScriptedOrigin(mesh, "mesa")
@@ -178,7 +178,7 @@ async def test_a_commit_during_a_chunked_write_is_also_stored() -> None:
         assert stored.is_complete()
 
 
-async def test_a_snapshot_during_a_chunked_write_restarts_it() -> None:
+async def test_a_snapshot_received_during_a_chunked_write_restarts_the_write() -> None:
     stored = LargeOrigin()
     stored.take(*addresses(200))
 

@@ -191,7 +191,7 @@ def test_a_watch_closed_by_the_agent_raises_unreachable() -> None:
             next(changes)
 
 
-def test_a_dropped_event_raises_lagged() -> None:
+def test_a_watch_that_receives_a_dropped_event_raises_lagged_error() -> None:
     payload = (
         b'event: dropped\ndata: {"code": "lagged", "message": "too slow", "cure": "again"}\n\n'
     )

@@ -151,7 +151,9 @@ async def test_an_unknown_discovery_path_returns_404_with_the_valid_paths(
         assert "/prometheus" in (await answer.json())["error"]["cure"]
 
 
-async def test_a_port_that_only_a_remote_cluster_has_is_not_the_default(discovery, http, views):
+async def test_envoys_default_port_ignores_a_port_that_only_a_remote_cluster_has(
+    discovery, http, views
+):
     views.items = [item(ports=PORTS[:1]), item("10.40.1.4", ports=PORTS, tag="mesa:5")]
     url = f"http://{discovery.address}/v3/discovery:endpoints"
     async with http.post(url, json={"resource_names": ["shop/cart"]}) as answer:

@@ -58,7 +58,7 @@ def test_revision_2_only_adds_keys_to_the_format_of_release_1_1():
     assert (list(entries), written.pop("revision"), written) == ([KEY], 2, VERSION_1)
 
 
-def test_later_revision_opens_without_its_new_keys():
+def test_checkpoint_of_a_later_revision_is_read_and_its_unknown_keys_are_ignored():
     assert decode(stored(revision=3, unknown=[]), OWNER) == example()
 
 
@@ -84,7 +84,7 @@ def test_corrupt_newer_foreign_or_oversized_checkpoint_is_rejected(entries, code
     assert caught.value.code == f"checkpoint_{code}"
 
 
-def test_decision_limit_fits_unless_every_decision_has_its_own_large_chain():
+def test_maximum_number_of_decisions_fits_unless_each_has_its_own_large_certificate_chain():
     rng = Random(1)
     chains = [(rng.randbytes(2000),) for _ in range(DECISION_LIMIT)]
     shared = Checkpoint(tuple(replace(DRAIN, chain=rng.choice(chains[:100])) for _ in chains))

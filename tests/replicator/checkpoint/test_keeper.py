@@ -38,7 +38,7 @@ async def stored(backend):
     return sorted(reader.drains)
 
 
-async def test_deposed_leader_overwrites_nothing():
+async def test_deposed_leader_does_not_overwrite_the_checkpoint():
     async with running_backend(run=False) as backend:
         old, new = Leader(backend), Leader(backend)
         assert [await old.drain("a"), await new.drain("b"), await old.drain("c")] == ["", "", ""]
@@ -93,7 +93,7 @@ async def test_unreadable_checkpoint_freezes_routing_for_a_limited_time():
         assert list(leader.drains) == ["a"]
 
 
-async def test_write_errors_name_their_fix():
+async def test_failed_checkpoint_write_names_the_setting_or_permission_to_fix():
     async with running_backend(run=False) as backend:
         assert "lease.namespace" in await Leader(backend, "missing").drain("a")
         backend.memory.refuse_writes = [(403, "Forbidden", {}), *[(409, "Conflict", {})] * 2]

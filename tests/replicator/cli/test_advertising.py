@@ -65,7 +65,7 @@ def source_of(folder):
     return yaml.safe_load((folder / "values.yaml").read_text())["config"].get("source")
 
 
-def test_init_writes_the_mode_and_added_clusters_inherit_it(init, tmp_path):
+def test_init_writes_the_advertise_mode_and_clusters_added_later_inherit_it(init, tmp_path):
     first = init("east west", "--advertise=nodes")
     assert "public_nodes" in first.out
     assert "replicator agent" not in first.out
@@ -74,7 +74,7 @@ def test_init_writes_the_mode_and_added_clusters_inherit_it(init, tmp_path):
         assert source_of(tmp_path / name) == {"advertise": "nodes"}
 
 
-def test_init_keeps_existing_values_and_says_how_to_switch(init, tmp_path):
+def test_init_keeps_an_existing_clusters_advertise_mode_and_says_how_to_switch(init, tmp_path):
     init("east")
     done = init("east west", "--advertise=nodes-external")
     assert "east still advertises pods; to switch, set config.source.advertise" in done.out
@@ -117,7 +117,7 @@ EXTERNAL = [node(address="203.0.113.1", kind="ExternalIP")], []
         ("nodes-external", EXTERNAL, EXTERNAL, "203.0.113.1"),
     ],
 )
-def test_join_warns_about_overlaps_of_what_is_advertised(
+def test_join_warns_if_the_advertised_addresses_of_two_clusters_overlap(
     init, run_join, mode, east, west, expected
 ):
     init("east west", f"--advertise={mode}")
@@ -128,7 +128,7 @@ def test_join_warns_about_overlaps_of_what_is_advertised(
         assert "config.source.advertise" in done.err
 
 
-def test_cluster_that_joins_later_is_compared_with_earlier_ones(init, run_join):
+def test_join_warns_if_a_clusters_addresses_overlap_those_of_one_joined_earlier(init, run_join):
     init("east west")
     assert run_join(east=KIND).err == ""
     assert "east and west overlap" in run_join(west=KIND).err

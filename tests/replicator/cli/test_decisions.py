@@ -102,7 +102,7 @@ def test_an_expiry_imposed_by_the_operator_certificate_is_explained(
     assert ("(when the operator's certificate expires)" in done.out) == explained
 
 
-def test_a_new_decision_supersedes_the_order_of_the_previous_one(
+def test_a_new_decision_gets_the_next_order_number_and_the_epoch_of_the_previous_one(
     capsys: Capture, served: ServedViews
 ) -> None:
     served.views.decision_rows = [signed_row(MEMBER, "mesa", "forgotten", order=6, epoch=5)]

@@ -216,7 +216,7 @@ def test_an_empty_file_has_no_items(tmp_path: Path, capsys: Capture) -> None:
     assert streamed == {**expected, "changes": []}
 
 
-def test_stamps_default_to_the_current_time(tmp_path: Path, capsys: Capture) -> None:
+def test_without_the_at_option_stamps_use_the_current_time(tmp_path: Path, capsys: Capture) -> None:
     path = write(tmp_path, "a.yaml", yaml.safe_dump(slice_of("a", entry("10.20.1.4"))))
     found = run_json(capsys, "encode", path, "--cluster", "fjord")
     assert int(found["items"][0]["tag"].removeprefix("fjord:")) > AT
@@ -268,7 +268,9 @@ def test_an_error_or_malformed_event_is_skipped_with_its_line_number(
 
 
 @pytest.mark.covers("EC11")
-def test_bookmarks_change_nothing(tmp_path: Path, capsys: Capture) -> None:
+def test_bookmark_events_yield_no_items_changes_or_skipped_entries(
+    tmp_path: Path, capsys: Capture
+) -> None:
     shell = {"kind": "EndpointSlice", "metadata": {"resourceVersion": "9"}, "endpoints": None}
     events = [
         {"type": "ADDED", "object": slice_of("a", entry("10.20.1.4"))},

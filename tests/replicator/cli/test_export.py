@@ -36,7 +36,7 @@ def test_a_service_without_endpoints_gets_an_empty_assignment(export):
     assert ports(export("envoy", "shop/gone")) == []
 
 
-def test_ambiguous_invocations_still_work_with_a_warning(export):
+def test_envoy_export_with_an_ambiguous_port_or_service_exits_0_with_a_warning(export):
     done = export("envoy", "shop/cart")
     assert (done.status, ports(done)) == (0, [9000])
     assert "admin, http" in done.err

@@ -47,7 +47,7 @@ def test_examples_parse_as_their_command(path):
 
 
 @pytest.mark.parametrize("arguments", ["drain east --nope", "drain", "weight east 101"])
-def test_a_wrong_example_does_not_parse(arguments):
+def test_the_help_example_check_rejects_an_invalid_command_line(arguments):
     with pytest.raises(TyperException, match=r"No such option|Missing|100"):
         parse(f"replicator {arguments}")
 
@@ -72,7 +72,7 @@ def test_setting_descriptions_state_their_bounds(key, bounds):
     assert keys()[key]["description"].endswith(f". {bounds}")
 
 
-def test_nouns_agree_with_their_count():
+def test_plural_uses_the_singular_noun_only_for_a_count_of_one():
     assert [plural(n, "service") for n in range(3)] == ["0 services", "1 service", "2 services"]
     assert [plural(n, "entry", "entries") for n in (1, 2)] == ["1 entry", "2 entries"]
 
@@ -85,7 +85,7 @@ def test_nouns_agree_with_their_count():
         ("status --interval", "0.5 2s 500ms", "0 nan inf soon"),
     ],
 )
-def test_numbers_accept_their_unit_and_errors_give_an_example(command, valid, invalid):
+def test_numeric_arguments_accept_a_unit_and_invalid_ones_get_an_example(command, valid, invalid):
     for value in valid.split():
         parse(f"replicator {command} {value}")
     for value in invalid.split():

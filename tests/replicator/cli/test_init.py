@@ -165,7 +165,7 @@ def test_init_prints_the_commands_to_start_query_and_join_each_agent(
     assert f"replicator join '{folder}' --context fjord --context mesa" in done.out
 
 
-def test_a_second_run_changes_nothing(capsys: Capture, folder: Path) -> None:
+def test_a_second_run_with_the_same_clusters_changes_no_file(capsys: Capture, folder: Path) -> None:
     members = ["fjord=127.0.0.1:7443", "mesa=127.0.0.1:7444"]
     init(capsys, folder, *members)
     before = content(folder)

@@ -140,13 +140,13 @@ def test_join_applies_tls_secrets_and_prints_the_install_command(
     assert "--context CLUSTER=CONTEXT" in missing.error
 
 
-def test_port_forward_output_never_fills_the_pipe(capsys, tools):
+def test_verbose_kubectl_port_forward_is_not_blocked_by_a_full_output_pipe(capsys, tools):
     os.mkfifo(tools / "done")
     assert run(capsys, "--context", "east", "services").status == 0
     assert (tools / "done").read_text() == "not blocked"
 
 
 @pytest.mark.usefixtures("tools")
-def test_doctor_checks_the_cluster_of_its_context(capsys):
+def test_doctor_reports_a_missing_crd_in_the_cluster_of_its_context(capsys):
     done = run(capsys, "--context", "east", "doctor")
     assert "CRD serviceimports.multicluster.x-k8s.io is not installed" in done.out

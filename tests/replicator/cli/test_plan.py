@@ -168,7 +168,7 @@ def test_the_default_mode_plans_only_slices(tmp_path: Path, capsys: Capture) -> 
         assert run_json(capsys, *arguments, "--mode", mode) == found
 
 
-def test_by_default_a_global_service_gets_standby_slices_beside_its_ready_pods(
+def test_by_default_remote_endpoints_of_a_global_service_with_ready_pods_are_not_ready(
     tmp_path: Path, capsys: Capture
 ) -> None:
     metadata = {"annotations": {"replicator.dev/global": "true", "replicator.dev/min-ready": "x"}}
@@ -253,7 +253,7 @@ def snapshot_entries(**exports: dict[str, Any]) -> dict[str, Any]:
 DECLARED = {"ports": [{"name": "http", "port": 80, "protocol": "TCP"}]}
 
 
-def test_mcs_mode_of_elements_writes_slices_of_all_clusters_without_an_owner(
+def test_mcs_mode_plans_ownerless_slices_for_all_clusters_from_encode_output(
     tmp_path: Path, capsys: Capture
 ) -> None:
     path = write(tmp_path, "e.json", document(item(4, "mesa"), item(5, "fjord")))
@@ -286,7 +286,9 @@ def test_mcs_mode_makes_an_existing_service_import_the_slice_owner(
     assert ("kubernetes.io/service-name" in made["metadata"]["labels"]) == proxied
 
 
-def test_mcs_mode_of_a_snapshot_plans_the_whole_import(tmp_path: Path, capsys: Capture) -> None:
+def test_mcs_mode_plans_slices_derived_service_and_service_import_from_a_snapshot(
+    tmp_path: Path, capsys: Capture
+) -> None:
     stated = snapshot_entries(mesa=DECLARED, fjord={**DECLARED, "type": "Headless"})
     path = write(tmp_path, "s.json", stated)
     found = mcs(capsys, path)["items"]
@@ -448,7 +450,7 @@ def test_items_of_an_unknown_kind_are_ignored() -> None:
     assert found.items[0].key == CART
 
 
-def test_entries_of_a_snapshot_are_visible_if_added_and_exported() -> None:
+def test_only_live_endpoints_of_exported_services_are_read_from_a_snapshot() -> None:
     def row(kind: str, cluster: str, *key: Any, op: str = "add", value: Any = None) -> Any:
         element = [kind, cluster, *key]
         return {"element": element, "op": op, "tag": f"{cluster}:5", "value": value}
@@ -492,7 +494,9 @@ def test_parsing_arbitrary_json_returns_an_item_or_raises_input_error(
 
 @settings(deadline=None)
 @given(endpoint_sets, endpoint_sets)
-def test_planning_is_idempotent(mesa: list[Endpoint], tundra: list[Endpoint]) -> None:
+def test_planning_against_the_planned_objects_needs_no_writes(
+    mesa: list[Endpoint], tundra: list[Endpoint]
+) -> None:
     items = [Item(CART, found, Stamp(1, "mesa")) for found in mesa]
     items += [Item(ServiceKey("shop", "till"), found, Stamp(1, "tundra")) for found in tundra]
     planned = plan_objects("fjord", PlanInput(items, _complete=[None]))

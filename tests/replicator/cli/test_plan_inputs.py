@@ -37,7 +37,7 @@ def test_local_slices_are_deleted_only_if_the_input_describes_the_local_cluster(
     assert addresses(mcs(capsys, remote, empty, "--existing", existing)["deletes"]) == ["10.40.1.5"]
 
 
-def test_encoded_endpoints_are_planned_beside_a_local_export(tmp_path, capsys):
+def test_mcs_mode_plans_both_encoded_remote_endpoints_and_those_of_a_local_export(tmp_path, capsys):
     export = object_of("ServiceExport", "cart")
     export["apiVersion"] = "multicluster.x-k8s.io/v1beta1"
     service = object_of("Service", "cart", spec={"selector": {"app": "cart"}, **DECLARED})
@@ -48,12 +48,14 @@ def test_encoded_endpoints_are_planned_beside_a_local_export(tmp_path, capsys):
     assert addresses(writes["creates"]) == ["10.20.1.4", "10.40.1.4"]
 
 
-def test_local_addresses_need_no_opt_in(tmp_path, capsys):
+def test_a_local_endpoint_in_a_reserved_range_is_planned_without_a_networks_entry(tmp_path, capsys):
     path = write(tmp_path, "e.json", document(item(4, "fjord") | {"address": "198.18.0.5"}))
     assert addresses(mcs(capsys, path)["items"]) == ["198.18.0.5"]
 
 
-def test_encoded_endpoints_are_planned_beside_a_snapshot_of_another_cluster(tmp_path, capsys):
+def test_endpoints_from_encode_output_and_another_clusters_snapshot_are_both_planned(
+    tmp_path, capsys
+):
     snapshot = write(tmp_path, "s.json", snapshot_entries(mesa=DECLARED))
     encoded = write(tmp_path, "e.json", document(item(9, "tundra")) | {"cluster": "tundra"})
     alone = addresses(mcs(capsys, snapshot)["items"])

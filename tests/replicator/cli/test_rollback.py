@@ -29,7 +29,9 @@ def cluster(monkeypatch):
     return state
 
 
-def test_slices_are_replaced_before_they_are_deleted(cluster, capsys):
+def test_prepare_rollback_creates_replacement_slices_before_it_deletes_the_old_ones(
+    cluster, capsys
+):
     done = run(capsys, "--context", "east", "prepare-rollback")
     assert cluster["sent"] == [("create", 2), ("delete", 2)]
     warning, summary = done.out.splitlines()

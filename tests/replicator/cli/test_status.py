@@ -48,7 +48,9 @@ def in_transit(seconds: float, *, late: bool = False) -> dict[str, Any]:
 # ---- Exit status ---------------------------------------------------------------------------------
 
 
-def test_fresh_peers_exit_0_with_empty_stderr(capsys: Capture, served: ServedViews) -> None:
+def test_status_exits_0_with_empty_stderr_if_no_cluster_is_stale(
+    capsys: Capture, served: ServedViews
+) -> None:
     done = status(capsys, served)
     assert (done.status, done.err) == (0, "")
 
@@ -273,7 +275,9 @@ def test_convergence_is_unknown_before_the_first_digest_comparison(
     assert "CONVERGED  not known yet" in lines
 
 
-def test_wide_shows_more_columns(capsys: Capture, served: ServedViews) -> None:
+def test_wide_output_adds_region_tombstone_and_head_age_columns(
+    capsys: Capture, served: ServedViews
+) -> None:
     out = status(capsys, served, "-o", "wide").out
     for word in ("REGION", "TOMBSTONES", "MAX", "HEAD AGE", "fjord:1764655200000000000"):
         assert word in out

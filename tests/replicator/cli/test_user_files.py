@@ -29,7 +29,9 @@ def check(capsys, home):
         ("NETWORKS", "{east: [], '*': []}", ""),
     ],
 )
-def test_unknown_names_are_warnings(capsys, monkeypatch, home, setting, value, warning):
+def test_config_check_warns_about_unknown_names_in_settings_and_exits_0(
+    capsys, monkeypatch, home, setting, value, warning
+):
     monkeypatch.setenv(f"REPLICATOR_{setting}", value)
     done = check(capsys, home)
     assert (done.status, bool(done.err)) == (0, bool(warning))
@@ -48,7 +50,7 @@ def test_pem_files_with_a_byte_order_mark_are_read(capsys, home, encoding):
     assert check(capsys, home).status == 0
 
 
-def test_a_bundle_is_never_read_in_part(capsys, home):
+def test_config_check_rejects_a_ca_bundle_with_a_truncated_or_utf_16_certificate(capsys, home):
     bundle = home / "ca.crt"
     pem = bundle.read_bytes()
     bundle.write_bytes(pem + pem.decode().encode("utf-16"))
@@ -66,7 +68,7 @@ def test_upper_case_extensions_are_read(capsys, home, name):
     assert f"{name}:2: subsets[0].notReadyAddresses[0].ip: '10.1.0,2'" in check(capsys, home).error
 
 
-def test_only_paths_that_resemble_manifests_are_reported_as_unread(capsys, home):
+def test_config_check_warns_only_about_ignored_source_paths_that_resemble_manifests(capsys, home):
     for name in ("a.ymal", "b.yaml.txt", "README.md", "c.yaml.bak", "d.yaml~"):
         (home / "source" / name).touch()
     (home / "source" / "link").symlink_to(home.parent / "east")

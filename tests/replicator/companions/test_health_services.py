@@ -61,7 +61,7 @@ async def test_a_health_service_selects_local_pods_and_is_never_exported(harness
     assert "none is ready" in east.notes()
 
 
-async def test_a_drain_fails_only_the_drained_clusters_check(harness, east, west, drained):
+async def test_a_drain_fails_only_the_drained_clusters_health_check(harness, east, west, drained):
     assert passes(west)
     assert "this cluster is drained and west can take the clients" in east.notes()
     east.decide(decisions.DRAIN, east, decisions.UNDRAINED)
@@ -70,7 +70,7 @@ async def test_a_drain_fails_only_the_drained_clusters_check(harness, east, west
 
 
 @pytest.mark.parametrize(("weight", "passing"), [(0, False), (1, True)])
-async def test_only_a_weight_of_zero_fails_the_check(harness, east, west, weight, passing):
+async def test_only_a_weight_of_zero_fails_the_health_check(harness, east, west, weight, passing):
     west.decide(decisions.WEIGHT, east, weight)
     await harness.run(1)
     assert passes(east) == passing
@@ -108,7 +108,7 @@ async def test_the_health_check_passes_while_no_other_cluster_can_take_over(
     assert "--last" in east.notes()
 
 
-async def test_a_new_agent_keeps_the_switch_until_its_routes_are_current(
+async def test_a_new_agent_keeps_the_health_check_failing_until_its_routes_are_current(
     harness, east, west, drained
 ):
     west.api.running.clear()
@@ -121,7 +121,7 @@ async def test_a_new_agent_keeps_the_switch_until_its_routes_are_current(
     assert passes(east)
 
 
-async def test_a_deleted_check_of_a_drained_cluster_never_returns_as_passing(
+async def test_a_deleted_health_service_of_a_drained_cluster_is_recreated_as_failing(
     harness, east, drained
 ):
     east.stop()
@@ -133,7 +133,7 @@ async def test_a_deleted_check_of_a_drained_cluster_never_returns_as_passing(
     assert (passes(east), east.api.writes) == (False, [("create", CHECK)])
 
 
-async def test_a_drain_is_pending_until_the_check_is_written(harness, east):
+async def test_a_drain_is_pending_until_the_health_service_is_updated(harness, east):
     assert predicted(east) == [("moved", ["west"])]
     denied = WriteError("denied by a webhook", code="write_denied", retryable=True)
     east.api.refuse = lambda change: denied if change.name == CHECK else None
@@ -147,7 +147,9 @@ async def test_a_drain_is_pending_until_the_check_is_written(harness, east):
     assert east.views.progress("east", "", order)["pending"] == 0
 
 
-async def test_a_renamed_check_is_created_before_the_old_one_is_deleted(harness, east, drained):
+async def test_a_renamed_health_service_is_created_before_the_old_one_is_deleted(
+    harness, east, drained
+):
     east.api.service(health_service="probe")
     await harness.run()
     assert east.api.writes[-2:] == [("create", "probe"), ("delete", CHECK)]
@@ -168,7 +170,7 @@ async def test_a_renamed_check_is_created_before_the_old_one_is_deleted(harness,
         ({"spec": {"selector": None}, "backend": "missing"}, "BackendNotFound"),
     ],
 )
-async def test_invalid_health_service_settings_emit_an_event_and_keep_the_check(
+async def test_invalid_settings_emit_an_event_and_keep_the_existing_health_service(
     harness, east, changes, reason
 ):
     east.api.service("taken", **{"global": ""})
@@ -178,7 +180,9 @@ async def test_invalid_health_service_settings_emit_an_event_and_keep_the_check(
     assert (passes(east), east.api.writes) == (True, [("create", CHECK)])
 
 
-async def test_the_annotation_on_a_service_export_gives_an_event(harness, east):
+async def test_the_health_service_annotation_on_a_service_export_is_reported_as_invalid(
+    harness, east
+):
     east.api.service("db", **{"global": ""})
     annotations = {"replicator.dev/health-service": "db-health"}
     metadata = {"namespace": "shop", "name": "db", "annotations": annotations}

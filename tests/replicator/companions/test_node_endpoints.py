@@ -81,7 +81,7 @@ PODS = st.lists(st.tuples(st.sampled_from(["n0", "n1", "n2", "gone"]), st.sample
 
 
 @given(st.lists(st.tuples(st.sampled_from("abc"), st.none() | PODS)))
-def test_each_node_has_the_conditions_of_its_best_pod_after_any_history(history):
+def test_each_node_has_the_conditions_of_its_healthiest_pod_after_any_slice_changes(history):
     tracker, slices, before = NodeEndpoints(nodes_of(3).by_name), {}, Endpoints()
     for name, pods in history:
         slices[name] = pods or []
@@ -97,7 +97,7 @@ def test_each_node_has_the_conditions_of_its_best_pod_after_any_history(history)
         before = after
 
 
-def test_the_last_ready_node_stays_ready_until_its_successor_has_settled():
+def test_the_last_ready_node_stays_ready_until_a_new_ready_node_is_published():
     tracker = tracking(("n0", "ready"))
     tracker.slice_changed("a", slice_of([("n0", "draining"), ("n1", "ready")]))
     assert states(tracker.endpoints(PORTS, 10)) == {"n0": "ready"}
@@ -113,13 +113,15 @@ def test_the_last_ready_node_stays_ready_until_its_successor_has_settled():
         ([("n0", "draining"), ("n0", "ready")], {"n0": "ready"}),
     ],
 )
-def test_other_changes_of_a_serving_node_are_published_at_once(pods, wanted):
+def test_a_node_change_is_published_at_once_unless_it_drains_while_a_new_node_is_pending(
+    pods, wanted
+):
     tracker = tracking(("n0", "ready"))
     tracker.slice_changed("a", slice_of(pods))
     assert states(tracker.endpoints(PORTS, 10)) == wanted
 
 
-def test_a_port_that_only_some_pods_have_gets_the_conditions_of_those():
+def test_a_node_port_that_only_unready_pods_have_is_not_ready_while_other_ports_are():
     tracker = tracking(("n0", "ready"))
     tracker.slice_changed("b", slice_of([("n0", "unready")], BOTH))
     found = {(one.ready, *(port.port for port in one.ports)) for one in tracker.endpoints(PORTS, 0)}

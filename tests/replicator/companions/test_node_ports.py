@@ -53,13 +53,13 @@ async def port(harness, east, west):
     ("source", "cure"),
     [("export: all", "set source.export"), ("kind: simulated", "kind kubernetes")],
 )
-async def test_advertising_nodes_is_rejected_with_settings_that_cannot_work(source, cure):
+async def test_advertising_nodes_with_incompatible_source_settings_is_a_config_error(source, cure):
     text = f"{{clusterset: a, cluster: b, source: {{advertise: nodes, {source}}}}}"
     with pytest.raises(ConfigError, match=cure):
         parse_config(text.encode(), Path("agent.yaml"), {})
 
 
-async def test_names_are_stable_distinct_and_short_enough():
+async def test_companion_names_are_stable_distinct_and_at_most_63_characters():
     assert node_companion_name("cart") == "cart-nodes-3h1drg18be"
     long = {node_companion_name("a" * 45 + "-" + "b" * 16 + end) for end in "xy"}
     assert len(long) == 2
@@ -72,7 +72,7 @@ async def test_a_renamed_copy_of_a_companion_is_not_treated_as_managed(east, por
     assert companion_of(copy) is None
 
 
-async def test_a_new_node_is_published_only_after_kube_proxy_had_time(harness, east, west, port):
+async def test_a_new_node_is_published_only_after_a_delay_for_kube_proxy(harness, east, west, port):
     east.api.running["10.1.0.2"] = "n2", "ready"
     assert await harness.run(1.25, lambda: west.visible_addresses(east)) == [{N1: [port]}]
     await harness.run(1)
@@ -80,7 +80,9 @@ async def test_a_new_node_is_published_only_after_kube_proxy_had_time(harness, e
     assert f"{COMPANION}: http {port}/TCP" in east.notes()
 
 
-async def test_local_routing_still_uses_pods(harness, east, port):
+async def test_a_cluster_that_advertises_nodes_routes_local_clients_to_its_pods(
+    harness, east, port
+):
     east.api.running |= {"10.1.0.2": ("n1", "ready"), "10.1.0.3": ("n1", "ready")}
     await harness.run()
     view = east.imports.router.read(CART)
@@ -96,7 +98,9 @@ async def test_a_replaced_agent_writes_nothing_and_publishes_no_change(harness, 
 
 
 @pytest.mark.parametrize("agent", ["running", "stopped"])
-async def test_a_deleted_companion_gets_the_same_port(harness, east, west, port, agent):
+async def test_a_deleted_companion_is_recreated_with_the_same_node_port(
+    harness, east, west, port, agent
+):
     if agent == "stopped":
         east.stop()
     east.api.remove(COMPANION)
@@ -107,7 +111,7 @@ async def test_a_deleted_companion_gets_the_same_port(harness, east, west, port,
 
 
 @pytest.mark.parametrize("agent", ["running", "restarted"])
-async def test_a_port_that_another_service_took_is_replaced_without_an_event(
+async def test_a_node_port_taken_by_another_service_is_reallocated_without_an_event(
     harness, east, west, port, agent
 ):
     east.api.remove(COMPANION)
@@ -120,14 +124,16 @@ async def test_a_port_that_another_service_took_is_replaced_without_an_event(
 
 
 @pytest.mark.parametrize("content", [b"{", b"[[1]]", b"7"])
-async def test_an_unreadable_record_of_ports_is_replaced(harness, east, port, content):
+async def test_a_corrupt_record_of_allocated_node_ports_is_rewritten(harness, east, port, content):
     east.store.entries = dict.fromkeys(east.store.entries, content)
     east.start(advertise="nodes")
     await harness.run()
     assert str(port).encode() in b"".join(east.store.entries.values())
 
 
-async def test_a_failing_record_of_ports_is_reported_and_stops_nothing(harness, east, west):
+async def test_a_failure_to_save_node_ports_is_reported_and_does_not_block_the_export(
+    harness, east, west
+):
     east.store.error = ClusterError("forbidden")
     east.start(advertise="nodes").api.service()
     await harness.run(4)
@@ -139,7 +145,9 @@ async def test_a_failing_record_of_ports_is_reported_and_stops_nothing(harness, 
 
 
 @pytest.mark.parametrize("edit", [{"port": 81}, {"name": "web"}, {"targetPort": 8081}])
-async def test_an_edit_keeps_the_node_port(harness, east, port, edit):
+async def test_editing_a_service_updates_its_companion_and_keeps_the_node_port(
+    harness, east, port, edit
+):
     east.api.service(spec={"ports": [ADMIN, HTTP | edit], "sessionAffinity": "ClientIP"})
     await harness.run()
     spec = east.api.get(COMPANION)["spec"]
@@ -147,7 +155,9 @@ async def test_an_edit_keeps_the_node_port(harness, east, port, edit):
     assert spec["sessionAffinityConfig"] == {"clientIP": {"timeoutSeconds": 10800}}
 
 
-async def test_a_new_primary_family_replaces_the_companion_with_the_same_port(harness, east, port):
+async def test_a_new_primary_ip_family_recreates_the_companion_with_the_same_node_port(
+    harness, east, port
+):
     east.api.service(spec={"ipFamilies": ["IPv6", "IPv4"], "publishNotReadyAddresses": True})
     await harness.run()
     assert east.api.writes[-2:] == [("delete", COMPANION), ("create", COMPANION)]
@@ -155,7 +165,9 @@ async def test_a_new_primary_family_replaces_the_companion_with_the_same_port(ha
     assert east.api.get(COMPANION)["spec"]["publishNotReadyAddresses"]
 
 
-async def test_an_update_keeps_cluster_ips_and_the_metadata_of_others(harness, east, port):
+async def test_repairing_a_companion_keeps_its_cluster_ip_and_third_party_labels(
+    harness, east, port
+):
     edited = deepcopy(east.api.get(COMPANION))
     edited["metadata"]["labels"]["team"] = "shop"
     edited["spec"] |= {"clusterIPs": ["10.96.0.9"], "externalIPs": ["192.0.2.1"]}
@@ -166,7 +178,9 @@ async def test_an_update_keeps_cluster_ips_and_the_metadata_of_others(harness, e
     assert "externalIPs" not in found["spec"]
 
 
-async def test_a_refused_companion_publishes_nothing_and_delays_no_startup(harness, east, west):
+async def test_a_rejected_companion_write_publishes_no_endpoints_and_does_not_delay_startup(
+    harness, east, west
+):
     east.api.refuse = lambda change: QUOTA if change.name == COMPANION else None
     east.api.service()
     east.start(advertise="nodes")
@@ -180,7 +194,9 @@ async def test_a_refused_companion_publishes_nothing_and_delays_no_startup(harne
     assert CART not in east.imports.planning.warnings
 
 
-async def test_a_taken_name_is_reported_until_it_is_free(harness, east, west):
+async def test_a_companion_name_in_use_emits_an_event_and_blocks_the_export_until_it_is_free(
+    harness, east, west
+):
     east.api.service(COMPANION, **{"global": ""})
     east.api.service()
     await harness.run()
@@ -190,7 +206,9 @@ async def test_a_taken_name_is_reported_until_it_is_free(harness, east, west):
     assert list(west.visible_addresses(east)) == [N1]
 
 
-async def test_a_public_node_blocks_new_ports_until_it_leaves(harness, east, west, port):
+async def test_a_node_with_a_public_ip_blocks_new_node_ports_until_it_is_deleted(
+    harness, east, west, port
+):
     public = node("edge", "8.8.4.4")
     east.api.put_node(public)
     east.api.service(spec={"ports": [HTTP, ADMIN]})
@@ -226,7 +244,9 @@ async def test_a_service_that_cannot_have_node_ports_exports_nothing(
     assert reason in east.api.events
 
 
-async def test_a_service_without_selector_or_backend_is_published_unchanged(harness, east, west):
+async def test_a_service_without_selector_or_backend_exports_its_own_endpoints_not_nodes(
+    harness, east, west
+):
     east.api.service()
     east.api.write_slices()
     east.api.service(spec={"selector": None})
@@ -244,7 +264,9 @@ async def test_the_slices_of_a_deleted_service_are_never_published(harness, east
     assert west.visible_addresses(east) == {}
 
 
-async def test_a_missing_backend_keeps_the_companion(harness, east, west):
+async def test_deleting_the_backend_service_withdraws_the_nodes_but_keeps_the_companion(
+    harness, east, west
+):
     east.api.service(spec={"selector": None}, backend="pods")
     east.api.service("pods", **{"global": ""})
     await harness.run()
@@ -268,7 +290,9 @@ async def test_a_target_port_that_is_exempt_from_probes_disables_node_port_probe
     assert (("probe", False) in properties) == opts_out
 
 
-async def test_switching_to_nodes_publishes_only_companions_that_have_slices(harness, west):
+async def test_switching_to_nodes_keeps_pods_published_until_the_companion_has_slices(
+    harness, west
+):
     east = harness.sites["east"].start()
     east.api.service()
     await harness.run()
@@ -281,7 +305,9 @@ async def test_switching_to_nodes_publishes_only_companions_that_have_slices(har
     assert [list(state) for state in seen] == [["10.1.0.1"], ["10.1.0.1"], [N1]]
 
 
-async def test_a_stalled_slice_controller_delays_the_first_state_only_for_a_while(harness, east):
+async def test_a_stalled_slice_controller_delays_the_initial_export_only_until_a_timeout(
+    harness, east
+):
     east.stop()
     east.api.service()
     east.api.write_slices()
@@ -291,7 +317,7 @@ async def test_a_stalled_slice_controller_delays_the_first_state_only_for_a_whil
 
 
 @pytest.mark.parametrize("mode", ["mcs", "shadow", "none"])
-async def test_switching_back_deletes_companions_only_after_peers_acknowledge(
+async def test_switching_back_to_pods_deletes_companions_only_after_peers_acknowledge(
     harness, east, west, port, mode
 ):
     harness.mesh.cut("west")
@@ -309,7 +335,9 @@ async def test_switching_back_deletes_companions_only_after_peers_acknowledge(
     assert not east.problems()
 
 
-async def test_exporting_again_cancels_the_retirement(harness, east, west, port):
+async def test_exporting_a_service_again_cancels_the_pending_deletion_of_its_companion(
+    harness, east, west, port
+):
     east.api.service(**{"global": ""})
     await harness.run(10)
     assert west.visible_addresses(east) == {}
@@ -319,7 +347,9 @@ async def test_exporting_again_cancels_the_retirement(harness, east, west, port)
     assert east.api.writes == [("create", COMPANION)]
 
 
-async def test_a_shadow_agent_leaves_the_companions_of_another_agent_alone(harness, east, port):
+async def test_a_shadow_agent_does_not_change_or_delete_the_companions_of_another_agent(
+    harness, east, port
+):
     foreign = deepcopy(east.api.get(COMPANION))
     foreign["metadata"]["annotations"]["replicator.dev/companion-writer"] = "prod/east"
     east.start("shadow").api.put(foreign)

@@ -173,12 +173,12 @@ def test_malformed_config_file_gives_one_error(data: bytes, what: str) -> None:
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-32"])
-def test_encodings_line_ends_and_empty_documents_do_not_matter(encoding):
+def test_config_is_parsed_despite_its_encoding_crlf_and_empty_yaml_documents(encoding):
     text = f"---\n---\n{NAMES}\n\ufeffregion: north\n---\n".replace("\n", "\r\n")
     assert read(text.encode(encoding)).region == "north"
 
 
-def test_words_and_dates_are_strings_unless_the_setting_is_a_boolean():
+def test_yaml_boolean_words_and_dates_stay_strings_unless_the_setting_is_a_boolean():
     config = read("""
 clusterset: on
 cluster: fjord

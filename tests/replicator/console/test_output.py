@@ -131,7 +131,7 @@ def test_table_on_a_terminal_does_not_interpret_markup_or_escapes(
     assert "\x1b[1m" in shown
 
 
-def test_a_stream_without_utf_8_gets_escapes(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_non_ascii_text_is_escaped_on_an_ascii_stdout(monkeypatch: pytest.MonkeyPatch) -> None:
     raw = io.BytesIO()
     monkeypatch.setattr(sys, "stdout", io.TextIOWrapper(raw, encoding="ascii"))
     say("caf\u00e9")

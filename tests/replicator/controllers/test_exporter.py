@@ -157,7 +157,7 @@ def test_incremental_export_equals_full_export(history: list[tuple[LocalService,
         assert incremental.seal(1).entries == full.seal(1).entries
 
 
-async def test_the_initial_list_is_reconciled_once():
+async def test_each_service_of_the_initial_list_is_reconciled_only_once():
     harness, reconciled = ExporterHarness(), []
     harness.queue.add_all(sorted(harness.cluster.services()))
     exporter = Exporter(

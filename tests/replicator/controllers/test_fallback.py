@@ -105,7 +105,7 @@ def test_the_fallback_excludes_unreachable_zones_and_unready_endpoints(east):
 
 
 @pytest.mark.parametrize("kind", ["setting off", "headless", "backend"])
-def test_no_fallback_is_written_where_it_does_not_apply(kind):
+def test_no_fallback_is_written_if_disabled_or_for_a_headless_or_backend_service(kind):
     east = RoutingHarness(fallback=kind != "setting off")
     if kind == "backend":
         spec = {"selector": {"app": "cart"}, "ports": [{"name": "http", "port": 80}]}
@@ -172,7 +172,7 @@ def test_a_drain_replaces_the_fallback_without_a_gap_and_stays_pending_meanwhile
     assert CART not in east.planning.rerouting
 
 
-def test_removing_a_fallback_that_is_in_use_is_urgent(east):
+def test_removing_an_unreachable_fallback_that_is_in_use_has_reroute_priority(east):
     east.publish(north=0)
     east.settle()
     east.pods(1, conditions={"ready": False, "serving": True, "terminating": True})
@@ -189,7 +189,7 @@ def test_the_old_fallback_stays_while_its_replacement_is_rejected(east):
     assert guarded(loss, [gain], east.slices(), GRACE_SECONDS) is loss
 
 
-def test_a_turned_off_copy_of_an_address_does_not_hide_the_fallback(east):
+def test_an_address_shared_by_the_fallback_and_a_standby_is_listed_only_as_fallback(east):
     east.service(failover="west,north")
     east.remote["north"] = east.remote["west"]
     east.settle()

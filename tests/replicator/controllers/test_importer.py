@@ -55,7 +55,9 @@ async def test_a_write_to_a_missing_namespace_waits_for_it_without_retries(
     assert harness.importer.waiting == {}
 
 
-async def test_a_freed_name_is_used_within_the_longest_backoff(harness: ImporterHarness) -> None:
+async def test_a_write_blocked_by_a_name_conflict_succeeds_within_a_minute_of_its_end(
+    harness: ImporterHarness,
+) -> None:
     harness.cluster.refuse = lambda _: WriteError("taken", code="name_taken", retryable=False)
     harness.set_remote("10.20.1.4")
     await harness.settle()

@@ -65,7 +65,7 @@ def test_xds_and_discovery_match_the_slices_and_a_new_agent_rewrites_nothing(
         assert east.catalog.owned(CART) == objects
 
 
-def test_failover_probes_drains_and_forget_work_on_slices_alone():
+def test_a_new_agent_without_peers_fails_over_drains_and_forgets_using_existing_slices():
     east = exporting(pods=1)
     east.replace_agent()
     east.pods(0)
@@ -85,7 +85,7 @@ def test_failover_probes_drains_and_forget_work_on_slices_alone():
     assert (east.catalog.owned(CART), set(touched)) == ((), {CART})
 
 
-def test_a_new_agent_fails_over_to_a_cluster_whose_only_address_was_omitted():
+def test_a_new_agent_fails_over_to_a_cluster_whose_only_address_was_omitted_as_a_duplicate():
     east = RoutingHarness()
     east.remote = {name: [Endpoint("10.9.0.1", WEB)] for name in BOTH}
     east.service(failover="west,north")
@@ -111,7 +111,7 @@ def test_slices_of_an_unknown_cluster_are_reported():
     "allowed",
     [AllowLists("east", {"west": ["10.9.0.0/16"]}), AllowLists("east", {}, {"shop": ["north"]})],
 )
-def test_networks_and_accept_also_limit_the_last_known_state(allowed):
+def test_networks_and_accept_also_filter_endpoints_recovered_from_slices(allowed):
     east = exporting()
     east.settings["allowed"] = allowed
     east.replace_agent()
@@ -134,7 +134,7 @@ def test_a_cluster_stays_stale_across_a_pause_and_a_new_leader():
     assert (east.active_clusters(1), east.active_clusters(1)) == ({"north"}, BOTH)
 
 
-def test_routes_are_served_once_every_cluster_is_known_or_the_wait_is_over():
+def test_a_new_agent_without_peers_treats_its_routes_as_current_after_30_seconds():
     east = RoutingHarness()
     east.replace_agent()
     east.settle(29)
@@ -144,7 +144,9 @@ def test_routes_are_served_once_every_cluster_is_known_or_the_wait_is_over():
 
 
 @pytest.mark.parametrize(("dark", "seconds"), [((), 10), (("west",), 10), (BOTH, 0)])
-def test_routes_wait_for_clusters_known_only_from_slices_unless_they_are_down(dark, seconds):
+def test_a_new_agent_delays_routes_for_clusters_known_only_from_slices_unless_unreachable(
+    dark, seconds
+):
     """Services without slices would lose these clusters' endpoints."""
     east = exporting()
     east.set_unreachable(*dark)
@@ -190,7 +192,7 @@ def test_slices_survive_a_rollback_and_an_upgrade_while_peers_are_silent():
     assert east.slices() == original
 
 
-def test_new_endpoints_are_turned_on_first_and_the_first_usable_one_is_most_urgent():
+def test_new_endpoints_are_turned_on_first_and_a_services_first_one_has_top_priority():
     def writes():
         return [(source_cluster_of(change.manifest), change.priority) for change in east.settle()]
 
@@ -239,7 +241,7 @@ def test_a_corrupt_policy_record_allows_no_remote_cluster(record):
     assert east.active_clusters(proxied="cart") == set()
 
 
-def test_a_drain_is_pending_although_the_cluster_still_serves_another_family():
+def test_a_drain_is_pending_until_written_even_if_the_cluster_serves_another_ip_family():
     east = RoutingHarness()
     east.service()
     east.remote["west"].append(Endpoint("fd00::1", WEB))

@@ -71,7 +71,9 @@ def test_a_ready_endpoint_of_a_drained_cluster_is_preferred_to_a_terminating_pod
 
 
 @pytest.mark.parametrize(("kind", "setting"), [("drain", "drained"), ("weight", 0)])
-def test_failed_probes_to_all_clusters_do_not_undo_a_decision(east, kind, setting):
+def test_a_drained_or_zero_weight_cluster_stays_last_when_all_clusters_are_unreachable(
+    east, kind, setting
+):
     east.decide((kind, Subject("west"), setting))
     east.set_unreachable("west", "north")
     assert proxied(east) == NORTH

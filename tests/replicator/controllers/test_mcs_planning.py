@@ -66,7 +66,7 @@ class PlannerHarness:
         self.view["mesa"] = [Endpoint("10.2.0.1", WEB)]
 
 
-def test_an_unconfirmed_export_neither_creates_nor_deletes_an_import() -> None:
+def test_an_export_known_only_from_the_journal_neither_creates_nor_deletes_an_import() -> None:
     harness = PlannerHarness()
     harness.export_remotely()
 
@@ -158,7 +158,9 @@ def test_a_service_export_gets_valid_ready_and_conflict_conditions() -> None:
     assert found["Conflict"]["reason"] == "PortConflict"
 
 
-def test_only_removing_a_remote_export_waits_for_its_complete_state() -> None:
+def test_a_removed_local_export_applies_at_once_but_a_remote_one_awaits_its_clusters_state() -> (
+    None
+):
     harness = PlannerHarness()
     harness.export_locally()
     harness.export_remotely()

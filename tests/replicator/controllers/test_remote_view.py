@@ -21,7 +21,7 @@ def restarted() -> tuple[ReplicaMesh, RemoteView]:
     return mesh, RemoteView(mesh["fjord"].replica, ["mesa"], lambda: mesh.now)
 
 
-def test_a_cluster_is_not_deletable_after_a_restart_until_it_reconnects() -> None:
+def test_a_clusters_slices_are_not_deletable_after_a_restart_until_it_reconnects() -> None:
     mesh, others = restarted()
     assert mesh["fjord"].remote("mesa").known
     assert not others.deletable("mesa")
@@ -35,13 +35,13 @@ def test_a_cluster_is_not_deletable_after_a_restart_until_it_reconnects() -> Non
     assert silent < 2.0
 
 
-def test_an_unknown_cluster_is_not_deletable_and_has_no_staleness() -> None:
+def test_an_unknown_cluster_has_no_staleness_and_its_slices_are_not_deletable() -> None:
     _, others = restarted()
     assert not others.deletable("tundra")
     assert others.staleness("tundra") is None
 
 
-def test_any_cluster_counts_as_a_member_until_the_view_is_current() -> None:
+def test_an_unknown_cluster_counts_as_a_member_until_the_agent_has_caught_up_with_peers() -> None:
     mesh = ReplicaMesh("fjord", "mesa", "dune")
     mesh.connect("fjord", "mesa")
     mesh["mesa"].publish("10.2.0.1")

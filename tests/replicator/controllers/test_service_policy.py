@@ -19,7 +19,7 @@ def east():
     return RoutingHarness()
 
 
-def test_a_shortage_fails_over_to_the_nearest_reachable_cluster_and_back(east):
+def test_a_service_below_min_ready_fails_over_to_the_nearest_reachable_cluster_and_back(east):
     east.service(min_ready="4", failover="nearest")
     east.set_unreachable()
     east.pods(6)
@@ -95,7 +95,7 @@ def test_a_bad_annotation_warns_once_and_moves_no_traffic(east, invalid, reason)
     assert east.planning.warnings == {}
 
 
-def test_an_invalid_list_without_a_valid_predecessor_allows_no_remote_cluster(east):
+def test_an_invalid_failover_list_with_no_earlier_valid_one_allows_no_remote_cluster(east):
     east.service(failover="west north")
     assert east.active_clusters() == set()
     assert "Using no remote cluster" in east.events[0][1]
@@ -112,7 +112,7 @@ def test_an_invalid_list_without_a_valid_predecessor_allows_no_remote_cluster(ea
         ({}, {"alb.ingress.kubernetes.io/target-type": "ip"}, "targets local pods"),
     ],
 )
-def test_a_service_that_cannot_fail_over_says_why(east, spec, extra, word):
+def test_a_service_that_cannot_fail_over_gets_an_event_with_the_reason(east, spec, extra, word):
     east.service(spec, extra)
     east.settle()
     ((_, message),) = east.events
@@ -129,7 +129,7 @@ def test_gke_defaults_and_negs_of_nodes_cause_no_warning(east):
     assert not east.events
 
 
-def test_rejected_addresses_are_named_on_both_sides(east):
+def test_rejected_local_and_remote_addresses_are_each_named_in_an_event(east):
     east.service()
     east.pods(1, network="169.254.0")
     east.others.rejected = lambda _: ["240.0.0.1 of west"]
@@ -154,7 +154,7 @@ def test_a_remote_address_is_dropped_while_a_local_pod_has_it(east, namespace):
 
 
 @pytest.mark.parametrize("left", [0, 1])
-def test_objects_left_by_a_removed_selector_do_not_empty_the_service(east, left):
+def test_slices_left_by_a_removed_selector_emit_an_event_and_do_not_prevent_failover(east, left):
     east.pods(left)
     east.service({"selector": None})
     assert east.active_clusters() == BOTH
@@ -204,7 +204,7 @@ def test_an_import_follows_its_own_annotations_and_an_evacuation(east):
     assert east.events[-1] == ("Failover", "Traffic goes to north because east is drained.")
 
 
-def test_an_import_reports_lost_endpoints_but_not_its_own_removal(east):
+def test_an_import_gets_an_event_when_it_loses_its_endpoints_but_not_when_it_is_removed(east):
     east.exports = {"west": export(1)}
     assert east.active_clusters() == {"west"}
     east.publish(west=0)
@@ -217,7 +217,7 @@ def test_an_import_reports_lost_endpoints_but_not_its_own_removal(east):
     assert east.reasons() == ["NoEndpoints", "Recovered"]
 
 
-def test_probes_and_affinity_leave_a_headless_import_alone(east):
+def test_a_headless_import_ignores_probes_and_affinity_and_emits_an_event(east):
     east.exports = {name: export(1, type="Headless") for name in BOTH}
     east.settle()
     east.annotate_import(affinity="local", failover="nearest")
@@ -227,7 +227,7 @@ def test_probes_and_affinity_leave_a_headless_import_alone(east):
 
 
 @pytest.mark.parametrize(("families", "on"), [(["IPv4"], set()), (["IPv4", "IPv6"], {"west"})])
-def test_each_family_of_the_service_fails_over_separately(east, families, on):
+def test_each_ip_family_of_a_service_fails_over_separately(east, families, on):
     east.service({"ipFamilies": families})
     east.pods(1)
     east.remote["west"].append(Endpoint("fd00::1", WEB))
@@ -253,7 +253,7 @@ def test_the_owner_and_the_importer_can_each_opt_out_of_probes(east):
     assert [len(east.router.probeable(name, CART)) for name in ("west", "north")] == [2, 0]
 
 
-def test_nearest_uses_the_agents_links_until_probes_have_measured(east):
+def test_failover_nearest_uses_peer_link_latency_until_probes_have_measured_it(east):
     east.service(failover="nearest")
     assert east.active_clusters() == BOTH
     east.router.subscribe((touched := []).extend)
@@ -276,13 +276,13 @@ def test_reading_a_route_does_not_suppress_its_failback_notification(east):
     assert touched == [CART]
 
 
-def test_an_import_whose_traffic_policy_excludes_its_endpoints_says_so(east):
+def test_an_import_whose_traffic_policy_excludes_remote_endpoints_gets_an_event(east):
     east.exports = {"west": export(1, internalTrafficPolicy="Local")}
     east.settle()
     assert east.reasons() == ["RemoteEndpointsExcluded"]
 
 
-def test_an_address_in_use_is_not_also_written_turned_off(east):
+def test_an_endpoint_shared_by_an_active_and_a_standby_cluster_is_written_once_as_ready(east):
     def conditions():
         east.settle()
         entries = (one for manifest in east.slices() for one in manifest["endpoints"])
@@ -309,7 +309,9 @@ def test_a_backend_whose_port_names_differ_is_reported(east):
 
 
 @pytest.mark.parametrize("place", ["Service", "ServiceExport", "exportedAnnotations"])
-def test_a_policy_on_an_object_that_cannot_have_one_is_reported(east, place):
+def test_a_failover_annotation_on_a_service_export_or_non_global_service_emits_an_event(
+    east, place
+):
     policy = {"replicator.dev/failover": "west"}
     east.service(extra=policy if place == "Service" else None, **{"global": "false"})
     metadata = {"annotations": policy if place == "ServiceExport" else {}}
@@ -340,7 +342,7 @@ def test_xds_and_discovery_clients_do_not_fail_over_by_ip_family(east, output):
     assert served(east, output) == {"10.2.0.1", "fd00::1", "10.3.0.1"}, "a pod counts once"
 
 
-def test_a_drain_explains_the_route_even_if_the_cluster_then_goes_down(east):
+def test_a_drained_unreachable_cluster_is_explained_as_drained_unless_it_is_the_last_resort(east):
     east.service()
     east.decide(("drain", Subject("west"), "drained"))
     east.set_unreachable("west")

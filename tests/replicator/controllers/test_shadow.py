@@ -103,7 +103,7 @@ def test_each_differing_address_is_reported_with_the_other_sides_state() -> None
     ]
 
 
-def test_a_difference_resolved_during_iteration_is_omitted() -> None:
+def test_a_difference_resolved_while_differences_are_being_listed_is_omitted() -> None:
     harness, other = ShadowHarness(), ServiceKey("shop", "pay")
     harness.compare([], foreign_slice(entry("10.2.0.1")))
     harness.compare([], foreign_slice(entry("10.2.0.1")), key=other)
@@ -126,7 +126,7 @@ def test_a_global_service_is_compared_under_the_name_that_its_clients_use() -> N
     ]
 
 
-def test_the_slower_side_of_a_change_is_charged_the_delay() -> None:
+def test_the_delay_of_a_change_is_recorded_for_the_controller_that_applies_it_later() -> None:
     harness = ShadowHarness()
     before, after = foreign_slice(entry("10.2.0.1")), foreign_slice(entry("10.2.0.2"))
     harness.compare([], before)
@@ -144,7 +144,7 @@ def test_the_slower_side_of_a_change_is_charged_the_delay() -> None:
     assert harness.timed == [(OURS, 0.0), (THEIRS, 0.5), (OURS, 0.25), (THEIRS, 0.0)]
 
 
-def test_a_service_that_neither_side_has_is_not_counted() -> None:
+def test_a_service_that_neither_controller_imports_is_not_counted_as_compared() -> None:
     harness = ShadowHarness()
     harness.compare(["10.2.0.1"], foreign_slice(entry("10.2.0.1")))
     harness.exports = {}

@@ -265,7 +265,9 @@ async def test_journaled_state_removes_no_endpoint_before_a_heartbeat(
 
 
 @pytest.mark.parametrize("written", [[], ["10.20.1.4"]])
-async def test_the_journal_of_an_unheard_cluster_is_used_only_without_slices(harness, written):
+async def test_journaled_endpoints_of_a_silent_cluster_are_written_only_if_it_has_no_slices(
+    harness, written
+):
     """A former leader's journal can be much older than the slices."""
     harness.set_remote(*written)
     await harness.settle()
@@ -397,7 +399,7 @@ async def test_the_last_ready_endpoints_are_drained_only_by_drain_last() -> None
         assert len(harness.written) == 2
 
 
-async def test_a_weight_keeps_its_share_ready_and_a_drain_overrides_it() -> None:
+async def test_a_weight_keeps_that_percentage_of_endpoints_ready_and_a_drain_overrides_it() -> None:
     async with running_importer(ImporterHarness()) as harness:
         harness.known.add("tundra")
         harness.set_remote(*(f"10.20.1.{n}" for n in range(1, 11)))

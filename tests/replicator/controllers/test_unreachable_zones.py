@@ -27,7 +27,7 @@ def proxied(region, seconds=0.0):
     return region.proxied()
 
 
-def test_traffic_leaves_an_unreachable_zone_urgently_and_returns_with_it(east):
+def test_traffic_leaves_an_unreachable_zone_at_reroute_priority_and_returns_on_recovery(east):
     east.set_unreachable_zones(west=["b"])
     writes = [one for one in east.planning.plan(CART) if one.kind == "EndpointSlice"]
     assert [one.priority for one in writes] == [Priority.REROUTE]
@@ -46,7 +46,7 @@ def test_the_failover_event_names_the_unreachable_zone(east):
     assert east.events[-1] == ("Failover", message)
 
 
-def test_min_ready_spills_to_the_next_cluster(east):
+def test_an_unreachable_zone_that_leaves_fewer_than_min_ready_adds_the_next_cluster(east):
     east.service(failover="west,north", min_ready="2")
     east.set_unreachable_zones(west=["b"])
     assert proxied(east) == ZONE_A | NORTH
@@ -78,7 +78,7 @@ def test_xds_clients_leave_an_unreachable_zone(east):
     assert (part.published.ready, part.unreachable_zones) == (2, ("b",))
 
 
-def test_a_new_leader_keeps_the_zone_of_a_silent_cluster_off(east):
+def test_a_new_leader_keeps_an_unreachable_zone_of_a_silent_cluster_turned_off(east):
     east.set_unreachable_zones(west=["b"])
     east.settle()
     east.replace_agent()

@@ -124,7 +124,7 @@ async def test_a_live_change_overtakes_services_from_the_initial_list():
 
 
 @in_virtual_time
-async def test_a_prerequisite_inherits_the_priority_of_the_write_behind_it():
+async def test_a_service_write_inherits_the_priority_of_the_slice_write_that_depends_on_it():
     async with serving(1) as server:
         server.backlog(5, Priority.REROUTE)
         restore = change("slice", priority=Priority.RESTORE)
@@ -145,7 +145,7 @@ async def test_concurrency_recovers_when_latency_rises_independently_of_load():
 
 
 @in_virtual_time
-async def test_concurrency_stays_low_when_it_only_adds_latency():
+async def test_write_concurrency_stays_low_if_api_latency_grows_with_concurrent_requests():
     async with serving() as server:
         server.latency = lambda _: 0.01 * server.in_flight
         server.backlog(400)
@@ -154,7 +154,7 @@ async def test_concurrency_stays_low_when_it_only_adds_latency():
 
 
 @in_virtual_time
-async def test_overload_slows_everything_except_failover():
+async def test_agent_overload_lowers_the_concurrency_of_bulk_writes_but_not_failover_writes():
     async with serving() as server:
         server.importer.overloaded = True
         for priority, limit in ((Priority.BULK, 4), (Priority.RESTORE, 32)):
@@ -180,7 +180,9 @@ async def test_a_burst_of_429_halves_concurrency_once_and_honours_retry_after():
 @pytest.mark.parametrize("throttled", [Priority.BULK, Priority.LIVE])
 @pytest.mark.parametrize("status", [429, 503])
 @in_virtual_time
-async def test_retry_after_for_other_work_does_not_pause_failover(status, throttled):
+async def test_retry_after_on_a_lower_priority_write_does_not_pause_failover_writes(
+    status, throttled
+):
     async with serving() as server:
         server.statuses["s0"] = ApiStatus(status, retry_after=32)
         server.backlog(1, throttled)
@@ -272,7 +274,7 @@ async def test_every_failure_is_counted_and_each_cause_is_logged_once(status, re
 
 @pytest.mark.parametrize("latency", [0.01, 3600])
 @in_virtual_time
-async def test_a_failed_event_does_not_affect_its_service(latency):
+async def test_a_failed_event_write_neither_delays_slice_writes_nor_counts_as_a_failure(latency):
     async with serving() as server:
         server.statuses["event"] = ApiStatus(429, retry_after=60)
         server.latency = lambda one: latency if one.kind == "Event" else 0.01

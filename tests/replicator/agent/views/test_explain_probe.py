@@ -88,7 +88,7 @@ async def test_exempt_and_udp_ports_are_skipped_with_a_reason(east, port, reason
     assert (report["ok"], clusters, skipped) == (False, {}, {("west", reason)})
 
 
-async def test_opt_outs_are_honoured_and_named(east):
+async def test_disabled_excluded_and_opted_out_clusters_are_skipped_with_a_reason(east):
     assert (await probe(east, Scope(exclude=["west"])))[1:] == (
         {"north": 2},
         {("west", "disabled")},
@@ -127,14 +127,14 @@ async def test_service_that_is_not_imported_is_not_probed():
     assert (await probe(region))[1:] == ({}, {("west", "not_imported"), ("north", "not_imported")})
 
 
-async def test_address_selects_an_imported_endpoint_and_nothing_else(east):
+async def test_probing_by_address_dials_only_that_address_and_only_if_it_is_imported(east):
     assert (await probe(east, address="10.2.0.2"))[1] == {"west": 1}
     assert (await probe(east, address="10.2.0.99"))[1] == {}
     assert (await probe(east, address="10.1.0.1"))[1] == {}, "a local pod"
 
 
 @in_virtual_time
-async def test_concurrent_connections_are_bounded(east):
+async def test_concurrent_probe_connections_do_not_exceed_the_limit(east):
     east.remote = {f"c{c}": [Endpoint(f"10.9.{c}.{n}", WEB) for n in range(16)] for c in range(20)}
     east.publish(west=0, north=0)
     running, peak = set(), 0
@@ -152,7 +152,7 @@ async def test_concurrent_connections_are_bounded(east):
 
 
 @in_virtual_time
-async def test_requests_are_spaced_and_a_full_queue_is_rejected():
+async def test_probe_requests_are_rate_limited_and_rejected_when_the_queue_is_full():
     limiter, loop = ProbeLimiter(), asyncio.get_running_loop()
 
     async def request():

@@ -27,7 +27,7 @@ def explained(pods, **annotations):
         (0, "takes over from the preferred clusters", "serves alongside west to reach min-ready 3"),
     ],
 )
-def test_a_cluster_takes_over_only_if_no_preferred_one_serves(pods, west, north):
+def test_explain_says_that_a_cluster_takes_over_only_if_no_preferred_one_serves(pods, west, north):
     route = explained(pods, min_ready="3", failover="west,north")
     messages = {one["cluster"]: one["message"] for one in route["clusters"]}
     assert messages["west"] == f"west {west}"
@@ -43,7 +43,9 @@ def test_a_cluster_takes_over_only_if_no_preferred_one_serves(pods, west, north)
         ({"affinity": "remote"}, "affinity local (fallback: remote needs a backend),"),
     ],
 )
-def test_the_policy_marks_the_value_that_replaces_an_annotation(annotation, marked):
+def test_explain_marks_the_policy_value_that_is_used_in_place_of_an_invalid_annotation(
+    annotation, marked
+):
     policy = explained(1, **annotation)["policy"]
     assert marked in policy
     assert policy.count("fallback") == 1
