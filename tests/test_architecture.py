@@ -40,7 +40,7 @@ def distribution(text: str) -> str:
     return re.split(r"[><=~!\[; ]", text, maxsplit=1)[0].lower().replace("-", "_")
 
 
-def test_no_module_is_too_long() -> None:
+def test_no_module_exceeds_the_line_limit() -> None:
     lines = {name_of(path): path.read_text("utf-8").count("\n") for path in MODULES}
     assert [name for name, count in lines.items() if count > LONGEST_MODULE] == []
 

@@ -30,7 +30,7 @@ def test_benchmark_pages_match_their_raw_results() -> None:
             assert (DOCS / file).read_text("utf-8") == text
 
 
-def test_every_part_has_figures_and_a_section():
+def test_every_benchmark_has_figures_and_a_report_section():
     sections = {*report.PARTS, *kubernetes_report.PARTS}
     assert set(command._ROWS) == {figure.part for figure in FIGURES} == sections
 
@@ -46,7 +46,9 @@ def test_every_part_has_figures_and_a_section():
         ("benchmarks-kubernetes", "writes", {"1000": {"ratio": _RATIOS, "ratios": [_RATIOS]}}),
     ],
 )
-def test_rerunning_a_part_updates_only_that_part(name, part, result, tmp_path, monkeypatch):
+def test_rerunning_one_benchmark_updates_only_its_own_results(
+    name, part, result, tmp_path, monkeypatch
+):
     shutil.copy(DOCS / f"{name}.json", tmp_path)
     monkeypatch.setattr(command, "_DOCS", tmp_path)
     monkeypatch.setattr(command.machine, "two_cores", list)
@@ -78,7 +80,7 @@ def way(origin: str, over_delay: float, *, without: str = "") -> Way:
     return Way(origin, 1.0, seen)
 
 
-def test_a_change_is_seen_everywhere_when_the_farthest_region_sees_it() -> None:
+def test_latency_to_all_regions_is_the_latency_to_the_slowest_region() -> None:
     found = figures([way("us-east-1", 10.0), way("us-east-1", 20.0)])
     assert found["everywhere_ms"] == {
         "count": 2,
@@ -99,7 +101,7 @@ def test_a_change_that_one_region_never_saw_is_excluded_from_the_latency() -> No
     assert len(found["pairs"]) == 3
 
 
-def test_a_superseded_change_is_not_lost_and_lasts_until_its_successor_arrives():
+def test_a_superseded_change_is_not_counted_as_lost_and_is_timed_until_its_successor_arrives():
     first, second = (way("us-east-1", 10.0, without="sa-east-1") for _ in range(2))
     first.successor = second
     assert figures([first])["lost"] == 1
@@ -108,7 +110,7 @@ def test_a_superseded_change_is_not_lost_and_lasts_until_its_successor_arrives()
     assert (found["superseded"], found["lost"], found["everywhere_ms"]["max"]) == (1, 0, 500.0)
 
 
-def test_a_lost_change_fails_the_run(monkeypatch, capsys):
+def test_a_lost_change_fails_the_benchmark_run(monkeypatch, capsys):
     results = json.loads((DOCS / "benchmarks.json").read_text("utf-8"))
     rates = results["rows"]["delay"]["systems"]["replicator"]
     for rate in ("at_1", "at_5", "at_20"):
@@ -134,7 +136,7 @@ def test_percentiles_are_not_interpolated() -> None:
     assert spread([]) == {"count": 0, "p50": None, "p90": None, "p99": None, "max": None}
 
 
-def test_a_change_is_sighted_by_the_first_slice_with_it_or_a_later_change() -> None:
+def test_a_changes_latency_ends_at_the_first_slice_that_has_it_or_a_later_change() -> None:
     seen = Sightings()
     assert [seen.ask("cart", now) for now in (1.0, 2.0, 3.0)] == [0, 1, 2]
     assert seen.ask("till", 4.0) == 0

@@ -25,7 +25,9 @@ def requests(failing, absent):
         (0, 0, [False, False, True, True]),
     ],
 )
-def test_targets_are_judged_by_failures_and_moved_traffic(failing, absent, met):
+def test_outage_targets_are_met_or_missed_according_to_failed_requests_and_moved_traffic(
+    failing, absent, met
+):
     run = summarize(list(requests(failing, absent)), 100)
     runs = {name: [run] for name in ("dark", "pod-network", "remote-agents")}
     results = {"runs": runs, "stress": run | {"leader_changes": 0, "longest_pause": 3}}
@@ -61,14 +63,14 @@ def test_a_zone_failover_or_a_leader_change_fails_the_stress_run(counter):
     assert verdicts == [True, False]
 
 
-def test_a_zone_without_traffic_is_a_failover_although_its_cluster_answers():
+def test_a_zone_without_traffic_counts_as_a_zone_failover_and_not_a_cluster_failover():
     replies = ("west", "w"), ("north", "a"), ("north", "b")
     sent = [Request(tick / 20, "spread", *replies[tick % (2 + tick // 200)]) for tick in range(400)]
     run = summarize(sent, 0, ["a", "b"])
     assert (run["failovers"], run["zone_failovers"]) == (0, 1)
 
 
-def test_an_update_keeps_the_other_scenarios_and_names_both_commits():
+def test_rerunning_one_scenario_keeps_the_other_results_and_names_both_commits():
     about = {"kubernetes": "1.34", "machine": {"cores": 2}, "proxy_sync_ms": 1000}
     earlier = {"commit": "old", "runs": {name: [result()] for name in SCENARIOS}}
     again = {"commit": "new", "runs": {"dark": [result()] * 2}, "stress": None}
@@ -77,5 +79,5 @@ def test_an_update_keeps_the_other_scenarios_and_names_both_commits():
     assert "`old, new`" in page(results)
 
 
-def test_success_is_relative_to_the_start_of_the_fault():
+def test_the_success_rate_series_is_timed_from_the_start_of_the_fault():
     assert success(requests(1, 15), 100)[:3] == [(0.25, 70), (0.75, 70), (1.25, 100)]

@@ -102,7 +102,7 @@ def test_documented_rbac_equals_the_rendered_chart():
 
 
 @pytest.mark.parametrize("page", traceability.PAGES)
-def test_traceability_tables_match_the_markers(page):
+def test_traceability_tables_match_the_requirement_markers_on_tests(page):
     assert read(page).splitlines() == traceability.render(page).splitlines(), "run `make docs`"
 
 
@@ -117,7 +117,7 @@ def test_each_traced_requirement_has_a_test():
     assert set(traced) - traceability.tests_by_requirement().keys() == set()
 
 
-def test_properties_are_numbered_consecutively():
+def test_documented_correctness_properties_are_numbered_consecutively():
     found = traceability.requirements(("development/properties.md",))
     assert found
     assert found == [f"P{number}" for number in range(1, len(found) + 1)]

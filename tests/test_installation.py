@@ -78,7 +78,7 @@ def test_the_package_installs_alone_and_runs_two_agents(run, venv, tmp_path, mon
     run(home / "bin" / "replicator", *DEMO)
 
 
-def test_the_kit_installs_alone(run, venv, tmp_path):
+def test_the_crdt_test_kit_installs_and_runs_without_the_checkout(run, venv, tmp_path):
     pip_install(run, venv, "./checkout/kit[testing]")
     shutil.rmtree(tmp_path / "checkout")
     run(venv / "bin" / "python", "-c", TRIAL)

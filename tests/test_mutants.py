@@ -109,7 +109,7 @@ def run(tests: list[str], **environment: str) -> subprocess.CompletedProcess[str
     )
 
 
-def test_marked_rules_mutants_and_their_tests_correspond() -> None:
+def test_each_marked_rule_has_a_mutant_that_changes_code_and_names_an_existing_test() -> None:
     rules = marked()
     assert {mutant.partition("/")[0] for mutant in MUTANTS} == rules.keys()
     for mutant, test in MUTANTS.items():
@@ -130,6 +130,6 @@ def test_the_mutation_tests_pass_without_a_mutant() -> None:
 @pytest.mark.covers("P50")
 @pytest.mark.slow
 @pytest.mark.parametrize("mutant", MUTANTS)
-def test_a_mutant_fails_its_test(mutant: str) -> None:
+def test_each_mutant_makes_its_assigned_test_fail(mutant: str) -> None:
     done = run([MUTANTS[mutant]], MUTANT=mutant)
     assert done.returncode == 1, done.stdout + done.stderr

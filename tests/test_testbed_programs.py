@@ -18,26 +18,26 @@ def script(path, body):
     return path
 
 
-def test_a_given_helm_is_used_only_for_its_major_version(given):
+def test_a_supplied_helm_binary_is_used_only_for_its_major_version(given):
     helm = script(given / "helm", "echo v4.2.0")
     assert tools.helm(4) == helm
     with pytest.raises(build.BuildError, match="install Go"):
         tools.helm(3)
 
 
-def test_an_incomplete_directory_names_the_missing_program(given):
+def test_a_program_missing_from_the_binary_directory_is_named_in_the_error(given):
     script(given / "kube-apiserver", "true")
     with pytest.raises(build.BuildError, match="add kube-controller-manager"):
         build.ensure()
 
 
-def test_a_mistyped_directory_is_an_error(given, monkeypatch):
+def test_a_nonexistent_e2e_binary_directory_is_an_error(given, monkeypatch):
     monkeypatch.setenv("REPLICATOR_E2E_BIN", str(given / "typo"))
     with pytest.raises(build.BuildError, match="not a directory"):
         tools.coredns()
 
 
-def test_a_failed_installation_is_not_cached(given):
+def test_a_failed_tool_installation_fails_again_instead_of_being_cached(given):
     script(given / "micromamba", "echo no such package >&2; exit 1")
     for _ in range(2):
         with pytest.raises(build.BuildError, match="no such package"):

@@ -20,7 +20,7 @@ sys.stdout.buffer.write(encode(checkpoint, {OWNER!r})[KEY])
 
 
 @pytest.mark.slow
-def test_release_1_1_keeps_everything_but_the_zones_after_a_rollback(tmp_path):
+def test_release_1_1_rewrites_a_newer_checkpoint_and_drops_only_the_zone_verdicts(tmp_path):
     try:
         tree = extract("9a7b799", tmp_path / "tree")
     except (OSError, subprocess.CalledProcessError):

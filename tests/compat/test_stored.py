@@ -41,7 +41,7 @@ def test_a_snapshot_verifies_unless_it_was_edited(release, tmp_path):
 
 
 @pytest.mark.parametrize("release", RELEASES)
-def test_every_setting_is_accepted_from_a_file_and_from_the_environment(release):
+def test_every_setting_of_an_older_release_is_accepted_from_a_file_and_the_environment(release):
     def variables(section, prefix):
         for key, value in section.items():
             if isinstance(value, dict) and value:
@@ -71,7 +71,7 @@ lease: {name: x, enabled: true}
     assert named == ["limits.frame", "limits.handshakes", "target.mode:", "peers:"]
 
 
-async def test_a_lease_on_a_directory_admits_one_agent_at_a_time(tmp_path):
+async def test_lease_enabled_on_a_directory_source_warns_and_lets_one_agent_run_at_a_time(tmp_path):
     text = b"{clusterset: a, cluster: b, source: {kind: directory, path: .}, lease: {enabled: on}}"
     config = parse_config(text, tmp_path / "agent.yaml", {})
     assert [warning.split()[0] for warning in config.deprecations()] == ["lease.enabled"]
@@ -106,7 +106,7 @@ def test_doctor_asks_to_upgrade_an_agent_that_cannot_forward_queries(monkeypatch
     assert "upgrade all agents" in capsys.readouterr().out
 
 
-def test_init_adds_the_helm_values_that_152549c_did_not_write(tmp_path):
+def test_init_recreates_missing_helm_values_of_an_existing_cluster(tmp_path):
     command = ["init", str(tmp_path), "--clusterset", "prod", "--cluster", "east=127.0.0.1:7443"]
     assert main(command) == 0
     (tmp_path / "east/values.yaml").unlink()
@@ -114,7 +114,7 @@ def test_init_adds_the_helm_values_that_152549c_did_not_write(tmp_path):
     assert "west" in (tmp_path / "east/values.yaml").read_text()
 
 
-async def test_the_migration_keeps_backups_and_runs_once(tmp_path):
+async def test_migrating_a_0_1_journal_keeps_backups_that_a_second_open_leaves_unchanged(tmp_path):
     state = shutil.copytree(OLDEST / "west/state", tmp_path / "state")
     before = {name: dump(state / name) for name in ("own.db", "remote.db")}
     for _ in range(2):
@@ -126,7 +126,7 @@ async def test_the_migration_keeps_backups_and_runs_once(tmp_path):
         assert {name: dump(state / f"{name}.152549c") for name in before} == before
 
 
-async def test_a_damaged_file_is_not_migrated(tmp_path):
+async def test_a_damaged_journal_file_is_not_migrated(tmp_path):
     state = shutil.copytree(OLDEST / "west/state", tmp_path / "state")
     with closing(sqlite3.connect(state / "remote.db")) as connection, connection:
         connection.execute("UPDATE origins SET crc = 0 WHERE cluster = 'north'")
@@ -136,7 +136,7 @@ async def test_a_damaged_file_is_not_migrated(tmp_path):
     assert dump(state / "remote.db") == before
 
 
-def test_only_the_winning_unsigned_decisions_with_an_effect_are_kept():
+def test_journal_migration_keeps_only_the_latest_unsigned_decisions_that_have_an_effect():
     cells = [
         ([4, "a", "drain", "east", "", ""], [2, "a", "undrained"]),
         ([4, "b", "drain", "east", "", ""], [1, "b", "drained"]),

@@ -94,7 +94,7 @@ def test_unsigned_decisions_stay_local_until_they_are_signed(restored, tmp_path,
 
 
 @pytest.mark.slow
-def test_fbdcfeb_opens_its_state_after_a_rollback(restored, tmp_path):
+def test_release_1_0_keeps_slices_and_decisions_after_a_rollback(restored, tmp_path):
     try:
         tree = extract("fbdcfeb", tmp_path / "tree")
     except (OSError, subprocess.CalledProcessError):

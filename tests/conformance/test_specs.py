@@ -52,7 +52,7 @@ def test_specs_that_need_pods_are_skipped_without_pods() -> None:
     assert [one.name for one in chosen(listed, pods=True, focus="DNS")] == ["by name"]
 
 
-def test_shares_partition_the_specs_and_each_focus_matches_only_its_share() -> None:
+def test_each_spec_is_in_one_shard_and_each_focus_regex_matches_only_its_shard() -> None:
     specs = [Spec(f"does (x) {number}.", frozenset(), "passed") for number in range(10)]
     made = shares(specs, 3)
     assert sorted(one.name for share in made for one in share) == [one.name for one in specs]

@@ -217,7 +217,7 @@ async def test_chart_variants_can_be_applied_over_each_other(planes: Planes, nam
         ("config.source.kind=simulated,config.target.mode=none,config.lease.enabled=false", 0),
     ],
 )
-def test_flow_schemas_are_rendered_unless_disabled_or_useless(values: str, count: int) -> None:
+def test_flow_schemas_are_rendered_only_when_enabled_and_needed(values: str, count: int) -> None:
     assert [one["kind"] for one in objects(render(values))].count("FlowSchema") == count
 
 
@@ -271,7 +271,7 @@ def pod_template(values=""):
     return only("Deployment", objects(render(values)))["spec"]["template"]
 
 
-def test_argo_cd_gets_only_missing_crds_and_plain_manifests_get_none():
+def test_the_chart_renders_only_missing_crds_for_argo_cd_and_none_for_plain_manifests():
     def crds(values, *kinds):
         found = objects(render(values, "--include-crds", *(f"-a{kind}" for kind in kinds)))
         return [one["metadata"] for one in found if one["kind"] == "CustomResourceDefinition"]
@@ -293,12 +293,12 @@ def test_pod_defaults_can_be_extended_and_overridden():
 
 
 @pytest.mark.parametrize(("value", "group"), [("null", 65532), (1000630000,) * 2, ("false", None)])
-def test_fs_group_is_configurable(value, group):
+def test_the_fs_group_value_sets_or_omits_the_pods_fs_group(value, group):
     pod = pod_template(f"config.lease.enabled=false,stateClaim=state,fsGroup={value}")
     assert pod["spec"]["securityContext"].get("fsGroup") == group
 
 
-def test_the_certificate_takes_additional_fields():
+def test_chart_values_can_add_fields_to_the_certificate():
     values = "enabled=true", "spec.commonName=east", "spec.privateKey.algorithm=RSA"
     found = objects(render(",".join(f"tls.certManager.{value}" for value in values)))
     spec = only("Certificate", found)["spec"]
@@ -307,7 +307,7 @@ def test_the_certificate_takes_additional_fields():
 
 
 @pytest.mark.parametrize(("port", "setting"), [("discovery", "discovery"), ("xds", "xds.listen")])
-def test_client_listeners_get_a_service_and_a_policy_rule(port, setting):
+def test_a_non_loopback_client_listener_gets_a_service_and_a_network_policy_rule(port, setting):
     found = objects(render(f"networkPolicy=true,config.{setting}=[::]:9000"))
     [service] = [one["spec"] for one in found if one["metadata"]["name"] == f"replicator-{port}"]
     assert service["ports"] == [{"name": port, "port": 9000, "targetPort": port}]
@@ -316,7 +316,7 @@ def test_client_listeners_get_a_service_and_a_policy_rule(port, setting):
     assert f"replicator-{port}" not in render(f"config.{setting}=127.0.0.1:9000")
 
 
-def test_agents_know_their_ip_and_may_ask_each_other_under_custom_egress_rules():
+def test_agent_pods_get_pod_ip_and_keep_egress_to_each_other_under_custom_egress_rules():
     found = objects(render("networkPolicy=true,networkPolicyEgress[0].ports[0].port=443"))
     policy = only("NetworkPolicy", found)["spec"]
     to_agents = {"to": [{"podSelector": policy["podSelector"]}]}
@@ -332,7 +332,7 @@ def test_the_xds_secret_is_mounted():
     assert pod["containers"][0]["volumeMounts"][-1]["mountPath"] == "/etc/replicator-xds"
 
 
-def test_probe_settings_do_not_restart_the_pods():
+def test_changing_probe_settings_leaves_the_pod_template_unchanged():
     changed = objects(render("config.probes.exclude={west}"))
     assert "probes:" in only("ConfigMap", changed)["data"]["agent.yaml"]
     assert only("Deployment", changed)["spec"]["template"] == pod_template()

@@ -34,7 +34,9 @@ async def command(folder, *words):
 
 
 @pytest.mark.filterwarnings("ignore:Sending a large body:ResourceWarning")
-async def test_drain_outlives_all_agents_and_applies_without_rbac(programs, tmp_path):
+async def test_a_drain_survives_the_loss_of_all_agents_and_undrain_applies_without_checkpoint_rbac(
+    programs, tmp_path
+):
     folder = tmp_path / "agents"
     async with (
         ControlPlane("a", 0, programs, tmp_path / "a") as a,

@@ -82,7 +82,9 @@ async def test_a_service_export_is_published_per_node_for_tcp_udp_ipv4_and_ipv6(
     await hub.no_companion(name)
 
 
-async def test_a_global_service_with_a_backend_uses_the_backends_selector(hub, edge, name):
+async def test_the_companion_of_a_service_with_a_backend_uses_the_backends_selector(
+    hub, edge, name
+):
     await join(edge.api, name)
     await hub.deploy(name, annotations={"replicator.dev/backend": f"{name}-pods"}, selector=None)
     await hub.deploy(f"{name}-pods", affinity="")
@@ -108,7 +110,9 @@ async def test_moving_the_only_pod_to_another_node_always_leaves_a_ready_endpoin
     assert all("rs" in state.values() for state in seen), seen
 
 
-async def test_node_ports_survive_edits_tampering_and_deletion(hub, edge, name):
+async def test_a_companion_keeps_its_node_ports_through_edits_tampering_and_deletion(
+    hub, edge, name
+):
     path, first = f"{SERVICES}/{node_companion_name(name)}", await offer(hub, edge, name)
     edit = {"ports": [DNS, HTTP | {"port": 81}], "sessionAffinity": "ClientIP"}
     await hub.api.patch(f"{SERVICES}/{name}", {"spec": edit})
@@ -135,7 +139,7 @@ async def test_node_ports_survive_edits_tampering_and_deletion(hub, edge, name):
     await edge.imports(name, {N1: "rs"}, {"http": ports["http"]})
 
 
-async def test_a_companion_follows_a_change_of_ip_families(hub, name):
+async def test_a_companion_takes_its_services_new_ip_families_and_keeps_its_node_ports(hub, name):
     await hub.deploy(name)
     ports = node_ports(await hub.companion(name))
     for policy, families in ("RequireDualStack", ["IPv4", "IPv6"]), ("SingleStack", ["IPv4"]):
@@ -188,7 +192,7 @@ async def test_a_public_node_keeps_existing_companions_and_blocks_new_ones(hub, 
     await hub.companion(f"{name}-2")
 
 
-async def test_the_node_annotation_overrides_the_address(hub, edge, name):
+async def test_a_nodes_address_annotation_replaces_its_exported_address(hub, edge, name):
     async def annotate(value):
         metadata = {"annotations": {"replicator.dev/address": value}}
         await hub.api.patch(f"{NODES}/n1", {"metadata": metadata})
@@ -205,7 +209,9 @@ async def test_the_node_annotation_overrides_the_address(hub, edge, name):
     await edge.imports(name, {N1: "rs"})
 
 
-async def test_a_headless_service_is_not_exported_and_gets_an_event(hub, edge, name):
+async def test_a_headless_service_is_not_exported_through_node_ports_and_gets_an_event(
+    hub, edge, name
+):
     await join(edge.api, name)
     await hub.deploy(name, clusterIP="None")
     await hub.run_pod(f"{name}-0", name, "n1", "10.244.1.1")
@@ -322,7 +328,9 @@ async def test_the_chart_grants_nodes_and_service_writes_only_where_needed(value
 
 @pytest.mark.slow
 @pytest.mark.timeout(300)
-async def test_switching_the_mode_both_ways_always_leaves_a_ready_endpoint(hub, edge, name):
+async def test_switching_between_pod_and_node_addresses_always_leaves_a_ready_endpoint(
+    hub, edge, name
+):
     await hub.restart(advertise="pods")
     await join(edge.api, name)
     await join(edge.api, node_companion_name(name))

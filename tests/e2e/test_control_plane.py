@@ -34,7 +34,9 @@ pytestmark = [
 ]
 
 
-async def test_three_control_planes_are_separate(planes: Planes, name: str) -> None:
+async def test_a_service_created_in_one_control_plane_is_absent_from_the_others(
+    planes: Planes, name: str
+) -> None:
     await planes["a"].admin.create(SERVICES, service(name))
 
     created = await planes["a"].admin.get(f"{SERVICES}/{name}")

@@ -90,7 +90,9 @@ async def fail_over_without_a_replica(folder):
         return await pair.metrics(TARGET)
 
 
-def test_failover_survives_the_silent_death_of_an_api_server(programs, tmp_path, request):
+def test_failover_writes_avoid_connections_to_a_silently_dead_api_server(
+    programs, tmp_path, request
+):
     if os.environ.get(INSIDE):
         metrics = asyncio.run(fail_over_without_a_replica(tmp_path))
         assert metrics['replicator_watch_errors_total{reason="broken_stream"}'] >= 2

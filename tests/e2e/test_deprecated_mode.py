@@ -14,7 +14,9 @@ from .multicluster import RBAC
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(600, func_only=True)]
 
 
-async def test_slices_are_written_without_crds_or_a_local_service(programs, tmp_path):
+async def test_endpointslices_mode_writes_slices_without_crds_or_a_local_service(
+    programs, tmp_path
+):
     async with AsyncExitStack() as stack:
         admins, kubeconfigs = {}, {}
         for index, name in enumerate(("east", "west")):

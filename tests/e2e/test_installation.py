@@ -130,7 +130,7 @@ def test_join_leaves_no_private_key_in_an_annotation(name, tmp_path):
     assert not any(secret["metadata"].get("annotations") for secret in secrets)
 
 
-def test_following_the_coredns_advice_clears_it():
+def test_doctors_coredns_findings_clear_once_their_fixes_are_applied():
     kubectl("create --filename deploy/chart/files/crds")
     crd_state()
     cart = {"apiVersion": "multicluster.x-k8s.io/v1beta1", "kind": "ServiceImport"}
@@ -150,7 +150,7 @@ def test_following_the_coredns_advice_clears_it():
     assert list(check_cluster(None)) == []
 
 
-def test_join_and_doctor_read_the_pod_cidrs_of_nodes(name, tmp_path, capsys):
+def test_join_and_doctor_report_overlaps_with_the_pod_cidrs_of_nodes(name, tmp_path, capsys):
     spec = {"podCIDRs": ["10.244.0.0/24", "fd00:10:244::/64"]}
     node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}, "spec": spec}
     kubectl("create --filename=-", node)

@@ -139,7 +139,9 @@ class LeaderTestbed(XdsTestbed):
 
 
 @isolated
-async def test_a_standby_fails_over_when_the_leader_dies_with_a_region(tmp_path, programs):
+async def test_a_standby_moves_traffic_when_the_leader_dies_as_a_remote_region_goes_dark(
+    tmp_path, programs
+):
     async with LeaderTestbed(tmp_path) as east:
         await east.begin(programs)
         await east.start_pair()
@@ -153,7 +155,9 @@ async def test_a_standby_fails_over_when_the_leader_dies_with_a_region(tmp_path,
 
 
 @isolated
-async def test_a_standby_fails_over_when_the_leader_freezes_as_the_pods_die(tmp_path, programs):
+async def test_a_standby_moves_traffic_when_the_leader_freezes_as_the_local_pods_die(
+    tmp_path, programs
+):
     async with LeaderTestbed(tmp_path) as east:
         await east.begin(programs, affinity="local")
         await east.start_pair()

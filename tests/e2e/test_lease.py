@@ -79,7 +79,9 @@ async def test_a_lease_changes_by_compare_and_swap_only(planes: Planes, agent_ac
         await other.write(LeaseClaim("other", 2, 15.0), taken)
 
 
-async def test_the_contact_of_an_earlier_holder_is_ignored(planes: Planes, agent_account: str):
+async def test_the_leader_annotation_on_a_lease_is_ignored_if_outdated_or_malformed(
+    planes: Planes, agent_account: str
+):
     """Version 1.1 preserves the annotation when it acquires the Lease."""
     assert agent_account == "/".join(ACCOUNT)
     admin, path = planes["a"].admin, f"{LEASES}/replicator-other"

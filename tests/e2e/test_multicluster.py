@@ -94,7 +94,7 @@ async def test_an_import_merges_two_exporters_and_is_deleted_with_the_last(
 
 
 @pytest.mark.covers("K7")
-async def test_a_port_conflict_is_reported_on_both_exports_and_spares_the_older(
+async def test_a_port_conflict_is_reported_on_both_exports_and_keeps_the_older_ones_slices(
     mcs: MulticlusterMesh, name: str
 ) -> None:
     await mcs.offer("east", name, {"10.3.3.1": True})
@@ -179,7 +179,7 @@ async def test_an_import_is_written_once_its_namespace_exists(
     await mcs.expect_import("west", name, {"east"}, namespace=name, seconds=REMOVED_SECONDS)
 
 
-async def test_exports_work_in_a_namespace_that_was_deleted_and_recreated(
+async def test_an_export_is_imported_again_after_its_namespace_is_deleted_and_recreated(
     mcs: MulticlusterMesh, name: str
 ) -> None:
     for plane in mcs.planes.values():

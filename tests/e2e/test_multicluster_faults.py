@@ -59,7 +59,7 @@ async def test_restarting_all_agents_rewrites_no_import_object(
 
 
 @pytest.mark.covers("K13")
-async def test_agents_restarted_twice_while_cut_off_delete_nothing(
+async def test_an_agent_restarted_twice_without_peers_deletes_no_import_object(
     mcs: MulticlusterMesh, name: str
 ) -> None:
     await mcs.offer("east", name, {"10.3.21.1": True})

@@ -77,7 +77,7 @@ async def test_an_idle_system_writes_nothing(mcs: MulticlusterMesh, name: str) -
         assert len(written) <= len(mcs.others(cluster))
 
 
-async def test_each_change_makes_the_writes_it_needs_and_no_more(
+async def test_exporting_changing_and_unexporting_a_service_make_only_the_necessary_writes(
     mcs: MulticlusterMesh, name: str
 ) -> None:
     marks = await mcs.marks()

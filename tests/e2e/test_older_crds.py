@@ -54,7 +54,7 @@ def finished(imports):
 @pytest.mark.parametrize(
     ("release", "version"), [("0.1.0", "v1alpha1"), ("0.4.1", "v1alpha1"), ("0.5.0", "v1beta1")]
 )
-async def test_imports_are_written_once_in_the_served_version(
+async def test_imports_use_the_served_crd_version_and_are_not_rewritten_on_endpoint_changes(
     plane, name, run_folder, release, version
 ):
     api = plane.admin

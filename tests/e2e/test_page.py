@@ -38,7 +38,7 @@ async def five_regions(tmp_path: Path) -> AsyncIterator[World]:
         await found.stop()
 
 
-async def test_the_page_shows_changes_and_a_partition_live(
+async def test_the_status_page_shows_changes_and_a_partition_without_a_reload(
     five_regions: World, tmp_path: Path
 ) -> None:
     async with browsing(tmp_path / "browser") as tab:
@@ -111,7 +111,7 @@ async def test_the_page_renders_only_the_visible_rows_of_ten_thousand_services(
             assert tab.errors == []
 
 
-async def test_unreachable_zone_is_named_as_text_on_the_map_and_in_the_table(
+async def test_the_status_page_names_an_unreachable_zone_as_plain_text_in_map_and_table(
     tmp_path: Path,
 ) -> None:
     views = FakeViews()
@@ -130,7 +130,9 @@ async def test_unreachable_zone_is_named_as_text_on_the_map_and_in_the_table(
             assert tab.errors == []
 
 
-async def test_a_drain_that_moves_no_traffic_marks_the_headline_and_the_map(tmp_path: Path) -> None:
+async def test_the_status_page_shows_a_drain_that_moves_no_traffic_in_headline_and_map(
+    tmp_path: Path,
+) -> None:
     views = FakeViews()
     views.service_rows = [{"namespace": "shop", "service": "cart", "clusters": []}]
     drain = shown(decision("drain", Subject("fjord"), "drained", reason="<b id=no>x</b>"))

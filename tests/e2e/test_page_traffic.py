@@ -58,7 +58,7 @@ async def demo(tmp_path):
         await world.stop()
 
 
-async def test_map_follows_the_demo_through_a_failover(demo, tmp_path):
+async def test_the_status_page_map_shows_where_traffic_goes_after_each_demo_fault(demo, tmp_path):
     async with browsing(tmp_path / "browser") as tab:
         await tab.open(f"http://{demo.address(VIRGINIA)}/")
         await map_shows(tab, VIRGINIA, "active", *["active"] * 3)
@@ -108,7 +108,7 @@ def route(output, state):
     return about | {"outcome": "normal", "clusters": [part | {"fallback": 0, "zones": zones}]}
 
 
-async def test_traffic_view_switches_outputs_keeps_text_as_text_and_reports_errors(tmp_path):
+async def test_the_traffic_view_switches_outputs_escapes_markup_and_shows_query_errors(tmp_path):
     def refuse(*_):
         raise RefusedError(MARKUP, cure="retry")
 

@@ -114,7 +114,9 @@ async def test_one_change_is_one_write_in_each_other_cluster(mesh: Mesh, name: s
     assert await mesh.writes_since(marks, "a") == []
 
 
-async def test_two_clusters_endpoints_for_one_service_stay_separate(mesh: Mesh, name: str) -> None:
+async def test_deleting_one_clusters_endpoints_of_a_service_keeps_those_of_another(
+    mesh: Mesh, name: str
+) -> None:
     await offer(mesh.planes["a"].admin, name, {"10.1.5.1": True})
     await offer(mesh.planes["b"].admin, name, {"10.2.5.1": True})
     await mesh.expect("c", name, {"10.1.5.1": True}, source="a")

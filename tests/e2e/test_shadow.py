@@ -51,7 +51,7 @@ class ShadowClient:
                 await asyncio.sleep(0.1)
 
 
-async def test_a_shadow_reports_only_real_differences_and_writes_nothing(
+async def test_shadow_mode_reports_only_real_differences_and_writes_nothing(
     mcs: MulticlusterMesh, run_folder: Path, name: str
 ) -> None:
     planes = {cluster: mcs.planes[cluster] for cluster in ("east", "west")}

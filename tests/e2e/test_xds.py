@@ -70,7 +70,9 @@ async def east_on_kubernetes(env, programs):
 
 
 @isolated
-async def test_clients_follow_weights_a_drain_and_a_leader_change(tmp_path, envoy, programs):
+async def test_xds_clients_obey_weights_and_a_drain_across_a_leader_change(
+    tmp_path, envoy, programs
+):
     async with XdsTestbed(tmp_path) as env:
         settings = await east_on_kubernetes(env, programs)
         leader, *_ = await asyncio.gather(
@@ -111,7 +113,9 @@ async def test_clients_follow_weights_a_drain_and_a_leader_change(tmp_path, envo
 
 
 @isolated
-async def test_rest_eds_follows_a_drain_and_no_client_is_emptied_by_a_restart(tmp_path, envoy):
+async def test_rest_eds_obeys_a_drain_and_xds_clients_keep_endpoints_across_an_agent_restart(
+    tmp_path, envoy
+):
     async with XdsTestbed(tmp_path) as env:
         east, west, _ = await asyncio.gather(
             env.agent("east", EAST), env.agent("west", WEST), env.backends()
@@ -171,7 +175,7 @@ def health_checked(directory, port, name, eds_config):
 
 
 @isolated
-async def test_envoy_with_active_health_checks_follows_a_drain(tmp_path, envoy):
+async def test_envoy_with_active_health_checks_stops_using_a_drained_cluster(tmp_path, envoy):
     async with XdsTestbed(tmp_path) as env:
         await asyncio.gather(env.agent("east", EAST), env.agent("west", WEST), env.backends())
         await until(lambda: has_routes(EAST))

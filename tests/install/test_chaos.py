@@ -43,7 +43,7 @@ def chaos(clusters: Installed, folder: Path, *faults: dict[str, Any]) -> Any:
     return json.loads(done.stdout)
 
 
-async def test_nothing_is_lost_while_agents_and_api_servers_are_down_or_slow(
+async def test_chaos_loses_no_change_while_agents_and_api_servers_are_down_or_slow(
     regions: Installed, tmp_path: Path
 ) -> None:
     server = str(regions["west"].api_server_pid())

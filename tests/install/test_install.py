@@ -62,7 +62,7 @@ async def test_killing_the_leader_keeps_the_imported_slices_and_replication_resu
     assert imported_endpoints(east).keys() == before.keys()
 
 
-async def test_no_route_leads_out_of_the_clusters(regions: Installed) -> None:
+async def test_the_test_clusters_have_no_network_route_to_the_outside(regions: Installed) -> None:
     """Every gateway is the hub or a node.  Only routing tables are read; nothing is sent."""
     east, addresses = regions["east"], [node for one in regions.values() for node in one.nodes]
     gateways = {None, east.addresses.hub, *(one.node for one in addresses)}

@@ -84,7 +84,7 @@ def test_an_import_fails_over_while_the_leader_is_frozen(traffic, east):
     assert before.holder != successor == east.leadership().holder
 
 
-def test_a_new_leader_completes_a_failover(traffic, east, north):
+def test_traffic_leaves_a_region_that_goes_dark_as_the_local_leader_dies(traffic, east, north):
     leader = east.leader()
     with scenarios.region_goes_dark_as_leader_dies(east, north):
         traffic.settles(WITHOUT_NORTH)
@@ -94,7 +94,9 @@ def test_a_new_leader_completes_a_failover(traffic, east, north):
 
 
 @pytest.mark.parametrize("delay", [3, 10])
-def test_the_leader_stays_and_fails_over_while_a_webhook_hangs(traffic, east, north, delay):
+def test_the_leader_keeps_its_lease_and_leaves_a_dark_region_while_a_webhook_hangs(
+    traffic, east, north, delay
+):
     before = east.leadership()
     with scenarios.region_goes_dark_with_slow_writes(east, north, delay):
         traffic.settles(WITHOUT_NORTH, within=60)

@@ -157,7 +157,9 @@ def test_envoy_reaches_all_clusters_and_leaves_a_dark_region(east, north):
             envoy.settles({xds.NAME: WITHOUT_NORTH["spread"]})
 
 
-def test_doctor_rejects_pod_addresses_and_the_switch_to_nodes_repairs_them(traffic, deployed, east):
+def test_doctor_reports_advertised_pod_addresses_and_advertising_nodes_restores_traffic(
+    traffic, deployed, east
+):
     clusters = deployed.values()
     try:
         in_parallel(lambda one: one.install("--set=config.source.advertise=pods"), clusters)

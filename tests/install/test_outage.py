@@ -38,7 +38,9 @@ def test_traffic_leaves_a_dark_region_and_returns_with_it(traffic, north):
 
 
 @pytest.mark.parametrize("fault", [outages.pod_network_cut, outages.one_way_loss])
-def test_a_broken_path_is_avoided_and_reported(traffic, east, north, fault):
+def test_traffic_avoids_an_unreachable_cluster_and_doctor_and_explain_report_it(
+    traffic, east, north, fault
+):
     with fault(north):
         fails_over(traffic)
         with traffic.stays(WITHOUT_NORTH):
@@ -114,7 +116,7 @@ def test_probes_that_are_blocked_from_the_start_move_no_traffic(traffic, east, n
         assert "has accepted a probe" in east.replicator("doctor", statuses=(0, 1))
 
 
-def test_a_flapping_path_fails_over_once(traffic, north):
+def test_traffic_does_not_return_to_a_cluster_while_its_path_flaps(traffic, north):
     with outages.pod_network_cut(north):
         fails_over(traffic)
     with traffic.stays(WITHOUT_NORTH):
@@ -132,7 +134,9 @@ def test_an_isolated_cluster_uses_its_own_pods_and_fails_open_without_any(traffi
         assert east.kubectl(SCOPE, "get", *slices, ready).split() == ["true"] * 4
 
 
-def test_a_failover_waits_for_the_local_api_server_and_then_outlasts_it(traffic, east, north):
+def test_a_failover_needs_the_local_api_server_but_persists_through_its_next_outage(
+    traffic, east, north
+):
     with ExitStack() as stack:
         with outages.api_server_down(east):
             stack.enter_context(outages.dark(north))

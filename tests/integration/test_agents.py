@@ -277,7 +277,7 @@ async def test_a_stale_cluster_is_written_not_ready_and_restored_when_it_returns
 
 
 @pytest.mark.covers("M10")
-async def test_an_empty_cluster_returning_from_stale_keeps_its_slices_until_release(
+async def test_a_stale_cluster_that_returns_empty_keeps_its_slices_until_they_are_released(
     agents: AgentHarness,
 ) -> None:
     agents.settings = {"stale": {"after": "3s"}, "guard": {"fresh_for": "10m"}}
@@ -570,7 +570,7 @@ async def test_a_decision_that_cannot_be_stored_is_an_error_and_applies_later(
     await agents.until(lambda: agents["tundra"].agent.replica.decisions.forgotten("mesa"))
 
 
-async def test_a_decision_before_the_first_head_is_reported_as_unpublished(
+async def test_a_decision_made_before_the_agent_first_publishes_is_reported_as_unpublished(
     agents: AgentHarness,
 ) -> None:
     fjord = await agents.start("fjord")

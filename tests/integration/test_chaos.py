@@ -17,7 +17,7 @@ faults:
 
 
 @pytest.mark.slow
-def test_a_kill_fault_passes_without_loss_and_writes_all_reports(
+def test_chaos_passes_an_agent_kill_without_loss_and_writes_all_report_formats(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     script = tmp_path / "kill.yaml"
@@ -44,7 +44,9 @@ def test_a_kill_fault_passes_without_loss_and_writes_all_reports(
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("probes", [True, False])
-def test_the_routing_verdict_passes_only_with_probes(tmp_path, capsys, monkeypatch, probes):
+def test_chaos_observes_a_failover_and_passes_only_when_probes_are_enabled(
+    tmp_path, capsys, monkeypatch, probes
+):
     if not probes:
         config = Victims.config
         off = {"probes": {"enabled": False}}

@@ -159,7 +159,9 @@ async def test_only_a_misspelled_service_gets_a_suggestion(agents, cli):
     assert elsewhere.error.endswith("name a cluster that has it: mesa (unknown_service)")
 
 
-async def test_impact_groups_equal_rows(agents, cli):
+async def test_impact_groups_services_with_the_same_outcome_except_in_wide_and_json_output(
+    agents, cli
+):
     for number, cluster in enumerate(CLUSTERS):
         addresses = f"10.2{number}.2.4", f"10.2{number}.2.5"
         pay = manifest(*addresses, name="pay-1", service="pay")

@@ -61,7 +61,7 @@ async def test_unreachable_cluster_is_reported_until_it_recovers(tmp_path, capsy
 
 
 @in_virtual_time
-async def test_unreachable_zone_is_named_until_it_recovers(tmp_path, capsys):
+async def test_doctor_and_status_report_an_unreachable_zone_until_it_recovers(tmp_path, capsys):
     async with two_clusters(tmp_path) as agents:
         views = agents["fjord-a"].views
         await faults.zone_cut(agents)
@@ -85,7 +85,9 @@ async def test_unreachable_zone_is_named_until_it_recovers(tmp_path, capsys):
 
 
 @in_virtual_time
-async def test_unverified_cluster_is_reported_without_failing(tmp_path, capsys):
+async def test_doctor_warns_but_exits_0_when_probes_are_off_or_have_never_succeeded(
+    tmp_path, capsys
+):
     async with two_clusters(tmp_path) as agents:
         await agents.clock.sleep(5)
         disabled = await run_cli(agents, capsys, "doctor")
@@ -124,7 +126,7 @@ async def test_traffic_to_a_silent_cluster_is_reported_even_after_state_loss(tmp
 
 
 @in_virtual_time
-async def test_stale_failover_is_dated_when_the_policy_took_effect(tmp_path):
+async def test_status_dates_a_failover_from_a_stale_cluster_from_when_it_became_stale(tmp_path):
     async with two_clusters(tmp_path, stale={"policy": "not-ready", "after": "10s"}) as agents:
         await agents.kill("mesa-a")
         killed = agents.clock.wall_ns()
@@ -134,7 +136,7 @@ async def test_stale_failover_is_dated_when_the_policy_took_effect(tmp_path):
         assert 7e9 < int(group["since"]) - killed < 12e9
 
 
-async def test_drain_is_a_notice_dated_by_its_decision(agents):
+async def test_status_reports_a_drain_as_a_notice_with_the_time_of_the_decision(agents):
     agents.export("fjord", "10.20.1.1")
     await agents.start_all()
     await agents.wait_replicated("fjord", "10.20.1.1")
@@ -147,7 +149,7 @@ async def test_drain_is_a_notice_dated_by_its_decision(agents):
 
 
 @in_virtual_time
-async def test_report_is_bounded_and_keeps_rare_warnings(tmp_path):
+async def test_status_truncates_thousands_of_affected_services_and_keeps_a_rare_warning(tmp_path):
     async with two_clusters(tmp_path) as agents:
         parts = agents["fjord-a"]
         planning = parts.local.imports.planning

@@ -44,7 +44,9 @@ def effects(done):
     return [(row["service"], row["clients_in"], row["effect"], *row["after"]) for row in rows]
 
 
-async def test_predictions_cover_every_reachable_cluster_and_change_nothing(agents, cli):
+async def test_impact_and_drain_dry_run_cover_every_reachable_cluster_and_change_nothing(
+    agents, cli
+):
     moved = [("cart", name, "moved", "tundra") for name in ("mesa", "tundra")]
     outage = await cli("impact", "fjord", "-o", "json")
     assert (outage.status, outage.document["lost"]) == (1, ["shop/pay"])
@@ -73,7 +75,7 @@ async def test_predictions_cover_every_reachable_cluster_and_change_nothing(agen
 
 @pytest.mark.parametrize("command", ["drain fjord", "weight fjord 50"])
 @pytest.mark.parametrize("pending", [[3, 1, 0], [3, 2, 2]], ids=["finished", "stalled"])
-async def test_a_decision_is_checked_only_after_its_writes_stop_advancing(
+async def test_the_cli_checks_a_decisions_effect_only_after_pending_writes_stop_decreasing(
     agents, cli, monkeypatch, command, pending
 ):
     left, seen, views = list(pending), [], drain_views.DrainViews
@@ -119,7 +121,7 @@ async def test_an_evacuation_lasts_only_as_long_as_its_drain(agents, cli):
     assert not any(row["in_force"] for row in agents["fjord"].views.operations.history())
 
 
-async def test_waiting_fails_and_names_a_cluster_that_cannot_write(agents, cli, monkeypatch):
+async def test_drain_wait_fails_and_names_a_cluster_that_cannot_write(agents, cli, monkeypatch):
     async def reject(_):
         raise WriteError("denied by policy", retryable=False)
 
@@ -147,7 +149,7 @@ async def test_a_weight_that_rounds_up_to_all_endpoints_is_noted(cli):
     assert (done.status, "shop/cart in mesa: the weight rounds up" in done.err) == (0, True)
 
 
-async def test_waiting_outlasts_a_failure_of_the_agent_that_relays_the_queries(cli, monkeypatch):
+async def test_drain_wait_retries_failed_progress_queries_and_succeeds(cli, monkeypatch):
     progress, failures = drain_views.DrainViews.progress, [UnreachableError("restarting")] * 3
 
     def flaky(*arguments):

@@ -34,7 +34,9 @@ def allow_probes(agents):
 
 
 @in_virtual_time
-async def test_results_are_printed_and_a_failure_exits_1(tmp_path, capsys, dialed):
+async def test_explain_probe_prints_each_result_and_exits_1_if_a_connection_fails(
+    tmp_path, capsys, dialed
+):
     async with two_clusters(tmp_path) as agents:
         allow_probes(agents)
         assert ((await run_cli(agents, capsys, *PROBE[:2])).status, dialed) == (0, [])
@@ -52,7 +54,9 @@ async def test_results_are_printed_and_a_failure_exits_1(tmp_path, capsys, diale
 
 
 @in_virtual_time
-async def test_run_without_a_connection_is_an_error(tmp_path, capsys, dialed):
+async def test_explain_probe_fails_with_the_reason_when_nothing_can_be_probed(
+    tmp_path, capsys, dialed
+):
     async with two_clusters(tmp_path, networks={"*": ["10.20.0.0/16", "10.40.0.0/16"]}) as agents:
         off = await run_cli(agents, capsys, *PROBE)
         assert (off.status, off.error[:18]) == (1, "nothing was probed")
@@ -92,7 +96,7 @@ async def test_browsers_peers_and_invalid_bodies_trigger_no_probe(tmp_path, dial
         assert (status, dialed) == (403, [])
 
 
-def test_agent_without_the_route_is_reported_as_outdated():
+def test_explain_probe_reports_an_agent_without_the_probe_api_as_outdated():
     body = b'{"error": {"code": "not_found", "message": "path not found", "cure": ""}}'
     with (
         answering(response("404 Not Found", body)) as client,

@@ -166,7 +166,9 @@ async def test_an_outdated_checkpoint_does_not_undo_a_failover(harness, tmp_path
 
 @pytest.mark.parametrize("change", [{"enabled": False}, {"exclude": ("fjord", "fjrod")}])
 @in_virtual_time
-async def test_turning_probes_off_discards_the_verdict(harness, tmp_path, change):
+async def test_turning_probes_off_discards_the_unreachable_verdict_and_restores_endpoints(
+    harness, tmp_path, change
+):
     async with harness.running(tmp_path) as agents:
         harness.dark = True
         await asyncio.sleep(3)
@@ -178,7 +180,7 @@ async def test_turning_probes_off_discards_the_verdict(harness, tmp_path, change
 
 
 @in_virtual_time
-async def test_staleness_survives_the_loss_of_all_agents(harness, tmp_path):
+async def test_a_stale_cluster_stays_not_ready_after_the_loss_of_all_agents(harness, tmp_path):
     async with harness.running(tmp_path, stale={"policy": "not-ready", "after": "10s"}) as agents:
         await agents.kill("fjord-a")
         await asyncio.sleep(15)
@@ -221,7 +223,9 @@ async def test_a_checkpoint_read_failure_does_not_undo_a_drain(harness, tmp_path
     ],
 )
 @in_virtual_time
-async def test_drain_applies_without_a_checkpoint(harness, tmp_path, fault, code):
+async def test_a_drain_applies_while_the_checkpoint_is_unusable_and_is_stored_later(
+    harness, tmp_path, fault, code
+):
     vars(harness).update(fault)
     async with harness.running(tmp_path):
         assert not (await harness.decide("drain", "drained"))["durable"]

@@ -189,7 +189,7 @@ async def test_failover_and_failback_each_cost_one_write_per_slice() -> None:
         assert (here.due(), await here.reconcile_twice()) == ([], [])
 
 
-async def test_retained_remote_endpoints_still_fail_over_and_back() -> None:
+async def test_remote_endpoints_kept_during_an_incomplete_sync_still_fail_over_and_back() -> None:
     async with importing_cluster(cart(), "10.1.0.1") as here:
         here.view = {"mesa": [Endpoint("10.2.0.1", (HTTP,))]}
         await here.reconcile_twice()

@@ -37,7 +37,7 @@ async def test_reserved_pod_ranges_are_imported_only_where_networks_lists_them(a
 
 
 @pytest.mark.parametrize("form", ["key", "certificate", "short certificate"])
-async def test_every_displayed_form_of_a_key_id_revokes(agents, form):
+async def test_a_key_can_be_revoked_by_its_key_id_or_its_certificate_fingerprint(agents, form):
     agents.export("mesa", "10.1.0.1")
     await agents.start_all()
     await agents.wait_replicated("mesa", "10.1.0.1")

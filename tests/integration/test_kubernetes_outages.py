@@ -15,7 +15,7 @@ from tests.integration.scripted_api import eventually
 from tests.support.clock import FakeClock
 
 
-async def test_retry_now_ends_the_backoff_and_resets_it() -> None:
+async def test_retry_now_retries_a_failed_watch_at_once_and_resets_the_backoff() -> None:
     async with running_backend("endpointslices") as backend:
         await backend.listed("4100")
         for _ in range(8):
@@ -93,7 +93,7 @@ async def test_a_write_that_a_proxy_did_not_forward_is_retried_on_a_new_connecti
         assert "proxy" in caught.value.cure or "redirect" in caught.value.cure
 
 
-async def test_a_checkpoint_write_outlasts_two_slow_webhooks() -> None:
+async def test_a_checkpoint_write_succeeds_when_the_response_takes_21_seconds() -> None:
     async with running_backend(run=False) as backend:
         backend.api.answerer = None
         write = asyncio.create_task(backend.cluster.config_map("shop", "state").write({"a": b"b"}))

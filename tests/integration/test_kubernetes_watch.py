@@ -305,7 +305,7 @@ async def test_a_reconnect_does_not_read_stale_state_from_a_lagging_server() -> 
 
 @pytest.mark.covers("EC10")
 @pytest.mark.parametrize("version", ["1001", "1150"], ids=["another", "given_twice"])
-async def test_the_audit_detects_and_logs_a_rewound_resource_version(version: str) -> None:
+async def test_a_periodic_list_detects_and_logs_a_rewound_resource_version(version: str) -> None:
     async with running_backend("endpointslices") as kube:
         await kube.listed("1200", cart_slice("1150", A))
         listed = kube.clock.monotonic()
@@ -345,7 +345,7 @@ async def test_two_resource_version_too_large_errors_cause_a_relist() -> None:
         assert kube.counter("watch_history_rewound_total") == 1
 
 
-async def test_an_audit_of_a_changing_collection_reports_no_rewind() -> None:
+async def test_a_periodic_list_during_changes_reports_no_rewound_resource_version() -> None:
     async with running_backend("endpointslices") as kube:
         await kube.listed("1200", cart_slice("1150", A))
         stream = await kube.watched("1200")
@@ -407,7 +407,7 @@ async def test_dropped_watch_requests_back_off_without_a_relist() -> None:
 
 
 @pytest.mark.covers("EC13")
-async def test_only_one_list_is_in_flight() -> None:
+async def test_initial_lists_of_different_resources_are_sent_one_at_a_time() -> None:
     async with running_backend("endpointslices", "services", "namespaces", "endpoints") as kube:
         lists = 0
         while lists < 4:

@@ -235,7 +235,7 @@ async def test_writes_to_a_terminating_namespace_wait_until_it_is_recreated() ->
         assert await write(backend, "10.9.0.1", key=late) == 1
 
 
-async def test_namespace_terminating_is_retryable_until_the_watch_confirms_it() -> None:
+async def test_a_namespace_terminating_error_is_retryable_until_the_watch_confirms_it() -> None:
     async with running_backend("namespaces") as backend:
         exchange = await backend.api.next()
         shop = {"metadata": {"name": "shop", "uid": "n1", "resourceVersion": "5"}}
@@ -323,7 +323,7 @@ async def test_a_forbidden_write_names_the_missing_rbac_verb() -> None:
         assert "the verb create on endpointslices" in raised.value.cure
 
 
-async def test_a_failed_read_after_already_exists_is_reported() -> None:
+async def test_a_failed_read_after_a_409_already_exists_raises_a_write_error() -> None:
     async with running_backend() as backend:
         await backend.cluster.wait_synced()
         (create,) = planned(backend, "10.9.0.1")
@@ -362,7 +362,7 @@ async def test_the_cluster_uid_needs_no_request_once_namespaces_are_synced() -> 
         (404, "api_not_found", "point the kubeconfig at a Kubernetes API server"),
     ],
 )
-async def test_a_rejected_uid_read_reports_its_code_and_fix(
+async def test_a_rejected_read_of_the_cluster_uid_raises_an_error_with_a_code_and_a_fix(
     status: int, code: str, cure: str
 ) -> None:
     async with running_backend(run=False) as backend:

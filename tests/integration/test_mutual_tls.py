@@ -282,7 +282,9 @@ async def test_malformed_http_returns_400_and_the_listener_keeps_serving(
     await harness.dial(listener, harness.live("fjord"))
 
 
-async def test_a_rejection_carries_retry_after(harness: TlsHarness) -> None:
+async def test_a_busy_listener_answers_429_with_retry_after_and_the_dialer_reads_it(
+    harness: TlsHarness,
+) -> None:
     busy = Refusal(429, "busy", "too much to do", "wait", retry_after=2.5)
     listener = await harness.listen(admit=lambda _: busy)
     answer = await harness.ask(listener, request())
@@ -292,7 +294,9 @@ async def test_a_rejection_carries_retry_after(harness: TlsHarness) -> None:
     assert (caught.value.status, caught.value.retry_after) == (429, 3.0)
 
 
-async def test_draining_answers_503_with_connection_close(harness: TlsHarness) -> None:
+async def test_a_listener_that_is_shutting_down_answers_503_with_connection_close(
+    harness: TlsHarness,
+) -> None:
     listener = await harness.listen()
     listener.drain()
     answer = await harness.ask(listener, request())

@@ -146,7 +146,7 @@ async def seen_by(clusters: TwoClusters, listening: str, dialling: str) -> bytes
 
 
 @pytest.mark.covers("P39")
-async def test_a_link_is_trusted_until_it_expires_or_its_ca_leaves_the_bundle(
+async def test_a_link_is_trusted_until_its_certificate_expires_or_its_ca_leaves_the_bundle(
     clusters: TwoClusters, ca: Authority
 ) -> None:
     link, other = await clusters.dial("fjord", "mesa"), authority()
@@ -283,7 +283,7 @@ async def test_ca_rotation_fails_no_handshake_in_any_file_order(
 
 
 @pytest.mark.covers("EC62")
-async def test_an_expired_ca_in_the_bundle_is_harmless(
+async def test_peers_connect_despite_an_additional_expired_ca_in_the_bundle(
     clusters: TwoClusters, ca: Authority
 ) -> None:
     ended = changed_authority(authority(), start=soon(-48), end=soon(-24))
@@ -349,7 +349,9 @@ def test_startup_fails_with_an_untrusted_or_mismatched_certificate(tmp_path: Pat
         LiveTls(tls_files(tmp_path), PeerIdentity("other", "fjord"), now)
 
 
-def test_the_expiry_problem_distinguishes_expires_from_expired(tmp_path: Path) -> None:
+def test_the_certificate_warning_says_expires_before_the_expiry_and_expired_after(
+    tmp_path: Path,
+) -> None:
     ca, times = authority(), [now()]
     write(tmp_path, pair(ca, "fjord"), [ca.certificate])
     live = LiveTls(tls_files(tmp_path), identity("fjord"), lambda: times[-1])

@@ -39,7 +39,7 @@ async def agents(tmp_path: Path) -> AsyncIterator[ShadowClusterset]:
         await made.stop()
 
 
-async def test_shadow_mode_agrees_and_then_reports_an_edited_slice(
+async def test_shadow_mode_reports_no_difference_until_a_slice_is_edited_and_repairs_nothing(
     agents: ShadowClusterset,
 ) -> None:
     agents.export("fjord", "10.20.1.4", "10.20.1.5")
@@ -71,7 +71,7 @@ async def test_shadow_mode_agrees_and_then_reports_an_edited_slice(
     assert agents.file_versions("mesa") == changed, "shadow mode repairs nothing"
 
 
-async def test_listing_differences_costs_a_bounded_number_of_calls_per_row(
+async def test_listing_shadow_differences_takes_under_100_function_calls_per_row(
     agents: ShadowClusterset,
 ) -> None:
     """Other clusters can request the whole list."""
@@ -102,7 +102,9 @@ async def test_a_canary_namespace_is_written_in_shadow_mode(agents: ShadowCluste
     assert (status["services"], status["canary"]) == (0, ["sh*"])
 
 
-async def test_a_canary_with_failing_writes_reverts_to_comparison(agents: ShadowClusterset) -> None:
+async def test_a_canary_namespace_with_failing_writes_returns_to_shadow_mode(
+    agents: ShadowClusterset,
+) -> None:
     agents.canary = ("shop",)
     target = agents.folder / "mesa" / "target"
     target.mkdir(parents=True)

@@ -68,7 +68,9 @@ async def test_a_killed_peer_is_reported_within_three_seconds(tmp_path: Path) ->
 
 
 @in_virtual_time
-async def test_a_broken_source_file_is_one_finding(tmp_path: Path) -> None:
+async def test_invalid_yaml_in_a_source_file_yields_one_finding_with_file_and_line(
+    tmp_path: Path,
+) -> None:
     async with AgentHarness(tmp_path, WITH_STANDBY) as agents:
         await agents.start_all(*NAMES)
         broken = tmp_path / "fjord" / "source" / "broken.yaml"

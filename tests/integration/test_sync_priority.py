@@ -3,7 +3,9 @@
 from clusters.model import Priority
 
 
-async def test_a_snapshot_is_bulk_work_however_small_and_a_later_change_is_not(agents):
+async def test_writes_for_a_snapshot_have_bulk_priority_and_writes_for_a_later_change_do_not(
+    agents,
+):
     """The last batch of a large snapshot can be small, and would delay live changes."""
     planning, priorities = (await agents.start("mesa")).local.imports.planning, []
     reroute = planning.reroute

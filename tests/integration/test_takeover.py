@@ -219,7 +219,7 @@ async def test_an_unreachable_peer_does_not_keep_a_successor_unready(tmp_path):
 
 @pytest.mark.parametrize("code", ["api_unreachable", "api_forbidden"])
 @in_virtual_time
-async def test_a_starting_leader_waits_for_the_api_server_but_not_for_rbac(
+async def test_a_starting_leader_retries_an_unavailable_api_server_but_exits_if_forbidden(
     tmp_path, monkeypatch, code
 ):
     build, errors = standby.build, [ClusterUnavailableError("no UID", code=code)] * 10

@@ -31,14 +31,14 @@ def east():
     return region
 
 
-def test_overlap_is_a_fault_while_local_pods_still_serve(east):
+def test_an_address_overlap_is_a_fault_even_while_local_pods_still_serve(east):
     east.pods(1)
     (finding,) = assess({"routing": report_of(east).status()})
     assert (finding.code, finding.exit_status) == ("addresses_overlap", 1)
     assert "source.advertise" in finding.message
 
 
-def test_overlap_is_named_as_the_reason_for_a_service_without_endpoints(east):
+def test_an_address_overlap_is_named_as_the_reason_for_a_service_without_endpoints(east):
     east.pods(1)
     east.settle()
     east.pods(0)
@@ -61,7 +61,7 @@ def test_remote_address_inside_a_local_pod_cidr_is_a_fault():
     assert "source.advertise" in finding.message
 
 
-def test_cluster_outside_the_failover_list_is_not_blamed(east):
+def test_a_cluster_outside_the_failover_list_is_not_listed_as_a_cause_of_missing_endpoints(east):
     east.service(failover="west")
     (route,) = ServiceRoutes(report_of(east), CART).documents()
     assert route["causes"] == {"west": "address_overlap"}
@@ -74,7 +74,7 @@ def test_service_that_is_down_everywhere_is_not_a_fault():
     assert exit_status(assess({"routing": report_of(region).status()})) == 0
 
 
-def test_rejected_addresses_are_a_fault_once_clients_have_no_others():
+def test_addresses_outside_networks_are_a_fault_once_clients_have_no_other_endpoints():
     region = RoutingHarness()
     region.service()
     region.publish(west=0, north=0)
@@ -88,7 +88,9 @@ def test_rejected_addresses_are_a_fault_once_clients_have_no_others():
 
 
 @in_virtual_time
-async def test_path_that_never_worked_is_a_fault_once_clients_depend_on_it(tmp_path, capsys):
+async def test_a_cluster_that_never_accepted_a_probe_is_a_fault_once_clients_depend_on_it(
+    tmp_path, capsys
+):
     async with two_clusters(tmp_path) as agents:
         faults.probes_return(agents, Result.TIMEOUT)
         await agents.clock.sleep(10)

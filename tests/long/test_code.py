@@ -27,7 +27,7 @@ def test_the_code_hash_covers_every_module_that_a_simulation_loads():
     assert files <= {str(ROOT / file) for file in simulated_files()}
 
 
-def test_only_changes_to_simulated_code_reset_the_results(tmp_path):
+def test_the_code_hash_changes_only_when_simulated_code_changes(tmp_path):
     def commit(name, text):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(text)

@@ -50,7 +50,7 @@ def test_a_seed_that_was_run_twice_is_refused() -> None:
         merged([part(0, 9), part(9, 12)])
 
 
-def test_seeds_not_run_on_the_current_code_are_missing() -> None:
+def test_seeds_simulated_only_on_other_code_are_listed_as_still_to_run() -> None:
     runs = [part(0, 4), part(6, 7), part(0, 9, "other")]
     assert missing(range(10), runs, "c0de") == [5, 8, 9]
     assert blocks(missing(range(20), runs, "c0de"), 5) == [
@@ -69,7 +69,9 @@ def test_a_ledger_round_trips_through_its_file(tmp_path: Path) -> None:
     assert read(path) == [part(0, 9), broken]
 
 
-def test_a_search_resumes_and_merges_other_ledgers(tmp_path: Path) -> None:
+def test_a_simulation_search_resumes_from_its_ledger_and_merges_other_ledgers(
+    tmp_path: Path,
+) -> None:
     ledger, other = tmp_path / "ledger.json", tmp_path / "other.json"
     write(other, [part(0, 249)])
     words = ["--seeds", "240..251", "--ledger", str(ledger), "--take", str(other)]
@@ -81,7 +83,7 @@ def test_a_search_resumes_and_merges_other_ledgers(tmp_path: Path) -> None:
     assert search(arguments_of(["--ledger", str(ledger), "--minutes", "0"]), CODE) == 3
 
 
-def test_only_a_run_without_violations_meets_the_target(tmp_path):
+def test_the_simulation_target_needs_100_000_seeds_and_no_violation(tmp_path):
     assert "**Target met:** 100,000 of" in page_of([part(0, 99_999)])
     assert "**Target not met:** 99,999 of" in page_of([part(1, 99_999)])
     violation = {"seed": 200_000, "rule": "13", "detail": "planted", "replay": "again"}
@@ -102,7 +104,7 @@ def test_results_for_other_code_are_replaced_and_never_merged(tmp_path):
     assert [(run.code, run.schedules) for run in read(ledger)] == [(CODE.code, 1)]
 
 
-def test_a_block_totals_its_events_faults_and_violations() -> None:
+def test_a_block_of_simulated_seeds_totals_its_events_faults_and_violations() -> None:
     def runner(plan: Plan) -> SimulationReport:
         found = Found("12", "planted", 1.0) if plan.seed == 7 else None
         return SimulationReport(plan, found, None, 6.0, 1, 2, 3, 4, 5, 6, copies=0.0, digest="")

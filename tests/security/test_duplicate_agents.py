@@ -72,7 +72,7 @@ class AgentMesh:
 
 @pytest.mark.covers("P32", "T1")
 @in_virtual_time
-async def test_duplicate_agents_report_a_rival_writer_and_the_survivor_wins() -> None:
+async def test_two_writers_of_one_cluster_are_reported_and_the_survivors_state_wins() -> None:
     async with AsyncExitStack() as stack, asyncio.TaskGroup() as group:
         mesh = AgentMesh(stack, group)
         for name in HONEST:

@@ -206,7 +206,7 @@ SLOW_STREAMS: dict[str, Callable[[], Iterator[bytes]]] = {
 
 @pytest.mark.covers("P61", "T9")
 @pytest.mark.parametrize("greets", [False, True])
-async def test_link_that_never_completes_a_message_is_closed_on_time(
+async def test_link_that_never_completes_a_message_is_closed_at_its_deadline(
     agents: TlsAgents, *, greets: bool
 ) -> None:
     """All slow streams run at the same time, each on its own link."""

@@ -115,7 +115,7 @@ def assert_mesa_recovers(mesh: ReplicaMesh) -> None:
     assert len(mesh.digests()) == 1
 
 
-def test_forget_and_admit_works_after_repeated_forgeries_of_the_last_epoch() -> None:
+def test_forget_and_admit_restores_a_cluster_after_repeated_forgeries_of_the_last_epoch() -> None:
     mesh = connected_clusters()
     after = 0
     for _ in range(3):

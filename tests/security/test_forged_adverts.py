@@ -36,7 +36,7 @@ def forged_adverts(count: int) -> list[m.Heads]:
 
 
 @pytest.mark.covers("P53")
-def test_flood_of_forged_origins_is_bounded_and_does_not_block_real_ones() -> None:
+def test_flood_of_forged_origins_is_capped_and_does_not_block_real_ones() -> None:
     mesh = ReplicaMesh("fjord", "mesa")
     mesh["mesa"].publish("10.40.1.4")
     liar = ScriptedPeer(mesh["fjord"], "tundra")
@@ -54,7 +54,7 @@ def test_flood_of_forged_origins_is_bounded_and_does_not_block_real_ones() -> No
     assert replica.claimed == {}
 
 
-def test_relay_with_more_origins_than_the_claim_limit_is_fully_synced() -> None:
+def test_relay_with_more_origins_than_the_limit_on_unverified_ones_is_fully_synced() -> None:
     mesh = ReplicaMesh("fjord")
     relay = ScriptedPeer(mesh["fjord"], "mesa")
     relay.hello()
@@ -104,7 +104,9 @@ def test_forged_adverts_do_not_affect_convergence(
 
 @pytest.mark.covers("P53", "T6")
 @pytest.mark.parametrize("ahead", [Version(1, 2**62), Version(7, 1)])
-def test_unproven_advert_does_not_replace_a_working_source(ahead: Version) -> None:
+def test_peer_advertising_an_unsigned_newer_version_does_not_delay_real_updates(
+    ahead: Version,
+) -> None:
     mesh = ReplicaMesh("fjord", "mesa")
     mesh["mesa"].publish("10.40.1.4")
     mesh.connect_all()
@@ -203,7 +205,7 @@ def test_staged_data_of_forged_origins_is_bounded_and_freed_on_disconnect(
 
 
 @pytest.mark.covers("P60")
-def test_uid_from_a_hello_without_a_signed_head_is_not_pinned() -> None:
+def test_cluster_uid_from_a_hello_without_a_signed_head_is_not_pinned() -> None:
     mesh = ReplicaMesh("fjord")
     node = mesh["fjord"]
     thief = ScriptedPeer(node, "mesa")

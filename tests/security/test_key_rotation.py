@@ -67,7 +67,7 @@ def test_head_signed_with_a_superseded_key_is_rejected_with_a_fix() -> None:
     st.integers(0, TOP),
     st.sets(st.sampled_from(["restarted", "relayed"])),
 )
-def test_superseded_expired_or_revoked_key_cannot_change_the_view(
+def test_superseded_expired_or_revoked_key_cannot_change_replicated_endpoints(
     why: str, epoch: int, issued_at: int, how: set[str]
 ) -> None:
     mesh, _ = after_key_rotation() if why == "key_succeeded" else after_key_rotation("1", "1")

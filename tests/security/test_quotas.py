@@ -72,7 +72,7 @@ def cut(chunk: m.Transfer, size: int) -> list[m.Transfer]:
 @pytest.mark.covers("P57", "T4")
 @settings(max_examples=150, deadline=None)
 @given(st.lists(st.lists(services, max_size=6), min_size=1, max_size=6), st.integers(1, 50))
-def test_state_within_the_owners_quota_is_accepted_by_replicas_in_any_chunks(
+def test_state_within_the_owners_quota_is_accepted_by_replicas_at_any_chunk_size(
     batches: list[list[LocalService]], size: int
 ) -> None:
     writer, verifier = author(SMALL), FakeVerifier()

@@ -62,7 +62,7 @@ rows = st.builds(
         ]
     ]
 )
-def test_arbitrary_remote_endpoints_need_no_second_write(
+def test_replanning_arbitrary_remote_endpoints_changes_no_written_slice(
     steps: list[list[Row]],
 ) -> None:
     """A newer version can append fields to a port, so two elements can decode to one endpoint."""

@@ -97,7 +97,7 @@ class ImportingAgent:
 
 @pytest.mark.covers("P58", "T5")
 @in_virtual_time
-async def test_thousands_of_problems_of_one_kind_do_not_hide_another_kind() -> None:
+async def test_thousands_of_missing_namespace_problems_do_not_hide_a_refused_write() -> None:
     fjord = ImportingAgent(0)
     for key in CHURNED:
         fjord.importer.waiting[key] = "no_namespace"

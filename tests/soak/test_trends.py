@@ -30,7 +30,7 @@ def test_growth_during_warm_up_is_ignored() -> None:
     assert (memory.slope, memory.passed) == (0.0, True)
 
 
-def test_a_short_run_gets_the_growth_allowance_of_half_an_hour() -> None:
+def test_a_short_soak_run_may_grow_as_much_memory_as_a_half_hour_run() -> None:
     for grown, passes in ((3.9, True), (4.1, False)):
         minutes = samples(lambda at, grown=grown: 90 + grown * at / 300)[:11]
         (memory, *_) = trends("eu", minutes)

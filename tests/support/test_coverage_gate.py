@@ -52,7 +52,7 @@ def run_gate(**files: dict[str, Any]) -> tuple[list[str], bool]:
     return judge({"files": named}, PROJECT)
 
 
-def test_modules_that_may_not_import_asyncio_count_as_pure() -> None:
+def test_modules_that_may_not_import_asyncio_count_as_io_free() -> None:
     assert pure_modules(PROJECT) == {"crdt", "replicator.protocol.codec"}
 
 
@@ -68,7 +68,9 @@ def test_modules_that_may_not_import_asyncio_count_as_pure() -> None:
         ("crdtx/a.py", False),
     ],
 )
-def test_file_is_pure_only_inside_a_pure_module_or_package(file: str, *, pure: bool) -> None:
+def test_a_file_counts_as_io_free_only_inside_an_io_free_module_or_package(
+    file: str, *, pure: bool
+) -> None:
     assert is_pure(file, pure_modules(PROJECT)) == pure
 
 
@@ -78,13 +80,13 @@ def test_coverage_at_the_thresholds_passes() -> None:
     assert lines == ["pure: 100.00 % of 1 files", "replicator: 90.00 % of 1 other files"]
 
 
-def test_one_branch_missing_in_a_pure_file_fails_and_is_named() -> None:
+def test_one_uncovered_branch_in_an_io_free_file_fails_the_gate_and_is_named() -> None:
     lines, passed = run_gate(crdt__stamp=entry(10, 10, 4, 3), crdt__head=entry(1000, 1000))
     assert not passed
     assert lines[-1] == "  crdt/stamp.py: 92.86 % of 100 %, missing 1->7"
 
 
-def test_files_that_are_not_pure_share_one_threshold_per_package() -> None:
+def test_files_that_do_io_share_one_coverage_threshold_per_package() -> None:
     lines, passed = run_gate(replicator__a=entry(10, 5), replicator__b=entry(90, 90))
     assert passed
     assert len(lines) == 2

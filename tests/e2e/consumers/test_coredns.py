@@ -88,7 +88,9 @@ async def test_an_import_resolves_to_its_clusterset_ip(shared_mesh, mesa, name):
     await resolves(name, imported.derived["spec"]["clusterIP"], zone="clusterset.local")
 
 
-async def test_a_headless_import_names_each_member_by_cluster(fjord, mesa, name):
+async def test_a_headless_import_resolves_each_pod_hostname_under_its_cluster_name(
+    fjord, mesa, name
+):
     await fjord.export(name, LOCAL, clusterIP="None")
     await mesa.export(name, REMOTE, clusterIP="None")
     await resolves(name, LOCAL, REMOTE, zone="clusterset.local")

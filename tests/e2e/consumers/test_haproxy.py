@@ -124,7 +124,9 @@ async def cli_output(cluster, *arguments):
     return " ".join((await cluster._cli(*arguments))[1].split())
 
 
-async def test_haproxy_follows_a_drain_and_the_loss_of_the_pods(fjord, mesa, shop):
+async def test_haproxy_leaves_a_drained_or_podless_cluster_and_uses_a_drained_one_as_last_resort(
+    fjord, mesa, shop
+):
     only = f"--service={NAMESPACE}/{shop}"
     assert "via health-service" in await cli_output(mesa, "drain", "fjord", only, "--dry-run")
     await mesa.decide("drain", "fjord", only, "--wait")
@@ -159,7 +161,7 @@ async def test_haproxy_keeps_both_regions_when_every_cluster_is_drained(fjord, s
 
 @pytest.mark.slow
 @pytest.mark.parametrize("wanted", [("fjord", "mesa"), ("mesa",)], ids=["normal", "drained"])
-async def test_haproxy_does_not_move_when_agents_and_api_servers_die(
+async def test_haproxy_keeps_its_regions_when_all_agents_and_an_api_server_die(
     shared_mesh, fjord, shop, wanted
 ):
     if "fjord" not in wanted:

@@ -32,7 +32,7 @@ async def test_import_slices_are_named_after_the_derived_service(shared_mesh, fj
     assert all(one.startswith(derived) for one in names(await fjord.routes(derived, "10.40.0.1")))
 
 
-async def test_imports_work_with_crds_that_serve_only_v1alpha1(
+async def test_an_import_gets_an_ip_and_endpoints_with_crds_that_serve_only_v1alpha1(
     shared_mesh, fjord, mesa, name, crds
 ):
     async def downgrade(cluster):
@@ -66,7 +66,9 @@ async def test_imports_work_with_crds_that_serve_only_v1alpha1(
 
 
 @pytest.mark.parametrize("affinity", ["local", ""], ids=["global", "plain"])
-async def test_an_address_is_not_used_while_a_local_pod_has_it(fjord, mesa, name, affinity):
+async def test_a_remote_address_is_not_used_while_a_local_pod_has_the_same_address(
+    fjord, mesa, name, affinity
+):
     await fjord.deploy(name)
     await mesa.deploy(name, "10.244.0.5", "10.244.0.6")
     await fjord.routes(name, "10.244.0.5", "10.244.0.6")
@@ -78,7 +80,9 @@ async def test_an_address_is_not_used_while_a_local_pod_has_it(fjord, mesa, name
     await fjord.routes(name, "10.244.0.5", "10.244.0.6")
 
 
-async def test_reserved_ranges_are_reported_until_networks_names_them(fjord, mesa, name):
+async def test_reserved_addresses_are_rejected_and_reported_until_networks_lists_them(
+    fjord, mesa, name
+):
     addresses = "100.64.3.1", "198.19.3.1", "240.10.3.1"
     await mesa.deploy(name, *addresses)
     await fjord.deploy(name)
@@ -136,7 +140,7 @@ async def test_addresses_left_by_a_removed_selector_are_reported(fjord, mesa, na
     await fjord.routes(name, "10.20.0.1", "10.40.0.1")
 
 
-async def test_an_evacuation_names_a_service_with_leftover_slices(fjord, mesa, name):
+async def test_an_evacuation_warns_about_slices_left_by_a_removed_selector(fjord, mesa, name):
     await fjord.deploy(name, "10.20.0.1")
     await mesa.deploy(name, "10.40.0.1")
     await fjord.deploy(f"{name}-local", "10.20.0.2", affinity="")

@@ -74,7 +74,7 @@ async def reaches(name, *pods):
     await eventually(lambda: answers(name), lambda found: found == set(pods))
 
 
-async def test_traefik_follows_failover_and_failback(fjord, mesa, name):
+async def test_traefik_uses_remote_pods_only_while_the_local_pod_is_not_ready(fjord, mesa, name):
     await fjord.deploy(name, LOCAL)
     await fjord.routes(name, LOCAL)
     await mesa.deploy(name, *REMOTE)
@@ -106,7 +106,9 @@ async def test_fallback_endpoints_get_no_request_until_the_agent_promotes_them(f
     await reaches(name, LOCAL)
 
 
-async def test_traefik_follows_a_drain_and_a_weight(fjord, mesa, name):
+async def test_traefik_avoids_a_drained_cluster_and_uses_half_its_pods_at_weight_50(
+    fjord, mesa, name
+):
     await fjord.deploy(name, LOCAL, affinity="none")
     await mesa.deploy(name, *REMOTE)
     await expose(fjord, name)
