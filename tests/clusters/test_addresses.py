@@ -67,7 +67,9 @@ def test_all_spellings_of_an_ipv6_address_agree(address: IPv6Address, data: st.D
 
 
 @given(st.text(alphabet="0123456789abcdef:.%/ xX٤", max_size=40), st.sampled_from(["IPv4", "IPv6"]))
-def test_any_text_gives_an_address_or_a_reason(text: str, family: str) -> None:
+def test_any_text_is_canonicalized_as_an_address_or_rejected_with_a_reason(
+    text: str, family: str
+) -> None:
     assert _answer(text, family)
 
 
@@ -146,7 +148,7 @@ def test_addresses_sort_by_family_and_number() -> None:
 
 
 @pytest.mark.parametrize("rest", ["0.0.0", "0.0.9", "18.0.1", "63.129.16", "88.99.1", "254.1.1"])
-def test_an_ipv4_address_and_its_nat64_form_get_the_same_verdict(rest: str) -> None:
+def test_a_nat64_address_is_accepted_or_rejected_like_the_ipv4_address_it_embeds(rest: str) -> None:
     def reason(address: str, family: str) -> str:
         try:
             canonical(address, family)

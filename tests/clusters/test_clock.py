@@ -112,7 +112,7 @@ async def test_a_cancellation_at_the_deadline_wins_over_the_timeout() -> None:
         await task
 
 
-async def test_deadlines_nest() -> None:
+async def test_an_inner_deadline_times_out_without_cancelling_the_outer_block() -> None:
     clock = FakeClock()
 
     async def nested() -> str:

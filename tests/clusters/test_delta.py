@@ -22,7 +22,9 @@ COLLECTIONS = st.lists(SHARED_OR_COPIED, unique=True)
 
 @given(COLLECTIONS, COLLECTIONS)
 @example(POOL[:2], POOL[:1])
-def test_difference_compares_by_value_and_keeps_the_order(before, after):
+def test_difference_lists_removed_and_added_endpoints_by_value_in_their_original_order(
+    before, after
+):
     removed, added = difference(before, after, lambda one: one.address)
     assert list(removed) == [one for one in before if one not in after]
     assert list(added) == [one for one in after if one not in before]

@@ -11,7 +11,7 @@ POD = Endpoint("10.0.0.1", None)
 
 
 @pytest.mark.parametrize("value", [POD, turned_off(POD), *units_of([POD])])
-def test_assigning_to_a_field_of_a_value_fails(value):
+def test_assigning_to_a_field_of_an_endpoint_value_raises_frozen_instance_error(value):
     with pytest.raises(FrozenInstanceError):
         value.ready = False
 

@@ -29,7 +29,7 @@ def test_network_membership_matches_the_ipaddress_module(these: list[str], one: 
 
 @pytest.mark.covers("P40")
 @given(texts)
-def test_both_ends_of_a_network_are_in_it(text: str) -> None:
+def test_the_first_and_last_address_of_a_cidr_are_members_of_it(text: str) -> None:
     network = ip_network(text)
     for address in (network.network_address, network.broadcast_address):
         assert Networks.of([text]).hold(str(address))

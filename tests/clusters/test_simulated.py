@@ -96,7 +96,7 @@ async def test_zero_churn_produces_no_changes() -> None:
     assert await history(10, services=0) == []
 
 
-async def test_changes_come_at_their_rate_and_not_in_bursts() -> None:
+async def test_simulated_changes_arrive_at_the_churn_rate_without_bursts() -> None:
     times = [time for time, _, _ in await history(100, churn=50.0)]
     assert 4700 <= len(times) <= 5300
     a_second = Counter(int(time) for time in times)
@@ -105,7 +105,7 @@ async def test_changes_come_at_their_rate_and_not_in_bursts() -> None:
     assert max(after - before for before, after in pairwise(times)) < 0.5
 
 
-async def test_catch_up_after_a_pause_is_bounded() -> None:
+async def test_churn_after_a_long_pause_resumes_its_rate_without_replaying_the_backlog() -> None:
     clock = FakeClock()
     async with running(make_cluster(clock, churn=100.0), clock) as trace:
         await clock.run_for(1)
@@ -166,7 +166,7 @@ async def test_churn_adds_endpoints_to_empty_services() -> None:
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_addresses_are_unique_and_in_order(seed: int) -> None:
+def test_simulated_addresses_stay_unique_sorted_and_canonical_under_churn(seed: int) -> None:
     cluster = make_cluster(seed=seed, services=30, endpoints=20)
     for _ in range(3000):
         cluster.step()
@@ -260,7 +260,7 @@ async def test_the_refuse_hook_injects_write_errors() -> None:
     assert cluster.owned_services() == {CART}
 
 
-async def test_writes_before_run_are_stored_but_not_announced() -> None:
+async def test_writes_before_run_are_stored_but_trigger_no_change_notification() -> None:
     clock = FakeClock()
     cluster = make_cluster(clock, churn=0.0)
     await cluster.apply(planned(cluster, "10.40.1.1"))
@@ -272,7 +272,7 @@ async def test_writes_before_run_are_stored_but_not_announced() -> None:
     cluster.remove("EndpointSlice", "shop", "never was")
 
 
-async def test_put_does_not_override_a_generated_service() -> None:
+async def test_putting_a_slice_does_not_change_the_endpoints_of_a_generated_service() -> None:
     cluster = make_cluster(churn=0.0)
     before = cluster.local(CART)
     labels = {"kubernetes.io/service-name": "cart"}

@@ -157,7 +157,7 @@ def test_one_source_cluster_cannot_take_every_concurrency_slot():
     assert fill(queue) == ["a", "b"]
 
 
-def test_urgent_keys_exceed_the_limit_but_not_the_ceiling():
+def test_urgent_keys_exceed_the_current_concurrency_limit_but_not_the_maximum():
     queue = WorkQueue(FakeClock(), concurrency=Concurrency(11))
     queue.add_all([ServiceKey(f"tenant-{number}", "web") for number in range(100)])
     assert len(fill(queue)) == queue.concurrency.limit == 8
@@ -166,7 +166,7 @@ def test_urgent_keys_exceed_the_limit_but_not_the_ceiling():
 
 
 @pytest.mark.parametrize(("limit", "bulk"), [(4, 4), (24, 8), (48, 12)])
-def test_bulk_work_uses_a_quarter_of_a_high_limit(limit, bulk):
+def test_bulk_keys_use_only_a_quarter_of_a_high_concurrency_limit(limit, bulk):
     queue = WorkQueue(FakeClock(), concurrency=Concurrency(100))
     queue.concurrency.limit = limit
     queue.add_all([ServiceKey(f"tenant-{number}", "web") for number in range(100)])
@@ -175,7 +175,7 @@ def test_bulk_work_uses_a_quarter_of_a_high_limit(limit, bulk):
     assert len(fill(queue)) == limit
 
 
-def test_keys_leave_in_the_order_of_their_most_urgent_request():
+def test_a_key_added_twice_is_served_at_the_higher_of_its_priorities():
     queue = WorkQueue(FakeClock())
     for priority in reversed(Priority):
         queue.add(priority.name, priority=priority)
@@ -285,7 +285,7 @@ async def test_retrying_a_queued_key_does_not_duplicate_it() -> None:
     assert len(queue) == 2
 
 
-def test_a_retry_keeps_its_priority_until_it_has_failed_often():
+def test_a_retried_key_loses_its_priority_after_eight_failures():
     clock, first = FakeClock(), []
     queue = WorkQueue(clock)
     for _ in range(9):

@@ -121,7 +121,7 @@ async def test_an_empty_cluster_is_synced_and_has_no_services(harness: Harness) 
     assert harness.cluster.owned(CART) == ()
 
 
-async def test_the_cluster_uid_is_stable(harness: Harness) -> None:
+async def test_the_cluster_uid_is_not_empty_and_is_unchanged_by_a_write(harness: Harness) -> None:
     uid = await harness.cluster.uid()
     assert uid
     await harness.put(users_slice("10.20.1.1"))
@@ -151,7 +151,9 @@ async def test_cancelling_run_leaves_no_tasks(make: Make) -> None:
 # ---- local services ----------------------------------------------------------------------------
 
 
-async def test_a_local_endpoint_change_is_seen_and_announced(harness: Harness) -> None:
+async def test_a_local_endpoint_change_updates_the_service_and_triggers_a_notification(
+    harness: Harness,
+) -> None:
     await harness.put(users_slice("10.20.1.1", "10.20.1.2"))
     await harness.until(lambda: addresses_of(harness) == ["10.20.1.1", "10.20.1.2"])
     await harness.until(lambda: CART in harness.local_keys)
@@ -164,7 +166,9 @@ async def test_a_local_endpoint_change_is_seen_and_announced(harness: Harness) -
     await harness.until(lambda: CART in harness.local_keys)
 
 
-async def test_a_change_of_readiness_is_seen_and_announced(harness: Harness) -> None:
+async def test_a_readiness_change_updates_the_endpoint_and_triggers_a_notification(
+    harness: Harness,
+) -> None:
     manifest = users_slice("10.20.1.1")
     await harness.put(manifest)
     await harness.until(lambda: addresses_of(harness) == ["10.20.1.1"])
@@ -176,7 +180,9 @@ async def test_a_change_of_readiness_is_seen_and_announced(harness: Harness) -> 
     assert (endpoint.ready, endpoint.serving, endpoint.terminating) == (False, True, True)
 
 
-async def test_a_deleted_slice_is_seen_and_announced(harness: Harness) -> None:
+async def test_deleting_a_local_slice_removes_its_endpoints_and_triggers_a_notification(
+    harness: Harness,
+) -> None:
     await harness.put(users_slice("10.20.1.1"))
     await harness.put(users_slice("10.20.1.2", name="cart-bb2"))
     await harness.until(lambda: addresses_of(harness) == ["10.20.1.1", "10.20.1.2"])
@@ -192,7 +198,9 @@ async def test_a_deleted_slice_is_seen_and_announced(harness: Harness) -> None:
     assert addresses_of(harness) == []
 
 
-async def test_a_change_announces_only_its_own_service(harness: Harness) -> None:
+async def test_a_slice_change_triggers_a_notification_only_for_its_own_service(
+    harness: Harness,
+) -> None:
     await harness.put(users_slice("10.20.1.1"))
     await harness.until(lambda: addresses_of(harness) == ["10.20.1.1"])
     harness.local_keys.clear()
@@ -206,7 +214,9 @@ async def test_a_change_announces_only_its_own_service(harness: Harness) -> None
 # ---- writes ------------------------------------------------------------------------------------
 
 
-async def test_creates_updates_and_deletes_are_observed_and_announced(harness: Harness) -> None:
+async def test_creating_updating_and_deleting_a_managed_slice_is_stored_and_read_back(
+    harness: Harness,
+) -> None:
     created = await write(harness, "10.40.1.1")
     assert [change.op for change in created] == [ChangeOp.CREATE]
     assert harness.cluster.owned_services() == {CART}
@@ -313,7 +323,7 @@ async def test_a_written_slice_stays_owned_without_its_labels(harness: Harness) 
 
 
 @pytest.mark.parametrize("damage", ["edited", "deleted"])
-async def test_an_external_edit_or_deletion_of_a_written_slice_is_announced(
+async def test_an_external_edit_or_deletion_of_a_managed_slice_triggers_a_notification(
     harness: Harness, damage: str
 ) -> None:
     await write(harness, "10.40.1.1", "10.40.1.2")

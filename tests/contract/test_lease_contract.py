@@ -56,7 +56,7 @@ async def test_a_written_lease_is_visible_to_every_reader(harness: Harness) -> N
     assert await harness.other().read() == written
 
 
-async def test_a_contact_is_stored_with_its_claim_and_replaced_by_the_next(
+async def test_the_holders_contact_address_is_stored_in_the_lease_until_the_next_write(
     harness: Harness,
 ) -> None:
     contact = Contact("agent-0", "[fd00::1]:7481")
@@ -110,7 +110,7 @@ async def test_a_write_succeeds_after_rereading_on_conflict(harness: Harness) ->
     assert claim_of(await harness.other().read()) == claim_of(taken) == claim("one", 3)
 
 
-async def test_a_released_lease_can_be_acquired_with_any_higher_number(harness: Harness) -> None:
+async def test_a_released_lease_can_be_acquired_with_any_higher_epoch(harness: Harness) -> None:
     held = await harness.store.write(claim("one", 4), None)
     released = await harness.store.write(claim("", 4, 1.0), held)
     assert claim_of(await harness.other().read()) == claim("", 4, 1.0)

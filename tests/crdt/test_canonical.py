@@ -83,7 +83,7 @@ anything = st.recursive(
 
 @given(anything)
 @example([[[10**5000]]])
-def test_pack_raises_only_canonical_error(value: object) -> None:
+def test_packing_any_value_returns_bytes_or_raises_canonical_error(value: object) -> None:
     try:
         packed = pack(value)
     except CanonicalError as error:

@@ -46,7 +46,7 @@ def test_integrity_checks_pass_on_an_intact_set(count):
     assert not MerkleDigest([b"a" * 24]).holds(b"b" * 24)
 
 
-def test_the_nodes_of_a_level_hash_to_the_root():
+def test_the_merkle_nodes_of_the_first_level_hash_to_the_root():
     elements = origin_set_of_size(200)
     children = bytearray(elements.nodes(1))
     del children[::33]
@@ -54,7 +54,7 @@ def test_the_nodes_of_a_level_hash_to_the_root():
 
 
 @pytest.mark.parametrize("mends", [True, False])
-def test_only_a_repair_replaces_the_committed_version(mends):
+def test_a_swap_at_the_committed_version_raises_stale_error_unless_it_is_a_repair(mends):
     elements = origin_set_of_size(3)
     head = Head(Origin("east"), 1, None, 3, 0, 3, elements.root(), 0, 0, b"")
     assert b"east" in head.canonical()

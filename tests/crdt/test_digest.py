@@ -192,7 +192,7 @@ def test_a_record_of_the_wrong_length_is_rejected_and_changes_nothing() -> None:
     assert digest.root() == MerkleDigest().root()
 
 
-def test_the_old_digest_is_computed_only_when_keys_collide() -> None:
+def test_replacing_a_record_computes_its_old_digest_only_when_keys_collide() -> None:
     asked: Counter[str] = Counter()
 
     def old() -> bytes:

@@ -86,7 +86,7 @@ def test_a_log_accepts_appends_after_it_is_extended() -> None:
         assert len(log) == 11 + size
 
 
-def test_forget_drops_positions_up_to_a_stamp() -> None:
+def test_forget_drops_log_entries_up_to_the_given_stamp() -> None:
     log = EntryLog()
     for stamp in range(3 * SEGMENT):
         log.append(stamp, key(stamp))
@@ -101,7 +101,7 @@ def test_forget_drops_positions_up_to_a_stamp() -> None:
 
 
 @pytest.mark.covers("P44")
-def test_each_sweep_is_bounded_and_keeps_the_log_short() -> None:
+def test_a_sweep_reads_at_most_one_segment_and_keeps_the_log_near_twice_the_set_size() -> None:
     log, entries = EntryLog(), Entries()
     number, most = 3 * SEGMENT, 0
     for stamp in range(12 * number):

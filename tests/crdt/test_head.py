@@ -46,7 +46,7 @@ def test_heads_have_equal_bytes_only_if_they_are_equal(a: Head, b: Head) -> None
 
 
 @given(heads, st.data())
-def test_changing_any_part_of_the_origin_or_base_changes_the_bytes(
+def test_changing_a_heads_origin_or_any_part_of_its_base_changes_the_signed_bytes(
     head: Head, data: st.DataObject
 ) -> None:
     altered = [replace(head, origin=head.origin + "x")]

@@ -216,7 +216,7 @@ def test_any_chunking_order_repetition_and_loss_commits_the_owners_state_or_noth
 
 
 @given(owners(), st.data())
-def test_one_transfer_can_combine_chunks_of_successive_heads(
+def test_a_transfer_mixing_chunks_of_successive_heads_commits_the_latest_state_or_nothing(
     owner: OwnerHistory, data: st.DataObject
 ) -> None:
     middle = data.draw(st.sampled_from(owner.heads))
@@ -357,7 +357,7 @@ def test_a_head_that_does_not_match_the_entries_is_not_committed(
     assert observable_state(replica) == observable_state(owner.elements)
 
 
-def test_a_mismatch_restores_collected_and_superseded_tombstones() -> None:
+def test_a_digest_mismatch_leaves_tombstones_intact_for_the_next_commit_to_collect() -> None:
     owner = OwnerHistory()
     owner.publish([remove(1, 1), remove(2, 2), remove(3, 3), add(4, 4)])
     replica = owner.replica()
@@ -392,7 +392,7 @@ def test_tombstones_are_collected_in_order_after_a_mismatch() -> None:
 # Versions, floors and epochs (rules C6, C7, C8 and C10)
 
 
-def test_a_head_at_or_before_the_committed_version_is_stale() -> None:
+def test_committing_a_head_at_or_before_the_committed_version_raises_stale_error() -> None:
     owner = OwnerHistory()
     first = owner.publish([add(1, 1)])
     owner.publish([add(2, 2)])
@@ -671,7 +671,7 @@ def test_an_owner_may_publish_the_same_state_in_a_new_epoch() -> None:
     assert (elements.version, elements.root()) == (Version(2, 5), root)
 
 
-def test_the_log_stays_bounded_and_correct_under_churn() -> None:
+def test_under_churn_the_entry_log_stays_bounded_and_the_replica_matches_its_owner() -> None:
     owner, replica = OwnerHistory(), OriginSet()
     owner.publish([add(number, number + 1) for number in range(20)])
     pull(replica, owner.elements, owner.head)
@@ -712,7 +712,7 @@ def test_staged_entries_after_the_head_are_not_committed() -> None:
     assert observable_state(replica) == observable_state(owner.elements)
 
 
-def test_an_empty_set_cannot_continue_to_any_head() -> None:
+def test_an_empty_replica_cannot_reach_any_head_by_delta() -> None:
     # This includes a head in epoch 0 and a head whose base is the empty set.
     owner, nothing = OwnerHistory(), OriginSet()
     head = owner.publish([add(1, 1)])

@@ -70,7 +70,7 @@ def test_lww_set_equality_compares_entries_and_the_set_is_unhashable():
         hash(later)
 
 
-def test_copy_returns_an_independent_set():
+def test_changing_a_copy_of_a_set_leaves_the_original_unchanged():
     held, elements = lww("x"), origin()
     held.copy().add("y", Stamp(2, "east"))
     elements.copy().advance([(pack("z"), 4, 0, pack(0))], version=Version(1, 4), floor=0)
@@ -117,7 +117,7 @@ def test_origin_set_lookups_pack_an_element_that_is_not_bytes():
     assert elements.get(object()) is None
 
 
-def test_reprs_show_the_state():
+def test_origin_set_and_stamp_clock_reprs_show_their_state():
     assert repr(origin()) == (
         "OriginSet(version=Version(epoch=1, stamp=3), floor=0, live=2, tombstones=1)"
     )
@@ -142,7 +142,7 @@ def test_unpack_inverts_pack_and_agrees_with_msgpack(value):
     assert unpack(pack(value)) == value == msgpack.unpackb(pack(value))
 
 
-def test_unpack_handles_every_width_and_sequences_as_keys():
+def test_unpack_round_trips_every_integer_and_length_width_and_tuple_keys():
     numbers = [sign * 2**bits for bits in (0, 5, 6, 7, 8, 16, 32, 63) for sign in (1, -1)]
     texts = [unit * size for unit in ("x", b"x") for size in (31, 32, 256, 65536)]
     value = [numbers, texts, dict.fromkeys(range(16), 0.5), {(1, (2,)): True}]

@@ -104,7 +104,7 @@ def test_a_transfer_with_entries_out_of_order_still_commits() -> None:
     assert observable_state(replica) == observable_state(owner.elements)
 
 
-def test_a_draft_prepared_for_another_version_is_rebuilt() -> None:
+def test_a_transfer_prepared_before_another_commit_still_commits_the_owners_state() -> None:
     owner = OwnerHistory()
     owner.publish([add(1, 1)])
     replica = owner.replica()
@@ -119,7 +119,7 @@ def test_a_draft_prepared_for_another_version_is_rebuilt() -> None:
     assert observable_state(replica) == observable_state(owner.elements)
 
 
-def test_a_staging_commits_with_the_correct_head_after_a_mismatch() -> None:
+def test_a_staged_transfer_still_commits_with_the_right_head_after_a_digest_mismatch() -> None:
     owner = OwnerHistory()
     owner.publish([add(1, 1), remove(2, 2)])
     replica = owner.replica()
@@ -134,7 +134,7 @@ def test_a_staging_commits_with_the_correct_head_after_a_mismatch() -> None:
 
 
 @pytest.mark.parametrize("floor", [True, False])
-def test_the_changes_of_a_swap_can_be_read_in_slices(*, floor: bool) -> None:
+def test_a_swap_reports_each_change_once_in_batches_of_the_requested_size(*, floor: bool) -> None:
     owner = OwnerHistory()
     owner.publish([add(number, number + 1) for number in range(30)])
     replica = owner.replica()

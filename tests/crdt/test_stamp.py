@@ -21,7 +21,7 @@ CASE = yaml.safe_load(
 
 
 @given(stamps)
-def test_parse_inverts_str(stamp: Stamp) -> None:
+def test_a_stamp_formatted_as_text_parses_back_to_the_same_stamp(stamp: Stamp) -> None:
     assert Stamp.parse(str(stamp)) == stamp
 
 
@@ -44,7 +44,7 @@ def test_parse_nanotime_accepts_only_canonical_decimal_strings(row: dict[str, An
 
 @pytest.mark.covers("EC36")
 @pytest.mark.parametrize("row", CASE["json"], ids=lambda row: row["document"])
-def test_stamp_parse_applies_the_same_nanotime_rules(row: dict[str, Any]) -> None:
+def test_stamp_parse_accepts_only_a_canonical_decimal_nanotime(row: dict[str, Any]) -> None:
     given_value = json.loads(row["document"])["t"]
     if row.get("error") == "tag_not_string":
         with pytest.raises(StampError) as caught:

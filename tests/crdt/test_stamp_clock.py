@@ -64,7 +64,7 @@ def test_no_stamp_exceeds_the_ceiling(readings: list[int]) -> None:
 
 
 @given(walls)
-def test_the_ceiling_advances_only_when_a_stamp_exceeds_it(readings: list[int]) -> None:
+def test_the_clock_ceiling_advances_only_when_a_stamp_exceeds_it(readings: list[int]) -> None:
     clock = StampClock()
     for wall in readings:
         before = clock.ceiling

@@ -120,7 +120,7 @@ async def test_a_delete_keeps_a_directory_that_has_foreign_files(
 
 
 @pytest.mark.parametrize("damage", ["garbage", "emptied", "other object", "renamed", "binary"])
-async def test_a_damaged_target_file_is_announced_and_repaired(
+async def test_a_damaged_target_file_triggers_a_notification_and_is_repaired(
     directories: PlannedDirectories, damage: str
 ) -> None:
     path = await directories.write(ONE)
@@ -150,7 +150,7 @@ async def test_a_damaged_managed_file_can_be_deleted(directories: PlannedDirecto
     assert not path.exists()
 
 
-async def test_a_half_edited_file_is_not_repaired_too_early(
+async def test_a_target_file_edit_triggers_a_notification_only_after_the_file_is_closed(
     directories: PlannedDirectories,
 ) -> None:
     path = await directories.write(ONE)

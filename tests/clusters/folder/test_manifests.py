@@ -175,7 +175,7 @@ def test_strings_that_kubernetes_would_misread_are_quoted() -> None:
     assert as_yaml(["db-0", "1.2.3", 80, True], sort_keys=True) == "- db-0\n- 1.2.3\n- 80\n- true\n"
 
 
-def test_a_reference_names_the_object() -> None:
+def test_an_object_reference_formats_as_kind_namespace_and_name() -> None:
     assert str(reference(A)) == "EndpointSlice/shop/cart-1"
     assert str(reference({"kind": "Namespace", "metadata": {"name": "shop"}})) == "Namespace/shop"
     for absent in ({}, {"namespace": None}, {"namespace": ""}):

@@ -195,7 +195,9 @@ async def test_an_editors_backup_rename_withdraws_no_endpoints(root: Path) -> No
         assert is_never_empty(source)
 
 
-async def test_a_touched_file_changes_nothing(source: WatchedDirectory) -> None:
+async def test_rewriting_a_file_with_the_same_content_reports_no_endpoint_change(
+    source: WatchedDirectory,
+) -> None:
     path = source.write("cart.yaml", ONE)
     await source.has(ONE)
     path.touch()

@@ -38,7 +38,7 @@ GOOD = text_of(ONE)
         ("discovery.k8s.io/v1", "v1", "2: kind: unknown kind EndpointSlice in v1; did you mean"),
     ],
 )
-async def test_a_typo_withdraws_nothing_and_is_reported_with_its_line(
+async def test_a_manifest_typo_withdraws_no_endpoints_and_is_reported_with_its_line(
     tmp_path: Path, old: str, new: str, what: str
 ) -> None:
     path = tmp_path / "cart.yaml"
@@ -132,7 +132,9 @@ async def test_an_invalid_address_in_a_new_file_drops_only_that_address(tmp_path
         ("kubernetes.io/service-name", "app", "6: metadata.labels: kubernetes.io/service-name is"),
     ],
 )
-def test_a_stray_or_missing_field_is_an_error_but_usable_at_startup(tmp_path, old, new, what):
+def test_a_manifest_with_a_stray_or_missing_field_is_reported_but_still_yields_its_object(
+    tmp_path, old, new, what
+):
     path = tmp_path / "cart.yaml"
     path.write_text(GOOD.replace(old, new))
     found = read_manifests(path, strict=True)

@@ -25,7 +25,7 @@ JSON: st.SearchStrategy[Any] = st.recursive(
 
 
 @given(JSON)
-def test_any_json_body_parses_to_a_bounded_status(body: Any) -> None:
+def test_any_json_body_parses_to_a_status_shorter_than_1000_characters(body: Any) -> None:
     status = status_of(body)
 
     assert status.code is None or isinstance(status.code, int)
@@ -42,7 +42,9 @@ def test_any_json_body_parses_to_a_bounded_status(body: Any) -> None:
         ApiStatus(message="too old resource version: 17 (4100)"),
     ],
 )
-def test_gone_is_detected_by_code_reason_or_message(status: ApiStatus) -> None:
+def test_an_expired_resource_version_is_detected_by_code_reason_or_message(
+    status: ApiStatus,
+) -> None:
     assert status.gone
 
 
@@ -97,7 +99,7 @@ def test_is_status_accepts_only_the_core_status_kind() -> None:
     assert not is_status({"kind": "Pod"})
 
 
-def test_401_403_and_throttling_are_classified() -> None:
+def test_a_status_is_recognized_as_unauthorized_forbidden_or_throttled() -> None:
     assert ApiStatus(code=401).unauthorized
     assert ApiStatus(code=403).forbidden
     assert ApiStatus(reason="TooManyRequests").throttled

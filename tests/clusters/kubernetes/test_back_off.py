@@ -39,19 +39,19 @@ def test_there_is_no_delay_before_the_first_failure() -> None:
     assert make().ceiling == 0.0
 
 
-def test_the_ceiling_doubles_from_one_second_to_sixty() -> None:
+def test_the_maximum_backoff_delay_doubles_from_one_second_to_sixty() -> None:
     assert outage(make(), 0.0, 8) == [1, 2, 4, 8, 16, 32, 60, 60]
 
 
 @given(st.integers(0, 2**32), st.integers(1, 3000))
-def test_delays_are_between_zero_and_the_ceiling(seed: int, rounds: int) -> None:
+def test_backoff_delays_are_between_zero_and_the_current_maximum(seed: int, rounds: int) -> None:
     waits = outage(make(Random(seed)), 5.0, min(rounds, 40))
 
     for number, wait in enumerate(waits):
         assert 0.0 <= wait <= min(60.0, 2.0**number) + 1e-6
 
 
-def test_concurrent_failures_raise_the_ceiling_only_once() -> None:
+def test_concurrent_failures_raise_the_backoff_delay_only_once() -> None:
     back_off = make()
     for _ in range(50):
         back_off.failed(10.0, began=9.0)
@@ -85,7 +85,7 @@ def test_two_healthy_minutes_reset_the_backoff() -> None:
     assert back_off.ceiling == 1.0
 
 
-def test_a_long_watch_that_breaks_after_recovery_is_a_new_failure() -> None:
+def test_a_long_watch_that_breaks_after_recovery_doubles_the_backoff_delay() -> None:
     back_off = make()
     back_off.failed(50.0, began=50.0)
     back_off.succeeded(52.0)

@@ -147,7 +147,7 @@ async def test_auth_provider_credentials_are_marked_volatile(tmp_path: Path) -> 
     assert (await read_kubeconfig(path, None)).volatile
 
 
-async def test_the_context_can_be_chosen(tmp_path: Path) -> None:
+async def test_a_named_context_overrides_the_current_context(tmp_path: Path) -> None:
     config = kubeconfig({"token": "a"})
     config["contexts"].append({"name": "y", "context": {"cluster": "d", "user": "u"}})
     config["clusters"].append({"name": "d", "cluster": {"server": "http://other.test"}})

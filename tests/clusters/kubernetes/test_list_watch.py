@@ -240,7 +240,7 @@ def test_a_status_in_place_of_a_list_is_an_api_error(driver: Driver) -> None:
 
 
 @pytest.mark.parametrize("names", [(), ("a", "b")])
-def test_a_continue_token_that_repeats_a_page_is_a_bad_list(
+def test_a_continue_token_that_repeats_a_page_is_reported_as_bad_list(
     driver: Driver, names: tuple[str, ...]
 ) -> None:
     driver.expect_list()
@@ -253,7 +253,7 @@ def test_a_continue_token_that_repeats_a_page_is_a_bad_list(
     assert driver.reason() == "bad_list"
 
 
-def test_a_token_may_be_used_twice_for_different_pages(driver: Driver) -> None:
+def test_a_list_completes_if_one_continue_token_returns_different_pages(driver: Driver) -> None:
     driver.expect_list()
     driver.machine.page(listing("1", "a", token="t"), driver.now)
     driver.expect_list()
@@ -387,7 +387,7 @@ def test_each_watch_asks_for_a_random_timeout_of_30_to_60_s(driver: Driver) -> N
     assert 30 <= min(timeouts) < max(timeouts) <= 60
 
 
-def test_watches_that_are_accepted_but_keep_stalling_report_an_outdated_view(driver) -> None:
+def test_watches_that_open_but_keep_stalling_are_reported_as_watch_silent(driver) -> None:
     driver.list()
     for expected in (None, None, "watch_silent"):
         driver.watch()
@@ -402,7 +402,9 @@ def test_watches_that_are_accepted_but_keep_stalling_report_an_outdated_view(dri
     assert driver.machine.outdated_seconds(driver.now) is None
 
 
-def test_error_responses_do_not_make_the_view_current(driver: Driver) -> None:
+def test_error_responses_to_a_watch_do_not_reset_how_long_the_cache_is_outdated(
+    driver: Driver,
+) -> None:
     driver.watching()
     for _ in range(5):
         driver.machine.refused(ApiStatus(503), driver.now)
@@ -482,7 +484,7 @@ def test_a_forbidden_watch_names_the_rbac_rule_without_shared_backoff(driver: Dr
     assert driver.server.not_before == 0.0
 
 
-def test_an_in_stream_error_clears_only_after_the_next_watch_lasts(driver: Driver) -> None:
+def test_an_in_stream_error_clears_only_after_the_next_watch_stays_open(driver: Driver) -> None:
     driver.watching()
     driver.event(ErrorStatus(ApiStatus(403)))
     driver.watch()
@@ -688,7 +690,9 @@ def test_a_full_relist_happens_within_ten_minutes(driver: Driver) -> None:
     assert driver.expect_watch() == "1001"
 
 
-def test_a_periodic_relist_after_events_is_not_marked_silent(driver: Driver) -> None:
+def test_a_periodic_relist_after_watch_events_does_not_flag_the_watch_as_silent(
+    driver: Driver,
+) -> None:
     driver.watching()
     driver.now += 500
     driver.event(added("501"))
@@ -847,7 +851,7 @@ def test_a_missing_optional_resource_is_synced_after_two_rounds_of_404() -> None
     assert driver.machine.trouble(driver.now) is None
 
 
-def test_an_older_served_version_is_used_for_the_watch_too() -> None:
+def test_the_watch_uses_the_older_api_version_that_the_list_fell_back_to() -> None:
     driver = Driver(SERVICE_EXPORTS)
     driver.expect_list()
     driver.machine.refused(ApiStatus(404), driver.now)

@@ -103,7 +103,7 @@ def test_an_error_event_without_a_status_has_no_code() -> None:
 
 
 @pytest.mark.covers("EC04")
-def test_each_kind_of_error_line_is_classified() -> None:
+def test_error_lines_decode_as_a_status_an_unknown_event_or_a_broken_line() -> None:
     throttled, internal, wordy, unknown, empty, bare = (
         one(text) for text in (CASES / "refusals.jsonl").read_bytes().splitlines()
     )
@@ -167,7 +167,7 @@ def test_a_last_line_truncated_within_a_character_is_dropped() -> None:
     assert decode('{"type": "ADDED", "object": {"x": "é'.encode()[:-1]) == []
 
 
-def test_a_decoder_can_be_finished_twice() -> None:
+def test_finishing_a_decoder_a_second_time_returns_no_events() -> None:
     decoder = WatchDecoder()
     decoder.feed(line("ADDED", name="a")[:-1])
 
@@ -183,7 +183,7 @@ def test_a_line_of_exactly_the_size_limit_is_decoded() -> None:
 
 
 @pytest.mark.covers("EC05")
-def test_an_oversized_line_is_named_and_skipped() -> None:
+def test_an_oversized_line_is_skipped_and_reported_with_its_objects_name() -> None:
     small = line("ADDED", namespace="shop", name="cart")
     huge = line("ADDED", name="cart-huge", namespace="shop", annotations={"x": "y" * 5000})
 
@@ -233,11 +233,11 @@ def test_an_oversized_objects_name_is_found_after_long_annotations() -> None:
         b'{"object":{"metadata":{"a":"' + b"\\" * 973,
     ],
 )
-def test_an_oversized_line_without_a_name_reports_none(text: bytes) -> None:
+def test_an_oversized_line_without_an_object_name_is_reported_without_one(text: bytes) -> None:
     assert decode(text + b"\n") == [LineTooLong(None, None)]
 
 
-def test_the_search_for_an_oversized_objects_name_is_bounded() -> None:
+def test_an_oversized_line_is_reported_without_a_name_if_the_name_comes_too_late() -> None:
     text = b'{"object":{"metadata":{"a":[' + b"1," * 30_000 + b'1],"name":"late"}}}\n'
 
     assert decode(text, limit=len(text) - 2) == [LineTooLong(None, None)]

@@ -29,7 +29,7 @@ def written(version: str) -> OwnWrites:
     return writes
 
 
-def test_events_up_to_the_written_version_are_hidden() -> None:
+def test_watch_events_up_to_the_version_that_the_agent_wrote_are_ignored() -> None:
     writes = written("7")
 
     assert writes.hides(event("5"), 1.0)
@@ -38,21 +38,21 @@ def test_events_up_to_the_written_version_are_hidden() -> None:
     assert not writes.hides(event("8"), 1.0)
 
 
-def test_other_objects_are_not_hidden() -> None:
+def test_watch_events_for_objects_that_the_agent_did_not_write_are_delivered() -> None:
     other = {"metadata": {"namespace": "shop", "name": "two"}}
 
     assert not written("7").hides(ObjectEvent(Op.ADDED, other, "5"), 1.0)
 
 
-def test_a_predecessors_deletion_is_hidden() -> None:
+def test_a_delete_event_for_an_old_uid_of_a_written_object_is_ignored() -> None:
     assert written("7").hides(event("6", uid="u0", op=Op.DELETED), 1.0)
 
 
-def test_an_external_deletion_of_a_written_object_is_not_hidden() -> None:
+def test_a_watch_event_for_an_external_deletion_of_a_written_object_is_delivered() -> None:
     assert not written("7").hides(event("9", op=Op.DELETED), 1.0)
 
 
-def test_events_for_a_deleted_object_are_hidden_until_its_deletion_arrives() -> None:
+def test_watch_events_for_an_object_the_agent_deleted_are_ignored_until_the_delete_event() -> None:
     writes = OwnWrites()
     writes.begin(NAME, None)
     assert writes.deleted(manifest("7"), 0.0)
@@ -62,7 +62,7 @@ def test_events_for_a_deleted_object_are_hidden_until_its_deletion_arrives() -> 
     assert not writes.hides(event("9", uid="u2", op=Op.ADDED), 1.0)
 
 
-def test_a_write_seen_by_the_watch_before_its_response_hides_nothing() -> None:
+def test_watch_events_are_delivered_if_the_watch_sees_a_write_before_its_response() -> None:
     writes = OwnWrites()
     writes.begin(NAME, None)
     assert not writes.hides(event("7"), 0.0)
@@ -72,7 +72,7 @@ def test_a_write_seen_by_the_watch_before_its_response_hides_nothing() -> None:
     assert not writes.hides(event("9"), 0.0)
 
 
-def test_a_deletion_seen_before_its_response_hides_nothing() -> None:
+def test_a_delete_response_is_ignored_if_the_watch_already_saw_the_deletion() -> None:
     writes = OwnWrites()
     writes.begin(NAME, None)
     writes.hides(event("8", op=Op.DELETED), 0.0)
@@ -80,13 +80,13 @@ def test_a_deletion_seen_before_its_response_hides_nothing() -> None:
     assert not writes.deleted(manifest("7"), 0.0)
 
 
-def test_a_relist_stops_hiding_events() -> None:
+def test_watch_events_older_than_a_write_are_delivered_after_a_relist() -> None:
     writes = written("7")
     writes.listed()
     assert not writes.hides(event("6"), 1.0)
 
 
-def test_a_write_that_overlaps_a_relist_hides_nothing() -> None:
+def test_a_write_response_is_ignored_if_a_relist_finished_during_the_write() -> None:
     writes = OwnWrites()
     writes.begin(NAME, None)
     writes.listed()
@@ -94,7 +94,7 @@ def test_a_write_that_overlaps_a_relist_hides_nothing() -> None:
     assert not writes.wrote(manifest("7"), 0.0)
 
 
-def test_a_no_op_write_hides_nothing() -> None:
+def test_watch_events_after_a_no_op_write_are_delivered() -> None:
     writes = OwnWrites()
     writes.begin(NAME, "7")
 
@@ -102,7 +102,7 @@ def test_a_no_op_write_hides_nothing() -> None:
     assert not writes.hides(event("8"), 1.0)
 
 
-def test_a_rejected_write_keeps_hiding_events_before_the_earlier_write() -> None:
+def test_watch_events_up_to_an_earlier_write_stay_ignored_after_a_rejected_write() -> None:
     writes = written("7")
     writes.begin(NAME, "7")
     writes.settled(NAME)
@@ -116,7 +116,7 @@ def test_a_response_without_a_pending_write_is_ignored() -> None:
     assert not OwnWrites().wrote(manifest("7"), 0.0)
 
 
-def test_events_are_hidden_for_at_most_30_seconds() -> None:
+def test_watch_events_older_than_a_write_are_ignored_for_at_most_30_seconds() -> None:
     writes = written("7")
 
     assert writes.hides(event("6"), 30.0)
@@ -124,6 +124,6 @@ def test_events_are_hidden_for_at_most_30_seconds() -> None:
 
 
 @pytest.mark.parametrize("broken", [{}, {"metadata": None}])
-def test_an_event_without_an_object_name_is_not_hidden(broken: dict[str, Any]) -> None:
+def test_a_watch_event_without_an_object_name_is_delivered(broken: dict[str, Any]) -> None:
     assert name_of(broken) == ("None", "None")
     assert not OwnWrites().hides(ObjectEvent(Op.ADDED, broken, None), 0.0)

@@ -38,7 +38,7 @@ def test_an_idle_leader_renews_every_two_seconds_and_does_not_read(sim):
     assert (leader.elector.number, sim.lease.look().duration) == (1, 15)
 
 
-def test_a_leader_without_its_api_server_publishes_but_does_not_write_and_answers_no(sim):
+def test_a_cut_off_leader_publishes_to_peers_but_stops_writing_and_denies_leading(sim):
     leader = sim.add()
     sim.run(5)
     sim.down_until = sim.t + 600
@@ -71,7 +71,7 @@ def test_a_burst_of_write_conflicts_costs_one_read(sim):
     assert sim.reads == 2
 
 
-def test_a_later_epoch_is_published_only_after_the_lease_counts_it(sim):
+def test_a_leader_publishes_a_higher_epoch_only_after_writing_it_to_the_lease(sim):
     leader = sim.add()
     sim.run(5)
     sim.network.webhook = 3
@@ -80,7 +80,7 @@ def test_a_later_epoch_is_published_only_after_the_lease_counts_it(sim):
     assert sim.lease.look().transitions == 7
 
 
-def test_an_earlier_epoch_does_not_disturb_the_leader(sim):
+def test_a_leader_that_learns_of_a_lower_epoch_keeps_its_epoch_and_keeps_writing(sim):
     overwrite(sim, "", 4)
     leader = sim.add()
     sim.run(5)
@@ -110,7 +110,9 @@ def test_a_lone_leader_restores_a_deleted_or_cleared_lease(sim, change):
 
 
 @pytest.mark.parametrize("duration", [15.0, 40.0])
-def test_a_holder_without_a_contact_keeps_the_lease_for_its_duration(sim, duration):
+def test_a_standby_waits_the_full_lease_duration_if_the_holder_has_no_contact_address(
+    sim, duration
+):
     overwrite(sim, "version-1.1", 3, duration)
     standby = sim.add()
     assert duration - 0.5 <= sim.until(sim.leaders) <= duration + 1
@@ -118,7 +120,7 @@ def test_a_holder_without_a_contact_keeps_the_lease_for_its_duration(sim, durati
 
 
 @pytest.mark.parametrize("refused", [False, True])
-def test_silence_does_not_count_if_the_leader_has_never_answered(sim, refused):
+def test_a_standby_waits_for_lease_expiry_if_the_leader_has_never_answered_it(sim, refused):
     leader = sim.add()
     leader.unreachable = True
     sim.run(1)
@@ -164,7 +166,7 @@ def test_a_restarted_process_replaces_its_predecessor_in_the_same_pod(sim):
     assert restarted.elector.predecessor.pod == leader.pod
 
 
-def test_a_leader_that_answers_yes_keeps_an_unrenewed_lease_for_a_minute(sim):
+def test_a_leader_that_says_it_still_leads_keeps_an_unrenewed_lease_for_a_minute(sim):
     leader, standby = leader_and_standby(sim)
     leader.elector.failed = lambda *_: None  # Its one open write never ends.
     sim.writes_fail_until = sim.t + 3
@@ -178,7 +180,7 @@ def test_writes_that_fail_for_all_agents_do_not_change_the_leader(sim):
     assert sim.holders() == [leader.me]
 
 
-def test_a_stalled_standby_does_not_count_its_stall_as_silence(sim):
+def test_a_stalled_standby_does_not_mistake_its_stall_for_an_unresponsive_leader(sim):
     leader, standby = leader_and_standby(sim)
     sim.network.webhook = 20
     for seconds in (2.6, 3, 5, 10):

@@ -102,7 +102,7 @@ def test_slow_writes_alone_never_change_the_leader(seed):
 @pytest.mark.parametrize("webhook", [0.0, 3.0, 10.0])
 @pytest.mark.parametrize("fault", ["crash", "restart", "freeze", "cut"])
 @pytest.mark.parametrize("seed", range(3))
-def test_a_working_agent_leads_within_the_bound(seed, fault, webhook):
+def test_another_agent_takes_over_in_bounded_time_when_the_leader_fails(seed, fault, webhook):
     sim = ElectionSimulation(Random(seed), Network(webhook=webhook))
     agents = [sim.add(), sim.add()]
     assert sim.until(sim.leaders) <= webhook + 0.2

@@ -56,7 +56,7 @@ def test_the_oldest_export_wins_and_ties_go_by_cluster_name(
     assert merged(mesa=mesa, tundra=tundra).decider.cluster == oldest
 
 
-def test_export_age_only_ranks_exports_first_seen_within_an_hour() -> None:
+def test_an_older_export_outranks_another_only_if_first_seen_within_an_hour_of_it() -> None:
     def order(found: Merged | None) -> list[str]:
         assert found is not None
         return list(found.since)
@@ -191,7 +191,7 @@ NO_CONFLICT: list[tuple[dict[str, Any], dict[str, Any]]] = [
 
 
 @pytest.mark.parametrize(("older", "younger"), NO_CONFLICT)
-def test_equivalent_values_are_not_a_conflict(
+def test_exports_with_equivalent_field_values_do_not_conflict(
     older: dict[str, Any], younger: dict[str, Any]
 ) -> None:
     assert merged(mesa=export(1, **older), tundra=export(2, **younger)).conflicts == ()
@@ -333,7 +333,7 @@ def test_endpoints_differing_only_in_a_dropped_port_merge_to_the_healthiest() ->
         assert carried_endpoints(found, "mesa", listed) == [at(A, pod="b")]
 
 
-def test_an_all_ports_endpoint_is_dropped_if_a_declared_port_lost() -> None:
+def test_an_all_ports_endpoint_is_dropped_if_a_port_of_its_export_loses_a_conflict() -> None:
     whole = Endpoint("10.1.0.1", None)
     found = merged(mesa=export(1), atoll=export(2, ports=[{**HTTP, "port": 81}, GRPC]))
     assert carried_endpoints(found, "mesa", [whole]) == [whole]

@@ -134,7 +134,7 @@ def test_merged_ports_are_valid_for_one_service_and_all_have_a_source(
 
 @pytest.mark.covers("K6")
 @given(exports, endpoint_sets)
-def test_endpoints_keep_their_address_and_lose_at_most_ports(
+def test_filtering_endpoints_by_merged_ports_yields_no_new_duplicate_or_portless_endpoint(
     given_exports: dict[str, ExportedService], endpoints: list[Endpoint]
 ) -> None:
     found = merge(given_exports)

@@ -374,7 +374,7 @@ def test_a_terminating_import_is_recreated_after_it_is_gone() -> None:
 # ---- readiness -----------------------------------------------------------------------------
 
 
-def test_an_import_without_an_ip_reports_the_reason() -> None:
+def test_an_import_without_a_clusterset_ip_is_not_ready_and_reports_the_reason() -> None:
     server = ImportStore()
     for change in server.plan(EXPORTS, HERE).changes:
         server.apply(change)
@@ -461,7 +461,7 @@ def test_an_import_is_kept_while_it_has_slices_of_an_unknown_cluster() -> None:
 
 
 @pytest.mark.covers("M9")
-def test_slices_of_a_frozen_import_use_only_its_current_ports() -> None:
+def test_slices_use_only_the_imports_current_ports_while_an_exporters_state_is_unknown() -> None:
     server = ImportStore()
     older = export(0, ports=[HTTP])
     other = export(1, ports=[{**HTTP, "port": 81}, GRPC])
@@ -477,7 +477,7 @@ def test_slices_of_a_frozen_import_use_only_its_current_ports() -> None:
 
 
 @pytest.mark.covers("M9")
-def test_a_frozen_import_with_a_malformed_spec_gets_no_new_slices() -> None:
+def test_a_malformed_import_gets_no_new_slices_while_an_exporters_state_is_unknown() -> None:
     server = ImportStore()
     server.sync(EXPORTS, BOTH)
     server.of("ServiceImport")["spec"] = "x"
@@ -520,7 +520,7 @@ def test_derived_services_are_recognized_by_owner_or_annotation() -> None:
     assert observed_of(CART, [plain, foreign, by_mark]).derived is by_mark
 
 
-def test_the_only_port_may_have_no_name() -> None:
+def test_a_single_unnamed_port_is_written_to_the_import_derived_service_and_slices() -> None:
     server = ImportStore()
     server.sync(
         {"fjord": export(1, ports=[{"port": 80}])},

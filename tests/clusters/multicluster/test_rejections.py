@@ -11,7 +11,7 @@ NO_IPV6 = (
 
 
 @pytest.mark.parametrize("value", ["PreferClose", "PreferSameZone", "PreferSameNode"])
-def test_traffic_distribution_is_only_on_the_import(value):
+def test_traffic_distribution_is_set_on_the_import_and_removed_from_the_derived_service(value):
     server, exports = ImportStore(), {"mesa": export(trafficDistribution=value)}
     server.sync(exports)
     assert server.of("ServiceImport")["spec"]["trafficDistribution"] == value
@@ -21,7 +21,7 @@ def test_traffic_distribution_is_only_on_the_import(value):
     assert "trafficDistribution" not in server.of("Service")["spec"]
 
 
-def test_a_missing_family_is_replaced_if_another_export_has_one():
+def test_an_import_uses_another_exports_ip_family_if_the_cluster_rejects_the_first():
     server = ImportStore()
     exports = {"mesa": export(1, ipFamilies=["IPv6"]), "fjord": export(2, ipFamilies=["IPv4"])}
     server.sync(exports, refusal=NO_IPV6)
@@ -31,7 +31,9 @@ def test_a_missing_family_is_replaced_if_another_export_has_one():
 
 @pytest.mark.parametrize("field", ["appProtocol", "internalTrafficPolicy", "trafficDistribution"])
 @pytest.mark.parametrize("kind", ["Service", "ServiceImport"])
-def test_a_rejected_optional_field_is_left_out(kind, field):
+def test_an_optional_field_that_the_api_server_rejects_is_omitted_and_the_import_gets_an_ip(
+    kind, field
+):
     server = ImportStore()
     rich = export(ports=[HTTP | {"appProtocol": "h3"}], trafficDistribution="PreferSameZone")
     server.sync({"mesa": rich}, refusal=f"create {kind} shop/x: spec.{field}: Unsupported value")

@@ -19,7 +19,7 @@ def lose_derived(server):
     return server.objects.pop(("Service", server.of("Service")["metadata"]["name"]))
 
 
-def test_a_stale_owner_is_replaced(known):
+def test_a_derived_services_owner_reference_is_updated_to_the_restored_imports_uid(known):
     server = imported()
     server.of("ServiceImport")["metadata"]["uid"] = "restored"
     server.sync(known, {}, no)

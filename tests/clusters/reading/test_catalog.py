@@ -94,7 +94,7 @@ def test_a_forced_relist_rereads_objects_with_an_unchanged_version() -> None:
 
 
 @pytest.mark.covers("E12")
-def test_a_change_of_unreplicated_fields_touches_nothing() -> None:
+def test_a_change_of_unreplicated_slice_fields_marks_no_service_as_changed() -> None:
     found = catalog()
     plain = versioned(slice_of("cart-1", entry("10.20.1.4")), "1")
     found.upsert(plain)
@@ -108,7 +108,7 @@ def test_a_change_of_unreplicated_fields_touches_nothing() -> None:
     assert found.local(CART) is before
 
 
-def test_a_new_trigger_time_matters_only_if_another_slice_conflicts() -> None:
+def test_a_new_trigger_time_changes_a_service_only_if_another_slice_conflicts() -> None:
     found = catalog()
     old, new = "2025-12-02T06:00:01Z", "2025-12-02T06:00:09Z"
     found.upsert(slice_of("a", entry("10.20.1.4", uid="p", ready=True), trigger=old))
@@ -157,7 +157,7 @@ def test_an_endpoints_object_is_used_only_after_all_slices_are_deleted() -> None
 
 
 @pytest.mark.covers("E14")
-def test_a_late_delete_of_a_predecessor_is_ignored() -> None:
+def test_a_late_delete_with_an_old_uid_does_not_remove_the_recreated_slice() -> None:
     found = catalog()
     found.upsert(versioned(slice_of("cart-1", entry("10.20.1.4")), "9", uid="new"))
     assert found.delete(versioned(slice_of("cart-1"), "8", uid="old")) == NOTHING
@@ -178,7 +178,7 @@ def test_recreating_a_service_loses_no_endpoints() -> None:
     assert found.local(CART).export is not None
 
 
-def test_a_slice_that_changes_its_service_touches_both() -> None:
+def test_a_slice_relabelled_to_another_service_marks_both_services_as_changed() -> None:
     found = catalog()
     found.upsert(slice_of("s", entry("10.20.1.4"), service="cart"))
     other = ServiceKey("shop", "till")
@@ -187,7 +187,7 @@ def test_a_slice_that_changes_its_service_touches_both() -> None:
     assert (addresses(found), addresses(found, other)) == ([], ["10.20.1.4"])
 
 
-def test_a_relist_touches_only_changed_and_removed_services() -> None:
+def test_a_relist_marks_only_modified_and_removed_services_as_changed() -> None:
     found = catalog()
     gone, same, changed = (
         slice_of(name, entry(f"10.20.1.{n}"), service=name)
@@ -205,7 +205,7 @@ def test_a_relist_touches_only_changed_and_removed_services() -> None:
     assert replace_all(found, "EndpointSlice", [bare, fresh])[:3] == NOTHING[:3]
 
 
-def test_the_last_duplicate_in_a_list_wins() -> None:
+def test_the_last_copy_wins_when_a_list_contains_a_slice_twice() -> None:
     found = catalog()
     replace_all(found, "EndpointSlice", [slice_of("s", entry("10.20.1.4")), slice_of("s")])
     assert addresses(found) == []
@@ -245,7 +245,7 @@ def test_a_relist_of_one_kind_keeps_other_kinds() -> None:
         {"kind": "ClusterRole", "metadata": {"name": "system:node"}},
     ],
 )
-def test_other_kinds_are_ignored(manifest: Manifest) -> None:
+def test_objects_of_unrelated_kinds_do_not_change_the_catalog(manifest: Manifest) -> None:
     found = catalog()
     assert found.upsert(manifest) == NOTHING
     assert found.delete(manifest) == NOTHING
@@ -356,7 +356,7 @@ def test_a_renamed_managed_slice_is_recognized_by_label_or_annotation() -> None:
         assert catalog().upsert(copied) == OWNED
 
 
-def test_an_owned_slice_is_touched_only_when_its_content_changes() -> None:
+def test_a_managed_slice_is_marked_as_changed_only_when_its_content_changes() -> None:
     found = catalog()
     found.upsert(versioned(own_slice(), "1"))
     newer = versioned(own_slice(), "2")
@@ -407,7 +407,7 @@ def test_a_service_export_takes_effect_in_any_event_order() -> None:
         assert addresses(found) == ["10.20.1.4"]
 
 
-def test_namespace_events_update_its_usability_and_uid() -> None:
+def test_namespace_events_update_the_namespaces_uid_and_whether_it_is_usable() -> None:
     found = catalog()
     shop = versioned(object_of("Namespace", "shop"), "1")
     assert found.namespace_usable("shop") is None
@@ -585,7 +585,7 @@ def test_imports_and_derived_services_are_owned_only_in_mcs_mode() -> None:
     assert found.owned_services() == frozenset()
 
 
-def test_an_export_status_change_touches_only_owned_objects() -> None:
+def test_a_service_export_status_change_marks_owned_objects_but_not_the_local_service() -> None:
     found = multicluster()
     found.upsert(object_of("Service", "cart", spec={"ports": [{"port": 80}]}))
     export = object_of("ServiceExport", "cart", metadata={"generation": 1})

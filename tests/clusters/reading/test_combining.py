@@ -41,7 +41,7 @@ def test_a_services_endpoints_are_the_union_of_its_slices() -> None:
 
 
 @pytest.mark.covers("E2")
-def test_the_later_trigger_time_wins_for_the_same_pod() -> None:
+def test_the_slice_with_the_later_trigger_time_sets_a_duplicated_pods_conditions() -> None:
     old = slice_of("a", entry("10.20.1.4", uid="p", ready=True), trigger=EARLY)
     new = slice_of("b", entry("10.20.1.4", uid="p", ready=False), trigger=LATE)
     for order in permutations([old, new]):
@@ -59,7 +59,9 @@ def test_the_later_trigger_time_wins_for_the_same_pod() -> None:
         ("2025-12-02T06:00:09.9Z", "2025-12-02T06:00:10Z"),
     ],
 )
-def test_trigger_times_are_compared_as_times(earlier: str, later: str) -> None:
+def test_slice_trigger_times_are_compared_chronologically_and_not_as_strings(
+    earlier: str, later: str
+) -> None:
     old = slice_of("a", entry("10.20.1.4", uid="p", ready=True), trigger=earlier)
     new = slice_of("b", entry("10.20.1.4", uid="p", ready=False), trigger=later)
     for order in permutations([old, new]):
@@ -70,7 +72,7 @@ def test_trigger_times_are_compared_as_times(earlier: str, later: str) -> None:
 @pytest.mark.parametrize(
     "triggers", [(None, None), (EARLY, None), (None, LATE), (EARLY, EARLY), ("soon", "later")]
 )
-def test_the_later_arrival_wins_without_distinct_trigger_times(
+def test_the_last_slice_received_wins_a_duplicate_without_distinct_trigger_times(
     triggers: tuple[str | None, str | None],
 ) -> None:
     first = slice_of("b", entry("10.20.1.4", uid="p", ready=True), trigger=triggers[0])
@@ -121,7 +123,7 @@ def test_equally_healthy_pods_are_ranked_by_time_then_deterministically() -> Non
 
 
 @pytest.mark.covers("E2")
-def test_a_new_pod_on_a_reused_address_beats_its_predecessor() -> None:
+def test_a_new_pod_on_a_reused_address_wins_over_the_unready_old_pod() -> None:
     dying_then = slice_of("a", entry("10.20.1.4", uid="old", ready=True), trigger=EARLY)
     dying_now = slice_of("b", entry("10.20.1.4", uid="old", ready=False), trigger=LATE)
     fresh = slice_of("c", entry("10.20.1.4", uid="new", ready=False, serving=True))
@@ -156,7 +158,7 @@ def test_endpoints_are_sorted_by_family_number_and_ports() -> None:
 
 
 @pytest.mark.covers("E9")
-def test_an_endpoints_object_counts_only_without_any_slice() -> None:
+def test_an_endpoints_object_is_ignored_if_the_service_has_any_slice() -> None:
     manifest = endpoints_of("cart", {"addresses": [{"ip": "10.20.9.9"}]})
     fallback = read_endpoints(manifest, reference(manifest), 1)
     assert [item.address for item in combine([], fallback)[0]] == ["10.20.9.9"]
@@ -234,14 +236,14 @@ SLICES = st.lists(
 
 
 @given(SLICES, st.data())
-def test_order_never_matters_when_trigger_times_differ(
+def test_slice_order_does_not_change_the_endpoints_when_trigger_times_differ(
     slices: list[Manifest], data: st.DataObject
 ) -> None:
     assert endpoints(*data.draw(st.permutations(slices))) == endpoints(*slices)
 
 
 @given(SLICES, st.data())
-def test_the_result_depends_on_arrival_numbers_and_not_on_the_order_given(
+def test_combining_slices_with_fixed_arrival_numbers_is_independent_of_input_order(
     slices: list[Manifest], data: st.DataObject
 ) -> None:
     readings = [read(manifest, arrival) for arrival, manifest in enumerate(slices)]

@@ -257,12 +257,14 @@ def test_truncated_endpoints_are_read_and_reported() -> None:
         ("", None),
     ],
 )
-def test_trigger_times_are_read_exactly(text: str, expected: int | None) -> None:
+def test_trigger_times_are_parsed_with_nanosecond_precision(
+    text: str, expected: int | None
+) -> None:
     assert parse_time(text) == expected
 
 
 @given(st.datetimes(min_value=datetime(1970, 1, 1), max_value=datetime(2200, 1, 1)))  # noqa: DTZ001
-def test_times_agree_with_the_standard_library(moment: datetime) -> None:
+def test_parsed_trigger_times_equal_those_of_the_datetime_module(moment: datetime) -> None:
     aware = moment.replace(tzinfo=UTC)
     expected = int(aware.replace(microsecond=0).timestamp()) * 10**9 + aware.microsecond * 1000
     assert parse_time(aware.isoformat()) == expected

@@ -105,7 +105,7 @@ def test_server_defaults_and_foreign_metadata_cause_no_writes(
     assert server.sync(remote) == []
 
 
-def test_null_and_empty_port_lists_read_back_are_the_same() -> None:
+def test_a_slice_whose_null_ports_read_back_as_an_empty_list_is_not_rewritten() -> None:
     server = SliceStore()
     remote = {"mesa": [endpoint(0, ports=None)]}
     server.sync(remote)
@@ -242,7 +242,7 @@ def test_a_cluster_without_endpoints_gets_no_slice() -> None:
     assert SliceStore().plan({"mesa": []}) == []
 
 
-def test_a_smaller_limit_moves_only_what_no_longer_fits() -> None:
+def test_lowering_the_slice_size_limit_moves_only_the_endpoints_that_do_not_fit() -> None:
     server = SliceStore(limit=4)
     six = [endpoint(number) for number in range(6)]
     server.sync({"mesa": six})
@@ -435,7 +435,7 @@ def test_an_incompletely_known_cluster_keeps_addresses_sharing_a_hostname() -> N
 
 
 @pytest.mark.covers("EC32")
-def test_proxied_slices_have_one_address_per_endpoint() -> None:
+def test_slices_for_kube_proxy_have_one_address_per_endpoint() -> None:
     """kube-proxy uses only the first address of an endpoint."""
     remote = {"mesa": [endpoint(number, hostname="web") for number in (3, 4)]}
     belonging = SliceOwner(proxied="derived-cart")

@@ -50,7 +50,7 @@ def test_applying_a_plan_converges_to_the_desired_endpoints(
 @pytest.mark.covers("M9")
 @settings(max_examples=60, deadline=None)
 @given(REMOTES, REMOTES, st.integers(1, 5))
-def test_a_plan_that_may_delete_nothing_keeps_every_address(
+def test_a_plan_keeps_every_address_while_deletions_are_not_allowed(
     before: dict[str, list[Endpoint]], after: dict[str, list[Endpoint]], limit: int
 ) -> None:
     server = SliceStore(limit=limit)

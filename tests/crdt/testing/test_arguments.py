@@ -56,13 +56,13 @@ def assumed_even(draw):
     [NUMBER.map(str), hidden_text(), st.none().flatmap(lambda _: NUMBER.map(str))],
     ids=["map", "composite", "flatmap"],
 )
-def test_arguments_linked_by_shared_match_and_vary_between_schedules(text):
+def test_arguments_from_one_shared_strategy_match_and_vary_between_schedules(text):
     calls = received(NUMBER, text)
     assert all(str(number) == text for number, text in calls)
     assert len(set(calls)) > 1
 
 
-def test_shared_links_the_arguments_of_different_operations():
+def test_a_shared_strategy_gives_different_operations_the_same_value():
     def put(held, _at, value):
         assert held <= {str(value)}
         return held | {str(value)}
@@ -72,7 +72,7 @@ def test_shared_links_the_arguments_of_different_operations():
     check_laws(subject, budget=FEW)
 
 
-def test_the_report_of_a_bug_keeps_linked_arguments_consistent():
+def test_a_bug_report_keeps_arguments_from_a_shared_strategy_consistent():
     subject = last_wins(lambda *values: values, NUMBER.filter(bool), hidden_text())
     (finding,) = examine(subject, laws=["commutative"], budget=FEW)
     calls = [event.arguments for event in finding.report.schedule.events if type(event) is Do]
@@ -129,7 +129,9 @@ def test_each_operation_gets_its_own_mutable_object(parcels):
     ],
     ids=["data", "randoms", "functions"],
 )
-def test_an_operation_can_draw_from_its_argument(strategy, use):
+def test_an_operation_can_draw_varied_values_from_data_randoms_and_functions_strategies(
+    strategy, use
+):
     values = set()
     subject = growing_set(lambda given: values.add(use(given)), strategy)
     check_laws(subject, laws=["commutative", "convergence"], budget=FEW)
@@ -156,7 +158,7 @@ def test_a_bug_is_found_in_an_operation_that_draws_from_data():
     ],
     ids=["runner", "flatmap", "filter", "assume", "shared and assume", "large", "huge", "nan"],
 )
-def test_values_satisfy_their_strategy(strategy, valid):
+def test_operations_receive_only_arguments_that_their_strategy_can_generate(strategy, valid):
     assert all(valid(value) for (value,) in received(strategy))
 
 
@@ -168,7 +170,7 @@ class Secret:
         return "Secret"
 
 
-def test_values_that_print_alike_stay_distinct():
+def test_operation_arguments_with_the_same_repr_stay_distinct():
     calls = received(st.just({1}), st.just(frozenset({1})), st.builds(Secret, st.integers(0, 9)))
     assert {(type(one), type(other)) for one, other, _ in calls} == {(set, frozenset)}
     assert len({secret for _, _, secret in calls}) > 2

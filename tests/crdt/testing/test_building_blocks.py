@@ -35,7 +35,7 @@ def test_generated_stamps_and_elements_are_well_formed(
 
 @few
 @given(kit.lww_sets(), kit.lww_sets(close=False), kit.entries())
-def test_generated_lww_sets_use_known_elements_and_merge(
+def test_generated_lww_sets_hold_only_the_default_elements_and_merge_commutatively(
     near: LWWElementSet[str], far: LWWElementSet[str], entry: object
 ) -> None:
     assert set(near) | set(far) <= set("xyz")
@@ -44,7 +44,9 @@ def test_generated_lww_sets_use_known_elements_and_merge(
 
 @few
 @given(kit.origin_sets(), kit.origin_sets(close=False, collected=False))
-def test_generated_origin_sets_have_a_valid_floor(near: OriginSet, far: OriginSet) -> None:
+def test_a_generated_origin_set_has_its_floor_at_or_below_its_stamp(
+    near: OriginSet, far: OriginSet
+) -> None:
     assert near.floor <= near.version.stamp
     assert near.version <= Version(1, near.version.stamp)
     assert far.floor == 0
@@ -87,7 +89,7 @@ def test_counter_register_and_set_meanings_compute_the_expected_views() -> None:
     assert add_wins([*stated[:1], did(2, "remove", "x", seen=(1,))]) == frozenset()
 
 
-def test_values_are_rendered_deterministically() -> None:
+def test_report_values_are_rendered_with_sorted_keys_and_shortened_when_long() -> None:
     assert render({"b": {3, 1}, "a": [(), (1,)]}) == "{'a': [(), (1,)], 'b': {1, 3}}"
     assert render(frozenset()) == "{}"
     assert render((1, "x")) == "(1, 'x')"
@@ -151,7 +153,7 @@ def test_agree_compares_states_without_a_view_and_views_otherwise() -> None:
 
 
 @pytest.mark.parametrize("name", ["fjord", "mesa"])
-def test_close_clusters_come_from_three_names(name: str) -> None:
+def test_the_clusters_strategy_with_close_draws_from_only_three_names(name: str) -> None:
     assert re.fullmatch(r"[a-z]+", name)
 
     @settings(max_examples=20)

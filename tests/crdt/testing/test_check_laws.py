@@ -109,7 +109,7 @@ def test_the_convergence_machine_finds_a_write_that_a_later_merge_undoes() -> No
         run_state_machine_as_test(machine, settings=few)
 
 
-def test_the_default_budget_finds_a_reused_stamp() -> None:
+def test_the_default_budget_finds_that_reusing_a_stamp_breaks_commutativity() -> None:
     def put(cells: Cells, at: At, key: str, value: str) -> Cells:
         own = max((time for time, writer, _ in cells.values() if writer == at.replica), default=0)
         return cells | {key: (own + 1, at.replica, value)}
@@ -190,7 +190,7 @@ def test_an_async_function_is_reported_as_a_wiring_mistake() -> None:
         check_laws(waiting, budget=FEW)
 
 
-def test_shrinking_simplifies_arguments() -> None:
+def test_a_reported_history_has_its_operation_arguments_shrunk() -> None:
     numbered = {"set": operation(lambda _held, _at, value: value, st.integers())}
     latest: Crdt[int] = Crdt(
         name="latest", new=lambda _: 0, merge=lambda _, b: b, operations=numbered
@@ -359,7 +359,7 @@ def test_a_report_names_the_operation_that_raised() -> None:
     assert "stopped at a: push('x') at 2: ValueError: twice" in text
 
 
-def test_a_nondeterministic_violation_is_still_reported() -> None:
+def test_a_law_that_a_flaky_merge_breaks_only_sometimes_is_still_reported() -> None:
     turns = iter(range(10_000))
 
     def flaky_merge(a: int, b: int) -> int:
@@ -397,7 +397,7 @@ def _order_crdt(order: Callable[[int, int], bool]) -> Crdt[int]:
         (lambda a, b: a == b or b == a + 1, "ordered", "a"),
     ],
 )
-def test_an_inconsistent_order_is_reported(
+def test_an_order_inconsistent_with_merge_or_operations_breaks_ordered_or_inflation(
     order: Callable[[int, int], bool], law: str, left: str
 ) -> None:
     (finding,) = examine(_order_crdt(order), laws=[law])

@@ -71,7 +71,7 @@ def push(replica):
         ({"duplicates": True}, ["a1", "a1"]),
     ],
 )
-def test_the_delivery_decides_which_messages_may_arrive(options, arrived):
+def test_the_delivery_order_and_duplicates_options_decide_which_messages_arrive(options, arrived):
     sent = (push(0), push(0), Receive(1, 0), push(1), Receive(0, 0))
     received = (Receive(2, 2), Receive(2, 1), Receive(2, 0), Receive(2, 0))
     network = played(arrivals(**options), Schedule(3, sent + received))
@@ -103,7 +103,9 @@ def test_a_divergence_of_operations_has_a_short_report_that_replays():
     ],
     ids=["causal", "exactly once", "any"],
 )
-def test_the_weakest_delivery_is_found(subject, weakest):
+def test_weakest_delivery_returns_the_weakest_guarantee_under_which_a_type_converges(
+    subject, weakest
+):
     assert weakest_delivery(subject, budget=Budget(examples=150)) == weakest
 
 
@@ -113,7 +115,7 @@ def test_the_report_names_the_weakest_delivery_when_asked():
         check_laws(latest, budget=SOME, weakest=True)
 
 
-def test_requests_that_need_the_other_kind_of_type_are_rejected():
+def test_calls_that_need_merge_or_effect_reject_a_type_without_it():
     with pytest.raises(ValueError, match="needs `effect`"):
         weakest_delivery(or_set())
     with pytest.raises(ValueError, match="has no `merge`"):
@@ -122,7 +124,7 @@ def test_requests_that_need_the_other_kind_of_type_are_rejected():
         arrivals().merged([], [])
 
 
-def test_the_state_machine_checks_operation_based_types():
+def test_the_convergence_machine_finds_divergence_in_an_operation_based_type():
     machine = convergence_machine(arrivals(restarts=True, clock_steps=True))
     with pytest.raises(LawBroken, match="'operation convergence' is broken"):
         run_state_machine_as_test(
@@ -130,7 +132,7 @@ def test_the_state_machine_checks_operation_based_types():
         )
 
 
-def test_restarts_and_clock_steps_are_recorded():
+def test_a_recording_shows_saves_restarts_and_clock_steps_with_their_views():
     events = (push(0), Save(0), push(0), Restart(0), Receive(0, 1), Rewind(0, 2), Receive(1, 0))
     steps = record(arrivals(form=Form(tuple, list)), Schedule(2, (Receive(0, 0), *events))).steps
     assert [(step.words, step.views[0]) for step in steps[2:]] == [
@@ -143,7 +145,7 @@ def test_restarts_and_clock_steps_are_recorded():
     ]
 
 
-def test_a_restart_bug_is_found_only_on_request():
+def test_a_restart_bug_is_found_only_when_restarts_are_enabled():
     check_laws(replace(reused_dots(), restarts=False), laws=["meaning"], budget=SOME)
     (finding,) = examine(reused_dots(), laws=["meaning"])
     assert "a: restarts" in finding.report.history
@@ -178,7 +180,7 @@ def test_a_restart_drops_deltas_that_rely_on_the_lost_state():
 
 
 @pytest.mark.parametrize("make", [lww_register, lww_set])
-def test_tied_timestamps_after_a_clock_step_raise_no_alarm(make):
+def test_lww_types_pass_the_meaning_law_when_a_clock_step_ties_timestamps(make):
     check_laws(replace(make(), clock_steps=True), laws=["meaning"], budget=SOME)
 
 
@@ -190,7 +192,7 @@ def asserting(counts):
     ("invariant", "failure"),
     [(lambda counts: len(counts) < 2, "returned False"), (asserting, "failed an assertion: two")],
 )
-def test_an_invariant_is_a_law_of_its_own(invariant, failure):
+def test_a_failing_invariant_is_reported_only_under_the_invariant_law(invariant, failure):
     with pytest.raises(LawBroken, match=f"the invariant  {failure}") as caught:
         check_laws(replace(g_counter(), invariant=invariant), budget=Budget(examples=10))
     assert [(one.law, len(one.history)) for one in caught.value.reports] == [("invariant", 3)]

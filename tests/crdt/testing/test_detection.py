@@ -42,12 +42,12 @@ def name(make):
 
 
 @pytest.mark.parametrize("make", EVERY, ids=name)
-def test_a_correct_twin_passes_a_short_search(make):
+def test_a_type_without_its_planted_bug_passes_a_short_search(make):
     check_laws(make(bug=False), budget=Budget(examples=5))
 
 
 @pytest.mark.parametrize("make", [m for m in EVERY if name(m) not in RARE], ids=name)
-def test_a_deep_bug_is_found_and_its_twin_passes_the_same_schedule(make):
+def test_a_planted_bug_is_found_and_the_fixed_type_passes_the_same_schedule(make):
     breach = first_breach(make(), Budget())
     assert not examine(make(), breach.schedule, laws=[breach.law.name])[0].held
     check_laws(make(bug=False), breach.schedule)
@@ -62,16 +62,16 @@ def test_the_defaults_find_a_planted_bug_on_19_of_20_seeds(make):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("make", EVERY, ids=name)
-def test_a_correct_twin_passes_the_default_search(make):
+def test_a_type_without_its_planted_bug_passes_the_default_search(make):
     check_laws(make(bug=False))
 
 
-def test_equal_exposes_hidden_damage_that_a_view_rarely_shows():
+def test_an_equal_function_exposes_a_delta_bug_that_the_view_rarely_shows():
     with_equal = replace(removals_by_value(), equal=eq)
     assert first_breach(with_equal, Budget(examples=100)).law.name.startswith("delta")
 
 
-def test_a_delta_that_damages_an_intermediate_state_is_reported_with_that_run():
+def test_a_delta_convergence_report_ends_with_the_views_that_diverged():
     late = (Do(0, "add", ("x",)), Send(0, 2), Do(0, "remove", ("x",)), Sync(0, 2), Deliver(0))
     schedule = Schedule(3, late, stepwise=True)
     (finding,) = examine(dropped_tombstones(), schedule, laws=["delta convergence"])
@@ -95,7 +95,7 @@ def test_the_seed_selects_the_schedules_and_is_printed():
         check_laws(tied_register(), laws=["commutative"], budget=Budget(seed=7))
 
 
-def test_schedules_stay_within_a_small_budget():
+def test_a_budget_of_two_replicas_and_one_event_generates_only_such_schedules():
     for schedule, *_ in islice(generated(or_set(), drawn(or_set(), 30, 0), 2, 1, 0), 50):
         assert (schedule.replicas, [type(event) for event in schedule.events]) == (2, [Do])
 
@@ -121,7 +121,7 @@ class Visible(frozenset):
 
 
 @pytest.mark.parametrize("kind", [frozenset, Visible])
-def test_partial_deltas_that_leave_the_view_unchanged_raise_no_alarm(kind):
+def test_partial_deltas_that_leave_the_view_unchanged_pass_the_delta_laws(kind):
     def add(held, at, element):
         return kind(held | {(at.time, f"{at.replica}{part}", element) for part in range(3)})
 
@@ -150,7 +150,7 @@ class Unpicklable(set):
         return Unpicklable(self)
 
 
-def test_a_state_that_pickle_damages_raises_no_alarm():
+def test_a_correct_type_whose_state_pickle_damages_passes_the_laws():
     nested = Crdt(
         name="nested",
         new=lambda _: [Unpicklable()],
@@ -162,7 +162,7 @@ def test_a_state_that_pickle_damages_raises_no_alarm():
     check_laws(nested, budget=Budget(examples=12))
 
 
-def test_a_view_that_cannot_be_copied_raises_no_alarm():
+def test_a_correct_type_whose_view_cannot_be_copied_passes_the_laws():
     keys = replace(g_set(), view=lambda held: dict.fromkeys(held).keys())
     check_laws(keys, budget=Budget(examples=12))
 

@@ -17,13 +17,13 @@ def first_plans(subject, number):
     return list(islice(plans(subject, drawn(subject, 30, 0), Random(0)), number))
 
 
-def test_plans_do_not_repeat_and_grow_once_the_short_ones_run_out():
+def test_generated_schedule_plans_never_repeat_and_gain_a_phase_when_short_ones_run_out():
     found = first_plans(g_counter(), 300)
     assert len(set(found)) == 300
     assert (len(found[0].phases), len(found[-1].phases)) == (2, 3)
 
 
-def test_a_plan_does_not_start_with_a_remove():
+def test_generated_schedule_plans_for_a_set_start_with_an_add_and_never_a_remove():
     starts = {plan.opening or plan.phases[0].operation for plan in first_plans(or_set(), 50)}
     assert starts == {"add"}
 

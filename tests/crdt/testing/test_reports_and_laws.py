@@ -185,7 +185,7 @@ def test_the_ordered_law_requires_merge_to_be_an_upper_bound() -> None:
     assert found.left == "a"
 
 
-def test_settle_stops_after_four_rounds_if_states_keep_growing() -> None:
+def test_the_final_exchange_stops_after_four_rounds_if_states_keep_growing() -> None:
     growing: Crdt[int] = Crdt(
         name="grows",
         new=lambda _: 1,
@@ -197,7 +197,7 @@ def test_settle_stops_after_four_rounds_if_states_keep_growing() -> None:
     assert network.states == [2**4, 2**4]
 
 
-def test_settle_delivers_all_partial_deltas() -> None:
+def test_the_final_exchange_delivers_partial_deltas_until_the_replicas_are_equal() -> None:
     events = tuple(Do(0, "append", (name,)) for name in "xyxyxyxy")
     network = Network(log(), ("a", "b"), deltas=True)
     for event in events:

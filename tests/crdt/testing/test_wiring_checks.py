@@ -106,7 +106,7 @@ def test_a_correctly_wired_class_passes(changes):
 
 
 @pytest.mark.parametrize(("changes", "words"), MISTAKES, ids=range(len(MISTAKES)))
-def test_a_mistake_is_explained_in_one_line(changes, words):
+def test_a_mistake_in_a_crdt_description_is_explained_in_one_line(changes, words):
     with pytest.raises(LawBroken, match=re.escape(words)) as caught:
         check_laws(bag(**changes), budget=FEW)
     (line,) = str(caught.value).splitlines()
@@ -118,7 +118,7 @@ def test_a_mistake_in_an_optional_function_affects_only_its_laws():
     assert [finding.law for finding in findings if not finding.held] == ["round trip"]
 
 
-def test_every_entry_point_explains_a_mistake():
+def test_every_kit_entry_point_explains_a_function_with_the_wrong_signature():
     with pytest.raises(LawBroken, match="`new` is called with"):
         run_state_machine_as_test(convergence_machine(bag(new=Bag)))
     with pytest.raises(LawBroken, match="`new` is called with"):
@@ -137,7 +137,7 @@ def test_every_entry_point_explains_a_mistake():
         ([operation(max)], "`operations` must be a dict"),
     ],
 )
-def test_a_malformed_operation_is_a_short_type_error(operations, words):
+def test_a_malformed_operation_raises_a_short_type_error_with_the_fix(operations, words):
     with pytest.raises(TypeError, match=re.escape(words)) as caught:
         check_laws(bag(operations=operations))
     assert len(str(caught.value)) < 130
@@ -234,7 +234,7 @@ def test_an_in_place_operation_that_only_returns_its_message_gets_a_hint():
         (lambda: check_laws(bag(), weakest=True), ValueError, "weakest delivery needs `effect`"),
     ],
 )
-def test_a_wrong_call_is_rejected_with_its_fix(call, kind, words):
+def test_wrong_arguments_to_a_kit_function_are_rejected_with_the_fix(call, kind, words):
     with pytest.raises(kind, match=re.escape(words)):
         call()
 
