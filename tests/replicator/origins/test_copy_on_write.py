@@ -13,7 +13,7 @@ steps = st.lists(st.tuples(keys, st.none() | st.integers()), max_size=20)
 
 
 @given(st.dictionaries(keys, st.integers()), steps)
-def test_layer_acts_as_a_dict_and_changes_its_base_only_when_settled(
+def test_layer_acts_as_a_dict_and_leaves_its_base_unchanged_until_merged_into_it(
     before: dict[int, int], changes: list[tuple[int, int | None]]
 ) -> None:
     under, plain = dict(before), dict(before)

@@ -94,7 +94,9 @@ def test_decision_round_trips_through_its_element_and_json(made: Decision) -> No
 
 
 @given(decisions(), decisions())
-def test_new_decision_outranks_the_known_one(known: Decision, wanted: Decision) -> None:
+def test_new_decision_outranks_the_existing_one_on_the_same_subject(
+    known: Decision, wanted: Decision
+) -> None:
     made = outdoing(replace(wanted, kind=known.kind, subject=known.subject), known)
     assert made.rank > known.rank
     assert made.epoch >= known.epoch

@@ -88,7 +88,7 @@ def test_cluster_info_round_trips_and_passes_validation(
     assert (kind_of(element), service_of(element)) == (CLUSTER, None)
 
 
-def test_elements_are_in_canonical_form() -> None:
+def test_endpoint_key_and_value_are_encoded_as_the_expected_canonical_bytes() -> None:
     endpoint = Endpoint("10.20.1.4", (Port("http", 8080),), zone="z")
     element = endpoint_element("fjord", CART, endpoint)
     port = ["http", 8080, "TCP", None]
@@ -120,7 +120,7 @@ def test_exported_service_has_an_element_per_endpoint_and_one_for_the_export(
 
 
 @pytest.mark.parametrize("address", TEXTS)
-def test_service_and_address_are_read_whatever_their_length(address: str) -> None:
+def test_service_name_and_address_of_any_length_are_decoded_from_an_element(address: str) -> None:
     keys = [ServiceKey("shop", name) for name in TEXTS]
     elements = [endpoint_element("fjord", key, Endpoint(address, None)) for key in keys]
     assert list(map(place_of, elements)) == [(1, key, address) for key in keys]
@@ -160,6 +160,8 @@ def test_only_canonical_routable_addresses_are_visible(address: str, *, visible:
         ("64:ff9b::f00a:301", "::/0", False),
     ],
 )
-def test_networks_setting_unlocks_only_the_opt_in_ranges(address, network, visible):
+def test_networks_setting_makes_a_hidden_address_visible_only_in_the_opt_in_ranges(
+    address, network, visible
+):
     assert not may_be_visible(address)
     assert may_be_visible(address, Networks.of([network])) is visible

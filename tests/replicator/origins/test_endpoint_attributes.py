@@ -10,7 +10,7 @@ from replicator.origins.elements import endpoint_element, endpoint_of, endpoint_
 
 
 @pytest.mark.parametrize("name", ATTRIBUTES)
-def test_an_attribute_round_trips_and_is_in_the_api_schema(name):
+def test_each_endpoint_attribute_round_trips_as_an_element_and_as_api_json(name):
     key, endpoint = ServiceKey("shop", "cart"), Endpoint("10.0.0.1", None, **{name: "value"})
     assert (
         endpoint_of(endpoint_element("mesa", key, endpoint), endpoint_value(endpoint)) == endpoint

@@ -50,7 +50,7 @@ def verified(origin: OwnOrigin) -> Head:
     return origin.head
 
 
-def test_sealing_a_batch_produces_one_signed_head() -> None:
+def test_a_batch_of_changes_produces_one_signed_head() -> None:
     origin = own()
     assert origin.dirty
     assert origin.state(CART, {B: b"\x01", A: b"\x02"}, WALL) == 2
@@ -177,7 +177,7 @@ def test_reissued_head_differs_only_in_its_issue_time() -> None:
     assert verified(origin) == second
 
 
-def test_rotated_key_signs_the_next_head_and_the_record_follows() -> None:
+def test_rotated_key_is_used_for_the_next_head_and_its_certificate_record() -> None:
     origin = own()
     publish(origin)
     assert origin.record == Record(FJORD, FakeSigner("fjord").key_id, FakeSigner("fjord").chain)
@@ -219,7 +219,7 @@ BATCHES = st.lists(
 
 
 @given(batches=BATCHES, skipped=st.integers(0, 4), budget=st.integers(0, 120))
-def test_previous_state_is_served_while_a_batch_is_sealed(
+def test_previous_state_is_served_while_a_signed_batch_awaits_publication(
     batches: list[dict[bytes, bytes]], skipped: int, budget: int
 ) -> None:
     origin = own()
@@ -251,7 +251,7 @@ def test_previous_state_is_served_while_a_batch_is_sealed(
     )
 
 
-def test_nothing_is_served_before_the_first_head_or_during_collection() -> None:
+def test_origin_is_not_served_before_its_first_head_or_during_tombstone_collection() -> None:
     origin = own()
     assert origin.served() is None
     origin.state(CART, {A: b"\x01"}, WALL)
@@ -307,7 +307,7 @@ def test_restored_origin_continues_above_the_stored_stamp_ceiling() -> None:
     assert publish(again).entries[0][1] > batch.ceiling
 
 
-def test_head_keeps_its_base_until_the_epoch_changes() -> None:
+def test_heads_keep_their_reference_to_the_previous_epoch_until_a_new_epoch_opens() -> None:
     origin = own(epoch=2)
     origin.state(CART, {A: b"\x01"}, WALL)
     publish(origin)
@@ -339,7 +339,7 @@ def test_restored_origin_indexes_its_stored_services() -> None:
 
 
 @given(st.lists(st.sets(st.integers(1, 4)), min_size=1, max_size=5))
-def test_the_first_batch_is_hidden_until_sealed_and_then_matches_a_full_rebuild(states):
+def test_the_first_batch_is_hidden_until_signed_and_then_matches_a_full_rebuild(states):
     origin = own()
     for hosts in states:
         endpoints = tuple(Endpoint(f"10.1.0.{host}", None) for host in sorted(hosts))

@@ -377,7 +377,7 @@ def test_forged_entries_under_a_valid_head_are_never_visible(how: str, *, snapsh
 
 
 @pytest.mark.covers("P35")
-def test_entries_of_another_transfer_cause_a_mismatch() -> None:
+def test_transfer_whose_entries_belong_to_another_head_is_a_digest_mismatch() -> None:
     pair, other = OriginAndReplica(), OriginAndReplica()
     pair.author.publish("10.20.1.4")
     other.author.publish("10.66.6.6")

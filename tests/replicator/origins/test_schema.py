@@ -354,5 +354,5 @@ def test_fields_appended_by_a_newer_version_do_not_count_as_a_change(
     assert says_the_same(pack(held), pack(stated)) is same
 
 
-def test_absent_value_differs_from_any_value() -> None:
+def test_empty_value_does_not_compare_equal_to_an_encoded_value() -> None:
     assert not says_the_same(b"", pack([1]))

@@ -136,7 +136,7 @@ def test_forbidden_and_invalid_addresses_are_counted_as_hidden() -> None:
     assert owner.index.hidden == 2
 
 
-def test_cluster_info_follows_the_cluster_element() -> None:
+def test_cluster_info_is_available_only_while_the_cluster_element_exists() -> None:
     owner = IndexedSet()
     assert owner.index.cluster() is None
     info = ClusterInfo("eu", "uid", "1")
@@ -184,7 +184,7 @@ def test_incrementally_updated_index_equals_a_rebuilt_one(
 
 
 @given(st.lists(steps, max_size=30))
-def test_recall_returns_the_visible_endpoints_and_reuses_their_objects(
+def test_cached_read_of_a_service_returns_its_visible_endpoints_and_reuses_objects(
     history: list[tuple[tuple[bytes, bytes], bool]],
 ) -> None:
     owner, last = IndexedSet(), Read()
@@ -206,7 +206,7 @@ rows = st.builds(
 
 
 @given(st.lists(st.lists(st.tuples(rows, st.booleans()), max_size=4), max_size=10), st.booleans())
-def test_incremental_recall_equals_a_fresh_read(
+def test_cached_read_of_a_service_equals_a_fresh_read_after_any_changes(
     history: list[list[tuple[Endpoint, bool]]],
     forks: bool,  # noqa: FBT001 - drawn
 ) -> None:
@@ -221,7 +221,7 @@ def test_incremental_recall_equals_a_fresh_read(
         assert owner.index.recall(CART, last) == owner.index.rebuilt().recall(CART, Read())
 
 
-def test_changes_in_a_fork_are_recalled_incrementally_after_it_settles() -> None:
+def test_cached_read_gets_the_changes_of_a_forked_index_as_a_delta_once_it_is_merged() -> None:
     owner, last = IndexedSet(), Read()
     owner.put(export(), *(endpoint(number) for number in range(1, LARGE + 2)))
     former, read = owner.index, owner.index.recall(CART, last)
@@ -234,7 +234,7 @@ def test_changes_in_a_fork_are_recalled_incrementally_after_it_settles() -> None
     assert len(after) == len(read) + 1
 
 
-def test_pending_recall_changes_are_bounded_by_the_service_size() -> None:
+def test_changes_pending_for_a_cached_read_never_outnumber_the_services_endpoints() -> None:
     owner, last = IndexedSet(), Read()
     owner.put(export(), *(endpoint(number) for number in range(1, LARGE + 2)))
     read = owner.index.recall(CART, last)
@@ -245,7 +245,7 @@ def test_pending_recall_changes_are_bounded_by_the_service_size() -> None:
     assert owner.index.recall(CART, last) == read
 
 
-def test_recall_of_a_large_service_replaces_only_changed_endpoints() -> None:
+def test_cached_read_of_a_large_service_replaces_only_changed_endpoints() -> None:
     owner, last = IndexedSet(), Read()
     owner.put(export(), *(endpoint(number) for number in range(1, LARGE + 2)))
     found = owner.index.recall(CART, last)

@@ -109,7 +109,7 @@ def test_stalled_source_is_avoided_temporarily() -> None:
     assert supply.avoided(12.0) is None
 
 
-def test_end_of_a_sources_avoidance_is_reported_once() -> None:
+def test_stalled_source_is_reported_as_usable_again_once_when_its_backoff_ends() -> None:
     supply = Supply()
     assert not supply.forgiven(0.0)
     supply.stalled(1, 0.0)
@@ -133,7 +133,7 @@ def test_failed_source_is_retried_immediately_and_then_with_backoff() -> None:
     assert supply.avoided(failed_at + 60.0) is None
 
 
-def test_failure_is_cleared_by_the_sources_own_commit_or_a_later_one() -> None:
+def test_source_backoff_is_reset_by_its_own_commit_or_by_any_commit_after_it_expires() -> None:
     supply = Supply()
     supply.failed(1, 0.0)
     supply.committed(2, 0.5)

@@ -19,7 +19,7 @@ def server():
 
 
 @pytest.mark.parametrize("seconds", [5, 0], ids=["in time", "noticed after the deadline"])
-async def test_connection_is_closed_without_data(server, seconds):
+async def test_successful_probe_closes_its_connection_without_sending_data(server, seconds):
     server.listen()
     result, rtt = await dial_tcp(*server.getsockname(), seconds)
     assert (result, rtt > 0) == (Result.ACCEPTED, True)

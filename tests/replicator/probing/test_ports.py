@@ -23,5 +23,5 @@ def test_ssh_and_mysql_ports_are_skipped_under_any_other_name(port):
 
 
 @pytest.mark.parametrize("name", ["", "http", "postgresql", "accesshttp"])
-def test_other_tcp_ports_are_probed(name):
+def test_tcp_ports_that_are_not_ssh_or_mysql_are_probed(name):
     assert may_probe(Port(name, 7000))

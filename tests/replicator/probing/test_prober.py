@@ -25,7 +25,7 @@ claims = st.builds(
 
 
 @given(st.lists(st.tuples(st.sampled_from([CART, VAULT]), claims), max_size=5))
-def test_one_cluster_cannot_make_another_unreachable(publications):
+def test_endpoints_published_by_one_cluster_cannot_change_the_verdict_on_another(publications):
     @in_virtual_time
     async def scenario():
         source = FakeProbeTargets(west={CART: pods(3)}, east={})
@@ -46,7 +46,7 @@ def test_one_cluster_cannot_make_another_unreachable(publications):
 
 
 @in_virtual_time
-async def test_stable_paths_are_not_published_again():
+async def test_prober_sends_no_update_until_a_path_changes():
     source = FakeProbeTargets(west={CART: pods(3)}, east={CART: pods(3, "10.2.0.")}, north={})
     prober = Prober(source, VirtualClock(), dial, Scope)
     task = asyncio.create_task(prober.run())

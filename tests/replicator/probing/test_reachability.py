@@ -37,7 +37,7 @@ def test_outage_and_recovery_are_detected_within_their_time_bounds(size, start, 
 
 
 @given(sizes, st.floats(5, 6), st.floats(0, 1.4), failures)
-def test_short_interruption_is_ignored(size, start, length, result):
+def test_cluster_stays_reachable_through_a_short_run_of_failed_probes(size, start, length, result):
     path = SimulatedPath({CART: pods(size)}).run(start).fail(result=result).run(length)
     assert path.heal().run(5).states == ["reachable"]
 
@@ -53,7 +53,7 @@ def test_five_percent_loss_changes_neither_routing_nor_checkpoint(seed, size):
 
 
 @given(st.floats(0.1, 40), st.floats(0.1, 10))
-def test_flapping_causes_a_bounded_number_of_transitions(up, down):
+def test_flapping_path_changes_its_verdict_at_most_eight_times_in_twenty_minutes(up, down):
     path = SimulatedPath({CART: pods(1)}).run(2)
     while path.now < 1300:
         path.fail().run(down + 2.5).heal().run(up)
@@ -71,7 +71,7 @@ def test_the_recovery_delay_is_reported_but_not_checkpointed():
     assert path.fail().run(4).monitor.path == down
 
 
-def test_recovery_time_resets_after_a_stable_period():
+def test_doubled_recovery_delay_resets_after_a_period_without_outages():
     path = SimulatedPath({CART: pods(1)}).run(2).fail().run(5).heal().run(12)
     assert path.fail().run(5).heal().run(12).state == "unreachable"
     assert path.run(400).fail().run(5).heal().run(12).state == "reachable"
@@ -86,7 +86,7 @@ def test_dead_zone_or_node_does_not_make_the_cluster_unreachable(seed, result, d
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_search_finds_the_only_service_outside_a_dead_zone(seed):
+def test_cluster_stays_reachable_if_only_one_service_is_outside_its_dead_zone(seed):
     path = SimulatedPath(many_services(60, zone="a"), seed=seed).run(5)
     path.publish(CART, pods(1, zone="b"))
     assert path.run(5).fail(lambda target: target.zone == "a").run(30).states == ["reachable"]
@@ -179,7 +179,7 @@ def test_latency_band_ignores_drift_around_a_boundary_and_short_spikes(rtts):
             assert path.run(seconds).monitor.path == before
 
 
-def test_unsuitable_endpoints_are_never_probed():
+def test_unready_terminating_udp_portless_and_mysql_endpoints_are_never_probed():
     other = [(Port("", 53, "UDP"),), (Port(),), None]
     endpoints = [Endpoint("10.4.0.1", ports) for ports in other] + pods(1, port=3306)
     endpoints += pods(1, "10.2.0.", ready=False) + pods(1, "10.3.0.", terminating=True)
@@ -187,14 +187,14 @@ def test_unsuitable_endpoints_are_never_probed():
     assert (path.probes, path.monitor.path.detail) == ([], NO_TARGETS)
 
 
-def test_one_open_port_among_many_is_found_and_kept():
+def test_cluster_stays_reachable_if_only_one_of_twenty_ports_accepts_probes():
     ports = tuple(Port(f"p{n}", 8000 + n) for n in range(20))
     path = SimulatedPath({CART: [Endpoint("10.1.0.1", ports)]})
     assert path.fail(lambda target: target.kind.port != 8013).run(200).states == ["reachable"]
 
 
 @pytest.mark.parametrize("services", [1, 250])
-def test_idle_cost_does_not_depend_on_size(services):
+def test_healthy_cluster_gets_two_probes_a_second_whatever_its_number_of_services(services):
     path = SimulatedPath(many_services(services)).run(20)
     reads, probes = path.source.reads, len(path.probes)
     path.run(100)
@@ -214,7 +214,7 @@ def test_inherited_rtt_that_is_too_low_causes_no_outage():
 
 
 @pytest.mark.parametrize("seconds_dark", [0, 5])
-def test_new_leader_keeps_or_reaches_the_verdict_during_an_outage(seconds_dark):
+def test_new_leader_reports_a_cluster_unreachable_within_seconds_during_an_outage(seconds_dark):
     services = many_services(200)
     saved = SimulatedPath(services).run(20).fail().run(seconds_dark).monitor.state
     path = SimulatedPath(services, seed=7, saved=saved).fail()

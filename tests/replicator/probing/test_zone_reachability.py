@@ -43,7 +43,7 @@ def dead_zone(zones="abc"):
 
 
 @given(seeds, zone_sets, sizes, st.floats(5, 7), st.floats(0.001, 0.15), failures)
-def test_dead_zone_is_detected_and_recovers_after_the_hold_down(
+def test_dead_zone_is_detected_and_recovers_after_the_recovery_delay(
     seed, zones, size, start, rtt, result
 ):
     path = SimulatedPath({CART: spread(zones, size)}, seed=seed, rtt=rtt).run(start)
@@ -81,7 +81,9 @@ def test_zone_added_to_a_service_without_a_target_is_monitored():
 
 
 @given(seeds, zone_sets, st.floats(5, 7), st.booleans(), failures)
-def test_dark_region_is_left_as_fast_as_without_zones(seed, zones, start, zone_first, result):
+def test_zone_tracking_does_not_delay_the_verdict_on_a_whole_cluster_outage(
+    seed, zones, start, zone_first, result
+):
     path = SimulatedPath({CART: spread(zones)}, seed=seed).run(start)
     if zone_first:
         path.fail(in_zones("a"), result).run(10)
@@ -185,7 +187,7 @@ def test_endpoints_without_a_valid_zone_do_not_affect_zone_verdicts(zone):
     assert (path.fail(in_zones("a")).run(20).zone_history, path.states) == ([], ["reachable"])
 
 
-def test_endpoints_without_node_names_get_a_verdict():
+def test_dead_zone_is_detected_when_its_endpoints_have_no_node_names():
     endpoints = [replace(pod, node=None) for pod in spread()] + pods(2, "10.9.0.")
     path = SimulatedPath({CART: endpoints}).run(5)
     assert path.fail(in_zones("a")).run(DETECTION_SECONDS).dead_zones == {"a"}
@@ -202,7 +204,7 @@ def test_zone_stays_unreachable_while_its_endpoints_are_absent_or_not_ready(zone
     assert path.heal().run(12).dead_zones == set()
 
 
-def test_verdict_on_an_empty_zone_expires_but_the_zone_is_remembered():
+def test_verdict_on_an_empty_zone_expires_and_returns_if_its_dead_endpoints_do():
     path = dead_zone()
     path.publish(CART, [pod for pod in spread() if pod.zone != "a"])
     path.silent = True
@@ -219,7 +221,7 @@ def test_verdict_expires_when_the_whole_cluster_has_nothing_to_probe():
     assert (path.run(310).dead_zones, path.state) == (set(), "unverified")
 
 
-def test_repeated_outage_doubles_the_hold_down_and_a_relapse_restarts_it():
+def test_repeated_zone_outage_doubles_the_recovery_delay_and_new_failures_restart_it():
     path = dead_zone().heal().run(12).fail(in_zones("a")).run(6)
     path.heal().run(15).fail(in_zones("a")).run(4)
     assert path.heal().run(20).dead_zones == {"a"}
@@ -227,7 +229,7 @@ def test_repeated_outage_doubles_the_hold_down_and_a_relapse_restarts_it():
 
 
 @pytest.mark.parametrize("seconds_dead", [0, 1, 10])
-def test_new_leader_keeps_or_reaches_the_verdict_before_it_writes(seconds_dead):
+def test_new_leader_reports_a_dead_zone_as_unreachable_before_it_writes_slices(seconds_dead):
     published = services(50, "abcd")
     saved = SimulatedPath(published).run(20).fail(in_zones("a")).run(seconds_dead).monitor.state
     path = SimulatedPath(published, seed=7, saved=saved).fail(in_zones("a"))
@@ -252,7 +254,7 @@ def test_timeouts_around_a_stalled_event_loop_give_no_verdict():
     assert path.heal().run(5).zone_history == []
 
 
-def test_number_of_zones_is_bounded():
+def test_zones_tracked_per_cluster_are_capped_and_current_zones_replace_old_ones():
     path = SimulatedPath({CART: []})
     for generation in range(4):
         path.publish(CART, spread([f"{generation}-{n}" for n in range(100)], 1))

@@ -126,7 +126,7 @@ def test_fields_appended_by_a_newer_version_are_ignored(message: m.Message) -> N
 
 @pytest.mark.parametrize("message", SAMPLES, ids=lambda message: type(message).__name__)
 @pytest.mark.parametrize("wrong", [None, -1, 1.5, True, "x" * 5000, b"x" * 70_000, [], [1], 2**63])
-def test_invalid_field_is_rejected_or_keeps_the_message_type(
+def test_frame_with_a_wrong_field_is_rejected_or_decodes_to_the_same_message_type(
     message: m.Message, wrong: object
 ) -> None:
     fields = fields_of(message)

@@ -81,7 +81,7 @@ def test_malformed_identity_uri_is_rejected_with_a_fix(text: str) -> None:
     assert caught.value.cure
 
 
-def test_label_must_be_between_one_and_the_maximum_length() -> None:
+def test_empty_or_overlong_dns_label_is_invalid() -> None:
     assert is_label("a" * MAX_LABEL)
     assert not is_label("a" * (MAX_LABEL + 1))
     assert not is_label("")

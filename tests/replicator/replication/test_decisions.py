@@ -506,7 +506,7 @@ def test_history_of_replaced_decisions_is_ordered_and_survives_a_restart() -> No
         settle(mesh)
 
 
-def test_history_keeps_only_the_latest_replaced_decisions() -> None:
+def test_decision_history_drops_the_oldest_replaced_decisions_beyond_its_limit() -> None:
     node = started("fjord")["fjord"]
     made = [
         submit_decision(node, DRAIN, Subject("fjord"), (DRAINED, UNDRAINED)[turn % 2], at=turn)

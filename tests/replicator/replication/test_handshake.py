@@ -108,7 +108,7 @@ def test_second_hello_on_a_link_is_rejected() -> None:
         check_hello(ME, link, hello(), UIDS)
 
 
-def test_older_of_two_links_from_the_same_dialer_is_surplus() -> None:
+def test_older_of_two_links_from_the_same_dialer_is_chosen_for_closing() -> None:
     link, fresh, other, twin = session(1), session(2), session(3), session(4)
     link.peer, other.peer, twin.peer = hello(), hello(instance="m-2"), hello()
     assert surplus_of(ME, twin, [link, fresh, other, twin]) == [link]

@@ -76,7 +76,7 @@ def test_malformed_frame_closes_only_its_session_and_changes_no_state(
     assert not mesh["fjord"].replica.sessions[bystander.number].closing
 
 
-def test_closing_session_is_replaced_as_a_source_immediately() -> None:
+def test_origin_is_requested_from_a_relay_at_once_when_its_source_sends_a_bad_frame() -> None:
     mesh, peer, author = synced_with_peer()
     relay = ScriptedPeer(mesh["fjord"], "tundra")
     relay.hello()

@@ -54,7 +54,7 @@ def test_large_commits_are_reported_completely_in_batches() -> None:
     assert (first.remote.changes, second.remote.changes) == (51, SLICE + 51)
 
 
-def test_batch_without_changes_produces_no_effects() -> None:
+def test_unchanged_parts_of_a_large_commit_produce_no_change_notifications() -> None:
     remotes: Remotes = {}
     pending_changes = PendingChanges(remotes)
     large = LargeOrigin("mesa", remotes, pending_changes)

@@ -115,7 +115,7 @@ def test_relay_reports_version_zero_while_a_subscriber_has_not_acknowledged(
     )
 
 
-def test_unlinked_members_are_waited_for_unless_relays_cover_them() -> None:
+def test_tombstone_collection_waits_for_unlinked_members_unless_relays_report_for_them() -> None:
     members = {
         "mesa": Acknowledged(Version(1, 9), 0.0, 2),
         "tundra": Acknowledged(Version(1, 3), 0),
@@ -124,7 +124,9 @@ def test_unlinked_members_are_waited_for_unless_relays_cover_them() -> None:
     assert waited_for(members, {"mesa", "stranger"}, 3) == [members["mesa"], members["tundra"]]
 
 
-def test_acknowledgement_counts_move_to_a_new_direct_link(line: ReplicaMesh) -> None:
+def test_relay_stops_acknowledging_for_clusters_that_move_behind_a_new_direct_link(
+    line: ReplicaMesh,
+) -> None:
     line.connect("fjord", "steppe")
     line.run(5.0)
     acknowledged = line["fjord"].replica.acknowledged

@@ -655,7 +655,9 @@ def test_peers_that_lose_an_origin_together_do_not_subscribe_to_each_other() -> 
 
 
 @pytest.mark.parametrize(("source", "other"), [("fjord", "steppe"), ("steppe", "fjord")])
-def test_larger_cluster_name_breaks_a_mutual_subscription(source: str, other: str) -> None:
+def test_of_two_peers_subscribed_to_each_other_the_larger_name_switches_source(
+    source: str, other: str
+) -> None:
     mesh = ReplicaMesh("mesa")
     mesh["mesa"].publish("10.40.1.4")
     author = ScriptedOrigin(mesh, "tundra")

@@ -93,7 +93,7 @@ def test_own_head_without_a_certificate_record_does_not_change_the_epoch() -> No
     assert mesh["fjord"].events() == ["head_refused"]
 
 
-def test_chunk_before_the_proof_of_our_own_head_is_skipped() -> None:
+def test_chunk_of_our_own_origin_is_ignored_and_the_head_after_it_opens_an_epoch() -> None:
     mesh, scripted_peer = empty_node_with_peer()
     author = previous_writer(mesh)
     scripted_peer.send(m.Heads((author.advert,)), author.record)
@@ -165,7 +165,7 @@ def test_different_state_at_our_own_version_opens_a_higher_epoch(which: str) -> 
     assert own.epoch == 2
 
 
-def test_our_own_state_opens_no_epoch_while_the_next_batch_is_sealed() -> None:
+def test_our_own_state_opens_no_epoch_while_the_next_batch_awaits_publication() -> None:
     mesh, scripted_peer = empty_node_with_peer()
     node = mesh["fjord"]
     node.publish("10.20.1.4")
@@ -239,7 +239,7 @@ def test_equivocation_is_reported_with_both_heads_and_the_larger_root_wins() -> 
     assert mesh["fjord"].remote("tundra").equivocations == 1
 
 
-def test_origin_with_one_state_per_version_is_not_reported() -> None:
+def test_same_state_from_two_relays_is_not_reported_as_an_equivocation() -> None:
     mesh = ReplicaMesh("fjord")
     author, _ = forks(mesh)
     two_relays(author, mesh)

@@ -132,7 +132,7 @@ def test_live_deltas_go_first_and_bulk_transfers_take_turns() -> None:
     assert [chunk.origin for chunk in third] == [FJORD]
 
 
-def test_pull_size_is_bounded_and_bulk_transfers_progress_under_load() -> None:
+def test_each_send_round_is_limited_in_bytes_and_includes_a_bulk_chunk_under_load() -> None:
     names = [f"c{number}" for number in range(30)]
     states = [served(name, 1001, 300) for name in names]
     bulk = served(FJORD, 3000, 200)

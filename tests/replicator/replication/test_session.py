@@ -80,7 +80,7 @@ def test_closing_without_a_reject_keeps_queued_messages() -> None:
     assert [decode(frame) for frame in link.take_outbox()] == [m.Stop("a")]
 
 
-def test_session_keeps_only_requested_records_up_to_a_size_limit() -> None:
+def test_session_keeps_only_requested_certificate_records_up_to_a_size_limit() -> None:
     link = session()
     link.keep_record(m.Record("a", b"k", (b"leaf",)))
     assert link.records == {}

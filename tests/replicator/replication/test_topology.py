@@ -136,7 +136,7 @@ def linked(number: int, cluster: str, rtt_ns: int, *, dialled: bool = True) -> S
     return session
 
 
-def test_overlay_measures_every_peer_and_keeps_the_nearest() -> None:
+def test_agent_in_a_large_clusterset_settles_on_few_links_that_include_its_nearest_peers() -> None:
     rest = names(60)
     rtts = {name: 1000 + at for at, name in enumerate(rest)}
     overlay = Overlay("me", rest)

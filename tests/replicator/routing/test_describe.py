@@ -27,7 +27,9 @@ ZONE_DOWN = Condition(unreachable_zones=frozenset("b"))
         (TERMINATING, Condition(unreachable=True), True, ("active", "excluded excluded excluded")),
     ],
 )
-def test_zone_states_follow_the_routed_endpoints(local, condition, fallback, expected):
+def test_each_zones_reported_state_matches_how_its_endpoints_are_routed(
+    local, condition, fallback, expected
+):
     remote = [(UNREADY, "c"), (READY, "a"), (UNREADY, "a"), (READY, "b"), (READY, None)]
     endpoints = {
         "east": Endpoints([replace(local, zone="a")]),

@@ -13,7 +13,7 @@ HEARD, UNSURE, SILENT = Liveness.HEARD, Liveness.UNSURE, Liveness.SILENT
 
 
 @pytest.mark.covers("EC79")
-def test_stored_cluster_is_heard_only_after_its_second_heartbeat() -> None:
+def test_cluster_restored_from_disk_counts_as_live_only_after_its_second_heartbeat() -> None:
     silence = Heartbeats(START, LIMIT, ["fjord"])
     assert silence.standing("fjord", LIMIT, START) is UNSURE
     assert silence.unheard == {"fjord"}
@@ -24,14 +24,14 @@ def test_stored_cluster_is_heard_only_after_its_second_heartbeat() -> None:
     assert silence.standing("fjord", LIMIT, START + 2) is HEARD
 
 
-def test_new_cluster_is_heard_from_its_first_heartbeat() -> None:
+def test_new_cluster_counts_as_live_from_its_first_heartbeat() -> None:
     silence = Heartbeats(START, LIMIT)
     silence.note({"fjord": START + 500})
     assert silence.standing("fjord", LIMIT, START + 500) is HEARD
     assert silence.steady("fjord", 15.0, START + 500)
 
 
-def test_stored_cluster_without_heartbeats_is_silent_after_the_limit() -> None:
+def test_cluster_restored_from_disk_becomes_stale_if_no_heartbeat_arrives_in_time() -> None:
     silence = Heartbeats(START, LIMIT, ["fjord"])
     assert silence.standing("fjord", LIMIT, START + LIMIT - 0.1) is UNSURE
     assert silence.standing("fjord", LIMIT, START + LIMIT) is SILENT
@@ -39,7 +39,7 @@ def test_stored_cluster_without_heartbeats_is_silent_after_the_limit() -> None:
     assert not silence.steady("fjord", 15.0, START + STATIC_SECONDS)
 
 
-def test_one_heartbeat_after_a_silence_does_not_count_as_heard() -> None:
+def test_stale_cluster_needs_two_heartbeats_to_recover() -> None:
     """A relay may have delivered an old heartbeat."""
     silence = Heartbeats(START, LIMIT)
     silence.note({"fjord": START})
@@ -62,7 +62,7 @@ def test_removed_cluster_loses_its_heartbeat_history() -> None:
     limit=st.sampled_from([60.0, 600.0]),
     stored=st.booleans(),
 )
-def test_cluster_is_silent_after_the_limit_and_heard_after_two_heartbeats(
+def test_cluster_is_stale_after_the_timeout_and_recovers_after_two_heartbeats(
     steps: list[tuple[float, bool]], limit: float, *, stored: bool
 ) -> None:
     silence = Heartbeats(START, LIMIT, ["fjord"] if stored else [])
@@ -80,7 +80,9 @@ def test_cluster_is_silent_after_the_limit_and_heard_after_two_heartbeats(
 
 
 @given(st.lists(st.floats(0.1, 100), max_size=30))
-def test_cluster_is_steady_only_after_a_period_without_silence(gaps: list[float]) -> None:
+def test_cluster_counts_as_stable_only_after_a_period_without_going_stale(
+    gaps: list[float],
+) -> None:
     silence, now, since = Heartbeats(START, LIMIT), START, 0.0
     silence.note({"fjord": now})
     for gap in gaps:

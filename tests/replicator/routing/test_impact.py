@@ -21,7 +21,7 @@ TWO_PORTS = [{"name": "http", "port": 80}, {"name": "grpc", "port": 90}]
         ({"ipFamilies": ["IPv4"], "ports": TWO_PORTS}, Effect.LOST),
     ],
 )
-def test_losing_a_port_or_family_that_clients_use_loses_the_service(spec, effect):
+def test_impact_is_lost_if_an_outage_removes_a_port_or_family_that_clients_use(spec, effect):
     east = RoutingHarness()
     east.service(spec)
     east.remote["west"] += [Endpoint("fd00::1", WEB), Endpoint("10.2.1.1", (Port("grpc", 90),))]
@@ -29,7 +29,7 @@ def test_losing_a_port_or_family_that_clients_use_loses_the_service(spec, effect
     assert effect_of("west", inputs, route(inputs), route(without(inputs, "west"))) is effect
 
 
-def test_a_local_shortage_does_not_make_a_drain_strand_the_service():
+def test_impact_of_draining_the_local_cluster_below_min_ready_is_immovable():
     east = RoutingHarness()
     east.service(min_ready="4")
     east.pods(2)
@@ -40,7 +40,7 @@ def test_a_local_shortage_does_not_make_a_drain_strand_the_service():
 
 
 @pytest.mark.parametrize("rest", ["terminating", "unreachable zone"])
-def test_an_outage_loses_a_service_whose_other_endpoints_are_failing(rest):
+def test_impact_is_lost_if_the_remaining_endpoints_are_terminating_or_unreachable(rest):
     east = RoutingHarness()
     east.service(affinity="none")
     leaving = rest == "terminating"

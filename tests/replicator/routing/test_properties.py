@@ -60,7 +60,9 @@ def serving(result, family):
 
 
 @given(inputs(), inputs())
-def test_a_reachable_endpoint_is_used_and_no_unreachable_one(earlier, case):
+def test_an_unreachable_cluster_is_used_only_if_no_reachable_one_has_a_ready_endpoint(
+    earlier, case
+):
     result = route(case, route(earlier).summary, 1.0)
     for family in ("IPv4", "IPv6"):
         usable = {n for n in NAMES if permitted(case, n) and has_ready(case.endpoints[n], family)}
@@ -78,7 +80,7 @@ def test_probes_alone_never_leave_a_service_without_endpoints(case):
 
 
 @given(inputs())
-def test_states_endpoints_and_both_kinds_of_weight_agree(case):
+def test_a_cluster_is_active_exactly_if_it_has_a_ready_routed_endpoint_in_both_weight_modes(case):
     result = route(case)
     assert result.active == result.summary.active == route(replace(case, true_weights=True)).active
     assert (result.summary.outcome is RouteOutcome.NO_ENDPOINTS) == (not result.active)

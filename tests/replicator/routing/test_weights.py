@@ -72,7 +72,7 @@ def test_drained_cluster_is_a_last_resort_only_without_local_endpoints() -> None
         assert ready(steer(view, {"fjord": traffic}, here=True)) == set()
 
 
-def test_last_resort_prefers_zero_weight_to_a_drain_and_never_drain_last() -> None:
+def test_last_resort_prefers_zero_weight_to_a_drain_and_excludes_a_drain_with_last() -> None:
     view = {"fjord": [Endpoint("10.20.1.4", None)], "mesa": [Endpoint("10.30.1.4", None)]}
     found = {"fjord": Traffic(drained=True), "mesa": Traffic(weight=0)}
     assert ready(steer(view, found)) == {("mesa", "10.30.1.4")}

@@ -70,7 +70,7 @@ def test_gap_between_heartbeats_counts_as_silence_even_if_unobserved() -> None:
     assert kept(guard, 0)
 
 
-def test_withdrawal_is_held_if_a_stored_cluster_is_not_heard_after_startup() -> None:
+def test_withdrawal_is_held_if_a_stored_cluster_sends_no_heartbeat_after_startup() -> None:
     guard = HeartbeatGuard(5, 15.0, "fjord")
     guard.observe({"fjord": None}, 9.9)
     assert not kept(guard, 0)
@@ -83,7 +83,7 @@ def test_withdrawal_is_held_if_a_stored_cluster_is_not_heard_after_startup() -> 
     assert not kept(guard, 0)
 
 
-def test_withdrawal_is_not_held_if_a_stored_cluster_is_heard_promptly() -> None:
+def test_withdrawal_is_not_held_if_a_stored_cluster_sends_a_heartbeat_promptly() -> None:
     guard = HeartbeatGuard(5, 15.0, "fjord")
     guard.observe({"fjord": None}, 1.0)
     guard.observe({"fjord": 2.0}, 2.0)

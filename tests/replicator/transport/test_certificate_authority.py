@@ -387,7 +387,7 @@ def test_leaf_certificate_in_a_bundle_is_reported_with_its_subject(tmp_path: Pat
     ("hours", "days", "found"),
     [(73, 3, []), (72, 3, []), (71, 2, ["expires_soon"]), (1, 0, ["expires_soon"])],
 )
-def test_a_report_counts_whole_days_and_warns_below_72_hours(
+def test_check_reports_whole_days_until_expiry_and_warns_below_72_hours(
     tmp_path: Path, hours: int, days: int, found: list[str]
 ) -> None:
     issuer, moment = authority(), now()
@@ -438,7 +438,7 @@ def test_file_of_ca_certificates_is_reported_as_a_bundle(tmp_path: Path) -> None
 
 @pytest.mark.parametrize("name", ["tls.key", "ca.crt"])
 @pytest.mark.parametrize("data", [None, b"", b"nonsense"])
-def test_unreadable_key_or_bundle_is_a_finding(
+def test_check_reports_an_unreadable_key_or_bundle_as_bad_certificate(
     tmp_path: Path, name: str, data: bytes | None
 ) -> None:
     issuer = authority()

@@ -155,7 +155,7 @@ async def test_a_cancelled_close_still_ends_the_link() -> None:
             await link.send(b"late")
 
 
-def test_sockets_are_tuned_for_small_frames_and_dead_peers() -> None:
+def test_link_sockets_set_tcp_nodelay_and_a_ten_second_user_timeout() -> None:
     with socket.socket() as plain:
         tune(plain)
         assert plain.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)

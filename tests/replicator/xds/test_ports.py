@@ -85,7 +85,7 @@ def test_an_xds_name_resolves_to_the_same_port_without_local_pods(kind, target):
     assert dial(east, target) == ["10.2.0.1:6000"]
 
 
-async def test_the_number_of_a_named_target_port_outlasts_the_local_pods():
+async def test_a_watched_target_port_number_still_resolves_after_the_local_pods_are_gone():
     east = region(Port("grpc", 6000))
     cache = ResourceCache(east.router)
     cache.watch("cart.shop:5000", lambda _: None)
@@ -94,7 +94,7 @@ async def test_the_number_of_a_named_target_port_outlasts_the_local_pods():
     assert hosts(cache.get(EDS, "cart.shop:5000")) == ["10.2.0.1:6000"]
 
 
-def test_a_port_that_a_global_service_lacks_is_in_no_output():
+def test_a_remote_port_that_the_local_service_lacks_is_hidden_from_xds_and_discovery():
     east = region(Port("grpc", 5000), Port("admin", 9100))
     assert dial(east, "cart.shop:admin") == dial(east, "cart.shop:9100") == []
     route = east.router.route(CART, Output.XDS)
@@ -109,7 +109,7 @@ def test_a_remote_port_does_not_become_the_default_of_rest_eds():
     assert first_port(east.router.route(CART, Output.DISCOVERY)) == "grpc"
 
 
-def test_a_remote_app_protocol_does_not_change_the_cluster():
+def test_a_remote_app_protocol_does_not_turn_off_http2_in_the_envoy_cluster():
     route = region(Port("grpc", 5000, "TCP", "http")).router.route(CART, Output.XDS)
     cluster = Cluster.FromString(render(CDS, parse_name("cart.shop"), route))
     assert cluster.typed_extension_protocol_options
@@ -154,7 +154,7 @@ def test_without_any_service_an_extra_port_of_one_cluster_is_not_the_default(fir
         "cart.shop.svc.k8s.example.org",
     ],
 )
-async def test_every_dns_form_of_a_name_reaches_the_service(host, port):
+async def test_every_dns_form_of_a_service_name_resolves_to_the_same_endpoints(host, port):
     cache, text = ResourceCache(region(Port("grpc", 5000)).router), qualified(host + port, "shop")
     cache.watch(text, print)
     body = cache.get(EDS, text)

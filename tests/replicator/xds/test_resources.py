@@ -17,7 +17,7 @@ def localities(route, name="cart.shop:grpc"):
     return ClusterLoadAssignment.FromString(render(EDS, parse_name(name), route)).endpoints
 
 
-def test_a_locality_weighs_its_cluster_weight_times_its_ready_endpoints():
+def test_locality_weight_is_the_cluster_weight_times_the_number_of_ready_endpoints():
     route = route_of(
         east=[pod("10.1.0.1"), pod("10.1.0.2"), pod("10.1.0.3", ready=False)],
         west=[pod("10.2.0.1", zone="a"), pod("10.2.0.2", zone="b")],
@@ -46,7 +46,7 @@ def test_an_address_in_two_clusters_is_listed_once_as_local():
         ("cart.shop:a", [Port("a", None)], []),
     ],
 )
-def test_a_name_selects_a_port(name, ports, expected):
+def test_the_xds_resource_name_determines_which_endpoint_port_is_served(name, ports, expected):
     assert parse_name(name).key == ("shop", "cart")
     found = localities(route_of(east=[pod("10.1.0.1", tuple(ports))]), name)
     addresses = [row.endpoint.address for one in found for row in one.lb_endpoints]
@@ -63,7 +63,7 @@ def test_a_name_selects_a_port(name, ports, expected):
         (Port("http", 1), False),
     ],
 )
-def test_a_cluster_uses_http2_if_its_port_says_so(port, http2):
+def test_an_envoy_cluster_uses_http2_only_if_the_service_port_declares_it(port, http2):
     body = render(CDS, parse_name("cart.shop"), route_of(east=[pod("10.1.0.1", (port,))]))
     assert bool(Cluster.FromString(body).typed_extension_protocol_options) == http2
 

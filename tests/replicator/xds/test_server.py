@@ -100,7 +100,9 @@ async def test_nothing_is_sent_before_the_routes_are_current(harness):
     assert addresses(await client.receive()) == {CART: ["10.2.0.9"]}
 
 
-async def test_only_a_new_client_is_answered_while_a_peer_is_missing(harness, monkeypatch):
+async def test_before_routes_are_current_a_new_client_is_answered_but_a_reconnecting_one_waits(
+    harness, monkeypatch
+):
     monkeypatch.setattr(cache, "PATIENCE_SECONDS", 0)
     harness.routes.current = False
     await harness.start()
@@ -161,7 +163,7 @@ async def test_a_slow_client_skips_to_the_latest_state(harness):
     assert addresses(await slow.receive()) == {CART: ["10.1.0.5"]}
 
 
-async def test_a_large_update_is_split(harness, monkeypatch):
+async def test_an_update_over_the_size_limit_is_split_into_several_responses(harness, monkeypatch):
     monkeypatch.setattr(subscription, "_BATCH_BYTES", 1)
     await harness.start()
     client = await harness.client(CART, PAY)
@@ -207,7 +209,9 @@ async def test_unknown_resources_and_types_are_reported_until_the_client_disconn
     assert (harness.codes(), harness.server._cache.watches) == ([], 0)
 
 
-async def test_wildcard_clusters_follow_services_and_a_changed_one_gets_its_endpoints(harness):
+async def test_wildcard_cds_drops_removed_services_and_resends_endpoints_of_changed_clusters(
+    harness,
+):
     await harness.start()
     client = await harness.client(type_url=CDS)
     assert clusters(await client.receive()) == [CART, PAY]
@@ -231,7 +235,9 @@ async def test_unsubscribing_from_all_names_is_not_a_wildcard(harness):
     assert clusters(await client.receive()) == [CART]
 
 
-async def test_limits_end_only_the_stream_that_exceeds_them(harness, monkeypatch):
+async def test_exceeding_a_stream_or_resource_limit_ends_only_the_offending_stream(
+    harness, monkeypatch
+):
     monkeypatch.setattr(stream, "MAX_WATCHES", 2)
     await harness.start(max_streams=2, max_resources=2)
     first = await harness.client(CART)
@@ -269,7 +275,9 @@ async def test_a_port_in_use_is_a_configuration_error(harness):
         await harness.enter_async_context(XdsServer(Xds()).serving(harness.address, harness.routes))
 
 
-async def test_mutual_tls_checks_clients_and_follows_its_files(harness, tmp_path):
+async def test_mutual_tls_rejects_untrusted_clients_and_reloads_only_valid_certificate_files(
+    harness, tmp_path
+):
     def credentials(trusted, issuer=None):
         pair = issuer and certificates.pair(issuer)
         own = (key_pem(pair.key), certificates_pem([pair.certificate])) if pair else ()
@@ -302,6 +310,6 @@ async def test_mutual_tls_checks_clients_and_follows_its_files(harness, tmp_path
     assert harness.codes() == []
 
 
-def test_a_client_ca_without_a_certificate_is_rejected():
+def test_a_client_ca_setting_without_a_server_certificate_is_rejected():
     with pytest.raises(ValueError, match="TLS needs both"):
         Xds(tls={"client_ca": "ca.crt"})

@@ -138,7 +138,9 @@ def test_agents_do_not_probe_the_invented_addresses():
     assert {one["metadata"]["annotations"]["replicator.dev/probe"] for one in services} == {"false"}
 
 
-async def test_routes_come_from_the_slices_of_the_named_services(memory_clusters, tmp_path):
+async def test_observed_routes_list_the_clusters_with_ready_endpoints_of_the_scripts_services(
+    memory_clusters, tmp_path
+):
     def item(labels, **conditions):
         metadata = {"namespace": "shop", "labels": labels}
         return {"metadata": metadata, "endpoints": [{"conditions": conditions}]}
@@ -174,7 +176,7 @@ async def test_an_api_server_outage_hides_its_view_and_its_writes_are_retried(
     await wait_for_view(installation, "west", lambda view: bool(view.shown))
 
 
-async def test_kill_targets_the_leader_and_state_lost_targets_all_agents(
+async def test_the_kill_fault_kills_the_leader_and_the_state_lost_fault_kills_all_agents(
     installation: Installation, memory_clusters: dict[str, MemoryCluster]
 ) -> None:
     for kind in (Kind.KILL, Kind.STATE_LOST):
@@ -246,7 +248,7 @@ def test_faults_that_kubectl_cannot_inject_are_skipped_with_the_reason(
     ]
 
 
-async def test_status_reconnects_to_the_next_leader(
+async def test_status_polling_reconnects_to_the_next_leader_after_the_agent_stops(
     agents: dict[str, ServedViews], tmp_path: Path
 ) -> None:
     cluster = Cluster("west", "replicator-system")

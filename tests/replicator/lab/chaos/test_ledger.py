@@ -18,7 +18,7 @@ def ledger_with_change() -> tuple[Ledger, Element, Element]:
     return ledger, old, new
 
 
-def test_a_change_replaces_one_address_with_a_new_one() -> None:
+def test_a_generated_change_replaces_one_source_address_with_a_new_one() -> None:
     ledger, old, new = ledger_with_change()
     addresses = [one for stated in ledger.source(THERE).values() for one in stated]
     assert len(set(addresses)) == SERVICES * ENDPOINTS

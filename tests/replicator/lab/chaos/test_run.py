@@ -151,7 +151,7 @@ CUT = "fault: cut, region: us-east-1, for: 10s, degraded: 1s, healthy: 5s"
 
 
 @in_virtual_time
-async def test_a_fault_that_heals_is_seen_in_four_phases_and_passes() -> None:
+async def test_a_fault_passes_if_the_system_degrades_recovers_and_is_healthy_again() -> None:
     (found,) = await results(FakeSystem(), CUT)
     phases = [turn.phase for turn in found.turns]
     assert phases == [Phase.HEALTHY, Phase.DEGRADED, Phase.RECOVERING, Phase.HEALTHY]
@@ -180,7 +180,7 @@ async def test_late_changes_count_as_degraded_even_if_agents_report_healthy() ->
 
 
 @in_virtual_time
-async def test_lag_is_judged_at_the_time_of_the_last_poll() -> None:
+async def test_a_fault_passes_if_replication_lag_is_just_within_the_limit() -> None:
     (found,) = await results(LaggingSystem(), "fault: cut, region: us-east-1, for: 1s", changes=20)
     assert (found.broken, found.tally) == ((), Tally())
 
@@ -212,7 +212,7 @@ async def test_an_outage_is_measured_from_its_reported_start() -> None:
 
 
 @in_virtual_time
-async def test_losing_a_region_passes_once_it_is_forgotten() -> None:
+async def test_a_region_lost_fault_passes_once_the_region_is_forgotten() -> None:
     (found,) = await results(FakeSystem(), "fault: region-lost, region: us-east-1")
     assert found.passed
 

@@ -44,7 +44,7 @@ async def run_fault(fault, timeline, service="shop/cart"):
 
 
 @in_virtual_time
-async def test_failover_and_failback_are_measured():
+async def test_an_outage_fault_reports_the_seconds_until_failover_and_failback():
     result = await run_fault(OUTAGE, {2: "ab", 21: "abc"})
     assert (result.routing.failover, result.routing.failback, result.broken) == (2, 11, ())
 
@@ -76,12 +76,12 @@ async def test_a_fault_fails_if_traffic_does_not_move_as_the_script_expects(
     "fault", ["fault: region-lost, for: 1s", "fault: command, break: [x], mend: [y]"]
 )
 @in_virtual_time
-async def test_scripts_for_version_1_0_still_pass(fault):
+async def test_faults_from_version_1_0_scripts_pass_even_if_traffic_moves(fault):
     assert (await run_fault(fault, {2: "ab"})).passed
 
 
 @in_virtual_time
-async def test_routes_that_cannot_be_observed_are_an_error():
+async def test_an_unknown_service_or_unlistable_endpointslices_abort_the_run():
     with pytest.raises(CheckFailedError, match="shop/typo"):
         await run_fault(OUTAGE, {}, "shop/typo")
     with pytest.raises(CheckFailedError, match="cannot list EndpointSlices in a"):

@@ -12,7 +12,7 @@ def client_of(*answers, step=0.5):
     return client
 
 
-def test_column_with_any_failure_is_marked_and_pending_requests_are_left_out():
+def test_chart_marks_a_column_with_any_failed_request_and_omits_pending_requests():
     client = client_of(EAST, EAST, EAST, None, WEST, WEST)
     client.requests.append(Request(3.0))
     shown = picture([client], 0.0, 1.0, [1.5])
@@ -33,6 +33,6 @@ def test_svg_is_well_formed_and_has_a_bar_for_each_run_of_columns():
     assert len(root.findall("{*}rect[@height='18']")) == 3
 
 
-def test_client_has_moved_only_after_its_last_failure_or_answer_from_the_region():
+def test_failover_time_is_after_the_clients_last_failure_or_answer_from_the_old_region():
     assert moved_at(client_of(WEST, None, WEST, EAST, WEST, WEST).requests, EAST) == 2.0
     assert moved_at(client_of(WEST, None).requests, EAST) is None

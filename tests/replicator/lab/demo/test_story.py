@@ -89,7 +89,7 @@ async def play(stage):
     running.result()
 
 
-async def test_story_reports_the_duration_and_failed_requests_of_each_act(tmp_path):
+async def test_demo_reports_the_duration_and_failed_requests_of_each_act(tmp_path):
     out = io.StringIO()
     await play(stage_of(out, picture=tmp_path / "demo.svg"))
     lines = out.getvalue().splitlines()
@@ -115,7 +115,7 @@ async def test_story_reports_the_duration_and_failed_requests_of_each_act(tmp_pa
         ("drain drops requests", r"\d requests failed during the drain"),
     ],
 )
-async def test_story_fails_with_the_cause_and_the_chart_if_an_act_has_no_effect(
+async def test_demo_fails_with_the_cause_and_the_chart_if_an_act_has_no_effect(
     defect, message, monkeypatch
 ):
     monkeypatch.setattr("replicator.lab.demo.stage.PATIENCE_SECONDS", 3.0)
@@ -125,7 +125,7 @@ async def test_story_fails_with_the_cause_and_the_chart_if_an_act_has_no_effect(
     assert "SUCCESS" in out.getvalue()
 
 
-async def test_terminal_shows_the_chart_while_the_story_runs(monkeypatch):
+async def test_terminal_shows_the_chart_while_the_demo_runs(monkeypatch):
     monkeypatch.setenv("TERM", "xterm")
     out = Terminal()
     stage = stage_of(out)
@@ -139,7 +139,7 @@ async def test_terminal_shows_the_chart_while_the_story_runs(monkeypatch):
     assert "local only" in shown
 
 
-async def test_playground_follows_fault_files_and_reports_unknown_ones(tmp_path):
+async def test_playground_applies_a_fault_while_its_file_exists_and_reports_unknown_files(tmp_path):
     out, faults = io.StringIO(), tmp_path / "my faults"
     stage = stage_of(out)
     running = asyncio.ensure_future(Playground(stage, faults).run())

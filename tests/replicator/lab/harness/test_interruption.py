@@ -16,7 +16,7 @@ class Killable:
         self.kills += 1
 
 
-async def test_the_first_signal_cancels_and_the_second_kills() -> None:
+async def test_the_first_sigterm_cancels_the_run_and_the_second_kills_the_agents() -> None:
     interruption, world = Interruption(), Killable()
     before = signal.getsignal(signal.SIGTERM)
     with interruption.watching(world.kill):
@@ -31,7 +31,7 @@ async def test_the_first_signal_cancels_and_the_second_kills() -> None:
     assert signal.getsignal(signal.SIGTERM) == before
 
 
-async def test_a_signal_that_was_ignored_stays_ignored() -> None:
+async def test_a_run_installs_no_handler_for_a_signal_that_is_already_ignored() -> None:
     before = signal.signal(signal.SIGHUP, signal.SIG_IGN)
     try:
         with Interruption().watching(Killable().kill):

@@ -69,7 +69,9 @@ async def test_bytes_arrive_after_the_delay_and_not_before(harness: LaneHarness)
     assert harness.lane.under_way == 0
 
 
-async def test_consecutive_writes_are_delayed_concurrently(harness: LaneHarness) -> None:
+async def test_the_relay_delay_does_not_accumulate_over_consecutive_writes(
+    harness: LaneHarness,
+) -> None:
     for number in range(5):
         harness.source.feed_data(b"%d" % number)
         await harness.clock.run_for(0.01)
@@ -77,7 +79,7 @@ async def test_consecutive_writes_are_delayed_concurrently(harness: LaneHarness)
     assert harness.sink.got == [(round(DELAY + 0.01 * n, 6), b"%d" % n) for n in range(5)]
 
 
-async def test_eof_arrives_after_the_data_and_ends_the_lane(
+async def test_eof_arrives_after_the_data_and_ends_forwarding_in_that_direction(
     harness: LaneHarness,
 ) -> None:
     harness.source.feed_data(b"last words")
@@ -280,7 +282,7 @@ async def test_a_connection_during_a_cut_hangs_and_is_freed_when_closed(
     assert await answer == b""
 
 
-async def test_stopping_ends_all_connections(network: LoopbackNetwork) -> None:
+async def test_stopping_the_relay_resets_its_open_connections(network: LoopbackNetwork) -> None:
     relay, port = await network.relay(await network.serve())
     reader, writer = await network.dial(port)
     writer.write(b"hello\n")

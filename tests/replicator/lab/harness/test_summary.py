@@ -21,7 +21,7 @@ def two_regions(**of_mesa: Any) -> dict[str, Any]:
     }
 
 
-def test_the_delay_is_half_the_round_trip_in_both_directions() -> None:
+def test_the_simulated_delay_between_two_regions_is_half_their_rtt_in_each_direction() -> None:
     assert one_way_ms("us-east-1", "sa-east-1") == 57.5
     assert one_way_ms("sa-east-1", "us-east-1") == 57.5
     assert one_way_ms("eu-west-1", "eu-west-1") == 0.0
@@ -52,7 +52,7 @@ def test_a_region_is_complete_when_it_holds_the_services_of_all() -> None:
     assert summary.complete(reading, 1) == 1
 
 
-def test_own_versions_omit_regions_that_have_not_published() -> None:
+def test_the_summary_of_published_versions_omits_regions_that_have_not_published() -> None:
     reading = two_regions()
     reading["mesa"]["clusters"][1] = cluster("mesa", stamp=None)
     assert summary.own_versions(reading) == {"fjord": (1, 7)}

@@ -63,7 +63,7 @@ def test_each_seed_gives_its_own_reproducible_plan() -> None:
 
 
 @pytest.mark.parametrize("enabled", [True, False])
-def test_run_restores_the_garbage_collector_setting(enabled: bool) -> None:  # noqa: FBT001 - a parameter of the test
+def test_simulation_restores_pythons_garbage_collector_setting(enabled: bool) -> None:  # noqa: FBT001 - a parameter of the test
     before = gc.isenabled()
     try:
         (gc.enable if enabled else gc.disable)()

@@ -109,7 +109,7 @@ def test_monitor_detects_elements_that_differ_from_the_reported_changes(world: W
     assert "different states" in violation("12", lambda: world.monitor.look(process))
 
 
-def test_monitor_detects_a_head_that_was_never_sealed(world: World) -> None:
+def test_monitor_detects_a_head_that_its_owner_never_signed(world: World) -> None:
     process = world.processes["r2"]
     remote = process.replica.remotes[R1]
     assert remote.head is not None
@@ -156,7 +156,9 @@ def test_monitor_detects_an_advert_of_an_own_head_that_is_not_on_disk(world: Wor
     assert "not on disk" in violation("28", lambda: world.monitor.sends(process, 1, frame))
 
 
-def test_monitor_allows_a_want_for_proof_of_our_own_origin(world: World) -> None:
+def test_monitor_allows_an_agent_to_request_its_own_origin_only_to_verify_an_advert(
+    world: World,
+) -> None:
     process = world.processes["r1"]
     number = min(process.replica.sessions)
     want = encode(m.Want(R1, GONE))

@@ -15,7 +15,7 @@ REGRESSIONS = json.loads(Path(__file__).with_name("regressions.json").read_text(
 
 
 @pytest.mark.parametrize("name", REGRESSIONS)
-def test_a_plan_that_failed_in_a_long_run_passes(name):
+def test_saved_regression_plan_violates_no_property(name):
     assert run(load(json.dumps(REGRESSIONS[name]))).found is None
 
 
@@ -42,7 +42,7 @@ def test_regions_converge_after_a_clock_jumps_two_hours_at_startup() -> None:
     assert run(plan).found is None
 
 
-def test_larger_state_of_a_version_wins_even_if_issued_earlier() -> None:
+def test_two_writers_of_one_version_violate_no_property_if_the_winners_clock_is_behind() -> None:
     """Two writers sign one version, and the clock of the one with the larger state is behind.
 
     The monitor must not require issue times to increase across two different states.

@@ -36,7 +36,7 @@ PLAN = Plan(
 )
 
 
-def test_traffic_fails_over_fails_open_and_returns():
+def test_traffic_leaves_an_unreachable_cluster_fails_open_and_returns_on_recovery():
     lines = []
     assert run(PLAN, lines.append).found is None
     assert [line.split(" ", 3)[3] for line in lines if " route " in line][-4:] == [
@@ -102,7 +102,9 @@ def probe_another_cluster(original, self, _cluster, key):
         ("R6", Router, "probeable", probe_another_cluster),
     ],
 )
-def test_a_planted_fault_violates_its_property(monkeypatch, rule, owner, name, fault):
+def test_simulator_reports_the_violated_property_for_each_injected_routing_bug(
+    monkeypatch, rule, owner, name, fault
+):
     original = getattr(owner, name)
     planted = (lambda *args: fault(original, *args)) if callable(fault) else fault
     monkeypatch.setattr(owner, name, planted)
@@ -111,7 +113,7 @@ def test_a_planted_fault_violates_its_property(monkeypatch, rule, owner, name, f
     assert found.rule == rule, found
 
 
-def test_generated_schedules_find_a_router_that_ignores_probes(monkeypatch):
+def test_generated_schedules_detect_an_injected_bug_that_makes_routing_ignore_probes(monkeypatch):
     monkeypatch.setattr(Router, "set_paths", lambda *_: None)
     found = (run(make_plan(seed, shape_of(seed))).found for seed in range(30))
     assert next(filter(None, found)).rule == "R1"

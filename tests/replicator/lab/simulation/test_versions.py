@@ -129,7 +129,7 @@ def test_monitor_detects_a_restamped_unchanged_element() -> None:
     assert caught.value.rule == "47"
 
 
-def test_removing_a_region_removes_it_from_the_older_regions() -> None:
+def test_removing_a_region_from_a_plan_removes_it_from_the_list_of_older_versions() -> None:
     plan = Plan(1, NAMES, 2.0, older=("r2",))
     assert plan.without(["r2"]).older == ()
 

@@ -14,7 +14,7 @@ def allowed(budget, address, cpu=1.0, now=0):
     return sum(budget.take(address, cpu, now) for _ in range(100))
 
 
-def test_the_limit_applies_per_address_and_second_and_only_under_load():
+def test_handshakes_are_limited_per_address_and_second_only_under_cpu_load():
     budget = HandshakeBudget()
     assert allowed(budget, "a", cpu=0.79) == 100
     assert [allowed(budget, "a"), allowed(budget, "a"), allowed(budget, "b")] == [4, 0, 4]
@@ -22,21 +22,21 @@ def test_the_limit_applies_per_address_and_second_and_only_under_load():
 
 
 @pytest.mark.parametrize(("cpu", "waiting", "handshakes"), [(0.9, 0, 4), (0.5, FULL_QUEUES, 100)])
-def test_cpu_use_starts_the_limit_and_a_full_queue_does_not(cpu, waiting, handshakes):
+def test_high_cpu_use_limits_handshakes_and_a_full_queue_does_not(cpu, waiting, handshakes):
     load = Load()
     for second in range(60):
         load.note(second, cpu * second, waiting)
     assert allowed(HandshakeBudget(), "a", load.cpu) == handshakes
 
 
-def test_a_peer_is_exempt_after_other_addresses_exhaust_the_budget():
+def test_an_authenticated_peer_can_handshake_after_other_addresses_exhaust_the_limit():
     budget = HandshakeBudget()
     budget.authenticated("mesa", "peer")
     assert sum(allowed(budget, str(n)) for n in range(50)) == shedding.PER_SECOND
     assert allowed(budget, "peer") == 100
 
 
-def test_a_cluster_displaces_only_its_own_oldest_addresses():
+def test_a_cluster_with_many_addresses_evicts_only_its_own_oldest_limit_exemptions():
     budget = HandshakeBudget()
     budget.authenticated("mesa", "peer")
     for n in range(20):
@@ -45,7 +45,9 @@ def test_a_cluster_displaces_only_its_own_oldest_addresses():
     assert [allowed(budget, one) for one in ("peer", "steady", "0")] == [100, 100, 4]
 
 
-async def test_the_listener_sheds_before_tls_until_the_address_is_known(tmp_path, monkeypatch):
+async def test_an_overloaded_listener_drops_unknown_addresses_before_tls_but_accepts_known_ones(
+    tmp_path, monkeypatch
+):
     monkeypatch.setattr(shedding, "PER_SECOND", 0)
     transport = TlsTransport(tmp_path)
     listener, dialer = transport.listener("mesa"), transport.dialer("fjord")
