@@ -8,11 +8,13 @@ from __future__ import annotations
 import asyncio
 import secrets
 from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
+from http import HTTPStatus
 from pathlib import Path
 
 from testbed.agents import EXPECT_SECONDS, SENTINEL, Mesh
-from testbed.kube.api import Api, Object, Objects
+from testbed.kube.api import WAIT_SECONDS, Api, ApiError, Object, Objects, WaitError
 from testbed.kube.control_plane import ControlPlane
 from testbed.objects import (
     IMPORTED_SERVICE_LABEL,
@@ -294,11 +296,21 @@ async def wait_for_crds(admin: Api) -> None:
 
 
 async def remove_crds(plane: ControlPlane) -> None:
-    """Remove the CRDs with all their objects, and wait until they are gone."""
-    found = await plane.admin.get(CRDS)
-    for name in names(found["items"]):
-        await plane.admin.delete(f"{CRDS}/{name}")
-    await plane.admin.wait_for(CRDS, lambda left: not left, what="the CRDs are gone")
+    """Remove the CRDs with all their objects, and wait until they are gone.
+
+    The deletion is repeated. The API server's CRD finalizer stops after a conflict with its own
+    status update, which can happen to a new CRD, and resumes only on the next request.
+    """
+    async with asyncio.timeout(WAIT_SECONDS):
+        while left := names((await plane.admin.get(CRDS))["items"]):
+            for name in left:
+                try:
+                    await plane.admin.delete(f"{CRDS}/{name}")
+                except ApiError as error:
+                    if error.status not in {HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT}:
+                        raise
+            with suppress(WaitError):
+                await plane.admin.wait_for(CRDS, lambda crds: not crds, what="no CRDs", seconds=3)
 
 
 def _is_ours_and_established(crd: Object) -> bool:
