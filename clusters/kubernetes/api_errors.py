@@ -43,6 +43,7 @@ _COMPACTED = re.compile("revision has been compacted|^too old resource version")
 """Matches etcd compaction errors, which some API servers return as HTTP 500."""
 _DENIED = re.compile("denied (the )?request|exceeded quota|violates ")
 _NODE_PORT = re.compile(r"\.nodePort: |allocate a nodePort")
+_IP_FAMILY = re.compile(r"\.ipFamilies\b.*not configured on this cluster")
 _TAG = re.compile(rb"<[^>]*>")
 
 
@@ -240,9 +241,10 @@ def write_error_of(change: SliceChange, status: ApiStatus) -> ClusterError:
         return ApiBusyError(
             description, retry_after=status.retry_after or default, cure=_proxy_cure(status)
         )
-    return WriteError(
-        description, cure="report this as a bug and include this message", retryable=False
-    )
+    cure = "report this as a bug and include this message"
+    if _IP_FAMILY.search(status.message):
+        cure = "export the Service in an IP family that this cluster supports, or as dual-stack"
+    return WriteError(description, cure=cure, retryable=False)
 
 
 def _not_allowed(change: SliceChange, status: ApiStatus, description: str) -> WriteError:

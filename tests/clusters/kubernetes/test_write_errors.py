@@ -116,3 +116,16 @@ def test_an_invalid_object_is_not_retried(code: int | None) -> None:
 
     assert isinstance(error, WriteError)
     assert not error.retryable
+
+
+def test_a_service_in_an_unsupported_ip_family_is_not_reported_as_a_bug() -> None:
+    message = (
+        'Service "one" is invalid: spec.ipFamilies[0]: Invalid value: "IPv6": '
+        "not configured on this cluster"
+    )
+
+    error = write_error_of(CREATE, ApiStatus(422, "Invalid", message))
+
+    assert isinstance(error, WriteError)
+    assert not error.retryable
+    assert "IP family that this cluster supports" in error.cure
