@@ -10,7 +10,7 @@ import pytest
 from testbed.kube.build import Programs
 from tests.replicator.cli.command import run
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 SCRIPT = """
 faults:

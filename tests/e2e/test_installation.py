@@ -54,7 +54,7 @@ async def cluster_without_crds(plane, monkeypatch, tmp_path):
     await remove_crds(plane)
 
 
-@pytest.fixture(params=[3, 4], ids=["helm3", "helm4"])
+@pytest.fixture(params=[pytest.param(3, marks=pytest.mark.slow), 4], ids=["helm3", "helm4"])
 def helm(request, name):
     kubectl(f"create namespace {name}")
     return lambda *arguments: run(tools.helm(request.param), *arguments, "--namespace", name)

@@ -176,6 +176,7 @@ async def test_a_standby_moves_traffic_when_the_leader_freezes_as_the_local_pods
         assert await east.uses_west()
 
 
+@pytest.mark.slow
 @isolated
 async def test_a_leader_is_elected_and_fails_over_when_every_write_takes_ten_seconds(
     tmp_path, programs
@@ -194,6 +195,7 @@ async def test_a_leader_is_elected_and_fails_over_when_every_write_takes_ten_sec
         await east.measure_takeover(former, east.avoids_west)
 
 
+@pytest.mark.slow
 @isolated
 async def test_a_leader_serves_xds_through_an_api_server_outage(tmp_path, programs):
     async with LeaderTestbed(tmp_path) as east:
