@@ -31,8 +31,8 @@ async def regions(
 
 @pytest.fixture
 def clusters(regions: Installed) -> Installed:
-    """The clusters, with the shop workload restored in each."""
-    for step in (deploy_shop, wait_for_shop):
+    """The clusters, with the shop workload restored and earlier tests' outages ended."""
+    for step in (deploy_shop, wait_for_shop, Cluster.agree):
         in_parallel(step, regions.values())
     return regions
 

@@ -8,7 +8,7 @@ import sys
 import pytest
 import yaml
 
-from testbed.install.clusters import READY, Cluster
+from testbed.install.clusters import READY, RECOVERY, Cluster
 from testbed.install.shop import (
     ADDRESSES,
     NAME,
@@ -128,7 +128,9 @@ async def test_a_partitioned_cluster_keeps_its_imports_across_agent_restarts(
         assert imported_endpoints(north) == kept
 
     wait_for_slices(north, f"{SOURCE}=west", ADDRESSES, renewed)
-    wait_for_slices(north, f"{SOURCE}=west", "endpoints[*].conditions.serving", "true")
+    wait_for_slices(
+        north, f"{SOURCE}=west", "endpoints[*].conditions.serving", "true", int(RECOVERY)
+    )
     north.agree()
 
 
