@@ -98,9 +98,9 @@ def export(commit: Commit, folder: Path) -> Path:
     """Extract ``commit`` into ``folder`` with machine-independent permissions."""
     folder.mkdir(parents=True)
     archive = folder.with_suffix(".tar")
-    run("git", "archive", "--output", archive, commit.name)
-    with tarfile.open(archive) as files:
-        files.extractall(folder, filter="data")
+    run("git", "-c", "tar.umask=022", "archive", "--output", archive, commit.name)
+    # The tarfile module has no extraction filters before Python 3.11.4, as on Debian 12.
+    run("tar", "-xpf", archive, "--no-same-owner", "-C", folder)
     return folder
 
 

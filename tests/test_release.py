@@ -6,6 +6,8 @@ import io
 import tarfile
 from pathlib import Path
 
+import pytest
+
 from deploy import release
 
 
@@ -41,3 +43,10 @@ def test_the_release_page_lists_only_existing_files(tmp_path: Path) -> None:
     (tmp_path / release.MANIFESTS).write_text("")
     text = release.page(tmp_path, release.Commit("1234", 0), "Tried on nothing.")
     assert [name for name in release.MEANINGS if f"`{name}` |" in text] == [release.MANIFESTS]
+
+
+@pytest.mark.skipif(not (release.ROOT / ".git").exists(), reason="needs a Git checkout")
+def test_an_exported_commit_is_world_readable_and_keeps_its_executables(tmp_path: Path) -> None:
+    source = release.export(release.Commit("HEAD", 0), tmp_path / "source")
+    modes = [(source / name).stat().st_mode & 0o777 for name in ("Makefile", ".ci", ".ci/run")]
+    assert modes == [0o644, 0o755, 0o755]
