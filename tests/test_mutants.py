@@ -37,18 +37,19 @@ MUTANTS = {
     "durable/skip": "replicator/agent/test_publisher"
     "::a_batch_is_not_sent_until_the_journal_has_stored_it",
     "C2/never": f"{SET}::a_chunk_after_a_gap_is_rejected_and_not_staged",
-    "C3/last": f"{OWN}::previous_state_is_served_while_a_batch_is_sealed",
-    "C4/last": f"{OWN}::previous_state_is_served_while_a_batch_is_sealed",
+    "C3/last": f"{OWN}::previous_state_is_served_while_a_signed_batch_awaits_publication",
+    "C4/last": f"{OWN}::previous_state_is_served_while_a_signed_batch_awaits_publication",
     "C4 head/last": "replicator/replication/test_sending"
     "::bulk_transfer_is_sent_one_bounded_chunk_per_pull",
     "C5 reached/first": f"{SET}::committing_an_incomplete_transfer_raises_gap_error",
     "C5 reached/last": f"{SET}::committing_an_incomplete_transfer_raises_gap_error",
     "C5 root/first": f"{SET}::a_head_that_does_not_match_the_entries_is_not_committed",
     "C5 root/last": f"{SET}::a_head_that_does_not_match_the_entries_is_not_committed",
-    "forward/never": f"{SET}::a_head_at_or_before_the_committed_version_is_stale",
+    "forward/never": f"{SET}"
+    "::committing_a_head_at_or_before_the_committed_version_raises_stale_error",
     "C6/last": "replicator/replication/test_resuming"
     "::partial_transfer_of_a_newer_head_is_not_resumed_from_an_older_one",
-    "C7/first": f"{SET}::an_empty_set_cannot_continue_to_any_head",
+    "C7/first": f"{SET}::an_empty_replica_cannot_reach_any_head_by_delta",
     "C7/last": f"{SET}::a_delta_may_start_at_the_floor_but_not_below_it",
     "C7 sender/last": f"{TRANSFER}::peer_below_the_floor_gets_a_snapshot",
     "C8/never": f"{SET}::an_old_delta_replayed_after_the_floor_advanced_inserts_nothing",
@@ -72,7 +73,7 @@ MUTANTS = {
     "signer/never": f"{SIGNATURES}::head_signed_with_another_clusters_key_is_rejected",
     "validity/never": f"{SIGNATURES}::certificate_validity_is_checked_with_one_day_of_tolerance",
     "succession/never": "security/test_key_rotation"
-    "::superseded_expired_or_revoked_key_cannot_change_the_view",
+    "::superseded_expired_or_revoked_key_cannot_change_replicated_endpoints",
     "refused/never": "security/test_key_rotation"
     "::revoked_key_cannot_evade_revocation_by_signature_malleability",
     "quota/skip": "security/test_quotas::replica_never_commits_state_that_exceeds_the_quota",
@@ -80,8 +81,10 @@ MUTANTS = {
     "silence/always": f"{GUARD}::withdrawal_is_held_only_after_the_cluster_was_silent",
     "silence/never": f"{GUARD}::withdrawal_is_held_if_total_or_over_half_and_at_least_the_minimum",
     "current/always": f"{START}::view_is_current_after_syncing_with_two_peers_or_all_or_a_timeout",
-    "heard/last": f"{VIEW}::a_cluster_is_not_deletable_after_a_restart_until_it_reconnects",
-    "confirmed/first": f"{VIEW}::any_cluster_counts_as_a_member_until_the_view_is_current",
+    "heard/last": f"{VIEW}"
+    "::a_clusters_slices_are_not_deletable_after_a_restart_until_it_reconnects",
+    "confirmed/first": f"{VIEW}"
+    "::an_unknown_cluster_counts_as_a_member_until_the_agent_has_caught_up_with_peers",
     "mass/first": f"{GUARD}::withdrawal_is_held_if_total_or_over_half_and_at_least_the_minimum",
     "mass/last": f"{GUARD}::withdrawal_is_held_if_total_or_over_half_and_at_least_the_minimum",
 }
