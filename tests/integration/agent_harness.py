@@ -39,6 +39,7 @@ from replicator.protocol.identity import PeerIdentity
 from replicator.protocol.signatures import CertificateSigner, der
 from replicator.transport.base import Admit, Dialer, Listener
 from replicator.transport.certificate_authority import (
+    CLUSTER_DAYS,
     Issued,
     create_ca,
     issue,
@@ -209,8 +210,12 @@ class AgentHarness:
                 (self.folder / name / file).unlink(missing_ok=True)
             save_pair(pair, self.authority, self.folder / name)
 
-    def renew(self, cluster: str, days: float) -> Issued:
-        """Give a cluster's agents a certificate that is one minute newer than the last."""
+    def renew(self, cluster: str, days: float = CLUSTER_DAYS) -> Issued:
+        """Give a cluster's agents a certificate that is one minute newer than the last.
+
+        Peers order keys by notBefore, in whole seconds. With the real time, a fast test would issue
+        two certificates in one second, and peers would reject the new key in half of the runs.
+        """
         self.now += timedelta(minutes=1)
         pair = issue(self.authority, cluster, ["127.0.0.1"], self.now, days)
         self._save(pair, cluster)

@@ -6,7 +6,6 @@ import asyncio
 import shutil
 from collections import Counter
 from collections.abc import Callable
-from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
@@ -30,7 +29,6 @@ from replicator.origins.decisions import (
 from replicator.origins.elements import kind_of
 from replicator.origins.schema import ENDPOINT
 from replicator.replication.effects import Notice
-from replicator.transport.certificate_authority import issue, save_pair
 from tests.integration.agent_harness import CLUSTERS, AgentHarness
 
 
@@ -373,13 +371,7 @@ async def test_a_renewed_certificate_signs_heads_immediately(agents: AgentHarnes
     agents.export("fjord", "10.20.1.4")
     await agents.start_all()
     await agents.wait_replicated("fjord", "10.20.1.4")
-    home = agents.folder / "fjord"
-    for name in ("tls.crt", "tls.key", "ca.crt"):
-        (home / name).unlink()
-    later = datetime.now(UTC) + timedelta(
-        seconds=1
-    )  # certificate times have a resolution of one second
-    save_pair(issue(agents.authority, "fjord", ["127.0.0.1"], later), agents.authority, home)
+    agents.renew("fjord")
     before = agents["fjord"].agent.replica.own.signer.key_id
     assert agents["fjord"].tls.check()
     assert agents["fjord"].agent.replica.own.signer.key_id != before

@@ -7,7 +7,7 @@ import pytest
 import yaml
 from structlog.testing import capture_logs
 
-from replicator.transport.certificate_authority import create_ca, issue, issue_operator, save_pair
+from replicator.transport.certificate_authority import create_ca, issue_operator, save_pair
 from tests.integration.agent_harness import CLUSTERS, manifest
 from tests.replicator.cli.command import run
 
@@ -88,9 +88,7 @@ async def test_history_after_a_ca_rotation_warns_about_missing_decisions(agents,
         await start(agents)
 
     def reissue(cluster, home):
-        for name in ("tls.key", "tls.crt", "ca.crt"):
-            (home / name).unlink()
-        save_pair(issue(new, cluster, ["127.0.0.1"], datetime.now(UTC)), new, home)
+        agents.renew(cluster)
         (home / "ca.crt").write_text(bundle)
 
     def replace_pod(cluster, home):
@@ -98,10 +96,11 @@ async def test_history_after_a_ca_rotation_warns_about_missing_decisions(agents,
         if cluster == "mesa":
             shutil.rmtree(home / "state")
 
+    agents.authority = new
     await restart(reissue)
     trusted = old.read_text()
     old.write_text(bundle)
-    assert (await cli("drain", "fjord")).status == 0
+    assert (await cli("drain", "fjord", "-o", "json")).document["told"] == ["fjord", "tundra"]
     old.write_text(trusted)
     await restart(replace_pod)
     history = await cli("history")
