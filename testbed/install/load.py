@@ -1,7 +1,8 @@
-"""Traffic generator: ``python load.py SECONDS NAME=ADDRESS ...`` in a pod's network namespace.
+"""Traffic generator: ``python load.py SECONDS SLOT NAME=ADDRESS ...`` in a pod's network namespace.
 
 It connects to port 80 of each address 20 times a second, without retries.  It prints a line per
 connection, in the order in which they began: monotonic time, name, and the reply or ``-``.
+Each address takes its source ports from its own slot, counted from ``SLOT``.
 """
 
 from __future__ import annotations
@@ -15,16 +16,18 @@ from contextlib import suppress
 
 INTERVAL = 0.05
 TIMEOUT = 2.0
-MAX_SERVICES = 8
+SLOTS = 8
+EPHEMERAL_PORTS = "1024 9999"
+"""The range for the pod's other connections, which :func:`source_port` never returns."""
 FAILED = "-"
 
 
-def source_port(tick: int, position: int) -> int:
+def source_port(tick: int, slot: int) -> int:
     """Return a port that repeats only after 345 s, even across runs.
 
     A reused port could match an old conntrack entry and bypass kube-proxy's current rules.
     """
-    return 10000 + (tick * MAX_SERVICES + position) % 55200
+    return 10000 + (tick * SLOTS + slot) % 55200
 
 
 async def request(target: str, port: int) -> str:
@@ -44,16 +47,16 @@ async def request(target: str, port: int) -> str:
     return f"{began:.4f} {name} {reply.decode() or FAILED}\n"
 
 
-async def main(seconds: str, *targets: str) -> None:
+async def main(seconds: str, first_slot: str, *targets: str) -> None:
     """Send requests for the given number of seconds."""
-    assert len(targets) <= MAX_SERVICES
+    assert int(first_slot) + len(targets) <= SLOTS
     pending: deque[asyncio.Task[str]] = deque()
     end, tick = time.monotonic() + float(seconds), 0
     while (now := time.monotonic()) < end:
         tick = max(tick, int(now / INTERVAL)) + 1
         await asyncio.sleep(tick * INTERVAL - now)
-        for position, target in enumerate(targets):
-            pending.append(asyncio.create_task(request(target, source_port(tick, position))))
+        for slot, target in enumerate(targets, int(first_slot)):
+            pending.append(asyncio.create_task(request(target, source_port(tick, slot))))
         while pending[0].done():
             sys.stdout.write(pending.popleft().result())
         sys.stdout.flush()

@@ -24,6 +24,9 @@ WINDOW = 2.5
 Routes = Mapping[str, set[str]]
 """The clusters, or else the nodes, that answer each Service."""
 
+_targets_in_use: list[str] = []
+"""The targets of the running generators. A nested generator takes the slots after theirs."""
+
 
 class Request(NamedTuple):
     """One connection, with the cluster and node that answered. Both are ``FAILED`` if none did."""
@@ -124,7 +127,8 @@ def sending(cluster: Cluster, services: Iterable[str], limit: float = 1800) -> I
         for name in services
     ]
     enter = workload.in_client_network(cluster)
-    command = [*enter, sys.executable, "-I", load.__file__, str(limit), *targets]
+    slot = len(_targets_in_use)
+    command = [*enter, sys.executable, "-I", load.__file__, str(limit), str(slot), *targets]
     traffic = Traffic()
     with (
         xds.proxy(cluster) if xds.NAME in services else nullcontext(),
@@ -132,9 +136,11 @@ def sending(cluster: Cluster, services: Iterable[str], limit: float = 1800) -> I
     ):
         reader = threading.Thread(target=traffic.read, args=(client.stdout,))
         reader.start()
+        _targets_in_use.extend(targets)
         try:
             traffic.between(0, time.monotonic())  # wait for the first result
             yield traffic
         finally:
+            del _targets_in_use[slot:]
             client.kill()
             reader.join()

@@ -16,6 +16,7 @@ from testbed.nodes.topology import Addresses
 from testbed.waiting import wait_for
 
 from .clusters import READY, Cluster
+from .load import EPHEMERAL_PORTS
 from .shop import IMAGE
 
 NAMESPACE = "outage"
@@ -107,6 +108,9 @@ def deployment(
         "startupProbe": {"tcpSocket": {"port": 8080}, "periodSeconds": 1, "failureThreshold": 60},
     }
     pod = {"containers": [container], "terminationGracePeriodSeconds": 5}
+    if app == "client":
+        ports = {"name": "net.ipv4.ip_local_port_range", "value": EPHEMERAL_PORTS}
+        pod["securityContext"] = {"sysctls": [ports]}
     name = f"{app}-{node.name}" if node else app
     if node:
         pod["nodeSelector"] = {"kubernetes.io/hostname": node.name}
