@@ -50,6 +50,10 @@ def probed(cluster, name, status=0):
 
 
 def test_doctor_finds_no_problem_and_standby_paths_can_be_probed(traffic, deployed, east):
+    def recovered():
+        return "unreachable" not in east.replicator("doctor", statuses=(0, 1))
+
+    wait_for(recovered, "the end of the recovery delays after earlier tests' outages", RECOVERY)
     for cluster in deployed.values():
         cluster.agree()
         cluster.replicator("doctor")
