@@ -144,12 +144,18 @@ async def test_the_audit_log_counts_the_writes_of_one_user(
     async with await plane.service_account_api(namespace, account) as api:
         await api.create(SLICES, endpoint_slice(name, name, [endpoint("10.1.0.4")]))
         there = await api.get(f"{SLICES}/{name}")
+        await plane.admin.get(f"{SLICES}/{name}")
         await api.replace(f"{SLICES}/{name}", there | {"endpoints": [endpoint("10.1.0.5")]})
         await api.delete(f"{SLICES}/{name}")
         with pytest.raises(ApiError, match="403"):
             await api.create(SERVICES.replace("services", "configmaps"), service(name))
 
-    calls = await plane.calls_since(mark, user)
+    # The shared agents use this account too, for example to read their checkpoint.
+    calls = [
+        call
+        for call in await plane.calls_since(mark, user)
+        if call.name == name or (call.resource, call.namespace) == ("configmaps", NAMESPACE)
+    ]
 
     writes = [(call.verb, call.resource, call.name, call.code) for call in calls if call.is_write]
     assert writes == [
