@@ -100,7 +100,8 @@ async def test_history_after_a_ca_rotation_warns_about_missing_decisions(agents,
     await restart(reissue)
     trusted = old.read_text()
     old.write_text(bundle)
-    assert (await cli("drain", "fjord", "-o", "json")).document["told"] == ["fjord", "tundra"]
+    drained = await cli("drain", "fjord", "-o", "json")
+    assert (drained.status, drained.document["told"]) == (0, ["fjord", "tundra"])
     old.write_text(trusted)
     await restart(replace_pod)
     history = await cli("history")
