@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import ctypes
+import os
 
 COLLECT_AFTER = (10_000, 100, 50)
 """Thresholds for the cyclic garbage collector.
@@ -15,6 +16,8 @@ Full collections are rare because an agent holds hundreds of thousands of small 
 Young collections stay frequent because asyncio leaves a reference cycle for each connection.
 """
 TRIM_SECONDS = 10.0
+_M_ARENA_MAX = -8
+"""The ``mallopt`` parameter that limits the number of glibc heaps (arenas)."""
 
 
 def keep_trimmed() -> None:
@@ -23,10 +26,17 @@ def keep_trimmed() -> None:
     By default glibc releases only the top of its heap. Closed links (600 KiB of TLS and deflate
     buffers each) and large transfers fragment it. With other C libraries this function does
     nothing.
+
+    Call this function before any thread starts. It makes all threads share one heap, unless
+    ``MALLOC_ARENA_MAX`` is set. Trimming skips the top of a thread's own heap, so each thread would
+    keep the largest block that it has freed. The GIL already serializes most allocations.
     """
-    trim, loop = getattr(ctypes.CDLL(None), "malloc_trim", None), asyncio.get_running_loop()
+    libc, loop = ctypes.CDLL(None), asyncio.get_running_loop()
+    trim = getattr(libc, "malloc_trim", None)
     if trim is None:
         return
+    if "MALLOC_ARENA_MAX" not in os.environ:
+        libc.mallopt(_M_ARENA_MAX, 1)
 
     def again() -> None:
         trim(ctypes.c_size_t(0))
