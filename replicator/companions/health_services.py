@@ -10,7 +10,15 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from clusters.companion_marks import Companion, Purpose
-from clusters.model import ChangeOp, LocalService, Priority, Remark, ServiceKey, SliceChange
+from clusters.model import (
+    ChangeOp,
+    Endpoint,
+    LocalService,
+    Priority,
+    Remark,
+    ServiceKey,
+    SliceChange,
+)
 from clusters.policy import BACKEND, HEALTH_SERVICE
 from replicator.companions.planner import (
     Template,
@@ -37,6 +45,14 @@ class Switch(NamedTuple):
     failing: bool
     others: dict[str, int]
     """The ready endpoints of each cluster that can take the clients."""
+
+
+def _passes(endpoint: Endpoint) -> bool:
+    """Whether a health companion lists this pod as ready.
+
+    With ``publishNotReadyAddresses``, the Service itself lists failing and terminating pods too.
+    """
+    return endpoint.ready and endpoint.serving and not endpoint.terminating
 
 
 class HealthServices:
@@ -92,7 +108,7 @@ class HealthServices:
                 and not (one.drained or one.unreachable)
             ):
                 zones = one.unreachable_zones
-                if ready := sum(e.ready and e.zone not in zones for e in inputs.endpoints[name]):
+                if ready := sum(_passes(e) and e.zone not in zones for e in inputs.endpoints[name]):
                     others[name] = ready
         failing = bool(others) or (traffic.drained and traffic.last)
         return Switch(set_aside=True, failing=failing, others=others)
@@ -179,7 +195,7 @@ class HealthServices:
         elif switch.set_aside:
             why = f" although {cause}, because {NO_TAKER}"
         else:
-            why = "" if any(e.ready for e in self._sources.local(key).endpoints) else _NO_PODS
+            why = "" if any(map(_passes, self._sources.local(key).endpoints)) else _NO_PODS
         yield f"health Service {names} {state}{why}"
 
 

@@ -11,6 +11,7 @@ from clusters.json_values import mapping
 from clusters.model import Manifest, ServiceKey
 from clusters.names import texts
 from clusters.policy import PREFIX
+from replicator.companions.ingress_annotations import BACKEND_PROTOCOL
 
 _DEFAULT_AFFINITY_SECONDS = 10800
 
@@ -40,7 +41,7 @@ class Shape(NamedTuple):
     headless: bool
     deleting: bool
     annotations: tuple[tuple[str, str], ...]
-    """Those under ``replicator.dev/``."""
+    """Those under ``replicator.dev/``, and those that a health companion copies."""
 
 
 def ports_of(manifest: Manifest) -> tuple[ServicePort, ...]:
@@ -68,6 +69,9 @@ def shape_of(manifest: Manifest) -> Shape:
         config = mapping(mapping(spec.get("sessionAffinityConfig")).get("clientIP"))
         affinity = config.get("timeoutSeconds") or _DEFAULT_AFFINITY_SECONDS
     annotations, families = texts(manifest, "annotations").items(), spec.get("ipFamilies")
+    kept = (
+        item for item in annotations if item[0].startswith(PREFIX) or item[0] in BACKEND_PROTOCOL
+    )
     # Kubernetes ignores the selector of an ExternalName Service.
     selector = {} if spec.get("type") == "ExternalName" else mapping(spec.get("selector"))
     return Shape(
@@ -79,7 +83,7 @@ def shape_of(manifest: Manifest) -> Shape:
         publishes_not_ready=spec.get("publishNotReadyAddresses") is True,
         headless=spec.get("clusterIP") == "None",
         deleting=metadata.get("deletionTimestamp") is not None,
-        annotations=tuple(sorted(item for item in annotations if item[0].startswith(PREFIX))),
+        annotations=tuple(sorted(kept)),
     )
 
 

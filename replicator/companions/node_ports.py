@@ -46,8 +46,8 @@ _HEADLESS = Remark(
 )
 _NO_PORTS = Remark(
     "BackendWithoutPorts",
-    "Other clusters get no endpoints of this Service: its backend has no ports, so it cannot have "
-    "node ports. List the ports in the backend.",
+    "Other clusters get no endpoints of this Service: its backend has none of its ports, so it "
+    "cannot have node ports. List the ports in the backend, with the same names and protocols.",
 )
 
 
@@ -148,7 +148,7 @@ class NodePorts:
             return replace(local, endpoints=())
         pod_ports = [
             Port(one.name, one.target, one.protocol, one.app_protocol)
-            for one in template.pods.ports
+            for one in template.exported_ports
             if isinstance(one.target, int)
         ]
         pod_ports += [one for ports in (tracker.pod_ports if tracker else ()) for one in ports]
@@ -195,7 +195,7 @@ class NodePorts:
         self.retirement.cancel(key)
         if template is None or template.service.deleting:
             return CompanionPlan()
-        if not template.pods.ports:
+        if not template.exported_ports:
             return CompanionPlan((), [_NO_PORTS])
         companion, name = Companion(key, Purpose.NODES), node_companion_name(key.name)
         if self._sources.is_taken(companion, name):
@@ -232,7 +232,7 @@ class NodePorts:
             self.known_ports.set(key, ports_of(observed or {}))
         is_open = self.refuses_ports or node_ports(observed)
         known = ports_of(observed or {}) if is_open else self.known_ports.get(key)
-        ports = with_node_ports(template.pods.ports, known)
+        ports = with_node_ports(template.exported_ports, known)
         if not self.refuses_ports or all(one.node_port for one in ports):
             return ports, []
         message = (

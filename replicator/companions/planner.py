@@ -1,6 +1,6 @@
 """Plans the writes for one companion Service. No I/O.
 
-The agent manages a companion's spec, its own label and annotation, and the owner reference. It
+The agent manages a companion's spec, its own label and annotations, and the owner reference. It
 preserves allocated addresses and ports, and the metadata that others add.
 """
 
@@ -24,9 +24,12 @@ from clusters.model import ChangeOp, Manifest, Port, Remark, SliceChange
 from clusters.names import owners, texts
 from clusters.policy import HEALTH_SERVICE
 from replicator.companions.index import ServicePort, Shape, ports_of, shape_of
+from replicator.companions.ingress_annotations import with_copies
 
 FAILING = "replicator.dev/health-check", "failing"
 """The selector label that fails a health companion's check, because no pod has it."""
+_KEEP_FIREWALL_CLOSED = {"kubernetes.digitalocean.com/firewall-managed": "false"}
+"""Without this annotation, DigitalOcean opens a Service's node ports to the whole internet."""
 _SERVICE_NAME = re.compile(r"[a-z]([-a-z0-9]{0,61}[a-z0-9])?", re.ASCII)
 _NEVER_WRITTEN = ("externalIPs", "externalName")
 
@@ -39,6 +42,12 @@ class Template(NamedTuple):
     """The Service that selects the pods: the backend, or else ``service`` itself."""
     writer: str
     """The value of :data:`ANNOTATION_WRITER`."""
+
+    @property
+    def exported_ports(self) -> list[ServicePort]:
+        """The ports of ``pods`` that ``service`` lists. A backend may have private ones."""
+        listed = {(one.name, one.protocol) for one in self.service.ports}
+        return [one for one in self.pods.ports if (one.name, one.protocol) in listed]
 
 
 def node_ports(observed: Manifest | None) -> dict[tuple[str, str], Port]:
@@ -139,11 +148,16 @@ def _change(
     owner = {"apiVersion": "v1", "kind": "Service", "name": key.name, "uid": template.service.uid}
     others = [one for one in owners(before) if not is_service_owner(one)]
     marks = {ANNOTATION_COMPANION: f"{key.name}/{name}", ANNOTATION_WRITER: template.writer}
+    annotations = texts(before, "annotations")
+    if companion.purpose is Purpose.NODES:
+        annotations = annotations | _KEEP_FIREWALL_CLOSED
+    else:
+        annotations = with_copies(annotations, dict(template.service.annotations))
     metadata = before["metadata"] | {
         "namespace": key.namespace,
         "name": name,
         "labels": texts(before, "labels") | {LABEL_COMPANION: companion.purpose.value},
-        "annotations": texts(before, "annotations") | marks,
+        "annotations": annotations | marks,
         "ownerReferences": owners(before) if owner in owners(before) else [*others, owner],
     }
     manifest = {"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}

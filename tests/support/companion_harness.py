@@ -147,8 +147,9 @@ class FakeApiServer(ServiceCatalog):
             pods = self.running if one["spec"]["selector"] == {"app": "cart"} else {}
             labels = one["metadata"].get("labels", {}) | {"kubernetes.io/service-name": name}
             ports = [port | {"port": port["targetPort"]} for port in one["spec"]["ports"]]
+            forced = {"ready": True} if one["spec"].get("publishNotReadyAddresses") else {}
             endpoints = [
-                {"addresses": [address], "nodeName": host, "conditions": CONDITIONS[state]}
+                {"addresses": [address], "nodeName": host, "conditions": CONDITIONS[state] | forced}
                 for address, (host, state) in pods.items()
             ]
             metadata = {"namespace": "shop", "name": f"{name}-k8s", "labels": labels}

@@ -1,13 +1,18 @@
 """When a health Service fails its check, and what operators are told about it."""
 
+from copy import deepcopy
+from pathlib import Path
+
 import pytest
 import pytest_asyncio
 
+from clusters.companion_marks import ANNOTATION_COPIED
 from clusters.errors import WriteError
 from replicator.api.schema.impact import DRAIN, WEIGHT, WhatIf
+from replicator.companions.ingress_annotations import BACKEND_PROTOCOL
 from replicator.origins import decisions
 from replicator.routing.model import DataPath, Reachability
-from tests.support.companion_harness import running_clusters
+from tests.support.companion_harness import node, running_clusters
 from tests.support.replica_mesh import CART
 
 pytestmark = pytest.mark.asyncio
@@ -200,3 +205,62 @@ async def test_a_drain_fails_the_health_check_in_every_mode_except_shadow(
     await harness.run()
     assert passes(east) == passing
     assert ("no effect" in east.notes()) == passing
+
+
+@pytest.mark.parametrize("advertise", ["pods", "nodes"])
+@pytest.mark.parametrize("state", ["unready", "draining"])
+async def test_a_failing_pod_that_is_published_as_ready_cannot_take_over_a_check(
+    harness, east, west, drained, advertise, state
+):
+    west.api.nodes = {"n1": node("n1", west.addresses[0])}
+    west.start(advertise=advertise)
+    west.api.service(spec={"publishNotReadyAddresses": True}, health_service=CHECK)
+    await harness.run(5)
+    assert not passes(east)
+    west.api.running[west.first_pod] = "n1", state
+    await harness.run()
+    assert passes(east)
+    assert predicted(east) == [("stranded", ["east"])]
+    assert "none is ready" in west.notes()
+
+
+SCHEME = "traefik.ingress.kubernetes.io/service.serversscheme"
+
+
+def annotate(site, name, annotations):
+    """Change annotations as ``kubectl annotate`` does; None removes one."""
+    edited = deepcopy(site.api.get(name))
+    merged = edited["metadata"]["annotations"] | annotations
+    edited["metadata"]["annotations"] = {key: value for key, value in merged.items() if value}
+    site.api.put(edited)
+
+
+def foreign_annotations(site):
+    found = site.api.get(CHECK)["metadata"]["annotations"]
+    return {key: value for key, value in found.items() if not key.startswith("replicator.dev/")}
+
+
+async def test_a_health_service_follows_only_the_backend_protocol_annotations(harness, east):
+    for scheme in ("https", "h2c", None):
+        annotate(east, "cart", {SCHEME: scheme, "cloud.google.com/neg": "{}"})
+        await harness.run()
+        assert foreign_annotations(east) == ({SCHEME: scheme} if scheme else {})
+    assert east.imports.importer.counters().conflicts == 0
+
+
+@pytest.mark.parametrize("record", [{}, {ANNOTATION_COPIED: "{"}, {ANNOTATION_COPIED: "[]"}])
+async def test_annotations_that_a_user_sets_on_a_health_service_are_kept(harness, east, record):
+    annotate(east, "cart", {SCHEME: "https"})
+    await harness.run()
+    mine = {SCHEME: "http", "konghq.com/protocol": "grpc", "example.com/team": "shop"}
+    annotate(east, CHECK, mine | record)
+    east.decide(decisions.DRAIN, east, decisions.DRAINED)
+    for scheme in ("h2c", None):
+        annotate(east, "cart", {SCHEME: scheme})
+        await harness.run()
+        assert (foreign_annotations(east), passes(east)) == (mine, False)
+
+
+async def test_the_reference_lists_every_copied_annotation():
+    page = (Path(__file__).parents[3] / "docs/reference/annotations.md").read_text()
+    assert [name for name in BACKEND_PROTOCOL if f"`{name}`" not in page] == []

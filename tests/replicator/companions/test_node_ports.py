@@ -17,6 +17,7 @@ from tests.support.replica_mesh import CART
 pytestmark = pytest.mark.asyncio
 N1, N2 = "172.18.1.1", "172.18.1.2"
 QUOTA = WriteError("exceeded quota", code="write_denied", retryable=True)
+FIREWALL = "kubernetes.digitalocean.com/firewall-managed"
 ADMIN = {"name": "admin", "port": 90, "targetPort": 9090, "protocol": "TCP"}
 
 
@@ -392,3 +393,29 @@ async def test_a_remote_address_in_a_local_pod_cidr_is_used_but_not_probed(
     assert [one.address for one in router.probeable("west", CART)] == ["10.9.0.1"]
     assert len(router.route(CART, router.read(CART).outputs[0]).clusters["west"].endpoints) == 2
     assert "RemoteAddressesInPodCIDR" in east.api.events
+
+
+@pytest.mark.parametrize("former", [{}, {FIREWALL: "true"}])
+async def test_new_and_existing_companions_opt_out_of_digitaloceans_public_firewall_rule(
+    harness, east, west, port, former
+):
+    east.stop()
+    old = deepcopy(east.api.get(COMPANION))
+    assert old["metadata"]["annotations"].pop(FIREWALL) == "false"
+    old["metadata"]["annotations"] |= former
+    east.api.put(old)
+    east.api.nodes["edge"] = node("edge", "8.8.4.4")
+    east.start(advertise="nodes")
+    assert await harness.run(3, lambda: west.visible_addresses(east)) == [{N1: [port]}]
+    assert east.api.get(COMPANION)["metadata"]["annotations"][FIREWALL] == "false"
+
+
+@pytest.mark.parametrize("listed", [[HTTP], [HTTP, ADMIN | {"protocol": "UDP"}]])
+async def test_a_backend_port_that_the_global_service_omits_gets_no_node_port(
+    harness, east, west, listed
+):
+    east.api.service(spec={"selector": None, "ports": listed}, backend="pods")
+    east.api.service("pods", {"ports": [HTTP, ADMIN]}, **{"global": ""})
+    await harness.run()
+    assert list(east.api.node_ports()) == ["http"]
+    assert west.visible_addresses(east) == {N1: [east.api.node_ports()["http"]]}
