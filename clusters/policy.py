@@ -10,6 +10,7 @@ from difflib import get_close_matches
 from enum import StrEnum
 from typing import Any
 
+from clusters.durations import parse_duration
 from clusters.immutable import immutable
 from clusters.model import Remark
 from clusters.names import is_dns_label
@@ -21,11 +22,17 @@ FAILOVER = f"{PREFIX}failover"
 PROBE = f"{PREFIX}probe"
 BACKEND = f"{PREFIX}backend"
 HEALTH_SERVICE = f"{PREFIX}health-service"
+FALLBACK = f"{PREFIX}fallback"
+CLOSE_AFTER = f"{PREFIX}close-connections-after"
 REST = "*"
 """In a ``failover`` list: every cluster that the list does not name."""
 _NEAREST = "nearest"
 _ROUTING = (AFFINITY, MIN_READY, FAILOVER)
-_NAMES = [name.removeprefix(PREFIX) for name in (*_ROUTING, PROBE, BACKEND, HEALTH_SERVICE)]
+_OF_CLIENTS = (*_ROUTING, BACKEND, FALLBACK, CLOSE_AFTER)
+"""The annotations that belong in the clients' cluster."""
+_NAMES = [name.removeprefix(PREFIX) for name in (*_OF_CLIENTS, PROBE, HEALTH_SERVICE)]
+_SWITCHES = {PROBE: "InvalidProbe", FALLBACK: "InvalidFallback"}
+"""The annotations that are true or false, each with the reason of its warning."""
 _LONGEST_LIST = 256
 
 
@@ -65,6 +72,12 @@ class ServicePolicy:
     """False if the service is not global and has no policy annotation."""
     last_valid: str = ""
     """The values that replace invalid annotations, as JSON for :func:`recorded_policy`."""
+    fallback: bool = True
+    """False if the service opts out of fallback endpoints."""
+    close_after: float | None = None
+    """Seconds after which connections leave an endpoint that a drain or the policy turned off."""
+    keeps_connections: bool = False
+    """No connection is ever closed, not even in an outage."""
 
 
 IMPORT_DEFAULT = ServicePolicy()
@@ -73,7 +86,11 @@ GLOBAL_DEFAULT = ServicePolicy(Affinity.LOCAL, declared=True)
 
 def allows_probes(annotations: Mapping[str, str]) -> bool:
     """Whether a service may be probed. An invalid value opts out, which is the safe side."""
-    return annotations.get(PROBE, "true").strip().lower() == "true"
+    return _switch(annotations, PROBE) == "true"
+
+
+def _switch(annotations: Mapping[str, str], name: str) -> str:
+    return annotations.get(name, "true").strip().lower()
 
 
 def read_policy(
@@ -89,6 +106,10 @@ def read_policy(
     residency rule. ``known(name)`` says whether a cluster is a member of the clusterset.
     """
     warnings = list(_other_warnings(annotations))
+    if _switch(annotations, FALLBACK) != "true":
+        default = replace(default, fallback=False)
+    if CLOSE_AFTER in annotations:
+        default = _with_closing(default, annotations[CLOSE_AFTER], warnings)
     if annotations.keys().isdisjoint(_ROUTING):
         return default, warnings
     parsers: tuple[tuple[str, str, str, Callable[[str], object]], ...] = (
@@ -127,7 +148,19 @@ def recorded_policy(last_valid: str, default: ServicePolicy) -> ServicePolicy | 
 
 def policy_names(annotations: Mapping[str, str]) -> tuple[str, ...]:
     """Return the routing annotations among ``annotations``."""
-    return tuple(name for name in (*_ROUTING, BACKEND) if name in annotations)
+    return tuple(name for name in _OF_CLIENTS if name in annotations)
+
+
+def _with_closing(policy: ServicePolicy, text: str, warnings: list[Remark]) -> ServicePolicy:
+    """Apply the closing delay. An invalid one may be a misspelled ``never``, so it acts as one."""
+    if text.strip().lower() != "never":
+        try:
+            return replace(policy, close_after=parse_duration(text.strip()))
+        except ValueError:
+            message = f"Annotation {CLOSE_AFTER} has the invalid value {text[:80]!r}; set it to "
+            message += "never or to a duration with a unit, such as 0s, 30s or 5m. Using never."
+            warnings.append(Remark("InvalidCloseConnectionsAfter", message))
+    return replace(policy, keeps_connections=True)
 
 
 def _safe(default: ServicePolicy) -> ServicePolicy:
@@ -173,9 +206,10 @@ def _ineffective(policy: ServicePolicy, known: Callable[[str], bool]) -> Iterato
 
 
 def _other_warnings(annotations: Mapping[str, str]) -> Iterator[Remark]:
-    if annotations.get(PROBE, "true").strip().lower() not in {"true", "false"}:
-        message = f"Annotation {PROBE} has the invalid value {annotations[PROBE][:80]!r}"
-        yield Remark("InvalidProbe", f"{message}; set it to true or false. Using false.")
+    for name, reason in _SWITCHES.items():
+        if _switch(annotations, name) not in {"true", "false"}:
+            message = f"Annotation {name} has the invalid value {annotations[name][:80]!r}"
+            yield Remark(reason, f"{message}; set it to true or false. Using false.")
     for name in annotations:
         short = name.removeprefix(PREFIX)
         if short != name and short not in _NAMES and not short.startswith(("global", "export")):

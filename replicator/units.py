@@ -12,37 +12,16 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Annotated, Any
 
+from clusters.durations import format_duration as format_duration  # noqa: PLC0414 - re-exported
+from clusters.durations import parse_duration as parse_duration  # noqa: PLC0414 - re-exported
+
 if TYPE_CHECKING:
     from pydantic import GetCoreSchemaHandler
 
-_DURATION_UNITS: Mapping[str, int] = {"d": 86400000, "h": 3600000, "m": 60000, "s": 1000, "ms": 1}
-"""Milliseconds per unit, largest unit first."""
 _TENTHS = 10
 """Durations below this many seconds are displayed with sub-second precision."""
 _SIZE_UNITS: Mapping[str, int] = {"GiB": 1 << 30, "MiB": 1 << 20, "KiB": 1 << 10, "B": 1}
-_DURATION = re.compile(
-    "".join(rf"(?:(\d{{1,12}}(?:\.\d{{1,9}})?){unit})?" for unit in _DURATION_UNITS), re.ASCII
-)
 _SIZE = re.compile(r"(\d{1,15})(GiB|MiB|KiB|B)", re.ASCII)
-
-
-def parse_duration(text: str) -> float:
-    """Parse a duration (d, h, m, s, ms; largest first) into seconds, or raise ValueError."""
-    match = _DURATION.fullmatch(text)
-    if not text or match is None:
-        raise ValueError(f"{text[:80]!r} is not a duration; write for example 500ms, 60s or 1h30m")
-    counts = zip(match.groups("0"), _DURATION_UNITS.values(), strict=True)
-    return sum(float(count) * length for count, length in counts) / 1000
-
-
-def format_duration(seconds: float) -> str:
-    """Format ``seconds`` for :func:`parse_duration`, rounded to the millisecond."""
-    left = round(seconds * 1000)
-    shown = ""
-    for unit, length in _DURATION_UNITS.items():
-        count, left = divmod(left, length)
-        shown += f"{count}{unit}" if count else ""
-    return shown or "0s"
 
 
 def spoken(seconds: float) -> str:

@@ -7,6 +7,7 @@ import io
 import zlib
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
+from operator import attrgetter
 from typing import Annotated, Any
 
 import orjson
@@ -14,7 +15,7 @@ from pydantic import BaseModel, Field
 
 from clusters.model import ServiceKey
 from replicator.errors import InputError, ReplicatorError
-from replicator.origins.decisions import MOST_NUMBER, Decision, described, parse
+from replicator.origins.decisions import CLOSE, MOST_NUMBER, Decision, described, parse
 from replicator.probing.reachability import PathState
 from replicator.probing.target_catalog import ServicePort
 from replicator.probing.zone_reachability import ZoneState
@@ -22,10 +23,10 @@ from replicator.routing.model import DataPath, Reachability
 
 VERSION = 1
 """Agents reject a higher version, drains included, so only an incompatible change raises it."""
-REVISION = 2
+REVISION = 3
 """Counts the formats within a version. A revision adds keys, which older agents ignore.
 
-Revision 2 adds ``zones`` to each path.
+Revision 2 adds ``zones`` to each path. Revision 3 adds ``closings`` and ``closing_history``.
 """
 KEY = "state.json.gz"
 """The entry in the ConfigMap's ``binaryData``."""
@@ -100,6 +101,9 @@ class _Document(BaseModel):
     decisions: list[dict[str, Any]]
     """As in the operator API, except that ``chain`` is an index into ``chains``."""
     history: list[dict[str, Any]]
+    closings: list[dict[str, Any]] = []
+    """The closing delays of drains. Version 1.2 would reject them among ``decisions``."""
+    closing_history: list[dict[str, Any]] = []
     chains: list[tuple[str, ...]]
     paths: dict[str, _Path]
     stale_since: dict[str, _Number]
@@ -118,8 +122,10 @@ def encode(checkpoint: Checkpoint, owner: str) -> dict[str, bytes]:
         version=VERSION,
         revision=REVISION,
         owner=owner,
-        decisions=[row(one) for one in checkpoint.decisions],
-        history=[row(one) for one in checkpoint.history],
+        decisions=[row(one) for one in checkpoint.decisions if one.kind != CLOSE],
+        history=[row(one) for one in checkpoint.history if one.kind != CLOSE],
+        closings=[row(one) for one in checkpoint.decisions if one.kind == CLOSE],
+        closing_history=[row(one) for one in checkpoint.history if one.kind == CLOSE],
         chains=list(chains),
         paths={name: _Path.of(one) for name, one in checkpoint.paths.items()},
         stale_since=dict(checkpoint.stale_since),
@@ -143,15 +149,24 @@ def decode(entries: Mapping[str, bytes], owner: str) -> Checkpoint:
     try:
         document = _parse(entries[KEY])
         decisions, history = (
-            tuple(parse(row | {"chain": document.chains[row["chain"]]}) for row in rows)
-            for rows in (document.decisions, document.history)
+            [parse(row | {"chain": document.chains[row["chain"]]}) for row in rows]
+            for rows in (
+                document.decisions + document.closings,
+                document.history + document.closing_history,
+            )
         )
     except (OSError, EOFError, zlib.error, ValueError, LookupError, TypeError, InputError) as error:
         raise CheckpointError(f"{KEY} is corrupt", cure=_DELETE) from error
     if document.owner != owner:
         raise _foreign(f"it belongs to {document.owner[:130]!r}, not to {owner!r}")
     paths = {name: one.restored() for name, one in document.paths.items()}
-    return Checkpoint(decisions, history, paths, document.stale_since, document.link_bands)
+    return Checkpoint(
+        decisions=tuple(sorted(decisions, key=attrgetter("topic"))),
+        history=tuple(sorted(history, key=attrgetter("at", "order", "content"))),
+        paths=paths,
+        stale_since=document.stale_since,
+        link_bands=document.link_bands,
+    )
 
 
 def _parse(data: bytes) -> _Document:

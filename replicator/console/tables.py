@@ -53,7 +53,7 @@ def until(row: Row) -> str:
     ends = row.get("ends")
     if row.get("replaced"):
         return "replaced"
-    if row.get("kind") == "evacuate" and not row.get("holds"):
+    if row.get("kind") in {"evacuate", "close-connections"} and not row.get("holds"):
         return "ended"  # it ends with its drain, usually before its own expiry
     if ends is None:
         return "-"

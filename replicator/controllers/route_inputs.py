@@ -107,6 +107,7 @@ class RouteInputs:
             mixes_families=output in {Output.XDS, Output.DISCOVERY},
             ready_only=output in {Output.XDS, Output.DISCOVERY},
             fallback=bool(self._inventory.settings.fallback)
+            and policy.fallback
             and allows_fallback(view.local, output),
             unusable=self._unusable(view, endpoints, policy),
         )
@@ -172,7 +173,12 @@ class RouteInputs:
             return HEALTHY
         drained = traffic.drained if output is Output.DISCOVERY else traffic.evacuated
         weight = traffic.weight if output in {Output.DISCOVERY, Output.XDS} else FULL_WEIGHT
-        return Condition(drained=drained, drain_last=drained and traffic.last, weight=weight)
+        return Condition(
+            drained=drained,
+            drain_last=drained and traffic.last,
+            weight=weight,
+            close_after=traffic.close_after,
+        )
 
     def _remote(
         self,
@@ -208,4 +214,5 @@ class RouteInputs:
             weight=traffic.weight,
             band=self.link_bands.get(name) if path.band is None else path.band,
             unreachable_zones=frozenset(path.unreachable_zones if probed else ()),
+            close_after=traffic.close_after,
         )

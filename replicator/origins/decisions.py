@@ -18,6 +18,7 @@ from dataclasses import dataclass, replace
 from hashlib import sha256
 from typing import Any, NamedTuple
 
+from clusters.durations import parse_duration
 from clusters.model import ServiceKey
 from clusters.names import is_dns_name
 from crdt import pack
@@ -32,6 +33,10 @@ UNDRAINED, DRAINED, DRAINED_LAST = "undrained", "drained", "drained-last"
 """Drain settings. ``drained-last`` also drains a Service's last ready endpoints."""
 EVACUATE, EVACUATED = "evacuate", "evacuated"
 """Extends a drain to local clients. It is a separate decision, which version 1.0 ignores."""
+CLOSE = "close-connections"
+"""Gives a drain a closing delay, such as ``30s``. Versions before 1.3 ignore this decision."""
+DRAIN_EXTENSIONS = (EVACUATE, CLOSE)
+"""The kinds that apply only together with a drain. Older CLIs cannot parse them."""
 FULL_WEIGHT = 100
 AS_CONFIGURED = "as-configured"
 """The stale policy that defers to each agent's configuration."""
@@ -42,8 +47,9 @@ SETTINGS = {
     STALE: STALE_POLICIES,
     WEIGHT: (),
     EVACUATE: (EVACUATED,),
+    CLOSE: (),
 }
-"""The allowed string settings of each kind. Weights are integers instead."""
+"""The allowed words of each kind. A weight is an integer instead, and a delay a duration."""
 WITHOUT_EFFECT = (ADMITTED, UNDRAINED, FULL_WEIGHT, AS_CONFIGURED)
 """Default settings, which are equivalent to having no decision."""
 MOST_NUMBER = 1 << 62
@@ -96,7 +102,7 @@ class Decision:
     epoch: int = 0
     """For an admission: epochs above this one and up to :func:`last_epoch` are accepted.
 
-    For an evacuation: the order of its drain.
+    For an extension of a drain: the order of its drain.
     """
     reason: str = ""
     until: int = 0
@@ -215,7 +221,17 @@ def _is_subject(kind: str, subject: Subject) -> bool:
 def _is_setting(kind: str, setting: object) -> bool:
     if kind == WEIGHT:
         return type(setting) is int and 0 <= setting <= FULL_WEIGHT
-    return isinstance(setting, str) and setting in SETTINGS[kind]
+    if not isinstance(setting, str):
+        return False
+    return _is_duration(setting) if kind == CLOSE else setting in SETTINGS[kind]
+
+
+def _is_duration(text: str) -> bool:
+    try:
+        parse_duration(text)
+    except ValueError:
+        return False
+    return True
 
 
 def described(decision: Decision) -> dict[str, Any]:
@@ -314,10 +330,10 @@ def within_limit(table: Mapping[Topic, Decision]) -> list[Decision]:
 def holding(table: Mapping[Topic, Decision], wall_ns: int) -> Table:
     """Return the decisions that apply now.
 
-    An evacuation applies with its drain or an earlier one, so any later drain or undrain ends it.
+    An extension applies with its drain or an earlier one, so any later drain or undrain ends it.
     """
     found = {topic: decision for topic, decision in table.items() if decision.holds(wall_ns)}
-    for one in [one for one in found.values() if one.kind == EVACUATE]:
+    for one in [one for one in found.values() if one.kind in DRAIN_EXTENSIONS]:
         drain = found.get((DRAIN, one.subject))
         if drain is None or not drain.has_effect or drain.order > one.epoch or drain.at > one.at:
             del found[one.topic]
@@ -354,6 +370,8 @@ class Traffic(NamedTuple):
     weight: int = FULL_WEIGHT
     evacuated: bool = False
     """Whether the drain also moves the cluster's own clients."""
+    close_after: float | None = None
+    """The drain's closing delay in seconds."""
 
 
 UNTOUCHED = Traffic()
@@ -373,8 +391,8 @@ class Rules:
     def traffic(self, cluster: str, key: ServiceKey) -> Traffic:
         """Return the traffic settings for a Service's endpoints in ``cluster``.
 
-        A drain of either the cluster or the Service applies. A Service weight overrides the cluster
-        weight.
+        A drain of either the cluster or the Service applies. A Service's weight and closing delay
+        override those of the cluster.
         """
         if not self.settings:
             return UNTOUCHED
@@ -384,7 +402,9 @@ class Rules:
         weight = get((WEIGHT, one), get((WEIGHT, whole), FULL_WEIGHT))
         last = DRAINED_LAST in drains
         evacuated = EVACUATED in {get((EVACUATE, whole)), get((EVACUATE, one))}
-        return Traffic(last or DRAINED in drains, last, int(weight), evacuated)
+        delay = get((CLOSE, one), get((CLOSE, whole)))
+        close_after = None if delay is None else parse_duration(str(delay))
+        return Traffic(last or DRAINED in drains, last, int(weight), evacuated, close_after)
 
     def stale_policy(self, key: ServiceKey) -> str | None:
         """Return a Service's stale policy, or None to use the configured policy."""

@@ -57,9 +57,9 @@ def _cause(summary: Summary, cluster: str) -> str:
 
 
 def describe(summary: Summary) -> str:
-    """Say where traffic goes and why."""
+    """Say where new connections go and why."""
     causes = " and ".join(_cause(summary, name) for name in summary.causes)
-    goes = f"Traffic goes to {', '.join(summary.active)}"
+    goes = f"New connections go to {', '.join(summary.active)}"
     if summary.outcome is RouteOutcome.NO_ENDPOINTS:
         return f"Clients have no ready endpoint because {causes or 'no cluster has one'}."
     if summary.outcome is RouteOutcome.LAST_RESORT:

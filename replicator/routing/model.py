@@ -129,6 +129,8 @@ class Condition:
     weight: int = 100
     band: int | None = None
     unreachable_zones: frozenset[str] = frozenset()
+    close_after: float | None = None
+    """The drain's closing delay in seconds, for a service that has none of its own."""
 
 
 HEALTHY = Condition()

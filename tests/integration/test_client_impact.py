@@ -38,7 +38,7 @@ async def test_unreachable_cluster_is_reported_until_it_recovers(tmp_path, capsy
         await faults.pod_network_cut(agents)
         await agents.clock.sleep(10)
         doctor = await run_cli(agents, capsys, "doctor")
-        moved = "shop/cart: traffic goes to fjord because mesa is unreachable (since "
+        moved = "shop/cart: new connections go to fjord because mesa is unreachable (since "
         assert doctor.status == 1
         assert doctor.out.startswith("fjord: shop/mail: clients have no ready endpoint")
         assert doctor.out.index(moved) < doctor.out.index("cluster mesa: pods unreachable since")
@@ -47,7 +47,7 @@ async def test_unreachable_cluster_is_reported_until_it_recovers(tmp_path, capsy
         assert status.out.startswith("ROUTES     1 failover, 1 last resort, 1 no endpoints\n")
         assert moved in status.out
         explain = await run_cli(agents, capsys, "explain", "shop/pay")
-        assert explain.out.startswith("EndpointSlices: Traffic goes to mesa as a last resort")
+        assert explain.out.startswith("EndpointSlices: New connections go to mesa as a last resort")
         routing = views.status()["routing"]
         assert {one["since"] for one in routing["affected"]} == {routing["paths"][0]["since"]}
         assert b'routed_services{fault="true",outcome="last_resort"} 1.0' in views.metrics()

@@ -30,6 +30,7 @@ from replicator.errors import CheckFailedError, ReplicatorError
 from replicator.origins.decisions import (
     ADMITTED,
     DRAIN,
+    DRAIN_EXTENSIONS,
     EVACUATE,
     FORGOTTEN,
     MEMBER,
@@ -72,9 +73,10 @@ class Operations:
         ``holds`` is false once a decision has expired, and ``in_force`` is true if it changes the
         default behaviour. ``ends`` is its expiry, no later than that of its certificate.
         """
-        # The CLI of version 1.0 cannot parse evacuations, so only the history lists them.
+        # Older CLIs cannot parse the extensions of a drain, so only the history lists them.
         known = self.replica.decisions.table
-        return [self._described(known[topic]) for topic in sorted(known) if topic[0] != EVACUATE]
+        topics = (topic for topic in sorted(known) if topic[0] not in DRAIN_EXTENSIONS)
+        return [self._described(known[topic]) for topic in topics]
 
     def _described(self, decision: Decision) -> DecisionRow:
         end = self.replica.decisions.ends(decision) if decision.chain else 0

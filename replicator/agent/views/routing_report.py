@@ -155,7 +155,7 @@ class RoutingReport:
             local = inventory.source.local(key)
             if local.joined is not None and allows_fallback(local, Output.GLOBAL):
                 policy, _ = read_policy(local.joined.annotations, GLOBAL_DEFAULT)
-                if policy.affinity is not Affinity.NONE:
+                if policy.fallback and policy.affinity is not Affinity.NONE:
                     return str(key)
         return None
 

@@ -288,7 +288,8 @@ function recordChanges(problems) {
 
 function decided(one) {
   const subject = [one.service, one.cluster].filter(Boolean).join(" of ") || "all clusters";
-  const what = typeof one.setting === "number" ? `${one.kind} ${one.setting} %` : one.setting;
+  const what = typeof one.setting === "number" ? `${one.kind} ${one.setting} %`
+    : one.kind === "close-connections" ? `close connections after ${one.setting}` : one.setting;
   return { at: nanotime(one.at), text: `${subject}: ${what} by ${one.by}${one.reason ? ` (${one.reason})` : ""}`, kind: "decided" };
 }
 

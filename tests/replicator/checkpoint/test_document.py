@@ -48,18 +48,29 @@ def test_checkpoint_of_release_1_1_opens_whole():
     assert decode(stored(), OWNER) == example()
 
 
-def test_revision_2_only_adds_keys_to_the_format_of_release_1_1():
+def test_later_revisions_only_add_keys_to_the_format_of_release_1_1():
     checkpoint = example(a=ZoneState(unreachable=True, since_ns=8, outages=2))
     entries = encode(checkpoint, OWNER)
     assert decode(entries, OWNER) == checkpoint
     written = json.loads(gzip.decompress(entries[KEY]))
     zones = written["paths"]["west"].pop("zones")
     assert zones == {"a": {"unreachable": True, "since_ns": 8, "outages": 2}}
-    assert (list(entries), written.pop("revision"), written) == ([KEY], 2, VERSION_1)
+    assert (written.pop("closings"), written.pop("closing_history")) == ([], [])
+    assert (list(entries), written.pop("revision"), written) == ([KEY], 3, VERSION_1)
+
+
+def test_closing_delays_are_stored_apart_from_the_decisions_that_release_1_2_parses():
+    delay = replace(DRAIN, kind="close-connections", setting="30s")
+    former = replace(delay, order=1, at=1), replace(DRAIN, order=1, at=2)
+    checkpoint = Checkpoint((delay, DRAIN), former)
+    entries = encode(checkpoint, OWNER)
+    written = json.loads(gzip.decompress(entries[KEY]))
+    assert {row["kind"] for row in written["decisions"] + written["history"]} == {"drain"}
+    assert decode(entries, OWNER) == checkpoint
 
 
 def test_checkpoint_of_a_later_revision_is_read_and_its_unknown_keys_are_ignored():
-    assert decode(stored(revision=3, unknown=[]), OWNER) == example()
+    assert decode(stored(revision=99, unknown=[]), OWNER) == example()
 
 
 @pytest.mark.parametrize(

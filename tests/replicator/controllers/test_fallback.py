@@ -205,3 +205,13 @@ def test_one_changed_endpoint_of_a_large_fallback_costs_one_write(east):
     east.settle()
     east.remote["west"] = east.remote["west"][1:]
     assert [one.op for one in east.settle()] == [ChangeOp.UPDATE]
+
+
+@pytest.mark.parametrize(("value", "reasons"), [("false", []), ("no", ["InvalidFallback"])])
+def test_a_service_that_opts_out_has_no_fallback_but_still_fails_over(east, value, reasons):
+    east.settle()
+    east.service(fallback=value)
+    assert without_local_pods(east) == set()
+    assert east.reasons() == reasons
+    east.pods(0)
+    assert east.active_clusters() == {"west", "north"}

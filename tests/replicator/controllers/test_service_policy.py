@@ -38,12 +38,12 @@ def test_a_service_below_min_ready_fails_over_to_the_nearest_reachable_cluster_a
     )
     because = "because east has fewer ready endpoints than min-ready"
     assert east.events[:2] == [
-        ("Failover", f"Traffic goes to east, west {because}."),
-        ("Failover", f"Traffic goes to east, north {because} and west is unreachable."),
+        ("Failover", f"New connections go to east, west {because}."),
+        ("Failover", f"New connections go to east, north {because} and west is unreachable."),
     ]
     assert "Recovered" not in east.reasons(), "the burst of Events is used up"
     east.settle(60)
-    assert east.events[-1] == ("Recovered", "Traffic goes to east.")
+    assert east.events[-1] == ("Recovered", "New connections go to east.")
 
 
 @pytest.mark.parametrize(
@@ -201,7 +201,7 @@ def test_an_import_follows_its_own_annotations_and_an_evacuation(east):
     assert east.active_clusters(10) == {"east"}
     east.decide(DRAIN_EAST, EVACUATE_EAST)
     assert east.active_clusters() == {"north"}
-    assert east.events[-1] == ("Failover", "Traffic goes to north because east is drained.")
+    assert east.events[-1] == ("Failover", "New connections go to north because east is drained.")
 
 
 def test_an_import_gets_an_event_when_it_loses_its_endpoints_but_not_when_it_is_removed(east):

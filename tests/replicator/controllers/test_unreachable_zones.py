@@ -42,7 +42,7 @@ def test_the_failover_event_names_the_unreachable_zone(east):
     east.settle(60)
     east.set_unreachable_zones(west=["b"])
     east.settle()
-    message = "Traffic goes to east, north, west because zone b of west is unreachable."
+    message = "New connections go to east, north, west because zone b of west is unreachable."
     assert east.events[-1] == ("Failover", message)
 
 

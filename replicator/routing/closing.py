@@ -1,0 +1,143 @@
+"""Decides which open connections a route closes, and after what delay.
+
+A route only steers new connections. The connections to an endpoint that it turned off are closed:
+
+- at once if the endpoint's cluster or zone is unreachable;
+- after the service's delay, or else the drain's, if a drain, a weight or the policy turned it off;
+- never if its cluster is stale, or marked it as not ready or terminating.
+
+Nothing is closed unless another usable endpoint serves the same port and address family. A last
+resort is not usable.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from enum import StrEnum
+from typing import NamedTuple
+
+from clusters.model import Endpoint, Fallback, Port
+from replicator.routing.model import HEALTHY, ClusterRoute, Condition, Inputs, Reason, Route, State
+from replicator.routing.selection import Rank, rank_of
+
+_PLANNED = frozenset({Reason.DRAINED, Reason.ZERO_WEIGHT, Reason.NOT_NEEDED, Reason.NOT_LISTED})
+"""Why an operator or the policy leaves out a healthy cluster."""
+
+
+class Backend(NamedTuple):
+    """One port of one endpoint."""
+
+    address: str
+    port: Port
+
+    @property
+    def purpose(self) -> tuple[str, str, bool]:
+        """The port's name and protocol, and whether the address is IPv6."""
+        return self.port.name, self.port.protocol, ":" in self.address
+
+    @property
+    def socket(self) -> tuple[str, int | None, str]:
+        """The address, port number and protocol, which several clusters may publish."""
+        return self.address, self.port.port, self.port.protocol
+
+
+class Stay(StrEnum):
+    """Why the connections to a backend stay open. The values are sentence fragments."""
+
+    IN_USE = "the route uses the endpoint"
+    EXEMPT = "replicator.dev/close-connections-after is never or invalid"
+    NO_DELAY = "no closing delay is set"
+    NO_ALTERNATIVE = "no other usable endpoint exists"
+    STALE = "the cluster is stale"
+    NOT_READY = "the pod is not ready or is terminating"
+    UNCERTAIN = "the evidence is not sufficient to close connections"
+    PROTOCOL = "SCTP associations cannot be closed"
+
+
+class Closing(NamedTuple):
+    """The decision to close the connections to a backend."""
+
+    after: float
+    """Seconds from the time at which the endpoint was turned off."""
+    outage: bool = False
+    """The backend is believed to be unreachable, which each node verifies."""
+
+
+Verdicts = dict[str, dict[Backend, Closing | Stay]]
+"""By cluster."""
+
+
+def backends_of(endpoint: Endpoint) -> Iterator[Backend]:
+    """Yield the ports of an endpoint that kube-proxy can translate to."""
+    return (Backend(endpoint.address, port) for port in endpoint.ports or () if port.port)
+
+
+def usable_backends(inputs: Inputs, route: Route) -> set[Backend]:
+    """Return the backends that take new connections, other than as a last resort."""
+    return {
+        backend
+        for name, part in route.clusters.items()
+        if rank_of(inputs, name)[0] == Rank.USABLE
+        for one in part.endpoints
+        if one.ready and not one.terminating and one.zone not in part.unreachable_zones
+        for backend in backends_of(one)
+    }
+
+
+def verdicts(inputs: Inputs, route: Route, usable: set[Backend]) -> Verdicts:
+    """Decide for each backend of a route.
+
+    ``usable`` is the part of :func:`usable_backends` that is already written.
+    """
+    served = {backend.purpose for backend in usable}
+    in_use = {
+        backend.socket
+        for part in route.clusters.values()
+        for one in part.endpoints
+        if one.ready
+        for backend in backends_of(one)
+    }
+    found: Verdicts = {}
+    for name, part in route.clusters.items():
+        decided = found[name] = {}
+        for routed, published in zip(part.endpoints, part.published, strict=True):
+            rule = _rule(inputs, inputs.conditions.get(name, HEALTHY), part, published)
+            for backend in backends_of(routed):
+                if backend.socket in in_use:
+                    decided[backend] = Stay.IN_USE
+                elif backend.purpose not in served:
+                    decided[backend] = Stay.NO_ALTERNATIVE
+                else:
+                    decided[backend] = _for_protocol(rule, backend, routed)
+    return found
+
+
+def _rule(
+    inputs: Inputs, condition: Condition, part: ClusterRoute, published: Endpoint
+) -> Closing | Stay:
+    """Return what happens to the TCP connections of an endpoint that is turned off."""
+    if inputs.policy.keeps_connections:
+        return Stay.EXEMPT
+    if condition.unreachable or published.zone in condition.unreachable_zones:
+        return Closing(0.0, outage=True)
+    if condition.stale:
+        return Stay.STALE
+    if published.terminating or not published.ready:
+        return Stay.NOT_READY
+    if not (condition.drained or part.state is State.ACTIVE or part.reason in _PLANNED):
+        return Stay.UNCERTAIN
+    after = inputs.policy.close_after
+    if after is None and condition.drained:
+        after = condition.close_after
+    return Stay.NO_DELAY if after is None else Closing(after)
+
+
+def _for_protocol(rule: Closing | Stay, backend: Backend, routed: Endpoint) -> Closing | Stay:
+    """Adjust a rule for UDP, whose flows kube-proxy ends by itself unless they use a fallback."""
+    if backend.port.protocol == "TCP":
+        return rule
+    if backend.port.protocol != "UDP":
+        return Stay.PROTOCOL
+    if not isinstance(routed, Fallback) or rule is Stay.EXEMPT:
+        return rule
+    return Stay.NOT_READY if rule is Stay.NOT_READY else Closing(0.0)
