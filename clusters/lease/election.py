@@ -42,6 +42,8 @@ _OVERLAP_SECONDS = 1.0
 _STALL_SECONDS = 1.5
 _PROMPT_SECONDS = 0.25
 """The part of a read's delay that a standby still counts as time in which it watched the lease."""
+_OUTAGE_SECONDS = 5.0
+"""After this long without a read, a standby starts its waits again, so the leader can reconnect."""
 _RELEASED_SECONDS = 1.0
 
 
@@ -98,8 +100,8 @@ class Elector:
         """When a standby expects its next result. Time beyond that is no evidence."""
         self._fresh = False
         """Whether a read has just returned, on which an agent that does not lead may act."""
-        self._write: WriteLease | None = None
-        """The open write that can still succeed."""
+        self._writes: list[WriteLease] = []
+        """The open writes that can still succeed. They replace one record, so at most one does."""
         self._write_at = -math.inf
         self._ask_at = -math.inf
         self._wrote = False
@@ -170,12 +172,16 @@ class Elector:
             return None
         if now >= self._write_due:
             until = now + self._timing.request_timeout
-            self._write = WriteLease(now, until, self._claim(), self._record)
-            self._write_at, self._wrote, self._fresh = now + RENEW_SECONDS, True, False
-            return self._write
+            # If an open write succeeds, the next renewal need not wait for its repetition.
+            self._write_at = now + (TICK_SECONDS if self._writes else RENEW_SECONDS)
+            self._writes.append(WriteLease(now, until, self._claim(), self._record))
+            self._wrote, self._fresh = True, False
+            return self._writes[-1]
         if now >= self._read_due:
             if self._watched_until == math.inf:
                 self._watched_until = max(self._read_due, self._read_ended)
+            if self._read is not None and now >= self._read_began + _OVERLAP_SECONDS:
+                self._evidence.troubled(now)
             self._read = ReadLease(now, now + min(self._timing.request_timeout, READ_SECONDS))
             self._read_began, self._read_now = now, False
             self._unconfirmed_since = min(self._unconfirmed_since, now)
@@ -201,20 +207,24 @@ class Elector:
         soonest = self._read_began + (TICK_SECONDS if self._read is None else _OVERLAP_SECONDS)
         if self.number is not None:
             return max(soonest, min(self._reconfirm_at, self._confirmed_at + _RECONFIRM_SECONDS))
-        if self._read_failed or self._write is not None:
+        if self._read_failed or self._writes:
             return soonest
         due = max(soonest, min(self._read_began + RENEW_SECONDS, self._evidence.suspect_at))
         return min(due, self._free_at) if self._read_began < self._free_at else due
 
     @property
     def _write_due(self) -> float:
-        if self._write is not None:
-            return math.inf
+        due = self._write_at
+        if self._writes:
+            # The open write may hang or only be slow, so it is repeated and not cancelled.
+            due = max(due, self._writes[-1].began + RENEW_SECONDS)
         if self._stopping:
-            return self._write_at if self._is_holder else math.inf
+            return due if self._is_holder else math.inf
         if self.number is not None:
-            return self._write_at
-        return self._write_at if self._fresh else math.inf
+            return due
+        if self._writes and self._evidence.vouched_for(self._stepped_at):
+            return math.inf
+        return due if self._fresh else math.inf
 
     @property
     def _ask_due(self) -> float:
@@ -237,10 +247,8 @@ class Elector:
     def was_read(self, step: ReadLease, record: LeaseRecord | None, now: float) -> None:
         """Record the result of a read; ``record`` is None if the lease does not exist."""
         self._end(step, now)
-        if self._read_failed:
-            self._evidence.renewed(now)
-        elif (gap := now - self._watched_until - _PROMPT_SECONDS) > 0:
-            self._evidence.discount(gap, now)
+        if (gap := now - self._watched_until - _PROMPT_SECONDS) > 0:
+            self._evidence.discount(gap if gap < _OUTAGE_SECONDS else math.inf, now)
         self._read_failed, self._read_ended = False, now
         self._watched_until = math.inf if self._read is None else now + _OVERLAP_SECONDS
         # A read that overlapped a change may have returned the earlier record.
@@ -248,7 +256,7 @@ class Elector:
             self._observe(record, now)
             self._fresh = step.began >= max(self._free_at, self._doubted_at) or not self.holder
         self._confirm(step, record, now)
-        if self._stopping and not self._is_holder and self._write is None:
+        if self._stopping and not self._is_holder and not self._writes:
             self.finished = True
 
     def wrote(self, step: WriteLease, record: LeaseRecord, now: float) -> None:
@@ -260,8 +268,8 @@ class Elector:
         self.finished = self.finished or not step.claim.holder
 
     def conflicted(self, step: WriteLease, now: float) -> None:
-        """Record a conflict with another agent's write or with an own write that timed out."""
-        if step is self._write:
+        """Record a conflict with another agent's write or with another of this agent's own."""
+        if step in self._writes:
             self._write_at = now + TICK_SECONDS
             self.doubt(now)
             self._read_now = True
@@ -273,9 +281,12 @@ class Elector:
             # A later read has superseded this one unless it is the latest or all are failing.
             self._read_failed |= step is self._read or step.began >= self._read_ended
             self._fresh = False
-        elif self.number is None and now < self._evidence.suspect_at < math.inf:
+            self._evidence.troubled(now)
+        elif self.number is None and self._evidence.vouched_for(now):
             # The leader works, and whatever keeps it from renewing affects this agent too.
             self._evidence.renewed(now)
+        elif step in self._writes:
+            self._write_at = min(self._write_at, step.began + TICK_SECONDS)
         self._end(step, now)
 
     def answered(self, step: AskLeader, answer: Answer) -> None:
@@ -290,8 +301,7 @@ class Elector:
         self._advance(now)
         if step is self._read:
             self._read = None
-        if step is self._write:
-            self._write = None
+        self._writes = [write for write in self._writes if write is not step]
 
     def _confirm(self, step: Step, record: LeaseRecord | None, at: float) -> None:
         if record is not None and record.holder == self.me and step.began >= self._doubted_at:
@@ -304,7 +314,7 @@ class Elector:
         if record == known:
             return
         # An open write was based on the earlier record, so it has been applied or will conflict.
-        self._changed_at, self._write, self._fresh = now, None, False
+        self._changed_at, self._writes, self._fresh = now, [], False
         if record is None or known is None or known.renewals != record.renewals:
             self._evidence.renewed(now)
         if record is None:

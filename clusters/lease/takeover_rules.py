@@ -10,6 +10,8 @@ _ANSWER_SECONDS = 0.1
 """A question that is open for longer makes the standby read the lease more often."""
 _GONE_SECONDS = 1.0
 """How long a holder's address must be without its process."""
+_TROUBLE_SECONDS = 30.0
+"""How long a standby's own failed or late read may explain why the holder answers no."""
 
 
 class HolderEvidence:
@@ -23,6 +25,7 @@ class HolderEvidence:
         """The time of the first question since the last yes; None until any agent has answered."""
         self._latest_at, self._latest = -math.inf, REFUSED
         """The time of the latest question with a response, and that response."""
+        self._troubled_at = -math.inf
 
     def renewed(self, now: float) -> None:
         """Record a sign that the holder may be working, and start all waiting periods again."""
@@ -45,10 +48,18 @@ class HolderEvidence:
         if self._doubted_at is not None and self._doubted_at < now:
             self._doubted_at = min(now, self._doubted_at + seconds)
 
+    def troubled(self, now: float) -> None:
+        """Record a failed or late read. The holder's reads may then fail by chance too."""
+        self._troubled_at = now
+
     @property
     def suspect_at(self) -> float:
         """The time at which the next yes is overdue."""
         return math.inf if self._doubted_at is None else self._doubted_at + _ANSWER_SECONDS
+
+    def vouched_for(self, now: float) -> bool:
+        """Return whether the holder has just answered yes."""
+        return now < self.suspect_at < math.inf
 
     def free_at(self, duration: float) -> float:
         """Return when the lease may be acquired without new evidence, given its ``duration``."""
@@ -58,6 +69,13 @@ class HolderEvidence:
         if self._latest.instance != self.holder:
             failed = max(self._renewed_at + timing.takeover_after, self._doubted_at + _GONE_SECONDS)
         else:
-            wait = timing.silent_for if self._latest.leading else timing.takeover_after
-            failed = max(self._renewed_at, self._doubted_at) + wait
+            failed = max(self._renewed_at, self._doubted_at) + self._patience
         return min(failed, self._renewed_at + max(duration, timing.hold_for))
+
+    @property
+    def _patience(self) -> float:
+        """The time without a renewal or a yes that is granted to a holder that may still run."""
+        if self._latest.leading:
+            return self._timing.silent_for
+        shared_trouble = self._latest_at - self._troubled_at < _TROUBLE_SECONDS
+        return self._timing.takeover_after * (2 if shared_trouble else 1)

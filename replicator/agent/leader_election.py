@@ -219,8 +219,10 @@ class Leadership:
         except ClusterError as error:
             self._failed(step, error)
         else:
-            self._errors.pop(type(step), None)
-            self._succeeded[type(step)] = step.began
+            # A leader whose renewals succeed stops reading, so no read would clear a read error.
+            for kind in (ReadLease, type(step)):
+                self._errors.pop(kind, None)
+                self._succeeded[kind] = max(step.began, self._succeeded.get(kind, step.began))
 
     async def _write(self, step: WriteLease) -> None:
         self._writes.append(step)

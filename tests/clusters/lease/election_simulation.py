@@ -32,6 +32,10 @@ class Network:
     webhook: float = 0.0
     """The delay before each write is applied."""
     read_delay: float = 0.0
+    failing: float = 0.0
+    """The probability that the API server refuses a request at once."""
+    hanging: float = 0.0
+    """The probability that the API server neither applies nor answers a request."""
 
 
 @dataclass(eq=False)
@@ -47,6 +51,7 @@ class Agent:
     frozen_until: float = 0.0
     cut_until: float = 0.0
     """Until then, its requests to the API server hang."""
+    writes_hang: bool = False
     unreachable: bool = False
     """Whether questions to it are dropped."""
     rejects: bool = False
@@ -178,6 +183,14 @@ class ElectionSimulation:
             most = network.slow_seconds if self.rng.random() < network.slow else network.latency
             self._at(self.t + delay + self.rng.uniform(0.0, most), event)
 
+    def _happens(self, probability):
+        return probability > 0 and self.rng.random() < probability
+
+    def _hangs(self, agent, step):
+        if agent.writes_hang and not isinstance(step, ReadLease):
+            return True
+        return self.t < agent.cut_until or self._happens(self.network.hanging)
+
     def _send(self, agent, step):
         if isinstance(step, AskLeader):
             if not agent.legacy:
@@ -185,7 +198,9 @@ class ElectionSimulation:
             return
         agent.open.add(step)
         self._at(agent.true(step.until), lambda: self._respond(agent, step, agent.elector.failed))
-        if self.t >= agent.cut_until:
+        if self._happens(self.network.failing):
+            self._travel(lambda: self._respond(agent, step, agent.elector.failed))
+        elif not self._hangs(agent, step):
             delay = self.network.read_delay if isinstance(step, ReadLease) else self.network.webhook
             self._travel(lambda: self._serve(agent, step), delay)
 

@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from clusters.lease.election import Elector
-from clusters.lease.steps import Answer
+from clusters.lease.steps import Answer, WriteLease
 from clusters.lease.store import NO_CONTACT, Contact, LeaseClaim, checked_contact
 from tests.clusters.lease.election_simulation import ElectionSimulation
 
@@ -168,8 +168,7 @@ def test_a_restarted_process_replaces_its_predecessor_in_the_same_pod(sim):
 
 def test_a_leader_that_says_it_still_leads_keeps_an_unrenewed_lease_for_a_minute(sim):
     leader, standby = leader_and_standby(sim)
-    leader.elector.failed = lambda *_: None  # Its one open write never ends.
-    sim.writes_fail_until = sim.t + 3
+    leader.writes_hang = True
     assert 57 <= sim.until(lambda: sim.writes(standby)) <= 63
 
 
@@ -178,6 +177,53 @@ def test_writes_that_fail_for_all_agents_do_not_change_the_leader(sim):
     sim.writes_fail_until = sim.t + 200
     sim.run(300)
     assert sim.holders() == [leader.me]
+
+
+def test_a_leader_repeats_a_hanging_renewal_after_two_seconds(sim):
+    leader, _ = leader_and_standby(sim)
+    leader.writes_hang, renewals = True, len(sim.history)
+    sim.until(lambda: any(isinstance(step, WriteLease) for step in leader.open))
+    leader.writes_hang = False
+    assert 1.9 <= sim.until(lambda: len(sim.history) > renewals) <= 2.2
+
+
+def test_a_standby_repeats_a_hanging_acquisition_with_the_same_number(sim):
+    leader, standby = leader_and_standby(sim)
+    leader.alive, standby.writes_hang = False, True
+    sim.until(lambda: any(isinstance(step, WriteLease) for step in standby.open))
+    standby.writes_hang = False
+    assert sim.until(lambda: sim.writes(standby)) <= 2.7
+    assert standby.elector.number == 2
+
+
+def test_a_failed_renewal_is_retried_before_a_standby_without_answers_takes_over(sim):
+    leader, _ = leader_and_standby(sim)
+    renewals = len(sim.history)
+    sim.until(lambda: len(sim.history) > renewals)
+    leader.unreachable, sim.writes_fail_until = True, sim.t + 2.2
+    assert sim.until(lambda: len(sim.history) > renewals + 1) <= 2.7
+    assert sim.holders() == [leader.me]
+
+
+@pytest.mark.parametrize("seconds", [1.0, 3.5, 6.0, 8.5, 11.0])
+def test_a_standby_does_not_repeat_a_hanging_acquisition_while_the_leader_says_yes(sim, seconds):
+    leader, standby = leader_and_standby(sim)
+    leader.writes_hang = standby.writes_hang = True
+    sim.until(lambda: any(isinstance(step, WriteLease) for step in standby.open))
+    sim.run(seconds)
+    leader.writes_hang = standby.writes_hang = False
+    sim.run(35)
+    assert sim.holders() == [leader.me]
+
+
+@pytest.mark.parametrize(("since_trouble", "wait"), [(2, 5.0), (40, 2.5)])
+def test_a_standby_whose_reads_just_failed_waits_twice_as_long_after_a_no(sim, since_trouble, wait):
+    leader, standby = leader_and_standby(sim)
+    sim.down_until = sim.t + 2.5
+    sim.run(2.5 + since_trouble)
+    leader.cut_until = sim.t + 100
+    sim.until(lambda: leader.elector.cut_off(leader.clock(sim.t)))
+    assert wait - 0.1 <= sim.until(lambda: sim.writes(standby)) <= wait + 0.7
 
 
 def test_a_stalled_standby_does_not_mistake_its_stall_for_an_unresponsive_leader(sim):

@@ -20,6 +20,8 @@ def run_with_faults(seed, *, deletions=False):
         slow=rng.choice([0.0, 0.05, 0.3]),
         lost=rng.choice([0.0, 0.05, 0.3]),
         webhook=rng.choice([0.0, 0.0, 3.0, 10.0]),
+        failing=rng.choice([0.0, 0.0, 0.3]),
+        hanging=rng.choice([0.0, 0.0, 0.3]),
     )
     sim, legacy = ElectionSimulation(rng, network), rng.choice([0.0, 0.5])
     agents = [sim.add(legacy=rng.random() < legacy) for _ in range(rng.choice([2, 3]))]

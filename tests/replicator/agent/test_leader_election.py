@@ -117,6 +117,15 @@ async def test_a_leader_reports_leader_cut_off_only_until_the_lease_is_readable_
     assert codes(candidate) == []
 
 
+@pytest.mark.parametrize("fault", [hang, fail])
+async def test_a_successful_renewal_clears_the_error_of_a_leaders_last_read(candidate, fault):
+    await candidate.clock.run_for(5)
+    candidate.store.read = fault
+    candidate.leadership.doubt()
+    await candidate.clock.run_for(15)
+    assert (candidate.leadership.confirmed, codes(candidate)) == (True, [])
+
+
 @pytest.mark.parametrize("code", ["lease_slow", "api_unreachable"])
 async def test_slow_or_failing_writes_are_reported_and_do_not_suspend_the_leader(candidate, code):
     await candidate.clock.run_for(5)
