@@ -14,7 +14,6 @@ from clusters.clock import Clock, give_way
 from clusters.companion_marks import Companion, Purpose, companion_of
 from clusters.errors import ClusterError, ClusterUnavailableError, NamespaceUnavailableError
 from clusters.model import (
-    ChangeOp,
     LocalService,
     Manifest,
     Priority,
@@ -25,11 +24,13 @@ from clusters.model import (
 from clusters.names import Reference, text_of
 from clusters.policy import HEALTH_SERVICE
 from clusters.work_queue import WorkQueue
+from replicator.companions.handover import is_handover
 from replicator.companions.health_services import HEALTH_PROPERTY, HealthServices
 from replicator.companions.node_endpoints import SETTLE_SECONDS
 from replicator.companions.node_ports import NodePorts
 from replicator.companions.nodes import name_of_node
-from replicator.companions.sources import CompanionPlan, Sources, with_property
+from replicator.companions.planner import consequence
+from replicator.companions.sources import Sources, with_property
 from replicator.config import Config
 from replicator.controllers.events import Events, ServiceReport
 from replicator.controllers.exporter import Exporter
@@ -84,6 +85,8 @@ class Companions:
         self._events = {purpose: Events(clock, f".{purpose}") for purpose in Purpose}
         self._warned: set[Companion] = set()
         self._errors: dict[Companion, ClusterError] = {}
+        self._effects: dict[Companion, str] = {}
+        """What each of these errors prevents."""
         self._exports: set[ServiceKey] = set()
         self._started = False
         self._health_inputs: object = None
@@ -223,6 +226,8 @@ class Companions:
         """Apply the changes that time causes; called on every tick."""
         node_ports, now = self.node_ports, self._clock.monotonic()
         node_ports.review()
+        for companion in node_ports.pop_due():
+            self._enqueue(companion)
         self._review_pod_cidrs(now)
         if self._exporter is not None and self._exporter.synced.is_set():
             for _ in range(min(len(node_ports.unneeded), _STEP)):
@@ -269,9 +274,12 @@ class Companions:
         else:
             return []
         gave_up_ports = refusal is None and self._refusal(companion) is not None
-        if not plan.changes or gave_up_ports:
-            self._errors.pop(companion, None)
-        warnings = [*plan.warnings, *_refusal_warning(purpose, plan, refusal)]
+        writes = any(one.kind == "Service" for one in plan.changes)
+        warnings = list(plan.warnings)
+        if not writes or gave_up_ports:
+            self._forget_error(companion)
+        elif refusal is not None and not isinstance(refusal, NamespaceUnavailableError):
+            warnings.append(Remark("CompanionRefused", f"{self._effects[companion]}: {refusal}."))
         (self._warned.add if warnings else self._warned.discard)(companion)
         self._planning.warn(key, purpose, warnings)
         shape = self._index.shapes.get(key)
@@ -297,18 +305,31 @@ class Companions:
     async def apply(
         self, others: Callable[[SliceChange], Awaitable[None]], change: SliceChange
     ) -> None:
-        """Write a companion or an Event to the source, and pass any other change to ``others``."""
+        """Write companions, their slices and Events to the source; pass the rest to ``others``."""
         companion = companion_of(change.manifest) if change.kind == "Service" else None
         if companion is None:
-            await (self._cluster.apply if change.kind == "Event" else others)(change)
+            ours = change.kind == "Event" or is_handover(change.manifest)
+            await (self._cluster.apply if ours else others)(change)
             return
         try:
             await self._cluster.apply(change)
         except ClusterError as error:
             self._errors[companion] = error
+            self._effects[companion] = self._effect(companion, change)
             self.failed_writes += not isinstance(error, NamespaceUnavailableError)
             raise
+        self._forget_error(companion)
+
+    def _forget_error(self, companion: Companion) -> None:
         self._errors.pop(companion, None)
+        self._effects.pop(companion, None)
+
+    def _effect(self, companion: Companion, change: SliceChange) -> str:
+        effect = f"Service {change.name} cannot be {change.op.value}d"
+        observed = self._index.existing(companion).get(change.name)
+        if companion.purpose is Purpose.NODES and (result := consequence(change, observed)):
+            return f"{effect}, so {result}"
+        return effect
 
     # ---- reporting -----------------------------------------------------------------------------
 
@@ -336,15 +357,3 @@ class Companions:
         """Report problems of the whole cluster. The importer reports refused writes."""
         found = self.node_ports.problems()
         return [{"code": code, "message": message, "cure": cure} for code, message, cure in found]
-
-
-def _refusal_warning(
-    purpose: Purpose, plan: CompanionPlan, error: ClusterError | None
-) -> Iterator[Remark]:
-    if error is None or isinstance(error, NamespaceUnavailableError) or not plan.changes:
-        return
-    change = plan.changes[0]
-    effect = f"Service {change.name} cannot be {change.op.value}d"
-    if purpose is Purpose.NODES and change.op is ChangeOp.CREATE:
-        effect += ", so other clusters get no endpoints of this Service"
-    yield Remark("CompanionRefused", f"{effect}: {error}.")

@@ -2,7 +2,8 @@
 
 The companion's own slices are the input, because kube-proxy programs the node ports from them and
 they can lag behind those of the exported Service. kube-proxy lags too, so a node that starts to
-serve is published only after :data:`SETTLE_SECONDS`. A node that stops is published at once.
+serve is published only after :data:`SETTLE_SECONDS`, and so is a new port. A node that stops is
+published at once, unless it can still forward connections while its successors settle.
 """
 
 from __future__ import annotations
@@ -13,15 +14,18 @@ from collections.abc import Collection, Iterable, Mapping
 from math import inf
 from typing import NamedTuple
 
+from clusters.addresses import IPV4, IPV6
 from clusters.model import Edit, Endpoint, Endpoints, Manifest, Port
 from clusters.reading.objects import SortKey, Unusable, order_of, read_conditions, read_ports
+from clusters.reading.pod_addresses import entries_of
+from replicator.companions.handover import Forwarded
 from replicator.companions.nodes import Node
 
 SETTLE_SECONDS = 1.5
 """kube-proxy's default ``minSyncPeriod`` is 1 s."""
 
 NodePorts = Mapping[tuple[str, str], Port]
-"""The ports to publish, by name and protocol."""
+"""The ports to publish, by their name and protocol in the companion."""
 _Place = tuple[str, str]
 """A node's name and an IP family."""
 
@@ -42,20 +46,23 @@ def _forwards(endpoint: Endpoint) -> bool:
     return endpoint.ready or (endpoint.serving and endpoint.terminating)
 
 
-def _pods_of(manifest: Manifest) -> dict[_Place, _Pods]:
+def _pods_of(manifest: Manifest) -> tuple[dict[_Place, _Pods], Forwarded]:
     ports, family = read_ports(manifest.get("ports"), "", []), str(manifest.get("addressType"))
-    counted = Counter[tuple[str, tuple[bool, bool, bool]]]()
-    for entry in (manifest.get("endpoints") or ()) if ports else ():
-        if isinstance(entry, dict) and isinstance(node := entry.get("nodeName"), str):
+    counted, usable = Counter[tuple[str, tuple[bool, bool, bool]]](), list[tuple[str, str]]()
+    for address, entry in entries_of(manifest) if ports else ():
+        if isinstance(node := entry.get("nodeName"), str):
             try:
-                counted[node, read_conditions(entry.get("conditions"))] += 1
+                ready, serving, terminating = read_conditions(entry.get("conditions"))
             except Unusable:
                 continue
+            counted[node, (ready, serving, terminating)] += 1
+            if ready or (serving and terminating):
+                usable.append((address, node))
     found: dict[_Place, _Pods] = {}
     for (node, (ready, serving, terminating)), count in counted.items():
         state = _State(ready, serving, not terminating)
         found.setdefault((node, family), Counter())[ports or (), state] = count
-    return found
+    return found, Forwarded(family, ports or (), usable)
 
 
 class NodeEndpoints:
@@ -65,6 +72,8 @@ class NodeEndpoints:
         """``nodes`` is a live view; report its changes to :meth:`nodes_changed`."""
         self._nodes = nodes
         self._slices: dict[str, dict[_Place, _Pods]] = {}
+        self.forwarded: dict[str, Forwarded] = {}
+        """By the name of the slice."""
         self._pods: dict[_Place, _Pods] = {}
         self.pod_ports = Counter[tuple[Port, ...]]()
         """The port sets of the pods, as keys."""
@@ -74,7 +83,11 @@ class NodeEndpoints:
         self.unplaced: set[_Place] = set()
         """The nodes that have pods of an IP family, but no address of that family."""
         self._ports: NodePorts = {}
+        self._opening: dict[tuple[int | None, str], float] = {}
+        """When each new node port has settled, by number and protocol."""
+        self._families: Collection[str] = ()
         self._dirty: set[str] = set()
+        self._held: dict[str, float] = {}
         self._settling: dict[str, float] = {}
         self._published: dict[str, list[Endpoint]] = {}
         self._order: list[SortKey] = []
@@ -90,13 +103,16 @@ class NodeEndpoints:
     @property
     def due(self) -> float:
         """When :meth:`endpoints` changes without new input."""
-        return min(self._settling.values(), default=inf)
+        times = (*self._settling.values(), *self._held.values(), *self._opening.values())
+        return min(times, default=inf)
 
     def slice_changed(self, name: str, manifest: Manifest | None) -> bool:
         """Store a slice, or remove it if ``manifest`` is None. Return whether a node changed."""
-        before, after = self._slices.pop(name, {}), {}
+        before, after = self._slices.pop(name, {}), dict[_Place, _Pods]()
+        self.forwarded.pop(name, None)
         if manifest is not None:
-            after = self._slices[name] = _pods_of(manifest)
+            after, self.forwarded[name] = _pods_of(manifest)
+            self._slices[name] = after
         changed = False
         for place in before.keys() | after.keys():
             old, new = before.get(place) or Counter(), after.get(place) or Counter()
@@ -135,27 +151,63 @@ class NodeEndpoints:
         self._places.setdefault(address, set()).add(place)
         self._dirty.add(address)
 
-    def endpoints(self, ports: NodePorts, now: float, settle: float = SETTLE_SECONDS) -> Endpoints:
-        """Return the endpoints to publish, as an edit of the previous result."""
-        if ports != self._ports:
-            self._ports = ports
+    def endpoints(
+        self,
+        ports: NodePorts,
+        now: float,
+        settle: float = SETTLE_SECONDS,
+        *,
+        families: Collection[str] = (),
+        handed_over: Collection[str] = (),
+    ) -> Endpoints:
+        """Return the endpoints to publish, as an edit of the previous result.
+
+        ``families`` restricts the IP families. The nodes in ``handed_over`` keep forwarding to
+        their former pods.
+        """
+        ports = self._settled_ports(ports, now, settle)
+        if (ports, families) != (self._ports, self._families):
+            self._ports, self._families = ports, families
             self._dirty.update(self._places)
         due = (address for address, at in self._settling.items() if at <= now)
         wanted = {address: self._wanted(address) for address in sorted({*self._dirty, *due})}
         self._dirty, edits = set(), list[Edit]()
-        # Gains come first, because they decide whether a terminating node is still needed.
+        served = [ipv6 for ipv6, addresses in self._ready.items() if addresses]
+        held, self._held = self._held, {}
+        # Gains come first, because they decide whether a former node is still needed.
         for address in sorted(wanted, key=lambda one: not any(e.ready for e in wanted[one])):
             if self._is_settling(address, wanted[address], now, settle):
                 continue
-            if self._stands_in(address, wanted[address]):
+            until = self._handover_end(address, wanted[address], handed_over)
+            if now < (until := min(until, held.get(address, inf))):
+                self._held[address] = until
+            if address in self._held or self._stands_in(address, wanted[address]):
                 self._dirty.add(address)
             else:
                 edits += self._publish(address, wanted[address])
+        for ipv6 in served:
+            if not self._ready[ipv6]:
+                edits += self._cut_settling_short(ipv6=ipv6)
         self._endpoints = self._endpoints.edited(edits)
         return self._endpoints
 
+    def _settled_ports(self, ports: NodePorts, now: float, settle: float) -> NodePorts:
+        """Leave out new ports, and add the former names of ports, which slices may still have."""
+        former = {key: (one.port, one.protocol) for key, one in self._ports.items()}
+        current = {(one.port, one.protocol): one for one in ports.values()}
+        new = current.keys() - former.values()
+        if len(new) == len(current):
+            new = set()  # No port stays, so the nodes settle instead.
+        opening = {number: self._opening.get(number, now + settle) for number in new}
+        self._opening = {number: at for number, at in opening.items() if now < at}
+        return {key: current[number] for key, number in former.items() if number in current} | {
+            key: one for key, one in ports.items() if (one.port, one.protocol) not in self._opening
+        }
+
     def _wanted(self, address: str) -> list[Endpoint]:
         """Give each port the conditions of its best pod. Pods can lack a named target port."""
+        if self._families and (IPV6 if ":" in address else IPV4) not in self._families:
+            return []
         best: dict[Port, tuple[_State, str]] = {}
         for place in self._places.get(address, ()):
             for ports, state in self._pods[place]:
@@ -177,6 +229,23 @@ class NodeEndpoints:
             return True
         self._settling.pop(address, None)
         return False
+
+    def _handover_end(self, address: str, wanted: list[Endpoint], nodes: Collection[str]) -> float:
+        """Return until when a node that has lost its ready pods to a handover may stay ready."""
+        ipv6 = ":" in address
+        if address not in self._ready[ipv6] or any(one.ready for one in wanted):
+            return -inf
+        if self._published[address][0].node not in nodes:
+            return -inf
+        return max((at for one, at in self._settling.items() if (":" in one) == ipv6), default=-inf)
+
+    def _cut_settling_short(self, *, ipv6: bool) -> Iterable[Edit]:
+        """Publish the successors of the last ready node. They may work, and nothing else does."""
+        edits = list[Edit]()
+        for address in sorted(one for one in self._settling if (":" in one) == ipv6):
+            del self._settling[address]
+            edits += self._publish(address, self._wanted(address))
+        return edits
 
     def _stands_in(self, address: str, wanted: list[Endpoint]) -> bool:
         """Whether the last ready node stays ready, because its successor is still settling.

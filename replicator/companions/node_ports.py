@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import replace
+from functools import partial
+from heapq import heappop, heappush
 from math import inf
 
 from clusters.clock import Clock
@@ -17,7 +19,8 @@ from clusters.errors import ClusterError
 from clusters.model import ChangeOp, LocalService, Manifest, Port, Remark, ServiceKey, SliceChange
 from clusters.names import LABEL_PROXIED, text_of
 from clusters.reading.exports import PROBE_PROPERTY
-from replicator.companions.index import ServicePort, ports_of
+from replicator.companions.handover import Handovers, handover_slices, is_handover
+from replicator.companions.index import ports_of
 from replicator.companions.known_ports import KnownPorts
 from replicator.companions.node_endpoints import SETTLE_SECONDS, NodeEndpoints
 from replicator.companions.nodes import ADDRESS, Nodes
@@ -29,6 +32,7 @@ from replicator.companions.planner import (
 )
 from replicator.companions.retirement import Retirement
 from replicator.companions.sources import CompanionPlan, Sources, some, with_property
+from replicator.companions.transitions import Closing, Step, is_closed, published_ports, steps
 from replicator.config.settings import Source
 from replicator.probing.ports import may_probe
 from replicator.replication.replica import Replica
@@ -49,6 +53,10 @@ _NO_PORTS = Remark(
     "Other clusters get no endpoints of this Service: its backend has none of its ports, so it "
     "cannot have node ports. List the ports in the backend, with the same names and protocols.",
 )
+
+
+def _own_name(key: ServiceKey) -> ServiceKey:
+    return ServiceKey(key.namespace, node_companion_name(key.name))
 
 
 class NodePorts:
@@ -78,6 +86,10 @@ class NodePorts:
         self._companion_of_slice: dict[ServiceKey, ServiceKey] = {}
         self._due: dict[ServiceKey, float] = {}
         self._reclaiming: dict[ServiceKey, float] = {}
+        self._closing: dict[ServiceKey, Closing] = {}
+        self._handovers = Handovers(self._wake_at)
+        self._alarms: list[tuple[float, ServiceKey]] = []
+        """A heap of the times at which to plan a companion again, with its own name."""
 
     @property
     def refuses_ports(self) -> bool:
@@ -88,7 +100,10 @@ class NodePorts:
         return next(iter(self._index.existing(Companion(key, Purpose.NODES)).values()), None)
 
     def _tracker(self, key: ServiceKey) -> NodeEndpoints | None:
-        return self._tracked.get(ServiceKey(key.namespace, node_companion_name(key.name)))
+        return self._tracked.get(_own_name(key))
+
+    def _wake_at(self, companion: ServiceKey, at: float) -> None:
+        heappush(self._alarms, (at, companion))
 
     # ---- inputs --------------------------------------------------------------------------------
 
@@ -105,10 +120,12 @@ class NodePorts:
             self._track(owner, named.name, manifest)
 
     def _track(self, companion: ServiceKey, name: str, manifest: Manifest | None) -> None:
+        handover = manifest if manifest is not None and is_handover(manifest) else None
+        self._handovers.slice_changed(companion, name, handover, self._clock.monotonic())
         tracker = self._tracked.get(companion)
         if tracker is None:
             tracker = self._tracked[companion] = NodeEndpoints(self.nodes.by_name)
-        if tracker.slice_changed(name, manifest):
+        if tracker.slice_changed(name, None if handover else manifest):
             self._touch(companion)
         if not tracker.has_slices:
             del self._tracked[companion]
@@ -136,6 +153,12 @@ class NodePorts:
             del self._due[key]
             self._republish(key)
 
+    def pop_due(self) -> Iterator[Companion]:
+        """Yield the companions that have a port to close or a handover slice to delete."""
+        while self._alarms and self._alarms[0][0] <= self._clock.monotonic():
+            if (owner := self._index.owners.get(heappop(self._alarms)[1])) is not None:
+                yield owner
+
     # ---- publishing ----------------------------------------------------------------------------
 
     def published(self, local: LocalService, *, first: bool) -> LocalService:
@@ -157,8 +180,13 @@ class NodePorts:
             local = with_property(local, PROBE_PROPERTY, value=False)
         if tracker is None:
             return replace(local, endpoints=())
-        ports, now = node_ports(self._observed(key)), self._clock.monotonic()
-        endpoints = tracker.endpoints(ports, now, 0.0 if first else SETTLE_SECONDS)
+        endpoints = tracker.endpoints(
+            published_ports(template, self._observed(key)),
+            self._clock.monotonic(),
+            0.0 if first else SETTLE_SECONDS,
+            families=template.pods.families,
+            handed_over=self._handovers.nodes(_own_name(key)),
+        )
         if tracker.due < inf:
             self._due[key] = tracker.due
         return replace(local, endpoints=endpoints)
@@ -183,6 +211,14 @@ class NodePorts:
 
     def plan(self, key: ServiceKey, error: ClusterError | None) -> CompanionPlan:
         """Plan the node companion of a service. ``error`` is why its last write failed."""
+        changes, warnings = self._plan_service(key, error)
+        closed = (observed := self._observed(key)) is not None and is_closed(observed)
+        expired = self._handovers.expired(
+            _own_name(key), inf if closed else self._clock.monotonic()
+        )
+        return CompanionPlan([*changes, *expired], warnings)
+
+    def _plan_service(self, key: ServiceKey, error: ClusterError | None) -> CompanionPlan:
         local, observed = self._sources.local(key), self._observed(key)
         template = self._sources.template(local, Purpose.NODES)
         self.unneeded.discard(key)
@@ -195,21 +231,32 @@ class NodePorts:
         self.retirement.cancel(key)
         if template is None or template.service.deleting:
             return CompanionPlan()
-        if not template.exported_ports:
-            return CompanionPlan((), [_NO_PORTS])
         companion, name = Companion(key, Purpose.NODES), node_companion_name(key.name)
         if self._sources.is_taken(companion, name):
             message = f"Other clusters get no endpoints of this Service: Service {name}, which "
             message += "Replicator does not manage, has the name of its companion. Delete it."
             return CompanionPlan((), [Remark("CompanionNameTaken", message)])
-        ports, warnings = self._ports(key, template, observed, error)
-        change = node_change(companion, name, template, ports, observed) if ports else None
-        if change is not None and change.op is ChangeOp.DELETE and self.refuses_ports:
-            change = None  # It could not be created again.
-        return CompanionPlan([change] if change else [], warnings)
+        planned = self._steps(key, template, observed, error)
+        allowed = [one for one in planned if not (one.opens and self.refuses_ports)]
+        warnings = [] if template.exported_ports else [_NO_PORTS]
+        if allowed != planned:
+            message = "Node ports are not opened for this Service, because Nodes have public "
+            message += f"addresses: {self._public_nodes()}. To continue, {PUBLIC_CURE}."
+            warnings.append(Remark("PublicNodes", message))
+        changes = (node_change(companion, name, s.template, s.ports, observed) for s in allowed)
+        change = next(filter(None, changes), None)
+        return CompanionPlan([*self._handover(key, change), change] if change else [], warnings)
+
+    def _handover(self, key: ServiceKey, change: SliceChange) -> Iterator[SliceChange]:
+        observed, tracker = self._observed(key), self._tracker(key)
+        if observed and tracker and self._sources.writes_slices:
+            slices = (one for _, one in sorted(tracker.forwarded.items()))
+            needed = handover_slices(observed, change.manifest, slices)
+            yield from self._handovers.prepare(_own_name(key), needed, self._clock.monotonic())
 
     def _retire(self, key: ServiceKey, observed: Manifest | None) -> list[SliceChange]:
         self._reclaiming.pop(key, None)
+        self._closing.pop(key, None)
         if observed is None or not self._sources.may_delete(observed):
             self.retirement.cancel(key)
             self.known_ports.set(key, ())
@@ -219,27 +266,28 @@ class NodePorts:
             return [SliceChange(ChangeOp.DELETE, observed)]
         return []
 
-    def _ports(
+    def _steps(
         self,
         key: ServiceKey,
         template: Template,
         observed: Manifest | None,
         error: ClusterError | None,
-    ) -> tuple[list[ServicePort], list[Remark]]:
+    ) -> list[Step]:
+        """Return the states that the companion has yet to reach, or is in, in order."""
         now = self._clock.monotonic()
+        closing = self._closing.pop(key, None) or Closing(partial(self._wake_at, _own_name(key)))
+        if observed is not None and node_ports(observed):
+            found = list(steps(template, observed, closing, now))
+            if closing:
+                self._closing[key] = closing
+            return found
         taken = error is not None and error.code == PORT_UNAVAILABLE
         if taken and now - self._reclaiming.setdefault(key, now) >= _RECLAIM_SECONDS:
-            self.known_ports.set(key, ports_of(observed or {}))
-        is_open = self.refuses_ports or node_ports(observed)
-        known = ports_of(observed or {}) if is_open else self.known_ports.get(key)
-        ports = with_node_ports(template.exported_ports, known)
-        if not self.refuses_ports or all(one.node_port for one in ports):
-            return ports, []
-        message = (
-            "Node ports are not opened for this Service, because Nodes have public addresses: "
-        )
-        message += f"{self._public_nodes()}. To continue, {PUBLIC_CURE}."
-        return [one for one in ports if one.node_port], [Remark("PublicNodes", message)]
+            self.known_ports.set(key, ())
+        ports = with_node_ports(template.exported_ports, self.known_ports.get(key))
+        # The former ports come back first, because a new one may be refused.
+        ports = [one for one in ports if one.node_port] or ports
+        return [Step(template, ports, opens=True)] if ports else []
 
     def is_reclaiming(self, companion: Companion, error: ClusterError) -> bool:
         """Whether ``error`` only says that the former node ports are taken; others will do."""

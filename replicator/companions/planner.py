@@ -62,9 +62,9 @@ def node_ports(observed: Manifest | None) -> dict[tuple[str, str], Port]:
 def with_node_ports(
     wanted: Sequence[ServicePort], known: Sequence[ServicePort]
 ) -> list[ServicePort]:
-    """Give each port the node port of the known port with its name, or else with its number."""
+    """Give each port the node port of the known port with its name, target or else number."""
     found, free = list(wanted), [one for one in known if one.node_port]
-    for field in ("name", "port"):
+    for field in ("name", "target", "port"):
         for index, port in enumerate(found):
             key = port.protocol, getattr(port, field)
             match = next((one for one in free if (one.protocol, getattr(one, field)) == key), None)
@@ -104,6 +104,22 @@ def health_change(
     if failing:
         spec["selector"][FAILING[0]] = FAILING[1]
     return _change(companion, name, template, spec, observed)
+
+
+def consequence(change: SliceChange, observed: Manifest | None) -> str:
+    """Say what other clusters see while a write of a node companion is refused; "" if nothing."""
+    if observed is None:
+        return "other clusters get no endpoints of this Service"
+    before, after = shape_of(observed), shape_of(change.manifest)
+    if before.selector != after.selector:
+        return "other clusters still use the previous selector"
+    targets = {(one.node_port, one.protocol): one.target for one in ports_of(observed)}
+    ports = ports_of(change.manifest)
+    if any(targets.get((one.node_port, one.protocol), one.target) != one.target for one in ports):
+        return "other clusters still use the previous target ports"
+    missing = [f"port {one.name or one.port}" for one in ports if not one.node_port]
+    missing += [one for one in after.families if one not in before.families]
+    return f"other clusters cannot use {', '.join(missing)}" if missing else ""
 
 
 def is_failing(observed: Manifest) -> bool:

@@ -30,6 +30,8 @@ class Sources:
         self.writer = f"{config.clusterset}/{config.cluster}"
         self._adopts = config.target.mode == "mcs"
         self._shadow = config.target.mode == "shadow"
+        self.writes_slices = config.target.mode in ("mcs", "endpointslices")
+        """Whether the chart lets the agent write EndpointSlices in every namespace."""
         self.local = local
         self.index = CompanionIndex()
         self._dependents: dict[ServiceKey, set[Companion]] = {}

@@ -23,7 +23,14 @@ from testbed.objects import (
 )
 
 from .consumers.cluster import eventually
-from .node_port_clusters import NODE_ADDRESSES, SYSTEM, hub_and_edge, node_ports, node_status
+from .node_port_clusters import (
+    NODE_ADDRESSES,
+    SYSTEM,
+    entries,
+    hub_and_edge,
+    node_ports,
+    node_status,
+)
 from .test_chart import objects, only, render
 
 pytestmark = [pytest.mark.e2e, pytest.mark.asyncio(loop_scope="session")]
@@ -108,6 +115,46 @@ async def test_moving_the_only_pod_to_another_node_always_leaves_a_ready_endpoin
         await hub.api.patch(f"{PODS}/{name}-0/status", {"status": {"phase": "Succeeded"}})
         await edge.imports(name, {N2: "rs"})
     assert all("rs" in state.values() for state in seen), seen
+
+
+async def test_a_selector_switch_beside_a_refused_port_keeps_the_old_node_forwarding(
+    hub, edge, name
+):
+    ports = node_ports(await offer(hub, edge, name))
+    await hub.run_pod(f"{name}-green", f"{name}-green", "n2", "10.244.2.1")
+    quota = {"metadata": {"name": name}, "spec": {"hard": {"services.nodeports": "1"}}}
+    await hub.api.create(QUOTAS, quota)
+    await hub.api.wait_for(QUOTAS, lambda found: "used" in found[0]["status"], what="it counts")
+    edit = {"selector": {"app": f"{name}-green"}, "ports": [HTTP, DNS]}
+    query = {"labelSelector": f"kubernetes.io/service-name={node_companion_name(name)}"}
+    try:
+        async with edge.recording(name) as seen:
+            await hub.api.patch(f"{SERVICES}/{name}", {"spec": edit})
+            await edge.imports(name, {N2: "rs"}, ports)
+            found = (await hub.api.get(SLICES, query))["items"]
+        assert entries(found) == {"10.244.1.1": "st", "10.244.2.1": "rs"}
+        assert all("rs" in state.values() for state in seen), seen
+        await hub.event(name, "CompanionRefused", "cannot use port dns")
+    finally:
+        await hub.api.delete(f"{QUOTAS}/{name}")
+    await hub.api.wait_for(
+        SLICES, lambda found: entries(found) == {"10.244.2.1": "rs"}, what="it ends", query=query
+    )
+
+
+@pytest.mark.parametrize(
+    "port",
+    [{"port": 80, "targetPort": 8080}, HTTP | {"protocol": "UDP"}],
+    ids=["unnamed", "protocol"],
+)
+async def test_removed_ports_stay_open_beside_their_replacement_and_then_close(hub, name, port):
+    await hub.deploy(name, ports=[HTTP, DNS])
+    before = node_ports(await hub.companion(name))
+    await hub.api.patch(f"{SERVICES}/{name}", {"spec": {"ports": [port]}})
+    during = await hub.companion(name, lambda one: node_ports(one) != before)
+    assert set(before.values()) <= set(node_ports(during).values())
+    after = await hub.companion(name, lambda one: len(one["spec"]["ports"]) == 1)
+    assert port.items() <= after["spec"]["ports"][0].items()
 
 
 async def test_a_companion_keeps_its_node_ports_through_edits_tampering_and_deletion(

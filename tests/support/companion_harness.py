@@ -63,6 +63,8 @@ class FakeApiServer(ServiceCatalog):
         )
         self.objects, self.events, self.writes = {}, [], []
         self.nodes, self.running, self.unmanaged = {}, {}, _Unmanaged()
+        self.labels, self.messages = {}, []
+        """The labels of pods besides ``app: cart``, by address; the texts of the Events."""
         self.refuse = lambda _: None
         self.controller_runs = True
         self._numbers = count(30000)
@@ -118,6 +120,7 @@ class FakeApiServer(ServiceCatalog):
         manifest = deepcopy(change.manifest)
         if change.kind == "Event":
             self.events.append(manifest["reason"])
+            self.messages.append(manifest.get("message") or manifest["note"])
             return
         if error := self.refuse(change):
             raise error
@@ -131,6 +134,10 @@ class FakeApiServer(ServiceCatalog):
         self.put(manifest)
 
     def _allocate(self, manifest):
+        ports = manifest["spec"]["ports"]
+        assert len(ports) == 1 or all(one.get("name") for one in ports)
+        assert len({one.get("name") for one in ports}) == len(ports) > 0
+        assert len({(one["port"], one["protocol"]) for one in ports}) == len(ports)
         others = (o for (k, n), o in self.objects.items() if k == "Service" and n != COMPANION)
         taken = {port.get("nodePort") for one in others for port in one["spec"]["ports"]}
         for port in manifest["spec"]["ports"]:
@@ -140,21 +147,29 @@ class FakeApiServer(ServiceCatalog):
     def write_slices(self):
         """Act as the EndpointSlice controller for the pods in ``running``."""
         for (kind, name), one in list(self.objects.items()):
-            if kind == "EndpointSlice" and name.endswith("-k8s") and not self.get(name[:-4]):
-                self.remove(name, kind)
+            if kind == "EndpointSlice" and name[-5:-1] == "-k8s":
+                owner = self.get(name[:-5])
+                if not owner or one["addressType"] not in owner["spec"].get("ipFamilies", ["IPv4"]):
+                    self.remove(name, kind)
             if kind != "Service" or not one["spec"].get("selector"):
                 continue
-            pods = self.running if one["spec"]["selector"] == {"app": "cart"} else {}
-            labels = one["metadata"].get("labels", {}) | {"kubernetes.io/service-name": name}
-            ports = [port | {"port": port["targetPort"]} for port in one["spec"]["ports"]]
-            forced = {"ready": True} if one["spec"].get("publishNotReadyAddresses") else {}
-            endpoints = [
-                {"addresses": [address], "nodeName": host, "conditions": CONDITIONS[state] | forced}
-                for address, (host, state) in pods.items()
-            ]
-            metadata = {"namespace": "shop", "name": f"{name}-k8s", "labels": labels}
-            body = {"addressType": "IPv4", "ports": ports, "endpoints": endpoints}
-            self.put({"kind": "EndpointSlice", "metadata": metadata, **body})
+            for family in one["spec"].get("ipFamilies") or ["IPv4"]:
+                self.put(self._slice(one, family))
+
+    def _slice(self, service, family):
+        name, spec = service["metadata"]["name"], service["spec"]
+        labels = service["metadata"].get("labels", {}) | {"kubernetes.io/service-name": name}
+        ports = [port | {"port": port["targetPort"]} for port in spec["ports"]]
+        forced = {"ready": True} if spec.get("publishNotReadyAddresses") else {}
+        endpoints = [
+            {"addresses": [address], "nodeName": host, "conditions": CONDITIONS[state] | forced}
+            for address, (host, state) in self.running.items()
+            if spec["selector"].items() <= {"app": "cart", **self.labels.get(address, {})}.items()
+            and (":" in address) == (family == "IPv6")
+        ]
+        metadata = {"namespace": "shop", "name": f"{name}-k8s{family[-1]}", "labels": labels}
+        body = {"addressType": family, "ports": ports, "endpoints": endpoints}
+        return {"kind": "EndpointSlice", "metadata": metadata, **body}
 
 
 class MemoryStore:
@@ -196,7 +211,8 @@ class CompanionCluster:
             api.nodes = {f"n{n}": node(f"n{n}", a) for n, a in enumerate(self.addresses, 1)}
             api.running = {self.first_pod: ("n1", "ready")}
         else:
-            for name in ("objects", "nodes", "running", "refuse", "controller_runs", "_numbers"):
+            kept = "objects", "nodes", "running", "labels", "refuse", "controller_runs", "_numbers"
+            for name in kept:
                 setattr(api, name, getattr(former, name))
         if config.source.advertise == "pods":
             api.nodes = {} if former is None else api.nodes

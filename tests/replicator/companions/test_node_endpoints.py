@@ -25,7 +25,10 @@ def nodes_of(count):
 
 
 def slice_of(pods, ports=HTTP):
-    entries = [{"nodeName": name, "conditions": CONDITIONS[state]} for name, state in pods]
+    entries = [
+        {"addresses": [f"10.1.0.{number}"], "nodeName": name, "conditions": CONDITIONS[state]}
+        for number, (name, state) in enumerate(pods)
+    ]
     return {"addressType": "IPv4", "ports": ports, "endpoints": entries}
 
 
@@ -108,7 +111,8 @@ def test_the_last_ready_node_stays_ready_until_a_new_ready_node_is_published():
 @pytest.mark.parametrize(
     ("pods", "wanted"),
     [
-        ([("n0", "unready"), ("n1", "ready")], {"n0": "unready"}),
+        ([("n0", "unready"), ("n1", "ready")], {"n0": "unready", "n1": "ready"}),
+        ([("n1", "ready")], {"n1": "ready"}),
         ([("n0", "draining")], {"n0": "draining"}),
         ([("n0", "draining"), ("n0", "ready")], {"n0": "ready"}),
     ],
@@ -131,7 +135,7 @@ def test_a_node_port_that_only_unready_pods_have_is_not_ready_while_other_ports_
 def test_two_nodes_with_one_address_make_one_endpoint():
     nodes = nodes_of(2)
     tracker = NodeEndpoints(nodes.by_name)
-    broken = {"nodeName": "n0", "conditions": "bad"}
+    broken = {"addresses": ["10.1.0.9"], "nodeName": "n0", "conditions": "bad"}
     manifest = slice_of([("n0", "unready"), ("n1", "ready")])
     tracker.slice_changed("a", manifest | {"endpoints": [*manifest["endpoints"], broken, None]})
     assert tracker.nodes_changed(nodes.update("n1", node("n1", "172.18.0.1", zone="b")))

@@ -156,12 +156,13 @@ async def test_editing_a_service_updates_its_companion_and_keeps_the_node_port(
     assert spec["sessionAffinityConfig"] == {"clientIP": {"timeoutSeconds": 10800}}
 
 
-async def test_a_new_primary_ip_family_recreates_the_companion_with_the_same_node_port(
+async def test_a_new_primary_ip_family_is_added_to_the_companion_without_recreating_it(
     harness, east, port
 ):
     east.api.service(spec={"ipFamilies": ["IPv6", "IPv4"], "publishNotReadyAddresses": True})
     await harness.run()
-    assert east.api.writes[-2:] == [("delete", COMPANION), ("create", COMPANION)]
+    assert ("delete", COMPANION) not in east.api.writes
+    assert east.api.get(COMPANION)["spec"]["ipFamilies"] == ["IPv4", "IPv6"]
     assert east.api.node_ports() == {"http": port}
     assert east.api.get(COMPANION)["spec"]["publishNotReadyAddresses"]
 
