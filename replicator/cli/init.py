@@ -293,9 +293,13 @@ def values_yaml(
     config["peers"] = [{"cluster": other.cluster, "url": other.url} for other in others]
     if advertise is not None:
         config["source"] = {"advertise": advertise.value}
-    config["target"] = {"fallback": True}
     text = yaml.safe_dump({"config": config}, sort_keys=False)
-    return f"# Helm values. See deploy/chart/values.yaml for all options.\n{text}"
+    return (
+        f"# Helm values. See deploy/chart/values.yaml for all options.\n{text}"
+        "  target:\n"
+        "    # Set this to false with Cilium before 1.18; see docs/reference/consumers.md.\n"
+        "    fallback: true\n"
+    )
 
 
 def _quoted(text: str) -> str:

@@ -1,13 +1,17 @@
 """A real HAProxy, as the global load balancer, polls through a real Traefik in each cluster."""
 
 import asyncio
+import re
+import subprocess
 from contextlib import AsyncExitStack
 
 import aiohttp
 import pytest
 import pytest_asyncio
+import yaml
 from aiohttp import web
 
+from testbed.agent_programs import ROOT
 from testbed.kube import tools
 from testbed.kube.api import Api
 from testbed.kube.processes import Program
@@ -20,6 +24,8 @@ INGRESSES = f"/apis/networking.k8s.io/v1/namespaces/{NAMESPACE}/ingresses"
 HEALTH = "replicator.dev/health-service"
 PODS = {"fjord": "10.21.0.1", "mesa": "10.41.0.1"}
 PORTS = {"fjord": 8001, "mesa": 8002}
+HTTPS = {"fjord": "127.0.1.1", "mesa": "127.0.1.2"}
+GUIDE = ROOT / "docs/guides/internet-clients.md"
 URL = "http://127.0.0.1:8010"
 CONFIG = """
 defaults
@@ -64,6 +70,7 @@ async def internet(shared_mesh, run_folder):
             command = [
                 str(tools.traefik()),
                 f"--entrypoints.web.address=127.0.0.1:{PORTS[name]}",
+                f"--entrypoints.websecure.address={HTTPS[name]}:443",
                 "--ping.entrypoint=web",
                 "--providers.kubernetesingress",
                 "--providers.providersthrottleduration=50ms",
@@ -177,6 +184,53 @@ async def test_haproxy_keeps_its_regions_when_all_agents_and_an_api_server_die(
         await shared_mesh.start_all()
     await assert_regions_stay(*wanted)
     assert await fjord.api.get(f"{SERVICES}/{shop}-health") == written
+
+
+async def run(*command):
+    process = await asyncio.create_subprocess_exec(*command, stdout=subprocess.DEVNULL)
+    return await process.wait()
+
+
+@pytest_asyncio.fixture(loop_scope="session")
+async def guide_check(fjord, shop, tmp_path):
+    """Create the guide's Ingress in fjord; yield a function that runs the guide's curl command."""
+    guide = GUIDE.read_text(encoding="utf-8").replace("cart-health", f"{shop}-health")
+    ingress = yaml.safe_load(re.search(r"```yaml\n(.*?)```", guide, re.DOTALL)[1])
+    ingress["metadata"]["namespace"] = NAMESPACE
+    (tls,) = ingress["spec"]["tls"]
+    certificate, key = tmp_path / "tls.crt", tmp_path / "tls.key"
+    await run(
+        *("openssl", "req", "-x509", "-nodes", "-subj", "/CN=health", "-newkey", "rsa:2048"),
+        *("-addext", f"subjectAltName=DNS:{tls['hosts'][0]}", "-out", certificate, "-keyout", key),
+    )
+    objects = {
+        "/apis/networking.k8s.io/v1/ingressclasses": {
+            "metadata": {"name": "traefik"},
+            "spec": {"controller": "traefik.io/ingress-controller"},
+        },
+        f"/api/v1/namespaces/{NAMESPACE}/secrets": {
+            "metadata": {"name": tls["secretName"]},
+            "stringData": {file.name: file.read_text() for file in (certificate, key)},
+        },
+        INGRESSES: ingress,
+    }
+    for path, manifest in objects.items():
+        await fjord.api.create(path, manifest)
+    curl = re.search(r"^curl .*", guide, re.MULTILINE)[0].replace("198.51.100.10", HTTPS["fjord"])
+    yield lambda: run(*curl.split(), "--silent", "--cacert", certificate)
+    for path, manifest in objects.items():
+        await fjord.api.delete(f"{path}/{manifest['metadata']['name']}")
+
+
+async def test_the_guides_https_check_passes_and_fails_only_during_a_drain(
+    fjord, shop, guide_check
+):
+    only, http_error = f"--service={NAMESPACE}/{shop}", 22
+    await eventually(guide_check, lambda status: status == 0)
+    await fjord.decide("drain", "fjord", only, "--wait")
+    await eventually(guide_check, lambda status: status == http_error)
+    await fjord.decide("undrain", "fjord", only)
+    await eventually(guide_check, lambda status: status == 0)
 
 
 async def test_invalid_or_taken_health_service_names_produce_events(fjord, name):

@@ -8,7 +8,7 @@ from aiohttp import web
 from testbed.kube import tools
 from testbed.kube.api import Api
 from testbed.kube.processes import Program
-from testbed.objects import NAMESPACE
+from testbed.objects import NAMESPACE, SERVICES
 
 from .cluster import eventually
 
@@ -60,10 +60,10 @@ async def expose(cluster, name):
     await cluster.api.create(INGRESSES, {"metadata": {"name": name}, "spec": {"rules": [rule]}})
 
 
-async def answers(name):
+async def answers(name, cookies=None):
     """Return the pods and error statuses that answer 20 requests. Traefik uses round robin."""
     found = set()
-    async with aiohttp.ClientSession(URL) as session:
+    async with aiohttp.ClientSession(URL, cookies=cookies) as session:
         for _ in range(20):
             async with session.get(f"/{name}") as response:
                 found.add(await response.text() if response.ok else response.status)
@@ -104,6 +104,27 @@ async def test_fallback_endpoints_get_no_request_until_the_agent_promotes_them(f
     await reaches(name, *REMOTE)
     await fjord.set_pod(f"{name}-0", LOCAL, ready=True)
     await reaches(name, LOCAL)
+
+
+@pytest.mark.usefixtures("fallback")
+async def test_a_sticky_session_stays_on_a_fallback_endpoint_until_the_service_opts_out(
+    fjord, mesa, name
+):
+    sticky = {"traefik.ingress.kubernetes.io/service.sticky.cookie": "true"}
+    await fjord.deploy(name, LOCAL, annotations=sticky)
+    await fjord.routes(name, LOCAL)
+    await mesa.deploy(name, *REMOTE)
+    await expose(fjord, name)
+    await fjord.set_pod(f"{name}-0", LOCAL, ready=False)
+    await reaches(name, *REMOTE)
+    async with aiohttp.ClientSession(URL) as session, session.get(f"/{name}") as response:
+        pod, cookies = await response.text(), {k: v.value for k, v in response.cookies.items()}
+    await fjord.set_pod(f"{name}-0", LOCAL, ready=True)
+    await reaches(name, LOCAL)
+    assert await answers(name, cookies) == {pod}
+    opt_out = {"replicator.dev/fallback": "false"}
+    await fjord.api.patch(f"{SERVICES}/{name}", {"metadata": {"annotations": opt_out}})
+    await eventually(lambda: answers(name, cookies), lambda found: found == {LOCAL})
 
 
 async def test_traefik_avoids_a_drained_cluster_and_uses_half_its_pods_at_weight_50(
