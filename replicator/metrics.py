@@ -272,8 +272,8 @@ class Metrics(_Registry):
         )
         self.zone_unreachable = self._gauge(
             "zone_unreachable",
-            "1 if a remote zone fails probes that another zone accepts, otherwise 0. Covers up to "
-            "16 zones per cluster that have accepted a probe.",
+            "1 if a local or remote zone fails probes that another zone accepts, otherwise 0. "
+            "Covers up to 16 zones per cluster that have accepted a probe.",
             cluster=(),
             zone=(),
         )

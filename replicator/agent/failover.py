@@ -20,7 +20,7 @@ from replicator.probing.latency import Latency
 from replicator.probing.prober import Prober, Scope
 from replicator.replication.replica import Replica
 from replicator.replication.session import BEAT_IDLE_SECONDS
-from replicator.routing.model import Reachability
+from replicator.routing.model import Reachability, VerdictScope
 
 _CONFIRM_SECONDS = 5.0
 """The longest that a new leader delays its writes to confirm the checkpointed probe results."""
@@ -63,7 +63,7 @@ class ProbeSettings:
             return Scope("probes.enabled is false")
         if self.current.enabled == "auto" and not self._in_pod:
             return Scope("probes.enabled is auto and the agent is not in a pod of its cluster")
-        return Scope(exclude=self.current.exclude)
+        return Scope(exclude=self.current.exclude, services=self.current.services)
 
 
 class Failover:
@@ -164,13 +164,15 @@ class Failover:
         metrics = self._metrics
         metrics.checkpoint_failing.set(bool(self._keeper and self._keeper.failing))
         metrics.data_path_state.clear()
+        local = self._router.local_cluster
         for name, path in self.prober.paths.items():
-            for state in Reachability:
+            for state in () if name == local else Reachability:
                 metrics.data_path_state.labels(name, state.value).set(path.state is state)
         metrics.probe_rtt_seconds.clear()
         metrics.zone_unreachable.clear()
         for name, monitor in self.prober.monitors.items():
-            for zone, saved in monitor.state.zones.items():
-                metrics.zone_unreachable.labels(name, zone).set(saved.unreachable)
+            failing = monitor.path.verdicts
+            for zone in monitor.state.zones:
+                metrics.zone_unreachable.labels(name, zone).set(VerdictScope(zone=zone) in failing)
             if monitor.path.state is Reachability.REACHABLE and monitor.latency.rtt is not None:
                 metrics.probe_rtt_seconds.labels(name).set(monitor.latency.rtt)

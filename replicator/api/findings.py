@@ -8,13 +8,15 @@ documents from older agents can be assessed.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, replace
 from typing import Any
 
+from replicator.api.finding import CHECK_FAILED, named
+from replicator.api.finding import Finding as Finding  # noqa: PLC0414 - part of this interface
+from replicator.api.probe_findings import of_local_zones, of_path
 from replicator.formats import Json
 from replicator.units import moment, spoken
 
-CHECK_FAILED = 1
 REFUSED = 4
 
 WATCH_DEADLINE_SECONDS = 330.0
@@ -28,7 +30,12 @@ LATE_SECONDS = 5.0
 _GONE = frozenset({"never_connected", "unreachable", "silent", "stale", "nothing_received"})
 """Codes that different agents may report for the same lost cluster."""
 CLIENT_IMPACT = frozenset(
-    {"services_affected", "traffic_to_silent_cluster", "traffic_to_unverified_cluster"}
+    {
+        "services_affected",
+        "clients_without_endpoints",
+        "traffic_to_silent_cluster",
+        "traffic_to_unverified_cluster",
+    }
 )
 """Codes that are displayed first."""
 ROUTING_WARNINGS = frozenset(
@@ -39,7 +46,7 @@ RESTRICTIONS = frozenset({"cluster_excluded", "cluster_weighted", "restrictions_
 """Codes of the notices about drains, evacuations and weights in force."""
 SUGGESTIONS = frozenset({"fallback_unset"})
 """Codes of the notices that only suggest a setting."""
-_LOST = frozenset({"unreachable", "zone_unreachable", "stale", "withdrawn"})
+_LOST = frozenset({"unreachable", "zone_unreachable", "service_unreachable", "stale", "withdrawn"})
 _ADDRESS_CURES = {
     "address_overlap": "set source.advertise to nodes in {}, or use distinct pod CIDRs",
     "address_rejected": "add the pod or node CIDRs of {} to `networks`",
@@ -71,23 +78,6 @@ _NOT_READY_HINTS = {
     "if this lasts, fix the source and peer errors that `replicator doctor` shows",
     "source_not_listed": "check that the agent can read its API server or source directory",
 }
-
-
-@dataclass(frozen=True, slots=True)
-class Finding:
-    """A fault, warning or notice. ``cure`` is the suggested remediation."""
-
-    code: str
-    message: str
-    cure: str = ""
-    exit_status: int = CHECK_FAILED
-    about: str | None = None
-    """The remote cluster concerned."""
-    key: str = ""
-    """Equal across agents that report the same fault, so that it is displayed once."""
-
-    def __str__(self) -> str:
-        return f"{self.message}; {self.cure}" if self.cure else self.message
 
 
 def exit_status(findings: list[Finding]) -> int:
@@ -204,11 +194,6 @@ def _all(status: Json) -> Iterator[Finding]:
         yield Finding(code or "problem", message, cure, 0 if code in _WARNINGS else CHECK_FAILED)
 
 
-def _names(services: Json) -> str:
-    more = services["count"] - len(services["names"])
-    return ", ".join(services["names"]) + (f" and {more} more" if more else "")
-
-
 def _address_cure(causes: Mapping[str, str]) -> str:
     cures = []
     for cause, cure in _ADDRESS_CURES.items():
@@ -223,7 +208,7 @@ def _of_routes(routing: Json, *, fault: bool) -> Iterator[Finding]:
     for group in groups:
         if group["fault"] != fault:
             continue
-        names, text = _names(group["services"]), group["message"].removesuffix(".")
+        names, text = named(group["services"]), group["message"].removesuffix(".")
         if any(one["outputs"] != group["outputs"] for one in groups):
             names += f" ({', '.join(group['outputs'])})"
         subject = f"{names}: {text[:1].lower()}{text[1:]}"
@@ -231,7 +216,12 @@ def _of_routes(routing: Json, *, fault: bool) -> Iterator[Finding]:
         about, cure = next(lost, None), ""
         partly = group["causes"].get(about) == "zone_unreachable"
         what = f"each unreachable zone of {about}" if partly else about
-        if about is None and (address_cure := _address_cure(group["causes"])):
+        if group["causes"].get(about) == "service_unreachable":
+            what = f"the service in {about}"
+        if group.get("still_listed"):
+            cure = f"restore {what}, or wait until Kubernetes marks its pods unready; to avoid "
+            cure += "this wait, replace the Service's selector with replicator.dev/backend"
+        elif about is None and (address_cure := _address_cure(group["causes"])):
             cure = address_cure
         elif fault and group["outcome"] == "failover":
             cure = f"traffic returns automatically when {what} recovers"
@@ -239,61 +229,23 @@ def _of_routes(routing: Json, *, fault: bool) -> Iterator[Finding]:
             where = "zone or cluster" if partly else "cluster"
             cure = f"requests may be failing: restore {what}, or start pods in another {where}"
         message = f"{subject} (since {moment(int(group['since']))})"
+        if dated := group.get("dated_message"):
+            message = f"{names}: {dated[:1].lower()}{dated[1:].removesuffix('.')}"
         yield Finding("services_affected", message, cure, int(fault), about, subject)
-
-
-def _of_zones(path: Json) -> Iterator[Finding]:
-    name = path["cluster"]
-    for row in path.get("unreachable_zones") or []:
-        subject = f"cluster {name}: zone {row['zone']} unreachable"
-        message = f"{subject} since {moment(int(row['since']))}: "
-        message += "its pods failed probes that the same ports accepted in another zone"
-        cure = "check that zone's nodes, and the routes and firewalls to its endpoints; "
-        cure += "traffic returns automatically after at least 10 s of successful probes"
-        yield Finding("zone_unreachable", message, cure, about=name, key=subject)
-
-
-def _of_blocked_path(path: Json) -> Finding:
-    """Report a cluster that no probe has reached.
-
-    A NetworkPolicy that blocks only the agent looks the same as a missing route, so this is a fault
-    only while some clients have nowhere else to go.
-    """
-    name, at_risk = path["cluster"], path.get("at_risk")
-    cure = (
-        f"if clients cannot reach {name} either, add routes or set source.advertise to nodes "
-        "there (with node ports, check the firewall and masquerading); if only the agent is "
-        f"blocked, allow it or list {name} in probes.exclude"
-    )
-    if at_risk and at_risk["count"]:
-        message = f"{_names(at_risk)}: clients depend on {name}, but none of its endpoints has "
-        message += "accepted a probe, so requests may be failing"
-        return Finding("traffic_to_unverified_cluster", message, cure, key=message)
-    message = f"automatic failover is off for {name}: {path['detail']}"
-    cure += f"; until a probe succeeds, an outage there needs `replicator drain {name}`"
-    return Finding("path_unverified", message, cure, 0)
 
 
 def _of_paths(routing: Json, silent: set[str | None]) -> Iterator[Finding]:
     for path in routing.get("paths") or []:
         name, state = path["cluster"], path["state"]
         if name in silent and path["serves"]["count"]:
-            message = f"{_names(path['serves'])}: clients are still sent to silent cluster {name}"
+            message = f"{named(path['serves'])}: clients are still sent to silent cluster {name}"
             cure = f"if {name} is down, run `replicator drain {name}`"
             if state == "reachable":
                 cure = "probes still reach its pods, but its endpoints are no longer updated; "
                 cure += f"restore its agent, or run `replicator drain {name}`"
             yield Finding("traffic_to_silent_cluster", message, cure, about=name, key=message)
-        if state == "unreachable":
-            since = f" since {moment(int(path['since']))}" if path["since"] else ""
-            message = f"cluster {name}: pods unreachable{since}: {path['detail']}"
-            cure = f"check the nodes of {name}, and the routes and firewalls to its endpoints"
-            if path.get("recovering"):
-                cure = "no action is needed; repeated outages lengthen this delay"
-            yield Finding("cluster_unreachable", message, cure, about=name)
-        elif path["blocked"]:
-            yield _of_blocked_path(path)
-        yield from _of_zones(path)
+        yield from of_path(path)
+    yield from of_local_zones(routing)
 
 
 def _still_heard(status: Json) -> Iterator[str | None]:
@@ -313,9 +265,11 @@ def _of_routing(status: Json, others: list[Finding]) -> Iterator[Finding]:
     yield from _of_routes(routing, fault=True)
     yield from _of_paths(routing, silent)
     for one in routing.get("warnings") or []:
-        message = f"{_names(one['services'])}: {one['message'].removesuffix('.')}"
+        message = f"{named(one['services'])}: {one['message'].removesuffix('.')}"
         if one["reason"] in _OVERLAP_WARNINGS:
             yield Finding("addresses_overlap", message)
+        elif one["reason"] == "SomeClientsHaveNoEndpoints":
+            yield Finding("clients_without_endpoints", message)
         else:
             yield Finding("service_warning", message, exit_status=0)
 

@@ -6,7 +6,7 @@ import gzip
 import io
 import zlib
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass, field
 from operator import attrgetter
 from typing import Annotated, Any
 
@@ -18,15 +18,15 @@ from replicator.errors import InputError, ReplicatorError
 from replicator.origins.decisions import CLOSE, MOST_NUMBER, Decision, described, parse
 from replicator.probing.reachability import PathState
 from replicator.probing.target_catalog import ServicePort
-from replicator.probing.zone_reachability import ZoneState
-from replicator.routing.model import DataPath, Reachability
+from replicator.routing.model import DataPath, Reachability, Verdict, VerdictScope
 
 VERSION = 1
 """Agents reject a higher version, drains included, so only an incompatible change raises it."""
 REVISION = 3
 """Counts the formats within a version. A revision adds keys, which older agents ignore.
 
-Revision 2 adds ``zones`` to each path. Revision 3 adds ``closings`` and ``closing_history``.
+Revision 2 adds ``zones`` to each path. Revision 3 adds ``closings``, ``closing_history`` and
+``local_path``, and ``ports`` to each path.
 """
 KEY = "state.json.gz"
 """The entry in the ConfigMap's ``binaryData``."""
@@ -73,6 +73,8 @@ class _Path(BaseModel):
     """Namespace, service, port and address family."""
     zones: dict[str, _Zone] = {}
     """The zones that have accepted a probe."""
+    ports: list[tuple[str, str, int, str, bool, _Number, _Number]] = []
+    """The service ports that have accepted a probe: a witness's fields, and then a zone's."""
 
     @classmethod
     def of(cls, saved: PathState) -> _Path:
@@ -84,14 +86,33 @@ class _Path(BaseModel):
             detail=path.detail,
             outages=saved.outages,
             witnesses=[(k.namespace, k.name, port, family) for k, port, family in saved.witnesses],
-            zones={name: _Zone(**asdict(one)) for name, one in saved.zones.items()},
+            zones={
+                name: _Zone(unreachable=one.unreachable, since_ns=one.since_ns, outages=one.outages)
+                for name, one in saved.zones.items()
+            },
+            ports=[
+                (key.namespace, key.name, port, family, one.unreachable, one.since_ns, one.outages)
+                for (_, key, port, family), one in saved.verdicts.items()
+                if key is not None
+            ],
         )
 
     def restored(self) -> PathState:
         witnesses = tuple(ServicePort(ServiceKey(*one[:2]), *one[2:]) for one in self.witnesses)
         path = DataPath(self.state, self.since_ns, self.band, self.detail)
-        zones = {name: ZoneState(**one.model_dump()) for name, one in self.zones.items()}
-        return PathState(path, witnesses, self.outages, zones)
+        verdicts = {
+            VerdictScope(zone=name): _verdict((one.unreachable, one.since_ns, one.outages))
+            for name, one in self.zones.items()
+        }
+        for row in self.ports:
+            verdicts[ServicePort(ServiceKey(*row[:2]), *row[2:4]).scope] = _verdict(row[4:])
+        return PathState(path, witnesses, self.outages, verdicts)
+
+
+def _verdict(stored: tuple[bool, int, int]) -> Verdict:
+    unreachable, since_ns, outages = stored
+    state = Reachability.UNREACHABLE if unreachable else Reachability.REACHABLE
+    return Verdict(state, since_ns, outages)
 
 
 class _Document(BaseModel):
@@ -106,6 +127,8 @@ class _Document(BaseModel):
     closing_history: list[dict[str, Any]] = []
     chains: list[tuple[str, ...]]
     paths: dict[str, _Path]
+    local_path: _Path | None = None
+    """The owner's own zones. Version 1.2 would take an entry of ``paths`` for a remote cluster."""
     stale_since: dict[str, _Number]
     link_bands: dict[str, _Number] = {}
 
@@ -118,6 +141,8 @@ def encode(checkpoint: Checkpoint, owner: str) -> dict[str, bytes]:
         fields = described(decision)
         return fields | {"chain": chains.setdefault(tuple(fields["chain"]), len(chains))}
 
+    paths = {name: _Path.of(one) for name, one in checkpoint.paths.items()}
+    local_path = paths.pop(_cluster_of(owner), None)
     document = _Document(
         version=VERSION,
         revision=REVISION,
@@ -127,17 +152,33 @@ def encode(checkpoint: Checkpoint, owner: str) -> dict[str, bytes]:
         closings=[row(one) for one in checkpoint.decisions if one.kind == CLOSE],
         closing_history=[row(one) for one in checkpoint.history if one.kind == CLOSE],
         chains=list(chains),
-        paths={name: _Path.of(one) for name, one in checkpoint.paths.items()},
+        paths=paths,
+        local_path=local_path,
         stale_since=dict(checkpoint.stale_since),
         link_bands=dict(checkpoint.link_bands),
     )
-    text = document.model_dump_json().encode()
-    data = gzip.compress(text, compresslevel=6, mtime=0)
-    if len(data) > MAX_BYTES or len(text) > MAX_EXPANDED_BYTES:
+    data, fits = _packed(document)
+    if not fits:
+        # Probes can find working ports again, so those must never crowd out a decision.
+        for path in document.paths.values():
+            path.ports = [row for row in path.ports if row[4]]
+        data, fits = _packed(document)
+    if not fits:
         message = f"the decisions need {len(data)} bytes and do not fit into a ConfigMap"
         cure = f"repeat them with fewer operator certificates; {len(chains)} are in use"
         raise CheckpointError(message, cure=cure, code="checkpoint_too_large")
     return {KEY: data}
+
+
+def _packed(document: _Document) -> tuple[bytes, bool]:
+    """Return the compressed document, and whether it is within the limits."""
+    text = document.model_dump_json().encode()
+    data = gzip.compress(text, compresslevel=6, mtime=0)
+    return data, len(data) <= MAX_BYTES and len(text) <= MAX_EXPANDED_BYTES
+
+
+def _cluster_of(owner: str) -> str:
+    return owner.rpartition("/")[2]
 
 
 def decode(entries: Mapping[str, bytes], owner: str) -> Checkpoint:
@@ -160,6 +201,8 @@ def decode(entries: Mapping[str, bytes], owner: str) -> Checkpoint:
     if document.owner != owner:
         raise _foreign(f"it belongs to {document.owner[:130]!r}, not to {owner!r}")
     paths = {name: one.restored() for name, one in document.paths.items()}
+    if document.local_path is not None:
+        paths[_cluster_of(owner)] = document.local_path.restored()
     return Checkpoint(
         decisions=tuple(sorted(decisions, key=attrgetter("topic"))),
         history=tuple(sorted(history, key=attrgetter("at", "order", "content"))),

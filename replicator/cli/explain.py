@@ -93,7 +93,8 @@ def _has_endpoints(document: Json) -> bool:
 def _show_routes(document: Json) -> None:
     for route in document.get("routes", ()):
         since = "" if route["outcome"] == "normal" else f" Since {tables.moment(route['since'])}."
-        say(f"{route['title']}: {route['message']}{since}")
+        dated = route.get("dated_message") if since else None
+        say(f"{route['title']}: {dated or route['message'] + since}")
         say(f"Policy: {route['policy']}")
         if route["clusters"]:
             show_rows(tables.ROUTE, route["clusters"], Format.TABLE)

@@ -7,6 +7,7 @@ from itertools import groupby
 from operator import itemgetter
 
 from replicator.api.address import TcpAddress
+from replicator.api.probe_findings import NODE_PORT_HINT
 from replicator.console import tables as c
 from replicator.console.output import Format, say, show_rows
 from replicator.errors import CheckFailedError
@@ -80,6 +81,7 @@ def check_probes(report: Json, subject: str) -> None:
         message = f"{len(failed)} of {len(results)} connections failed, in {clusters}"
         cure = (
             "check routes, firewalls and NetworkPolicies, which must also admit the agent; if the "
-            "pod networks are not connected, set source.advertise to nodes in the remote cluster"
+            "pod networks are not connected, set source.advertise to nodes in the remote cluster; "
+            f"{NODE_PORT_HINT}"
         )
         raise CheckFailedError(message, cure=cure, code="probe_failed")

@@ -72,6 +72,7 @@ def impact_at(agent: str, cluster: str, what: WhatIf) -> tuple[list[Json], bool]
                 _order(row)
                 _cells(row)
                 _endpoints([row])
+                _probe_notes([row])
             rows += found
             if page["next"] is None:
                 return rows, bool(page["automatic"])
@@ -238,8 +239,21 @@ def _print_table(found: Json) -> None:
         say(note)
 
 
+def _probe_notes(items: list[Json]) -> list[str]:
+    """Name the services that would depend on a cluster in which they fail probes."""
+    groups: dict[tuple[str, str], dict[str, None]] = {}
+    for row in items:
+        for cluster in row.get("failing_probes", ()):
+            groups.setdefault((row["clients_in"], str(cluster)), {})[service_name(row)] = None
+    return [
+        f"Probes from {place} to {', '.join(names)} in {cluster} fail, so clients may fail there "
+        "too. Run `replicator doctor`."
+        for (place, cluster), names in sorted(groups.items())
+    ]
+
+
 def _print(found: Json, output: Format) -> None:
-    cluster, items = found["cluster"], found["items"]
+    items = found["items"]
     counts = Counter(effect for effect, _ in {(row["effect"], service_name(row)) for row in items})
     for effect, sentence in _EFFECTS.items():
         if counts[effect]:
@@ -253,6 +267,13 @@ def _print(found: Json, output: Format) -> None:
             say("")
     elif found["checked"]:
         say(f"No traffic would move for clients in {', '.join(found['checked'])}.")
+    _print_doubts(found)
+
+
+def _print_doubts(found: Json) -> None:
+    cluster = found["cluster"]
+    for note in _probe_notes(found["items"]):
+        say(note)
     if manual := ", ".join(found["no_automatic_failover"]):
         say(f"Probes from {manual} have not verified {cluster}, so failover may need a drain.")
     for one in found["unchecked"]:

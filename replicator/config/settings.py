@@ -250,7 +250,11 @@ class Probes(Section):
     """`true`, `false`, or `auto`: on if the agent runs in a pod and uses its service account.
     `false` also discards all verdicts. Reloads without a restart."""
     exclude: tuple[Label, ...] = ()
-    """Clusters that are not probed and never count as unreachable. Reloads without a restart."""
+    """Clusters that are not probed and never count as unreachable. The agent's own cluster here
+    turns off the verdicts on local zones. Reloads without a restart."""
+    services: bool = True
+    """Probe each imported service, and avoid a remote cluster for a service that fails there.
+    `false` leaves only the verdicts on clusters and zones. Reloads without a restart."""
 
 
 class XdsTls(Section):

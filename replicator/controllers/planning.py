@@ -8,6 +8,7 @@ from clusters.clock import Clock
 from clusters.model import ChangeOp, Priority, Remark, ServiceKey, SliceChange
 from clusters.names import API_VERSION, IMPORT_KIND
 from clusters.work_queue import WorkQueue
+from replicator.controllers.coverage_gaps import CoverageGaps
 from replicator.controllers.events import Events, ServiceReport
 from replicator.controllers.inventory import Inventory
 from replicator.controllers.planners import Case, ObjectPlanner, Planner
@@ -40,7 +41,9 @@ class Planning:
         self.rerouting: set[ServiceKey] = set()
         """Services that may still have to move traffic away from an excluded cluster."""
         self._queue = queue
+        self._clock = clock
         self._events = Events(clock)
+        self._gaps = CoverageGaps()
 
     def reroute(
         self, services: Collection[ServiceKey], whose: str = "", priority: Priority | None = None
@@ -56,7 +59,7 @@ class Planning:
     def review(self) -> None:
         """Queue the services whose routes or Events have become due."""
         self.router.review()
-        self._queue.add_all(self._events.due())
+        self._queue.add_all([*self._events.due(), *self._gaps.due(self._clock.monotonic())])
 
     def plan(
         self, key: ServiceKey, refusal: str = "", again: Callable[[], None] | None = None
@@ -73,6 +76,9 @@ class Planning:
         settings = self.inventory.settings
         if not settings.mcs or not settings.namespaces.admits_service(key):
             return changes
+        gaps = self._gaps.warnings(view, routes.items(), self._clock.monotonic())
+        for output, gap in gaps.items():
+            results[output] = routes[output], [*results[output][1], gap]
         reports = self._reports(view, results)
         if any(one.op is ChangeOp.DELETE and one.kind == IMPORT_KIND for one in changes):
             # The last export was withdrawn on purpose, which is not an outage.

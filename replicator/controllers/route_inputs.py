@@ -26,12 +26,13 @@ from replicator.routing.model import (
     DataPath,
     Inputs,
     Output,
-    Reachability,
     Reason,
+    VerdictScope,
 )
 from replicator.routing.staleness import Policy
 
 _UNVERIFIED = DataPath()
+_CLUSTER = VerdictScope()
 _CANNOT_PREFER_REMOTE = Remark(
     "AffinityNeedsBackend",
     f"{AFFINITY} is remote, but kube-proxy always uses the local pods of a Service with a "
@@ -63,10 +64,22 @@ class RouteInputs:
     def __init__(self, inventory: Inventory) -> None:
         self._inventory = inventory
         self.paths: Mapping[str, DataPath] = {}
+        self.set_aside: dict[str, frozenset[VerdictScope]] = {}
+        """The scopes that routing avoids, for each cluster that has any."""
+        self._zones: dict[str, frozenset[str]] = {}
         self.link_bands: Mapping[str, int] = {}
         """Distances measured between the agents, for clusters that probes have not measured."""
         self._policies: dict[tuple[ServiceKey, bool], tuple[str | None, ServicePolicy]] = {}
         """By service and whether it is global: the annotated object's UID and its policy."""
+
+    def set_paths(self, paths: Mapping[str, DataPath]) -> None:
+        """Replace all probe results."""
+        self.paths = dict(paths)
+        self.set_aside = {name: found for name in paths if (found := paths[name].set_aside)}
+        self._zones = {
+            name: frozenset(scope.zone for scope in scopes if scope.zone)
+            for name, scopes in self.set_aside.items()
+        }
 
     def of(
         self, view: ServiceView, output: Output, assumed: Mapping[str, Traffic] | None = None
@@ -90,9 +103,11 @@ class RouteInputs:
         conditions = {
             name: self._local(view, output, traffic[name])
             if name == view.cluster
-            else self._remote(view, output, name, policy, traffic[name], probed=not per_pod_dns)
+            else self._remote(view, output, name, policy, traffic[name])
             for name in endpoints
         }
+        for name in () if per_pod_dns else self.set_aside.keys() & conditions.keys():
+            conditions[name] = self._probed(view, output, name, conditions[name])
         families: tuple[str, ...] = ()
         ports, expects_local = frozenset[tuple[str, str]](), view.local.export is not None
         if service is not None:
@@ -168,6 +183,17 @@ class RouteInputs:
         self._policies[view.key, is_global] = uid if self._inventory.listed else None, policy
         return policy, [w for w in warnings if others.current or w.reason != "UnknownCluster"]
 
+    def _probed(self, view: ServiceView, output: Output, name: str, base: Condition) -> Condition:
+        """Add the verdicts that cover a service's endpoints in one cluster."""
+        scopes = self.set_aside[name]
+        return replace(
+            base,
+            unreachable=_CLUSTER in scopes,
+            unreachable_zones=self._zones[name],
+            service_unreachable=VerdictScope(service=view.key) in scopes,
+            always_listed=name == view.cluster and not moves_local_clients(view, output),
+        )
+
     def _local(self, view: ServiceView, output: Output, traffic: Traffic) -> Condition:
         if traffic == UNTOUCHED or not moves_local_clients(view, output):
             return HEALTHY
@@ -181,14 +207,7 @@ class RouteInputs:
         )
 
     def _remote(
-        self,
-        view: ServiceView,
-        output: Output,
-        name: str,
-        policy: ServicePolicy,
-        traffic: Traffic,
-        *,
-        probed: bool,
+        self, view: ServiceView, output: Output, name: str, policy: ServicePolicy, traffic: Traffic
     ) -> Condition:
         inventory, path = self._inventory, self.paths.get(name, _UNVERIFIED)
         stale_policy = inventory.stale_policy(view.key)
@@ -205,7 +224,6 @@ class RouteInputs:
         else:
             withdraw = stale_policy is Policy.WITHDRAW
         return Condition(
-            unreachable=probed and path.state is Reachability.UNREACHABLE,
             stale=bool(stale),
             withdraw=withdraw,
             withdraw_last=inventory.settings.stale.withdraw_last,
@@ -213,6 +231,5 @@ class RouteInputs:
             drain_last=traffic.last,
             weight=traffic.weight,
             band=self.link_bands.get(name) if path.band is None else path.band,
-            unreachable_zones=frozenset(path.unreachable_zones if probed else ()),
             close_after=traffic.close_after,
         )

@@ -20,7 +20,7 @@ from replicator.controllers.inventory import Inventory
 from replicator.controllers.route_inputs import RouteInputs
 from replicator.controllers.service_view import ServiceView
 from replicator.routing.decide import route
-from replicator.routing.model import DataPath, Output, Reachability, Route, Summary
+from replicator.routing.model import DataPath, Output, Route, Summary, VerdictScope
 
 STARTUP_SECONDS = 30.0
 """The longest wait for missing clusters before routes are served to discovery clients."""
@@ -145,9 +145,8 @@ class Router:
     def sets_clusters_aside(self) -> bool:
         """Whether any cluster may be set aside, so that local endpoints affect plain slices."""
         inventory = self.inventory
-        if inventory.others.rules.settings or inventory.stale_policies() or inventory.unreachable:
-            return True
-        return any(path.unreachable_zones for path in self.paths.values())
+        decided = inventory.others.rules.settings or inventory.stale_policies()
+        return bool(decided or self.inputs.set_aside)
 
     # ---- probes and checkpoints ----------------------------------------------------------------
 
@@ -158,13 +157,17 @@ class Router:
 
     def set_paths(self, paths: Mapping[str, DataPath]) -> None:
         """Replace all probe results and reroute the services that they affect."""
-        before, self.inputs.paths = self.paths, dict(paths)
-        self.inventory.unreachable = frozenset(name for name in paths if _outage(paths[name])[0])
+        before, was_aside = self.paths, self.inputs.set_aside
+        self.inputs.set_paths(paths)
+        aside, nothing = self.inputs.set_aside, frozenset[VerdictScope]()
+        self.inventory.unreachable = frozenset(n for n in aside if VerdictScope() in aside[n])
         for cluster in sorted({*before, *paths}):
-            old, new = before.get(cluster, DataPath()), paths.get(cluster, DataPath())
-            if _outage(old) != _outage(new):
-                self._reroute(self.services_of(cluster), cluster, Priority.RESTORE)
-            elif old.band != new.band:
+            if scopes := was_aside.get(cluster, nothing) ^ aside.get(cluster, nothing):
+                services = {scope.service for scope in scopes if scope.service is not None}
+                wider = len(services) < len(scopes)
+                affected = self.services_of(cluster) if wider else services
+                self._reroute(affected, cluster, Priority.RESTORE)
+            if before.get(cluster, DataPath()).band != paths.get(cluster, DataPath()).band:
                 self._reroute(self.inputs.by_distance(), cluster, None)
 
     def set_link_bands(self, bands: Mapping[str, int]) -> None:
@@ -180,8 +183,21 @@ class Router:
         return sorted({*others.expected(), *others.heard_at(), *written})
 
     def services_of(self, cluster: str) -> Collection[ServiceKey]:
-        """Return the services of a remote cluster."""
-        return self.inventory.services_of(cluster)
+        """Return the services of a cluster."""
+        if cluster != self.local_cluster:
+            return self.inventory.services_of(cluster)
+        source = self.inventory.source
+        return [key for key in source.services() if source.local(key).export is not None]
+
+    @property
+    def local_cluster(self) -> str:
+        """The name of the agent's own cluster."""
+        return self.inventory.settings.cluster
+
+    def in_use(self, cluster: str, key: ServiceKey) -> bool:
+        """Whether clients of a service go to a cluster, or would if it had no fault."""
+        summaries = self.summaries.get(key, {}).values()
+        return any(cluster in one.active or cluster in one.causes for one in summaries)
 
     def last_heard(self, cluster: str) -> float | None:
         """Return the monotonic time of a cluster's last heartbeat; None if there was none."""
@@ -196,8 +212,10 @@ class Router:
         for output in outputs if self.inventory.target is not None else (Output.DISCOVERY,):
             inputs, _ = self.inputs.of(view, output)
             found, families = inputs.endpoints.get(cluster), inputs.families
-            if found and inputs.policy.failover.permits(cluster):
-                if inside := self.inventory.in_pod_cidr:  # A local pod might answer.
+            local = cluster == view.cluster
+            if found and (local or inputs.policy.failover.permits(cluster)):
+                # A local pod might answer in place of a remote one.
+                if not local and (inside := self.inventory.in_pod_cidr):
                     found = Endpoints(one for one in found if not inside(one.address))
                 if not families or all(family in families for _, family, _ in found.census):
                     return found
@@ -229,11 +247,6 @@ class Router:
         ages = {cluster: max(0, wall_ns - at) * 1e-9 for cluster, at in stale_since.items()}
         self.inventory.staleness.restore({cluster: now - age for cluster, age in ages.items()})
         self.review_clusters()
-
-
-def _outage(path: DataPath) -> tuple[bool, frozenset[str]]:
-    """Return whether the whole cluster is unreachable, and its unreachable zones."""
-    return path.state is Reachability.UNREACHABLE, frozenset(path.unreachable_zones)
 
 
 def _as_written(view: ServiceView, output: Output, now: float) -> Summary:

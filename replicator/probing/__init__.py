@@ -1,1 +1,1 @@
-"""TCP probes of the data path to remote clusters. Only ``prober`` and ``dialer`` do I/O."""
+"""TCP probes of remote clusters and local zones. Only ``prober`` and ``dialer`` do I/O."""

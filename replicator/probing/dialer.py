@@ -10,7 +10,7 @@ import sys
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
-from replicator.probing.reachability import Result
+from replicator.probing.result import Result
 
 Dial = Callable[[str, int, float], Awaitable[tuple[Result, float]]]
 """Takes an IP address, a port and a timeout; returns the result and the round-trip time."""

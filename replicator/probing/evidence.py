@@ -1,11 +1,12 @@
-"""Series of probe results, and the rules that the verdicts on clusters and zones share."""
+"""Series of probe results, and the rules that the verdicts on all scopes share."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from math import inf
 
 from replicator.probing.target_catalog import Target
+from replicator.routing.model import Reachability, Verdict
 
 OUTAGE_FAILURES = 10
 RECOVERY_SECONDS = 10.0
@@ -30,14 +31,18 @@ class Probe:
     timeout: float
     extra: bool = False
     """It examines a zone or looks for a survivor. Its failure is no evidence on the cluster."""
+    of_service: bool = False
+    """Its result is evidence only on the service."""
 
 
 @dataclass(slots=True)
 class ProbeEvidence:
-    """The current series of failures and of successes in one cluster or zone."""
+    """The verdict on one scope, and its current series of failures and of successes.
 
-    outages: int = 0
-    """The length of the latest series of closely spaced outages."""
+    The monitor of a scope decides when the failures prove an outage. All scopes recover alike.
+    """
+
+    verdict: Verdict = field(default_factory=Verdict)
     failures: int = 0
     """Failures since the last success."""
     failing_since: float = -inf
@@ -49,9 +54,24 @@ class ProbeEvidence:
     """Failures of probes started up to this time are superseded by a success or a stall."""
 
     @property
+    def proven(self) -> bool:
+        """Whether the scope has accepted a probe, from this leader or an earlier one."""
+        return self.verdict.state is not Reachability.UNVERIFIED
+
+    @property
+    def unreachable(self) -> bool:
+        """Whether the verdict is an outage."""
+        return self.verdict.unreachable
+
+    @property
+    def down(self) -> bool:
+        """Whether the scope is unreachable and not recovering."""
+        return self.unreachable and self.working_since is None
+
+    @property
     def recovery_seconds(self) -> float:
         """How long probes must succeed to end an outage."""
-        return RECOVERY_SECONDS * (1 << min(max(self.outages - 1, 0), _MAX_DOUBLINGS))
+        return RECOVERY_SECONDS * (1 << min(max(self.verdict.outages - 1, 0), _MAX_DOUBLINGS))
 
     def discard(self, until: float) -> None:
         """Forget the failures, including those of probes in flight that started by ``until``."""
@@ -76,14 +96,24 @@ class ProbeEvidence:
         """Whether enough probes have failed, for at least ``seconds``, to show an outage."""
         return self.failures >= OUTAGE_FAILURES and now - self.failing_since >= seconds
 
-    def accepted(self, probe: Probe, now: float) -> bool:
-        """Count a success. Return whether the successes suffice to end an outage."""
+    def accepted(self, probe: Probe, now: float, wall_ns: int) -> None:
+        """Count a success, which verifies the scope or contributes to its recovery."""
         if self.working_since is None or now - self.accepted_at > GAP_SECONDS:
             self.working_since = now
         self.accepted_at = now
         self.discard(probe.started)
-        return now - self.working_since >= self.recovery_seconds
+        if not self.unreachable or now - self.working_since >= self.recovery_seconds:
+            self.enter(Reachability.REACHABLE, wall_ns)
 
-    def count_outage(self, quiet_ns: int) -> None:
-        """Count an outage that begins ``quiet_ns`` after the last change of the verdict."""
-        self.outages = self.outages + 1 if quiet_ns < _FLAP_NS else 1
+    def condemn(self, wall_ns: int) -> None:
+        """Begin an outage, or restart the recovery from the current one."""
+        self.working_since = None
+        if not self.unreachable:
+            flapping = wall_ns - self.verdict.since_ns < _FLAP_NS
+            outages = self.verdict.outages + 1 if flapping else 1
+            self.verdict = Verdict(Reachability.UNREACHABLE, wall_ns, outages)
+
+    def enter(self, state: Reachability, wall_ns: int) -> None:
+        """Change the verdict, unless it has this state already."""
+        if state is not self.verdict.state:
+            self.verdict = replace(self.verdict, state=state, since_ns=wall_ns)

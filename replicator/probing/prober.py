@@ -1,4 +1,4 @@
-"""Runs a path monitor for every remote cluster and passes the verdicts to routing."""
+"""Runs a path monitor for every cluster and passes the verdicts to routing."""
 
 from __future__ import annotations
 
@@ -13,13 +13,16 @@ from clusters.clock import Clock
 from clusters.model import ServiceKey
 from replicator.probing.dialer import Dial
 from replicator.probing.evidence import Probe
-from replicator.probing.reachability import TICK_SECONDS, PathMonitor, PathState, Result
-from replicator.routing.model import DataPath, Reachability
+from replicator.probing.local_zones import LocalMonitor
+from replicator.probing.reachability import TICK_SECONDS, PathMonitor, PathState
+from replicator.probing.result import Result
+from replicator.routing.model import DataPath, Reachability, VerdictScope
 from replicator.routing.source import ProbeTargets
 
 _STEP_SECONDS = 0.01
 """Selecting targets reads many services, so a round yields to the event loop after this long."""
 _REVIEW_SECONDS = 1.0
+_NOTHING = DataPath()
 _log = structlog.get_logger()
 
 
@@ -30,6 +33,8 @@ class Scope:
     disabled: str = ""
     """Why no cluster is probed; empty if probes are on."""
     exclude: Collection[str] = ()
+    services: bool = True
+    """Whether the services of remote clusters get verdicts of their own."""
 
     def why_not(self, cluster: str) -> str:
         """Return why a cluster is not probed, or an empty string."""
@@ -64,7 +69,7 @@ class Prober:
     def changed(self, keys: Collection[ServiceKey]) -> None:
         """Note services whose endpoints may have changed."""
         for monitor in self.monitors.values():
-            monitor.pool.changed(keys)
+            monitor.changed(keys)
 
     @property
     def unconfirmed(self) -> bool:
@@ -80,8 +85,20 @@ class Prober:
         scope, own = self._scope(), self.states()
         for name, state in states.items():
             if name not in own and not scope.why_not(name):
-                self.monitors[name] = PathMonitor(name, self._source, self._seed, state)
+                self.monitors[name] = self._monitor(name, scope, state)
         self._publish()
+
+    def _monitor(self, name: str, scope: Scope, saved: PathState | None = None) -> PathMonitor:
+        if name == self._source.local_cluster:
+            return LocalMonitor(self._source, self._contact, self._seed, saved)
+        return PathMonitor(name, self._source, self._seed, saved, services=scope.services)
+
+    def _contact(self) -> float:
+        """Return when another cluster last accepted a probe, or if none ever has, was heard."""
+        names = self._source.remote_clusters()
+        remote = (self.monitors[name] for name in names if name in self.monitors)
+        times = [one.accepted_at for one in remote if one.path.state is not Reachability.UNVERIFIED]
+        return max(times or (self._source.last_heard(n) or -inf for n in names), default=inf)
 
     async def run(self) -> None:
         """Probe until cancelled. Start it once the imported services are known."""
@@ -109,32 +126,48 @@ class Prober:
             if why := scope.why_not(name):
                 self._skipped[name] = DataPath(detail=why)
             else:
-                self.monitors[name] = before.get(name) or PathMonitor(
-                    name, self._source, self._seed
-                )
+                self.monitors[name] = before.get(name) or self._monitor(name, scope)
+                self.monitors[name].probe_services(enabled=scope.services)
+        if not scope.why_not(local := self._source.local_cluster):
+            self.monitors[local] = before.get(local) or self._monitor(local, scope)
 
     async def _probe(self, name: str, monitor: PathMonitor, probe: Probe) -> None:
         result, rtt = await self._dial(probe.target.address, probe.target.kind.port, probe.timeout)
         if self.monitors.get(name) is not monitor:
             return
         self._count(name, result)
-        before = monitor.path
         monitor.record(probe, result, rtt, self._clock.monotonic(), self._clock.wall_ns())
-        if monitor.path != before:
+        # The many results on services can wait for the next tick.
+        if not probe.of_service and monitor.path != self.paths.get(name, _NOTHING):
             self._publish()
 
     def _publish(self) -> None:
         paths = self._skipped | {name: one.path for name, one in self.monitors.items()}
+        if paths.get(self._source.local_cluster) == _NOTHING:
+            del paths[self._source.local_cluster]
         if paths == self.paths:
             return
-        for name, path in paths.items():
-            before = self.paths.get(name, DataPath())
-            for zone in sorted(path.unreachable_zones.keys() - before.unreachable_zones.keys()):
-                _log.warning("zone_unreachable", cluster=name, zone=zone)
-            for zone in sorted(before.unreachable_zones.keys() - path.unreachable_zones.keys()):
-                _log.info("zone_restored", cluster=name, zone=zone)
-            if path.state is not before.state:
-                log = _log.warning if path.state is Reachability.UNREACHABLE else _log.info
-                log("data_path_changed", cluster=name, state=path.state.value, detail=path.detail)
+        for name in sorted({*paths, *self.paths}):
+            _log_changes(name, self.paths.get(name, _NOTHING), paths.get(name))
         self.paths = paths
         self._source.set_paths(paths)
+
+
+def _log_changes(cluster: str, before: DataPath, path: DataPath | None) -> None:
+    old, new = (
+        {scope for scope, verdict in one.verdicts.items() if verdict.unreachable}
+        for one in (before, path or _NOTHING)
+    )
+    for scope in sorted(new - old, key=str):
+        _log.warning(f"{scope.kind}_unreachable", cluster=cluster, **_fields(scope))
+    for scope in sorted(old - new, key=str):
+        # A verdict on the whole service replaces those on its ports.
+        if VerdictScope(service=scope.service) not in new:
+            _log.info(f"{scope.kind}_restored", cluster=cluster, **_fields(scope))
+    if path is not None and path.state is not before.state:
+        log = _log.warning if path.state is Reachability.UNREACHABLE else _log.info
+        log("data_path_changed", cluster=cluster, state=path.state.value, detail=path.detail)
+
+
+def _fields(scope: VerdictScope) -> dict[str, str]:
+    return {name: str(value) for name, value in scope._asdict().items() if value}

@@ -10,6 +10,7 @@ from typing import NamedTuple, TypeVar
 
 from clusters.model import Endpoint, ServiceKey
 from replicator.probing.ports import probed_numbers
+from replicator.routing.model import VerdictScope
 from replicator.routing.source import ProbeTargets
 
 SWEEP_SIZE = 96
@@ -27,6 +28,11 @@ class ServicePort(NamedTuple):
     service: ServiceKey
     port: int
     family: str
+
+    @property
+    def scope(self) -> VerdictScope:
+        """The scope of a verdict on this port."""
+        return VerdictScope("", *self)
 
 
 @dataclass(slots=True, eq=False)

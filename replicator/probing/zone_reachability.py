@@ -1,4 +1,4 @@
-"""The probe schedule and verdict for one zone of a remote cluster, without I/O or clocks.
+"""The probe schedule and verdict for one zone of a cluster, without I/O or clocks.
 
 A healthy zone sends no probes of its own, because the cluster's probes rotate over the zones.
 After a failure it sends a burst, together with *controls*: probes of the same service ports in
@@ -20,6 +20,7 @@ from replicator.probing.evidence import (
 from replicator.probing.latency import Latency
 from replicator.probing.target_catalog import ServicePort, Target
 from replicator.probing.target_pool import TargetPool
+from replicator.routing.model import Reachability, Verdict
 
 MAX_ZONES = 16
 """The most zones of one cluster that have a verdict."""
@@ -36,15 +37,6 @@ _EMPTY_SECONDS = 300.0
 """How long a verdict stands while the zone has nothing to probe."""
 _Spans = dict[ServicePort, tuple[float, float]]
 """When the first and the latest probe of each port started."""
-
-
-@dataclass(frozen=True, slots=True)
-class ZoneState:
-    """The checkpointed state of a zone that has accepted a probe."""
-
-    unreachable: bool = False
-    since_ns: int = 0
-    outages: int = 0
 
 
 @dataclass(slots=True)
@@ -76,12 +68,10 @@ class ZoneMonitor:
     """Decides whether one zone is unreachable while the rest of its cluster is not."""
 
     def __init__(
-        self, name: str, pool: TargetPool, latency: Latency, saved: ZoneState | None = None
+        self, name: str, pool: TargetPool, latency: Latency, saved: Verdict | None = None
     ) -> None:
         self._name, self._pool, self._latency = name, pool, latency
-        self.state = saved
-        """None until the zone has accepted a probe."""
-        self.evidence = ProbeEvidence(saved.outages if saved else 0)
+        self.evidence = ProbeEvidence(saved or Verdict())
         self._burst = _Burst()
         self._untested = True
         """No probe was accepted since the monitor started or the whole cluster failed."""
@@ -92,7 +82,7 @@ class ZoneMonitor:
     @property
     def unreachable(self) -> bool:
         """The verdict."""
-        return self.state is not None and self.state.unreachable
+        return self.evidence.unreachable
 
     @property
     def troubled(self) -> bool:
@@ -102,13 +92,12 @@ class ZoneMonitor:
     @property
     def bursting(self) -> bool:
         """Whether a zone that was working has just failed a probe."""
-        down = self.unreachable and self.evidence.working_since is None
-        return self.evidence.failures > 0 and not down and not self._burst.over
+        return self.evidence.failures > 0 and not self.evidence.down and not self._burst.over
 
     @property
     def unconfirmed(self) -> bool:
         """Whether the zone counts as reachable, but probes have yet to test that."""
-        reachable = self.state is not None and not self.state.unreachable
+        reachable = self.evidence.proven and not self.unreachable
         return reachable and self._untested and not self._burst.over
 
     def suspend(self, now: float) -> None:
@@ -125,7 +114,7 @@ class ZoneMonitor:
         """Drop the verdict if heartbeats show that the zone has long had nothing to probe."""
         self._seen_at = min(self._seen_at, now)
         if heard is not None and heard - self._seen_at >= _EMPTY_SECONDS:
-            self.state = ZoneState(since_ns=wall_ns)
+            self.evidence.verdict = Verdict(Reachability.REACHABLE, wall_ns)
 
     def poll(self, now: float) -> list[Probe]:
         """Return the probes to start now."""
@@ -190,17 +179,15 @@ class ZoneMonitor:
 
     def accepted(self, probe: Probe, now: float, wall_ns: int) -> None:
         """Take a success in any zone of the cluster."""
-        target, burst = probe.target, self._burst
+        target, burst, proven = probe.target, self._burst, self.evidence.proven
         if target.zone == self._name:
-            recovered = self.evidence.accepted(probe, now)
+            self.evidence.accepted(probe, now, wall_ns)
             self._burst, self._untested = _Burst(), False
-            if self.state is None or (self.unreachable and recovered):
-                self.state = ZoneState(since_ns=wall_ns, outages=self.evidence.outages)
         elif target.zone is not None and self.bursting:
             _extend(burst.answering, probe)
             if burst.control is None and target in burst.controls:
                 burst.control = target
-        elif target.zone is not None and self.state and burst.over and target.kind in burst.failing:
+        elif target.zone is not None and proven and burst.over and target.kind in burst.failing:
             self._burst = _Burst()
             _extend(self._burst.answering, probe)
 
@@ -222,10 +209,8 @@ class ZoneMonitor:
         if self._burst.over:
             self._burst.failing.clear()
         _extend(self._burst.failing, probe)
-        if self.state is not None and not self._burst.over and self._proven(target, now):
-            evidence.working_since = None
-            evidence.count_outage(wall_ns - self.state.since_ns)
-            self.state = ZoneState(unreachable=True, since_ns=wall_ns, outages=evidence.outages)
+        if evidence.proven and not self._burst.over and self._shows_outage(target, now):
+            evidence.condemn(wall_ns)
 
     def _replace_control(self, failed: Target) -> None:
         """Prefer another control of the same port, so that the comparison continues."""
@@ -233,7 +218,7 @@ class ZoneMonitor:
         alike = [one for one in burst.controls if one.kind == failed.kind]
         burst.control = next((one for one in alike if not one.failed), None)
 
-    def _proven(self, failed: Target, now: float) -> bool:
+    def _shows_outage(self, failed: Target, now: float) -> bool:
         """Count a failure on a node, and return whether the burst has shown an outage."""
         burst = self._burst
         burst.failed_nodes.add(failed.node)

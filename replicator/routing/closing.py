@@ -4,7 +4,8 @@ A route only steers new connections. The connections to an endpoint that it turn
 
 - at once if the endpoint's cluster or zone is unreachable;
 - after the service's delay, or else the drain's, if a drain, a weight or the policy turned it off;
-- never if its cluster is stale, or marked it as not ready or terminating.
+- never if its cluster is stale, or marked it as not ready or terminating;
+- never for a verdict on the service alone, or while Kubernetes itself lists the endpoint.
 
 Nothing is closed unless another usable endpoint serves the same port and address family. A last
 resort is not usable.
@@ -100,10 +101,11 @@ def verdicts(inputs: Inputs, route: Route, usable: set[Backend]) -> Verdicts:
     found: Verdicts = {}
     for name, part in route.clusters.items():
         decided = found[name] = {}
+        condition = inputs.conditions.get(name, HEALTHY)
         for routed, published in zip(part.endpoints, part.published, strict=True):
-            rule = _rule(inputs, inputs.conditions.get(name, HEALTHY), part, published)
+            rule = _rule(inputs, condition, part, published)
             for backend in backends_of(routed):
-                if backend.socket in in_use:
+                if backend.socket in in_use or condition.always_listed:
                     decided[backend] = Stay.IN_USE
                 elif backend.purpose not in served:
                     decided[backend] = Stay.NO_ALTERNATIVE
@@ -124,7 +126,8 @@ def _rule(
         return Stay.STALE
     if published.terminating or not published.ready:
         return Stay.NOT_READY
-    if not (condition.drained or part.state is State.ACTIVE or part.reason in _PLANNED):
+    planned = part.state is State.ACTIVE or part.reason in _PLANNED
+    if not condition.drained and (condition.service_unreachable or not planned):
         return Stay.UNCERTAIN
     after = inputs.policy.close_after
     if after is None and condition.drained:
@@ -138,6 +141,6 @@ def _for_protocol(rule: Closing | Stay, backend: Backend, routed: Endpoint) -> C
         return rule
     if backend.port.protocol != "UDP":
         return Stay.PROTOCOL
-    if not isinstance(routed, Fallback) or rule is Stay.EXEMPT:
+    if not isinstance(routed, Fallback) or rule in {Stay.EXEMPT, Stay.UNCERTAIN}:
         return rule
     return Stay.NOT_READY if rule is Stay.NOT_READY else Closing(0.0)

@@ -2,7 +2,8 @@
 
 For each port and address family:
 
-1. Set aside unreachable zones, and unreachable, stale, drained and zero-weight clusters.
+1. Set aside unreachable zones, and unreachable, stale, drained and zero-weight clusters,
+   as well as those in which the service fails probes.
 2. Choose among the rest by the service's policy.
 3. If no ready endpoint is left, fail open: choose among the best-ranked clusters set aside.
    Terminating endpoints that still serve come before stale and unreachable clusters.
@@ -51,11 +52,13 @@ def route(inputs: Inputs, previous: Summary | None = None, now: float = 0.0) -> 
     clusters = {name: evaluation.result(name) for name in sorted(evaluation.ranks)}
     outcome, causes = evaluation.outcome()
     active = tuple(sorted(evaluation.active))
-    if previous is not None and (previous.outcome, previous.active) == (outcome, active):
-        now = previous.since
     short = evaluation.below_min_ready or not active
     zones = {n: evaluation.zones[n] for n in causes if causes[n] is Reason.ZONE_UNREACHABLE}
-    summary = Summary(outcome, active, causes, short, now, holds, zones)
+    listed = inputs.local in evaluation.zones and inputs.conditions[inputs.local].always_listed
+    state = outcome, active, causes, zones
+    if previous and (previous.outcome, previous.active, previous.causes, previous.zones) == state:
+        now = previous.since
+    summary = Summary(outcome, active, causes, short, now, holds, zones, listed)
     return Route(inputs.key, inputs.local, inputs.policy, clusters, summary)
 
 
@@ -133,9 +136,15 @@ class _Evaluation:
                 yield group
 
     def choose_fallback(self, demands: list[Demand]) -> None:
-        """Find the groups that would be turned on without local endpoints and failing open."""
-        candidates = self.ranks.keys() - self.faults.keys() - {self.inputs.local}
+        """Find the groups that would be turned on without local endpoints and failing open.
+
+        A cluster in which only the service fails probes is better than no fallback.
+        """
+        remote = {name: rank for name, rank in self.ranks.items() if name != self.inputs.local}
+        usable = {name for name, rank in remote.items() if rank == Rank.USABLE}
+        doubtful = {name for name, rank in remote.items() if rank <= Rank.SERVICE_UNREACHABLE}
         for demand in demands:
+            candidates = doubtful if usable.isdisjoint(demand.ready) else usable
             selected = select(self.tiers, candidates, demand.ready, self.inputs.policy.min_ready)
             self.fallback.update(g for g in demand.groups if g.cluster in selected)
         self.fallback -= self.on

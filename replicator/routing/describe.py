@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from clusters.model import Fallback
 from replicator.routing.model import ClusterRoute, Reason, RouteOutcome, State, Summary
@@ -16,6 +16,7 @@ _FAULTS = {
     Reason.STALE: "is stale",
     Reason.WITHDRAWN: "is stale and withdrawn",
     Reason.UNREACHABLE: "is unreachable",
+    Reason.SERVICE_UNREACHABLE: "fails the probes of this service",
     Reason.ADDRESS_OVERLAP: "has ready endpoints only at addresses that local pods have too",
     Reason.ADDRESS_REJECTED: "has no ready endpoint in the ranges that `networks` allows",
     Reason.TERMINATING: "has only terminating endpoints",
@@ -56,9 +57,17 @@ def _cause(summary: Summary, cluster: str) -> str:
     return f"{cluster} {_FAULTS[summary.causes[cluster]]}"
 
 
-def describe(summary: Summary) -> str:
-    """Say where new connections go and why."""
-    causes = " and ".join(_cause(summary, name) for name in summary.causes)
+def describe(summary: Summary, since: Mapping[str, str] | None = None) -> str:
+    """Say where new connections go and why. ``since`` has the times of causes, by cluster."""
+    times = {name: f" (since {time})" for name, time in (since or {}).items()}
+    causes = " and ".join(_cause(summary, name) + times.get(name, "") for name in summary.causes)
+    text = _destination(summary, causes)
+    if summary.still_listed:
+        text += " Kubernetes still lists the local pods in that zone, so their connections fail."
+    return text
+
+
+def _destination(summary: Summary, causes: str) -> str:
     goes = f"New connections go to {', '.join(summary.active)}"
     if summary.outcome is RouteOutcome.NO_ENDPOINTS:
         return f"Clients have no ready endpoint because {causes or 'no cluster has one'}."

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import field
 from enum import StrEnum
 from math import inf
+from typing import NamedTuple
 
 from clusters.immutable import immutable
 from clusters.model import Endpoints, Port, ServiceKey
@@ -63,6 +64,8 @@ class Reason(StrEnum):
     UNREACHABLE = "unreachable"
     ZONE_UNREACHABLE = "zone_unreachable"
     """All ready endpoints are in unreachable zones. As a cause: at least one endpoint is."""
+    SERVICE_UNREACHABLE = "service_unreachable"
+    """The service fails probes in a cluster that accepts others."""
     TERMINATING = "terminating"
     """Terminating endpoints still serve, and only stale or unreachable clusters have ready ones."""
     ADDRESS_OVERLAP = "address_overlap"
@@ -71,7 +74,9 @@ class Reason(StrEnum):
     """The cluster has addresses outside the allowed ranges, and no ready endpoint inside them."""
 
 
-UNREACHABLE_REASONS = frozenset({Reason.UNREACHABLE, Reason.ZONE_UNREACHABLE})
+UNREACHABLE_REASONS = frozenset(
+    {Reason.UNREACHABLE, Reason.ZONE_UNREACHABLE, Reason.SERVICE_UNREACHABLE}
+)
 
 
 class RouteOutcome(StrEnum):
@@ -96,9 +101,43 @@ class Reachability(StrEnum):
     UNREACHABLE = "unreachable"
 
 
+class VerdictScope(NamedTuple):
+    """The endpoints of a cluster that a verdict covers: all, a zone, a service, or one port."""
+
+    zone: str = ""
+    service: ServiceKey | None = None
+    port: int = 0
+    family: str = ""
+
+    @property
+    def kind(self) -> str:
+        """``cluster``, ``zone``, ``service`` or ``port``."""
+        if self.service is None:
+            return "zone" if self.zone else "cluster"
+        return "port" if self.port else "service"
+
+
+@immutable
+class Verdict:
+    """What probes have found for one scope."""
+
+    state: Reachability = Reachability.UNVERIFIED
+    since_ns: int = 0
+    """When the state was entered, in Unix nanoseconds; 0 if unknown."""
+    outages: int = 0
+    """The length of the latest series of closely spaced outages."""
+    withheld: bool = False
+    """Routing ignores it: the leader may be isolated, or another local zone is set aside."""
+
+    @property
+    def unreachable(self) -> bool:
+        """Whether the scope accepted probes before and fails them now."""
+        return self.state is Reachability.UNREACHABLE
+
+
 @immutable
 class DataPath:
-    """Probe results for one remote cluster. Any change reroutes the cluster's services."""
+    """Probe results for one cluster. The local cluster has only verdicts on its zones."""
 
     state: Reachability = Reachability.UNVERIFIED
     since_ns: int = 0
@@ -109,8 +148,25 @@ class DataPath:
     """Why the path is unverified or unreachable, as a sentence fragment for operators."""
     recovering: bool = False
     """The cluster is unreachable but accepts probes again, and the recovery delay is running."""
-    unreachable_zones: Mapping[str, int] = field(default_factory=dict)
-    """Zones that fail probes while another zone accepts them, each with its ``since_ns``."""
+    verdicts: Mapping[VerdictScope, Verdict] = field(default_factory=dict)
+    """The parts of the cluster that fail probes while other parts accept them."""
+
+    @property
+    def set_aside(self) -> frozenset[VerdictScope]:
+        """The scopes that routing avoids. A verdict on a single port is only reported."""
+        parts = (
+            scope
+            for scope, one in self.verdicts.items()
+            if one.unreachable and not one.withheld and not scope.port
+        )
+        whole = [VerdictScope()] if self.state is Reachability.UNREACHABLE else []
+        return frozenset((*whole, *parts))
+
+    def since(self, scope: VerdictScope) -> int:
+        """Return when a scope got its verdict, in Unix nanoseconds; 0 if it has none."""
+        if scope == VerdictScope():
+            return self.since_ns
+        return self.verdicts[scope].since_ns if scope in self.verdicts else 0
 
 
 @immutable
@@ -131,6 +187,11 @@ class Condition:
     unreachable_zones: frozenset[str] = frozenset()
     close_after: float | None = None
     """The drain's closing delay in seconds, for a service that has none of its own."""
+    service_unreachable: bool = False
+    """The service fails probes there. A policy may block only the agent, so this is the mildest
+    reason to set a cluster aside."""
+    always_listed: bool = False
+    """Kubernetes lists these local endpoints itself, so clients use them whatever the route is."""
 
 
 HEALTHY = Condition()
@@ -177,11 +238,13 @@ class Summary:
     below_min_ready: bool = False
     """The active clusters together have fewer ready endpoints than the policy asks for."""
     since: float = 0.0
-    """When the outcome or the active clusters last changed, on the monotonic clock."""
+    """When the outcome, its causes or the active clusters changed, on the monotonic clock."""
     holds: Mapping[tuple[str, str], float] = field(default_factory=dict)
     """Until when each (cluster, address family) stays active; infinite while it is needed."""
     zones: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """The sorted zones of each cluster whose cause is :attr:`Reason.ZONE_UNREACHABLE`."""
+    still_listed: bool = False
+    """Kubernetes still sends clients to the pods of an unreachable local zone."""
 
     @property
     def review_at(self) -> float:

@@ -18,11 +18,12 @@ class Rank(IntEnum):
     """
 
     USABLE = 0
-    ZERO_WEIGHT = 1
-    DRAINED = 2
-    STALE = 4
-    UNREACHABLE = 8
-    FORBIDDEN = 16
+    SERVICE_UNREACHABLE = 1
+    ZERO_WEIGHT = 2
+    DRAINED = 4
+    STALE = 8
+    UNREACHABLE = 16
+    FORBIDDEN = 32
     """Never used, even if the service has no other endpoints."""
 
 
@@ -47,6 +48,8 @@ def _faults(condition: Condition) -> Iterator[tuple[Rank, Reason]]:
         yield Rank.DRAINED, Reason.DRAINED
     if not condition.weight:
         yield Rank.ZERO_WEIGHT, Reason.ZERO_WEIGHT
+    if condition.service_unreachable:
+        yield Rank.SERVICE_UNREACHABLE, Reason.SERVICE_UNREACHABLE
 
 
 def spread(key: ServiceKey, cluster: str) -> bytes:

@@ -41,12 +41,21 @@ class RouteSource(Protocol):
 class ProbeTargets(Protocol):
     """The endpoints that may be probed, and the receiver of the results."""
 
+    @property
+    def local_cluster(self) -> str:
+        """The name of the agent's own cluster, whose zones are probed too."""
+        ...
+
+    def in_use(self, cluster: str, key: ServiceKey) -> bool:
+        """Whether clients of a service go to a cluster, or would if it had no fault."""
+        ...
+
     def remote_clusters(self) -> Collection[str]:
         """Return the remote clusters, including those known only from our own slices."""
         ...
 
     def services_of(self, cluster: str) -> Collection[ServiceKey]:
-        """Return the services of a remote cluster. The cost grows with their number."""
+        """Return the services of a cluster. The cost grows with their number."""
         ...
 
     def last_heard(self, cluster: str) -> float | None:

@@ -1,4 +1,4 @@
-"""Applies the verdicts on remote zones to a service's endpoints, before clusters are chosen."""
+"""Applies the verdicts on zones to a service's endpoints, before clusters are chosen."""
 
 from __future__ import annotations
 

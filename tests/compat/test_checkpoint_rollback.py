@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from replicator.checkpoint.document import KEY, decode, encode
-from replicator.probing.zone_reachability import ZoneState
+from replicator.routing.model import Reachability, Verdict
 from tests.compat.record import extract
 from tests.replicator.checkpoint.test_document import OWNER, example
 
@@ -25,7 +25,7 @@ def test_release_1_1_rewrites_a_newer_checkpoint_and_drops_only_the_zone_verdict
         tree = extract("9a7b799", tmp_path / "tree")
     except (OSError, subprocess.CalledProcessError):
         pytest.skip("needs the repository's Git history")
-    checkpoint = example(a=ZoneState(unreachable=True, since_ns=8, outages=1))
+    checkpoint = example(a=Verdict(Reachability.UNREACHABLE, 8, 1))
     checkpoint = replace(checkpoint, history=checkpoint.decisions)
     written = encode(checkpoint, OWNER)[KEY]
     rewritten = subprocess.check_output([sys.executable, "-c", REWRITE], input=written, cwd=tree)

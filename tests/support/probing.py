@@ -13,17 +13,27 @@ def pods(number, prefix="10.1.0.", port=8080, **fields):
     return [Endpoint(f"{prefix}{n}", (Port("", port),), **fields) for n in range(1, number + 1)]
 
 
+def zones_of(path):
+    return {scope.zone for scope in path.set_aside if scope.zone}
+
+
 class FakeProbeTargets:
     """Implements ProbeTargets."""
 
+    local_cluster = "here"
+
     def __init__(self, **clusters):
+        self.standby = set()
         self.clusters = clusters
         self.reads = 0
         self.heard = None
         self.updates = []
 
     def remote_clusters(self):
-        return list(self.clusters)
+        return [name for name in self.clusters if name != self.local_cluster]
+
+    def in_use(self, cluster, key):
+        return key not in self.standby
 
     def services_of(self, cluster):
         return self.clusters.get(cluster, {}).keys()
@@ -42,9 +52,9 @@ class FakeProbeTargets:
 class SimulatedPath:
     """Drives one monitor. ``answer`` maps a target to the result of connecting to it now."""
 
-    def __init__(self, services, *, seed=0, rtt=0.02, saved=None):
+    def __init__(self, services, *, seed=0, rtt=0.02, saved=None, probe_services=False):
         self.source = FakeProbeTargets(west=services)
-        self.monitor = PathMonitor("west", self.source, seed, saved)
+        self.monitor = PathMonitor("west", self.source, seed, saved, services=probe_services)
         self.answer = lambda _: Result.ACCEPTED
         self.rtt = rtt
         self.silent = False
@@ -52,6 +62,7 @@ class SimulatedPath:
         self.probes = []
         self.transitions = []
         self.zone_transitions = []
+        self.ever_failing = set()
         self._pending = []
         self._order = count()
 
@@ -65,7 +76,7 @@ class SimulatedPath:
 
     @property
     def dead_zones(self):
-        return set(self.monitor.path.unreachable_zones)
+        return zones_of(self.monitor.path)
 
     @property
     def zone_history(self):
@@ -73,7 +84,7 @@ class SimulatedPath:
 
     def publish(self, key, endpoints):
         self.source.clusters["west"][key] = endpoints
-        self.monitor.pool.changed([key])
+        self.monitor.changed([key])
 
     def fail(self, which=lambda _: True, result=Result.TIMEOUT):
         self.answer = lambda target: result if which(target) else Result.ACCEPTED
@@ -94,8 +105,10 @@ class SimulatedPath:
             after = self.monitor.path
             if after.state is not before.state:
                 self.transitions.append((self.now, after.state))
-            if after.unreachable_zones != before.unreachable_zones:
-                self.zone_transitions.append((self.now, set(after.unreachable_zones)))
+            if after.verdicts is not before.verdicts:
+                self.ever_failing.update(after.verdicts)
+                if zones_of(after) != zones_of(before):
+                    self.zone_transitions.append((self.now, zones_of(after)))
         self.now = end
         return self
 

@@ -8,7 +8,7 @@ from clusters.names import LABEL_PROXIED, source_cluster_of
 from clusters.reading.catalog import ServiceCatalog
 from clusters.settings import ExportMode, NamespaceFilter
 from replicator.origins.decisions import Rules, counting
-from replicator.routing.model import DataPath, Reachability
+from replicator.routing.model import DataPath, Reachability, Verdict, VerdictScope
 from tests.clusters.makers import CART, entry, object_of, slice_of
 from tests.support.clock import FakeClock
 from tests.support.decisions import decision
@@ -21,6 +21,14 @@ CONTROLLER = {"endpointslice.kubernetes.io/managed-by": "endpointslice-controlle
 
 def annotations(values):
     return {f"replicator.dev/{name.replace('_', '-')}": text for name, text in values.items()}
+
+
+def unreachable_in(*zones, service=None, since_ns=1):
+    """Return the path to a cluster that is reachable, except in these zones or for a service."""
+    scopes = [VerdictScope(zone=zone) for zone in zones]
+    scopes += [VerdictScope(service=service)] if service else []
+    verdict = Verdict(Reachability.UNREACHABLE, since_ns)
+    return DataPath(Reachability.REACHABLE, verdicts=dict.fromkeys(scopes, verdict))
 
 
 class RoutingHarness:
@@ -79,12 +87,16 @@ class RoutingHarness:
         metadata = {"uid": "service", "annotations": marks}
         self.catalog.upsert(object_of("Service", "cart", metadata=metadata, spec=spec))
 
-    def pods(self, count, service="cart", network="10.1.0", namespace="shop", conditions=None):
+    def pods(
+        self, count, service="cart", network="10.1.0", namespace="shop", conditions=None, zones=""
+    ):
         entries = [
             {**entry(f"{network}.{n + 1}"), "targetRef": {"kind": "Pod", "name": f"{service}-{n}"}}
             for n in range(count)
         ]
         entries = [one | {"conditions": conditions} if conditions else one for one in entries]
+        for one, zone in zip(entries, zones, strict=False):
+            one["zone"] = zone
         manifest = slice_of(f"{service}-abc", *entries, service=service)
         manifest["metadata"]["labels"] |= CONTROLLER
         manifest["metadata"]["namespace"] = namespace
@@ -112,15 +124,9 @@ class RoutingHarness:
         ]
 
     def set_unreachable_zones(self, **zones):
-        """Set the probe results: both clusters are reachable, except in these zones."""
-        self.router.set_paths(
-            {
-                name: DataPath(
-                    Reachability.REACHABLE, unreachable_zones=dict.fromkeys(zones.get(name, ()), 1)
-                )
-                for name in ("west", "north")
-            }
-        )
+        """Set the probe results: all clusters are reachable, except in these zones."""
+        names = ("west", "north", *zones)
+        self.router.set_paths({name: unreachable_in(*zones.get(name, ())) for name in names})
 
     def decide(self, *decisions):
         self.others.rules = Rules(counting(decision(*one) for one in decisions))

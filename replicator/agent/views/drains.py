@@ -145,7 +145,14 @@ class DrainViews:
             row["before"] = row["after"] = sorted({cluster, *before.active})
             row["ready"] = sum(part.endpoints.ready for part in before.clusters.values())
             row["cause"] = cause or _SELECTOR
+        # A service that is lost has no cluster afterwards, but its last resort explains the loss.
+        if failing := [name for name in after.active if self._fails_probes(name, view.key)]:
+            row["failing_probes"] = failing
         return row
+
+    def _fails_probes(self, cluster: str, key: ServiceKey) -> bool:
+        path = self.imports.router.paths.get(cluster)
+        return path is not None and any(scope.service == key for scope in path.verdicts)
 
     def _inputs(self, what: WhatIf, view: ServiceView, output: Output) -> tuple[Inputs, Inputs]:
         """Return the routing inputs before and after the change."""

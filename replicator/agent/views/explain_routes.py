@@ -7,6 +7,7 @@ from itertools import takewhile
 
 from clusters.model import ServiceKey
 from replicator.agent.views.routing_report import DECISION_KINDS, RoutingReport
+from replicator.api.probe_findings import of_services
 from replicator.api.schema.explain import ExplainedRoute, RoutedCluster
 from replicator.origins.decisions import FULL_WEIGHT, WEIGHT
 from replicator.replication.session import LAGGING_RELAYED_SECONDS
@@ -38,6 +39,7 @@ _REASONS = {
     Reason.WITHDRAWN: "is stale, and the stale policy is withdraw",
     Reason.UNREACHABLE: "is unreachable",
     Reason.ZONE_UNREACHABLE: "has ready endpoints only in unreachable zones",
+    Reason.SERVICE_UNREACHABLE: "fails the probes of this service",
     Reason.ADDRESS_OVERLAP: "has ready endpoints only at addresses that local pods have too",
     Reason.ADDRESS_REJECTED: "has no ready endpoint in the ranges that `networks` allows",
     Reason.TERMINATING: "has only terminating endpoints, which serve until they stop",
@@ -90,13 +92,15 @@ class ServiceRoutes:
         ]
 
     def warnings(self) -> Iterator[str]:
-        """Report silent clusters and the service's Warning Events."""
+        """Report silent clusters, failed probes and the service's Warning Events."""
         for name in sorted({name for one in self.routes.values() for name in one.clusters}):
             if silence := self.silence(name):
                 text = f"Cluster {name} {silence}."
                 if any(name in one.active for one in self.routes.values()):
                     text += f" Clients are still sent there. If it is down: replicator drain {name}"
                 yield text
+            for row in self._report.failing_services(name, self.key):
+                yield f"{of_services(name, dict(row))}."
         yield from dict.fromkeys(one.message for one in self._warnings)
 
     def silence(self, cluster: str) -> str:

@@ -11,6 +11,8 @@ from clusters.clock import Clock
 from clusters.model import ServiceKey
 from clusters.policy import GLOBAL_DEFAULT, Affinity, read_policy
 from replicator.api.schema.routing import (
+    FailingServices,
+    LocalZone,
     PathRow,
     Restriction,
     RouteSummary,
@@ -28,10 +30,13 @@ from replicator.routing.model import (
     UNREACHABLE_REASONS,
     DataPath,
     Output,
+    Reachability,
     Reason,
     RouteOutcome,
     Summary,
+    VerdictScope,
 )
+from replicator.units import moment
 
 MAX_NAMES = 5
 MAX_GROUPS = 10
@@ -81,6 +86,7 @@ class RoutingReport:
             ],
             "affected_omitted": len(omitted),
             "paths": [self._path_row(cluster, groups) for cluster in clusters],
+            "local_zones": self._local_zones(),
             "warnings": list(self._warnings()),
             "restrictions": [self._restriction(one) for one in restrictions[:MAX_GROUPS]],
             "restrictions_omitted": len(restrictions[MAX_GROUPS:]),
@@ -93,15 +99,22 @@ class RoutingReport:
 
     def summary(self, key: ServiceKey, summary: Summary) -> RouteSummary:
         """Render a route summary, dated by its causes where possible: they outlive restarts."""
-        times = [self._cause_time(key, summary, cluster) for cluster in summary.causes]
+        times = {cluster: self._cause_time(key, summary, cluster) for cluster in summary.causes}
         observed = self.clock.wall_ns() - int((self.clock.monotonic() - summary.since) * 1e9)
+        since = max((at or observed for at in times.values()), default=observed)
+        known = {cluster: moment(at) for cluster, at in times.items() if at}
+        dated = describe(summary, known)
+        if not known:
+            dated = f"{dated.removesuffix('.')} (since {moment(since)})."
         return {
             "outcome": summary.outcome.value,
             "active": list(summary.active),
             "causes": {cluster: reason.value for cluster, reason in summary.causes.items()},
             "fault": _has_fault(summary),
-            "since": str(max(times) if times and all(times) else observed),
+            "since": str(since),
             "message": describe(summary),
+            "dated_message": dated,
+            "still_listed": summary.still_listed,
         }
 
     def path(self, cluster: str) -> DataPath:
@@ -161,11 +174,8 @@ class RoutingReport:
 
     def _cause_time(self, key: ServiceKey, summary: Summary, cluster: str) -> int:
         reason = summary.causes[cluster]
-        if reason is Reason.ZONE_UNREACHABLE:
-            since = self.path(cluster).unreachable_zones
-            return max((since.get(zone, 0) for zone in summary.zones.get(cluster, ())), default=0)
-        if reason is Reason.UNREACHABLE:
-            return self.path(cluster).since_ns
+        if reason in UNREACHABLE_REASONS:
+            return max(map(self.path(cluster).since, _scopes(key, summary, cluster)))
         if reason in _FAULTS:
             inventory = self.planning.inventory
             heard = self.planning.router.stale_since().get(cluster, 0)
@@ -182,7 +192,7 @@ class RoutingReport:
             for output, summary in summaries.items():
                 if not writes(key) and output not in {Output.XDS, Output.DISCOVERY}:
                     continue
-                causes = *summary.causes.items(), *summary.zones.items()
+                causes = *summary.causes.items(), *summary.zones.items(), summary.still_listed
                 shape = summary.outcome, summary.active, *causes
                 group = groups.get(shape) or groups.setdefault(shape, _Group(summary))
                 group.keys.add(key)
@@ -208,10 +218,49 @@ class RoutingReport:
             "serves": _sample(serves),
             "at_risk": _sample(at_risk),
             "unreachable_zones": [
-                {"zone": zone, "since": str(since)}
-                for zone, since in sorted(path.unreachable_zones.items())
+                {"zone": scope.zone, "since": str(path.since(scope))} for scope in _zones(path)
             ],
+            "failing_services": self.failing_services(cluster),
         }
+
+    def _local_zones(self) -> list[LocalZone]:
+        cluster = self.planning.router.local_cluster
+        path = self.path(cluster)
+        return [
+            {
+                "cluster": cluster,
+                "zone": scope.zone,
+                "since": str(path.since(scope)),
+                "withheld": path.verdicts[scope].withheld,
+            }
+            for scope in _zones(path)
+        ]
+
+    def failing_services(
+        self, cluster: str, only: ServiceKey | None = None
+    ) -> list[FailingServices]:
+        """Group the services that fail in a cluster, unless the whole cluster does."""
+        path, router = self.path(cluster), self.planning.router
+        groups = defaultdict[tuple[str, bool], dict[VerdictScope, ServiceKey]](dict)
+        for scope, verdict in path.verdicts.items() if path.state is Reachability.REACHABLE else ():
+            if (key := scope.service) is not None and only in {None, key}:
+                state = "port_unreachable" if scope.port else verdict.state.value
+                groups[state, router.in_use(cluster, key)][scope] = key
+        rows: list[FailingServices] = []
+        for (state, in_use), scopes in sorted(groups.items()):
+            keys = set(scopes.values())
+            details = list(scopes) if len(keys) == 1 else []
+            since = max(map(path.since, details), default=0)
+            rows.append(
+                {
+                    "state": state,
+                    "in_use": in_use,
+                    "since": str(since) if since and state != "unverified" else None,
+                    "ports": sorted(f"{one.port} over {one.family}" for one in details if one.port),
+                    "services": _sample(keys),
+                }
+            )
+        return rows
 
     def _warnings(self) -> Iterator[ServiceWarning]:
         """List a few messages per reason, so that one common warning cannot hide another."""
@@ -225,6 +274,17 @@ class RoutingReport:
             if rest := set[ServiceKey]().union(*messages.values()):
                 text = f"More {reason} warnings. Run `replicator explain` on each service."
                 yield {"reason": reason, "message": text, "services": _sample(rest)}
+
+
+def _zones(path: DataPath) -> list[VerdictScope]:
+    return sorted(scope for scope in path.verdicts if scope.zone)
+
+
+def _scopes(key: ServiceKey, summary: Summary, cluster: str) -> list[VerdictScope]:
+    """Return the scopes whose verdicts make a cluster the cause of a route."""
+    if summary.causes[cluster] is Reason.SERVICE_UNREACHABLE:
+        return [VerdictScope(service=key)]
+    return [VerdictScope(zone=zone) for zone in summary.zones.get(cluster, ())] or [VerdictScope()]
 
 
 def _serves(summary: Summary, cluster: str) -> bool:

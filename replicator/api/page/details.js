@@ -84,7 +84,7 @@ function renderExplanation(data) {
 function renderRoute(route) {
   const since = route.outcome === "normal" ? "" : ` Since ${new Date(nanotime(route.since)).toLocaleString()}.`;
   return [
-    make("h3", { className: route.fault ? "bad" : "" }, `${route.title}: ${route.message}${since}`),
+    make("h3", { className: route.fault ? "bad" : "" }, `${route.title}: ${(since && route.dated_message) || route.message + since}`),
     make("p", { className: "quiet" }, `Policy: ${route.policy}`),
     ...route.clusters.map((one) => make("p", {}, `${one.message}: ${one.state}, ${one.in_use} of ${plural(one.endpoints, "endpoint")} in use.`)),
   ];

@@ -24,7 +24,8 @@ class ImpactRow(TypedDict):
     """One affected service; the effect is lost, stranded, immovable, below_min_ready or moved.
 
     A weight can also have the effect rounded. `cause` says why clients stay. The output
-    health-service stands for the clients that follow a health Service.
+    health-service stands for the clients that follow a health Service. `failing_probes` are the
+    remaining clusters in which the service, or one of its ports, fails probes.
     """
 
     namespace: str
@@ -36,6 +37,7 @@ class ImpactRow(TypedDict):
     ready: int
     min_ready: int
     cause: NotRequired[str]
+    failing_probes: NotRequired[list[str]]
 
 
 class Impact(TypedDict):

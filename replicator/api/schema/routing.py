@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import NotRequired
+
 from typing_extensions import TypedDict
 
 
@@ -13,7 +15,11 @@ class ServiceSample(TypedDict):
 
 
 class RouteSummary(TypedDict):
-    """Where traffic goes and why. ``fault``: a cluster is stale, unreachable or unusable."""
+    """Where traffic goes and why. ``fault``: a cluster is stale, unreachable or unusable.
+
+    ``since`` is the time of the latest cause. ``dated_message`` has each known time beside its
+    cause. ``still_listed`` means that Kubernetes lists the pods of an unreachable local zone.
+    """
 
     outcome: str
     active: list[str]
@@ -21,6 +27,8 @@ class RouteSummary(TypedDict):
     fault: bool
     since: str
     message: str
+    dated_message: NotRequired[str]
+    still_listed: NotRequired[bool]
 
 
 class AffectedServices(RouteSummary):
@@ -35,6 +43,28 @@ class UnreachableZone(TypedDict):
 
     zone: str
     since: str
+
+
+class LocalZone(UnreachableZone):
+    """An unreachable zone of the agent's own cluster. If ``withheld``, routing still uses it."""
+
+    cluster: str
+    withheld: bool
+
+
+class FailingServices(TypedDict):
+    """Services that fail probes in a remote cluster that accepts others.
+
+    ``state`` is unreachable, port_unreachable, or unverified if no probe was ever accepted. Only
+    the first moves traffic. ``in_use`` is false if the cluster is on standby for these services.
+    ``since`` and ``ports`` are given for a single service.
+    """
+
+    state: str
+    in_use: bool
+    since: str | None
+    ports: list[str]
+    services: ServiceSample
 
 
 class PathRow(TypedDict):
@@ -56,6 +86,7 @@ class PathRow(TypedDict):
     serves: ServiceSample
     at_risk: ServiceSample
     unreachable_zones: list[UnreachableZone]
+    failing_services: NotRequired[list[FailingServices]]
 
 
 class ServiceWarning(TypedDict):
@@ -92,6 +123,7 @@ class RoutingStatus(TypedDict):
     affected: list[AffectedServices]
     affected_omitted: int
     paths: list[PathRow]
+    local_zones: NotRequired[list[LocalZone]]
     warnings: list[ServiceWarning]
     restrictions: list[Restriction]
     restrictions_omitted: int

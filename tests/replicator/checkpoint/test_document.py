@@ -18,8 +18,7 @@ from replicator.checkpoint.document import (
 from replicator.origins.decisions import DECISION_LIMIT, Decision, Subject
 from replicator.probing.reachability import PathState
 from replicator.probing.target_catalog import ServicePort
-from replicator.probing.zone_reachability import ZoneState
-from replicator.routing.model import DataPath, Reachability
+from replicator.routing.model import DataPath, Reachability, Verdict, VerdictScope
 from tests.support.probing import CART
 
 OWNER = "prod/east"
@@ -40,7 +39,8 @@ def stored(**changes):
 
 def example(**zones):
     path = DataPath(Reachability.UNREACHABLE, 7, 2, "why")
-    paths = {"west": PathState(path, (ServicePort(CART, 80, "IPv4"),), 1, zones)}
+    verdicts = {VerdictScope(zone=name): one for name, one in zones.items()}
+    paths = {"west": PathState(path, (ServicePort(CART, 80, "IPv4"),), 1, verdicts)}
     return Checkpoint((DRAIN,), (), paths, {"west": 9}, {"north": 0})
 
 
@@ -49,12 +49,13 @@ def test_checkpoint_of_release_1_1_opens_whole():
 
 
 def test_later_revisions_only_add_keys_to_the_format_of_release_1_1():
-    checkpoint = example(a=ZoneState(unreachable=True, since_ns=8, outages=2))
+    checkpoint = example(a=Verdict(Reachability.UNREACHABLE, 8, 2))
     entries = encode(checkpoint, OWNER)
     assert decode(entries, OWNER) == checkpoint
     written = json.loads(gzip.decompress(entries[KEY]))
     zones = written["paths"]["west"].pop("zones")
     assert zones == {"a": {"unreachable": True, "since_ns": 8, "outages": 2}}
+    assert (written["paths"]["west"].pop("ports"), written.pop("local_path")) == ([], None)
     assert (written.pop("closings"), written.pop("closing_history")) == ([], [])
     assert (list(entries), written.pop("revision"), written) == ([KEY], 3, VERSION_1)
 
@@ -102,3 +103,26 @@ def test_maximum_number_of_decisions_fits_unless_each_has_its_own_large_certific
     assert decode(encode(shared, OWNER), OWNER) == shared
     with pytest.raises(CheckpointError, match="do not fit"):
         encode(Checkpoint(tuple(replace(DRAIN, chain=chain) for chain in chains)), OWNER)
+
+
+def test_local_zones_and_service_ports_are_stored_apart_from_what_release_1_2_applies():
+    down = Verdict(Reachability.UNREACHABLE, 8, 1)
+    paths = {
+        "east": PathState(verdicts={VerdictScope(zone="a"): down}),
+        "west": PathState(verdicts={ServicePort(CART, 80, "IPv4").scope: down}),
+    }
+    entries = encode(Checkpoint(paths=paths), OWNER)
+    assert decode(entries, OWNER).paths == paths
+    written = json.loads(gzip.decompress(entries[KEY]))["paths"]
+    assert (list(written), written["west"]["zones"]) == (["west"], {})
+
+
+def test_working_ports_are_left_out_if_the_checkpoint_would_not_fit(monkeypatch):
+    states = [Reachability.UNREACHABLE] + [Reachability.REACHABLE] * 500
+    verdicts = {VerdictScope("", CART, n, "IPv4"): Verdict(s) for n, s in enumerate(states, 1)}
+    monkeypatch.setattr("replicator.checkpoint.document.MAX_EXPANDED_BYTES", 5000)
+    read = decode(
+        encode(Checkpoint((DRAIN,), (), {"west": PathState(verdicts=verdicts)}), OWNER), OWNER
+    )
+    assert read.decisions == (DRAIN,)
+    assert [one.unreachable for one in read.paths["west"].verdicts.values()] == [True]

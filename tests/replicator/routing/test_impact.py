@@ -6,7 +6,7 @@ from clusters.model import Endpoint, Port
 from replicator.origins.decisions import UNTOUCHED
 from replicator.routing.decide import route
 from replicator.routing.impact import Effect, effect_of, without
-from replicator.routing.model import DataPath, Output, Reachability
+from replicator.routing.model import Output
 from tests.clusters.makers import CART
 from tests.support.routing_harness import WEB, RoutingHarness
 
@@ -45,8 +45,7 @@ def test_impact_is_lost_if_the_remaining_endpoints_are_terminating_or_unreachabl
     east.service(affinity="none")
     leaving = rest == "terminating"
     east.remote["north"] = [Endpoint("10.3.0.1", WEB, not leaving, terminating=leaving, zone="a")]
-    zones = {} if leaving else {"a": 0}
-    east.router.set_paths({"north": DataPath(Reachability.REACHABLE, unreachable_zones=zones)})
+    east.set_unreachable_zones(north="" if leaving else "a")
     inputs, _ = east.router.inputs.of(east.router.read(CART), Output.GLOBAL)
     after = route(without(inputs, "west"))
     assert effect_of("west", inputs, route(inputs), after) is Effect.LOST

@@ -1,0 +1,16 @@
+"""The outcome of a probe."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+
+class Result(StrEnum):
+    """The outcome of one connect."""
+
+    ACCEPTED = "accepted"
+    TIMEOUT = "timeout"
+    REFUSED = "refused"
+    NO_ROUTE = "no_route"
+    LOCAL_ERROR = "local_error"
+    """The agent could not try, which says nothing about the path."""

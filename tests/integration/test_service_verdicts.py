@@ -1,0 +1,73 @@
+"""Whole agents around a service that is blocked in a reachable cluster."""
+
+import asyncio
+
+import yaml
+
+from clusters.model import ServiceKey
+from replicator.probing.prober import Scope
+from replicator.probing.reachability import Result
+from replicator.routing.model import Output
+from tests.integration.test_client_impact import run_cli, two_clusters
+from tests.support.virtual_loop import in_virtual_time
+
+PAY = {"mesa": "10.41.0.1", "fjord": "10.21.0.1"}
+
+
+def export_pay(agents):
+    for cluster, address in PAY.items():
+        source = agents.folder / cluster / "source"
+        document = yaml.safe_load((source / "cart-aa1.yaml").read_text().replace("cart", "pay"))
+        document["endpoints"] = [{"addresses": [address]}]
+        (source / "pay.yaml").write_text(yaml.safe_dump(document))
+
+
+def probe(agents, *blocked, **scope):
+    async def dial(address, *_):
+        return Result.TIMEOUT if address in blocked else Result.ACCEPTED, 0.01
+
+    prober = agents["fjord-a"].failover.prober
+    prober._dial, prober._scope = dial, lambda: Scope(**scope)
+
+
+def ready(agents):
+    files = (agents.folder / "fjord" / "target").rglob("*.yaml")
+    endpoints = [one for file in files for one in yaml.safe_load(file.read_text())["endpoints"]]
+    return {one["addresses"][0] for one in endpoints if one["conditions"]["ready"]}
+
+
+@in_virtual_time
+async def test_blocked_service_is_turned_off_and_named_until_the_setting_ends_its_verdict(
+    tmp_path, capsys
+):
+    async with two_clusters(tmp_path) as agents:
+        export_pay(agents)
+        probe(agents)
+        await asyncio.sleep(15)
+        before = ready(agents)
+        probe(agents, PAY["mesa"])
+        await asyncio.sleep(13)
+        assert before - ready(agents) == {PAY["mesa"]}
+        doctor = await run_cli(agents, capsys, "doctor")
+        assert doctor.status == 1
+        assert "shop/pay: the service no longer accepts probes in mesa" in doctor.out
+        probe(agents, PAY["mesa"], services=False)
+        await asyncio.sleep(3)
+        assert ready(agents) == before
+
+
+@in_virtual_time
+async def test_impact_names_a_service_that_never_accepted_a_probe_where_it_would_move(
+    tmp_path, capsys
+):
+    async with two_clusters(tmp_path) as agents:
+        export_pay(agents)
+        probe(agents, PAY["mesa"])
+        await asyncio.sleep(20)
+        assert PAY["mesa"] in ready(agents)
+        # A drain moves only the local clients that use discovery.
+        agents["fjord-a"].views.drains.imports.router.route(
+            ServiceKey("shop", "pay"), Output.DISCOVERY
+        )
+        drain = await run_cli(agents, capsys, "drain", "fjord", "--dry-run")
+        assert "Probes from fjord to shop/pay in mesa fail" in drain.out

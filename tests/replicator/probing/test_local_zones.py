@@ -1,0 +1,130 @@
+"""Verdicts on the zones of the agent's own cluster."""
+
+import asyncio
+from math import inf
+from random import Random
+
+import pytest
+
+from replicator.probing.local_zones import LocalMonitor
+from replicator.probing.prober import Prober, Scope
+from replicator.probing.reachability import Result
+from tests.replicator.probing.test_service_reachability import FAILURES, disturb
+from tests.replicator.probing.test_zone_reachability import in_zones, services, spread
+from tests.support.probing import CART, FakeProbeTargets, SimulatedPath, pods, zones_of
+from tests.support.virtual_loop import VirtualClock, in_virtual_time
+
+DETECTION_SECONDS = 5
+
+
+def local(published, seed=0, saved=None):
+    """Return a path to the local cluster. Other clusters answer until ``path.cut_at``."""
+    path = SimulatedPath(published, rtt=0.001)
+    path.source.local_cluster, path.cut_at = "west", inf
+    path.monitor = LocalMonitor(path.source, lambda: min(path.now, path.cut_at), seed, saved)
+    return path
+
+
+def isolate(path, unreachable):
+    path.cut_at = path.now
+    return path.fail(unreachable)
+
+
+def withheld(path):
+    return {scope.zone for scope, one in path.monitor.path.verdicts.items() if one.withheld}
+
+
+@pytest.mark.parametrize("result", FAILURES)
+@pytest.mark.parametrize(("zones", "size"), [("ab", 1), ("ab", 6), ("abc", 2), ("abcd", 20)])
+@pytest.mark.parametrize("seed", range(4))
+def test_dark_local_zone_is_set_aside_and_recovers(seed, zones, size, result):
+    path = local(services(1 + seed, zones, size), seed).run(10 + seed / 2)
+    assert path.fail(in_zones("a"), result).run(DETECTION_SECONDS + 0.5).dead_zones == {"a"}
+    assert path.run(20).heal().run(12).zone_history == [{"a"}, set()]
+
+
+def test_cluster_with_one_zone_is_not_probed():
+    assert local({CART: spread("a") + pods(2, "10.9.0.")}).run(30).probes == []
+
+
+def test_local_cluster_as_a_whole_never_gets_a_verdict():
+    path = local({CART: spread()}).run(10).fail().run(30)
+    assert (path.states, path.monitor.path.set_aside) == ([], set())
+
+
+@pytest.mark.parametrize("zones", ["ab", "abc", "abcd"])
+@pytest.mark.parametrize("seed", range(4))
+def test_leader_in_an_isolated_zone_sets_none_aside_even_when_the_isolation_ends(seed, zones):
+    path = isolate(local(services(3, zones), seed).run(10 + seed / 4), in_zones("bcd")).run(30)
+    assert withheld(path) == set(zones[1:])
+    assert not any(one.unreachable for one in path.monitor.state.verdicts.values())
+    path.cut_at = inf
+    assert (path.heal().run(30).zone_history, withheld(path)) == ([], set())
+
+
+@pytest.mark.parametrize(("zones", "size"), [("ab", 3), ("abc", 1), ("abc", 3)])
+def test_leader_that_reaches_only_its_node_and_other_clusters_sets_none_aside(zones, size):
+    path = local({CART: spread(zones, size)}).run(10).fail(lambda target: target.node != "a0")
+    assert path.run(60).zone_history == []
+
+
+def test_two_answering_zones_suffice_while_other_clusters_are_down():
+    path = isolate(local({CART: spread()}).run(10), in_zones("a"))
+    assert path.run(DETECTION_SECONDS).dead_zones == {"a"}
+
+
+def test_second_dark_zone_is_set_aside_only_when_the_first_has_no_pods_left():
+    path = local({CART: spread("abcd")}).run(10).fail(in_zones("a")).run(10)
+    assert (path.fail(in_zones("ab")).run(20).dead_zones, withheld(path)) == ({"a"}, {"b"})
+    path.publish(CART, [pod for pod in spread("abcd") if pod.zone != "a"])
+    assert path.run(10).zone_history == [{"a"}, {"b"}]
+
+
+@pytest.mark.parametrize("zones", ["ab", "abc"])
+@pytest.mark.parametrize("seconds_dark", [0, 10])
+def test_new_leader_sets_a_zone_aside_that_only_its_predecessor_reached(zones, seconds_dark):
+    published = services(20, zones)
+    saved = local(published).run(10).fail(in_zones("a")).run(seconds_dark).monitor.state
+    path = local(published, 7, saved).fail(in_zones("a"))
+    assert path.dead_zones == ({"a"} if seconds_dark else set())
+    assert not path.monitor.unconfirmed
+    assert path.run(4).dead_zones == {"a"}
+
+
+@pytest.mark.parametrize(("seed", "zones"), [(0, "ab"), (1, "abc")])
+def test_loss_restarts_and_stalls_for_thirty_minutes_give_no_verdict(seed, zones):
+    published = services(3, zones)
+    path = local(published, seed)
+    disturb(path, published, path.publish, Random(seed))
+    assert path.ever_failing == set()
+
+
+@pytest.mark.parametrize(
+    ("remote", "dark", "exclude", "expected"),
+    [
+        ({"west": {CART: pods(2, "10.2.0.")}}, ("10.1.0.",), (), {"a"}),
+        ({"west": {CART: pods(2, "10.2.0.")}}, ("10.1.0.", "10.2."), (), set()),
+        ({"west": {CART: pods(2, "10.2.0.")}}, ("10.1.0.",), ("here",), set()),
+        ({"west": {}}, ("10.1.0.",), (), set()),
+        ({}, ("10.1.0.",), (), {"a"}),
+    ],
+)
+@in_virtual_time
+async def test_prober_lets_another_cluster_break_the_tie_between_two_zones(
+    remote, dark, exclude, expected
+):
+    lost = ()
+
+    async def dial(address, _, seconds):
+        await asyncio.sleep(seconds if address.startswith(lost) else 0.001)
+        return Result.TIMEOUT if address.startswith(lost) else Result.ACCEPTED, 0.001
+
+    source = FakeProbeTargets(here={CART: spread("ab")}, **remote)
+    prober = Prober(source, VirtualClock(), dial, lambda: Scope(exclude=exclude))
+    task = asyncio.create_task(prober.run())
+    await asyncio.sleep(10)
+    assert "here" not in prober.paths
+    lost = dark
+    await asyncio.sleep(DETECTION_SECONDS)
+    assert task.cancel()
+    assert (zones_of(prober.paths["here"]) if "here" in prober.paths else set()) == expected

@@ -1,0 +1,213 @@
+"""Service verdicts on a simulated path."""
+
+from dataclasses import replace
+from random import Random
+
+import pytest
+
+from clusters.model import Port, ServiceKey
+from replicator.probing.reachability import Result
+from replicator.routing.model import Reachability, VerdictScope
+from tests.replicator.probing.test_zone_reachability import in_zones, spread
+from tests.support.probing import CART, VAULT, SimulatedPath, pods
+
+FAILURES = [Result.TIMEOUT, Result.REFUSED, Result.NO_ROUTE]
+WHOLE = VerdictScope(service=CART)
+DETECTION_SECONDS = 13
+"""Leaves two seconds for the write and for kube-proxy."""
+
+
+def others(number, size=2):
+    return {
+        ServiceKey("shop", f"s{n}"): pods(size, f"10.{10 + n // 250}.{n % 250}.")
+        for n in range(number)
+    }
+
+
+def simulated(cart=None, number=19, **options):
+    services = {CART: pods(3) if cart is None else cart} | others(number)
+    return SimulatedPath(services, probe_services=True, **options)
+
+
+def of_cart(target):
+    return target.kind.service == CART
+
+
+def aside(path):
+    return {scope.service for scope in path.monitor.path.set_aside}
+
+
+def two_ports(number=3):
+    return [replace(pod, ports=(Port("http", 8080), Port("admin", 9090))) for pod in pods(number)]
+
+
+def blocked(**options):
+    path = simulated(**options).run(20).fail(of_cart).run(DETECTION_SECONDS)
+    assert aside(path) == {CART}
+    return path
+
+
+@pytest.mark.parametrize("result", FAILURES)
+@pytest.mark.parametrize("cart", [pods(1), pods(3), spread(size=20), two_ports(20)])
+@pytest.mark.parametrize("seed", range(4))
+def test_blocked_service_is_set_aside_and_recovers_after_the_recovery_delay(seed, cart, result):
+    path = simulated(cart, seed=seed).run(40 + seed).fail(of_cart, result)
+    assert aside(path.run(5.9)) == set()
+    assert aside(path.run(DETECTION_SECONDS - 5.9)) == {CART}
+    assert aside(path.run(30).heal().run(10)) == {CART}
+    assert path.run(6).monitor.path.verdicts == {}
+    assert (path.states, path.zone_history) == (["reachable"], [])
+
+
+def test_most_services_blocked_at_once_are_all_set_aside_in_time():
+    path = simulated(number=20).run(20).fail(lambda target: not of_cart(target))
+    assert aside(path.run(DETECTION_SECONDS)) == set(others(20))
+
+
+def test_one_of_a_thousand_services_in_use_is_set_aside_within_two_minutes():
+    path = simulated(number=1499)
+    path.source.standby = set(list(others(1499))[999:])
+    path.run(240)
+    latest = next(
+        one.target.kind.service
+        for one in reversed(path.probes)
+        if one.of_service and one.target.kind.service not in path.source.standby
+    )
+    assert aside(path.fail(lambda target: target.kind.service == latest).run(118)) == {latest}
+    assert {one.target.kind.service for one in path.probes[-1000:]} & path.source.standby
+
+
+@pytest.mark.parametrize(("number", "admitted"), [(0, True), (19, True), (999, True), (999, False)])
+def test_probe_rate_stays_within_twelve_a_second(number, admitted):
+    path = simulated(two_ports(), number)
+    path.fail(lambda target: not admitted and not of_cart(target)).run(200)
+    before = len(path.probes)
+    assert len(path.run(100).probes) - before <= 1200
+
+
+def test_standby_service_is_probed_less_often_until_it_is_used():
+    path = simulated()
+    path.source.standby = {CART}
+    path.run(119)
+    assert sum(one.of_service and of_cart(one.target) for one in path.probes) == 4
+    assert aside(path.fail(of_cart).run(40)) == {CART}
+    path.heal().run(50).source.standby = set()
+    assert aside(path.run(1).fail(of_cart).run(DETECTION_SECONDS)) == {CART}
+
+
+def test_service_that_never_accepted_a_probe_is_reported_and_moves_nothing():
+    path = simulated()
+    path.source.standby = {CART}
+    path.fail(of_cart).run(15)
+    assert path.monitor.path.verdicts[WHOLE].state is Reachability.UNVERIFIED
+    assert aside(path.run(100)) == set()
+    assert path.heal().run(31).monitor.path.verdicts == {}
+
+
+def test_port_on_which_nothing_listens_neither_causes_nor_delays_a_verdict():
+    path = simulated(two_ports()).fail(lambda one: one.kind.port == 9090, Result.REFUSED).run(200)
+    assert path.ever_failing == set()
+    assert aside(path.fail(of_cart).run(DETECTION_SECONDS)) == {CART}
+
+
+def test_one_lost_port_is_reported_and_moves_nothing():
+    path = simulated(two_ports()).run(60).fail(lambda target: target.kind.port == 9090).run(60)
+    assert path.ever_failing == {VerdictScope("", CART, 9090, "IPv4")}
+    assert aside(path) == set()
+
+
+@pytest.mark.parametrize("survivor", range(12))
+def test_service_with_one_accepting_pod_gets_no_verdict(survivor):
+    path = simulated(pods(12)).run(20)
+    path.fail(lambda one: of_cart(one) and one.address != pods(12)[survivor].address)
+    assert path.run(60).ever_failing == set()
+
+
+def test_service_with_one_accepting_pod_does_not_stay_unreachable():
+    path = blocked(cart=pods(12)).fail(lambda one: of_cart(one) and one.address != "10.1.0.5")
+    assert aside(path.run(65)) == set()
+
+
+@pytest.mark.parametrize("result", FAILURES)
+def test_rollouts_in_which_each_pod_fails_briefly_give_no_verdict(result):
+    path = simulated(pods(1)).run(20).fail(of_cart, result)
+    for generation in range(10):
+        path.run(4).publish(CART, pods(1, f"10.2.{generation}."))
+    assert path.heal().run(20).ever_failing == set()
+
+
+def test_scale_to_zero_gives_no_verdict_and_keeps_the_earlier_success():
+    path = simulated().run(20).fail(of_cart).run(4.5)
+    path.publish(CART, [])
+    assert path.run(120).ever_failing == set()
+    path.publish(CART, pods(2, "10.2.0."))
+    assert aside(path.run(DETECTION_SECONDS)) == {CART}
+
+
+def test_opting_out_stops_the_probes_at_once_and_ends_the_verdict():
+    path = blocked()
+    path.publish(CART, [])
+    before = len(path.probes)
+    assert aside(path.run(6)) == set()
+    assert not any(one.of_service and of_cart(one.target) for one in path.probes[before:])
+    assert CART not in {scope.service for scope in path.run(320).monitor.state.verdicts}
+
+
+def test_turning_service_probes_off_discards_their_verdicts():
+    path = blocked()
+    path.monitor.probe_services(enabled=False)
+    before = len(path.probes)
+    assert (path.run(30).monitor.path.verdicts, path.monitor.state.verdicts) == ({}, {})
+    assert not any(one.of_service for one in path.probes[before:])
+
+
+@pytest.mark.parametrize("result", FAILURES)
+@pytest.mark.parametrize("seconds", [1, 3, 7, 60])
+def test_outage_of_the_cluster_gives_no_service_verdict(seconds, result):
+    path = simulated().run(20).fail(result=result).run(seconds).heal().run(30)
+    assert (path.ever_failing, path.state) == (set(), "reachable")
+
+
+def test_outage_of_a_zone_gives_no_verdict_on_the_service_that_runs_only_there():
+    path = SimulatedPath({CART: spread("a"), VAULT: spread(net=2)}, probe_services=True).run(20)
+    assert path.fail(in_zones("a")).run(60).heal().run(30).ever_failing == {VerdictScope("a")}
+
+
+def test_new_leader_keeps_the_verdict_and_the_earlier_successes():
+    saved = blocked().run(20).monitor.state
+    path = simulated(seed=7, saved=saved)
+    assert aside(path) == {CART}
+    assert path.fail(of_cart).run(60).monitor.state.verdicts == saved.verdicts
+    victim = ServiceKey("shop", "s3")
+    path = simulated(seed=8, saved=saved).fail(lambda target: target.kind.service == victim)
+    assert aside(path.run(15)) == {victim}
+
+
+def test_timeouts_around_a_stalled_event_loop_give_no_verdict():
+    path = simulated().run(20).fail(of_cart)
+    for _ in range(10):
+        path.run(5).now += 1.5
+    assert path.heal().run(10).ever_failing == set()
+
+
+def disturb(path, services, publish, rng):
+    """Run for 30 minutes with 5% loss in each direction, rolling restarts and stalls."""
+    gone = set()
+    path.fail(lambda target: target.address in gone or rng.random() > 0.95**2)
+    end, step = path.now + 1800, 0
+    while path.now < end:
+        step += 1
+        key = rng.choice(sorted(services))
+        old, *rest = services[key]
+        gone.add(old.address)
+        path.run(rng.uniform(0, 2))
+        publish(key, [*rest, replace(old, address=f"10.200.{step // 250}.{step % 250}")])
+        path.run(rng.uniform(1, 8)).now += rng.choice([0, 0, 0.5, 1, 3])
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_loss_restarts_and_stalls_for_thirty_minutes_give_no_verdict(seed):
+    services = others(10, size=1) | {CART: spread(), VAULT: spread("ab", 1, net=2)}
+    path = SimulatedPath(services, seed=seed, probe_services=True)
+    disturb(path, services, path.publish, Random(seed))
+    assert (path.ever_failing, path.states) == (set(), ["reachable"])
