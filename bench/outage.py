@@ -22,7 +22,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from testbed.install import outages, workload, xds
+from testbed.install import outages, partial_outages, workload, xds
 from testbed.install.clusters import NAMESPACE, Cluster, in_parallel
 from testbed.install.scenarios import restore
 from testbed.install.setups import SETUPS, kept_or_installed
@@ -49,6 +49,7 @@ def _run(clusters: Mapping[str, Cluster], scenario: Scenario, seconds: float) ->
     local, north = clusters[scenario.client], clusters["north"]
     seconds = max(seconds, scenario.seconds)
     routes = workload.HEALTHY | {"local": {local.name}, xds.NAME: set(clusters)}
+    routes |= partial_outages.HEALTHY
     # This route shows that no cluster or zone is still out after an earlier run.
     healthy = {"spread": {node.name for one in clusters.values() for node in one.nodes}}
     local.wait_for_agents()
@@ -127,7 +128,8 @@ def _measure(clusters: Mapping[str, Cluster], options: argparse.Namespace) -> di
     chosen = options.scenario
     runs: dict[str, list[dict[str, Any]]] = {name: [] for name in SCENARIOS if name in chosen}
     for repetition, name in itertools.product(range(1, options.repetitions + 1), runs):
-        run = _run(clusters, SCENARIOS[name], options.seconds)
+        with SCENARIOS[name].additions(clusters.values()):
+            run = _run(clusters, SCENARIOS[name], options.seconds)
         runs[name].append(run)
         sys.stderr.write(f"{name} {repetition}: last failure at {run['last_failure']:.2f} s\n")
     stressed = _STRESS in chosen and options.stress_minutes

@@ -169,7 +169,8 @@ cores, with no added latency. The client's cluster and the failing region have t
 zones; the cluster in iptables mode has one.
 The chart has the values that `init` writes, a NodePort for peers and an xDS listener. kube-proxy
 has its default `minSyncPeriod` of {results["proxy_sync_ms"]} ms, and uses nftables unless noted.
-When a local zone goes dark, Kubernetes takes about 50 s to mark its pods unready.
+When a local zone goes dark, Kubernetes takes about 50 s to mark its pods unready, and
+Services with a selector wait for that.
 
 A client opens {1 / INTERVAL:g} connections a second to each of up to four Services, with a
 timeout of {TIMEOUT:g} s and no retries. A connection counts at the time it began. The plot covers

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from contextlib import AbstractContextManager
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from typing import NamedTuple
 
-from testbed.install import outages, scenarios, workload, xds
+from testbed.install import outages, partial_outages, scenarios, workload, xds
 from testbed.install.clusters import Cluster
 from testbed.install.scenarios import timed
 from testbed.install.traffic import Traffic
@@ -37,6 +37,8 @@ class Scenario(NamedTuple):
     keeps_routes: bool = False
     setup: str = "routed"
     """The clusters that it needs, from ``SETUPS``."""
+    additions: Callable[[Iterable[Cluster]], AbstractContextManager[object]] = nullcontext
+    """Deploys what it needs beyond the shared workload."""
 
 
 def _webhook(delay: int) -> Scenario:
@@ -56,6 +58,17 @@ def _no_agent(client: str, mode: str) -> Scenario:
         worst=2,
         services=["local"],
         client=client,
+    )
+
+
+def _local_zone(title: str, worst: float, *, with_leader: bool) -> Scenario:
+    return Scenario(
+        f"{title} (import, backend Service and xDS)",
+        lambda at: partial_outages.local_zone_goes_dark(at.local, with_leader=with_leader),
+        worst=worst,
+        services=partial_outages.SUPPLIED,
+        seconds=25,
+        additions=partial_outages.deployed,
     )
 
 
@@ -81,6 +94,17 @@ SCENARIOS = {
         lambda at: scenarios.remote_zone_is_unreachable(at.remote),
         worst=7,
     ),
+    "service": Scenario(
+        "One of 20 services in use is blocked in a reachable region",
+        lambda at: partial_outages.service_is_blocked(at.remote),
+        worst=15,
+        services=[partial_outages.SOLO],
+        seconds=30,
+        # With spread, remote, imported and solo, these make 20.
+        additions=lambda clusters: partial_outages.deployed(clusters, services=16),
+    ),
+    "local-zone": _local_zone("Local zone goes dark", 7, with_leader=False),
+    "local-zone-leader": _local_zone("Local zone goes dark with the leader", 12, with_leader=True),
     "no-agent": _no_agent("east", "nftables"),
     "no-agent-iptables": _no_agent("west", "iptables"),
     "leader-killed": Scenario(

@@ -10,6 +10,7 @@ from testbed.install.clusters import RECOVERY
 from testbed.install.traffic import sending
 from testbed.install.workload import HEALTHY, SCOPE, WITHOUT_EAST, WITHOUT_NORTH, pod_status
 from testbed.waiting import wait_for
+from tests.install.diagnosis import diagnosed, pods_unreachable
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(900, func_only=True)]
 
@@ -91,6 +92,7 @@ def test_traffic_leaves_a_region_that_goes_dark_as_the_local_leader_dies(traffic
         with traffic.stays(WITHOUT_NORTH):
             east.wait_for_agents()
         assert east.leader() != leader
+        diagnosed(east, pods_unreachable(north))
 
 
 @pytest.mark.parametrize("delay", [3, 10])
@@ -101,6 +103,7 @@ def test_the_leader_keeps_its_lease_and_leaves_a_dark_region_while_a_webhook_han
     with scenarios.region_goes_dark_with_slow_writes(east, north, delay):
         traffic.settles(WITHOUT_NORTH, within=60)
         traffic.holds(WITHOUT_NORTH, QUIET)
+        diagnosed(east, pods_unreachable(north))
     assert east.leadership().changes_since(before) == 0
 
 
@@ -121,6 +124,7 @@ def test_terminating_local_pods_serve_while_all_other_regions_are_unreachable(tr
     with scenarios.pods_terminate_while_isolated(east, traffic):
         traffic.holds(at_home, QUIET)
         assert pod_status(east, "web", "phase").count("Pending") == 2, "no replacement runs"
+        diagnosed(east, "cluster north: pods unreachable", "as a last resort")
 
 
 def test_traffic_survives_the_loss_of_the_zone_with_the_leader_and_all_pods(traffic, east):

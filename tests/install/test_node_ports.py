@@ -13,6 +13,7 @@ from testbed.install.clusters import READY, RECOVERY, in_parallel
 from testbed.install.traffic import sending
 from testbed.install.workload import HEALTHY, SCOPE, WEB, WITHOUT_EAST, WITHOUT_NORTH
 from testbed.waiting import wait_for
+from tests.install.diagnosis import diagnosed, pods_unreachable, zone_unreachable
 
 from .releases import load, uninstall
 
@@ -79,6 +80,7 @@ def test_traffic_leaves_a_dark_region_as_impact_predicts(traffic, east, north):
     with scenarios.timed(outages.dark(north)) as start:
         traffic.settles(WITHOUT_NORTH)
         failed = traffic.failures(start)
+        diagnosed(east, pods_unreachable(north))
     assert failed, "the fault did not affect the client"
     sys.stdout.write(f"last failed connection: after {failed[-1].began - start:.1f} s\n")
     assert prediction == WITHOUT_NORTH["spread"]
@@ -149,6 +151,7 @@ def test_traffic_leaves_an_unreachable_zone_and_a_probe_names_it(traffic, east, 
     with scenarios.remote_zone_is_unreachable(north):
         traffic.settles(HEALTHY | {"remote": {west.addresses.name, spared.name}})
         connected = probed(east, "local", status=1)
+        diagnosed(east, zone_unreachable(north, lost))
     assert connected == {west.addresses.zone: True, spared.zone: True, lost.zone: False}
 
 
@@ -159,6 +162,7 @@ def test_envoy_reaches_all_clusters_and_leaves_a_dark_region(east, north):
         envoy.settles(everywhere)
         with outages.dark(north):
             envoy.settles({xds.NAME: WITHOUT_NORTH["spread"]})
+            diagnosed(east, pods_unreachable(north))
 
 
 def test_doctor_reports_advertised_pod_addresses_and_advertising_nodes_restores_traffic(

@@ -14,6 +14,7 @@ from testbed.install.clusters import RECOVERY
 from testbed.install.load import FAILED
 from testbed.install.workload import HEALTHY, SCOPE, WITHOUT_NORTH, pod_status, remote_nodes, routes
 from testbed.nodes import faults
+from tests.install.diagnosis import diagnosed, pods_unreachable, zone_unreachable
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(900, func_only=True)]
 
@@ -30,9 +31,10 @@ def fails_over(traffic, expected=WITHOUT_NORTH):
     sys.stdout.write(f"last failed connection: after {failed[-1].began - start:.1f} s\n")
 
 
-def test_traffic_leaves_a_dark_region_and_returns_with_it(traffic, north):
+def test_traffic_leaves_a_dark_region_and_returns_with_it(traffic, east, north):
     with outages.dark(north):
         fails_over(traffic)
+        diagnosed(east, pods_unreachable(north))
     with traffic.lossless():
         traffic.settles(HEALTHY, within=RECOVERY)
 
@@ -45,16 +47,16 @@ def test_traffic_avoids_an_unreachable_cluster_and_doctor_and_explain_report_it(
         fails_over(traffic)
         with traffic.stays(WITHOUT_NORTH):
             explanation = east.replicator("explain", "outage/spread")
-            diagnosis = east.replicator("doctor", statuses=(0, 1))
+            diagnosed(east, pods_unreachable(north))
             if fault is outages.pod_network_cut:
                 assert "east" in east.replicator("peers", "--at=north"), "the agents stay linked"
     assert "unreachable" in explanation
-    assert "unreachable" in diagnosis
 
 
-def test_no_traffic_moves_when_only_the_agents_of_a_region_die(traffic, north):
+def test_no_traffic_moves_when_only_the_agents_of_a_region_die(traffic, east, north):
     with traffic.stays(HEALTHY), outages.agents_down(north, abruptly=True):
         traffic.holds(HEALTHY, 2 * QUIET)
+        diagnosed(east, "peer north")
 
 
 def test_a_dark_region_stays_out_when_the_other_agents_are_replaced(traffic, east, west, north):
@@ -62,6 +64,7 @@ def test_a_dark_region_stays_out_when_the_other_agents_are_replaced(traffic, eas
         fails_over(traffic)
         with traffic.stays(WITHOUT_NORTH):
             outages.replace_agents(east, west)
+        diagnosed(east, pods_unreachable(north))
         assert "north" in east.replicator("explain", "outage/spread")
 
 
@@ -89,13 +92,12 @@ def test_traffic_leaves_an_unreachable_zone_and_returns_with_it(traffic, east, w
     with scenarios.remote_zone_is_unreachable(north):
         fails_over(traffic, without_zone)
         with traffic.stays(without_zone):
-            diagnosis = east.replicator("doctor", statuses=(1,))
+            diagnosed(east, zone_unreachable(north, lost))
             outages.replace_agents(east)
         ready = pod_status(north, "web", 'conditions[?(@.type=="Ready")].status')
     with traffic.lossless():
         traffic.settles(HEALTHY | remote_nodes(west, north), within=RECOVERY)
     assert ready == ["True", "True"]
-    assert lost.zone in diagnosis
 
 
 def test_one_dead_pod_does_not_take_its_zone_or_region_out(traffic, west):
@@ -116,9 +118,10 @@ def test_probes_that_are_blocked_from_the_start_move_no_traffic(traffic, east, n
         assert "has accepted a probe" in east.replicator("doctor", statuses=(0, 1))
 
 
-def test_traffic_does_not_return_to_a_cluster_while_its_path_flaps(traffic, north):
+def test_traffic_does_not_return_to_a_cluster_while_its_path_flaps(traffic, east, north):
     with outages.pod_network_cut(north):
         fails_over(traffic)
+        diagnosed(east, pods_unreachable(north))
     with traffic.stays(WITHOUT_NORTH):
         for _ in range(3):
             traffic.holds(WITHOUT_NORTH, 3)
@@ -132,6 +135,7 @@ def test_an_isolated_cluster_uses_its_own_pods_and_fails_open_without_any(traffi
     with outages.dark(east):
         traffic.settles(routes() | {"remote": {FAILED}})
         assert east.kubectl(SCOPE, "get", *slices, ready).split() == ["true"] * 4
+        diagnosed(east, "outage/remote", "as a last resort")
 
 
 def test_a_failover_needs_the_local_api_server_but_persists_through_its_next_outage(
@@ -142,6 +146,7 @@ def test_a_failover_needs_the_local_api_server_but_persists_through_its_next_out
             stack.enter_context(outages.dark(north))
             traffic.holds({"remote": {"west", FAILED}, "local": {"east"}}, QUIET)
         traffic.settles(WITHOUT_NORTH)
+        diagnosed(east, pods_unreachable(north))
         with traffic.stays(WITHOUT_NORTH, then=QUIET):
             with outages.api_server_down(east):
                 traffic.holds(WITHOUT_NORTH, 2 * QUIET)

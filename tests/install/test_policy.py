@@ -9,6 +9,7 @@ from testbed.install.clusters import RECOVERY
 from testbed.install.traffic import sending
 from testbed.install.workload import SCOPE, deployment, service
 from testbed.nodes import faults
+from tests.install.diagnosis import diagnosed, pods_unreachable
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(900, func_only=True)]
 
@@ -48,6 +49,7 @@ def test_a_service_below_min_ready_spills_to_the_nearest_reachable_cluster(capac
 
     with outages.dark(west):
         capacity.settles(far)
+        diagnosed(east, pods_unreachable(west))
 
     with capacity.lossless():
         capacity.settles(near, within=RECOVERY)
