@@ -28,10 +28,17 @@ LABEL org.opencontainers.image.title="crdt-replicator" \
       org.opencontainers.image.description="Replicates service endpoints between clusters" \
       org.opencontainers.image.version="1.2.0" \
       org.opencontainers.image.licenses="Apache-2.0"
+# The node agent runs nft and conntrack. A base image without APT must bring them to run it.
+RUN if command -v apt-get >/dev/null; then \
+      mkdir -p /var/lib/apt/lists/partial /var/cache/apt/archives/partial \
+      && apt-get update \
+      && apt-get install --yes --no-install-recommends nftables conntrack \
+      && rm -rf /var/lib/apt/lists/* /var/cache/apt/archives/*.deb; \
+    fi
 RUN rm -rf /usr/local/bin/pip* /usr/local/lib/python3*/ensurepip /usr/local/lib/python3*/site-packages/pip* \
     && install --directory --owner=65532 --group=65532 /var/lib/replicator
 COPY --from=build /opt/replicator /opt/replicator
-ENV PATH=/opt/replicator/bin:$PATH PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
+ENV PATH=/opt/replicator/bin:$PATH:/usr/sbin PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
 USER 65532:65532
 ENTRYPOINT ["replicator"]
 CMD ["--help"]

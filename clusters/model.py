@@ -273,6 +273,16 @@ class Remark:
     message: str
 
 
+class Frontend(NamedTuple):
+    """An address and port at which kube-proxy accepts connections for one port of a Service."""
+
+    name: str
+    protocol: str
+    address: str
+    """Empty for a node port."""
+    port: int
+
+
 @immutable
 class GlobalService:
     """A Service that receives remote endpoints in addition to its local ones."""
@@ -291,6 +301,7 @@ class GlobalService:
     """The Service that selects the local pods. If set, the agent also writes local endpoints."""
     headless: bool = False
     families: tuple[str, ...] = ()
+    frontends: tuple[Frontend, ...] = ()
 
 
 @immutable

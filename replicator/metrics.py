@@ -49,7 +49,7 @@ class Declaration(NamedTuple):
     labels: Mapping[str, _Values]
 
 
-class _Registry:
+class Registry:
     """Creates metrics and manages the lifetime of their series."""
 
     def __init__(self) -> None:
@@ -110,7 +110,7 @@ class _Registry:
         return generate_latest(self._registry)
 
 
-class Metrics(_Registry):
+class Metrics(Registry):
     """The metrics of one agent. Keyword arguments declare labels and their initial values."""
 
     def __init__(self, cluster: str, peers: Iterable[str] = ()) -> None:  # noqa: PLR0915 - a list

@@ -9,6 +9,7 @@ from dataclasses import replace
 from clusters.model import GlobalService, Manifest, Port, Remark
 from clusters.names import LABEL_MANAGED_BY, is_dns_label, text_of, texts
 from clusters.policy import BACKEND, PREFIX
+from clusters.reading.frontends import frontends_of
 
 _ENDPOINTS_MANAGED_BY = "endpoints.kubernetes.io/managed-by"
 _AWS_TARGET_TYPES = (
@@ -50,6 +51,7 @@ def read_global_service(
         backend=backend,
         headless=spec.get("clusterIP") == "None",
         families=tuple(map(str, families)) if isinstance(families, list) else (),
+        frontends=frontends_of(manifest),
     )
 
 

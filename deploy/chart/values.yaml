@@ -19,6 +19,13 @@ config:
 # `config.target.mode` is `none`, `directory` or `endpointslices`. Mode `mcs` always may.
 healthServices: false
 
+nodeAgent:
+  # -- Run a node agent on every node, which closes open connections that routing has moved away
+  # from. It runs as root on the host's network with NET_ADMIN and NET_RAW.
+  enabled: false
+  # -- Host port of the node agent's health and metrics listener.
+  port: 7483
+
 # -- Number of agent pods. Ignored if `config.lease.enabled` is false.
 replicas: 2
 

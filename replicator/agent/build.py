@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from clusters.clock import Clock, race
 from replicator.agent.agent import Agent
-from replicator.agent.clusters import open_checkpoint, open_clusters, open_node_ports
+from replicator.agent.clusters import open_checkpoint, open_clusters, open_node_ports, open_orders
 from replicator.agent.failover import Failover, ProbeSettings
 from replicator.agent.ignored_inputs import IgnoredInputs
 from replicator.agent.journal import Journal
@@ -29,6 +29,7 @@ from replicator.agent.views.status import Views
 from replicator.api.queries import Queries
 from replicator.api.watch import Feed
 from replicator.config import Config
+from replicator.connections.dispatcher import Dispatcher
 from replicator.controllers.remote_view import RemoteView
 from replicator.metrics import Metrics
 from replicator.transport.tls import LiveTls
@@ -47,6 +48,7 @@ class Parts:
     agent: Agent
     views: Views
     failover: Failover
+    dispatcher: Dispatcher | None = None
 
 
 def new_instance(rng: random.Random) -> str:
@@ -115,7 +117,12 @@ async def build(
     )
     views = _views(config, agent, local, others, metrics, tls, clock, failover=failover)
     agent.remote_queries.answering = Queries(views).answer_remote
-    return Parts(config, clock, tls, journal, others, local, agent, views, failover)
+    dispatcher = None
+    if (orders := open_orders(config, local.source)) is not None:
+        orders = orders if leadership is None else FencedStore(orders, leadership)
+        dispatcher = Dispatcher(local.imports.router, orders, clock)
+        views.health.reporters.append(dispatcher.problems)
+    return Parts(config, clock, tls, journal, others, local, agent, views, failover, dispatcher)
 
 
 async def unless(stop: asyncio.Event, building: Awaitable[Parts]) -> Parts | None:

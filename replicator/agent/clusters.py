@@ -105,6 +105,14 @@ def open_checkpoint(config: Config, source: Cluster) -> Store | None:
     return cast("KubernetesCluster", source).config_map(config.lease.namespace, name)
 
 
+def open_orders(config: Config, source: Cluster) -> Store | None:
+    """Return the ConfigMap that node agents read; None if there are no node agents."""
+    name = config.target.node_agents
+    if name is None or config.target.mode != "mcs":
+        return None
+    return cast("KubernetesCluster", source).config_map(config.lease.namespace, name)
+
+
 def open_node_ports(config: Config, source: Cluster) -> Store | None:
     """Return the ConfigMap that remembers node ports; None if pod addresses are advertised."""
     if config.source.advertise == "pods":

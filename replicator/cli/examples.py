@@ -12,6 +12,7 @@ _ARGUMENTS = {
     ],
     "join": ["join prod --context east --context west=my-west-context"],
     "agent": ["agent --config prod/east/agent.yaml"],
+    "node-agent": ["node-agent --config-map replicator-connections"],
     "config check": ["config check prod/east/agent.yaml"],
     "config show": ["--context east config show"],
     "config schema": ["config schema > agent.schema.json"],

@@ -40,6 +40,7 @@ GROUPS = {
         "init": ("cli.init", "Generate a CA, certificates and configurations."),
         "join": ("cli.join", "Store the certificates from init as Kubernetes Secrets."),
         "agent": ("cli.agent", "Run a cluster's agent in the foreground."),
+        "node-agent": ("cli.node_agent", "Close moved connections on a node (run by the chart)."),
         "config": ("cli.agent", "Validate or show an agent's configuration."),
         "pki": ("cli.pki", "Create a CA, and issue or check certificates."),
     },
@@ -95,6 +96,7 @@ COMMANDS = {name: entry for group in GROUPS.values() for name, entry in group.it
 _AGENT_COMMANDS = frozenset(COMMANDS) - {
     *("demo", "agent", "init", "join", "pki", "encode", "plan", "simulate", "chaos"),
     "prepare-rollback",
+    "node-agent",
 }
 """The commands that may contact an agent."""
 _NAME = "replicator"

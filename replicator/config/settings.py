@@ -189,6 +189,9 @@ class Target(Section):
     """Write the standby endpoints of global Services so that kube-proxy fails over to them by
     itself, even while no agent runs. Off unless set; `replicator init` sets it. While it is unset,
     `doctor` suggests it."""
+    node_agents: Name | None = None
+    """The ConfigMap in `lease.namespace` through which node agents learn which connections to
+    close, in mode `mcs`. The chart sets it if `nodeAgent.enabled` is true."""
 
     @property
     def form(self) -> str | None:

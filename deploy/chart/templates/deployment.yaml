@@ -53,6 +53,9 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - name: REPLICATOR_LEASE_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            {{- if (.Values.nodeAgent).enabled }}
+            - {name: REPLICATOR_TARGET_NODE_AGENTS, value: {{ $name }}-connections}
+            {{- end }}
             - {name: TMPDIR, value: /var/lib/replicator}
           ports:
             - {name: peers, containerPort: 7443}

@@ -1,0 +1,39 @@
+"""Reads the addresses and ports at which kube-proxy accepts a Service's connections."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from clusters.model import Frontend, Manifest
+
+
+def frontends_of(manifest: Manifest) -> tuple[Frontend, ...]:
+    """Return the cluster IPs, load balancer IPs and node ports that can reach remote endpoints.
+
+    ``externalIPs`` are left out, because a tenant can set them to another Service's address.
+    """
+    spec = _mapping(manifest.get("spec"))
+    external = spec.get("externalTrafficPolicy") != "Local"
+    addresses = []
+    if spec.get("internalTrafficPolicy") != "Local":
+        addresses += _list(spec.get("clusterIPs")) or [spec.get("clusterIP")]
+    if external:
+        balancer = _mapping(_mapping(manifest.get("status")).get("loadBalancer"))
+        addresses += [_mapping(one).get("ip") for one in _list(balancer.get("ingress"))]
+    addresses = [one for one in addresses if isinstance(one, str) and one not in {"", "None"}]
+    found = []
+    for port in map(_mapping, _list(spec.get("ports"))):
+        name, protocol = str(port.get("name") or ""), str(port.get("protocol") or "TCP")
+        if isinstance(port.get("port"), int):
+            found += [Frontend(name, protocol, one, port["port"]) for one in addresses]
+        if external and isinstance(port.get("nodePort"), int):
+            found.append(Frontend(name, protocol, "", port["nodePort"]))
+    return tuple(found)
+
+
+def _mapping(value: object) -> Manifest:
+    return value if isinstance(value, dict) else {}
+
+
+def _list(value: object) -> list[Any]:
+    return value if isinstance(value, list) else []

@@ -1,0 +1,1 @@
+"""Turns routes into orders for the node agents, which close open connections."""

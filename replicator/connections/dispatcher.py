@@ -1,0 +1,118 @@
+"""Keeps the node agents' ConfigMap in step with the routes."""
+
+from __future__ import annotations
+
+import gzip
+from collections.abc import Awaitable, Callable, Collection, Mapping
+from math import inf
+
+import orjson
+import structlog
+from pydantic import TypeAdapter
+
+from clusters.clock import Clock, give_way
+from clusters.errors import ClusterError
+from clusters.model import ServiceKey
+from replicator.checkpoint.keeper import Store
+from replicator.connections.ledger import Ledger, Timers
+from replicator.controllers.router import Router
+from replicator.node_agent import orders
+from replicator.node_agent.orders import Document, Order
+
+TIMERS_KEY = "timers-1.json.gz"
+"""The entry with the running delays, which only the next leader reads."""
+_POLL_SECONDS, _RETRY_SECONDS = 0.1, 1.0
+_RENEW_SECONDS = orders.VALID_SECONDS / 3
+_BATCH = 32
+_MAX_TIMER_BYTES = 256 << 10
+_log = structlog.get_logger()
+
+
+class Dispatcher:
+    """Writes the orders of the leading agent."""
+
+    def __init__(self, router: Router, store: Store, clock: Clock) -> None:
+        self._router, self._store, self._clock = router, store, clock
+        self._changed: set[ServiceKey] = set()
+        self._written: tuple[list[Order], Timers] | None = None
+        self._written_at = -inf
+        self._failing: ClusterError | None = None
+        self._left_out = 0
+        self._ledger: Ledger | None = None
+        router.subscribe(self._note)
+
+    def _note(self, keys: Collection[ServiceKey]) -> None:
+        self._changed.update(keys)
+
+    async def run(self, restored: Callable[[], Awaitable[None]]) -> None:
+        """Run until cancelled, once the previous leader's verdicts are ``restored``."""
+        await restored()
+        while True:
+            if self._router.loaded:
+                await self.step()
+            await self._clock.sleep(_RETRY_SECONDS if self._failing else _POLL_SECONDS)
+
+    async def step(self) -> None:
+        """Review the services that changed, and write the orders if needed."""
+        try:
+            if self._ledger is None:
+                self._ledger = Ledger(self._router, _timers_of(await self._store.read()))
+                self._note(self._router.services())
+            changed, self._changed = self._changed, set()
+            for number, key in enumerate(sorted(changed), 1):
+                self._ledger.review(key, self._clock.monotonic(), self._clock.wall_ns())
+                if number % _BATCH == 0:
+                    await give_way()
+            await self._write(self._ledger)
+        except ClusterError as error:
+            if self._failing is None:
+                _log.warning("closing_orders_failing", why=str(error))
+            self._failing, self._written = error, None
+        else:
+            self._failing = None
+
+    async def _write(self, ledger: Ledger) -> None:
+        now, wall_ns = self._clock.monotonic(), self._clock.wall_ns()
+        due, timers = ledger.due(wall_ns), ledger.timers(wall_ns)
+        expiring = due and now - self._written_at >= _RENEW_SECONDS
+        if (due, timers) == self._written and not expiring:
+            return
+        fitting, size = [], 0
+        for order in due:
+            size += len(orders.row_of(order))
+            if size < orders.MAX_BYTES:
+                fitting.append(order)
+        self._left_out = len(due) - len(fitting)
+        saved = gzip.compress(orjson.dumps(timers), mtime=0)
+        entries = {
+            orders.KEY: orders.encode(Document(wall_ns, tuple(fitting))),
+            TIMERS_KEY: saved if len(saved) < _MAX_TIMER_BYTES else b"",
+        }
+        self._written = None
+        if await self._store.write(entries):
+            self._written, self._written_at = (due, timers), now
+        else:
+            await self._store.read()
+
+    def problems(self) -> list[dict[str, str]]:
+        """Report orders that do not reach the node agents."""
+        if self._failing is not None:
+            why, cure = self._failing.message, self._failing.cure
+        elif self._left_out:
+            why = f"{self._left_out} orders exceed the size limit"
+            cure = "restart the clients that keep failing"
+        else:
+            return []
+        message = f"open connections are not closed: ConfigMap {self._store.name}: {why}"
+        return [{"code": "closing_orders_failing", "message": message, "cure": cure}]
+
+
+def _timers_of(entries: Mapping[str, bytes]) -> Timers:
+    """Parse the previous leader's timers. Without them the delays restart, which is safe."""
+    if not entries.get(TIMERS_KEY):
+        return {}
+    try:
+        return TypeAdapter(Timers).validate_json(orders.expand(entries[TIMERS_KEY]))
+    except ValueError as error:
+        _log.warning("closing_delays_restart", why=str(error)[:200])
+        return {}

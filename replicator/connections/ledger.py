@@ -1,0 +1,155 @@
+"""Tracks since when each backend could be closed, and derives the orders that are due."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+
+from clusters.model import Frontend, ServiceKey
+from clusters.names import derived_name
+from clusters.reading.frontends import frontends_of
+from replicator.controllers.own_slices import ready_addresses
+from replicator.controllers.route_inputs import moves_local_clients
+from replicator.controllers.router import Router
+from replicator.controllers.service_view import ServiceView
+from replicator.node_agent.orders import Order, Target
+from replicator.probing.ports import probed_numbers
+from replicator.routing.closing import Backend, Closing, Stay, usable_backends, verdicts
+from replicator.routing.decide import route
+from replicator.routing.model import Output
+
+ORDER_NS = 300 * 10**9
+"""An order lasts this long, for node agents that restart and for a kube-proxy that lags."""
+Timers = dict[str, dict[str, int]]
+"""By ``NAMESPACE/SERVICE`` and backend: since when its connections could be closed (Unix ns)."""
+
+
+@dataclass(slots=True)
+class _State:
+    """A Service that has backends to close."""
+
+    used: set[Backend]
+    """The backends that may have connections. A pod that starts on standby has none."""
+    since: dict[Backend, int] = field(default_factory=dict)
+    orders: list[tuple[int, Order]] = field(default_factory=list)
+    """Each with the time at which it is due."""
+
+
+class Ledger:
+    """The closings of one cluster."""
+
+    def __init__(self, router: Router, restored: Timers) -> None:
+        """``restored`` are the :meth:`timers` of the previous leader."""
+        self._router = router
+        self._restored = restored
+        self._states: dict[ServiceKey, dict[str, _State]] = {}
+
+    def review(self, key: ServiceKey, now: float, wall_ns: int) -> None:
+        """Decide again for one service, from its route and its written slices."""
+        view, before = self._router.read(key), self._states.pop(key, {})
+        for output, service, frontends in _proxied(view):
+            restored = self._restored.pop(f"{key.namespace}/{service}", {})
+            decided = self._verdicts(view, output, now)
+            closings = {b: one for b, one in decided.items() if isinstance(one[1], Closing)}
+            if not closings:
+                continue
+            state = before.get(service) or _State(set(decided))
+            self._states.setdefault(key, {})[service] = state
+            state.used &= decided.keys()
+            state.used.update(b for b, (_, verdict) in decided.items() if verdict is Stay.IN_USE)
+            state.since = {
+                one: state.since.get(one) or min(restored.get(_name(one), wall_ns), wall_ns)
+                for one in closings.keys() & state.used
+            }
+            self._order(view, service, state, closings, frontends, wall_ns)
+
+    def _verdicts(
+        self, view: ServiceView, output: Output, now: float
+    ) -> dict[Backend, tuple[str, Closing | Stay]]:
+        """Return each backend's cluster and verdict, as far as the route is written."""
+        router = self._router
+        inputs, _ = router.inputs.of(view, output)
+        result = route(inputs, router.summaries.get(view.key, {}).get(output), now)
+        written = set[str]().union(*(ready_addresses(s.manifest) for s in view.slices_of(output)))
+        if not moves_local_clients(view, output):
+            written.update(one.address for one in view.local.endpoints if one.ready)
+        usable = {one for one in usable_backends(inputs, result) if one.address in written}
+        found: dict[Backend, tuple[str, Closing | Stay]] = {}
+        for cluster, decided in verdicts(inputs, result, usable).items():
+            for backend, verdict in decided.items():
+                found[backend] = cluster, Stay.IN_USE if backend.address in written else verdict
+        return found
+
+    def _order(
+        self,
+        view: ServiceView,
+        service: str,
+        state: _State,
+        closings: dict[Backend, tuple[str, Closing | Stay]],
+        frontends: tuple[Frontend, ...],
+        wall_ns: int,
+    ) -> None:
+        clusters = {cluster for cluster, _ in closings.values()}
+        probed = {name for name in clusters if not self._router.opts_out_of_probes(view, name)}
+        groups: dict[tuple[Target, float], set[str]] = {}
+        for backend, since in state.since.items():
+            (cluster, closing), port = closings[backend], backend.port
+            if isinstance(closing, Closing):
+                target = Target(
+                    namespace=view.key.namespace,
+                    service=service,
+                    cluster=cluster,
+                    port_name=port.name,
+                    protocol=port.protocol,
+                    port=port.port or 0,
+                    outage=closing.outage,
+                    probe=cluster in probed and bool(probed_numbers((port,))),
+                    since_ns=since,
+                )
+                groups.setdefault((target, closing.after), set()).add(backend.address)
+        former, state.orders = {order.target: due for due, order in state.orders}, []
+        for (target, after), addresses in groups.items():
+            # A changed cause or delay can be due in the past, and must still get its full time.
+            earliest = min(former.get(target, wall_ns), wall_ns)
+            due = max(target.since_ns + int(after * 1e9), earliest)
+            port_key = target.port_name, target.protocol
+            own = tuple((f.address, f.port) for f in frontends if (f.name, f.protocol) == port_key)
+            if own:
+                state.orders.append((due, Order(target, own, frozenset(addresses))))
+
+    def due(self, wall_ns: int) -> list[Order]:
+        """Return the orders that node agents should have now, those for outages first."""
+        found = [
+            order
+            for states in self._states.values()
+            for state in states.values()
+            for due, order in state.orders
+            if due <= wall_ns < due + ORDER_NS
+        ]
+        return sorted(found, key=lambda order: (not order.target.outage, order.target))
+
+    def timers(self, wall_ns: int) -> Timers:
+        """Return the delays that are still running, for the next leader."""
+        found: Timers = {}
+        for key, states in self._states.items():
+            for service, state in states.items():
+                waiting = {order.target.since_ns for due, order in state.orders if due > wall_ns}
+                if waiting:
+                    found[f"{key.namespace}/{service}"] = {
+                        _name(one): since for one, since in state.since.items() if since in waiting
+                    }
+        return found
+
+
+def _name(backend: Backend) -> str:
+    return " ".join(map(str, backend.socket))
+
+
+def _proxied(view: ServiceView) -> Iterator[tuple[Output, str, tuple[Frontend, ...]]]:
+    """Yield each output that kube-proxy implements, with its Service's name and frontends."""
+    if Output.GLOBAL in view.outputs and view.local.joined and view.local.joined.frontends:
+        yield Output.GLOBAL, view.key.name, view.local.joined.frontends
+    for manifest in view.owned if Output.IMPORT in view.outputs else ():
+        name = manifest["metadata"]["name"]
+        if manifest["kind"] == "Service" and name == derived_name(view.key):
+            yield Output.IMPORT, name, frontends_of(manifest)

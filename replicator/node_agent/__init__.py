@@ -1,0 +1,1 @@
+"""The node agent, which closes the connections that the agent of its cluster names."""

@@ -1,0 +1,104 @@
+"""The node agent's reads from the API server: one ConfigMap, and slices on demand."""
+
+from __future__ import annotations
+
+import asyncio
+from base64 import b64decode
+from collections.abc import Callable
+from dataclasses import replace
+from random import Random
+
+import structlog
+
+from clusters.clock import Clock
+from clusters.kubernetes.back_off import BackOff
+from clusters.kubernetes.client import ApiSession
+from clusters.kubernetes.list_steps import Listing, ListPage, OpenWatch, Wait
+from clusters.kubernetes.list_watch import ListWatch
+from clusters.kubernetes.objects import ENDPOINT_SLICES, Resource, WatchSettings, object_path
+from clusters.kubernetes.reflector import Reflector
+from clusters.kubernetes.watch_decoder import ObjectEvent, Op
+from clusters.model import Manifest
+from clusters.names import LABEL_PROXIED
+from replicator.node_agent.flows import Socket
+from replicator.node_agent.orders import KEY, Document, Target, decode
+
+_CONFIG_MAPS = Resource("configmaps", "ConfigMap", "", ("v1",))
+_SETTINGS = WatchSettings(back_off_max=10.0)
+_MAX_RESPONSE_BYTES = 16 << 20
+_log = structlog.get_logger()
+
+
+class _OneObject(ListWatch):
+    """Lists and watches a single ConfigMap."""
+
+    def __init__(self, namespace: str, name: str, rng: Random) -> None:
+        super().__init__(_CONFIG_MAPS, settings=_SETTINGS, server=BackOff(_SETTINGS, rng), rng=rng)
+        self._path = object_path(_CONFIG_MAPS, namespace)
+        self._selector = {"fieldSelector": f"metadata.name={name}"}
+
+    def step(self, now: float) -> Wait | ListPage | OpenWatch:
+        step = super().step(now)
+        if isinstance(step, Wait):
+            return step
+        return replace(step, path=self._path, query=step.query | self._selector)
+
+
+class OrderWatch:
+    """Passes on the agent's orders, and none while the watch fails."""
+
+    def __init__(
+        self, namespace: str, name: str, update: Callable[[Document], None], clock: Clock
+    ) -> None:
+        self._machine = _OneObject(namespace, name, Random())  # noqa: S311 - jitter
+        self._update, self._clock = update, clock
+
+    async def run(self, session: ApiSession) -> None:
+        """Watch until cancelled."""
+
+        async def confirm() -> None:
+            """A pod cannot move to another cluster."""
+
+        await Reflector(
+            self._machine,
+            clock=self._clock,
+            settings=_SETTINGS,
+            lists=asyncio.Lock(),
+            sink=self,
+            confirm=confirm,
+        ).run(session)
+
+    async def listed(self, resource: Resource, listing: Listing) -> bool:  # noqa: ARG002 - Sink
+        self._take(listing.items[0] if listing.items else {})
+        return False
+
+    def on_event(self, resource: Resource, event: ObjectEvent) -> None:  # noqa: ARG002 - Sink
+        self._take({} if event.op is Op.DELETED else event.manifest)
+
+    def progressed(self) -> None:
+        if self._machine.trouble(self._clock.monotonic()) is not None:
+            self._update(Document())  # The agent's next renewal restores the orders.
+
+    def _take(self, manifest: Manifest) -> None:
+        entry, document = (manifest.get("binaryData") or {}).get(KEY), Document()
+        try:
+            document = decode(b64decode(entry)) if entry else document
+        except ValueError as error:
+            _log.warning("orders_unreadable", why=str(error))
+        self._update(document)
+
+
+async def ready_endpoints(session: ApiSession, target: Target) -> set[Socket]:
+    """Read the endpoints to which kube-proxy sends new connections for a target's port."""
+    path = object_path(ENDPOINT_SLICES, target.namespace)
+    query = {"labelSelector": f"{LABEL_PROXIED}={target.service}"}
+    listed = await session.call("GET", path, query=query, limit=_MAX_RESPONSE_BYTES)
+    return {
+        (endpoint["addresses"][0], port["port"])
+        for one in listed.get("items") or ()
+        for port in one.get("ports") or ()
+        if port.get("port") and port.get("protocol", "TCP") == target.protocol
+        if (port.get("name") or "") == target.port_name
+        for endpoint in one.get("endpoints") or ()
+        if (endpoint.get("conditions") or {}).get("ready") is not False
+    }

@@ -1,0 +1,100 @@
+"""Parses conntrack entries, and builds the rules and packets that reset their connections."""
+
+from __future__ import annotations
+
+import re
+import socket
+import struct
+from collections.abc import Iterable
+from ipaddress import ip_address
+from typing import NamedTuple
+
+TABLE = "inet replicator"
+RULE_SECONDS = 5
+"""The kernel removes a connection from the rules after this long."""
+_TUPLE = r"src=(\S+) dst=(\S+) sport=(\d+) dport=(\d+)"
+_ENTRY = re.compile(rf"(tcp|udp) +\d+ +\d+ +(?:(ESTABLISHED|SYN_SENT) )?{_TUPLE}.*? {_TUPLE}")
+_SYN, _ACK = 0x02, 0x10
+_IPV4, _TTL, _TCP_BYTES = 4, 64, 20
+_KEY = (
+    "ct original {0} saddr . ct original proto-src . ct original {0} daddr"
+    " . ct original proto-dst . ct reply {0} saddr"
+)
+_SET = "type {0} . inet_service . {0} . inet_service . {0}; flags timeout;"
+_RULES = f"""
+add table {TABLE}
+add set {TABLE} v4 {{ {_SET.format("ipv4_addr")} }}
+add set {TABLE} v6 {{ {_SET.format("ipv6_addr")} }}
+add chain {TABLE} closing
+add chain {TABLE} pre {{ type filter hook prerouting priority -150; }}
+add chain {TABLE} out {{ type filter hook output priority -150; }}
+add chain {TABLE} prompt {{ type filter hook output priority raw; }}
+flush table {TABLE}
+add rule {TABLE} closing tcp flags & (syn|rst) == 0 {_KEY.format("ip")} @v4 reject with tcp reset
+add rule {TABLE} closing tcp flags & (syn|rst) == 0 {_KEY.format("ip6")} @v6 reject with tcp reset
+add rule {TABLE} pre jump closing
+add rule {TABLE} out jump closing
+add rule {TABLE} prompt tcp flags == syn tcp window 0 tcp sequence 1 notrack
+"""
+"""A tracked prompt to the server could replace the connection's conntrack entry."""
+REMOVE_RULES = f"add table {TABLE}\ndelete table {TABLE}\n"
+
+Socket = tuple[str, int]
+
+
+class Flow(NamedTuple):
+    """A connection whose destination kube-proxy translated from ``frontend`` to ``backend``."""
+
+    protocol: str
+    client: Socket
+    frontend: Socket
+    backend: Socket
+    source: Socket
+    """The client as the backend sees it, after masquerading."""
+    established: bool
+    """False for UDP and for a TCP connection that still waits for its handshake."""
+
+
+def parse(line: str) -> Flow | None:
+    """Parse a line of ``conntrack --dump``; None unless it is an open, translated connection."""
+    match = _ENTRY.match(line)
+    if match is None or (match[1] == "tcp" and not match[2]):
+        return None
+    client, frontend = (match[3], int(match[5])), (match[4], int(match[6]))
+    backend, source = (match[7], int(match[9])), (match[8], int(match[10]))
+    if frontend == backend:
+        return None
+    return Flow(match[1].upper(), client, frontend, backend, source, match[2] == "ESTABLISHED")
+
+
+def rules(flows: Iterable[Flow]) -> str:
+    """Return the nft script that answers each packet of these connections with a reset."""
+    lines = [_RULES]
+    for flow in flows:
+        key = " . ".join(map(str, (*flow.client, *flow.frontend, flow.backend[0])))
+        name = "v6" if ":" in flow.client[0] else "v4"
+        lines.append(f"add element {TABLE} {name} {{ {key} timeout {RULE_SECONDS}s }}\n")
+    return "".join(lines)
+
+
+def prompts(flow: Flow) -> list[tuple[str, bytes]]:
+    """Return the destinations and IP packets that make both ends of an idle connection send.
+
+    TCP answers an unexpected SYN with an ACK, which the rules then reset.
+    """
+    return [
+        (flow.source[0], _packet(flow.backend, flow.source, _SYN | _ACK)),
+        (flow.backend[0], _packet(flow.source, flow.backend, _SYN)),
+    ]
+
+
+def _packet(sender: Socket, receiver: Socket, flags: int) -> bytes:
+    source, destination = ip_address(sender[0]), ip_address(receiver[0])
+    addresses, tcp = source.packed + destination.packed, socket.IPPROTO_TCP
+    start = struct.pack("!HHIIBBH", sender[1], receiver[1], 1, 0, 5 << 4, flags, 0)
+    summed = addresses + struct.pack("!HH", tcp, _TCP_BYTES) + start
+    checksum = 0xFFFF - int.from_bytes(summed) % 0xFFFF
+    segment = start + struct.pack("!HH", checksum, 0)
+    if source.version == _IPV4:  # The kernel fills in the length and the header's checksum.
+        return struct.pack("!BBHHHBBH", 0x45, 0, 0, 0, 0, _TTL, tcp, 0) + addresses + segment
+    return struct.pack("!IHBB", 6 << 28, _TCP_BYTES, tcp, _TTL) + addresses + segment
