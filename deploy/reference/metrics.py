@@ -6,6 +6,7 @@ import yaml
 
 from deploy.reference.markdown import ROOT, code, table
 from replicator.metrics import Declaration, Metrics
+from replicator.node_agent.metrics import NodeMetrics
 
 
 def _row(metric: Declaration, alerts: dict[str, str]) -> tuple[str, str, str]:
@@ -27,7 +28,7 @@ def tables() -> str:
     rules = yaml.safe_load((ROOT / "deploy/chart/files/alerts.yaml").read_text("utf-8"))
     alerts = {rule["alert"]: rule["expr"] for group in rules["groups"] for rule in group["rules"]}
     kinds: dict[str, list[tuple[str, str, str]]] = {}
-    for metric in Metrics("local").declarations:
+    for metric in (*Metrics("local").declarations, *NodeMetrics().declarations):
         kinds.setdefault(type(metric.metric).__name__, []).append(_row(metric, alerts))
     headings = "Metric", "Labels", "Description"
     return "\n".join(f"## {kind}s\n\n{table(headings, kinds[kind])}" for kind in sorted(kinds))

@@ -50,6 +50,11 @@ from replicator.origins.decisions import (
     subject_of,
 )
 
+_OPEN_CONNECTIONS = (
+    "a drain moves new connections; open ones stay, except in clusters with node agents and "
+    "with a closing delay"
+)
+
 ClusterArgument = Annotated[
     str,
     typer.Argument(metavar="CLUSTER", help="Cluster name.", autocompletion=known_clusters),
@@ -197,6 +202,10 @@ def drain(  # noqa: PLR0913 - the options of a command
     timeout: Annotated[
         str, typer.Option(metavar="DURATION", help="With --wait: exit 1 after this long.")
     ] = "5m",
+    close_connections_after: Annotated[
+        str | None,
+        typer.Option(metavar="DURATION", help="Have node agents close open connections then."),
+    ] = None,
 ) -> None:
     """Stop sending new connections from other clusters to a cluster.
 
@@ -207,6 +216,11 @@ def drain(  # noqa: PLR0913 - the options of a command
     subject_of(DRAIN, cluster, service)
     what = WhatIf(cluster, EVACUATE if evacuate else DRAIN, service or "", last)
     seconds = parse_seconds(timeout, "--timeout")
+    if close_connections_after is not None:
+        parse_seconds(close_connections_after, "--close-connections-after")
+        if wait:
+            message = "--wait cannot confirm that connections were closed"
+            raise InputError(message, cure="omit --wait or --close-connections-after")
     if dry_run:
         report(agent, what, output)
         return
@@ -214,7 +228,15 @@ def drain(  # noqa: PLR0913 - the options of a command
     if evacuate:
         require_evacuation(agent, cluster)
     setting = DRAINED_LAST if last else DRAINED
-    outcome = submit(DRAIN, cluster, service, setting, options, evacuate=evacuate)
+    outcome = submit(
+        DRAIN,
+        cluster,
+        service,
+        setting,
+        options,
+        evacuate=evacuate,
+        close_after=close_connections_after,
+    )
     result = outcome.response
     if wait:
         result |= wait_for(agent, result, seconds)
@@ -222,6 +244,7 @@ def drain(  # noqa: PLR0913 - the options of a command
         for one in result["unconfirmed"]:
             result["notes"].append(f"could not confirm {one['cluster']}: {one['reason']}")
     complete = _check_moves(result, agent, what) and not result.get("timed_out")
+    result["notes"].append(_OPEN_CONNECTIONS)
     partly = "" if complete else "only partly "
     _show(outcome, f"{cluster} is {partly}{'evacuated' if evacuate else 'drained'}", options)
     if wait and result["timed_out"]:

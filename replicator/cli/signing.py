@@ -17,6 +17,7 @@ from replicator.console.suggestions import suggesting_services
 from replicator.errors import InputError, PkiError, ProtocolError, RefusedError
 from replicator.formats import Json
 from replicator.origins.decisions import (
+    CLOSE,
     EVACUATE,
     EVACUATED,
     FORGOTTEN,
@@ -154,8 +155,9 @@ def submit(
     options: Options,
     *,
     evacuate: bool = False,
+    close_after: str | None = None,
 ) -> DecisionOutcome:
-    """Sign a decision and submit it to the agent."""
+    """Sign a decision and submit it to the agent. The keyword arguments extend a drain."""
     subject = subject_of(kind, cluster, service)
     if len(options.reason) > MOST_REASON:
         message = f"the reason is longer than {MOST_REASON} characters"
@@ -174,18 +176,32 @@ def submit(
     rows += [row for row in client.items("history") if not row["chain"]]  # unsigned ones
     wanted = outdoing(wanted, last)
     with suggesting_services(client, service):
+        if close_after is not None:
+            _delay_closing(client, wanted, operator, close_after)
         if evacuate:
-            _evacuate(client, wanted, operator)
+            _extend(client, wanted, operator, EVACUATE, EVACUATED)
         response = client.decide(described(wanted.signed(operator.signer)))
     return DecisionOutcome(
         response, [row for row in rows if row["cluster"] == cluster and row["in_force"]]
     )
 
 
-def _evacuate(client: AgentClient, drain: Decision, operator: _Operator) -> None:
-    """Submit an evacuation ahead of its drain, so that renewing both leaves no gap."""
-    wanted = replace(drain, kind=EVACUATE, setting=EVACUATED)
-    rows = (r for r in client.items("history") if r["kind"] == EVACUATE and not r["replaced"])
+def _delay_closing(client: AgentClient, drain: Decision, operator: _Operator, delay: str) -> None:
+    try:
+        _extend(client, drain, operator, CLOSE, delay)
+    except InputError as error:
+        if "not a valid decision" not in error.message:
+            raise
+        cure = "upgrade it, use another cluster's agent, or omit --close-connections-after"
+        raise InputError("this agent is too old to accept a closing delay", cure=cure) from error
+
+
+def _extend(
+    client: AgentClient, drain: Decision, operator: _Operator, kind: str, setting: str
+) -> None:
+    """Submit an extension ahead of its drain, so that renewing both leaves no gap."""
+    wanted = replace(drain, kind=kind, setting=setting)
+    rows = (r for r in client.items("history") if r["kind"] == kind and not r["replaced"])
     last = _verified({one.topic: one for one in map(parse, rows)}.get(wanted.topic), operator)
     wanted = replace(outdoing(wanted, last), epoch=drain.order)
     client.decide(described(wanted.signed(operator.signer)))

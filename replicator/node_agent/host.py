@@ -65,10 +65,8 @@ class Host:
         """Return the wanted open connections, without holding the whole table in memory."""
         process = await _start("conntrack", "--dump", "--dst-nat")
         assert process.stdout is not None  # noqa: S101 - it is a pipe
-        found = []
-        async for line in process.stdout:
-            if (flow := parse(line.decode())) is not None and wanted(flow):
-                found.append(flow)
+        parsed = (parse(line.decode()) async for line in process.stdout)
+        found = [flow async for flow in parsed if flow is not None and wanted(flow)]
         await _finish(process, "conntrack")
         return found
 
