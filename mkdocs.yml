@@ -49,6 +49,7 @@ nav:
       - guides/internet-clients.md
       - guides/xds.md
       - guides/envoy-prometheus.md
+      - guides/open-connections.md
       - guides/networks.md
       - guides/certificates.md
       - guides/add-remove-cluster.md

@@ -1,0 +1,137 @@
+"""The orders that an agent writes for its node agents, from real routing and planning."""
+
+import pytest
+
+from clusters.errors import ClusterError
+from clusters.model import Frontend
+from clusters.reading.frontends import frontends_of
+from replicator.connections.dispatcher import TIMERS_KEY, Dispatcher
+from replicator.node_agent import orders
+from replicator.origins.decisions import Subject
+from tests.clusters.makers import CART
+from tests.support.routing_harness import RoutingHarness
+
+WEST = {"10.2.0.1", "10.2.0.2"}
+DRAIN = "drain", Subject("west"), "drained"
+
+
+class Region(RoutingHarness):
+    """East with a dispatcher. It is also the dispatcher's store."""
+
+    name = "replicator-system/replicator-connections"
+
+    def __init__(self, **values):
+        super().__init__()
+        self.entries, self.error, self.writes = {}, None, 0
+        self.service({"clusterIP": "10.96.0.5"}, affinity="none", **values)
+        self.pods(1)
+        self.elect()
+
+    def elect(self):
+        self.dispatcher = Dispatcher(self.router, self, self.clock)
+
+    async def read(self):
+        return self.entries
+
+    async def write(self, entries):
+        if self.error:
+            raise self.error
+        self.entries, self.writes = dict(entries), self.writes + 1
+        return True
+
+    async def closed(self, seconds=0.0, *, settle=True):
+        if settle:
+            self.settle(seconds)
+        self.router.touch((CART,))
+        await self.dispatcher.step()
+        self.document = orders.decode(self.entries[orders.KEY])
+        return {address for order in self.document.orders for address in order.addresses}
+
+
+async def test_an_outage_is_ordered_only_once_its_failover_is_written():
+    east = Region()
+    assert await east.closed() == set()
+    east.set_unreachable("west")
+    assert await east.closed(settle=False) == set()
+    assert await east.closed() == WEST
+    [order] = east.document.orders
+    assert (order.frontends, order.target.outage) == ((("10.96.0.5", 80),), True)
+
+
+async def test_orders_are_renewed_and_then_end_and_an_idle_agent_writes_nothing():
+    east = Region()
+    east.set_unreachable("west")
+    await east.closed()
+    assert await east.closed(20) == WEST
+    assert east.document.issued_ns == east.clock.wall_ns()
+    assert await east.closed(300) == set()
+    writes = east.writes
+    await east.closed(100)
+    assert east.writes == writes
+
+
+async def test_a_new_leader_neither_restarts_nor_shortens_a_delay():
+    east = Region(close_connections_after="30s")
+    east.decide(DRAIN)
+    await east.closed()
+    await east.closed(20)
+    east.elect()
+    assert await east.closed(9) == set()
+    assert await east.closed(1) == WEST
+
+
+async def test_corrupt_timers_restart_the_delay():
+    east = Region(close_connections_after="30s")
+    east.decide(DRAIN)
+    await east.closed()
+    east.entries[TIMERS_KEY] = b"junk"
+    east.elect()
+    assert await east.closed(30) == set()
+    assert await east.closed(30) == WEST
+
+
+async def test_an_endpoint_that_is_turned_on_again_starts_a_new_delay():
+    east = Region(close_connections_after="30s")
+    east.decide(DRAIN)
+    await east.closed()
+    east.decide()
+    await east.closed(20)
+    east.decide(DRAIN)
+    await east.closed()
+    assert await east.closed(29) == set()
+    assert await east.closed(1) == WEST
+
+
+async def test_the_delay_of_a_drain_closes_only_the_pods_that_had_traffic():
+    east = Region()
+    east.decide(DRAIN, ("close-connections", Subject("west"), "5s"))
+    assert await east.closed() == set()
+    east.publish(west=3)
+    await east.closed()
+    assert await east.closed(5) == WEST
+
+
+async def test_a_failing_write_is_reported_until_it_succeeds():
+    east = Region()
+    east.error = ClusterError("forbidden", cure="upgrade the chart")
+    await east.dispatcher.step()
+    assert [one["code"] for one in east.dispatcher.problems()] == ["closing_orders_failing"]
+    east.error = None
+    await east.closed()
+    assert east.dispatcher.problems() == []
+
+
+@pytest.mark.parametrize("data", [b"junk", orders.encode(orders.Document())[:-9]])
+def test_corrupt_orders_are_rejected(data):
+    with pytest.raises(ValueError, match="corrupt"):
+        orders.decode(data)
+
+
+def test_external_ips_are_no_frontends_because_a_tenant_chooses_them():
+    ports = [{"name": "http", "port": 80, "nodePort": 30080}]
+    spec = {"clusterIPs": ["10.96.0.5"], "externalIPs": ["10.96.0.6"], "ports": ports}
+    assert frontends_of({"spec": spec}) == (
+        Frontend("http", "TCP", "10.96.0.5", 80),
+        Frontend("http", "TCP", "", 30080),
+    )
+    assert frontends_of({"spec": {"clusterIP": "None", "ports": [{"port": 80}]}}) == ()
