@@ -22,9 +22,9 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from testbed.install import outages, partial_outages, workload, xds
+from testbed.install import node_agents, outages, partial_outages, workload, xds
 from testbed.install.clusters import NAMESPACE, Cluster, in_parallel
-from testbed.install.scenarios import restore
+from testbed.install.scenarios import restore, restore_all_zones
 from testbed.install.setups import SETUPS, kept_or_installed
 from testbed.install.traffic import sending
 from testbed.kube import build
@@ -50,11 +50,7 @@ def _run(clusters: Mapping[str, Cluster], scenario: Scenario, seconds: float) ->
     seconds = max(seconds, scenario.seconds)
     routes = workload.HEALTHY | {"local": {local.name}, xds.NAME: set(clusters)}
     routes |= partial_outages.HEALTHY
-    # This route shows that no cluster or zone is still out after an earlier run.
-    healthy = {"spread": {node.name for one in clusters.values() for node in one.nodes}}
-    local.wait_for_agents()
-    with sending(local, healthy) as traffic:
-        restore(traffic, healthy, local, within=4)
+    restore_all_zones(local, clusters.values())
     with sending(local, scenario.services, limit=seconds + 900) as traffic:
         traffic.settles({name: routes[name] for name in scenario.services})
         before = local.leadership()
@@ -89,10 +85,10 @@ def _starve(cluster: Cluster, rng: random.Random, longest_pause: float) -> None:
             time.sleep(rng.uniform(0.05, 1))
 
 
-def _stress(clusters: Mapping[str, Cluster], options: argparse.Namespace) -> dict[str, Any]:
+def stress(clusters: Mapping[str, Cluster], minutes: float, longest_pause: float) -> dict[str, Any]:
     """Lose packets throughout, while pods restart and the client's agent is starved in turn."""
     east, west, north = clusters.values()
-    rng, seconds = random.Random(0), 60 * options.stress_minutes
+    rng, seconds = random.Random(0), 60 * minutes
     zones = [node.name for node in north.nodes]
     changes: Counter[str] = Counter()
     with sending(east, workload.HEALTHY, limit=seconds + 900) as traffic:
@@ -112,15 +108,17 @@ def _stress(clusters: Mapping[str, Cluster], options: argparse.Namespace) -> dic
                 workload.wait_for_pods(cluster)
                 count_leader_changes()
                 outages.restart_agents(cluster)
+                if node_agents.enabled(cluster):
+                    node_agents.replace(cluster)
                 count_leader_changes(restarted=cluster)
-                _starve(east, rng, options.longest_pause)
+                _starve(east, rng, longest_pause)
                 count_leader_changes()
                 so_far = summarize(traffic.between(start, time.monotonic()), start, zones)
                 so_far["leader_changes"] = changes.total()
                 sys.stderr.write(f"stress: {so_far}\n")
                 if so_far["seconds"] >= seconds:
                     break
-    return so_far | {"longest_pause": options.longest_pause}
+    return so_far | {"longest_pause": longest_pause}
 
 
 def _measure(clusters: Mapping[str, Cluster], options: argparse.Namespace) -> dict[str, Any]:
@@ -132,8 +130,9 @@ def _measure(clusters: Mapping[str, Cluster], options: argparse.Namespace) -> di
             run = _run(clusters, SCENARIOS[name], options.seconds)
         runs[name].append(run)
         sys.stderr.write(f"{name} {repetition}: last failure at {run['last_failure']:.2f} s\n")
-    stressed = _STRESS in chosen and options.stress_minutes
-    return {"runs": runs, "stress": _stress(clusters, options) if stressed else None}
+    minutes = options.stress_minutes if _STRESS in chosen else 0
+    stressed = stress(clusters, minutes, options.longest_pause) if minutes else None
+    return {"runs": runs, "stress": stressed}
 
 
 async def _on_clusters(options: argparse.Namespace) -> dict[str, Any]:

@@ -31,6 +31,7 @@ def main() -> None:
     up = commands.add_parser("up", help="run the clusters until Ctrl-C or SIGTERM")
     up.add_argument("--setup", choices=SETUPS, default="routed", help="default: routed")
     update = commands.add_parser("roll", help="rebuild the image and reinstall the chart")
+    update.add_argument("--node-agents", action="store_true", help="enable them; default: off")
     for command in (up, update):
         command.add_argument("directory", type=Path, help="for credentials and logs")
         command.add_argument("--source", type=Path, default=ROOT, help="the checkout to install")
@@ -38,7 +39,7 @@ def main() -> None:
     folder, source = options.directory.absolute(), options.source.absolute()
     try:
         if options.command == "roll":
-            roll(folder, source)
+            roll(folder, source, with_node_agents=options.node_agents)
         elif folder.exists():
             parser.error(f"{folder} exists; remove it or name a new directory")
         else:

@@ -24,6 +24,9 @@ from testbed.waiting import wait_for
 ROOT = Path(__file__).parents[2]
 IMAGE = "registry.example/crdt-replicator"
 NAMESPACE = "replicator-system"
+AGENTS = "--selector=app.kubernetes.io/name=crdt-replicator"
+"""Selects the agents' pods in every release, and no node agent."""
+RESTRICTED = "pod-security.kubernetes.io/enforce=restricted"
 PORT = 30443
 READY = "300s"
 RECOVERY = 200.0
@@ -79,14 +82,14 @@ class Cluster:
 
     def agent_pods(self) -> dict[str, Any]:
         """Return the agents' Pod objects by ``pod/NAME``."""
-        pods = json.loads(self.agents("get", "pods", "--output=json"))["items"]
+        pods = json.loads(self.agents("get", "pods", AGENTS, "--output=json"))["items"]
         return {f"pod/{pod['metadata']['name']}": pod for pod in pods}
 
     def leadership(self) -> Leadership:
         """Read the Lease and the agents' restart counts."""
-        [lease] = json.loads(self.agents("get", "leases", "--output=json"))["items"]
+        lease = json.loads(self.agents("get", f"lease/replicator-{self.name}", "--output=json"))
         counts = "--output=jsonpath={.items[*].status.containerStatuses[*].restartCount}"
-        restarts = sum(map(int, self.agents("get", "pods", counts).split()))
+        restarts = sum(map(int, self.agents("get", "pods", AGENTS, counts).split()))
         spec = lease["spec"]
         return Leadership(spec.get("holderIdentity", ""), spec.get("leaseTransitions", 0), restarts)
 
@@ -158,10 +161,10 @@ class Cluster:
                     return int(pids[0])
         raise ProcessLookupError(f"{pod} in {self.name} has no running container")
 
-    def load_image(self, archive: Path) -> None:
-        """Import an image into the running nodes."""
+    def load_image(self, archive: Path, *nodes: Addresses) -> None:
+        """Import an image into these running nodes, or else into all."""
         ctr = programs.ensure().containerd / "ctr"
-        for node in self.nodes:
+        for node in nodes or self.nodes:
             kubelet = _pid("kubelet", f"--hostname-override={node.name}")
             enter = "nsenter", "--mount", "--pid", f"--target={kubelet}"
             self.run(*enter, str(ctr), "--namespace=k8s.io", "images", "import", str(archive))

@@ -14,7 +14,7 @@ from testbed.nodes.topology import Addresses
 from testbed.waiting import wait_for
 
 from . import workload
-from .clusters import NAMESPACE, PORT, READY, Cluster, in_parallel
+from .clusters import AGENTS, NAMESPACE, PORT, READY, Cluster, in_parallel
 from .workload import SCOPE, WEB
 
 FORCE = "--grace-period=0", "--force"
@@ -177,7 +177,7 @@ def agents_down(cluster: Cluster, *, abruptly: bool = False) -> Iterator[None]:
         os.kill(cluster.pod_pid(NAMESPACE, cluster.leader()), signal.SIGSTOP)
     cluster.agents("scale", "deployment", "replicator", "--replicas=0")
     try:
-        cluster.agents("delete", "pods", "--all", "--grace-period=1")
+        cluster.agents("delete", "pods", AGENTS, "--grace-period=1")
         yield
     finally:
         cluster.agents("scale", "deployment", "replicator", "--replicas=2")
@@ -188,7 +188,7 @@ def replace_agents(*clusters: Cluster) -> None:
     """Replace all agent pods, so that no new agent can learn anything from an old one."""
     scale = "scale", "deployment", "replicator"
     in_parallel(lambda one: one.agents(*scale, "--replicas=0"), clusters)
-    in_parallel(lambda one: one.agents("delete", "pods", "--all", "--grace-period=1"), clusters)
+    in_parallel(lambda one: one.agents("delete", "pods", AGENTS, "--grace-period=1"), clusters)
     in_parallel(lambda one: one.agents(*scale, "--replicas=2"), clusters)
     in_parallel(Cluster.wait_for_agents, clusters)
 
@@ -203,7 +203,8 @@ def restart_agents(cluster: Cluster) -> None:
 
 def delete_checkpoint(cluster: Cluster) -> None:
     """Delete the ConfigMaps that agents wrote; the agents must be down."""
-    others = "metadata.name!=replicator,metadata.name!=kube-root-ca.crt"
+    kept = "replicator", "replicator-connections", "kube-root-ca.crt"
+    others = ",".join(f"metadata.name!={name}" for name in kept)
     cluster.agents("delete", "configmaps", f"--field-selector={others}")
 
 

@@ -7,14 +7,14 @@ it after the block.
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 
 from testbed.nodes import faults
 
 from . import outages, workload
 from .clusters import NAMESPACE, RECOVERY, Cluster
-from .traffic import Routes, Traffic
+from .traffic import Routes, Traffic, sending
 from .workload import SCOPE, WEB
 
 WEBHOOK_LEAD = 20
@@ -30,6 +30,14 @@ def restore(traffic: Traffic, healthy: Routes, local: Cluster, within: float = 2
     except AssertionError:
         outages.forget_probe_results(local)
         traffic.settles(healthy, within=RECOVERY)
+
+
+def restore_all_zones(local: Cluster, clusters: Iterable[Cluster]) -> None:
+    """Make sure that no cluster or zone is still out of use after an earlier outage."""
+    healthy = {"spread": {node.name for one in clusters for node in one.nodes}}
+    local.wait_for_agents()
+    with sending(local, healthy) as traffic:
+        restore(traffic, healthy, local, within=4)
 
 
 @contextmanager

@@ -24,11 +24,10 @@ from testbed.nodes.clusters import clusters_with_nodes
 from testbed.nodes.programs import run
 from testbed.nodes.topology import Topology
 
-from . import outages, xds
-from .clusters import NAMESPACE, PORT, ROOT, Cluster, image_archive, in_parallel
+from . import node_agents, outages, xds
+from .clusters import NAMESPACE, PORT, RESTRICTED, ROOT, Cluster, image_archive, in_parallel
 
 CLUSTERS = ("east", "west", "north", "south")
-RESTRICTED = "pod-security.kubernetes.io/enforce=restricted"
 KEPT = "REPLICATOR_TESTBED"
 """The variable that names the directory of ``python -m testbed.install up``."""
 _STATE = "installed.json"
@@ -45,13 +44,14 @@ class Setup:
 
 
 _THREE = Topology(3, two_nodes=(1, 3), iptables=(2,))
+_SHARED = replace(_THREE, shared_cidr=True, bridged=(1,))
 _NODES = ("--advertise=nodes",)
 SETUPS = {
     name: Setup(topology, init_options, (xds.HELM_OPTION,))
     for name, topology, init_options in (
-        ("routed", _THREE, ()),
-        ("shared-cidr", replace(_THREE, shared_cidr=True), _NODES),
-        ("shared-cidr-dual", replace(_THREE, shared_cidr=True, dual=True), _NODES),
+        ("routed", replace(_THREE, bridged=(2,)), ()),
+        ("shared-cidr", _SHARED, _NODES),
+        ("shared-cidr-dual", replace(_SHARED, dual=True), _NODES),
     )
 }
 
@@ -120,8 +120,8 @@ def _with_tuples(fields: Mapping[str, object]) -> dict[str, object]:
     return {key: tuple(one) if isinstance(one, list) else one for key, one in fields.items()}
 
 
-def roll(folder: Path, source: Path = ROOT) -> None:
-    """Give running clusters the image, chart and ``init`` values of ``source``, and new agents."""
+def roll(folder: Path, source: Path = ROOT, *, with_node_agents: bool = False) -> None:
+    """Give running clusters the image, chart and ``init`` values of ``source``, and new pods."""
     setup, clusters = running(folder)
     with tempfile.TemporaryDirectory(dir=folder.absolute()) as directory:
         archive = image_archive(Path(directory, "image.tar"), source)
@@ -133,7 +133,10 @@ def roll(folder: Path, source: Path = ROOT) -> None:
             cluster.load_image(archive)
             with outages.agents_down(cluster):
                 outages.delete_checkpoint(cluster)
-                cluster.install(source=source)
+                had_node_agents = node_agents.enabled(cluster)
+                node_agents.switch(cluster, on=with_node_agents, source=source)
+            if had_node_agents and with_node_agents:
+                node_agents.replace(cluster)  # the image changed, but its tag did not
 
         in_parallel(update, clusters.values())
 

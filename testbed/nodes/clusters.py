@@ -42,11 +42,12 @@ async def clusters_with_nodes(
     archives = [image.ensure(build.cache_folder() / "node-image"), *images]
     clusters = [
         [
-            Node(topology.families(one), folder / one.name, built, archives, mode)
+            Node(topology.families(one), folder / one.name, built, archives, mode, bridged)
             for one in topology.nodes(index)
         ]
         for index in range(1, topology.count + 1)
         for mode in ["iptables" if index in topology.iptables else "nftables"]
+        for bridged in [index in topology.bridged]
     ]
     async with AsyncExitStack() as stack:
         stack.enter_context(network.joined(topology))

@@ -42,6 +42,7 @@ class Node:
     images: Sequence[Path]
     """The image archives to import."""
     proxy_mode: str
+    bridged: bool = False
 
     @property
     def name(self) -> str:
@@ -234,6 +235,8 @@ SystemdCgroup = false
             "routes": routes,
         }
         plugin = {"type": "ptp", "ipMasq": False, "ipam": addresses}
+        if self.bridged:
+            plugin |= {"type": "bridge", "isGateway": True, "hairpinMode": True}
         return {"cniVersion": "1.0.0", "name": "pods", "plugins": [plugin]}
 
     def _kubelet(self) -> dict[str, Any]:

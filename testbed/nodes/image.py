@@ -1,7 +1,7 @@
-"""Builds the image for all pods of the conformance suite: a minimal Debian.
+"""Builds the images of pods from a minimal Debian.
 
-The suite refers to images in a public registry. The nodes have no registry, so this image is
-imported under those names. It contains the tools that the suite runs (socat, nc, nslookup).
+The conformance suite refers to images in a public registry. The nodes have no registry, so the
+default image is imported under those names. It has the tools that the suite runs, such as socat.
 """
 
 from __future__ import annotations
@@ -10,8 +10,10 @@ import hashlib
 import io
 import json
 import shutil
+import sys
 import tarfile
 from collections.abc import Sequence
+from dataclasses import dataclass
 from pathlib import Path
 
 from testbed.kube.build import locked
@@ -26,34 +28,57 @@ PACKAGES = (
 )
 UNUSED = ("usr/share/doc", "usr/share/man", "usr/share/locale", "var/cache/apt", "var/lib/apt")
 SUITE = "bookworm"
+PYTHON = "3.11"
+"""The version of Python in ``SUITE``."""
 
 
-def ensure(folder: Path) -> Path:
+@dataclass(frozen=True, slots=True)
+class Contents:
+    """The tags of an image, and what it has in addition to a minimal Debian."""
+
+    names: Sequence[str]
+    packages: Sequence[str]
+    wheels: Sequence[str] = ()
+    """Requirements from PyPI, for the image's ``python3``."""
+
+
+DEFAULT = Contents(NAMES, PACKAGES)
+
+
+def ensure(folder: Path, contents: Contents = DEFAULT) -> Path:
     """Return the image archive, building it with debootstrap if it is missing."""
-    archive = folder / f"image-{_fingerprint()}.tar"
+    archive = folder / f"image-{_fingerprint(contents)}.tar"
     folder.mkdir(parents=True, exist_ok=True)
     with locked(folder / "lock", "the node image"):
         if archive.is_file():
             return archive
         root = folder / "root"
         shutil.rmtree(root, ignore_errors=True)
-        include = ",".join(PACKAGES)
+        include = ",".join(contents.packages)
         run(["debootstrap", "--variant=minbase", f"--include={include}", SUITE, str(root)], folder)
+        if contents.wheels:
+            _install_wheels(contents.wheels, root)
         for unused in UNUSED:
             shutil.rmtree(root / unused, ignore_errors=True)
         layer = folder / "layer.tar"
         kept = ["--exclude=./dev/*", "--exclude=./proc/*", "--exclude=./sys/*"]
         run(["tar", "--numeric-owner", *kept, "-C", str(root), "-cf", str(layer), "."], folder)
         part = archive.with_suffix(".part")
-        write_image(layer, part, NAMES)
+        write_image(layer, part, contents.names)
         part.replace(archive)
         layer.unlink()
         shutil.rmtree(root)
     return archive
 
 
-def _fingerprint() -> str:
-    text = json.dumps([SUITE, PACKAGES, NAMES])
+def _install_wheels(wheels: Sequence[str], root: Path) -> None:
+    target = root / f"usr/local/lib/python{PYTHON}/dist-packages"
+    options = f"--target={target}", f"--python-version={PYTHON}", "--only-binary=:all:"
+    run([sys.executable, "-m", "pip", "install", *options, *wheels], root)
+
+
+def _fingerprint(contents: Contents) -> str:
+    text = json.dumps([SUITE, contents.packages, contents.names, *contents.wheels])
     return hashlib.sha256(text.encode()).hexdigest()[:12]
 
 

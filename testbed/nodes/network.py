@@ -71,6 +71,8 @@ def _node(node: Addresses, topology: Topology) -> None:
         _address(one.node, one, "eth0", name)
     ip("-n", name, "link", "set", "eth0", "up")
     _forward(name, dual=topology.dual)
+    if node.index in topology.bridged:
+        _filter_bridges(name)
     for one in own:
         ip("-n", name, "route", "add", "default", "via", one.hub)
         if topology.shared_cidr:
@@ -100,6 +102,14 @@ def _address(address: str, family: Addresses, device: str, name: str | None = No
 def _forward(name: str, *, dual: bool) -> None:
     settings = ["net.ipv4.ip_forward=1", "net.ipv4.conf.all.rp_filter=0"]
     settings += ["net.ipv6.conf.all.forwarding=1"] if dual else []
+    ip("netns", "exec", name, "sysctl", "-qw", *settings)
+
+
+def _filter_bridges(name: str) -> None:
+    """Pass bridged packets through netfilter, so that kube-proxy sees replies within a node."""
+    if not Path("/proc/sys/net/bridge").exists():
+        raise BuildError("bridged pods need a kernel module; run `modprobe br_netfilter`")
+    settings = (f"net.bridge.bridge-nf-call-{tables}=1" for tables in ("iptables", "ip6tables"))
     ip("netns", "exec", name, "sysctl", "-qw", *settings)
 
 

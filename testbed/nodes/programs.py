@@ -50,12 +50,17 @@ def releases(version: str) -> list[build.Release]:
             tags="no_btrfs no_zfs no_devmapper no_tracing",
         ),
         build.Release(
-            folder=f"cni-{CNI_PLUGINS}",
+            folder=f"cni-plugins-{CNI_PLUGINS}",
             module=plugins,
             version=f"v{CNI_PLUGINS}",
             commands={
                 name: f"{plugins}/plugins/{kind}/{name}"
-                for kind, name in (("main", "ptp"), ("main", "loopback"), ("ipam", "host-local"))
+                for kind, name in (
+                    ("main", "ptp"),
+                    ("main", "bridge"),
+                    ("main", "loopback"),
+                    ("ipam", "host-local"),
+                )
             },
             link_flags=SMALL,
         ),

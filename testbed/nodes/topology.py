@@ -110,12 +110,15 @@ class Topology:
     """The clusters whose kube-proxy runs in iptables mode instead of nftables mode."""
     shared_cidr: bool = False
     """All clusters use the same CIDRs and masquerade, as kind and k3s do by default."""
+    bridged: Sequence[int] = ()
+    """The clusters whose pods share a bridge on each node, instead of having a route each."""
 
     def __post_init__(self) -> None:
         """Reject clusters that cannot exist."""
         if not 1 <= self.count <= MOST_CLUSTERS:
             raise ValueError(f"a topology has 1 to {MOST_CLUSTERS} clusters, not {self.count}")
-        if unknown := {*self.two_nodes, *self.iptables} - {*range(1, self.count + 1)}:
+        named = {*self.two_nodes, *self.iptables, *self.bridged}
+        if unknown := named - {*range(1, self.count + 1)}:
             raise ValueError(f"the clusters are 1 to {self.count}, not {sorted(unknown)}")
 
     def nodes(self, index: int | None = None) -> list[Addresses]:

@@ -7,10 +7,11 @@ from collections.abc import AsyncIterator, Iterator
 import pytest
 import pytest_asyncio
 
-from testbed.install import scenarios, workload
+from testbed.install import node_agents, scenarios, workload
 from testbed.install.clusters import Cluster, in_parallel
 from testbed.install.setups import SETUPS, OtherSetupError, kept_or_installed
 from testbed.install.shop import deploy_shop, wait_for_shop
+from testbed.install.stock import servers
 from testbed.install.traffic import Traffic, sending
 
 Installed = dict[str, Cluster]
@@ -65,3 +66,17 @@ def traffic(east: Cluster, west: Cluster, north: Cluster) -> Iterator[Traffic]:
     with sending(east, workload.HEALTHY) as client:
         scenarios.restore(client, workload.HEALTHY | workload.remote_nodes(west, north), east)
         yield client
+
+
+@pytest.fixture(scope="module")
+def stock(deployed: Installed) -> Iterator[Installed]:
+    """The clusters with the pods of the stock clients and their servers."""
+    with servers.deployed(deployed.values()):
+        yield deployed
+
+
+@pytest.fixture(scope="module")
+def with_node_agents(stock: Installed) -> Iterator[Installed]:
+    """The same, with node agents in every cluster."""
+    with node_agents.switched(stock.values(), on=True):
+        yield stock

@@ -10,8 +10,7 @@ import pytest
 
 from replicator import __version__
 from testbed.install import outages, workload
-from testbed.install.clusters import IMAGE, NAMESPACE, ROOT, in_parallel
-from testbed.install.setups import RESTRICTED
+from testbed.install.clusters import IMAGE, NAMESPACE, RESTRICTED, ROOT, in_parallel
 from testbed.kube.tools import helm
 
 from .releases import CRDS, uninstall

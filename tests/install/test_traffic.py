@@ -8,7 +8,7 @@ import sys
 import pytest
 import yaml
 
-from testbed.install.clusters import READY, RECOVERY, Cluster
+from testbed.install.clusters import AGENTS, READY, RECOVERY, Cluster
 from testbed.install.shop import (
     ADDRESSES,
     NAME,
@@ -117,7 +117,7 @@ async def test_a_partitioned_cluster_keeps_its_imports_across_agent_restarts(
     with cut_off(north.addresses.index):
         renewed = restart_pods(west)
         for replicas, others_count in ((0, "true"), (1, "false")):
-            north.agents("delete", "pods", "--all", "--grace-period=0", "--force")
+            north.agents("delete", "pods", AGENTS, "--grace-period=0", "--force")
             north.agents("rollout", "status", "deployment", f"--timeout={READY}")
             scale(north, replicas)
             wait_for_slices(north, f"{SOURCE}=west", "endpoints[*].conditions.ready", others_count)

@@ -1,0 +1,75 @@
+"""The starting point that the tests and the benchmark of open connections share."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass
+
+from testbed.install import scenarios
+from testbed.install.clusters import Cluster
+
+from . import clients, servers
+from .clients import Clients
+
+SERVICE = "main"
+CLOSE_AFTER = "close-connections-after"
+
+
+@dataclass(frozen=True, slots=True)
+class Site:
+    """The place of the clients. Their Services prefer north, and then the third cluster."""
+
+    clusters: Mapping[str, Cluster]
+    client: str = "east"
+    """East, whose kube-proxy uses nftables, or west, which uses iptables."""
+    version: int = 4
+    """The IP version of the Services' addresses."""
+
+    @property
+    def local(self) -> Cluster:
+        """The clients' cluster."""
+        return self.clusters[self.client]
+
+    @property
+    def north(self) -> Cluster:
+        """The cluster in which the connections begin."""
+        return self.clusters["north"]
+
+    @property
+    def spare(self) -> str:
+        """The name of the cluster that takes over from north."""
+        [name] = set(self.clusters) - {self.client, "north"}
+        return name
+
+    @contextmanager
+    def connected(
+        self,
+        service: str = SERVICE,
+        *,
+        close_after: str | None = None,
+        only_north: bool = False,
+        tuned: bool = False,
+    ) -> Iterator[Clients]:
+        """Connect all clients to north through a Service that has no local pods."""
+        policy = {"failover": "north" if only_north else f"north,{self.spare}"}
+        policy |= {CLOSE_AFTER: close_after} if close_after else {}
+        servers.expose(self.clusters.values(), self.local, service, policy, tuned=tuned)
+        scenarios.restore_all_zones(self.local, self.clusters.values())
+        with clients.connected(
+            self.local, service, "north", version=self.version, tuned=tuned
+        ) as running:
+            yield running
+
+    def wait_for_route(self, to: str, service: str = SERVICE) -> None:
+        """Wait until new connections lead to cluster ``to``."""
+        clients.wait_for_route(self.local, service, to, self.version)
+
+    @contextmanager
+    def drained(self, *options: str) -> Iterator[None]:
+        """Drain north during the block, which begins when the command has succeeded."""
+        try:
+            self.local.replicator("drain", "north", *options)
+            yield
+        finally:
+            self.local.replicator("undrain", "north")

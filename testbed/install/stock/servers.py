@@ -1,0 +1,148 @@
+"""One pod with the servers and one for the clients in each cluster, and their Services."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from testbed.install.clusters import READY, Cluster, in_parallel
+
+from . import image
+
+NAMESPACE = "stock"
+SCOPE = f"--namespace={NAMESPACE}"
+PROGRAMS = "/programs"
+"""The directory in the pods that has the files of ``programs/``."""
+PORTS = {"http": 8080, "http2": 8081, "grpc": 8082, "postgres": 5432, "redis": 6379}
+_TUNED_PORTS = PORTS | {"http": 9080, "http2": 9081, "grpc": 9082}
+_SERVERS = "--selector=app=servers"
+_GRACE_SECONDS = 3600
+
+
+@contextmanager
+def deployed(clusters: Iterable[Cluster]) -> Iterator[None]:
+    """Run the pods during the block only, because the agents would probe them in other tests."""
+    clusters, archive = list(clusters), image.archive()
+    try:
+        in_parallel(lambda one: _deploy(one, archive), clusters)
+        yield
+    finally:
+        in_parallel(_remove, clusters)
+
+
+def _deploy(cluster: Cluster, archive: Path) -> None:
+    imported = cluster.kubeconfig.with_name(f"{cluster.name}-stock-{archive.stem}")
+    if not imported.exists():
+        cluster.load_image(archive, cluster.addresses)
+        imported.touch()
+    files = [one for one in Path(__file__).with_name("programs").iterdir() if one.is_file()]
+    probes = {
+        kind: {"tcpSocket": {"port": PORTS[name]}, "periodSeconds": period, "failureThreshold": 120}
+        for kind, name, period in (("startupProbe", "grpc", 1), ("readinessProbe", "postgres", 10))
+    }
+    servers = {
+        "command": ["sh", f"{PROGRAMS}/servers.sh"],
+        "env": [{"name": "CLUSTER", "value": cluster.name}],
+    }
+    cluster.apply(
+        {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}},
+        {
+            "apiVersion": "v1",
+            "kind": "ConfigMap",
+            "metadata": {"name": "programs", "namespace": NAMESPACE},
+            "data": {one.name: one.read_text(encoding="utf-8") for one in files},
+        },
+        _deployment(cluster, "servers", servers | probes),
+        _deployment(cluster, "clients", {"command": ["sleep", "infinity"]}),
+    )
+    _wait_for_pods(cluster)
+
+
+def _deployment(cluster: Cluster, app: str, fields: Mapping[str, Any]) -> dict[str, Any]:
+    container = {
+        "name": app,
+        "image": image.NAME,
+        "resources": {"requests": {"cpu": "50m"}},
+        "volumeMounts": [{"name": "programs", "mountPath": PROGRAMS}],
+        **fields,
+    }
+    pod = {
+        "containers": [container],
+        "volumes": [{"name": "programs", "configMap": {"name": "programs"}}],
+        "nodeSelector": {"kubernetes.io/hostname": cluster.addresses.name},
+        "terminationGracePeriodSeconds": _GRACE_SECONDS,
+    }
+    return {
+        "apiVersion": "apps/v1",
+        "kind": "Deployment",
+        "metadata": {"name": app, "namespace": NAMESPACE},
+        "spec": {
+            "selector": {"matchLabels": {"app": app}},
+            "template": {"metadata": {"labels": {"app": app}}, "spec": pod},
+        },
+    }
+
+
+def _wait_for_pods(cluster: Cluster) -> None:
+    cluster.kubectl(SCOPE, "rollout", "status", "deployment", f"--timeout={READY}")
+
+
+def _remove(cluster: Cluster) -> None:
+    cluster.kubectl(SCOPE, "delete", "deployments", "--all")
+    cluster.kubectl(SCOPE, "delete", "pods", "--all", "--grace-period=1")
+    cluster.kubectl("delete", "namespace", NAMESPACE, "--ignore-not-found")
+
+
+def expose(
+    clusters: Iterable[Cluster],
+    local: Cluster,
+    name: str,
+    policy: Mapping[str, str],
+    *,
+    tuned: bool = False,
+) -> None:
+    """Create or reset a global Service for all the servers, which has no pods in ``local``.
+
+    ``policy`` holds its annotations in ``local``, without their ``replicator.dev/`` prefix.
+    ``tuned`` selects the servers that limit the age of a connection.
+    """
+    targets = _TUNED_PORTS if tuned else PORTS
+    ports = [{"name": key, "port": port, "targetPort": targets[key]} for key, port in PORTS.items()]
+
+    def apply(cluster: Cluster) -> None:
+        app, own = ("absent", policy) if cluster == local else ("servers", {})
+        settings = {"global": "true", **own}
+        annotations = {f"replicator.dev/{key}": value for key, value in settings.items()}
+        spec = {"selector": {"app": app}, "ports": ports, "ipFamilyPolicy": "PreferDualStack"}
+        metadata = {"name": name, "namespace": NAMESPACE, "annotations": annotations}
+        cluster.apply({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec})
+
+    in_parallel(apply, clusters)
+
+
+def add_local_pods(local: Cluster, name: str) -> None:
+    """Let a Service select the local servers, which routing sees as the return of its pods."""
+    local.kubectl(SCOPE, "set", "selector", f"service/{name}", "app=servers")
+
+
+def cluster_ip(cluster: Cluster, name: str, version: int = 4) -> str:
+    """Return a Service's address of this IP version, as the host of a URL."""
+    field = f"--output=jsonpath={{.spec.clusterIPs[{int(version == 6)}]}}"
+    address = cluster.kubectl(SCOPE, "get", "service", name, field)
+    return f"[{address}]" if version == 6 else address
+
+
+@contextmanager
+def rolled_out(cluster: Cluster) -> Iterator[None]:
+    """Replace the servers. The old pod is terminating, and serves until the block ends."""
+    old = cluster.kubectl(SCOPE, "get", "pods", _SERVERS, "--output=name").strip()
+    cluster.kubectl(SCOPE, "rollout", "restart", "deployment/servers")
+    try:
+        terminating = "--for=jsonpath={.metadata.deletionTimestamp}"
+        cluster.kubectl(SCOPE, "wait", old, terminating, f"--timeout={READY}")
+        yield
+    finally:
+        cluster.kubectl(SCOPE, "delete", old, "--grace-period=1")
+        _wait_for_pods(cluster)
