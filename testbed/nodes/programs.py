@@ -86,12 +86,13 @@ def ensure() -> NodePrograms:
 def _runc(folder: Path) -> Path:
     """Unpack Debian's package, without installing it."""
     program = folder / "usr" / "sbin" / "runc"
-    if not program.is_file():
-        folder.mkdir(parents=True, exist_ok=True)
-        run(["apt-get", "download", "runc"], folder)
-        [package] = folder.glob("runc_*.deb")
-        run(["dpkg", "-x", str(package), str(folder)], folder)
-        package.unlink()
+    folder.mkdir(parents=True, exist_ok=True)
+    with build.locked(folder / "lock", "runc"):
+        if not program.is_file():
+            run(["apt-get", "download", "runc"], folder)
+            [package] = folder.glob("runc_*.deb")
+            run(["dpkg", "-x", str(package), str(folder)], folder)
+            package.unlink()
     return program
 
 
