@@ -11,7 +11,11 @@ NAME = "testbed.local/stock:1"
 CONTENTS = image.Contents(
     names=(NAME,),
     packages=("postgresql-15", "redis-server", "nginx", "nodejs", "python3"),
-    wheels=("grpcio==1.86.1", "aiohttp==3.14.5", "psycopg[binary]==3.3.11", "redis==8.2.1"),
+    wheels=(
+        *("grpcio==1.86.1", "aiohttp==3.14.5", "psycopg[binary]==3.3.11", "redis==8.2.1"),
+        # pip evaluates markers for the host's Python, and would leave out what the image's needs.
+        *("async-timeout==5.0.1", "typing-extensions>=4.12"),
+    ),
 )
 
 

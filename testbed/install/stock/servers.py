@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import os
+import signal
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -91,8 +93,16 @@ def _wait_for_pods(cluster: Cluster) -> None:
 
 def _remove(cluster: Cluster) -> None:
     cluster.kubectl(SCOPE, "delete", "deployments", "--all")
-    cluster.kubectl(SCOPE, "delete", "pods", "--all", "--grace-period=1")
+    for pod in cluster.kubectl(SCOPE, "get", "pods", "--output=name").split():
+        _kill(cluster, pod)
     cluster.kubectl("delete", "namespace", NAMESPACE, "--ignore-not-found")
+
+
+def _kill(cluster: Cluster, pod: str) -> None:
+    """End a pod now. The kubelet does not shorten a grace period that has begun."""
+    cluster.kubectl(SCOPE, "delete", pod, "--wait=false")
+    with suppress(ProcessLookupError, IndexError):  # its container has ended, or never started
+        os.kill(cluster.pod_pid(NAMESPACE, pod), signal.SIGKILL)
 
 
 def expose(
@@ -144,5 +154,6 @@ def rolled_out(cluster: Cluster) -> Iterator[None]:
         cluster.kubectl(SCOPE, "wait", old, terminating, f"--timeout={READY}")
         yield
     finally:
-        cluster.kubectl(SCOPE, "delete", old, "--grace-period=1")
+        _kill(cluster, old)
+        cluster.kubectl(SCOPE, "wait", old, "--for=delete", f"--timeout={READY}")
         _wait_for_pods(cluster)

@@ -31,7 +31,7 @@ setpriv --reuid=postgres --regid=postgres --init-groups /usr/lib/postgresql/15/b
   --max-connections=500 &
 
 redis-server --protected-mode no --save '' &
-until redis-cli ping; do sleep 0.2; done
+until redis-cli ping 2> /dev/null; do sleep 0.2; done
 redis-cli -r -1 -i 0.2 publish cluster "$CLUSTER" > /dev/null &
 
 python3 /programs/grpc_server.py "$CLUSTER" &
