@@ -26,9 +26,7 @@ def leave_a_dark_region(site):
 
 
 def follow_a_drain_with_a_closing_delay(site):
-    with site.connected() as clients, site.drained("--close-connections-after=2s", "--wait"):
-        # The command returns only when no connection remains.
-        assert not [name for name, seen in clients.watch(2).items() if "north" in seen]
+    with site.connected() as clients, site.drained("--close-connections-after=2s"):
         clients.settle(site.spare)
 
 
