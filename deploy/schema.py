@@ -99,6 +99,13 @@ class XdsMount(Section):
     secret_name: str = ""
 
 
+class NodeAgent(Section):
+    """The DaemonSet that closes open connections."""
+
+    enabled: bool = False
+    port: int = Field(default=7483, ge=1, le=65535)
+
+
 class Values(Section):
     """All chart values except ``config``."""
 
@@ -117,6 +124,7 @@ class Values(Section):
     fs_group: PositiveInt | Literal[False] = 65532
     flow_schema: bool = True
     health_services: bool = False
+    node_agent: NodeAgent = NodeAgent()
     spread: bool = True
     priority_class_name: str = ""
     pod_labels: dict[str, str] = Field(

@@ -244,7 +244,8 @@ def drain(  # noqa: PLR0913 - the options of a command
         for one in result["unconfirmed"]:
             result["notes"].append(f"could not confirm {one['cluster']}: {one['reason']}")
     complete = _check_moves(result, agent, what) and not result.get("timed_out")
-    result["notes"].append(_OPEN_CONNECTIONS)
+    if wait or close_connections_after is not None:
+        result["notes"].append(_OPEN_CONNECTIONS)
     partly = "" if complete else "only partly "
     _show(outcome, f"{cluster} is {partly}{'evacuated' if evacuate else 'drained'}", options)
     if wait and result["timed_out"]:
