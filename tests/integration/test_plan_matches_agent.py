@@ -78,7 +78,7 @@ async def test_plan_prints_the_objects_that_an_agent_writes(case, tmp_path, caps
         capsys.readouterr()
         return run_json(capsys, "plan", str(tmp_path / "state"), "--cluster", "fjord", *options)
 
-    given = [here.api.objects["Service", "cart"], here.api.objects["EndpointSlice", "cart-k8s"]]
+    given = [here.api.objects["Service", "cart"], here.api.objects["EndpointSlice", "cart-k8s4"]]
     written = [one for one in objects if one not in given]
     assert any(one["kind"] == "EndpointSlice" for one in written)
     assert comparable(plan(given)["creates"]) == comparable(written)

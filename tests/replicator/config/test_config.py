@@ -239,6 +239,7 @@ source:
    churn: 0.5, duration: 1m30s, seed: 6, namespaces: {include: [shop], exclude: []}}
 target:
   {mode: shadow, path: /o, canary: ["team-a*"], max_concurrent_writes: 5, fallback: true,
+   node_agents: orders,
    namespaces: {include: ["team-*"], exclude: [secret]}}
 stale: {policy: not-ready, after: 2m, withdraw_after: 1h30m, withdraw_last: true}
 guard: {least: 7, fresh_for: 1m}
