@@ -185,7 +185,7 @@ cluster: fjord
 region: 2020-01-01
 networks: {no: [10.0.0.0/8]}
 peers: [{cluster: no, url: "HTTPS://no:7443"}]
-probes: {enabled: off}
+probes: {services: false, enabled: off}
 stale: {withdraw_last: yes}
 """)
     assert (config.clusterset, config.region, *config.networks) == ("on", "2020-01-01", "no")
@@ -227,7 +227,7 @@ discovery: "0.0.0.0:9"
 xds:
   {listen: "0.0.0.0:10", max_streams: 5, max_resources: 6,
    tls: {certificate: /x.crt, key: /x.key, client_ca: /y.crt}}
-probes: {enabled: false, exclude: [c]}
+probes: {services: false, enabled: false, exclude: [c]}
 state: /s
 peers: [{cluster: c, url: "https://c"}]
 networks: {c: [10.1.0.0/16]}
