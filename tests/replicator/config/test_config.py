@@ -185,7 +185,7 @@ cluster: fjord
 region: 2020-01-01
 networks: {no: [10.0.0.0/8]}
 peers: [{cluster: no, url: "HTTPS://no:7443"}]
-probes: {services: false, enabled: off}
+probes: {enabled: off}
 stale: {withdraw_last: yes}
 """)
     assert (config.clusterset, config.region, *config.networks) == ("on", "2020-01-01", "no")
