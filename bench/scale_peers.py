@@ -29,6 +29,7 @@ from replicator.replication.session import BEAT_IDLE_SECONDS
 from replicator.transport.base import Link, LinkClosed
 from replicator.transport.credentials import Tls
 from replicator.transport.listener import TlsListener
+from replicator.transport.overload.load import Load
 from replicator.transport.tls import LiveTls
 
 CLUSTERSET = "bench"
@@ -113,7 +114,7 @@ class ReplayPeer:
         files = Tls(directory / "tls.crt", directory / "tls.key", directory / "ca.crt")
         tls = LiveTls(files, PeerIdentity(CLUSTERSET, cluster), lambda: datetime.now(UTC))
         self.cluster, self._snapshot, self._signer = cluster, snapshot, tls.credentials.signer()
-        self.listener = TlsListener("127.0.0.1", 0, tls)
+        self.listener = TlsListener("127.0.0.1", 0, tls, admit=lambda _: None, load=Load())
         self.heartbeats: list[float] = []
         self.transfers = 0
 

@@ -79,12 +79,14 @@ async def _dial(dialer: TlsDialer, port: int, latencies: list[float]) -> None:
 
 async def _burst(busy: float) -> dict[str, Any]:
     """Run the burst at a fixed reading of CPU use. A failed dial is not retried."""
+    load = Load()
+    load.cpu = busy
     with tempfile.TemporaryDirectory(prefix="replicator-bench-") as name:
         directory, ca = Path(name), create_ca("bench", _now())
-        listener = TlsListener(_HOST, 0, _tls(directory, ca, "server"))
+        tls = _tls(directory, ca, "server")
+        listener = TlsListener(_HOST, 0, tls, admit=lambda _: None, load=load)
         dialer = TlsDialer(_tls(directory, ca, "peer"), _now)
-    load, latencies, hello = Load(), list[float](), _client_hello()
-    load.cpu, listener.load = busy, load
+    latencies, hello = list[float](), _client_hello()
     await listener.start(_hold)
     port, cpu = listener.address[1], time.process_time()
     try:

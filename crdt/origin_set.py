@@ -358,8 +358,15 @@ class OriginSet:
         if staging.replaces:
             nothing = Committed(self.version, {}, MerkleDigest(), 0, 0, EntryLog())
             return Draft(nothing, put, seen=-1)
-        current = (self._entries, self._digest.fork(), self._live, self.size, self._tombstones)
-        return Draft(Committed(self.version, *current), put, seen=self.version.stamp)
+        current = Committed(
+            version=self.version,
+            entries=self._entries,
+            digest=self._digest.fork(),
+            live=self._live,
+            size=self.size,
+            tombstones=self._tombstones,
+        )
+        return Draft(current, put, seen=self.version.stamp)
 
     def _draft_for(self, staging: Staging, head: Head) -> Draft:
         """Return the prepared state at ``head``, rebuilding it if entries arrived out of order."""

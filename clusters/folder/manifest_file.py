@@ -86,8 +86,13 @@ def signature_of(found: os.stat_result) -> Signature | None:
     """The signature of a regular file; None for anything else."""
     if not stat.S_ISREG(found.st_mode):
         return None
-    times = (found.st_mtime_ns, found.st_ctime_ns)
-    return Signature(found.st_dev, found.st_ino, found.st_size, *times)
+    return Signature(
+        device=found.st_dev,
+        inode=found.st_ino,
+        size=found.st_size,
+        modified_ns=found.st_mtime_ns,
+        changed_ns=found.st_ctime_ns,
+    )
 
 
 def read_bounded(path: Path, limit: int) -> bytes | None:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from operator import attrgetter
 from typing import TypeVar
 
@@ -74,9 +75,17 @@ class Observed:
         found = []
         for unit in self.units:
             ready, serving = unit.published or (unit.ready, unit.serving)
-            conditions = ready or (legacy and unit.off_in_format_1_0), serving, unit.terminating
             found += [
-                Endpoint(address, self.ports, *conditions, unit.hostname, unit.zone, pod=unit.pod)
+                Endpoint(
+                    address,
+                    self.ports,
+                    ready=ready or (legacy and unit.off_in_format_1_0),
+                    serving=serving,
+                    terminating=unit.terminating,
+                    hostname=unit.hostname,
+                    zone=unit.zone,
+                    pod=unit.pod,
+                )
                 for address in unit.addresses
             ]
         return found
@@ -120,10 +129,10 @@ def observe(manifest: Manifest) -> Observed:
     zones = _decoded(manifest, ANNOTATION_ZONES, dict) if endpoints or omitted else {}
     family = manifest.get("addressType")
     listed = endpoints if isinstance(endpoints, list) else []
-    records = pods, off, published.decode_zones(zones)
-    units = [_read_unit(item, *records) for item in listed]
+    read = partial(_read_unit, pods=pods, off=off, zones=published.decode_zones(zones))
+    units = [read(item) for item in listed]
     if omitted:
-        units = _with_omitted(units, [_read_unit(item, *records, omitted=True) for item in omitted])
+        units = _with_omitted(units, [read(item, omitted=True) for item in omitted])
     return Observed(
         manifest=manifest,
         name=manifest["metadata"]["name"],

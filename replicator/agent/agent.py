@@ -93,9 +93,6 @@ class Agent:
             allowed=self._may_publish,
             timed=metrics.observe_batch,
         )
-        if leadership is not None:
-            leadership.on_change = self._wake_workers
-            leadership.on_reconnect = local.retry_now
 
     @property
     def leads(self) -> bool:
@@ -124,6 +121,11 @@ class Agent:
             await self._clock.sleep(TICK_SECONDS)
             lag = self._clock.monotonic() - now - TICK_SECONDS
             self._metrics.event_loop_lag_seconds.set(max(0.0, lag))
+
+    async def follow_election(self) -> None:
+        """Publish as soon as the election allows it, and retry at once after an API outage."""
+        if self.leadership is not None:
+            await self.leadership.follow(self._wake_workers, self._local.retry_now)
 
     def use(self, credentials: Credentials) -> None:
         """Switch to new credentials and re-sign the current head immediately."""

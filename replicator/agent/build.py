@@ -8,7 +8,6 @@ import uuid
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING
 
 from clusters.clock import Clock, race
 from replicator.agent.agent import Agent
@@ -19,7 +18,6 @@ from replicator.agent.clusters import (
     open_node_ports,
 )
 from replicator.agent.failover import Failover, ProbeSettings
-from replicator.agent.ignored_inputs import IgnoredInputs
 from replicator.agent.journal import Journal
 from replicator.agent.leader_election import Leadership
 from replicator.agent.leader_fence import FencedStore
@@ -28,27 +26,17 @@ from replicator.agent.open_connections import OpenConnections
 from replicator.agent.publisher import Publisher
 from replicator.agent.restore import restore
 from replicator.agent.servers import xds_server
-from replicator.agent.views.clusters import ClusterViews
-from replicator.agent.views.decisions import Operations
-from replicator.agent.views.drains import DrainViews
-from replicator.agent.views.explain import Explanations
-from replicator.agent.views.gauges import Gauges
-from replicator.agent.views.health import Health
-from replicator.agent.views.peers import PeerViews
+from replicator.agent.views.build import build_views
 from replicator.agent.views.status import Views
 from replicator.api.queries import Queries
 from replicator.api.watch import Feed
 from replicator.checkpoint.keeper import Store
 from replicator.config import Config
-from replicator.connections.census import NoCensus
 from replicator.controllers.own_slices import OwnSlices
 from replicator.controllers.remote_view import RemoteView
 from replicator.late import Late
 from replicator.metrics import Metrics
 from replicator.transport.tls import LiveTls
-
-if TYPE_CHECKING:
-    from replicator.xds.server import XdsServer
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,7 +130,7 @@ async def build(
         orders, nodes = node_agents
         orders = orders if leadership is None else FencedStore(orders, leadership)
         connections = OpenConnections(local.imports.router, orders, nodes, clock, metrics)
-    views = _views(
+    views = build_views(
         config,
         agent,
         local,
@@ -167,67 +155,3 @@ async def unless(stop: asyncio.Event, building: Awaitable[Parts]) -> Parts | Non
     parts = asyncio.ensure_future(building)
     await race(parts, stop.wait())
     return None if parts.cancelled() else parts.result()
-
-
-def _views(  # noqa: PLR0913 - one argument per collaborator
-    config: Config,
-    agent: Agent,
-    local: LocalCluster,
-    others: RemoteView,
-    metrics: Metrics,
-    tls: LiveTls,
-    clock: Clock,
-    *,
-    failover: Failover,
-    connections: OpenConnections | None,
-    xds: XdsServer | None,
-) -> Views:
-    """Create the views that back the operator API and health checks."""
-    replica, links, publisher = agent.replica, agent.links, agent.publisher
-    sessions, leadership, imports = replica.sessions, agent.leadership, local.imports
-    clusters = ClusterViews(
-        config, replica.own, replica.remotes, sessions, others, imports.router, clock
-    )
-    ignored = IgnoredInputs(config, local, replica, tls, failover.settings)
-    optional = imports.companions, connections, xds
-    health = Health(
-        local=local,
-        replica=replica,
-        publisher=publisher,
-        recorder=agent.recorder,
-        links=links,
-        leadership=leadership,
-        tls=tls,
-        clock=clock,
-        failover=failover,
-        ignored=ignored,
-        reporters=tuple(one for one in optional if one is not None),
-    )
-    gauges = Gauges(metrics, clusters.clusters, replica, others, links, local, health, tls, clock)
-    return Views(
-        settings=config,
-        started_ns=clock.wall_ns(),
-        replica=replica,
-        leadership=leadership,
-        local=local,
-        health=health,
-        state=clusters,
-        connections=PeerViews(replica, links, agent.remote_queries, agent.agreement, others, clock),
-        explanations=Explanations(config, replica, local, clock, agent.feed, failover.settings),
-        drains=DrainViews(imports, replica.decisions),
-        census=NoCensus() if connections is None else connections.census,
-        operations=Operations(
-            replica,
-            others,
-            links,
-            publisher,
-            agent.learn,
-            failover.save,
-            clock,
-            imports.planner,
-            leadership=leadership,
-        ),
-        feed=agent.feed,
-        metrics=gauges.exposition,
-        xds=xds,
-    )

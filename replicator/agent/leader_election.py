@@ -48,10 +48,6 @@ class Leadership:
         self._writes: list[WriteLease] = []
         self._write_seconds = self._write_ended = 0.0
         self._was_cut_off = False
-        self.on_change: Callable[[], None] = lambda: None
-        """Called whenever the permission to publish may have changed."""
-        self.on_reconnect: Callable[[], None] = lambda: None
-        """Called when the leader reads the Lease again after an outage."""
 
     @property
     def me(self) -> str:
@@ -100,6 +96,19 @@ class Leadership:
             while not condition():
                 await self._changed.wait()
         return bool(condition())
+
+    async def follow(self, changed: Callable[[], None], reconnected: Callable[[], None]) -> None:
+        """Report the election's progress until cancelled.
+
+        ``changed`` is called whenever the permission to publish may have changed, and
+        ``reconnected`` when the leader reads the Lease again after an outage.
+        """
+        while True:
+            was_cut_off = self._was_cut_off
+            await self._changed.wait()
+            if was_cut_off and self.leads and not self._was_cut_off:
+                reconnected()
+            changed()
 
     async def won(self) -> int:
         """Wait to become leader and return the term number, which exceeds all earlier ones."""
@@ -178,12 +187,10 @@ class Leadership:
             _log.warning("leader_cut_off")
         elif self._was_cut_off and self.leads and not self.cut_off:
             _log.info("leader_reconnected")
-            self.on_reconnect()
         self._was_cut_off = self.cut_off
         if not self.leads and self._clock.monotonic() - self._write_ended > _ATTEMPT_SECONDS:
             self._errors.pop(WriteLease, None)
             self._write_seconds = 0.0
-        self.on_change()
         self._changed.set()
         self._changed = asyncio.Event()
 

@@ -34,6 +34,7 @@ from replicator.config import Config
 from replicator.errors import TransportError
 from replicator.transport.admission import STANDING_BY
 from replicator.transport.base import Admit, Dialer, Link, Listener
+from replicator.transport.overload.load import Load
 from replicator.transport.tls import LiveTls
 
 _RELEASE_SECONDS = 1.0
@@ -42,8 +43,8 @@ _RETRY_SECONDS = 1.0
 _DENIED = frozenset({"api_forbidden", "api_unauthorized"})
 _log = structlog.get_logger()
 
-Listen = Callable[[Admit], Listener]
-"""Creates the peer listener, given the final admission check for inbound peers."""
+Listen = Callable[[Admit, Load], Listener]
+"""Creates the peer listener, given the final admission check and the agent's load."""
 
 
 class LeaseLostError(TransportError):
@@ -97,7 +98,8 @@ class Lifecycle:
             if term is not None and not stop.is_set():
                 self.parts = await unless(stop, self._build(term, environ, reload))
             if self.parts is not None:
-                listener = listen(self.parts.agent.links.admit)
+                links = self.parts.agent.links
+                listener = listen(links.admit, links.load)
                 work = run(self.parts, listener, dialer, stop, self._health)
                 await _first(work, self._roles.show(LEADER))
 
@@ -124,7 +126,7 @@ class Lifecycle:
     async def _stand_by(self, listen: Listen, stop: asyncio.Event) -> int | None:
         """Wait for leadership and return the term number, or None if stopped first."""
         async with serving(self._views, self._config, self._health):
-            listener = listen(lambda _: STANDING_BY)
+            listener = listen(lambda _: STANDING_BY, Load())
             await listener.start(_no_link)
             _log.info("standing_by", instance=self.leadership.me)
             try:
@@ -139,10 +141,17 @@ class Lifecycle:
     ) -> Parts:
         """Build the agent, and try again for as long as the API server is unavailable."""
         _log.info("lease_acquired", term=term, predecessor=self.leadership.elector.predecessor.pod)
-        known = self._config, self._clock, self._rng, self._tls, environ
         while True:
             try:
-                return await build(*known, (self.leadership, term), reload)
+                return await build(
+                    self._config,
+                    self._clock,
+                    self._rng,
+                    self._tls,
+                    environ,
+                    term=(self.leadership, term),
+                    reload=reload,
+                )
             except ClusterUnavailableError as error:
                 if error.code in _DENIED and await self.leadership.verify(_RETRY_SECONDS):
                     raise

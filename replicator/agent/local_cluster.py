@@ -97,11 +97,11 @@ class LocalCluster:
     def watches(self) -> Works:
         """Return the watch coroutines that notify the controllers of cluster changes."""
         writer = self.imports.writer
-        written = self.imports.owned_changed, discard if writer is None else writer.usable
+        owned, usable = self.imports.owned_changed, discard if writer is None else writer.usable
         if self.target is self.source:
-            return [self.source.run(self._local_changed, *written)]
+            return [self.source.run(self._local_changed, owned, usable)]
         works: Works = [self.source.run(self._local_changed, discard)]
-        return works if self.target is None else [*works, self.target.run(discard, *written)]
+        return works if self.target is None else [*works, self.target.run(discard, owned, usable)]
 
     def _local_changed(self, key: ServiceKey) -> None:
         self.exports.add(key)

@@ -34,8 +34,8 @@ class Publisher:
         journal: Journal,
         clock: Clock,
         announce: Callable[[tuple[Change, ...]], None],
-        allowed: Callable[[], bool] = lambda: True,
-        timed: Callable[[float, float], None] = lambda _, __: None,
+        allowed: Callable[[], bool],
+        timed: Callable[[float, float], None],
     ) -> None:
         """``announce`` receives the published changes and must not block.
 

@@ -42,7 +42,6 @@ async def run(
         # Restore before a peer or an operator can connect. A failed read is retried later.
         await parts.failover.flush()
         await stack.enter_async_context(serving(parts.views, config, health))
-        listener.load = links.load
         await listener.start(links.serve)
         me = agent.replica.me
         _log.info("agent_started", cluster=me.cluster, instance=me.instance)
@@ -53,7 +52,7 @@ async def run(
             others = [agent.tick(), agent.notifier.run(), agent.recorder.run()]
             others += [parts.tls.run(parts.clock), parts.failover.run(), *local.watches()]
             others += [links.keep_dialled(peer, dialer) for peer in config.peers]
-            others += [parts.views.health.ignored.log(parts.clock)]
+            others += [parts.views.health.ignored.log(parts.clock), agent.follow_election()]
             writing = [group.create_task(work) for work in writers]
             running = [group.create_task(work) for work in others]
             await stop.wait()

@@ -49,9 +49,13 @@ class AgentState:
             self._rejected = [one for one in self._rejected if one.topic not in table]
             kept = sorted((*table.values(), *self._rejected), key=lambda one: one.topic)
             self._table, self._sorted = table, tuple(kept)
-        history, router = tuple(self.decisions.replaced), self.router
-        health = self.prober.states(), router.stale_since(), router.inputs.link_bands
-        return Checkpoint(self._sorted, history, *health)
+        return Checkpoint(
+            decisions=self._sorted,
+            history=tuple(self.decisions.replaced),
+            paths=self.prober.states(),
+            stale_since=self.router.stale_since(),
+            link_bands=self.router.inputs.link_bands,
+        )
 
     def merge(self, checkpoint: Checkpoint, *, health: bool) -> None:
         """Verify and apply stored decisions, and with ``health`` also the cluster health."""

@@ -77,6 +77,7 @@ async def _run(path: Path, clock: Clock) -> None:
     from replicator.transport.base import Admit, Listener  # noqa: PLC0415 - slow to import
     from replicator.transport.dialer import TlsDialer  # noqa: PLC0415 - slow to import
     from replicator.transport.listener import TlsListener  # noqa: PLC0415 - slow to import
+    from replicator.transport.overload.load import Load  # noqa: PLC0415 - slow to import
     from replicator.transport.tls import LiveTls  # noqa: PLC0415 - slow to import
 
     follow = follow_config(path, os.environ)
@@ -102,14 +103,21 @@ async def _run(path: Path, clock: Clock) -> None:
     stop_on_signals(stop)
     keep_trimmed()
 
-    def listen(admit: Admit) -> Listener:
+    def listen(admit: Admit, load: Load) -> Listener:
         gc.freeze()  # exclude long-lived modules and restored state from garbage collection
-        where = config.listen.host, config.listen.port
-        return TlsListener(*where, tls, admit=admit, bounds=config.limits)
+        return TlsListener(
+            config.listen.host,
+            config.listen.port,
+            tls,
+            admit=admit,
+            load=load,
+            bounds=config.limits,
+        )
 
     dialer = TlsDialer(tls, now)
     if config.lease.enabled and config.source.kind == "kubernetes":
-        life = Lifecycle(config, clock, rng, tls, *await open_lease(config, clock, rng, os.environ))
+        lease, label = await open_lease(config, clock, rng, os.environ)
+        life = Lifecycle(config, clock, rng, tls, lease, label)
         await life.run(listen, dialer, stop, os.environ, follow)
         return
     with ExitStack() as held:
@@ -118,7 +126,8 @@ async def _run(path: Path, clock: Clock) -> None:
             return
         parts = await unless(stop, build(config, clock, rng, tls, os.environ, reload=follow))
         if parts is not None:
-            await run(parts, listen(parts.agent.links.admit), dialer, stop)
+            links = parts.agent.links
+            await run(parts, listen(links.admit, links.load), dialer, stop)
 
 
 def stop_on_signals(stop: asyncio.Event) -> None:

@@ -1,4 +1,8 @@
-"""Reads the input of ``replicator plan``: the output of ``encode`` or ``snapshot export``."""
+"""Reads the input of ``replicator plan``: the output of ``encode`` or ``snapshot export``.
+
+Unlike :func:`replicator.formats.snapshot.parse`, this reader needs no signed heads or raw entries,
+so that users can preview a snapshot that they have cut down or edited.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +17,7 @@ from crdt import Stamp
 from replicator.errors import InputError
 from replicator.formats import Json
 from replicator.formats.items import Item, parse_endpoint, parse_item, parse_tag
-from replicator.formats.snapshot import decode_raw
+from replicator.formats.snapshot import check_format, decode_raw
 from replicator.origins.decisions import Decision, decision_of
 
 _CURE = "pass the output of `encode` or `snapshot export`"
@@ -53,6 +57,11 @@ class PlanInput:
         if not isinstance(document, dict):
             message = f"{source}: the document is not a JSON object"
             raise InputError(message, cure=_CURE)
+        if "format" in document:
+            try:
+                check_format(document)
+            except InputError as error:
+                raise InputError(f"{source}: {error.message}", cure=_CURE) from error
         items, entries = document.get("items"), document.get("entries")
         if not isinstance(items, list) and not isinstance(entries, list):
             message = f"{source}: the document has no list of items"

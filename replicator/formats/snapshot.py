@@ -274,6 +274,13 @@ def _parse_origin(row: Json, where: str) -> StatedOrigin:
     )
 
 
+def check_format(document: Json) -> None:
+    """Raise :class:`InputError` unless a snapshot has the layout that this release reads."""
+    if document.get("format") != FORMAT:
+        detail = f"format is {str(document.get('format'))[:60]!r}, not {FORMAT!r}"
+        raise _unreadable(detail)
+
+
 def parse(document: object) -> Snapshot:
     """Validate the structure of a decoded snapshot.
 
@@ -283,9 +290,7 @@ def parse(document: object) -> Snapshot:
     if not isinstance(document, dict):
         detail = "it is not a JSON object"
         raise _unreadable(detail)
-    if document.get("format") != FORMAT:
-        detail = f"format is {str(document.get('format'))[:60]!r}, not {FORMAT!r}"
-        raise _unreadable(detail)
+    check_format(document)
     entries = _objects(document, "entries")
     for index, entry in enumerate(entries):
         _field(entry, "raw", str, f"entries[{index}]")

@@ -198,8 +198,9 @@ def _from_fields(about: Sequence[Any], fields: Sequence[Any]) -> Decision | None
     right = order > 0 and is_label(by) and len(reason) <= MOST_REASON and chain
     if not right or not is_valid(kind, subject, setting):
         return None
-    rest = (epoch, reason, until, signature, tuple(chain))
-    return Decision(kind, subject, setting, order, by, at, *rest)
+    return Decision(
+        kind, subject, setting, order, by, at, epoch, reason, until, signature, tuple(chain)
+    )
 
 
 def is_valid(kind: str, subject: Subject, setting: object) -> bool:

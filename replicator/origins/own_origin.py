@@ -217,9 +217,12 @@ class OwnOrigin:
         elements, size = self._growth
         elements += new
         size += len(element) + len(value)
-        tally = self._tally
-        held = (len(self.elements) + elements, self.elements.size + size)
-        use = Use(*held, tally.objects, tally.namespaces)
+        use = Use(
+            elements=len(self.elements) + elements,
+            state=self.elements.size + size,
+            objects=self._tally.objects,
+            namespaces=self._tally.namespaces,
+        )
         if key != DECISIONS and not self.quota.has_room(use, of_one):
             self._count(key, element, value, former)
             self._hold(element, -new)
@@ -334,11 +337,11 @@ class OwnOrigin:
         changes = []
         for element, old in before.items():
             entry = self.elements.entry(element)
-            values = (_live_value(old), _live_value(entry))
-            if values[0] == values[1]:
+            was, now = _live_value(old), _live_value(entry)
+            if was == now:
                 continue  # no net change within this batch
             stamp = self.elements.version.stamp if entry is None else entry[1]
-            changes.append(Change(element, *values, stamp))
+            changes.append(Change(element, before=was, after=now, stamp=stamp))
         return tuple(changes)
 
     def published(self) -> bool:

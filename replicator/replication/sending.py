@@ -130,8 +130,15 @@ class Outflow:
             return known
         chunk = _bounded(source.since(cursor.position, self._chunk_bytes))
         last = head if chunk.complete else None  # rule C4 head
-        bounds = (cursor.snapshot, cursor.position, chunk.to)
-        transfer = m.Transfer(origin, head.epoch, *bounds, tuple(chunk.entries), last)
+        transfer = m.Transfer(
+            origin=origin,
+            epoch=head.epoch,
+            snapshot=cursor.snapshot,
+            start=cursor.position,
+            to=chunk.to,
+            entries=tuple(chunk.entries),
+            head=last,
+        )
         cut = self._cache[key] = _EncodedChunk(encode(transfer), chunk.to, last)
         self.encoded += 1
         if len(self._cache) > _CACHED_CHUNKS:

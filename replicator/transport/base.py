@@ -70,11 +70,6 @@ Admit = Callable[[PeerIdentity], Refusal | None]
 """The final authorization check for a peer with valid certificate and headers. Must not block."""
 
 
-def admit_all(identity: PeerIdentity) -> Refusal | None:
-    del identity
-    return None
-
-
 class Link(Protocol):
     """A bidirectional connection to one peer."""
 
@@ -148,17 +143,8 @@ class Dialer(Protocol):
 OnLink = Callable[[Link], Awaitable[None]]
 
 
-class ListenerLoad(Protocol):
-    """The CPU use that a listener reads, and the count of shed connections that it updates."""
-
-    cpu: float
-    connections_shed: int
-
-
 class Listener(Protocol):
     """Accepts inbound links from peers."""
-
-    load: ListenerLoad
 
     @property
     def address(self) -> tuple[str, int]:

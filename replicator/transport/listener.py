@@ -37,10 +37,8 @@ from replicator.transport.base import (
     Admit,
     Link,
     LinkClosed,
-    ListenerLoad,
     OnLink,
     Refusal,
-    admit_all,
 )
 from replicator.transport.log_limiter import LogRateLimiter
 from replicator.transport.overload.connection_limiter import (
@@ -109,13 +107,14 @@ class TlsListener:
         port: int,
         tls: LiveTls,
         *,
-        admit: Admit = admit_all,
+        admit: Admit,
+        load: Load,
         bounds: Bounds | None = None,
         max_frame: int = FRAME_LIMIT,
         handshake_seconds: float = HANDSHAKE_SECONDS,
         handshakes: tuple[int, int] = HANDSHAKES,
     ) -> None:
-        """Configure the listen address. Port 0 selects a free port."""
+        """Port 0 selects a free port. The CPU use in ``load`` decides when to shed handshakes."""
         self._host, self._port = host, port
         self._tls = tls
         self._admit = admit
@@ -134,7 +133,7 @@ class TlsListener:
         self._links: dict[WebSocketLink, asyncio.Task[None] | None] = {}
         self._log_limiter = LogRateLimiter()
         self._budget = HandshakeBudget()
-        self.load: ListenerLoad = Load()
+        self._load = load
         self.draining = False
         self.handshake_errors = 0
         """Connections that failed in the TLS handshake."""
@@ -208,12 +207,12 @@ class TlsListener:
 
     def _shed(self, remote: str) -> bool:
         now = asyncio.get_running_loop().time()
-        if self._budget.take(sender(remote), self.load.cpu, now):
+        if self._budget.take(sender(remote), self._load.cpu, now):
             return False
-        self.load.connections_shed += 1
+        self._load.connections_shed += 1
         if self._log_limiter.due("connection_shed", now):
             cure = "restrict the peer port to member clusters, or give the agent more CPU"
-            _log.warning("connection_shed", remote=remote, cpu=round(self.load.cpu, 2), cure=cure)
+            _log.warning("connection_shed", remote=remote, cpu=round(self._load.cpu, 2), cure=cure)
         return True
 
     async def _handshake(self, caller: Caller) -> None:
@@ -271,8 +270,13 @@ class TlsListener:
                 context = transport.get_extra_info("sslcontext")
                 peer = Peer.showing(certificate, self._tls, context)
                 identity = peer.identity
-                local = self._tls.identity, self._tls.clusterset
-                refusal = judge(identity, request.headers, *local, self._admit)
+                refusal = judge(
+                    identity,
+                    request.headers,
+                    own=self._tls.identity,
+                    local_clusterset=self._tls.clusterset,
+                    admit=self._admit,
+                )
                 refusal = refusal or self._link_limiter.take(identity.cluster)
             except ProtocolError as error:
                 refusal = refused(error)

@@ -21,10 +21,10 @@ from replicator.transport.base import (
     OnLink,
     PeerRefusedError,
     Refusal,
-    admit_all,
 )
 from replicator.transport.overload.link_limiter import Bounds
 from testbed.waiting import eventually
+from tests.support.memory_transport import admit_all
 from tests.support.transports import (
     DIAL_SECONDS,
     FRAME_LIMIT,

@@ -47,6 +47,7 @@ from replicator.transport.certificate_authority import (
     save_pair,
 )
 from replicator.transport.overload.link_limiter import Bounds
+from replicator.transport.overload.load import Load
 from replicator.transport.tls import LiveTls
 from tests.support.memory_lease import MemoryLease
 from tests.support.memory_transport import MemoryLink, MemoryListener, MemoryNetwork
@@ -244,7 +245,7 @@ class AgentHarness:
             **self.settings,
         }
 
-    def listener(self, name: str, admit: Admit) -> Listener:
+    def listener(self, name: str, admit: Admit, load: Load) -> Listener:
         port = self.names.index(name) + 1
         listener = _Listener(self.network, self.tls[name].identity, port, admit, Bounds())
         listener.name, self._listeners[name] = name, listener
@@ -262,13 +263,15 @@ class AgentHarness:
         inputs = config, self.clocks[name], random.Random(next(self._seeds)), tls
         running, dialer = RunningAgent(), self.dialer(name)
 
-        def listen(admit: Admit) -> Listener:
-            return self.listener(name, admit)
+        def listen(admit: Admit, load: Load) -> Listener:
+            return self.listener(name, admit, load)
 
         if len(self._agents_of(config.cluster)) == 1:
             parts = await asyncio.create_task(build(*inputs, {}), context=_context_of(name))
             running.without_election = parts
-            work = run(parts, listen(parts.agent.links.admit), dialer, running.stop)
+            work = run(
+                parts, listen(parts.agent.links.admit, parts.agent.links.load), dialer, running.stop
+            )
         else:
             running.lifecycle = Lifecycle(
                 *inputs, _LeaseClient(self, name), self._label, self._health

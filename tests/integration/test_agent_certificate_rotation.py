@@ -35,8 +35,8 @@ class TlsClusterset(AgentHarness):
             self.issuer.issue(folder / cluster, cluster)
             self.ports[cluster] = free_ports(1)[0]
 
-    def listener(self, name, admit):
-        return TlsListener(self.host, self.ports[name], self.tls[name], admit=admit)
+    def listener(self, name, admit, load):
+        return TlsListener(self.host, self.ports[name], self.tls[name], admit=admit, load=load)
 
     def dialer(self, name):
         return TlsDialer(self.tls[name], now)

@@ -13,11 +13,10 @@ from replicator.errors import RefusedError
 from replicator.protocol.identity import PeerIdentity
 from replicator.protocol.messages import Record
 from replicator.transport.dialer import TlsDialer
-from replicator.transport.listener import TlsListener
 from replicator.transport.tls import LiveTls
 from tests.support.certificates import now
 from tests.support.issuers import ISSUER_PROFILES, Issuer, IssuerProfile
-from tests.support.transports import DIAL_SECONDS, echo, tls_files, url_of
+from tests.support.transports import DIAL_SECONDS, echo, loopback_listener, tls_files, url_of
 
 
 def live(issuer: Issuer, folder: Path, cluster: str, clusterset: str = "prod") -> LiveTls:
@@ -37,7 +36,7 @@ async def test_third_party_certificates_open_links_and_sign_heads(
     fjord, mesa = (live(issuer, tmp_path / name, name) for name in ("fjord", "mesa"))
     other = live(issuer, tmp_path / "other", "mesa", "staging")
     async with AsyncExitStack() as stack:
-        listener = TlsListener("127.0.0.1", 0, fjord)
+        listener = loopback_listener(fjord)
         await listener.start(echo)
         stack.push_async_callback(listener.stop, 1.0)
         link = await TlsDialer(mesa, now).dial(url_of(listener), "fjord", DIAL_SECONDS)

@@ -26,7 +26,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from replicator.errors import RefusedError, ReplicatorError, TransportError
 from replicator.protocol.identity import PeerIdentity
-from replicator.transport.base import Admit, Link, LinkClosed, PeerRefusedError, Refusal, admit_all
+from replicator.transport.base import Admit, Link, LinkClosed, PeerRefusedError, Refusal
 from replicator.transport.certificate_authority import Authority, Issued, issue
 from replicator.transport.contexts import client_context, server_context
 from replicator.transport.credentials import Credentials
@@ -36,6 +36,7 @@ from replicator.transport.tls import LiveTls
 from replicator.transport.websocket import Peer, WebSocketLink
 from testbed.waiting import eventually
 from tests.support.certificates import authority, changed, names, now, pair, uri
+from tests.support.memory_transport import admit_all
 from tests.support.transports import (
     DIAL_SECONDS,
     LinkCollector,
@@ -43,6 +44,7 @@ from tests.support.transports import (
     fail_dns_lookups,
     identity,
     live_tls,
+    loopback_listener,
     url_of,
 )
 from tests.support.virtual_loop import in_virtual_time
@@ -118,9 +120,7 @@ class TlsHarness:
             self.links.append(link)
             await on_link(link)
 
-        listener = TlsListener(
-            "127.0.0.1",
-            0,
+        listener = loopback_listener(
             tls or self.mesa,
             admit=admit,
             handshake_seconds=handshake_seconds,

@@ -21,7 +21,6 @@ from replicator.transport.certificate_authority import Authority, Issued
 from replicator.transport.certificate_check import rfc3339
 from replicator.transport.credentials import Credentials
 from replicator.transport.dialer import TlsDialer
-from replicator.transport.listener import TlsListener
 from replicator.transport.pem import certificates_pem, key_pem
 from replicator.transport.tls import LiveTls
 from testbed.waiting import eventually
@@ -31,6 +30,7 @@ from tests.support.transports import (
     echo,
     identity,
     live_tls,
+    loopback_listener,
     tls_files,
     url_of,
 )
@@ -46,9 +46,7 @@ class TwoClusters:
             name: live_tls(folder / name, ca, name, refused=refused)
             for name, refused in self.refused.items()
         }
-        self.listeners = {
-            name: TlsListener("127.0.0.1", 0, live) for name, live in self.live.items()
-        }
+        self.listeners = {name: loopback_listener(live) for name, live in self.live.items()}
 
     async def start(self) -> None:
         for listener in self.listeners.values():
@@ -135,7 +133,7 @@ async def seen_by(clusters: TwoClusters, listening: str, dialling: str) -> bytes
     async def keep(link: Link) -> None:
         links.append(link)
 
-    listener = TlsListener("127.0.0.1", 0, clusters.live[listening])
+    listener = loopback_listener(clusters.live[listening])
     await listener.start(keep)
     dialer = TlsDialer(clusters.live[dialling], now)
     link = await dialer.dial(url_of(listener), listening, DIAL_SECONDS)

@@ -21,10 +21,9 @@ from replicator.api.server import OperatorServer
 from replicator.errors import RefusedError, ReplicatorError
 from replicator.transport.base import Link, LinkClosed
 from replicator.transport.dialer import TlsDialer
-from replicator.transport.listener import TlsListener
 from tests.support.certificates import authority, now
 from tests.support.fake_views import FakeViews
-from tests.support.transports import TlsTransport, echo, live_tls, url_of
+from tests.support.transports import TlsTransport, echo, live_tls, loopback_listener, url_of
 
 IDLE_CONNECTIONS = 2000
 HTTP = {"health": (HealthServer, "/healthz"), "operator": (OperatorServer, "/v1/status")}
@@ -75,7 +74,7 @@ async def test_peer_connects_despite_thousands_of_idle_connections(
     stack: AsyncExitStack, tmp_path: Path
 ) -> None:
     ca = authority()
-    listener = TlsListener("127.0.0.1", 0, live_tls(tmp_path / "mesa", ca, "mesa"))
+    listener = loopback_listener(live_tls(tmp_path / "mesa", ca, "mesa"))
     await listener.start(echo)
     stack.push_async_callback(listener.stop, 1.0)
     before = open_descriptors()
@@ -189,9 +188,7 @@ async def leaked_bytes(attempt: Callable[[], Awaitable[None]]) -> int:
 async def test_failed_inbound_handshakes_do_not_leak_memory(
     stack: AsyncExitStack, tmp_path: Path, payload: bytes | None
 ) -> None:
-    listener = TlsListener(
-        "127.0.0.1", 0, live_tls(tmp_path, authority(), "mesa"), handshakes=(4, 64)
-    )
+    listener = loopback_listener(live_tls(tmp_path, authority(), "mesa"), handshakes=(4, 64))
     await listener.start(echo)
     stack.push_async_callback(listener.stop, 1.0)
 
@@ -213,7 +210,7 @@ async def test_failed_dials_do_not_leak_memory(
     stack: AsyncExitStack, tmp_path: Path, who: str
 ) -> None:
     ca = authority()
-    listener = TlsListener("127.0.0.1", 0, live_tls(tmp_path / "mesa", ca, "mesa"))
+    listener = loopback_listener(live_tls(tmp_path / "mesa", ca, "mesa"))
     await listener.start(echo)
     stack.push_async_callback(listener.stop, 1.0)
     dialer = TlsDialer(live_tls(tmp_path / "fjord", ca, "fjord"), now)
@@ -246,7 +243,7 @@ async def test_closed_links_do_not_leak_memory(
             await link.send(frame)
 
     ca = authority()
-    listener = TlsListener("127.0.0.1", 0, live_tls(tmp_path / "mesa", ca, "mesa"))
+    listener = loopback_listener(live_tls(tmp_path / "mesa", ca, "mesa"))
     await listener.start(answer)
     stack.push_async_callback(listener.stop, 1.0)
     dialer = TlsDialer(live_tls(tmp_path / "fjord", ca, "fjord"), now)

@@ -23,13 +23,12 @@ from replicator.protocol import messages as m
 from replicator.protocol.codec import encode
 from replicator.transport.base import SESSION_PATH, SUBPROTOCOL
 from replicator.transport.dialer import TlsDialer
-from replicator.transport.listener import TlsListener
 from testbed.waiting import eventually
 from tests.support.certificates import CLUSTERSET, authority, now
 from tests.support.clock import FakeClock
 from tests.support.fake_views import FakeViews
 from tests.support.linked_replica import LinkedReplica
-from tests.support.transports import live_tls, url_of
+from tests.support.transports import live_tls, loopback_listener, url_of
 
 MIB = 1 << 20
 UPGRADE = (
@@ -80,7 +79,7 @@ class TlsAgents:
         names = ("fjord", "tundra", "mesa")
         self.tls = {name: live_tls(directory / name, issuer, name) for name in names}
         self.fjord, self.tundra = (LinkedReplica(self.clock, name, names[:2]) for name in names[:2])
-        self.listener = TlsListener("127.0.0.1", 0, self.tls["fjord"], admit=self.fjord.links.admit)
+        self.listener = loopback_listener(self.tls["fjord"], admit=self.fjord.links.admit)
         self.published = 0
         self.addresses: dict[str, tuple[str, int]] = {}
 

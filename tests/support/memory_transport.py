@@ -30,10 +30,13 @@ from replicator.transport.base import (
     Link,
     LinkClosed,
     OnLink,
-    admit_all,
 )
 from replicator.transport.listener import supervise
 from replicator.transport.overload.link_limiter import Bounds, LinkLimiter
+
+
+def admit_all(_: PeerIdentity) -> None:
+    """Accept every peer."""
 
 
 class _Pipe:

@@ -8,21 +8,22 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Protocol
+from typing import Any, Protocol
 
 from cryptography import x509
 
 from replicator.protocol.identity import PeerIdentity
-from replicator.transport.base import Admit, Dialer, Link, Listener, admit_all
+from replicator.transport.base import Admit, Dialer, Link, Listener
 from replicator.transport.certificate_authority import Authority, Issued
 from replicator.transport.credentials import Tls
 from replicator.transport.dialer import TlsDialer
 from replicator.transport.listener import TlsListener
 from replicator.transport.overload.link_limiter import Bounds
+from replicator.transport.overload.load import Load
 from replicator.transport.tls import LiveTls
 from tests.support import certificates
 from tests.support.certificates import CLUSTERSET, now
-from tests.support.memory_transport import MemoryNetwork
+from tests.support.memory_transport import MemoryNetwork, admit_all
 
 FRAME_LIMIT = 256 << 10
 DIAL_SECONDS = 10.0
@@ -57,6 +58,13 @@ def _refusing(files: Tls, refused: Sequence[str]) -> Tls:
     return replace(files, refused=tuple(refused))
 
 
+def loopback_listener(
+    tls: LiveTls, admit: Admit = admit_all, load: Load | None = None, **limits: Any
+) -> TlsListener:
+    """Return a listener on a free port. By default it is idle and admits every peer."""
+    return TlsListener("127.0.0.1", 0, tls, admit=admit, load=load or Load(), **limits)
+
+
 class Transport(Protocol):
     """A transport under test."""
 
@@ -89,6 +97,7 @@ class TlsTransport:
         self._folder = folder
         self._issuer = certificates.authority()
         self._live: dict[str, LiveTls] = {}
+        self.load = Load()
 
     def _tls(self, cluster: str) -> LiveTls:
         if cluster not in self._live:
@@ -99,7 +108,7 @@ class TlsTransport:
         self, cluster: str, admit: Admit = admit_all, bounds: Bounds | None = None
     ) -> Listener:
         tls = self._tls(cluster)
-        return TlsListener("127.0.0.1", 0, tls, admit=admit, bounds=bounds, max_frame=FRAME_LIMIT)
+        return loopback_listener(tls, admit, self.load, bounds=bounds, max_frame=FRAME_LIMIT)
 
     def dialer(self, cluster: str) -> Dialer:
         return TlsDialer(self._tls(cluster), now, max_frame=FRAME_LIMIT)

@@ -103,7 +103,8 @@ async def test_a_leader_reports_leader_cut_off_only_until_the_lease_is_readable_
     candidate, fault
 ):
     reconnects = []
-    candidate.leadership.on_reconnect = lambda: reconnects.append(1)
+    following = candidate.leadership.follow(lambda: None, lambda: reconnects.append(1))
+    follower = asyncio.create_task(following)
     await candidate.clock.run_for(5)
     candidate.store.fault = fault
     for seconds in (5, 60):
@@ -114,7 +115,8 @@ async def test_a_leader_reports_leader_cut_off_only_until_the_lease_is_readable_
     await candidate.clock.run_for(1.1)
     assert (candidate.leadership.confirmed, reconnects) == (True, [1])
     await candidate.clock.run_for(35)
-    assert codes(candidate) == []
+    assert (codes(candidate), reconnects) == ([], [1])
+    follower.cancel()
 
 
 @pytest.mark.parametrize("fault", [hang, fail])

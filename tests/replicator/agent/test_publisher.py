@@ -44,7 +44,8 @@ class PublisherHarness:
             self.journal,
             self.clock,
             self.announced.append,
-            lambda: self.allowed,
+            allowed=lambda: self.allowed,
+            timed=lambda _, __: None,
         )
         self.task = asyncio.create_task(self.publisher.run())
 

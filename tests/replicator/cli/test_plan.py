@@ -444,6 +444,12 @@ def test_an_invalid_cluster_name_or_existing_file_is_rejected(
             run(capsys, "plan", path, "--cluster", "fjord", "--existing", broken)
 
 
+def test_a_snapshot_in_an_unknown_format_is_rejected() -> None:
+    PlanInput().read({"format": "replicator.snapshot/1", "items": [item()]}, "f")
+    with pytest.raises(InputError, match=r"^f: .* format is 'replicator\.snapshot/2'"):
+        PlanInput().read({"format": "replicator.snapshot/2", "items": [item()]}, "f")
+
+
 def test_items_of_an_unknown_kind_are_ignored() -> None:
     found = PlanInput()
     found.read({"items": [{"kind": "weight"}, item()]}, "f")

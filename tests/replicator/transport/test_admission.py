@@ -17,8 +17,9 @@ from replicator.transport.admission import (
     malformed,
     own_headers,
 )
-from replicator.transport.base import PeerRefusedError, Refusal, admit_all
+from replicator.transport.base import PeerRefusedError, Refusal
 from replicator.transport.log_limiter import QUIET_SECONDS, LogRateLimiter
+from tests.support.memory_transport import admit_all
 
 MESA, FJORD = PeerIdentity("prod", "mesa"), PeerIdentity("prod", "fjord")
 

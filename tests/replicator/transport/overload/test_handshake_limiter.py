@@ -53,13 +53,13 @@ async def test_an_overloaded_listener_drops_unknown_addresses_before_tls_but_acc
     listener, dialer = transport.listener("mesa"), transport.dialer("fjord")
     await listener.start(echo)
     try:
-        listener.load.cpu = 1.0
+        transport.load.cpu = 1.0
         with pytest.raises(TransportError):
             await dialer.dial(url_of(listener), "mesa", 10)
         for cpu in (0.0, 1.0):
-            listener.load.cpu = cpu
+            transport.load.cpu = cpu
             link = await dialer.dial(url_of(listener), "mesa", 10)
             await link.close(NORMAL, "")
-        assert (listener.load.connections_shed, listener.handshake_errors) == (1, 0)
+        assert (transport.load.connections_shed, listener.handshake_errors) == (1, 0)
     finally:
         await listener.stop(1)

@@ -1,0 +1,92 @@
+"""Assembles the views of a leading agent from its components."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from clusters.clock import Clock
+from replicator.agent.agent import Agent
+from replicator.agent.failover import Failover
+from replicator.agent.ignored_inputs import IgnoredInputs
+from replicator.agent.local_cluster import LocalCluster
+from replicator.agent.open_connections import OpenConnections
+from replicator.agent.views.clusters import ClusterViews
+from replicator.agent.views.decisions import Operations
+from replicator.agent.views.drains import DrainViews
+from replicator.agent.views.explain import Explanations
+from replicator.agent.views.gauges import Gauges
+from replicator.agent.views.health import Health
+from replicator.agent.views.peers import PeerViews
+from replicator.agent.views.status import Views
+from replicator.config import Config
+from replicator.connections.census import NoCensus
+from replicator.controllers.remote_view import RemoteView
+from replicator.metrics import Metrics
+from replicator.transport.tls import LiveTls
+
+if TYPE_CHECKING:
+    from replicator.xds.server import XdsServer
+
+
+def build_views(  # noqa: PLR0913 - one argument per collaborator
+    config: Config,
+    agent: Agent,
+    local: LocalCluster,
+    others: RemoteView,
+    metrics: Metrics,
+    tls: LiveTls,
+    clock: Clock,
+    *,
+    failover: Failover,
+    connections: OpenConnections | None,
+    xds: XdsServer | None,
+) -> Views:
+    """Create the views that back the operator API and health checks."""
+    replica, links, publisher = agent.replica, agent.links, agent.publisher
+    sessions, leadership, imports = replica.sessions, agent.leadership, local.imports
+    clusters = ClusterViews(
+        config, replica.own, replica.remotes, sessions, others, imports.router, clock
+    )
+    ignored = IgnoredInputs(config, local, replica, tls, failover.settings)
+    optional = imports.companions, connections, xds
+    health = Health(
+        local=local,
+        replica=replica,
+        publisher=publisher,
+        recorder=agent.recorder,
+        links=links,
+        leadership=leadership,
+        tls=tls,
+        clock=clock,
+        failover=failover,
+        ignored=ignored,
+        reporters=tuple(one for one in optional if one is not None),
+    )
+    gauges = Gauges(metrics, clusters.clusters, replica, others, links, local, health, tls, clock)
+    return Views(
+        settings=config,
+        started_ns=clock.wall_ns(),
+        replica=replica,
+        leadership=leadership,
+        local=local,
+        health=health,
+        state=clusters,
+        connections=PeerViews(replica, links, agent.remote_queries, agent.agreement, others, clock),
+        explanations=Explanations(config, replica, local, clock, agent.feed, failover.settings),
+        drains=DrainViews(imports, replica.decisions),
+        census=NoCensus() if connections is None else connections.census,
+        operations=Operations(
+            replica,
+            others,
+            links,
+            publisher,
+            agent.learn,
+            failover.save,
+            clock,
+            imports.planner,
+            leadership=leadership,
+        ),
+        feed=agent.feed,
+        metrics=gauges.exposition,
+        xds=xds,
+    )
