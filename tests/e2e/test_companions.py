@@ -377,20 +377,13 @@ async def test_the_chart_grants_nodes_and_service_writes_only_where_needed(value
 
 
 @pytest.mark.parametrize("mode", ["none", "directory", "shadow"])
-@pytest.mark.parametrize(
-    ("values", "writes"),
-    [
-        ("config.source.advertise=nodes", {"create", "delete"}),
-        ("config.source.advertise=nodes-external", {"create", "delete"}),
-        ("healthServices=true", set()),
-    ],
-)
-async def test_the_chart_grants_handover_slices_in_modes_that_import_nothing(mode, values, writes):
+@pytest.mark.parametrize("values", ["config.source.advertise=nodes", "healthServices=true"])
+async def test_the_chart_grants_no_slice_writes_in_modes_that_import_nothing(mode, values):
     target = f"config.target.mode={mode}" + ",config.target.path=/out" * (mode == "directory")
     rules = only("ClusterRole", objects(render(f"{target},{values}")))["rules"]
     verbs = {resource: set(rule["verbs"]) for rule in rules for resource in rule["resources"]}
-    assert verbs["endpointslices"] == {"get", "list", "watch"} | writes
-    assert verbs.get("endpointslices/restricted", set()) == writes & {"create"}
+    assert verbs["endpointslices"] == {"get", "list", "watch"}
+    assert "endpointslices/restricted" not in verbs
 
 
 @pytest.mark.slow

@@ -41,13 +41,8 @@ rules:
   {{- end }}
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
-    {{- if and $nodes (not $slices) }}
-    # A node companion keeps its former pods in a slice while its selector changes.
-    verbs: [get, list, watch, create, delete]
-    {{- else }}
     verbs: {{ ternary $write $read $slices }}
-    {{- end }}
-  {{- if or $slices $nodes }}
+  {{- if $slices }}
   # OpenShift requires this for addresses inside the cluster's own networks.
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices/restricted]
