@@ -75,7 +75,10 @@ class _Path(BaseModel):
     zones: dict[str, _Zone] = {}
     """The zones that have accepted a probe."""
     ports: list[tuple[str, str, int, str, bool, _Number, _Number]] = []
-    """The service ports that have accepted a probe: a witness's fields, and then a zone's."""
+    """The service ports that have accepted a probe: a witness's fields, and then a zone's.
+
+    Port 0 marks a service that also has a port that probes skip.
+    """
 
     @classmethod
     def of(cls, saved: PathState) -> _Path:
@@ -162,7 +165,8 @@ def encode(checkpoint: Checkpoint, owner: str) -> dict[str, bytes]:
     if not fits:
         # Probes can find working ports again, so those must never crowd out a decision.
         for path in document.paths.values():
-            path.ports = [row for row in path.ports if row[4]]
+            failing = {row[:2] for row in path.ports if row[4]}
+            path.ports = [row for row in path.ports if row[:2] in failing]
         data, fits = _packed(document)
     if not fits:
         message = f"the decisions need {len(data)} bytes and do not fit into a ConfigMap"

@@ -29,3 +29,9 @@ def probed_numbers(ports: PortSet) -> tuple[int, ...]:
     tcp = [one for one in ports or () if one.protocol == "TCP"]
     skipped = {one.port for one in tcp if not may_probe(one)}
     return tuple(dict.fromkeys(one.port for one in tcp if one.port and one.port not in skipped))
+
+
+@lru_cache(maxsize=1024)
+def skips_port(ports: PortSet) -> bool:
+    """Whether one of these ports is not probed."""
+    return not all(map(may_probe, ports or ()))

@@ -2,6 +2,7 @@
 
 Each port and address family has its own evidence, and only one that has accepted a probe can show
 an outage. The service is unreachable if all of those are, so one working port keeps it in use.
+So does a port that probes skip, because it may be the one that clients need.
 """
 
 from __future__ import annotations
@@ -25,6 +26,7 @@ _GONE_SECONDS = 5.0
 """How long a verdict stands without a target, for example while pods are replaced."""
 _FORGET_SECONDS = 300.0
 """How long a port without a target is remembered to have accepted a probe."""
+_ACCEPTED = Verdict(Reachability.REACHABLE)
 
 
 class PortMonitor:
@@ -126,6 +128,7 @@ class ServiceMonitor:
         """The service may have changed since its targets were read."""
         self.in_use = False
         self.has_empty_port = False
+        self.has_skipped_port = False
         self._visits = 0
         self._reported_ns = 0
 
@@ -192,18 +195,40 @@ class ServiceMonitor:
     def verdicts(self, wall_ns: int) -> dict[VerdictScope, Verdict]:
         """Return the verdict on the service if it fails as a whole, or else on its lost parts."""
         whole = VerdictScope(service=self.key)
+        # A port from the checkpoint has no targets until it is read, but is not known to be empty.
         counted = {
             kind: port.evidence
             for kind, port in self.ports.items()
-            if port.evidence.unreachable or (port.evidence.proven and port.targets)
+            if port.evidence.unreachable or (port.evidence.proven and port.empty_since == inf)
         }
         if not counted and self.has_targets and not self.undecided:
             self._reported_ns = self._reported_ns or wall_ns
             return {whole: Verdict(Reachability.UNVERIFIED, self._reported_ns)}
         self._reported_ns = 0
         lost = {kind.scope: one.verdict for kind, one in counted.items() if one.unreachable}
-        if lost and len(lost) == len(counted):
+        if lost and len(lost) == len(counted) and not self.has_skipped_port:
             return {whole: max(lost.values(), key=lambda one: one.since_ns)}
         if partly := self.suspects.verdict:
             lost[whole] = partly
         return lost
+
+    def saved(self) -> dict[VerdictScope, Verdict]:
+        """Return the ports that have accepted a probe, for the checkpoint.
+
+        Port 0 stands for the skipped ports.
+        """
+        found = {
+            kind.scope: port.evidence.verdict if port.evidence.verdict.outages else _ACCEPTED
+            for kind, port in self.ports.items()
+            if port.evidence.proven
+        }
+        if found and self.has_skipped_port:
+            found[VerdictScope(service=self.key)] = _ACCEPTED
+        return found
+
+    def restore(self, scope: VerdictScope, verdict: Verdict) -> None:
+        """Take one entry of a previous leader's :meth:`saved`."""
+        if scope.port:
+            self.ports[ServicePort(self.key, scope.port, scope.family)] = PortMonitor(verdict)
+        else:
+            self.has_skipped_port = True

@@ -13,9 +13,10 @@ from math import inf
 
 from clusters.model import ServiceKey
 from replicator.probing.evidence import Probe
+from replicator.probing.ports import skips_port
 from replicator.probing.service_reachability import SAMPLE_SIZE, PortMonitor, ServiceMonitor
-from replicator.probing.target_catalog import Catalog, ServicePort, Target, varied
-from replicator.routing.model import Reachability, Verdict, VerdictScope
+from replicator.probing.target_catalog import Catalog, Target, varied
+from replicator.routing.model import Verdict, VerdictScope
 from replicator.routing.source import ProbeTargets
 
 PROBES_PER_SECOND = 9.8
@@ -33,7 +34,6 @@ _READ_SERVICES, _READ_ENDPOINTS, _REVIEW_SERVICES = 8, 2000, 32
 _SAVE_SECONDS = 15.0
 """First successes reach the checkpoint in batches, this far apart."""
 _SAVED_PORTS = 4000
-_ACCEPTED = Verdict(Reachability.REACHABLE)
 
 
 class _Lane:
@@ -90,8 +90,7 @@ class ServiceRotation:
         self._polled_at = self._saved_at = self._ignore_until = -inf
         for scope, verdict in self.saved.items():
             if (key := scope.service) is not None:
-                service = self._services.setdefault(key, ServiceMonitor(key))
-                service.ports[ServicePort(key, scope.port, scope.family)] = PortMonitor(verdict)
+                self._services.setdefault(key, ServiceMonitor(key)).restore(scope, verdict)
         published = sorted(self._catalog.published(), key=lambda k: not source.in_use(cluster, k))
         self._unread = dict.fromkeys((*self._services, *published))
         for service in self._services.values():
@@ -246,6 +245,10 @@ class ServiceRotation:
         if service := self._services.get(key):
             proven = [kind for kind, port in service.ports.items() if port.evidence.proven]
             service.update(varied(key, endpoints, SAMPLE_SIZE, proven), now)
+            if endpoints:
+                skipped = any(map(skips_port, {one.ports for one in endpoints}))
+                self._unsaved |= skipped != service.has_skipped_port
+                service.has_skipped_port = skipped
             if service.suspects.addresses:
                 service.suspects.keep(service.expected_to_accept(self._dark))
             self._report(service, wall_ns)
@@ -275,13 +278,14 @@ class ServiceRotation:
         self.verdicts = {s: one for some in self._reported.values() for s, one in some.items()}
 
     def _save(self, now: float) -> None:
-        """Renew :attr:`saved`. If there are too many ports, those that had an outage come first."""
-        self._unsaved, self._saved_at = False, now
-        verdicts = [
-            (kind.scope, port.evidence.verdict if port.evidence.verdict.outages else _ACCEPTED)
-            for service in self._services.values()
-            for kind, port in service.ports.items()
-            if port.evidence.proven
-        ]
-        verdicts.sort(key=lambda one: one[1] is _ACCEPTED)
-        self.saved = dict(verdicts[:_SAVED_PORTS])
+        """Renew :attr:`saved`. If there are too many ports, services that had an outage come first.
+
+        A service is saved whole, because its lost port alone would look like the loss of all.
+        """
+        self._unsaved, self._saved_at, self.saved = False, now, {}
+        services = [service.saved() for service in self._services.values()]
+        services.sort(key=lambda ports: not any(one.outages for one in ports.values()))
+        for ports in services:
+            if len(self.saved) + len(ports) > _SAVED_PORTS:
+                break
+            self.saved.update(ports)

@@ -7,6 +7,7 @@ from random import Random
 
 import pytest
 
+from clusters.model import ServiceKey
 from replicator.checkpoint.document import (
     KEY,
     MAX_EXPANDED_BYTES,
@@ -117,12 +118,14 @@ def test_local_zones_and_service_ports_are_stored_apart_from_what_release_1_2_ap
     assert (list(written), written["west"]["zones"]) == (["west"], {})
 
 
-def test_working_ports_are_left_out_if_the_checkpoint_would_not_fit(monkeypatch):
-    states = [Reachability.UNREACHABLE] + [Reachability.REACHABLE] * 500
-    verdicts = {VerdictScope("", CART, n, "IPv4"): Verdict(s) for n, s in enumerate(states, 1)}
+def test_working_services_are_left_out_if_the_checkpoint_would_not_fit(monkeypatch):
+    up, down = Verdict(Reachability.REACHABLE), Verdict(Reachability.UNREACHABLE)
+    failing = {VerdictScope("", CART, 80, "IPv4"): up, VerdictScope("", CART, 81, "IPv4"): down}
+    working = {VerdictScope("", ServiceKey("shop", f"s{n}"), 80, "IPv4"): up for n in range(500)}
+    verdicts = failing | working
     monkeypatch.setattr("replicator.checkpoint.document.MAX_EXPANDED_BYTES", 5000)
     read = decode(
         encode(Checkpoint((DRAIN,), (), {"west": PathState(verdicts=verdicts)}), OWNER), OWNER
     )
     assert read.decisions == (DRAIN,)
-    assert [one.unreachable for one in read.paths["west"].verdicts.values()] == [True]
+    assert read.paths["west"].verdicts == failing

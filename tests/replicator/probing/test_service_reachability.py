@@ -6,6 +6,8 @@ from random import Random
 import pytest
 
 from clusters.model import Port, ServiceKey
+from replicator.checkpoint.document import Checkpoint, decode, encode
+from replicator.probing import service_rotation
 from replicator.probing.reachability import Result
 from replicator.routing.model import Reachability, VerdictScope
 from tests.replicator.probing.test_zone_reachability import in_zones, spread
@@ -189,6 +191,38 @@ def test_new_leader_keeps_the_verdict_and_the_earlier_successes():
     victim = ServiceKey("shop", "s3")
     path = simulated(seed=8, saved=saved).fail(lambda target: target.kind.service == victim)
     assert aside(path.run(15)) == {victim}
+
+
+def of_admin(target):
+    return target.kind.port == 9090
+
+
+def new_leader(services, old):
+    entries = encode(Checkpoint(paths={"west": old.monitor.state}), "prod/east")
+    saved = decode(entries, "prod/east").paths["west"]
+    return SimulatedPath(services, probe_services=True, seed=3, saved=saved)
+
+
+@pytest.mark.parametrize("saved_ports", [4000, 75])
+def test_new_leader_sets_no_service_aside_that_lost_only_one_port(monkeypatch, saved_ports):
+    monkeypatch.setattr(service_rotation, "_SAVED_PORTS", saved_ports)
+    ports = two_ports()[0].ports
+    services = {key: [replace(pod, ports=ports) for pod in one] for key, one in others(60).items()}
+    old = SimulatedPath(services, probe_services=True).run(160).fail(of_admin).run(60)
+    assert (len(old.monitor.path.verdicts), aside(old)) == (60, set())
+    new = new_leader(services, old).fail(of_admin)
+    assert aside(new) == set()
+    assert all(scope.port for scope in new.run(20).ever_failing)
+
+
+@pytest.mark.parametrize("main", [Port("mysql", 3306), Port("dns", 53, "UDP")])
+def test_lost_side_port_of_a_service_whose_main_port_is_skipped_moves_nothing(main):
+    cart = [replace(pod, ports=(main, Port("admin", 9090))) for pod in pods(3)]
+    old = simulated(cart).run(20).fail(of_admin).run(30)
+    new = new_leader({CART: cart} | others(19), old).fail(of_admin)
+    assert aside(new) == set()
+    for path in (old, new.run(30)):
+        assert {scope.port for scope in path.ever_failing | {*path.monitor.path.verdicts}} == {9090}
 
 
 def test_timeouts_around_a_stalled_event_loop_give_no_verdict():
