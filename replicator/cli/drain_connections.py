@@ -36,8 +36,10 @@ def forecast(agent: str, spared: str | None, *, delayed: bool) -> list[str]:
     able = clusters.pop("", [])
     notes = [_stay(names, why) for why, names in clusters.items()]
     if able and not delayed:
-        why = "pass --close-connections-after, or annotate the Service, to close them"
-        notes.append(_stay(able, why))
+        notes.append(
+            f"open connections in {', '.join(able)} are closed only for Services annotated with "
+            "replicator.dev/close-connections-after; pass --close-connections-after for the others"
+        )
     return notes
 
 

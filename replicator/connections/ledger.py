@@ -27,6 +27,8 @@ class _State:
     since: dict[Backend, int] = field(default_factory=dict)
     orders: list[tuple[int, Order]] = field(default_factory=list)
     """Each with the time at which it is due."""
+    timers: dict[str, int] = field(default_factory=dict)
+    """The part of :attr:`since` that has a delay, by the backend's name."""
 
 
 class Ledger:
@@ -69,6 +71,7 @@ class Ledger:
         clusters = {cluster for cluster, _ in closings.values()}
         probed = {name for name in clusters if not self._router.opts_out_of_probes(view, name)}
         groups: dict[tuple[Target, float], set[str]] = {}
+        state.timers = {}
         for backend, since in state.since.items():
             (cluster, closing), port = closings[backend], backend.port
             if isinstance(closing, Closing):
@@ -84,6 +87,8 @@ class Ledger:
                     since_ns=since,
                 )
                 groups.setdefault((target, closing.after), set()).add(backend.address)
+                if closing.after:
+                    state.timers[_name(backend)] = since
         former, state.orders = {order.target: due for due, order in state.orders}, []
         for (target, after), addresses in groups.items():
             # A changed cause or delay can be due in the past, and must still get its full time.
@@ -116,16 +121,13 @@ class Ledger:
         return bool(ends) and max(ends) <= wall_ns
 
     def timers(self, wall_ns: int) -> Timers:
-        """Return the delays that are still running, for the next leader."""
-        found: Timers = {}
-        for key, states in self._states.items():
-            for service, state in states.items():
-                waiting = {order.target.since_ns for due, order in state.orders if due > wall_ns}
-                if waiting:
-                    found[f"{key.namespace}/{service}"] = {
-                        _name(one): since for one, since in state.since.items() if since in waiting
-                    }
-        return found
+        """Return the delays of the orders that have not ended, for the next leader."""
+        return {
+            f"{key.namespace}/{service}": state.timers
+            for key, states in self._states.items()
+            for service, state in states.items()
+            if state.timers and any(wall_ns < due + ORDER_NS for due, _ in state.orders)
+        }
 
 
 def _name(backend: Backend) -> str:

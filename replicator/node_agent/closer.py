@@ -11,6 +11,7 @@ import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import islice
 from random import Random
 
 import structlog
@@ -24,6 +25,7 @@ from replicator.node_agent.orders import VALID_SECONDS, Document, Order, Target
 from replicator.node_agent.report import Kept
 from replicator.probing.dialer import Dial
 from replicator.probing.reachability import Result
+from replicator.probing.target_catalog import first_of_each
 
 _PROXY_SECONDS = 1.1
 """kube-proxy writes its rules at most once a second by default."""
@@ -32,7 +34,7 @@ _PROBE_SECONDS = 1.3
 _FIRST_INTERVAL, _HELD_INTERVAL, _LONGEST_INTERVAL = 1.0, 4.0, 30.0
 _STEPS = 4
 """Planned closings are spread over this many steps, one second apart."""
-_WITNESSES = 3
+_WITNESSES = 8
 _POLL_SECONDS = 0.25
 _FAILURES = frozenset({Result.TIMEOUT, Result.REFUSED, Result.NO_ROUTE})
 _log = structlog.get_logger()
@@ -88,22 +90,31 @@ class Closer:
         return abs(self._clock.wall_ns() - self._issued_ns) < VALID_SECONDS * 1e9
 
     async def run(self) -> None:
-        """Sweep until cancelled. Without current orders nothing runs."""
-        async with asyncio.TaskGroup() as group:
-            while True:
-                if not (self._jobs and self._is_current):
-                    if self._jobs:
-                        _log.warning("orders_expired", cure="check the agent and the node's clock")
-                    await self._host.tidy(now=True)
-                    await self._changed.wait()
-                self._changed.clear()
-                now = self._clock.monotonic()
-                idle = (job for job in self._jobs.values() if not (job.busy or job.cancelled))
-                if self._is_current and (due := [job for job in idle if job.next_at <= now]):
-                    sync = await self._host.proxy_sync()
-                    group.create_task(self._sweep(due, await self._scan(due), sync))
-                await self._host.tidy()
-                await self._clock.sleep(_POLL_SECONDS)
+        """Sweep until cancelled. Without current orders nothing runs.
+
+        Raises :class:`HostError` if the node's connections or rules cannot be read.
+        """
+        try:
+            async with asyncio.TaskGroup() as group:
+                while True:
+                    await self._step(group)
+        except* HostError as errors:
+            raise errors.exceptions[0] from None
+
+    async def _step(self, group: asyncio.TaskGroup) -> None:
+        if not (self._jobs and self._is_current):
+            if self._jobs:
+                _log.warning("orders_expired", cure="check the agent and the node's clock")
+            await self._host.tidy(now=True)
+            await self._changed.wait()
+        self._changed.clear()
+        now = self._clock.monotonic()
+        idle = (job for job in self._jobs.values() if not (job.busy or job.cancelled))
+        if self._is_current and (due := [job for job in idle if job.next_at <= now]):
+            sync = await self._host.proxy_sync()
+            group.create_task(self._sweep(due, await self._scan(due), sync))
+        await self._host.tidy()
+        await self._clock.sleep(_POLL_SECONDS)
 
     async def _scan(self, jobs: Sequence[_Job]) -> dict[Target, list[Flow]]:
         orders: dict[tuple[str, str, int], list[Order]] = {}
@@ -198,13 +209,21 @@ class Closer:
         return dead
 
     def _witnesses(self, target: Target) -> set[Socket]:
-        """Choose other backends of the cluster, for a port that must not be probed."""
-        found = [
-            (min(job.order.addresses), other.port)
+        """Choose other backends of the cluster, for a port that must not be probed.
+
+        They come from as many orders and pods as possible, because some pods may just be dead.
+        """
+        orders = (
+            job.order
             for other, job in self._jobs.items()
             if other.cluster == target.cluster and other.outage and other.probe
-        ]
-        return set(found[:_WITNESSES])
+        )
+        samples = []
+        for order in islice(orders, _WITNESSES):
+            count = min(len(order.addresses), _WITNESSES)
+            addresses = self._rng.sample(sorted(order.addresses), count)
+            samples.append([(address, order.target.port) for address in addresses])
+        return set(first_of_each(samples, _WITNESSES))
 
     async def _answers(self, backend: Socket) -> bool:
         async with self._probes:

@@ -12,7 +12,7 @@ from random import Random
 import aiohttp
 import structlog
 
-from clusters.clock import Clock, SystemClock
+from clusters.clock import Clock, SystemClock, race
 from clusters.kubernetes.client import ApiSession, WarningLog
 from clusters.kubernetes.connection import ApiConnection
 from replicator.node_agent.api import OrderWatch, ready_endpoints
@@ -82,10 +82,10 @@ async def run(namespace: str, config_map: str, address: str, port: int) -> None:
         agent = NodeAgent(host, closer, watch, clock, metrics)
         app = application(metrics, lambda: watch.token, agent.report)
         await stack.enter_async_context(serving(app, address, port))
-        async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(watch.run(session)), group.create_task(agent.run())]
-            await stop.wait()
-            for task in tasks:
-                task.cancel()
+        tasks = [asyncio.create_task(watch.run(session)), asyncio.create_task(agent.run())]
+        await race(stop.wait(), *tasks)
         with suppress(HostError):
             await host.tidy(now=True)
+        for task in tasks:
+            if not task.cancelled():
+                task.result()

@@ -76,6 +76,12 @@ async def test_a_drain_without_a_delay_reports_the_connections_and_succeeds(run,
     assert "remains open" not in done.err
 
 
+async def test_a_drain_without_a_delay_does_not_say_that_annotated_services_stay(run, counts):
+    counts(mesa=Census(6))
+    done = await run("drain", "fjord")
+    assert "open connections in mesa are closed only for Services annotated with" in done.err
+
+
 async def test_a_drain_waits_for_the_closing_of_an_annotated_service(run, counts):
     counts(mesa=Census(6, 6, 0))
     done = await run("drain", "fjord", "--wait")

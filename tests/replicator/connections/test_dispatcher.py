@@ -80,6 +80,17 @@ async def test_a_new_leader_neither_restarts_nor_shortens_a_delay():
     assert await east.closed(1) == WEST
 
 
+async def test_a_new_leader_continues_a_closing_that_has_begun():
+    east = Region(close_connections_after="1h")
+    east.decide(DRAIN)
+    await east.closed()
+    assert await east.closed(3600) == WEST
+    before = east.document.orders
+    east.elect()
+    await east.closed(0.5)
+    assert east.document.orders == before
+
+
 async def test_corrupt_timers_restart_the_delay():
     east = Region(close_connections_after="30s")
     east.decide(DRAIN)

@@ -8,6 +8,7 @@ import pytest
 from clusters.errors import ClusterError
 from replicator.node_agent.closer import Closer
 from replicator.node_agent.flows import Flow, parse, prompts, rules
+from replicator.node_agent.host import HostError
 from replicator.node_agent.metrics import NodeMetrics
 from replicator.node_agent.orders import Document, Order, Target
 from replicator.probing.reachability import Result
@@ -29,6 +30,7 @@ class Node:
     def __init__(self):
         self.table, self.sync, self.ready, self.result = {flow()}, "1", {SPARE}, Result.TIMEOUT
         self.clock, self.dialled, self.scans = FakeClock(), [], 0
+        self.refusing = set()
         self.closer = Closer(self, self.read, self.dial, self.clock, Random(1), NodeMetrics())
 
     async def proxy_sync(self):
@@ -56,7 +58,7 @@ class Node:
 
     async def dial(self, address, port, seconds):
         self.dialled.append((address, port))
-        return self.result, 0.0
+        return Result.REFUSED if address in self.refusing else self.result, 0.0
 
     def order(self, *targets, age=0):
         frontends, addresses = (FRONTEND, ("", 30080)), frozenset([BACKEND[0]])
@@ -113,6 +115,27 @@ async def test_a_port_that_must_not_be_probed_follows_the_clusters_other_backend
     node.order(OUTAGE._replace(probe=False), OUTAGE._replace(port=9090))
     assert await node.after(5) == {flow()}
     assert set(node.dialled) == {(BACKEND[0], 9090)}
+
+
+@pytest.mark.parametrize("dead", range(10, 20))
+async def test_one_dead_pod_does_not_confirm_an_outage_for_a_port_that_is_not_probed(node, dead):
+    node.refusing = {f"10.2.0.{dead}"}
+    node.result, pods = Result.ACCEPTED, frozenset(f"10.2.0.{n}" for n in range(10, 20))
+    database = Order(OUTAGE._replace(probe=False), (FRONTEND,), frozenset([BACKEND[0]]))
+    web = Order(OUTAGE._replace(service="web"), (("10.96.0.6", 80),), pods)
+    node.closer.update(Document(node.clock.wall_ns(), (database, web)))
+    assert await node.after(10) == {flow()}
+
+
+async def test_a_failed_scan_ends_the_closer_with_the_hosts_own_error():
+    async def fail(_):
+        raise HostError("conntrack failed")
+
+    node = Node()
+    node.flows = fail
+    node.order(OUTAGE)
+    with pytest.raises(HostError, match="conntrack failed"):
+        await node.closer.run()
 
 
 @pytest.mark.parametrize("ready", [set(), {BACKEND, SPARE}, {("fd00::1", 8080)}, None])
