@@ -11,6 +11,7 @@ from functools import partial
 
 from clusters.clock import Clock, race
 from replicator.agent.agent import Agent
+from replicator.agent.build_views import build_views
 from replicator.agent.clusters import (
     open_checkpoint,
     open_clusters,
@@ -26,7 +27,6 @@ from replicator.agent.open_connections import OpenConnections
 from replicator.agent.publisher import Publisher
 from replicator.agent.restore import restore
 from replicator.agent.servers import xds_server
-from replicator.agent.views.build import build_views
 from replicator.agent.views.status import Views
 from replicator.api.queries import Queries
 from replicator.api.watch import Feed

@@ -224,10 +224,10 @@ async def test_a_starting_leader_retries_an_unavailable_api_server_but_exits_if_
 ):
     build, errors = standby.build, [ClusterUnavailableError("no UID", code=code)] * 10
 
-    async def failing(*arguments):
+    async def failing(*arguments, **options):
         if errors:
             raise errors.pop()
-        return await build(*arguments)
+        return await build(*arguments, **options)
 
     monkeypatch.setattr(standby, "build", failing)
     async with AgentHarness(tmp_path, WITH_STANDBY) as agents:
