@@ -13,6 +13,7 @@ import subprocess
 import tempfile
 from base64 import b64decode
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from pathlib import Path
 from threading import Thread
 
@@ -28,9 +29,10 @@ _ALIASED_LEADING = "replicator.dev/agent=true,replicator.dev/role!=standby"
 """Selects the leader of a subchart whose alias has changed the name label."""
 _PODS = (
     'jsonpath={range .items[*]}{.status.conditions[?(@.type=="Ready")].status}'
+    r" {.metadata.labels.replicator\.dev/role}"
     ' pod/{.metadata.name}{"\\n"}{end}'
 )
-"""A kubectl output format that prints each pod's readiness and name on one line."""
+"""A kubectl output format that prints each pod's readiness, role and name on one line."""
 OPERATOR_SECRET = "replicator-operator"  # noqa: S105 - its name
 """The Secret with the operator's signing key. The agents' RBAC does not allow reading it."""
 _PORT = 7480
@@ -64,12 +66,7 @@ def _without_kubectl() -> InputError:
 
 def forward(context: str | None, namespace: str) -> str:
     """Forward a local port to the leader until this process exits, and return its address."""
-    where = "--namespace", namespace
-    for leaders in (LEADING, _ALIASED_LEADING):
-        found = kubectl(context, "get", "pods", *where, "--selector", leaders, "--output", _PODS)
-        if found:
-            break
-    pods = sorted(found.splitlines(), key=lambda line: not line.startswith("True "))
+    pods = _possible_leaders(context, namespace)
     if not pods:
         message = f"no leader agent pod found in namespace {namespace}"
         cure = (
@@ -77,7 +74,29 @@ def forward(context: str | None, namespace: str) -> str:
             f"or check `kubectl get pods --namespace {namespace}`"
         )
         raise UnreachableError(message, cure=cure, code="no_agent")
-    forwarding = "port-forward", *where, pods[0].split()[-1], f":{_PORT}"
+    for pod in pods[:-1]:
+        with suppress(UnreachableError):
+            return _forward_to(context, namespace, pod)
+    return _forward_to(context, namespace, pods[-1])
+
+
+def _possible_leaders(context: str | None, namespace: str) -> list[str]:
+    """Return the pods that may lead, the most likely first.
+
+    A former leader on a lost node stays Ready for about a minute, but its successor unlabels it.
+    """
+    where = "--namespace", namespace
+    for leaders in (LEADING, _ALIASED_LEADING):
+        found = kubectl(context, "get", "pods", *where, "--selector", leaders, "--output", _PODS)
+        if found:
+            break
+    pods = [line.split() for line in found.splitlines()]
+    pods.sort(key=lambda fields: ("True" not in fields, "leader" not in fields))
+    return [fields[-1] for fields in pods]
+
+
+def _forward_to(context: str | None, namespace: str, pod: str) -> str:
+    forwarding = "port-forward", "--namespace", namespace, pod, f":{_PORT}"
     process = subprocess.Popen(  # noqa: S603 - runs kubectl without a shell
         _command(context, forwarding),
         stdin=subprocess.DEVNULL,

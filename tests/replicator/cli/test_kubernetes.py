@@ -32,6 +32,8 @@ elif "customresourcedefinitions" in sys.argv:
     pass
 elif "get" in sys.argv:
     print((here / "pods").read_text(), end="")
+elif "pod/lost" in sys.argv:
+    sys.exit("error: error dialing backend: no route to host")
 elif "port-forward" in sys.argv:
     print("Forwarding from 127.0.0.1:" + (here / "port").read_text() + " -> 7480", flush=True)
     if (here / "done").exists():
@@ -72,6 +74,17 @@ def test_context_port_forwards_to_the_ready_leader_pod(capsys: Capture, tools: P
     first, second = (arguments for arguments, _ in calls(tools))
     assert first[:5] == ["--context", "east", "get", "pods", "--namespace"]
     assert second[2:] == ["port-forward", "--namespace", "mesh", "pod/replicator-1", ":7480"]
+
+
+@pytest.mark.parametrize(
+    ("role", "tried"), [("", ["pod/new"]), ("leader", ["pod/lost", "pod/new"])]
+)
+def test_context_reaches_the_new_leader_while_the_old_one_is_ready_on_a_lost_node(
+    capsys, tools, role, tried
+):
+    (tools / "pods").write_text(f"True {role} pod/lost\nTrue leader pod/new\n")
+    assert run(capsys, "--context", "east", "services").status == 0
+    assert [arguments[-2] for arguments, _ in calls(tools)[1:]] == tried
 
 
 def test_the_kubectl_plugin_uses_the_current_context(tools: Path) -> None:
