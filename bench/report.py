@@ -25,7 +25,7 @@ _INTRODUCTION = """# Benchmarks
 
 These benchmarks measure replication without Kubernetes; see also the
 [Kubernetes benchmarks](benchmarks-kubernetes.md). Agents are real processes with mutual TLS 1.3 and
-journals on disk. *Added latency* is latency minus the one-way network delay.
+journals on disk. *Added latency* is the latency to one region minus the one-way network delay.
 
 The page is generated from [the raw results](benchmarks.json). `make bench` runs every part in about
 23 minutes, and `make bench ARGS=--quick` runs a short selection. The comparisons need etcd. Serf,
