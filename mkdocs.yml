@@ -104,3 +104,4 @@ nav:
       - results/benchmarks.md
       - results/benchmarks-kubernetes.md
       - results/conformance.md
+      - results/soak.md
