@@ -98,8 +98,11 @@ class Closer:
             async with asyncio.TaskGroup() as group:
                 while True:
                     await self._step(group)
-        except* HostError as errors:
-            raise errors.exceptions[0] from None
+        except ExceptionGroup as errors:
+            # On Python 3.11.2, `except*` would wrap the raised error in a new group.
+            if all(isinstance(error, HostError) for error in errors.exceptions):
+                raise errors.exceptions[0] from None
+            raise
 
     async def _step(self, group: asyncio.TaskGroup) -> None:
         if not (self._jobs and self._is_current):
