@@ -62,6 +62,8 @@ class Closing(NamedTuple):
     """Seconds from the time at which the endpoint was turned off."""
     outage: bool = False
     """The backend is believed to be unreachable, which each node verifies."""
+    narrow: bool = False
+    """The outage is that of an endpoint or a service, not of a zone or a cluster."""
 
 
 Verdicts = dict[str, dict[Backend, Closing | Stay]]
