@@ -264,6 +264,11 @@ class Metrics(Registry):
         self.probe_rtt_seconds = self._gauge(
             "probe_rtt_seconds", "Minimum recent connect time to a reachable cluster.", cluster=()
         )
+        self.probe_loss_ratio = self._gauge(
+            "probe_loss_ratio",
+            "Share of probes that time out, over endpoints that answer at other times.",
+            cluster=(),
+        )
         self.data_path_state = self._gauge(
             "data_path_state",
             "1 for the current probe verdict on a remote cluster, otherwise 0.",
