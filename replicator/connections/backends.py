@@ -13,7 +13,6 @@ from replicator.controllers.router import Router
 from replicator.controllers.service_view import ServiceView
 from replicator.routing.applicability import moves_local_clients
 from replicator.routing.closing import Backend, Closing, Stay, usable_backends, verdicts
-from replicator.routing.decide import route
 from replicator.routing.model import Output
 
 Decided = dict[Backend, tuple[str, Closing | Stay]]
@@ -40,10 +39,9 @@ def proxied(view: ServiceView) -> Iterator[Proxied]:
             yield Proxied(Output.IMPORT, name, frontends)
 
 
-def decide(router: Router, view: ServiceView, output: Output, now: float) -> Decided:
+def decide(router: Router, view: ServiceView, output: Output) -> Decided:
     """Decide for each backend of an output, as far as its route is written."""
-    inputs, _ = router.inputs.of(view, output)
-    result = route(inputs, router.summaries.get(view.key, {}).get(output), now)
+    result, inputs, _ = router.preview(view, output)
     written = set[str]().union(*(ready_addresses(s.manifest) for s in view.slices_of(output)))
     if not moves_local_clients(view.local, output):
         written.update(one.address for one in view.local.endpoints if one.ready)

@@ -141,7 +141,7 @@ class Census:
             if NO_TOKEN in silent.values():
                 self._dispatcher.rewrite()
         for key in tally.services:
-            count.rows += tally.rows(key, self._clock.monotonic(), self._dispatcher.has_expired)
+            count.rows += tally.rows(key, self._dispatcher.has_expired)
             await give_way()
         if counting:
             self._latest = count

@@ -81,7 +81,7 @@ class Dispatcher:
                 self._note(self._router.services())
             changed, self._changed = self._changed, set()
             for number, key in enumerate(sorted(changed), 1):
-                self._ledger.review(key, self._clock.monotonic(), self._clock.wall_ns())
+                self._ledger.review(key, self._clock.wall_ns())
                 if number % _BATCH == 0:
                     await give_way()
             await self._write(self._ledger)

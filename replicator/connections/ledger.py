@@ -40,12 +40,12 @@ class Ledger:
         self._restored = restored
         self._states: dict[ServiceKey, dict[str, _State]] = {}
 
-    def review(self, key: ServiceKey, now: float, wall_ns: int) -> None:
+    def review(self, key: ServiceKey, wall_ns: int) -> None:
         """Decide again for one service, from its route and its written slices."""
         view, before = self._router.read(key), self._states.pop(key, {})
         for output, service, frontends in proxied(view):
             restored = self._restored.pop(f"{key.namespace}/{service}", {})
-            decided = decide(self._router, view, output, now)
+            decided = decide(self._router, view, output)
             closings = {b: one for b, one in decided.items() if isinstance(one[1], Closing)}
             if not closings:
                 continue

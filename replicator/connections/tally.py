@@ -30,7 +30,7 @@ class Tally:
     def include(self, key: ServiceKey) -> None:
         """Learn the frontends of a service. This must precede :meth:`add`."""
         view = self._router.inventory.read(key)
-        outputs = {*view.outputs, *self._router.summaries.get(key, ())}
+        outputs = set(self._router.outputs(view))
         for output, _, frontends in proxied(view):
             outputs.discard(output)
             for one in frontends:
@@ -56,14 +56,14 @@ class Tally:
         return sorted(self._counts)
 
     def rows(
-        self, key: ServiceKey, now: float, expired: Callable[[ServiceKey, str], bool]
+        self, key: ServiceKey, expired: Callable[[ServiceKey, str], bool]
     ) -> Iterator[OpenConnections]:
         """Total a service's connections by cluster and by what happens to them."""
         view, counts = self._router.inventory.read(key), self._counts[key]
         decided = {
             (output, backend.address, backend.port.port): verdict
             for output in {output for output, _, _ in counts}
-            for backend, verdict in decide(self._router, view, output, now).items()
+            for backend, verdict in decide(self._router, view, output).items()
             if backend.port.protocol == "TCP"
         }
         totals = Counter[tuple[str, str]]()

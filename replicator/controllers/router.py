@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from math import inf
+from typing import NamedTuple
 
 import structlog
 
@@ -20,7 +21,7 @@ from replicator.controllers.inventory import Inventory
 from replicator.controllers.route_inputs import RouteInputs
 from replicator.controllers.service_view import ServiceView
 from replicator.routing.decide import route
-from replicator.routing.model import DataPath, Output, Route, Summary, VerdictScope
+from replicator.routing.model import DataPath, Inputs, Output, Route, Summary, VerdictScope
 
 STARTUP_SECONDS = 30.0
 """The longest wait for missing clusters before routes are served to discovery clients."""
@@ -31,6 +32,14 @@ _log = structlog.get_logger()
 
 Reroute = Callable[[Collection[ServiceKey], str, Priority | None], None]
 """Takes services to write again, the cluster that caused it ("" for none) and a priority hint."""
+
+
+class Preview(NamedTuple):
+    """A route, the inputs that it was computed from, and warnings about the policy."""
+
+    route: Route
+    inputs: Inputs
+    warnings: list[Remark]
 
 
 class Router:
@@ -80,12 +89,23 @@ class Router:
             self.summaries[key] = kept
         return view
 
+    def preview(self, view: ServiceView, output: Output) -> Preview:
+        """Return the route that :meth:`evaluate` would choose now, without recording it."""
+        now = self._clock.monotonic()
+        inputs, warnings = self.inputs.of(view, output)
+        previous = self.summaries.get(view.key, {}).get(output) or _as_written(view, output, now)
+        return Preview(route(inputs, previous, now), inputs, warnings)
+
+    def outputs(self, view: ServiceView) -> tuple[Output, ...]:
+        """Return the outputs of a service that are written, then those that were requested."""
+        return tuple(dict.fromkeys((*view.outputs, *self.summaries.get(view.key, ()))))
+
     def evaluate(self, view: ServiceView, output: Output) -> tuple[Route, list[Remark]]:
         """Route one output and record the result. Also returns warnings about the policy."""
-        key, now = view.key, self._clock.monotonic()
-        inputs, warnings = self.inputs.of(view, output)
+        key = view.key
+        result, _, warnings = self.preview(view, output)
         summaries = self.summaries.pop(key, {})
-        result = route(inputs, summaries.pop(output, None) or _as_written(view, output, now), now)
+        summaries.pop(output, None)
         # Routes from incomplete inputs must not become history, or a restart would cause failovers.
         complete = output in view.outputs or self.current
         if complete and (result.clusters or output in {Output.GLOBAL, Output.IMPORT}):

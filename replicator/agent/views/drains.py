@@ -70,7 +70,7 @@ class DrainViews:
         imports = self.imports
         router, inventory = imports.router, imports.inventory
         view = router.read(key)
-        outputs = dict.fromkeys((*view.outputs, *router.summaries.get(key, ())))
+        outputs = dict.fromkeys(router.outputs(view))
         if inventory.target is None:
             outputs = outputs or {Output.DISCOVERY: None}
         elif inventory.settings.mcs and view.local.joined and what.cluster == view.cluster:

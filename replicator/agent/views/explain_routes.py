@@ -11,7 +11,6 @@ from replicator.api.probe_findings import of_services
 from replicator.api.schema.explain import ExplainedRoute, RoutedCluster
 from replicator.origins.decisions import FULL_WEIGHT, WEIGHT
 from replicator.replication.session import LAGGING_RELAYED_SECONDS
-from replicator.routing.decide import route
 from replicator.routing.describe import unreachable_zones, zone_states
 from replicator.routing.model import ClusterRoute, Output, Reachability, Reason, Route, State
 from replicator.routing.selection import tiers_of
@@ -59,18 +58,15 @@ class ServiceRoutes:
 
     def __init__(self, report: RoutingReport, key: ServiceKey) -> None:
         self._report, self.key = report, key
-        router, now = report.planner.router, report.clock.monotonic()
+        router = report.planner.router
         self.view = router.inventory.read(key)
         self.routes: dict[Output, Route] = {}
         self._tiers: dict[Output, list[list[str]]] = {}
         self._reasons: dict[Output, list[str]] = {}
         """The reasons of the warnings about each output's policy."""
         self._warnings = list(report.planner.warnings.get(key, ()))
-        previous = router.summaries.get(key, {})
-        for output in dict.fromkeys((*self.view.outputs, *previous)) or (Output.DISCOVERY,):
-            # Router.evaluate would record the result, and a query must not change any state.
-            inputs, warnings = router.inputs.of(self.view, output)
-            self.routes[output] = route(inputs, previous.get(output), now)
+        for output in router.outputs(self.view) or (Output.DISCOVERY,):
+            self.routes[output], inputs, warnings = router.preview(self.view, output)
             self._tiers[output] = tiers_of(inputs)
             self._reasons[output] = [one.reason for one in warnings]
             self._warnings += warnings
