@@ -98,15 +98,9 @@ class Dispatcher:
         expiring = due and now - self._written_at >= _RENEW_SECONDS
         if (due, timers) == self._written and not expiring:
             return
-        fitting, size = [], 0
-        for order in due:
-            size += len(orders.row_of(order))
-            if size < orders.MAX_BYTES:
-                fitting.append(order)
-        self._left_out = len(due) - len(fitting)
+        entries, self._left_out = orders.encode_fitting(Document(wall_ns, tuple(due)))
         saved = gzip.compress(orjson.dumps(timers), mtime=0)
-        entries = {
-            orders.KEY: orders.encode(Document(wall_ns, tuple(fitting))),
+        entries |= {
             TIMERS_KEY: saved if len(saved) < _MAX_TIMER_BYTES else b"",
             TOKEN_KEY: self.token,
         }

@@ -85,6 +85,7 @@ class Ledger:
                     outage=closing.outage,
                     probe=cluster in probed and bool(probed_numbers((port,))),
                     since_ns=since,
+                    narrow=closing.narrow,
                 )
                 groups.setdefault((target, closing.after), set()).add(backend.address)
                 if closing.after:
@@ -100,7 +101,7 @@ class Ledger:
                 state.orders.append((due, Order(target, own, frozenset(addresses))))
 
     def due(self, wall_ns: int) -> list[Order]:
-        """Return the orders that node agents should have now, those for outages first."""
+        """Return the orders that node agents should have now, the widest outages first."""
         found = [
             order
             for states in self._states.values()
@@ -108,7 +109,7 @@ class Ledger:
             for due, order in state.orders
             if due <= wall_ns < due + ORDER_NS
         ]
-        return sorted(found, key=lambda order: (not order.target.outage, order.target))
+        return sorted(found, key=lambda one: (not one.target.outage, one.target.narrow, one.target))
 
     def has_expired(self, key: ServiceKey, address: str, wall_ns: int) -> bool:
         """Whether every order for a backend's address has run its time."""

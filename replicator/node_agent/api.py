@@ -21,7 +21,7 @@ from clusters.kubernetes.watch_decoder import ObjectEvent, Op
 from clusters.model import Manifest
 from clusters.names import LABEL_PROXIED
 from replicator.node_agent.flows import Socket
-from replicator.node_agent.orders import KEY, Document, Target, decode
+from replicator.node_agent.orders import Document, Target, decode
 from replicator.node_agent.report import TOKEN_KEY
 
 _CONFIG_MAPS = Resource("configmaps", "ConfigMap", "", ("v1",))
@@ -95,8 +95,7 @@ class OrderWatch:
         self._unreadable = ""
         try:
             self.token = b64decode(entries.get(TOKEN_KEY) or "")
-            if entries.get(KEY):
-                document = decode(b64decode(entries[KEY]))
+            document = decode({key: b64decode(text or "") for key, text in entries.items()})
         except ValueError as error:
             self._unreadable = f"its node agent cannot read its orders: {error}"
             _log.warning("orders_unreadable", why=str(error))

@@ -1,21 +1,46 @@
-"""The format in which the agent tells node agents which connections to close."""
+"""The format in which the agent tells node agents which connections to close.
+
+The agent writes two ConfigMap entries of compressed JSON with the same ``issued_ns``:
+
+- Version 2 names its fields. A reader ignores unknown fields and skips an order with an unknown
+  ``cause``, so an order that older node agents must not carry out needs a new cause.
+- Version 1 is for the node agents of release 1.3, which reject any change to its rows. It omits
+  narrow outages, because those node agents do not test a connection before they close it.
+
+``tests/data/orders`` pins both versions.
+"""
 
 from __future__ import annotations
 
 import gzip
 import io
 import zlib
-from typing import NamedTuple
+from collections.abc import Mapping
+from typing import Any, NamedTuple, TypeVar
 
 import orjson
 
-VERSION = 1
-KEY = "orders.json.gz"
-"""The entry in the ConfigMap's ``binaryData``."""
+KEY, KEY_V1 = "orders-2.json.gz", "orders.json.gz"
+"""The entries in the ConfigMap's ``binaryData``."""
 MAX_BYTES = 2 << 20
-"""The limit of the expanded document, which bounds a node agent's memory."""
+"""The limit of the orders' values before compression, which bounds a node agent's memory."""
+MAX_STORED_BYTES = 750 << 10
+"""The limit of both entries together, which leaves room for others in a ConfigMap's 1 MiB."""
 VALID_SECONDS = 45.0
 """Node agents ignore a document that the agent has not renewed for this long."""
+_PLANNED, _OUTAGE, _NARROW_OUTAGE = "planned", "outage", "narrow_outage"
+_V1_COLUMNS = (
+    "namespace",
+    "service",
+    "cluster",
+    "port_name",
+    "protocol",
+    "port",
+    "outage",
+    "probe",
+    "since_ns",
+)
+_T = TypeVar("_T")
 
 
 class Target(NamedTuple):
@@ -32,6 +57,8 @@ class Target(NamedTuple):
     probe: bool
     """Whether a node may connect to this port to verify an outage."""
     since_ns: int
+    narrow: bool = False
+    """The outage is that of an endpoint or a service, not of a zone or a cluster."""
 
 
 class Order(NamedTuple):
@@ -50,37 +77,127 @@ class Document(NamedTuple):
     orders: tuple[Order, ...] = ()
 
 
-def row_of(order: Order) -> bytes:
-    """Encode one order."""
-    return orjson.dumps([list(order.target), order.frontends, sorted(order.addresses)])
+def encode(document: Document) -> dict[str, bytes]:
+    """Return the ConfigMap entries."""
+
+    def entry(version: int, rows: object) -> bytes:
+        text = orjson.dumps({"version": version, "issued_ns": document.issued_ns, "orders": rows})
+        return gzip.compress(text, compresslevel=6, mtime=0)
+
+    return {
+        KEY: entry(2, [_fields_of(order) for order in document.orders]),
+        KEY_V1: entry(1, [_v1_row(order) for order in document.orders if not order.target.narrow]),
+    }
 
 
-def encode(document: Document) -> bytes:
-    """Return the ConfigMap entry."""
-    rows = b",".join(map(row_of, document.orders))
-    text = b'{"version":%d,"issued_ns":%d,"orders":[%s]}' % (VERSION, document.issued_ns, rows)
-    return gzip.compress(text, compresslevel=6, mtime=0)
+def encode_fitting(document: Document) -> tuple[dict[str, bytes], int]:
+    """Encode the first orders within the size limits, and return how many are left out."""
+    count = size = 0
+    for order in document.orders:
+        # The shorter row is measured, and `expand` allows for the names of the fields.
+        size += len(orjson.dumps(_v1_row(order)))
+        count += size < MAX_BYTES
+    while True:
+        entries = encode(document._replace(orders=document.orders[:count]))
+        stored = sum(map(len, entries.values()))
+        if stored <= MAX_STORED_BYTES:
+            return entries, len(document.orders) - count
+        count = count * MAX_STORED_BYTES // stored
+
+
+def _fields_of(order: Order) -> dict[str, object]:
+    target = order.target
+    outage = _NARROW_OUTAGE if target.narrow else _OUTAGE
+    return {
+        "cause": outage if target.outage else _PLANNED,
+        "namespace": target.namespace,
+        "service": target.service,
+        "cluster": target.cluster,
+        "port_name": target.port_name,
+        "protocol": target.protocol,
+        "port": target.port,
+        "probe": target.probe,
+        "since_ns": target.since_ns,
+        "frontends": order.frontends,
+        "addresses": sorted(order.addresses),
+    }
+
+
+def _v1_row(order: Order) -> list[object]:
+    columns = [getattr(order.target, name) for name in _V1_COLUMNS]
+    return [columns, order.frontends, sorted(order.addresses)]
 
 
 def expand(data: bytes) -> bytes:
     """Decompress an entry, or raise ValueError."""
     try:
         with gzip.GzipFile(fileobj=io.BytesIO(data)) as stream:
-            return stream.read(2 * MAX_BYTES)
+            return stream.read(3 * MAX_BYTES)
     except (OSError, EOFError, zlib.error) as error:
         raise ValueError(f"the entry is corrupt: {error}") from error
 
 
-def decode(data: bytes) -> Document:
-    """Parse a ConfigMap entry, or raise ValueError."""
+def decode(entries: Mapping[str, bytes]) -> Document:
+    """Parse the entries of the ConfigMap, or raise ValueError."""
     try:
-        fields = orjson.loads(expand(data))
-        if fields["version"] != VERSION:
-            raise ValueError(f"format version {fields['version']} needs a newer node agent")
-        orders = (
-            Order(Target(*target), tuple((a, int(p)) for a, p in frontends), frozenset(addresses))
-            for target, frontends, addresses in fields["orders"]
-        )
-        return Document(int(fields["issued_ns"]), tuple(orders))
+        issued_ns, rows = _current(entries)
+        known = (row for row in rows if row["cause"] in {_PLANNED, _OUTAGE, _NARROW_OUTAGE})
+        return Document(issued_ns, tuple(map(_order_of, known)))
     except (LookupError, TypeError) as error:
         raise ValueError(f"the entry is malformed: {error!r}") from error
+
+
+def _current(entries: Mapping[str, bytes]) -> tuple[int, list[Any]]:
+    """Return the time and the orders of the last write.
+
+    A 1.3 leader rewrites version 1 and leaves version 2 behind. Its clock may be behind its
+    predecessor's, so any difference between the two times marks version 2 as stale.
+    """
+    old = _opened(entries[KEY_V1], 1) if entries.get(KEY_V1) else None
+    new = _opened(entries[KEY], 2) if entries.get(KEY) else None
+    if old is None or (new is not None and new[0] == old[0]):
+        return new or (0, [])
+    issued_ns, rows = old
+    return issued_ns, [_named(row) for row in rows]
+
+
+def _opened(data: bytes, version: int) -> tuple[int, list[Any]]:
+    fields = orjson.loads(expand(data))
+    if _typed(fields["version"], int) != version:
+        raise ValueError(f"format version {fields['version']} needs a newer node agent")
+    return _typed(fields["issued_ns"], int), _typed(fields["orders"], list)
+
+
+def _named(row: list[Any]) -> dict[str, object]:
+    """Convert a row of version 1 to the fields of version 2."""
+    columns, frontends, addresses = row
+    fields = dict(zip(_V1_COLUMNS, columns, strict=True))
+    cause = _OUTAGE if _typed(fields["outage"], bool) else _PLANNED
+    return {**fields, "cause": cause, "frontends": frontends, "addresses": addresses}
+
+
+def _order_of(fields: Mapping[str, object]) -> Order:
+    target = Target(
+        namespace=_typed(fields["namespace"], str),
+        service=_typed(fields["service"], str),
+        cluster=_typed(fields["cluster"], str),
+        port_name=_typed(fields["port_name"], str),
+        protocol=_typed(fields["protocol"], str),
+        port=_typed(fields["port"], int),
+        outage=fields["cause"] != _PLANNED,
+        probe=_typed(fields["probe"], bool),
+        since_ns=_typed(fields["since_ns"], int),
+        narrow=fields["cause"] == _NARROW_OUTAGE,
+    )
+    frontends = tuple(
+        (_typed(address, str), _typed(port, int))
+        for address, port in _typed(fields["frontends"], list)
+    )
+    addresses = frozenset(_typed(one, str) for one in _typed(fields["addresses"], list))
+    return Order(target, frontends, addresses)
+
+
+def _typed(value: object, kind: type[_T]) -> _T:
+    if type(value) is kind:
+        return value
+    raise TypeError(f"expected {kind.__name__}, found {type(value).__name__}")

@@ -1,11 +1,14 @@
 import json
 import shutil
+import subprocess
 from contextlib import contextmanager
+from functools import cache
 
 import pytest
 
 from replicator.cli.main import main
 from tests.compat.agents import CLUSTERS, FIXTURES, Agents
+from tests.compat.record import extract
 
 
 @contextmanager
@@ -35,3 +38,17 @@ def _restored(release, directory):
 def restored():
     """Copies the fixtures of a release and issues certificates; starts no agent."""
     return _restored
+
+
+@pytest.fixture(scope="session")
+def source_of(tmp_path_factory):
+    """Returns the directory with the source code of a release."""
+
+    @cache
+    def unpack(release):
+        try:
+            return extract(release, tmp_path_factory.mktemp(release) / "tree")
+        except (OSError, subprocess.CalledProcessError):
+            pytest.skip("needs the repository's Git history")
+
+    return unpack

@@ -5,6 +5,7 @@ Any other exception is a defect. Canonical formats must also survive a round tri
 
 from __future__ import annotations
 
+import gzip
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
@@ -21,6 +22,7 @@ from crdt import Head
 from crdt.entries import ADD
 from replicator.config import parse_config
 from replicator.errors import ProtocolError, ReplicatorError
+from replicator.node_agent import orders as order_format
 from replicator.origins.decisions import decision_of
 from replicator.origins.schema import check_entry
 from replicator.protocol import messages as m
@@ -104,7 +106,18 @@ def config(data: bytes) -> None:
         parse_config(data, Path("/etc/agent.yaml"), {})
 
 
+def orders(data: bytes) -> None:
+    """Parse closing orders of each version, taking the input as an entry and as its content."""
+    for key in (order_format.KEY, order_format.KEY_V1):
+        for entry in (data, gzip.compress(data, compresslevel=0)):
+            try:
+                document = order_format.decode({key: entry})
+            except ValueError:
+                continue
+            assert order_format.decode(order_format.encode(document)) == document
+
+
 TARGETS: dict[str, Callable[[bytes], None]] = {
     target.__name__: target
-    for target in (frame, head, certificate, decision, watch, manifest, config)
+    for target in (frame, head, certificate, decision, watch, manifest, config, orders)
 }

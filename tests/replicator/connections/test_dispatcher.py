@@ -1,7 +1,5 @@
 """The orders that an agent writes for its node agents, from real routing and planning."""
 
-import pytest
-
 from clusters.errors import ClusterError
 from clusters.model import Frontend
 from clusters.reading.frontends import frontends_of
@@ -44,7 +42,7 @@ class Region(RoutingHarness):
             self.settle(seconds)
         self.router.touch((CART,))
         await self.dispatcher.step()
-        self.document = orders.decode(self.entries[orders.KEY])
+        self.document = orders.decode(self.entries)
         return {address for order in self.document.orders for address in order.addresses}
 
 
@@ -130,12 +128,6 @@ async def test_a_failing_write_is_reported_until_it_succeeds():
     east.error = None
     await east.closed()
     assert east.dispatcher.problems() == []
-
-
-@pytest.mark.parametrize("data", [b"junk", orders.encode(orders.Document())[:-9]])
-def test_corrupt_orders_are_rejected(data):
-    with pytest.raises(ValueError, match="corrupt"):
-        orders.decode(data)
 
 
 def test_external_ips_are_no_frontends_because_a_tenant_chooses_them():

@@ -1,0 +1,110 @@
+"""The format of closing orders. Release 1.3 wrote the recorded version 1."""
+
+import gzip
+import json
+from ipaddress import IPv6Address
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from replicator.node_agent.orders import (
+    KEY,
+    KEY_V1,
+    MAX_STORED_BYTES,
+    Document,
+    Order,
+    Target,
+    decode,
+    encode,
+    encode_fitting,
+)
+
+RECORDED = Path(__file__).parents[2] / "data" / "orders"
+NOW = 1_797_500_000_000_000_000
+OUTAGE = Order(
+    Target("shop", "cart", "west", "http", "TCP", 8080, outage=True, probe=False, since_ns=NOW - 1),
+    (("10.96.0.5", 80), ("", 30080)),
+    frozenset({"10.2.0.1", "10.2.0.2"}),
+)
+PLANNED = Order(
+    Target("infra", "dns", "north", "", "UDP", 5353, outage=False, probe=True, since_ns=NOW - 2),
+    (("fd00:96::a", 53),),
+    frozenset({"fd00:3::1"}),
+)
+NARROW = Order(
+    OUTAGE.target._replace(cluster="south", narrow=True), OUTAGE.frontends, frozenset({"10.4.0.1"})
+)
+ALL = Document(NOW, (OUTAGE, NARROW, PLANNED))
+WITHOUT_NARROW = Document(NOW, (OUTAGE, PLANNED))
+
+
+def recorded(key):
+    return json.loads((RECORDED / key.removesuffix(".gz")).read_bytes())
+
+
+def entry(fields):
+    return gzip.compress(json.dumps(fields).encode())
+
+
+@pytest.mark.parametrize(("key", "document"), [(KEY, ALL), (KEY_V1, WITHOUT_NARROW)])
+def test_each_version_is_written_and_read_as_recorded(key, document):
+    assert json.loads(gzip.decompress(encode(ALL)[key])) == recorded(key)
+    assert decode({key: entry(recorded(key))}) == document
+
+
+def test_version_2_is_read_if_both_entries_come_from_one_write():
+    assert decode(encode(ALL)) == ALL
+
+
+def test_a_config_map_without_entries_has_no_orders():
+    assert decode({}) == decode({KEY: b"", KEY_V1: b""}) == Document()
+
+
+def test_unknown_fields_and_causes_leave_the_other_orders_readable():
+    fields = recorded(KEY) | {"added": 1}
+    fields["orders"][0]["added"] = 1
+    fields["orders"][1] = {"cause": "added"}
+    assert decode({KEY: entry(fields)}) == WITHOUT_NARROW
+
+
+@pytest.mark.parametrize(
+    "wrong",
+    [{"port": "80"}, {"port": True}, {"service": []}, {"addresses": "::1"}, {"frontends": [1]}],
+)
+def test_a_field_of_the_wrong_type_is_rejected(wrong):
+    fields = recorded(KEY)
+    fields["orders"][0] |= wrong
+    with pytest.raises(ValueError, match="malformed"):
+        decode({KEY: entry(fields)})
+
+
+@pytest.mark.parametrize("key", [KEY, KEY_V1])
+def test_a_corrupt_or_newer_entry_is_rejected_with_its_cause(key):
+    entries = encode(ALL)
+    for data in (b"junk", entries[key][:-9]):
+        with pytest.raises(ValueError, match="corrupt"):
+            decode(entries | {key: data})
+    with pytest.raises(ValueError, match="version 3 needs a newer node agent"):
+        decode(entries | {key: entry({"version": 3})})
+
+
+def incompressible_orders():
+    rng = Random(1)
+    for _ in range(250):
+        addresses = frozenset(str(IPv6Address(rng.getrandbits(128))) for _ in range(100))
+        yield OUTAGE._replace(addresses=addresses)
+
+
+def shortest_orders():
+    target = Target("a", "b", "c", "", "TCP", 1, outage=True, probe=True, since_ns=NOW, narrow=True)
+    return [Order(target, (("", 1),), frozenset({"::1"}))] * 30_000
+
+
+@pytest.mark.parametrize("make", [incompressible_orders, shortest_orders])
+def test_orders_beyond_the_size_limits_are_left_out_and_the_first_stay_readable(make):
+    orders = tuple(make())
+    entries, left_out = encode_fitting(Document(NOW, orders))
+    assert 0 < left_out < len(orders) / 2
+    assert sum(map(len, entries.values())) <= MAX_STORED_BYTES
+    assert decode(entries).orders == orders[:-left_out]
