@@ -325,6 +325,12 @@ class Metrics(Registry):
         )
         self.ready = self._gauge("ready", "1 if /readyz returns 200, otherwise 0.")
         self.leading = self._gauge("leading", "1 on the leader, 0 on a standby.")
+        self.cluster_info = self._gauge(
+            "cluster_info",
+            "Always 1; the labels name the agent's own cluster.",
+            clusterset=(),
+            local_cluster=(),
+        )
         self.build_info = self._gauge(
             "build_info", "Always 1; the label gives the agent's version.", version=()
         )

@@ -85,6 +85,7 @@ async def build(
     )
     others = RemoteView(replica, (peer.cluster for peer in config.peers), clock.monotonic)
     metrics = Metrics(config.cluster, sorted(others.expected()))
+    metrics.cluster_info.labels(config.clusterset, config.cluster).set(1)
     restored = asyncio.Event()
     # Two cycles: the exporter wakes the agent's publisher, and the agent's links query its views.
     publisher, queries = Late[Publisher]("publisher"), Late[Queries]("query handler")

@@ -18,6 +18,7 @@ import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
 from replicator.agent.open_connections import OpenConnections
+from replicator.agent.views.standby import StandByViews
 from replicator.metrics import Metrics
 from testbed.kube.prometheus import programs
 from tests.integration import faults
@@ -27,6 +28,7 @@ from tests.support.virtual_loop import in_virtual_time
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(300, func_only=True)]
 RULES = Path(__file__).parents[2] / "deploy" / "chart" / "files" / "alerts.yaml"
+TIMELINES = Path(__file__).with_name("alert_timelines.yaml")
 NAMES = ("fjord-a", "mesa-a")
 STEP, MINUTES = 15, 12
 """The scrape interval in seconds, and the duration in minutes."""
@@ -127,10 +129,29 @@ FAULTS: dict[Fault, set[str]] = {
 """The alerts that each fault must fire."""
 
 
-def test_every_alert_is_covered_by_a_fault() -> None:
+def test_every_alert_is_covered_by_a_fault_or_a_timeline() -> None:
     groups = yaml.safe_load(RULES.read_text())["groups"]
     names = {rule["alert"] for group in groups for rule in group["rules"]}
-    assert set().union(*FAULTS.values()) == names
+    timelines = yaml.safe_load(TIMELINES.read_text())["tests"]
+    checked = {case["alertname"] for one in timelines for case in one["alert_rule_test"]}
+    assert checked.union(*FAULTS.values()) == names
+
+
+def test_alerts_begin_and_end_as_their_timelines_state(promtool: Path) -> None:
+    command = [promtool, "test", "rules", TIMELINES]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+@in_virtual_time
+async def test_the_leader_and_the_standby_both_name_their_cluster(tmp_path: Path) -> None:
+    async with AgentHarness(tmp_path, WITH_STANDBY) as agents:
+        await agents.start_all(*NAMES)
+        leader = agents["fjord-a"]
+        standby = StandByViews(leader.config, agents.clock, SimpleNamespace(holder=""), leader.tls)
+        labels = f'clusterset="{leader.config.clusterset}",local_cluster="fjord"'
+        for views in (leader.views, standby):
+            assert f"replicator_cluster_info{{{labels}}} 1" in views.metrics().decode()
 
 
 @pytest.mark.slow

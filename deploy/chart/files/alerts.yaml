@@ -2,6 +2,35 @@
 groups:
   - name: replicator
     rules:
+      # A cluster whose agents are gone has no series, so the rule remembers each cluster for a day.
+      # `absent` covers longer outages and agents that never started, unless another cluster reports.
+      - alert: ReplicatorNoLeader
+        expr: >-
+          (
+          max by (clusterset, local_cluster) (max_over_time(replicator_cluster_info[1d]))
+          unless on (clusterset, local_cluster)
+          (replicator_cluster_info and ignoring (clusterset, local_cluster) replicator_leading == 1)
+          )
+          or on () absent(replicator_leading == 1)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: No agent leads {{ or $labels.local_cluster "any monitored cluster" }}; its endpoints and routes are not updated.
+          command: replicator doctor
+      - alert: ReplicatorCheckpointFailing
+        expr: replicator_checkpoint_failing == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Agent {{ $labels.instance }} cannot use its checkpoint; a new leader may miss drains and outages.
+          command: replicator status
+      - alert: ReplicatorPacketLoss
+        expr: replicator_probe_loss_ratio >= 0.15
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the probes to cluster {{ $labels.cluster }} time out."
+          command: replicator doctor
       - alert: ReplicatorClusterUnreachable
         expr: replicator_data_path_state{state="unreachable"} == 1
         for: 1m
@@ -21,7 +50,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} service(s) have ready endpoints only in unreachable, stale or drained clusters."
+          summary: "{{ $value }} service(s) have only endpoints that fail probes or are in stale or drained clusters."
           command: replicator status
       - alert: ReplicatorServicesWithoutEndpoints
         expr: replicator_routed_services{outcome="no_endpoints",fault="true"} > 0

@@ -30,6 +30,7 @@ class StandByViews:
         self._leadership = leadership
         self._began = datetime.fromtimestamp(clock.wall_ns() * 1e-9, UTC)
         self._metrics = Metrics(config.cluster, [])
+        self._metrics.cluster_info.labels(config.clusterset, config.cluster).set(1)
 
     def status(self) -> Status:
         config = self._config

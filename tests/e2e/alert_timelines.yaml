@@ -1,0 +1,123 @@
+# Input for `promtool test rules`. Each series has one sample per minute.
+rule_files: [../../deploy/chart/files/alerts.yaml]
+evaluation_interval: 1m
+tests:
+  - name: a cluster whose agents are all gone alerts for as long as they are
+    interval: 1m
+    input_series:
+      - series: replicator_cluster_info{instance="a",clusterset="prod",local_cluster="east"}
+        values: 1x4 stale
+      - series: replicator_leading{instance="a"}
+        values: 1x4 stale
+    alert_rule_test:
+      - {eval_time: 6m, alertname: ReplicatorNoLeader, exp_alerts: []}
+      - eval_time: 7m
+        alertname: ReplicatorNoLeader
+        exp_alerts: &east
+          - exp_labels: {severity: critical, clusterset: prod, local_cluster: east}
+            exp_annotations:
+              summary: No agent leads east; its endpoints and routes are not updated.
+              command: replicator doctor
+      - eval_time: 25h
+        alertname: ReplicatorNoLeader
+        exp_alerts: &unnamed
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: No agent leads any monitored cluster; its endpoints and routes are not updated.
+              command: replicator doctor
+
+  - name: agents that never started alert
+    interval: 1m
+    input_series: []
+    alert_rule_test:
+      - {eval_time: 2m, alertname: ReplicatorNoLeader, exp_alerts: *unnamed}
+
+  - name: a cluster with only a standby alerts until that leads
+    interval: 1m
+    input_series:
+      - series: replicator_cluster_info{instance="a",clusterset="prod",local_cluster="east"}
+        values: 1x10
+      - series: replicator_leading{instance="a"}
+        values: 0x4 1x5
+    alert_rule_test:
+      - {eval_time: 4m, alertname: ReplicatorNoLeader, exp_alerts: *east}
+      - {eval_time: 5m, alertname: ReplicatorNoLeader, exp_alerts: []}
+
+  - name: a rollout to pods with other labels does not alert
+    interval: 1m
+    input_series:
+      - series: replicator_cluster_info{instance="a",hash="1",clusterset="prod",local_cluster="east"}
+        values: 1x4 stale
+      - series: replicator_leading{instance="a",hash="1"}
+        values: 1x4 stale
+      - series: replicator_cluster_info{instance="b",hash="2",clusterset="prod",local_cluster="east"}
+        values: _x5 1x5
+      - series: replicator_leading{instance="b",hash="2"}
+        values: _x5 0 1x4
+    alert_rule_test:
+      - {eval_time: 5m, alertname: ReplicatorNoLeader, exp_alerts: []}
+      - {eval_time: 9m, alertname: ReplicatorNoLeader, exp_alerts: []}
+
+  - name: a leader of 1.3, which names no cluster, does not alert
+    interval: 1m
+    input_series:
+      - series: replicator_leading{instance="a"}
+        values: 1x10
+    alert_rule_test:
+      - {eval_time: 9m, alertname: ReplicatorNoLeader, exp_alerts: []}
+
+  - name: one Prometheus tells apart clusters that share pod addresses or names
+    interval: 1m
+    input_series:
+      - series: replicator_cluster_info{instance="a",site="1",clusterset="prod",local_cluster="east"}
+        values: 1x9 stale
+      - series: replicator_leading{instance="a",site="1"}
+        values: 1x4 0x4 stale
+      - series: replicator_cluster_info{instance="a",site="2",clusterset="prod",local_cluster="west"}
+        values: 1x30
+      - series: replicator_leading{instance="a",site="2"}
+        values: 1x30
+      - series: replicator_cluster_info{instance="a",site="3",clusterset="staging",local_cluster="east"}
+        values: 1x30
+      - series: replicator_leading{instance="a",site="3"}
+        values: 1x30
+    alert_rule_test:
+      - {eval_time: 4m, alertname: ReplicatorNoLeader, exp_alerts: []}
+      - {eval_time: 8m, alertname: ReplicatorNoLeader, exp_alerts: *east}
+      - {eval_time: 30m, alertname: ReplicatorNoLeader, exp_alerts: *east}
+
+  - name: a checkpoint alerts only while it keeps failing
+    interval: 1m
+    input_series:
+      - series: replicator_checkpoint_failing{instance="a",site="1"}
+        values: 1x3 0 1x5 0
+      - series: replicator_checkpoint_failing{instance="a",site="2"}
+        values: 0x11
+    alert_rule_test:
+      - {eval_time: 9m, alertname: ReplicatorCheckpointFailing, exp_alerts: []}
+      - eval_time: 10m
+        alertname: ReplicatorCheckpointFailing
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, site: "1"}
+            exp_annotations:
+              summary: Agent a cannot use its checkpoint; a new leader may miss drains and outages.
+              command: replicator status
+      - {eval_time: 11m, alertname: ReplicatorCheckpointFailing, exp_alerts: []}
+
+  - name: packet loss alerts from 15%, unless it is brief
+    interval: 1m
+    input_series:
+      - series: replicator_probe_loss_ratio{cluster="west"}
+        values: 0.5 0.5 0 0.15x2 0
+      - series: replicator_probe_loss_ratio{cluster="north"}
+        values: 0.14x6
+    alert_rule_test:
+      - {eval_time: 1m, alertname: ReplicatorPacketLoss, exp_alerts: []}
+      - eval_time: 5m
+        alertname: ReplicatorPacketLoss
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: west}
+            exp_annotations:
+              summary: 15% of the probes to cluster west time out.
+              command: replicator doctor
+      - {eval_time: 6m, alertname: ReplicatorPacketLoss, exp_alerts: []}
