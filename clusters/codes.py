@@ -28,7 +28,9 @@ Code = Literal[
     "nothing_probed",  # `explain --probe` found no endpoint that it may probe.
     "probe_busy",  # Too many `explain --probe` requests are waiting. Retry.
     "failover_off",  # Notice: probes are disabled. See `probes.enabled`.
-    "fallback_unset",  # Notice: global Services fail over only while an agent runs. Set `target.fallback` to `true`, or to `false` to hide the notice.
+    "fallback_unset",  # Notice: global Services fail over only while an agent runs. Set `target.fallback` to `auto`, or to `false` to hide the notice.
+    "fallback_on_cilium",  # Warning: `target.fallback` is `true` on [Cilium](consumers.md#cilium).
+    "fallback_undecided",  # Warning: API discovery fails, so `target.fallback: auto` keeps its previous effect.
     "open_connections_stay",  # Notice: traffic has moved in a cluster without [node agents](../guides/open-connections.md).
     "cluster_excluded",  # Notice: a drain, an evacuation or a weight of 0 is in force, so the cluster is at most a last resort for failover.
     "cluster_weighted",  # Notice: a weight between 1 and 99 is in force.

@@ -183,6 +183,15 @@ class KubernetesCluster:
             if not query["continue"]:
                 return
 
+    async def api_groups(self) -> frozenset[str]:
+        """Return the names of the served API groups, or raise :class:`ClusterError`."""
+        async with self._session(self._settings.read_seconds) as session:
+            found = await session.call("GET", "/apis", limit=_MAX_RESPONSE_BYTES)
+        try:
+            return frozenset(group["name"] for group in found["groups"])
+        except (LookupError, TypeError) as error:
+            raise ClusterUnavailableError("GET /apis: the response lists no API groups") from error
+
     def observe(self, observer: Observer) -> None:
         """Also send every object to ``observer``. Call this before :meth:`run`."""
         self._catalog.observer = observer

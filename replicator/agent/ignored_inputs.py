@@ -65,6 +65,7 @@ class IgnoredInputs:
         tls = replace(self.config.tls, refused=refused.entries)
         reloaded = {"tls": tls, "probes": self.probes.current}
         yield from unmatched_settings(self.config.model_copy(update=reloaded), seen)
+        yield from self.local.imports.cilium.problems()
         for entry, key in refused.certificate_entries():
             yield Problem(
                 "certificate_id_refused",

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
+from typing import TYPE_CHECKING, cast
 
 from clusters.base import Apply, Cluster
 from clusters.clock import Clock
@@ -12,6 +13,7 @@ from clusters.concurrency import Concurrency
 from clusters.model import Endpoints, Manifest, Priority, ServiceKey, SliceChange
 from clusters.settings import NamespaceFilter
 from clusters.work_queue import WorkQueue
+from replicator.agent.cilium import CiliumCheck
 from replicator.agent.leader_election import Leadership
 from replicator.agent.leader_fence import fenced_write
 from replicator.checkpoint.keeper import Store
@@ -28,6 +30,9 @@ from replicator.controllers.shadow import Shadow
 from replicator.late import Late
 from replicator.metrics import Metrics
 from replicator.replication.replica import Replica
+
+if TYPE_CHECKING:
+    from clusters.kubernetes.cluster import KubernetesCluster
 
 _CRD_POLL_SECONDS = 1.0
 """Interval between checks for the ServiceImport CRD."""
@@ -90,6 +95,7 @@ class ImportPipeline:
             self.inventory, self.queue, clock, renderer=renderer, restored=restored
         )
         self.router = self.planner.router
+        self.cilium = CiliumCheck(self.inventory, clock, self.write_all)
         self.started = False
         """Whether every existing service has been queued for its first plan."""
         self.companions: Companions | None = None
@@ -143,6 +149,9 @@ class ImportPipeline:
             for part in (self.writer, self.companions):
                 if part is not None:
                     group.create_task(part.run())
+            if self._mode == "mcs" and self.inventory.settings.fallback:
+                cluster = cast("KubernetesCluster", self._source)
+                group.create_task(self.cilium.run(cluster.api_groups))
 
     def local_changed(self, key: ServiceKey) -> None:
         """Reroute a service whose local endpoints or annotations changed."""

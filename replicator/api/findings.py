@@ -63,6 +63,8 @@ _WARNINGS: frozenset[Code] = frozenset(
         "addresses_not_imported",
         "annotation_ignored",
         "certificate_id_refused",
+        "fallback_on_cilium",
+        "fallback_undecided",
         "file_ignored",
         "node_not_covered",
         "unmatched_setting",
@@ -336,7 +338,7 @@ def notices_of(status: Json) -> list[Finding]:
         found.append(Finding("failover_off", message, exit_status=0))
     if service := routing.get("fallback_candidate"):
         message = f"global Services such as {service} fail over only while an agent is running"
-        cure = "set target.fallback to true so that kube-proxy fails over by itself, "
+        cure = "set target.fallback to auto so that kube-proxy fails over by itself, "
         cure += "or to false to hide this note"
         found.append(Finding("fallback_unset", message, cure, 0))
     return [_keyed(one) for one in found]

@@ -297,8 +297,8 @@ def values_yaml(
     return (
         f"# Helm values. See deploy/chart/values.yaml for all options.\n{text}"
         "  target:\n"
-        "    # Set this to false with Cilium before 1.18; see docs/reference/consumers.md.\n"
-        "    fallback: true\n"
+        "    # On, except with Cilium; see docs/reference/consumers.md.\n"
+        "    fallback: auto\n"
     )
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 import shlex
 from base64 import b64encode
 from collections.abc import Sequence
@@ -11,22 +10,15 @@ from pathlib import Path
 from typing import Annotated, Any
 
 import typer
-import yaml
 
 from replicator.cli.advertising import compare_clusters
 from replicator.console.cluster_access import NAMESPACE, OPERATOR_SECRET, kubectl
 from replicator.console.output import say, show_note
-from replicator.errors import InputError, UnreachableError
+from replicator.errors import InputError
 
 _SECRET = "replicator-tls"  # noqa: S105 - the chart's default Secret name
 _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 _FILES = ("tls.crt", "tls.key", "ca.crt")
-_OLD_CILIUM = re.compile(r"/cilium[\w-]*:v?(1\.(?:1[0-7]|\d))\.")
-"""Images of Cilium before 1.18, which never reactivates a terminating backend."""
-_CILIUM_IMAGES = (
-    *("get", "daemonsets", "--all-namespaces", "--selector=k8s-app=cilium"),
-    *("--output=jsonpath={..containers[*].image}", "--request-timeout=10s"),
-)
 
 
 def _secret(folder: Path, name: str, namespace: str, files: Sequence[str]) -> dict[str, Any]:
@@ -43,20 +35,6 @@ def _secret(folder: Path, name: str, namespace: str, files: Sequence[str]) -> di
         raise InputError.unread(error.filename, error, cure) from error
     about = {"name": name, "namespace": namespace}
     return {"apiVersion": "v1", "kind": "Secret", "metadata": about, "data": data}
-
-
-def _warn_about_cilium(values: Path, context: str) -> None:
-    """Warn if ``values`` turn on fallback endpoints in a cluster that cannot promote them."""
-    try:
-        fallback = yaml.safe_load(values.read_bytes())["config"]["target"]["fallback"]
-        old = fallback and _OLD_CILIUM.search(kubectl(context, *_CILIUM_IMAGES))
-    except (OSError, KeyError, TypeError, yaml.YAMLError, UnreachableError):
-        return  # Storing the Secret needs neither the values nor permission to list DaemonSets.
-    if old:
-        show_note(
-            f"warning: {context} runs Cilium {old[1]}, which keeps ignoring a fallback endpoint "
-            f"after it becomes ready; set config.target.fallback to false in {values}"
-        )
 
 
 def join(
@@ -113,8 +91,6 @@ def join(
         where = f"--kube-context {shlex.quote(named or cluster)} --namespace {namespace}"
         say(f"  helm upgrade --install replicator deploy/chart {where} --values {values}")
     contexts = {cluster: named or cluster for cluster, _, named in wanted}
-    for cluster, target in contexts.items():
-        _warn_about_cilium(folder / cluster / "values.yaml", target)
     for warning in compare_clusters(folder, contexts):
         show_note(f"warning: {warning}")
 

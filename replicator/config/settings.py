@@ -20,7 +20,10 @@ from pydantic import (
     ConfigDict,
     Field,
     PlainSerializer,
+    ValidationError,
+    ValidatorFunctionWrapHandler,
     WithJsonSchema,
+    WrapValidator,
     model_validator,
 )
 
@@ -167,6 +170,14 @@ class Source(Section):
     """Random seed of a `simulated` source."""
 
 
+def _one_error(value: object, validate: ValidatorFunctionWrapHandler) -> object:
+    """Report an invalid value once, instead of once for each type that it could have."""
+    try:
+        return validate(value)
+    except ValidationError:
+        raise ValueError("must be auto, true or false") from None
+
+
 class Target(Section):
     """The destination of endpoints imported from other clusters."""
 
@@ -185,10 +196,10 @@ class Target(Section):
     max_concurrent_writes: int = Field(default=DEFAULT_CEILING, ge=1, le=100)
     """Maximum number of concurrent writes. Below this limit, concurrency adapts to
     the backlog and to the API server's latency and errors."""
-    fallback: bool | None = None
+    fallback: Annotated[bool | Literal["auto"] | None, WrapValidator(_one_error)] = None
     """Write the standby endpoints of global Services so that kube-proxy fails over to them by
-    itself, even while no agent runs. Off unless set; `replicator init` sets it. While it is unset,
-    `doctor` suggests it."""
+    itself, even while no agent runs. `auto`, which `replicator init` sets, does so unless the
+    cluster has Cilium; `plan` assumes that it has none. Off while unset."""
     node_agents: Name | None = None
     """The ConfigMap in `lease.namespace` through which node agents learn which connections to
     close, in mode `mcs`. The chart sets it if `nodeAgent.enabled` is true."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from typing import Literal
 
 from clusters.addresses import ANYWHERE, AllowLists
 from clusters.base import Cluster
@@ -38,7 +39,7 @@ class InventorySettings:
     guard: Guard = field(default_factory=Guard)
     allowed: AllowLists = ANYWHERE
     namespaces: NamespaceFilter = field(default_factory=NamespaceFilter)
-    fallback: bool | None = False
+    fallback: bool | Literal["auto"] | None = False
     """None if ``target.fallback`` is not set: it is off, and ``doctor`` suggests it."""
 
 
@@ -66,6 +67,9 @@ class Inventory:
         self.owned = owned
         self.imports_served = False
         """Whether the target has the ServiceImport CRD."""
+        self.fallback = settings.fallback is True
+        """Whether to write fallback endpoints. Until API discovery resolves ``auto``, the existing
+        slices decide, so that a new leader neither removes nor introduces them."""
         self.listed = False
         """Whether the source and the target have been listed and our slices indexed."""
         self.unreachable: frozenset[str] = frozenset()
@@ -168,7 +172,9 @@ class Inventory:
         if not self.listed and all(c.health().synced for c in (self.source, self.target) if c):
             self.listed = True
             for key in () if self.target is None else self.target.owned_services():
-                self._slices.update(key, self.owned(key))
+                slices = self._slices.update(key, self.owned(key))
+                if self.settings.fallback == "auto" and not self.fallback:
+                    self.fallback = any(one.has_fallback for one in slices)
         remembered = (*self.written_clusters(), *self.staleness.silent_since)
         heard_at: dict[str, float | None] = {
             name: None for name in remembered if not self.others.dropped(name)

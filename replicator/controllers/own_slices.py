@@ -7,9 +7,10 @@ from functools import cached_property
 
 from clusters.addresses import AllowLists
 from clusters.model import Endpoint, Manifest, ServiceKey
-from clusters.names import is_dns_label, is_joined, source_cluster_of
+from clusters.names import is_dns_label, is_joined, source_cluster_of, texts
 from clusters.reading.pod_addresses import entries_of
 from clusters.slices.observed import observe
+from clusters.slices.published import ANNOTATION_OMITTED
 from replicator.origins.elements import may_be_visible
 
 
@@ -53,6 +54,12 @@ class OwnSlice:
     def has_serving(self) -> bool:
         """Whether clients use an endpoint of this slice, now or once no other one is ready."""
         return bool(serving_addresses(self.manifest))
+
+    @property
+    def has_fallback(self) -> bool:
+        """Whether this slice lists a fallback endpoint, as opposed to a terminating pod."""
+        annotated = ANNOTATION_OMITTED in texts(self.manifest, "annotations")
+        return annotated and any(unit.fallback for unit in observe(self.manifest).units)
 
     @cached_property
     def published(self) -> list[Endpoint]:

@@ -106,7 +106,7 @@ class RouteInputs:
             true_weights=output is Output.XDS,
             mixes_families=output in {Output.XDS, Output.DISCOVERY},
             ready_only=output in {Output.XDS, Output.DISCOVERY},
-            fallback=bool(self._inventory.settings.fallback)
+            fallback=self._inventory.fallback
             and policy.fallback
             and allows_fallback(view.local, output),
             unusable=self._unusable(view, endpoints, policy),

@@ -169,7 +169,7 @@ def plan_objects(
     )
     clock = _SkippingClock()
     if config is not None:
-        namespaces, fallback = config.target.namespaces, config.target.fallback
+        namespaces, fallback = config.target.namespaces, bool(config.target.fallback)
         settings = replace(
             settings, allowed=config.allowed, namespaces=namespaces, fallback=fallback
         )

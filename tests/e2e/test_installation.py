@@ -130,23 +130,6 @@ def test_join_leaves_no_private_key_in_an_annotation(name, tmp_path):
     assert not any(secret["metadata"].get("annotations") for secret in secrets)
 
 
-def test_join_reads_the_version_of_cilium_from_its_daemon_set(name, tmp_path, capsys):
-    labels = {"k8s-app": "cilium"}
-    agent = {"name": "cilium-agent", "image": "quay.io/cilium/cilium:v1.16.5"}
-    template = {"metadata": {"labels": labels}, "spec": {"containers": [agent]}}
-    daemons = {
-        "apiVersion": "apps/v1",
-        "kind": "DaemonSet",
-        "metadata": {"name": name, "labels": labels},
-        "spec": {"selector": {"matchLabels": labels}, "template": template},
-    }
-    kubectl("create --filename=-", daemons)
-    assert main(["init", str(tmp_path), "--clusterset=prod", "--cluster=east=127.0.0.1:7443"]) == 0
-    assert main(["join", str(tmp_path), "--context=east=e2e", "-n", name]) == 0
-    kubectl(f"delete daemonset {name}")
-    assert "e2e runs Cilium 1.16" in capsys.readouterr().err
-
-
 def test_doctors_coredns_findings_clear_once_their_fixes_are_applied():
     kubectl("create --filename deploy/chart/files/crds")
     crd_state()

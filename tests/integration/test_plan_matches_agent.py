@@ -17,6 +17,7 @@ CASES = {
     "local pods are preferred": {"annotations": {"affinity": "local"}},
     "failover follows the order": {"annotations": {"failover": "tundra,mesa"}, "local": "unready"},
     "fallback endpoints": {"target": {"fallback": True}},
+    "automatic fallback endpoints": {"target": {"fallback": "auto"}},
     "drained cluster": {"annotations": {"affinity": "none"}, "decision": ("drain", "drained")},
     "weighted cluster": {"annotations": {"affinity": "none"}, "decision": ("weight", 50)},
     "ServiceImport": {"annotations": {"global": ""}, "export": "all"},

@@ -77,6 +77,9 @@ class FakeApiServer(ServiceCatalog):
     async def wait_synced(self):
         pass
 
+    async def api_groups(self):
+        return frozenset()
+
     def observe(self, observer):
         self.observer = observer
         for manifest in self.objects.values():

@@ -128,27 +128,6 @@ def test_join_warns_if_the_advertised_addresses_of_two_clusters_overlap(
         assert "config.source.advertise" in done.err
 
 
-@pytest.mark.parametrize(
-    ("image", "fallback", "warns"),
-    [
-        ("quay.io/cilium/cilium:v1.17.4@sha256:24a7", "true", True),
-        ("registry.example:5000/cilium/cilium:1.9.18-gke.2", "true", True),
-        ("quay.io/cilium/cilium:v1.17.4", "false", False),
-        ("quay.io/cilium/cilium:v1.18.0 quay.io/cilium/startup-script:v1.2.0", "true", False),
-        ("quay.io/cilium/cilium:v1.20.1", "true", False),
-    ],
-)
-def test_join_warns_about_fallback_endpoints_with_cilium_before_1_18(
-    init, run_join, monkeypatch, tmp_path, image, fallback, warns
-):
-    init("east")
-    values = tmp_path / "east" / "values.yaml"
-    values.write_text(values.read_text().replace("fallback: true", f"fallback: {fallback}"))
-    monkeypatch.setattr(join, "kubectl", lambda *_, **__: image)
-    done = run_join(east=KIND)
-    assert (done.status, f"fallback to false in {values}" in done.err) == (0, warns)
-
-
 def test_join_warns_if_a_clusters_addresses_overlap_those_of_one_joined_earlier(init, run_join):
     init("east west")
     assert run_join(east=KIND).err == ""

@@ -1,0 +1,94 @@
+"""What ``target.fallback`` writes and reports for each result of API discovery."""
+
+import asyncio
+from contextlib import suppress
+
+import pytest
+
+from clusters.errors import ClusterUnavailableError
+from replicator.agent.cilium import CiliumCheck
+from tests.support.routing_harness import RoutingHarness
+
+PLAIN, CILIUM = {"apps"}, {"apps", "cilium.io"}
+FAILURE = ClusterUnavailableError("GET /apis: no response")
+
+
+class InstantClock:
+    async def sleep(self, seconds):
+        await asyncio.sleep(0)
+
+
+def cluster_with_a_local_pod(fallback):
+    east = RoutingHarness(fallback=fallback)
+    east.service()
+    east.pods(1)
+    east.settle()
+    return east
+
+
+async def discover(east, *answers):
+    """Run the check until it has used up these answers, and return the codes of its warnings."""
+    remaining = list(answers)
+
+    async def api_groups():
+        if not remaining:
+            raise EOFError
+        if (answer := remaining.pop(0)) is FAILURE:
+            raise answer
+        return answer
+
+    check = CiliumCheck(east.planner.inventory, InstantClock(), east.settle)
+    with suppress(EOFError):
+        await check.run(api_groups)
+    return [problem.code for problem in check.problems()]
+
+
+def fails_over_without_an_agent(east):
+    east.pods(0)
+    return bool(east.proxied())
+
+
+@pytest.mark.parametrize(
+    ("setting", "answers", "fallback", "warnings"),
+    [
+        ("auto", [], False, []),
+        ("auto", [PLAIN], True, []),
+        ("auto", [CILIUM], False, []),
+        ("auto", [FAILURE], False, ["fallback_undecided"]),
+        ("auto", [FAILURE, PLAIN], True, []),
+        ("auto", [PLAIN, FAILURE], True, []),
+        ("auto", [PLAIN, CILIUM], False, []),
+        ("auto", [CILIUM, PLAIN], False, []),
+        (True, [PLAIN], True, []),
+        (True, [FAILURE], True, []),
+        (True, [CILIUM], True, ["fallback_on_cilium"]),
+    ],
+)
+async def test_the_setting_and_discovery_decide_on_fallback_endpoints_and_warnings(
+    setting, answers, fallback, warnings
+):
+    east = cluster_with_a_local_pod(setting)
+    assert await discover(east, *answers) == warnings
+    assert fails_over_without_an_agent(east) == fallback
+
+
+@pytest.mark.parametrize("answers", [[], [FAILURE]], ids=["pending", "failing"])
+@pytest.mark.parametrize(("earlier", "fallback"), [(PLAIN, True), (CILIUM, False)])
+async def test_a_new_leader_without_discovery_rewrites_no_slice(earlier, fallback, answers):
+    east = cluster_with_a_local_pod("auto")
+    await discover(east, earlier)
+    east.replace_agent()
+    assert east.settle() == []
+    await discover(east, *answers)
+    assert east.settle() == []
+    assert fails_over_without_an_agent(east) == fallback
+
+
+async def test_changing_true_to_auto_on_cilium_removes_the_fallback_endpoints():
+    east = cluster_with_a_local_pod(fallback=True)
+    east.settings["fallback"] = "auto"
+    east.replace_agent()
+    east.settle()
+    await discover(east, CILIUM)
+    assert not fails_over_without_an_agent(east)
+    assert east.active_clusters()
