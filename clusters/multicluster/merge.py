@@ -39,6 +39,8 @@ class Merged:
     conflicts: tuple[Conflict, ...] = ()
     since: Mapping[str, str] = field(default_factory=dict)
     """The time each cluster's export was added, in order of precedence."""
+    stand_ins: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    """For a held import, by cluster: the name of the import's port that each own port serves."""
 
     @property
     def headless(self) -> bool:
@@ -49,7 +51,8 @@ class Merged:
         """Return the names of the merged ports that ``cluster`` serves."""
         offer = self.offers.get(cluster)
         own = () if offer is None else offer.ports
-        return frozenset(port.name for port in self.ports if any(_same(port, one) for one in own))
+        declared = (port.name for port in self.ports if any(same_port(port, one) for one in own))
+        return frozenset(declared).union(self.stand_ins.get(cluster, {}).values())
 
 
 def merge(
@@ -102,7 +105,7 @@ def _union(offers: Iterable[Offer]) -> dict[Port, str]:
     return won
 
 
-def _same(port: Port, other: Port) -> bool:
+def same_port(port: Port, other: Port) -> bool:
     """Compare two ports, ignoring appProtocol, which is only a hint."""
     return (port.name, port.port, port.protocol) == (other.name, other.port, other.protocol)
 
@@ -134,4 +137,16 @@ def _carried_ports(merged: Merged, offer: Offer, names: frozenset[str], ports: P
         return ports if merged.headless else ()
     if ports is None:
         return None if len(names) == len(offer.ports) else ()
+    if renamed := merged.stand_ins.get(offer.cluster):
+        ports = _under_written_names(merged, renamed, ports)
     return tuple(port for port in ports if port.name in names)
+
+
+def _under_written_names(
+    merged: Merged, renamed: Mapping[str, str], ports: Iterable[Port]
+) -> tuple[Port, ...]:
+    """Rename endpoint ports, and keep those that the import has by name and protocol."""
+    written = {(port.name, port.protocol) for port in merged.ports}
+    found = (port._replace(name=renamed.get(port.name, port.name)) for port in ports)
+    by_name = {port.name: port for port in found if (port.name, port.protocol) in written}
+    return tuple(sorted(by_name.values(), key=Port.sort_key))

@@ -18,10 +18,10 @@ from dataclasses import dataclass
 from clusters import names
 from clusters.model import ChangeOp, Endpoint, Manifest, ServiceKey, SliceChange
 from clusters.multicluster.derived_service import derived_change, owner_change
+from clusters.multicluster.held_import import as_written
 from clusters.multicluster.merge import Merged, carried_by_all
 from clusters.multicluster.service_import import (
     address_change,
-    as_written,
     described_by,
     import_change,
     needs_derived,
@@ -137,7 +137,8 @@ def _objects(
     if existing["metadata"].get("deletionTimestamp") is not None:
         return Plan()
     if held:
-        rest = _slices(key, as_written(merged, existing), endpoints, observed, given)
+        written = as_written(merged, existing, observed.slices)
+        rest = _slices(key, written, endpoints, observed, given)
         return Plan((*rest.changes, *_repairs(key, observed)), rest.refused)
     main = import_change(key, merged, existing, observed.derived, given.refusal)
     rest = _dependents(key, merged, endpoints, observed, given)

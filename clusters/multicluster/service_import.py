@@ -6,17 +6,14 @@ drop newer fields: every write includes them, but their absence alone never caus
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from clusters import names
 from clusters.errors import lacks_family
 from clusters.model import ChangeOp, ExportedService, Manifest, Port, ServiceKey, SliceChange
 from clusters.multicluster.conditions import Condition, merge_conditions
 from clusters.multicluster.merge import Merged, merge
-from clusters.multicluster.offer import CLIENT_IP, HEADLESS
+from clusters.multicluster.offer import CLIENT_IP
 from clusters.multicluster.rejections import single_stack, without_rejected
 from clusters.names import IMPORT_KIND, texts
-from clusters.reading.objects import read_ports
 
 _MAX_IPS = 2
 _NEWER_SPEC = frozenset({"internalTrafficPolicy", "ipFamilies", "trafficDistribution"})
@@ -150,17 +147,6 @@ def needs_derived(merged: Merged) -> bool:
 def _observed_spec(manifest: Manifest | None) -> Manifest:
     spec = None if manifest is None else manifest.get("spec")
     return spec if isinstance(spec, dict) else {}
-
-
-def as_written(merged: Merged, observed: Manifest) -> Merged:
-    """Return ``merged`` with the type and ports of the existing ServiceImport.
-
-    While the import must not change, this keeps its slices consistent with it.
-    """
-    spec = _observed_spec(observed)
-    ports = read_ports(spec.get("ports") or None, "", [])
-    decider = replace(merged.decider, headless=spec.get("type") == HEADLESS)
-    return replace(merged, decider=decider, ports=ports or ())
 
 
 def described_by(observed: Manifest) -> Merged | None:

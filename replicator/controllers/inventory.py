@@ -15,9 +15,9 @@ from clusters.base import Cluster
 from clusters.clock import Clock
 from clusters.model import Manifest, ServiceKey
 from clusters.multicluster.conditions import instant
+from clusters.multicluster.held_import import as_written
 from clusters.multicluster.merge import merge
 from clusters.multicluster.plan import is_held, observed_of
-from clusters.multicluster.service_import import as_written
 from clusters.names import exporters_since
 from clusters.settings import NamespaceFilter
 from replicator.controllers.own_slices import OwnSlices
@@ -155,7 +155,7 @@ class Inventory:
             and manifest
             and is_held(observed, view.deletable, self.others.member)
         ):
-            effective = as_written(merged, manifest)
+            effective = as_written(merged, manifest, observed.slices)
         return ImportView(manifest, merged, effective, view.unconfirmed.isdisjoint(published))
 
     def stale_policy(self, key: ServiceKey) -> Policy:

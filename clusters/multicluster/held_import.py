@@ -1,0 +1,52 @@
+"""Fits the known exports to a ServiceImport that must not change. No I/O.
+
+While an exporter's state is unknown, the import keeps its type and ports. The other clusters may
+renumber or rename a port in that time, and their endpoints must go on serving the import's port.
+An export that had lost a port conflict stays out, so a new agent routes as its predecessor did.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from clusters.json_values import mapping
+from clusters.model import Manifest, Port
+from clusters.multicluster.merge import Merged, same_port
+from clusters.multicluster.offer import HEADLESS
+from clusters.names import exporters_since, source_cluster_of
+from clusters.reading.objects import read_ports
+
+
+def as_written(merged: Merged, observed: Manifest, slices: Sequence[Manifest]) -> Merged:
+    """Return ``merged`` with the type and ports of the existing import, which has ``slices``."""
+    spec = mapping(observed.get("spec"))
+    ports = _ports_of(spec)
+    served = {(source_cluster_of(one), port.name) for one in slices for port in _ports_of(one)}
+    # The ports of the first export win whatever the unknown exports declare.
+    first = merged.offers.get(next(iter(exporters_since(observed)), ""))
+    winners = () if first is None else first.ports
+    stand_ins = {
+        cluster: {
+            new.name: old.name
+            for old, new in _successors(ports, offer.ports)
+            if (cluster, old.name) in served or any(same_port(new, one) for one in winners)
+        }
+        for cluster, offer in merged.offers.items()
+    }
+    decider = replace(merged.decider, headless=spec.get("type") == HEADLESS)
+    return replace(merged, decider=decider, ports=ports, stand_ins=stand_ins)
+
+
+def _ports_of(holder: Manifest) -> tuple[Port, ...]:
+    return read_ports(holder.get("ports") or None, "", []) or ()
+
+
+def _successors(written: Sequence[Port], offered: Sequence[Port]) -> Iterator[tuple[Port, Port]]:
+    """Pair each written port with the offered port that has its name, or else its number."""
+    taken = {one.name for one in written}
+    by_name = {(one.name, one.protocol): one for one in offered}
+    by_number = {(one.port, one.protocol): one for one in offered if one.name not in taken}
+    for old in written:
+        if new := by_name.get((old.name, old.protocol)) or by_number.get((old.port, old.protocol)):
+            yield old, new
