@@ -133,6 +133,8 @@ class WorkQueue(Generic[K]):
         self._burst_keys, self._burst_until = 0, -inf
         self._dirty: dict[K, Priority] = {}
         self._processing: dict[K, Flow] = {}
+        self._changed: set[K] = set()
+        """The keys that were added during their processing, other than by :meth:`notice`."""
         self._in_flow: dict[Flow, int] = {}
         """The number of keys being processed in each flow."""
         self._failures: dict[K, int] = {}
@@ -153,6 +155,17 @@ class WorkQueue(Generic[K]):
 
     def add(self, key: K, cluster: str = "", priority: Priority = Priority.LIVE) -> None:
         """Queue ``key`` on behalf of ``cluster``; its most urgent request counts."""
+        if key in self._processing:
+            self._changed.add(key)
+        self._enqueue(key, cluster, priority)
+
+    def pop_changed(self, key: K) -> bool:
+        """Whether ``key`` was added since it was handed out, or since the last such call."""
+        changed = key in self._changed
+        self._changed.discard(key)
+        return changed
+
+    def _enqueue(self, key: K, cluster: str, priority: Priority) -> None:
         self._due.pop(key, None)
         self._dirty[key] = min(priority, self._dirty.get(key, priority))
         self._classes[priority].add(key, cluster, self._clock.monotonic())
@@ -167,7 +180,7 @@ class WorkQueue(Generic[K]):
         if flow := self._processing.get(key):
             deferrable = flow.priority is Priority.RESTORE and self._burst_keys >= _BURST_KEYS
             priority = Priority.BULK if deferrable else max(flow.priority, Priority.LIVE)
-            self.add(key, flow.cluster, priority)
+            self._enqueue(key, flow.cluster, priority)
         elif key not in self._due:
             self.add(key, priority=Priority.BULK)
 
@@ -313,6 +326,7 @@ class WorkQueue(Generic[K]):
 
     def done(self, key: K) -> None:
         """Finish processing ``key``. If it was added in the meantime, it becomes ready again."""
+        self._changed.discard(key)
         if flow := self._processing.pop(key, None):
             self._count(flow, -1)
             if self._dirty:

@@ -12,6 +12,9 @@ from replicator.controllers.own_slices import ready_addresses, serving_addresses
 GRACE_SECONDS = 30.0
 """How long a service keeps its last ready endpoints while their replacement is rejected."""
 
+Audience = tuple[str | None, str | None]
+"""A slice's service label and address type."""
+
 
 def guarded(
     change: SliceChange, failed: Sequence[SliceChange], owned: Sequence[Manifest], seconds: float
@@ -27,9 +30,9 @@ def guarded(
     current = slices.pop(change.name, None)
     if current is None or change.kind != "EndpointSlice":
         return change
-    others = [one for one in slices.values() if _audience(one) == _audience(current)]
+    others = [one for one in slices.values() if audience(one) == audience(current)]
     writes = (one.manifest for one in failed if one.op is not ChangeOp.DELETE)
-    intended = [one for one in writes if _audience(one) == _audience(current)]
+    intended = [one for one in writes if audience(one) == audience(current)]
     # Some consumers ignore fallback endpoints, so those do not replace ready ones.
     for usable in (ready_addresses, serving_addresses):
         remaining = set() if change.op is ChangeOp.DELETE else usable(change.manifest)
@@ -49,6 +52,6 @@ def guarded(
     return change
 
 
-def _audience(manifest: Manifest) -> tuple[str | None, str | None]:
+def audience(manifest: Manifest) -> Audience:
     """Slices with the same result serve the same clients."""
     return texts(manifest, "labels").get(LABEL_SERVICE), manifest.get("addressType")

@@ -2,7 +2,8 @@
 
 The work queue decides which service is next and how many are in flight. A service's changes are
 written in plan order. When the remaining changes are less urgent than other queued work, the
-service returns to the queue and is planned again later, so no stale plan is kept.
+service returns to the queue and is planned again later, so no stale plan is kept. It also returns
+when its inputs change during a plan and the next write switches endpoints the wrong way.
 
 A write that another controller reverts counts as failed, so the backoff keeps the two from
 spinning. Events are queued separately and tried once; they never delay or fail their service.
@@ -31,10 +32,11 @@ from clusters.errors import (
     WriteError,
 )
 from clusters.model import ChangeOp, Manifest, Priority, ServiceKey, SliceChange
-from clusters.names import ANNOTATION_SINCE
+from clusters.names import ANNOTATION_SINCE, owners
 from clusters.problem import Problem
 from clusters.work_queue import WorkQueue
 from replicator.controllers.gap_guard import GRACE_SECONDS, guarded
+from replicator.controllers.switches import Switches, switches
 from replicator.units import spoken
 
 _WRITE_SECONDS = 30.0
@@ -67,12 +69,18 @@ def _object_id(change: SliceChange) -> _ObjectId:
 
 
 def _content_of(change: SliceChange) -> bytes:
-    """Return a digest of the fields of ``change`` that Replicator manages."""
+    """Return a digest of the fields of ``change`` that Replicator manages.
+
+    It covers the owners, and the object of a status, because recreating them reverts no write.
+    """
     if change.op is ChangeOp.DELETE:
         return b""
     annotations = change.manifest["metadata"].get("annotations") or {}
     managed = {k: v for k, v in annotations.items() if k.startswith(_ANNOTATION_PREFIX)}
-    return _digest({**change.manifest, "metadata": managed})
+    uids = [owner.get("uid") for owner in owners(change.manifest)]
+    if change.subresource:
+        uids.append(change.manifest["metadata"].get("uid"))
+    return _digest({**change.manifest, "metadata": [managed, uids]})
 
 
 def _request_of(change: SliceChange) -> bytes:
@@ -116,6 +124,8 @@ class _Attempt:
     failed: list[SliceChange] = field(default_factory=list)
     retries: list[Priority] = field(default_factory=list)
     preempted: bool = False
+    newer: Switches | None = None
+    """What the latest plan does, if the inputs have changed since the executing plan was made."""
 
 
 class PlanWriter:
@@ -242,7 +252,23 @@ class PlanWriter:
                 event_key = ServiceKey(change.namespace, f"events/{change.name}")
                 self.events[event_key] = change
                 self._queue.add(event_key, priority=Priority.BULK)
+        self._queue.pop_changed(key)
         return changes
+
+    def _is_obsolete(self, key: ServiceKey, change: SliceChange, attempt: _Attempt) -> bool:
+        """Whether the inputs have changed so that the rest of a plan must not be written.
+
+        Starting again after every change would keep a busy service from reaching its last writes,
+        which turn dead endpoints off.
+        """
+        if self._queue.pop_changed(key):
+            newer = self._changes(key)
+            if not attempt.failed and any(one.priority is Priority.RESTORE for one in newer):
+                return True  # The endpoints that this plan turned on are already gone.
+            attempt.newer = switches(newer, self._cluster.owned(key))
+        if attempt.newer is None:
+            return False
+        return not switches([change], self._cluster.owned(key)).agree_with(attempt.newer)
 
     async def _execute(
         self, key: ServiceKey, changes: Sequence[SliceChange], attempt: _Attempt
@@ -252,7 +278,8 @@ class PlanWriter:
             if not self._may_write():
                 return
             # A new plan would start with the failed write again and never get past it.
-            if not attempt.failed and self._queue.preempts(key, priority):
+            yields = not attempt.failed and self._queue.preempts(key, priority)
+            if yields or (planned is not changes[0] and self._is_obsolete(key, planned, attempt)):
                 attempt.preempted = True
                 self._queue.add(key, flow.cluster, priority)
                 return
@@ -285,10 +312,12 @@ class PlanWriter:
     ) -> bool:
         """Write one change and record the outcome. Return whether the plan can continue."""
         began = self._clock.monotonic()
+        self._written.pop(_object_id(change), None)  # A failed write may still have been applied.
         try:
             await self._apply(change)
         except NamespaceUnavailableError as error:
             self.waiting[key] = error.code
+            self._reverts.pop(key, None)  # The objects were deleted with their namespace.
             return False
         except WriteError as error:
             self._write_failed(key, change, error, attempt)
@@ -376,7 +405,6 @@ class PlanWriter:
 
     def _remember(self, object_id: _ObjectId, content: bytes) -> None:
         now = self._clock.monotonic()
-        self._written.pop(object_id, None)
         self._written[object_id] = now, content
         _expire(self._written, now - _REVERT_WINDOW_SECONDS)
 

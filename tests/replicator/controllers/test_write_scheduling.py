@@ -316,3 +316,74 @@ async def test_old_slice_outlives_a_rejected_replacement_only_while_it_is_needed
         server.statuses.clear()
         await server.clock.sleep(700)
         assert "old" not in server.objects
+
+
+def update(name, *addresses, **given):
+    return change(name, *addresses, op=ChangeOp.UPDATE, **given)
+
+
+@pytest.mark.parametrize(
+    ("rest", "newer", "written"),
+    [
+        ([update("east")], [], ["west"]),
+        ([change("east", op=ChangeOp.DELETE)], [], ["west"]),
+        ([update("north", "10.3.0.1"), update("east")], [], ["west"]),
+        (
+            [update("east")],
+            [update("north", "10.3.0.1", priority=Priority.RESTORE), update("east")],
+            ["west", "north", "east"],
+        ),
+    ],
+    ids=["turns off", "deletes", "turns on", "replacement is gone"],
+)
+@in_virtual_time
+async def test_a_plan_stops_before_a_write_that_newer_inputs_contradict(rest, newer, written):
+    async with serving() as server:
+        server.objects["east"] = change("east", "10.1.0.1").manifest
+        server.latency = lambda _: 3
+        server.submit("cart", update("west", "10.2.0.1"), *rest)
+        await server.clock.sleep(1)
+        server.submit("cart", *newer)
+        await server.finish()
+        assert [one.name for one in server.requests] == written
+
+
+@in_virtual_time
+async def test_a_service_that_gains_endpoints_during_every_write_still_loses_its_dead_ones():
+    async with serving() as server:
+        server.objects["dead"] = change("dead", "10.1.0.1").manifest
+        server.latency = lambda _: 3
+        for number in range(7):
+            server.submit("cart", change(f"new-{number}", f"10.2.0.{number}"), update("dead"))
+            await server.clock.sleep(1)
+        assert server.addresses() == {"10.2.0.0"}
+
+
+@in_virtual_time
+async def test_undoing_our_own_unacknowledged_write_blames_no_other_controller():
+    async with serving() as server:
+        for addresses, response_lost in [(["10.2.0.1"], False), ([], True), (["10.2.0.1"], False)]:
+            server.done.clear()
+            server.down = response_lost
+            server.submit("cart", update("west", *addresses))
+            await server.clock.sleep(0.5)
+        await server.finish()
+        assert server.writer.counters().writes == {"update": 2}
+        assert server.writer.counters().conflicts == 0
+
+
+@pytest.mark.parametrize("subresource", ["", "status"])
+@pytest.mark.parametrize(("uids", "reverts"), [("abcd", 0), ("aaaa", 3)])
+@in_virtual_time
+async def test_a_repeated_write_is_a_revert_only_if_its_owner_was_not_recreated(
+    subresource, uids, reverts
+):
+    async with serving() as server:
+        for uid in uids:
+            manifest = change("west").manifest
+            owner = {"uid": uid}
+            manifest["metadata"] |= owner if subresource else {"ownerReferences": [owner]}
+            server.done.clear()
+            server.submit("cart", SliceChange(ChangeOp.UPDATE, manifest, subresource=subresource))
+            await server.finish()
+        assert server.writer.counters().conflicts == reverts
