@@ -203,21 +203,18 @@ class Node:
 """
 
     def _containerd(self) -> str:
-        runtime = "plugins.'io.containerd.cri.v1.runtime'"
+        runtime = "plugins.'io.containerd.grpc.v1.cri'"
         return f"""
-version = 3
+version = 2
 root = "{self.folder / "containerd"}"
 state = "/run/containerd"
 [grpc]
 address = "{CONTAINERD}"
-[plugins.'io.containerd.cri.v1.images']
-snapshotter = "overlayfs"
-[plugins.'io.containerd.cri.v1.images'.pinned_images]
-sandbox = "{PAUSE}"
 [{runtime}]
+sandbox_image = "{PAUSE}"
 restrict_oom_score_adj = true
 [{runtime}.cni]
-bin_dirs = ["{self.programs.cni}"]
+bin_dir = "{self.programs.cni}"
 conf_dir = "{self.folder / "cni"}"
 [{runtime}.containerd.runtimes.runc]
 runtime_type = "io.containerd.runc.v2"

@@ -1,4 +1,4 @@
-"""The binaries of a node, built once into the cache of the end-to-end tests."""
+"""The binaries of a node, installed once into the cache of the end-to-end tests."""
 
 from __future__ import annotations
 
@@ -10,9 +10,6 @@ from pathlib import Path
 
 from testbed.kube import build, tools
 
-CONTAINERD = "2.2.9"
-CNI_PLUGINS = "1.9.1"
-SMALL = "-s -w"
 PACKAGE_SECONDS = 900.0
 
 
@@ -31,68 +28,41 @@ class NodePrograms:
     runc: Path
 
 
-def releases(version: str) -> list[build.Release]:
-    """Return the releases that a node needs in addition to the control plane."""
-    kubernetes = build.kubernetes_release(version, ("kubelet", "kube-proxy", "kube-scheduler"))
-    containerd = "github.com/containerd/containerd/v2"
-    plugins = "github.com/containernetworking/plugins"
-    return [
-        replace(kubernetes, folder=f"{kubernetes.folder}-node"),
-        build.Release(
-            folder=f"containerd-{CONTAINERD}",
-            module=containerd,
-            version=f"v{CONTAINERD}",
-            commands={
-                name: f"{containerd}/cmd/{name}"
-                for name in ("containerd", "containerd-shim-runc-v2", "ctr")
-            },
-            link_flags=SMALL,
-            tags="no_btrfs no_zfs no_devmapper no_tracing",
-        ),
-        build.Release(
-            folder=f"cni-plugins-{CNI_PLUGINS}",
-            module=plugins,
-            version=f"v{CNI_PLUGINS}",
-            commands={
-                name: f"{plugins}/plugins/{kind}/{name}"
-                for kind, name in (
-                    ("main", "ptp"),
-                    ("main", "bridge"),
-                    ("main", "loopback"),
-                    ("ipam", "host-local"),
-                )
-            },
-            link_flags=SMALL,
-        ),
-    ]
-
-
 def ensure() -> NodePrograms:
-    """Build any missing binaries; BuildError on failure."""
+    """Install or build any missing binaries; BuildError on failure."""
     plane = build.ensure()
-    node, containerd, cni = map(build.locate, releases(build.selected_version()))
     return NodePrograms(
         etcd=plane.etcd,
         apiserver=plane.apiserver,
         controller_manager=plane.controller_manager,
-        kubernetes=node,
-        containerd=containerd,
-        cni=cni,
+        kubernetes=kubernetes(),
+        containerd=_from_debian("containerd", "usr/bin/containerd").parent,
+        cni=_from_debian("containernetworking-plugins", "usr/lib/cni/ptp").parent,
         coredns=tools.coredns(),
-        runc=_runc(build.cache_folder() / "runc"),
+        runc=_from_debian("runc", "usr/sbin/runc"),
     )
 
 
-def _runc(folder: Path) -> Path:
-    """Unpack Debian's package, without installing it."""
-    program = folder / "usr" / "sbin" / "runc"
+def kubernetes() -> Path:
+    """Return the directory with kubelet, kube-proxy and kube-scheduler."""
+    names = "kubelet", "kube-proxy", "kube-scheduler"
+    release = build.kubernetes_release(build.selected_version(), names)
+    return build.locate(replace(release, folder=f"{release.folder}-node"))
+
+
+def _from_debian(package: str, path: str) -> Path:
+    """Return a program from a given directory, or unpack its package without installing it."""
+    folder = build.cache_folder() / package
+    program = folder / path
+    if found := build.given(program.name):
+        return found[0]
     folder.mkdir(parents=True, exist_ok=True)
-    with build.locked(folder / "lock", "runc"):
+    with build.locked(folder / "lock", package):
         if not program.is_file():
-            run(["apt-get", "download", "runc"], folder)
-            [package] = folder.glob("runc_*.deb")
-            run(["dpkg", "-x", str(package), str(folder)], folder)
-            package.unlink()
+            run(["apt-get", "download", package], folder)
+            [archive] = folder.glob(f"{package}_*.deb")
+            run(["dpkg", "-x", str(archive), str(folder)], folder)
+            archive.unlink()
     return program
 
 
