@@ -8,26 +8,36 @@ from typing import Any, NamedTuple
 
 from replicator.routing.decide import FAILBACK_SECONDS
 from testbed.install.load import FAILED
+from testbed.install.stock import outages
 from testbed.install.stock.results import Result, arrival, closings
 
 DELAY = 2
 """The closing delay of a drain or a failback, in seconds."""
-QUIET = "quiet"
 
 
 class Fault(NamedTuple):
     """A reason for connections to move, and its targets with node agents."""
 
     title: str
-    seconds: float
-    planned: bool
+    seconds: float | None = None
+    """None requires only that the clients move."""
+    planned: bool = False
     """Whether only the request in flight may fail."""
 
 
 FAULTS = {
-    "dark": Fault("Region goes dark", 6, planned=False),
+    "dark": Fault("Region goes dark", 6),
+    "leader-killed": Fault("Leader is killed as a region goes dark"),
+    "remote-zone": Fault("One remote zone is unreachable"),
+    "service": Fault("One service is blocked"),
+    "dead-pod": Fault("One remote pod is dead but Ready"),
     "drain": Fault("Drain", DELAY + 10, planned=True),
     "failback": Fault("Local pods return", FAILBACK_SECONDS + DELAY + 10, planned=True),
+}
+FALSE_ALARMS: dict[str, tuple[str, outages.FalseAlarm]] = {
+    "firewall": ("A firewall admits only the clients", outages.firewall_admits_only_clients),
+    "new-connections": ("A path drops only new connections", outages.path_drops_new_connections),
+    "terminating": ("A terminating pod stops listening", outages.terminating_pod_stops_listening),
 }
 
 
@@ -39,6 +49,8 @@ class Row(NamedTuple):
     measured: str
     target: str = "none"
     met: bool | None = None
+    runs: int = 1
+    commit: str = ""
 
 
 def summarize(results: Sequence[Result], start: float, target: str) -> dict[str, Any]:
@@ -64,38 +76,49 @@ def _row(fault: Fault, client: str, runs: Sequence[Mapping[str, Any]], *, judged
     measured += f"; failures in a run: up to {failed}"
     if not judged:
         return Row(fault.title, client, measured)
+    if fault.seconds is None:
+        return Row(fault.title, client, measured, "moves", not stayed)
     met = not stayed and max(times) <= fault.seconds and not (fault.planned and failed > 1)
     target = f"{fault.seconds:g} s" + ("; one failure" if fault.planned else "")
     return Row(fault.title, client, measured, target, met)
 
 
-def _quiet_row(run: Mapping[str, Any]) -> Row:
-    fault = f"{run['seconds'] / 60:.1f} minutes of 5% packet loss, restarts and CPU starvation"
-    counts = {
-        "closed connections": sum(run["closed"].values()),
-        "clients that fell silent": len(run["silent"]),
-        "failovers of a region": run["failovers"],
-        "failovers of a zone": run["zone_failovers"],
-        "verdicts of any scope": run["verdicts"],
-    }
-    measured = "; ".join(f"{what}: {count}" for what, count in counts.items())
-    return Row(fault, "all", measured, "all 0", not any(counts.values()))
+def _survival_row(title: str, kind: str, runs: Sequence[Mapping[str, bool]]) -> Row:
+    outcomes = [survived for run in runs for survived in run.values()]
+    measured = f"{outcomes.count(False)} of {len(outcomes)} connections lost"
+    return Row(title, kind, measured, "none lost", all(outcomes))
+
+
+def _rows_of(name: str, runs: Sequence[Mapping[str, Any]], *, judged: bool) -> Iterator[Row]:
+    if name in FAULTS:
+        for client in runs[0]["clients"]:
+            seen = [run["clients"][client] for run in runs]
+            yield _row(FAULTS[name], client, seen, judged=judged)
+    else:
+        for kind in ("busy", "idle"):
+            yield _survival_row(FALSE_ALARMS[name][0], kind, [run[kind] for run in runs])
 
 
 def rows(results: Mapping[str, Any]) -> Iterator[Row]:
     """Compare the results with the targets."""
-    judged = results["options"]["node_agents"]
     for name, runs in results["runs"].items():
-        for client in runs[0]:
-            yield _row(FAULTS[name], client, [run[client] for run in runs], judged=judged)
-    if results[QUIET]:
-        yield _quiet_row(results[QUIET])
+        for row in _rows_of(name, runs, judged=results["options"]["node_agents"]):
+            yield row._replace(runs=len(runs), commit=runs[0]["commit"])
+
+
+def files(results: Mapping[str, Any]) -> dict[str, str]:
+    """Return the page, by suffix."""
+    return {".md": page(results)}
 
 
 def page(results: Mapping[str, Any]) -> str:
     """Return the report as Markdown."""
     options, verdicts = results["options"], {True: "yes", False: "no", None: ""}
-    table = "\n".join(f"| {' | '.join(row[:-1])} | {verdicts[row.met]} |" for row in rows(results))
+    table = "\n".join(
+        f"| {row.fault} | {row.client} | {row.runs} | {row.measured} | {row.target} | "
+        f"{verdicts[row.met]} | `{row.commit}` |"
+        for row in rows(results)
+    )
     closing = f"on, with a closing delay of {DELAY} s" if options["node_agents"] else "off"
     settings = "keepalives and a maximum age" if options["tuned"] else "default settings"
     return f"""# Failover of open connections
@@ -104,15 +127,16 @@ Times run from the start of the fault to the first reply from the new cluster af
 request failed. A blocked query or a silent stream does not count as a failure.
 A failback begins {FAILBACK_SECONDS:g} s after the local pods return, which its target includes.
 
-| Fault | Client | Measured | Target | Met |
-|---|---|---|---|---|
+| Fault | Client | Runs | Measured | Target | Met | Commit |
+|---|---|---|---|---|---|---|
 {table}
 
 Node agents are {closing}. Connections have {settings}.
 The clients run in {options["client"]} of the setup `{options["setup"]}` and use \
 IPv{options["ip_version"]}. Each sends or receives five messages a second.
-Runs of each fault: {options["repetitions"]}, each watched for up to {options["seconds"]:g} s.
+The idle clients are a gRPC channel, a PostgreSQL transaction and a Redis connection.
+Each move is watched for up to {options["seconds"]:g} s.
 Three clusters share {results["machine"]["cores"]} cores, with no added latency.
 
-Measured at commit `{results["commit"]}` with `python -m bench.outage_connections`.
+Measured with `python -m bench.outage_connections`.
 """

@@ -10,18 +10,29 @@ from statistics import fmean, median
 from typing import Any, NamedTuple
 
 from testbed.install.load import FAILED, INTERVAL, TIMEOUT
-from testbed.install.traffic import Request
+from testbed.install.traffic import Request, Routes
 
 from . import plots
 from .outage_scenarios import SCENARIOS, Scenario
 
 NAME = "failover"
+STRESS = "stress"
+CALM_SECONDS = 5
+"""A run may end after this long without a failure."""
 _PLOTTED = "dark", "pod-network", "remote-agents"
 _ABSENCE = 60
 """A cluster with a third of the traffic misses this many requests in a row once in 10**10."""
 _ZONE_ABSENCE = 130
 """The same for a zone, which has a sixth of the traffic."""
 _BUCKET_SECONDS = 0.5
+_STRESS_COUNTS = {
+    "verdicts": "verdicts",
+    "failovers": "region failovers",
+    "zone_failovers": "zone failovers",
+    "leader_changes": "unplanned leader changes",
+    "closed": "closed connections",
+    "silent": "stalled clients",
+}
 
 
 class Row(NamedTuple):
@@ -31,6 +42,7 @@ class Row(NamedTuple):
     measured: str
     target: str
     met: bool
+    commit: str
     runs: int = 1
 
 
@@ -52,6 +64,11 @@ def summarize(
         "failovers": _absences([one.reply for one in spread], ("west", "north"), _ABSENCE),
         "zone_failovers": _absences([one.node for one in spread], zones, _ZONE_ABSENCE),
     }
+
+
+def strays(requests: Iterable[Request], routes: Routes) -> int:
+    """Count the connections that a cluster outside their Service's route answered."""
+    return sum(one.reply not in {FAILED, *routes[one.service]} for one in requests)
 
 
 def _absences(replies: Sequence[str], names: Iterable[str], length: int) -> int:
@@ -96,47 +113,69 @@ def _row(scenario: Scenario, runs: Sequence[Mapping[str, Any]]) -> Row:
         met = scenario.worst is None or max(last) <= scenario.worst
         if any(run["last_failure"] > run["seconds"] - 2 for run in runs):
             measured, met = "still failing when a run ended", False
-        elif not all(run["failed"] for run in runs):
+        elif scenario.must_fail and not all(run["failed"] for run in runs):
             measured, met = "a run's fault did not affect the client", False
     for applies, what, keys in (
         (scenario.keeps_routes, "failover", ("failovers", "zone_failovers")),
+        (scenario.bystanders, "moved connection", ("strays",)),
         (scenario.keeps_leader, "leader change", ("leader_changes",)),
     ):
         if applies:
             count = _total(runs, *keys)
             measured, target = f"{measured}; {what}s: {count}", f"{target}; no {what}"
             met = met and not count
-    return Row(scenario.title, measured, target, met, len(runs))
+    return Row(scenario.title, measured, target, met, runs[0]["commit"], len(runs))
+
+
+def _finding_row(scenario: Scenario, runs: Sequence[Mapping[str, Any]]) -> Row:
+    times = [run["named"] for run in runs]
+    if None in times:
+        measured, met = "not named when a run ended", False
+    else:
+        measured = f"{median(times):.0f} s median, {max(times):.0f} s worst"
+        met = max(times) <= scenario.worst
+    target = f"`doctor` names it within {scenario.worst} s"
+    return Row(scenario.title, measured, target, met, runs[0]["commit"], len(runs))
+
+
+def stress_row(run: Mapping[str, Any]) -> Row:
+    """Judge a stress run. One without node agents has no figures on open connections."""
+    fault = (
+        f"{run['seconds'] / 60:.1f} minutes of 5% packet loss, rolling restarts and CPU "
+        f"starvation, with pauses of the leader up to {run['longest_pause']:g} s"
+    )
+    counts = {what: run[key] for key, what in _STRESS_COUNTS.items() if key in run}
+    measured = "; ".join(f"{what}: {count}" for what, count in counts.items())
+    return Row(fault, measured, "all 0", not any(counts.values()), run["commit"])
 
 
 def rows(results: Mapping[str, Any]) -> Iterator[Row]:
     """Compare the unrounded results with the targets."""
     for name, scenario in SCENARIOS.items():
         if runs := results["runs"].get(name):
-            yield _row(scenario, runs)
-    if stress := results["stress"]:
-        fault = (
-            f"{stress['seconds'] / 60:.1f} minutes of 5% packet loss, rolling restarts and CPU "
-            f"starvation, with pauses of the leader up to {stress['longest_pause']:g} s"
-        )
-        keys = "verdicts", "failovers", "zone_failovers", "leader_changes"
-        counts = [stress[key] for key in keys]
-        measured = (
-            "verdicts of any scope: {}; failovers: {} of a region, {} of a zone; "
-            "leader changes without a rollout: {}"
-        )
-        yield Row(fault, measured.format(*counts), "none", not any(counts))
+            yield (_finding_row if scenario.finding else _row)(scenario, runs)
+    yield from map(stress_row, results["runs"].get(STRESS, []))
 
 
-def merged(earlier: Mapping[str, Any], results: Mapping[str, Any]) -> dict[str, Any]:
-    """Add the earlier results of the scenarios that did not run again, and name their commits."""
-    commits = dict.fromkeys([*earlier["commit"].split(", "), results["commit"]])
-    return {
-        **results,
-        "commit": ", ".join(commits),
-        "runs": earlier["runs"] | results["runs"],
-        "stress": results["stress"] or earlier["stress"],
-    }
+def _memory(results: Mapping[str, Any]) -> str:
+    """Describe the memory of both kinds of agent in the latest stress run."""
+    latest = results["runs"].get(STRESS, [{}])[-1]
+    table = "".join(
+        f"| {kind.capitalize()} | {own[0]} | {own[len(own) // 2]} | {own[-1]} | {used['peak']} |\n"
+        for kind, used in latest.get("memory", {}).items()
+        for own in [used["lasting"]]
+    )
+    return table and (
+        "In the last row, six stock clients hold connections, with node agents. One cluster's\n"
+        "agents never restart. Their resident memory, in MiB:\n\n"
+        f"| Agent | Start | Halfway | End | Peak in any cluster |\n|---|--:|--:|--:|--:|\n{table}\n"
+    )
+
+
+def files(results: Mapping[str, Any]) -> dict[str, str]:
+    """Return the page and its plot, by suffix."""
+    picture = plot(results)
+    return {".md": page(results)} | ({".svg": picture} if picture else {})
 
 
 def plot(results: Mapping[str, Any]) -> str | None:
@@ -154,23 +193,24 @@ def page(results: Mapping[str, Any]) -> str:
     """Return the report as Markdown."""
     table = "\n".join(
         f"| {row.fault} | {row.runs} | {row.measured} | {row.target} | "
-        f"{'yes' if row.met else 'no'} |"
+        f"{'yes' if row.met else 'no'} | `{row.commit}` |"
         for row in rows(results)
     )
+    options = results["options"]
     picture = f"![Client success over time]({NAME}.svg)\n\n" if plot(results) else ""
     return f"""# Failover latency
 
 Times run from the start of the fault to the last failed new connection.
 
-| Fault | Runs | Measured | Target | Met |
-|---|---|---|---|---|
+| Fault | Runs | Measured | Target | Met | Commit |
+|---|---|---|---|---|---|
 {table}
 
-{picture}Three Kubernetes {results["kubernetes"]} clusters share {results["machine"]["cores"]}
-cores, with no added latency. The client's cluster and the failing region have two nodes in two
-zones; the cluster in iptables mode has one.
+{_memory(results)}{picture}Three Kubernetes {options["kubernetes"]} clusters share
+{results["machine"]["cores"]} cores, with no added latency. The client's cluster and the failing
+region have two nodes in two zones; the cluster in iptables mode has one.
 The chart has the values that `init` writes, a NodePort for peers and an xDS listener. kube-proxy
-has its default `minSyncPeriod` of {results["proxy_sync_ms"]} ms, and uses nftables unless noted.
+has its default `minSyncPeriod` of {options["proxy_sync_ms"]} ms, and uses nftables unless noted.
 When a local zone goes dark, Kubernetes takes about 50 s to mark its pods unready, and
 Services with a selector wait for that.
 
@@ -179,5 +219,6 @@ timeout of {TIMEOUT:g} s and no retries. A connection counts at the time it bega
 the three Services that use remote clusters. A failover is counted when a cluster answers none of
 {_ABSENCE} consecutive requests, or a zone none of {_ZONE_ABSENCE}.
 
-Measured at commit `{results["commit"]}` with `python -m bench.outage`.
+`python -m bench.outage` watches each run at least until its target time, and for {CALM_SECONDS} s
+after the last failure.
 """

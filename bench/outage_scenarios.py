@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import AbstractContextManager, nullcontext
+from functools import partial
 from typing import NamedTuple
 
-from testbed.install import outages, partial_outages, scenarios, workload, xds
+from testbed.install import additions, outages, partial_outages, scenarios, workload, xds
 from testbed.install.clusters import Cluster
 from testbed.install.scenarios import timed
 from testbed.install.traffic import Traffic
@@ -18,6 +19,7 @@ class Stage(NamedTuple):
     local: Cluster
     """The client's cluster."""
     remote: Cluster
+    spare: Cluster
     traffic: Traffic
 
 
@@ -30,13 +32,21 @@ class Scenario(NamedTuple):
     """Seconds until the last failed connection. 0 allows no failure; None sets no limit."""
     services: Sequence[str] = tuple(workload.HEALTHY)
     seconds: float = 15
-    """How long the client is observed after the fault begins."""
+    """How long the client is observed after the fault begins, at most."""
+    ends_early: bool = True
+    """Whether a run may end once the target time has passed and the failures have stopped."""
+    must_fail: bool = True
+    """Whether a run without a failed connection shows that the fault had no effect."""
+    finding: str | None = None
+    """A code. If set, ``worst`` limits the time until ``doctor`` reports it."""
+    bystanders: bool = False
+    """Whether the fault spares ``services``, so that no other cluster may answer them."""
     client: str = "east"
     keeps_leader: bool = False
     keeps_routes: bool = False
     setup: str = "routed"
     """The clusters that it needs, from ``SETUPS``."""
-    additions: Callable[[Iterable[Cluster]], AbstractContextManager[object]] = nullcontext
+    additions: Callable[[Collection[Cluster]], AbstractContextManager[object]] = nullcontext
     """Deploys what it needs beyond the shared workload."""
 
 
@@ -67,7 +77,19 @@ def _local_zone(title: str, worst: float, *, with_leader: bool) -> Scenario:
         worst=worst,
         services=partial_outages.SUPPLIED,
         seconds=25,
-        additions=partial_outages.deployed,
+        additions=additions.backed,
+    )
+
+
+def _dead_pod(note: str = "", setup: str = "routed") -> Scenario:
+    return Scenario(
+        f"One remote pod is dead but Ready, with 20 services in use{note}",
+        lambda at: partial_outages.pod_is_dead(at.remote),
+        worst=20,
+        services=[additions.PAIR],
+        seconds=60,
+        setup=setup,
+        additions=additions.twenty_services,
     )
 
 
@@ -97,10 +119,62 @@ SCENARIOS = {
         "One of 20 services in use is blocked in a reachable region",
         lambda at: partial_outages.service_is_blocked(at.remote),
         worst=15,
-        services=[partial_outages.SOLO],
+        services=[additions.SOLO],
         seconds=30,
-        # With spread, remote, imported and solo, these make 20.
-        additions=lambda clusters: partial_outages.deployed(clusters, services=16),
+        additions=additions.twenty_services,
+    ),
+    "dead-pod": _dead_pod(),
+    "dead-pod-node-ports": _dead_pod(" (node ports)", "shared-cidr-dual"),
+    "stops-listening": Scenario(
+        "A local and a remote pod stop listening (other services in their zones)",
+        lambda at: partial_outages.pods_stop_listening(at.local, at.remote),
+        worst=0,
+        services=tuple(additions.DATABASES),
+        bystanders=True,
+        additions=additions.databases,
+    ),
+    "blip": Scenario(
+        f"Preferred region is dark, and the other returns from a {scenarios.BLIP} s outage",
+        lambda at: scenarios.spare_region_blips(at.remote, at.spare, at.traffic),
+        worst=4,
+        services=[additions.ORDERED],
+        ends_early=False,
+        must_fail=False,
+        additions=additions.ordered,
+    ),
+    "loss-50": Scenario(
+        "Region loses 50% of its packets each way",
+        lambda at: scenarios.region_loses_packets(at.remote, 50),
+        worst=30,
+        seconds=60,
+        ends_early=False,
+    ),
+    "loss-20": Scenario(
+        "Region loses 20% of its packets each way",
+        lambda at: scenarios.region_loses_packets(at.remote, 20),
+        worst=120,
+        seconds=130,
+        finding="packet_loss",
+    ),
+    "dark-one-pod": Scenario(
+        "Region goes dark (one pod per cluster)",
+        lambda at: timed(outages.dark(at.remote)),
+        worst=5,
+        additions=additions.one_pod,
+    ),
+    "zone-one-pod": Scenario(
+        "One remote zone is unreachable (one pod per service and cluster)",
+        lambda at: scenarios.remote_zone_is_unreachable(at.remote),
+        worst=7,
+        additions=partial(additions.one_pod_and_solo, same_zone=False),
+    ),
+    "service-one-pod": Scenario(
+        "One service is blocked (one pod per service and cluster)",
+        lambda at: partial_outages.service_is_blocked(at.remote),
+        worst=15,
+        services=[additions.SOLO],
+        seconds=30,
+        additions=partial(additions.one_pod_and_solo, same_zone=True),
     ),
     "local-zone": _local_zone("Local zone goes dark", 7, with_leader=False),
     "local-zone-leader": _local_zone("Local zone goes dark with the leader", 12, with_leader=True),
@@ -134,6 +208,7 @@ SCENARIOS = {
         worst=5,
         services=[xds.NAME],
         seconds=scenarios.API_OUTAGE_LEAD,
+        ends_early=False,
         keeps_leader=True,
     ),
     "terminating": Scenario(

@@ -2,9 +2,10 @@
 
 import pytest
 
-from bench.outage_report import merged, page, rows, success, summarize
-from bench.outage_scenarios import SCENARIOS
+from bench.outage_report import files, page, rows, strays, success, summarize
+from bench.outage_results import Results
 from testbed.install.traffic import Request
+from testbed.kube.build import BuildError
 
 
 def requests(failing, absent):
@@ -28,22 +29,15 @@ def requests(failing, absent):
 def test_outage_targets_are_met_or_missed_according_to_failed_requests_and_moved_traffic(
     failing, absent, met
 ):
-    run = summarize(list(requests(failing, absent)), 100)
-    runs = {name: [run] for name in ("dark", "pod-network", "remote-agents")}
-    results = {
-        "runs": runs,
-        "stress": run | {"leader_changes": 0, "longest_pause": 3, "verdicts": 0},
-    }
-    assert [row.met for row in rows(results)] == met
+    run = result(**summarize(list(requests(failing, absent)), 100))
+    runs = {name: [run] for name in ("dark", "pod-network", "remote-agents", "stress")}
+    assert [row.met for row in rows({"runs": runs})] == met
 
 
 def result(**changes):
-    run = summarize(list(requests(1, 0)), 100)
-    return (
-        run
-        | {"leader_changes": 0, "longest_pause": 3, "verdicts": 0, "success": [(0, 50)]}
-        | changes
-    )
+    run = summarize(list(requests(1, 0)), 100) | {"commit": "old", "date": "Monday"}
+    run |= {"leader_changes": 0, "longest_pause": 3, "verdicts": 0, "success": [(0, 50)]}
+    return run | changes
 
 
 @pytest.mark.parametrize(
@@ -53,6 +47,13 @@ def result(**changes):
         ("no-agent", {"last_failure": 2.001}, False),
         ("webhook-3s", {"last_failure": 11}, True),
         ("webhook-3s", {"leader_changes": 1}, False),
+        ("blip", {"failed": 0, "last_failure": 0}, True),
+        ("blip", {"last_failure": 10.7}, False),
+        ("stops-listening", {"failed": 0, "strays": 0}, True),
+        ("stops-listening", {"failed": 0, "strays": 1}, False),
+        ("loss-20", {"named": 120}, True),
+        ("loss-20", {"named": 121}, False),
+        ("loss-20", {"named": None}, False),
         ("terminating", {}, False),
         ("terminating", {"failed": 0}, True),
         ("own-zone", {"last_failure": 60, "seconds": 80}, True),
@@ -60,13 +61,15 @@ def result(**changes):
     ],
 )
 def test_each_scenario_is_compared_with_its_own_target_before_rounding(name, changes, met):
-    [row] = rows({"runs": {name: [result(**changes)]}, "stress": None})
+    [row] = rows({"runs": {name: [result(**changes)]}})
     assert row.met == met
 
 
-@pytest.mark.parametrize("counter", ["verdicts", "zone_failovers", "leader_changes"])
-def test_a_verdict_a_zone_failover_or_a_leader_change_fails_the_stress_run(counter):
-    verdicts = [next(rows({"runs": {}, "stress": result(**{counter: n})})).met for n in (0, 1)]
+@pytest.mark.parametrize(
+    "counter", ["verdicts", "zone_failovers", "leader_changes", "closed", "silent"]
+)
+def test_any_reaction_of_the_agents_fails_the_stress_run(counter):
+    verdicts = [next(rows({"runs": {"stress": [result(**{counter: n})]}})).met for n in (0, 1)]
     assert verdicts == [True, False]
 
 
@@ -77,13 +80,46 @@ def test_a_zone_without_traffic_counts_as_a_zone_failover_and_not_a_cluster_fail
     assert (run["failovers"], run["zone_failovers"]) == (0, 1)
 
 
-def test_rerunning_one_scenario_keeps_the_other_results_and_names_both_commits():
-    about = {"kubernetes": "1.34", "machine": {"cores": 2}, "proxy_sync_ms": 1000}
-    earlier = {"commit": "old", "runs": {name: [result()] for name in SCENARIOS}}
-    again = {"commit": "new", "runs": {"dark": [result()] * 2}, "stress": None}
-    results = merged(earlier | {"stress": result()}, about | again)
-    assert [row.runs for row in rows(results)] == [2] + [1] * len(SCENARIOS)
-    assert "`old, new`" in page(results)
+def test_only_replies_from_outside_the_route_count_as_moved_connections():
+    assert strays(requests(15, 15), {"spread": {"east"}}) == 100
+
+
+def opened(directory, kubernetes="1.34"):
+    return Results(directory / "failover", {"kubernetes": kubernetes, "proxy_sync_ms": 1000}, files)
+
+
+def test_separate_runs_add_up_at_one_commit_and_replace_those_of_another(tmp_path):
+    for name in ("dark", "service"):
+        opened(tmp_path).add(name, result())
+    for date in ("Tuesday", "Friday"):
+        opened(tmp_path).add("dark", result(commit="new", date=date))
+    assert [(row.runs, row.commit) for row in rows(opened(tmp_path).data)] == [
+        (2, "new"),
+        (1, "old"),
+    ]
+    assert "| yes | `new` |" in (tmp_path / "failover.md").read_text()
+
+
+def test_each_round_of_a_stress_run_replaces_the_one_before_and_reports_memory(tmp_path):
+    for samples in ([50], [50, 51, 52]):
+        memory = {"node agent": {"lasting": samples, "peak": 60}}
+        opened(tmp_path).add("stress", result(memory=memory))
+    assert len(list(rows(opened(tmp_path).data))) == 1
+    assert "| Node agent | 50 | 51 | 52 | 60 |" in page(opened(tmp_path).data)
+
+
+def test_results_from_other_conditions_are_not_merged(tmp_path):
+    opened(tmp_path).add("dark", result())
+    with pytest.raises(BuildError, match="choose another --out"):
+        opened(tmp_path, "1.36")
+
+
+def test_an_aborted_scenario_is_reported_without_ending_the_benchmark(tmp_path, capsys):
+    results = opened(tmp_path)
+    with results.attempting("dark"):
+        raise TimeoutError("no leader")
+    assert results.aborted == ["dark"]
+    assert "no leader" in capsys.readouterr().err
 
 
 def test_the_success_rate_series_is_timed_from_the_start_of_the_fault():

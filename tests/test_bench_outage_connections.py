@@ -3,7 +3,7 @@
 import pytest
 
 from bench.outage_connections_report import rows, summarize
-from testbed.install.stock.results import Result, closings
+from testbed.install.stock.results import Result, closings, survived
 
 
 def results(*lines, client="grpc"):
@@ -38,29 +38,31 @@ def test_a_closed_connection_counts_once_unless_the_client_dropped_it(client, li
         ("drain", ["north 1", "- closed", "west 2"], True),
         ("drain", ["north 1", "- closed", "- closed", "west 2"], False),
         ("drain", ["north 1"] * 12 + ["west 2"], False),
+        ("service", ["- timeout"] * 20 + ["west 2"], True),
+        ("service", ["- timeout"], False),
         ("failback", ["north 1"], False),
     ],
 )
 def test_a_client_meets_its_target_only_if_it_moves_in_time_and_stays(fault, lines, met):
-    runs = {fault: [{"grpc": summarize(results(*lines), 100, "west")}]}
+    runs = {fault: [{"commit": "c", "clients": {"grpc": summarize(results(*lines), 100, "west")}}]}
     for node_agents, verdict in ((True, met), (False, None)):
-        [row] = rows({"options": {"node_agents": node_agents}, "runs": runs, "quiet": None})
+        [row] = rows({"options": {"node_agents": node_agents}, "runs": runs})
         assert row.met is verdict
 
 
 @pytest.mark.parametrize(
-    "change",
+    ("lines", "met"),
     [
-        {},
-        {"closed": {"redis": 1}},
-        {"silent": ["redis"]},
-        {"failovers": 1},
-        {"zone_failovers": 1},
-        {"verdicts": 1},
+        (["north 1", "- timeout", "north 1"], True),
+        (["north 1", "north 1", "north 2"], False),
+        (["north 1", "- timeout", "west 2"], False),
+        (["north 1", "north 1", "- closed"], False),
+        (["north 1", "- timeout", "- timeout"], False),
+        (["- closed"], False),
     ],
 )
-def test_any_closing_or_failover_fails_the_quiet_run(change):
-    quiet = {"seconds": 60, "closed": {}, "silent": []}
-    quiet |= {"failovers": 0, "zone_failovers": 0, "verdicts": 0} | change
-    [row] = rows({"options": {"node_agents": True}, "runs": {}, "quiet": quiet})
-    assert row.met == (not change)
+def test_a_connection_survives_a_false_alarm_only_if_it_still_answers_at_the_end(lines, met):
+    idle = {"http": survived(results(*lines, client="http"), until=102.5)}
+    runs = {"firewall": [{"commit": "c", "busy": {"grpc": True}, "idle": idle}]}
+    report = rows({"options": {"node_agents": True}, "runs": runs})
+    assert [row.met for row in report] == [True, met]

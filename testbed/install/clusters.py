@@ -124,6 +124,11 @@ class Cluster:
         assert done.returncode in statuses, f"{words}: {done.returncode} {done.stdout}{done.stderr}"
         return done.stdout
 
+    def findings(self) -> set[str]:
+        """Return the codes of what ``doctor`` finds."""
+        report = json.loads(self.replicator("doctor", "--output=json", statuses=(0, 1)))
+        return {one["code"] for one in report["items"]}
+
     def helm(self, *words: str) -> str:
         """Run Helm in the namespace of the agents, and wait for the result."""
         options = f"--kube-context={self.name}", f"--namespace={NAMESPACE}", f"--timeout={READY}"
@@ -149,6 +154,11 @@ class Cluster:
     def api_server_pid(self) -> int:
         """Return the process ID of this cluster's API server."""
         return _pid("kube-apiserver", f"--advertise-address={self.addresses.node}")
+
+    def newest_pod(self, namespace: str, selector: str) -> str:
+        """Return the newest pod with these labels as ``pod/NAME``."""
+        options = f"--selector={selector}", "--sort-by=.metadata.creationTimestamp", "--output=name"
+        return self.kubectl(f"--namespace={namespace}", "get", "pods", *options).split()[-1]
 
     def pod_pid(self, namespace: str, pod: str) -> int:
         """Return the process ID of the first container of ``pod/NAME``."""

@@ -31,7 +31,7 @@ def switch(cluster: Cluster, *, on: bool, source: Path = ROOT) -> None:
         _wait_until_ready(cluster)
     else:
         cluster.install(source=source)
-        wait_for(lambda: not _pods(cluster), f"the node agents of {cluster.name} to end")
+        wait_for(lambda: not pods(cluster), f"the node agents of {cluster.name} to end")
         cluster.kubectl(*label, RESTRICTED)
 
 
@@ -64,12 +64,13 @@ def closed_services(cluster: Cluster, since: datetime) -> set[str]:
     return {event["service"] for event in events}
 
 
-def _pods(cluster: Cluster) -> list[str]:
+def pods(cluster: Cluster) -> list[str]:
+    """Return the node agents as ``pod/NAME``."""
     return cluster.agents("get", "pods", PODS, "--output=name").split()
 
 
 def _wait_until_ready(cluster: Cluster) -> None:
     cluster.agents("rollout", "status", DAEMON_SET, f"--timeout={READY}")
     # Right after a deletion, the DaemonSet's status may still describe the old pods.
-    wait_for(lambda: len(_pods(cluster)) == len(cluster.nodes), "a node agent on each node")
+    wait_for(lambda: len(pods(cluster)) == len(cluster.nodes), "a node agent on each node")
     cluster.agents("wait", "pods", PODS, "--for=condition=Ready", f"--timeout={READY}")

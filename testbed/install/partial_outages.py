@@ -1,24 +1,18 @@
-"""Faults that leave most of a cluster working, and the Services that show their effect.
-
-- ``solo``: a global Service with ``affinity: none`` and pods of its own.
-- ``backed``: a global Service whose backend selects the shared pods.
-"""
+"""Faults that leave most of a cluster working. ``additions.py`` has their Services."""
 
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 
 from testbed.nodes import faults
 
 from . import outages, workload, xds
-from .clusters import Cluster, in_parallel
+from .additions import BACKED, PAIR, SOLO
+from .clusters import Cluster
 from .scenarios import timed
-from .workload import CLIENT_CLUSTER, SCOPE
 
-SOLO, BACKED = "solo", "backed"
-HEALTHY = {SOLO: workload.HEALTHY["spread"], BACKED: {CLIENT_CLUSTER}}
 SUPPLIED = "imported", BACKED, xds.NAME
 """The Services whose local endpoints come from the agent."""
 PROBE_LEAD = 6
@@ -26,25 +20,20 @@ PROBE_LEAD = 6
 
 
 @contextmanager
-def deployed(clusters: Iterable[Cluster], services: int = 0) -> Iterator[None]:
-    """Add both Services during the block, and this many others that are in use."""
-    clusters = list(clusters)
-    everywhere = {"global": "true", "affinity": "none"}
-    objects = [
-        workload.service(SOLO, SOLO, everywhere),
-        workload.service(f"{BACKED}-pods", "web", {}),
-        workload.service(BACKED, None, {"global": "true", "backend": f"{BACKED}-pods"}),
-        *(workload.service(f"other-{number}", "web", everywhere) for number in range(services)),
-    ]
-    names = [f"deployment/{SOLO}", *(f"service/{one['metadata']['name']}" for one in objects)]
-    try:
-        in_parallel(lambda one: one.apply(workload.deployment(one, SOLO, 1), *objects), clusters)
-        in_parallel(workload.wait_for_pods, clusters)
-        yield
-    finally:
-        in_parallel(
-            lambda one: one.kubectl(SCOPE, "delete", *names, "--ignore-not-found"), clusters
-        )
+def pod_is_dead(remote: Cluster) -> Iterator[float]:
+    """Drop the packets of the pod of ``pair`` in a region's second zone. The pod stays Ready."""
+    time.sleep(PROBE_LEAD)
+    with timed(faults.pod_dark(workload.pid(remote, PAIR, remote.nodes[1]))) as start:
+        yield start
+
+
+@contextmanager
+def pods_stop_listening(local: Cluster, remote: Cluster) -> Iterator[float]:
+    """Make the shared pod in the second zone of both clusters refuse connections while Ready."""
+    near, far = (workload.pid(one, "web", one.nodes[1]) for one in (local, remote))
+    time.sleep(PROBE_LEAD)
+    with timed(faults.pod_refusing(near)) as start, faults.pod_refusing(far):
+        yield start
 
 
 @contextmanager

@@ -13,12 +13,15 @@ from contextlib import AbstractContextManager, contextmanager
 from testbed.nodes import faults
 
 from . import outages, workload
+from .additions import ORDERED
 from .clusters import NAMESPACE, RECOVERY, Cluster
 from .traffic import Routes, Traffic, sending
 from .workload import SCOPE, WEB
 
 WEBHOOK_LEAD = 20
 """Seconds of slow writes before the region goes dark, which is longer than a Lease lasts."""
+BLIP = 4
+"""Seconds of a short outage, which suffice for a verdict."""
 API_OUTAGE_LEAD = 30
 """Seconds without an API server before the region goes dark."""
 
@@ -34,12 +37,12 @@ def restore(traffic: Traffic, healthy: Routes, local: Cluster, within: float = 2
 
 def restore_all_zones(local: Cluster, clusters: Iterable[Cluster]) -> None:
     """Make sure that no cluster or zone is still out of use after an earlier outage."""
-    nodes = {node.name for one in clusters for node in one.nodes}
+    nodes = {node for one in clusters for node in workload.server_nodes(one)}
     # A Service with a selector lists a local zone even while routing avoids it.
     healthy = {"spread": nodes, "imported": nodes}
     local.wait_for_agents()
     with sending(local, healthy) as traffic:
-        restore(traffic, healthy, local, within=4)
+        restore(traffic, healthy, local, within=0)
 
 
 @contextmanager
@@ -107,6 +110,26 @@ def region_goes_dark_without_api_server(local: Cluster, remote: Cluster) -> Iter
         with timed(outages.dark(remote)) as start:
             yield start
             time.sleep(max(0, start + API_OUTAGE_LEAD - time.monotonic()))
+
+
+@contextmanager
+def spare_region_blips(preferred: Cluster, spare: Cluster, traffic: Traffic) -> Iterator[float]:
+    """Disconnect the preferred region, and then briefly the other. Yields the end of that blip.
+
+    ``traffic`` must include ``ordered``.
+    """
+    with outages.dark(preferred):
+        traffic.settles({ORDERED: {spare.name}})
+        with timed(outages.dark(spare)) as start:
+            time.sleep(BLIP)
+            end = time.monotonic()
+        assert traffic.failures(start), "the blip did not affect the client"
+        yield end
+
+
+def region_loses_packets(remote: Cluster, percent: int) -> AbstractContextManager[float]:
+    """Drop a random share of the packets between a region and the others, in each direction."""
+    return timed(faults.cut_off(remote.addresses.index, f"numgen random mod 100 < {percent}"))
 
 
 def remote_zone_is_unreachable(remote: Cluster) -> AbstractContextManager[float]:

@@ -31,6 +31,7 @@ CLUSTERS = ("east", "west", "north", "south")
 KEPT = "REPLICATOR_TESTBED"
 """The variable that names the directory of ``python -m testbed.install up``."""
 _STATE = "installed.json"
+_COMMIT = "commit"
 _CLI = sys.executable, "-m", "replicator"
 
 
@@ -65,6 +66,7 @@ async def installed(
     folder: Path, setup: Setup, source: Path = ROOT
 ) -> AsyncIterator[dict[str, Cluster]]:
     """Start the first of ``CLUSTERS`` and install the code in ``source``; all agents are ready."""
+    _record_commit(folder, source)
     archive = image_archive(folder / "image.tar", source)
     async with clusters_with_nodes(setup.topology, folder / "clusters", images=[archive]) as made:
         kubeconfig = merge_kubeconfigs(
@@ -123,6 +125,7 @@ def _with_tuples(fields: Mapping[str, object]) -> dict[str, object]:
 def roll(folder: Path, source: Path = ROOT, *, with_node_agents: bool = False) -> None:
     """Give running clusters the image, chart and ``init`` values of ``source``, and new pods."""
     setup, clusters = running(folder)
+    _record_commit(folder, source)
     with tempfile.TemporaryDirectory(dir=folder.absolute()) as directory:
         archive = image_archive(Path(directory, "image.tar"), source)
         mesh = Path(directory, "mesh")
@@ -139,6 +142,17 @@ def roll(folder: Path, source: Path = ROOT, *, with_node_agents: bool = False) -
                 node_agents.replace(cluster)  # the image changed, but its tag did not
 
         in_parallel(update, clusters.values())
+
+
+def _record_commit(folder: Path, source: Path) -> None:
+    describe = ["git", "describe", "--always", "--dirty", "--abbrev=8", "--exclude=*"]
+    commit = run(describe, source).strip() if (source / ".git").exists() else "unknown"
+    (folder / _COMMIT).write_text(commit, encoding="utf-8")
+
+
+def installed_commit(cluster: Cluster) -> str:
+    """Return the commit that the agents were built from, which may differ from this checkout's."""
+    return cluster.kubeconfig.with_name(_COMMIT).read_text(encoding="utf-8")
 
 
 def _init(clusters: Sequence[Cluster], mesh: Path, options: Sequence[str], source: Path) -> None:

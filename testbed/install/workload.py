@@ -23,10 +23,11 @@ NAMESPACE = "outage"
 SCOPE = f"--namespace={NAMESPACE}"
 WEB = "--selector=app=web"
 CLIENT_CLUSTER = "east"
+PORT = 8080
 # As process 1 the server ignores SIGTERM, so it serves throughout its grace period.
 SERVER = """
 import contextlib, socket, sys
-server = socket.create_server(("", 8080))
+server = socket.create_server(("", int(sys.argv[2])))
 while True:
     with contextlib.suppress(OSError), server.accept()[0] as client:
         client.send(sys.argv[1].encode())
@@ -82,7 +83,7 @@ def wait_for_pods(cluster: Cluster) -> None:
     cluster.kubectl(SCOPE, "rollout", "status", "deployment", f"--timeout={READY}")
 
 
-def service(name: str, app: str | None, policy: dict[str, str]) -> dict[str, Any]:
+def service(name: str, app: str | None, policy: dict[str, str], port: int = PORT) -> dict[str, Any]:
     """Return a Service; ``policy`` holds annotations without their ``replicator.dev/`` prefix."""
     annotations = {f"replicator.dev/{key}": value for key, value in policy.items()}
     selector = {"selector": {"app": app}} if app else {}
@@ -90,22 +91,22 @@ def service(name: str, app: str | None, policy: dict[str, str]) -> dict[str, Any
         "apiVersion": "v1",
         "kind": "Service",
         "metadata": {"name": name, "namespace": NAMESPACE, "annotations": annotations},
-        "spec": {"ports": [{"name": "http", "port": 80, "targetPort": 8080}], **selector},
+        "spec": {"ports": [{"name": "http", "port": 80, "targetPort": port}], **selector},
     }
 
 
 def deployment(
-    cluster: Cluster, app: str, replicas: int, node: Addresses | None = None
+    cluster: Cluster, app: str, replicas: int, node: Addresses | None = None, port: int = PORT
 ) -> dict[str, Any]:
     """Return a Deployment whose pods reply ``CLUSTER/NODE``. On a node it is ``APP-NODE``."""
     container = {
         "name": app,
         "image": IMAGE,
-        "command": ["python3", "-S", "-c", SERVER, f"{cluster.name}/$(NODE)"],
+        "command": ["python3", "-S", "-c", SERVER, f"{cluster.name}/$(NODE)", str(port)],
         "env": [{"name": "NODE", "valueFrom": {"fieldRef": {"fieldPath": "spec.nodeName"}}}],
         # Without a request the pod gets no CPU for seconds while six agents start on two cores.
         "resources": {"requests": {"cpu": "50m"}},
-        "startupProbe": {"tcpSocket": {"port": 8080}, "periodSeconds": 1, "failureThreshold": 60},
+        "startupProbe": {"tcpSocket": {"port": port}, "periodSeconds": 1, "failureThreshold": 60},
     }
     pod = {"containers": [container], "terminationGracePeriodSeconds": 5}
     if app == "client":
@@ -133,10 +134,21 @@ def pod_status(cluster: Cluster, app: str, field: str) -> list[str]:
     return cluster.kubectl(SCOPE, "get", "pods", f"--selector=app={app}", output).split()
 
 
+def server_nodes(cluster: Cluster) -> set[str]:
+    """Return the nodes that run the shared pods."""
+    output = "--output=jsonpath={.items[*].spec.nodeName}"
+    return set(cluster.kubectl(SCOPE, "get", "pods", WEB, output).split())
+
+
+def pid(cluster: Cluster, app: str, node: Addresses) -> int:
+    """Return the process ID of an app's pod on a node."""
+    pod = cluster.newest_pod(NAMESPACE, f"deployment={app}-{node.name}")
+    return cluster.pod_pid(NAMESPACE, pod)
+
+
 def in_client_network(cluster: Cluster) -> list[str]:
     """Return the prefix that runs a command in the client pod's network namespace."""
-    pod = cluster.kubectl(SCOPE, "get", "pods", "-l=app=client", "-o=name").strip()
-    return ["nsenter", "--net", f"--target={cluster.pod_pid(NAMESPACE, pod)}"]
+    return ["nsenter", "--net", f"--target={pid(cluster, 'client', cluster.addresses)}"]
 
 
 def cluster_ip(cluster: Cluster, name: str) -> str:

@@ -20,6 +20,8 @@ from testbed.waiting import wait_for
 from .network import HUB, ip
 from .topology import Addresses
 
+SYN = "tcp flags & (syn | ack) == syn"
+"""An nftables match for the first packet of a connection."""
 _TABLES = itertools.count()
 
 
@@ -34,18 +36,23 @@ def entering(index: int) -> str:
 
 
 @contextmanager
-def _table(namespace: str, family: str, **hooks: str) -> Iterator[None]:
-    """Apply nftables rules, by hook, before any NAT in that hook."""
+def _table(namespace: str | int, family: str, **hooks: str) -> Iterator[None]:
+    """Apply nftables rules, by hook, before any NAT in that hook.
+
+    ``namespace`` is the name of a network namespace, or the ID of a process in it.
+    """
+    path = f"/proc/{namespace}/ns/net" if isinstance(namespace, int) else f"/run/netns/{namespace}"
+    nft = "nsenter", f"--net={path}", "nft"
     table = f"table {family} fault{os.getpid()}_{next(_TABLES)}"
     chains = "".join(
         f"chain {hook} {{ type filter hook {hook} priority -150; {rules}}}; "
         for hook, rules in hooks.items()
     )
-    ip("netns", "exec", namespace, "nft", f"{table} {{ {chains}}}")
+    subprocess.run([*nft, f"{table} {{ {chains}}}"], check=True)
     try:
         yield
     finally:
-        ip("netns", "exec", namespace, "nft", f"delete {table}")
+        subprocess.run([*nft, f"delete {table}"], check=True)
 
 
 def dropped(*matches: str, except_port: int | None = None) -> AbstractContextManager[None]:
@@ -90,6 +97,17 @@ def connections_dropped(
         prerouting=f"ip saddr {pod} tcp sport {{ {listed} }} drop; ",
         postrouting=f"ip daddr {pod} tcp dport {{ {listed} }} drop; ",
     )
+
+
+def pod_dark(pid: int) -> AbstractContextManager[None]:
+    """Drop the TCP packets between the pod of this process and everything else."""
+    rule = '{} != "lo" meta l4proto tcp drop; '
+    return _table(pid, "inet", input=rule.format("iifname"), output=rule.format("oifname"))
+
+
+def pod_refusing(pid: int) -> AbstractContextManager[None]:
+    """Refuse new connections to the pod of this process, as its kernel does without a listener."""
+    return _table(pid, "inet", input=f"{SYN} reject with tcp reset; ")
 
 
 def lossy(percent: int) -> AbstractContextManager[None]:

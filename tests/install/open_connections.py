@@ -4,6 +4,7 @@ import re
 
 from testbed.install import outages
 from testbed.install.stock import servers
+from testbed.install.stock.outages import QUIET
 from testbed.install.stock.results import CLIENTS
 from testbed.install.stock.scenarios import SERVICE
 
@@ -11,8 +12,6 @@ HOLDING = tuple(name for name in CLIENTS if name != "http")
 """The clients that keep a silent connection. aiohttp drops one when a request times out."""
 PATIENT = "http2", "postgres", "redis"
 """The clients that outlast a longer outage, after which gRPC reconnects by itself."""
-QUIET = 12
-"""Seconds of observation, in which a wrong closing would have happened."""
 
 
 def all_in(cluster):

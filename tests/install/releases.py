@@ -9,7 +9,7 @@ from deploy.release import Commit, export
 from testbed.install import outages
 from testbed.install.clusters import image_archive, in_parallel
 
-COMMITS = {"1.0": "fbdcfeb", "1.1": "9a7b799", "1.2": "c92441f4"}
+COMMITS = {"1.0": "fbdcfeb", "1.1": "9a7b799", "1.2": "c92441f4", "1.3": "fd328b95"}
 OURS = "--selector=endpointslice.kubernetes.io/managed-by=crdt-replicator"
 CRDS = "serviceexports.multicluster.x-k8s.io", "serviceimports.multicluster.x-k8s.io"
 
@@ -23,8 +23,9 @@ class Release(NamedTuple):
     def values(self, cluster):
         """Return the values of ``init`` without the settings that earlier releases lack."""
         values = yaml.safe_load(cluster.values.read_text(encoding="utf-8"))
+        values["config"].setdefault("target", {})["fallback"] = True  # "auto" is new in 1.4
         if self.commit in {COMMITS["1.0"], COMMITS["1.1"]}:
-            values["config"].get("target", {}).pop("fallback", None)
+            values["config"]["target"].pop("fallback")
             values["config"].get("source", {}).pop("advertise", None)
         path = self.source.with_name(f"{cluster.name}.yaml")
         path.write_text(yaml.safe_dump(values), encoding="utf-8")

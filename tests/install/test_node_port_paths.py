@@ -12,6 +12,8 @@ from testbed.install.clusters import in_parallel
 from testbed.install.workload import SCOPE
 from testbed.waiting import wait_for
 
+from .dead_pod import only_the_dead_pod_loses_its_traffic
+
 pytestmark = [
     pytest.mark.e2e,
     pytest.mark.slow,
@@ -120,3 +122,7 @@ def test_tcp_and_udp_over_ipv4_and_ipv6_cross_only_one_cluster_boundary(echo):
         for address in service_addresses(cluster):
             for protocol in PROTOCOLS:
                 assert_one_hop(cluster, protocol, address, set(echo))
+
+
+def test_only_the_node_port_of_a_dead_pod_loses_its_traffic(deployed, traffic):
+    only_the_dead_pod_loses_its_traffic(deployed, traffic)

@@ -9,8 +9,9 @@ import pytest
 
 from testbed.install import node_agents, outages
 from testbed.install.clusters import NAMESPACE, PORT, RESTRICTED, in_parallel
+from testbed.install.stock import outages as stock_outages
 from testbed.install.stock import servers
-from testbed.install.stock.results import CLIENTS
+from testbed.install.stock.results import CLIENTS, IDLE_CLIENTS
 from testbed.install.stock.scenarios import Site
 from testbed.nodes import faults
 from testbed.waiting import wait_for
@@ -132,6 +133,37 @@ def test_a_verdict_that_only_the_agents_see_closes_nothing_and_doctor_says_so(si
         site.wait_for_route(site.spare)
         eventually_diagnosed(east, "node agents keep 6 connections to north", "backends answer")
         stay_in_north(clients)
+
+
+@pytest.mark.parametrize("idle", [False, True], ids=["busy", "idle"])
+@pytest.mark.parametrize(
+    "fault",
+    [
+        stock_outages.firewall_admits_only_clients,
+        stock_outages.path_drops_new_connections,
+        stock_outages.terminating_pod_stops_listening,
+    ],
+)
+def test_working_connections_survive_a_fault_that_fails_the_probes(site, fault, idle):
+    everyone = dict.fromkeys(IDLE_CLIENTS if idle else CLIENTS, True)
+    assert stock_outages.survivors(site, fault, idle=idle) == everyone
+
+
+def test_idle_connections_to_a_dark_region_are_closed(site):
+    since = datetime.now(UTC)
+    survivors = stock_outages.survivors(site, lambda at: outages.dark(at.north), idle=True)
+    assert survivors == dict.fromkeys(IDLE_CLIENTS, False)
+    assert node_agents.closed_services(site.local, since) == {"stock/main"}
+
+
+def test_connections_to_a_blocked_service_move_to_another_region(site):
+    with site.connected() as clients, stock_outages.service_is_blocked(site):
+        clients.settle(site.spare)
+
+
+def test_connections_to_a_dead_pod_move_to_another_pod_of_its_region(site):
+    with site.connected() as clients, stock_outages.pod_dies(site):
+        clients.settle(servers.SECOND)
 
 
 def test_nodes_whose_pod_security_level_forbids_node_agents_are_named_and_not_counted(site):

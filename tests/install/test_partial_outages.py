@@ -1,4 +1,4 @@
-"""What a client in east sees when one remote service or one local zone fails.
+"""What a client in east sees when a pod, a service, a zone or a part of the packets fails.
 
 These tests check where traffic goes. ``python -m bench.outage`` measures how soon.
 """
@@ -7,11 +7,14 @@ import time
 
 import pytest
 
-from testbed.install import partial_outages, xds
+from testbed.install import additions, outages, partial_outages, scenarios, xds
+from testbed.install.additions import BACKED, DATABASES, ORDERED, SOLO
 from testbed.install.clusters import RECOVERY
-from testbed.install.partial_outages import BACKED, SOLO, SUPPLIED
+from testbed.install.partial_outages import SUPPLIED
 from testbed.install.traffic import sending
-from testbed.install.workload import HEALTHY, pod_status
+from testbed.install.workload import HEALTHY, WITHOUT_NORTH, pod_status
+from testbed.waiting import wait_for
+from tests.install.dead_pod import only_the_dead_pod_loses_its_traffic
 from tests.install.diagnosis import diagnosed, zone_unreachable
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(900, func_only=True)]
@@ -19,12 +22,13 @@ pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(900, func_o
 READY = 'conditions[?(@.type=="Ready")].status'
 
 
-@pytest.fixture(scope="module", autouse=True)
-def services(deployed):
-    with partial_outages.deployed(deployed.values()):
+@pytest.fixture
+def twenty_services(deployed):
+    with additions.twenty_services(deployed.values()):
         yield
 
 
+@pytest.mark.usefixtures("twenty_services")
 def test_only_a_blocked_service_leaves_a_reachable_region_and_returns(traffic, east, north):
     everywhere, without_north = {SOLO: HEALTHY["spread"]}, {SOLO: {"east", "west"}}
     with sending(east, everywhere) as solo, traffic.stays(HEALTHY):
@@ -46,7 +50,7 @@ def test_imports_backends_and_xds_leave_a_dark_local_zone_before_kubernetes_noti
     nodes = {node.name for cluster in deployed.values() for node in cluster.nodes}
     healthy = {"imported": nodes, xds.NAME: nodes, BACKED: {spared.name, lost.name}}
     without_zone = {name: route - {lost.name} for name, route in healthy.items()}
-    with sending(east, SUPPLIED) as supplied:
+    with additions.backed(deployed.values()), sending(east, SUPPLIED) as supplied:
         supplied.settles(healthy, within=RECOVERY)
         with partial_outages.local_zone_goes_dark(east, with_leader=with_leader) as start:
             supplied.settles(without_zone)
@@ -56,3 +60,71 @@ def test_imports_backends_and_xds_leave_a_dark_local_zone_before_kubernetes_noti
             diagnosed(east, zone_unreachable(east, lost), "Kubernetes still lists")
             assert "local" in {one.service for one in traffic.failures(asked - 2)}
         supplied.settles(healthy, within=RECOVERY)
+
+
+def test_only_a_dead_pod_that_is_still_ready_loses_its_traffic(deployed, traffic):
+    only_the_dead_pod_loses_its_traffic(deployed, traffic)
+
+
+def test_a_pod_that_stops_listening_moves_no_other_service_of_its_zone(
+    deployed, traffic, east, north
+):
+    with additions.databases(deployed.values()), sending(east, DATABASES) as databases:
+        databases.settles(DATABASES)
+        with databases.stays(DATABASES), partial_outages.pods_stop_listening(east, north) as start:
+            traffic.settles({"remote": {"c2", "c3"}})
+            databases.holds(DATABASES, 10)
+            assert {"local", "remote"} <= {one.service for one in traffic.failures(start)}
+
+
+def test_a_region_that_answers_again_beats_a_dark_one_during_its_recovery_delay(
+    deployed, east, west, north
+):
+    with additions.ordered(deployed.values()), sending(east, [ORDERED, "spread"]) as traffic:
+        scenarios.restore(traffic, {ORDERED: {"north"}, "spread": set(deployed)}, east)
+        with scenarios.spare_region_blips(north, west, traffic):
+            # The Service with local pods avoids west for as long as the delay lasts.
+            traffic.settles({ORDERED: {"west"}, "spread": {"east"}})
+
+
+def test_traffic_leaves_a_region_that_loses_half_its_packets_and_returns(traffic, north):
+    with scenarios.region_loses_packets(north, 50):
+        traffic.settles(WITHOUT_NORTH, within=90)
+        traffic.holds(WITHOUT_NORTH, 30)
+    traffic.settles(HEALTHY, within=RECOVERY)
+
+
+def test_doctor_names_the_loss_of_a_fifth_of_a_regions_packets(traffic, east, north):
+    wait_for(lambda: "packet_loss" not in east.findings(), "the end of earlier loss", RECOVERY)
+    with scenarios.region_loses_packets(north, 20):
+        wait_for(lambda: "packet_loss" in east.findings(), "doctor to name the loss", RECOVERY)
+
+
+def test_traffic_leaves_a_dark_region_that_has_one_pod(deployed, traffic, north):
+    with additions.one_pod(deployed.values()):
+        traffic.settles(HEALTHY)
+        with outages.dark(north):
+            traffic.settles(WITHOUT_NORTH)
+
+
+def test_traffic_leaves_an_unreachable_zone_that_has_one_pod(deployed, traffic, east, north):
+    everywhere = {SOLO: set(deployed)}
+    with (
+        additions.one_pod_and_solo(deployed.values(), same_zone=False),
+        sending(east, everywhere) as solo,
+    ):
+        solo.settles(everywhere)
+        with solo.stays(everywhere), scenarios.remote_zone_is_unreachable(north):
+            traffic.settles(WITHOUT_NORTH)
+
+
+def test_a_blocked_service_with_one_pod_moves_without_the_other_pod_of_its_cluster(
+    deployed, traffic, east, north
+):
+    with (
+        additions.one_pod_and_solo(deployed.values(), same_zone=True),
+        sending(east, [SOLO]) as solo,
+    ):
+        solo.settles({SOLO: set(deployed)})
+        with traffic.stays(HEALTHY), partial_outages.service_is_blocked(north):
+            solo.settles({SOLO: {"east", "west"}})

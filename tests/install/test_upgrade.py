@@ -5,7 +5,7 @@ import json
 import pytest
 
 from testbed.install import node_agents, outages, scenarios, workload
-from testbed.install.clusters import RECOVERY, Cluster, in_parallel
+from testbed.install.clusters import NAMESPACE, RECOVERY, Cluster, in_parallel
 from testbed.install.stock.scenarios import Site
 from testbed.install.traffic import sending
 from testbed.install.workload import HEALTHY, SCOPE, WEB, WITHOUT_NORTH
@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(900, func_o
 def release(deployed, tmp_path):
     """Return a function that loads a release. Afterwards, the current code is installed."""
     yield lambda version: load(version, deployed.values(), tmp_path)
-    in_parallel(Cluster.install, deployed.values())
+    in_parallel(lambda one: node_agents.switch(one, on=False), deployed.values())
     in_parallel(Cluster.wait_for_agents, deployed.values())
 
 
@@ -107,7 +107,36 @@ def test_an_upgrade_from_1_2_with_node_agents_and_a_rollback_lose_no_connection(
                 assert "maintenance" in east.replicator("history")
             traffic.settles(HEALTHY, within=RECOVERY)
         clients.assert_undisturbed("north")
-    node_agents.switch(east, on=False)
+
+
+def test_an_upgrade_from_1_3_and_a_rollback_keep_connections_drains_and_failover(
+    stock, release, east, north
+):
+    clusters, old, site = stock.values(), release("1.3"), Site(stock)
+    enabled = "--set=nodeAgent.enabled=true"
+    in_parallel(uninstall, clusters)
+    label = "label", "--overwrite", "namespace", NAMESPACE, node_agents.PRIVILEGED
+    in_parallel(lambda one: one.kubectl(*label), clusters)
+    in_parallel(lambda one: old.install(one, enabled), clusters)
+    with sending(east, HEALTHY) as traffic, site.connected() as clients:
+        traffic.settles(HEALTHY)
+        with traffic.lossless(), site.drained("--close-connections-after=1h"):
+            traffic.settles(WITHOUT_NORTH)
+            with traffic.stays(WITHOUT_NORTH):
+                for cluster in clusters:
+                    cluster.install(enabled, values=old.values(cluster))
+                    cluster.wait_for_agents()
+                east.agree()
+                for cluster in clusters:
+                    cluster.helm("rollback", "replicator", "1")
+                    cluster.wait_for_agents()
+                    assert old.commit in cluster.agents("get", "deployment", "--output=wide")
+                east.agree()
+        traffic.settles(HEALTHY, within=RECOVERY)
+        clients.assert_undisturbed("north")
+        with outages.dark(north):
+            traffic.settles(WITHOUT_NORTH)
+            clients.settle(site.spare)
 
 
 @pytest.fixture

@@ -13,9 +13,10 @@ from testbed.install.load import FAILED
 from testbed.waiting import wait_for
 
 from . import servers
-from .results import CLIENTS, Result, closings
+from .results import CLIENTS, IDLE_CLIENTS, Result, closings
 
 _PROGRAMS = (("python3", "clients.py"), ("node", "http2_client.js"))
+_IDLE_PROGRAMS = (("python3", "idle_clients.py"),)
 _CONSECUTIVE = 5
 """The number of replies in a row that shows where a client is."""
 
@@ -76,12 +77,13 @@ class Clients:
 
 def _enter(cluster: Cluster, *namespaces: str) -> list[str]:
     """Return the prefix that joins the client pod; ``kubectl exec`` needs the API server."""
-    pod = cluster.kubectl(servers.SCOPE, "get", "pods", "-l=app=clients", "-o=name").strip()
-    target = f"--target={cluster.pod_pid(servers.NAMESPACE, pod)}"
+    target = f"--target={servers.pid(cluster, 'clients')}"
     return ["nsenter", *namespaces, target, "env", "--ignore-environment", "PATH=/usr/bin"]
 
 
-def wait_for_route(cluster: Cluster, service: str, to: str, version: int = 4) -> None:
+def wait_for_route(
+    cluster: Cluster, service: str, to: str, version: int = 4, within: float = 90
+) -> None:
     """Wait until new connections from the client pod to a Service lead only to cluster ``to``."""
     url = f"http://{servers.cluster_ip(cluster, service, version)}:{servers.PORTS['http']}/"
     enter = _enter(cluster, "--net")
@@ -93,25 +95,35 @@ def wait_for_route(cluster: Cluster, service: str, to: str, version: int = 4) ->
         replies = subprocess.run(command, capture_output=True, text=True, check=False).stdout
         return replies.split()[::2] == [to] * times
 
-    wait_for(arrives, f"new connections to {service} to reach {to}", 90)
+    wait_for(arrives, f"new connections to {service} to reach {to}", within)
 
 
 @contextmanager
 def connected(
-    cluster: Cluster, service: str, to: str, *, version: int = 4, tuned: bool = False
+    cluster: Cluster,
+    service: str,
+    to: str,
+    *,
+    version: int = 4,
+    tuned: bool = False,
+    idle: bool = False,
 ) -> Iterator[Clients]:
     """Run all clients against a Service during the block, once its route leads to cluster ``to``.
 
     ``version`` is the IP version. ``tuned`` gives the clients settings that detect a dead peer.
+    ``idle`` runs clients that use their connections only before and after the block.
     """
     wait_for_route(cluster, service, to, version)
     enter, clients = _enter(cluster, "--net", "--mount", "--pid"), Clients()
     arguments = servers.cluster_ip(cluster, service, version), "tuned" if tuned else "default"
     with ExitStack() as stack:
-        for interpreter, program in _PROGRAMS:
+        for interpreter, program in _IDLE_PROGRAMS if idle else _PROGRAMS:
             command = [*enter, interpreter, f"{servers.PROGRAMS}/{program}", *arguments]
             stack.enter_context(_running(command, clients))
-        clients.settle(to)
+        if idle:
+            wait_for(lambda: all(map(clients.results.get, IDLE_CLIENTS)), "the idle clients")
+        else:
+            clients.settle(to)
         yield clients
 
 

@@ -9,6 +9,7 @@ from typing import NamedTuple
 from testbed.install.load import FAILED
 
 CLIENTS = ("grpc", "grpc-stream", "http", "http2", "postgres", "redis")
+IDLE_CLIENTS = ("grpc", "postgres", "redis")
 TIMED_OUT = "timeout"
 
 
@@ -43,3 +44,10 @@ def closings(results: Sequence[Result]) -> int:
         elif one.client == "http":  # HTTP/1.1 cannot cancel a request in any other way
             current = None
     return count
+
+
+def survived(results: Sequence[Result], until: float) -> bool:
+    """Whether one client's connection was never closed, and still answered after that time."""
+    replies = [one for one in results if one.cluster != FAILED]
+    stayed = len({one.cluster for one in replies}) == 1
+    return stayed and replies[-1].at > until and not closings(results)

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
 
-from testbed.install import scenarios
+from testbed.install import outages, scenarios
 from testbed.install.clusters import Cluster
 
 from . import clients, servers
@@ -52,14 +52,19 @@ class Site:
         close_after: str | None = None,
         only_north: bool = False,
         tuned: bool = False,
+        idle: bool = False,
     ) -> Iterator[Clients]:
         """Connect all clients to north through a Service that has no local pods."""
         policy = {"failover": "north" if only_north else f"north,{self.spare}"}
         policy |= {CLOSE_AFTER: close_after} if close_after else {}
         servers.expose(self.clusters.values(), self.local, service, policy, tuned=tuned)
         scenarios.restore_all_zones(self.local, self.clusters.values())
+        try:
+            clients.wait_for_route(self.local, service, "north", self.version, within=5)
+        except TimeoutError:  # a verdict on this Service alone is still in its recovery delay
+            outages.forget_probe_results(self.local)
         with clients.connected(
-            self.local, service, "north", version=self.version, tuned=tuned
+            self.local, service, "north", version=self.version, tuned=tuned, idle=idle
         ) as running:
             yield running
 

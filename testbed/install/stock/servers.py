@@ -19,7 +19,8 @@ PROGRAMS = "/programs"
 """The directory in the pods that has the files of ``programs/``."""
 PORTS = {"http": 8080, "http2": 8081, "grpc": 8082, "postgres": 5432, "redis": 6379}
 _TUNED_PORTS = PORTS | {"http": 9080, "http2": 9081, "grpc": 9082}
-_SERVERS = "--selector=app=servers"
+SECOND = "second"
+"""The name with which the pod of :func:`second_pod` replies, instead of its cluster's."""
 _GRACE_SECONDS = 3600
 
 
@@ -40,14 +41,6 @@ def _deploy(cluster: Cluster, archive: Path) -> None:
         cluster.load_image(archive, cluster.addresses)
         imported.touch()
     files = [one for one in Path(__file__).with_name("programs").iterdir() if one.is_file()]
-    probes = {
-        kind: {"tcpSocket": {"port": PORTS[name]}, "periodSeconds": period, "failureThreshold": 120}
-        for kind, name, period in (("startupProbe", "grpc", 1), ("readinessProbe", "postgres", 10))
-    }
-    servers = {
-        "command": ["sh", f"{PROGRAMS}/servers.sh"],
-        "env": [{"name": "CLUSTER", "value": cluster.name}],
-    }
     cluster.apply(
         {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}},
         {
@@ -56,10 +49,22 @@ def _deploy(cluster: Cluster, archive: Path) -> None:
             "metadata": {"name": "programs", "namespace": NAMESPACE},
             "data": {one.name: one.read_text(encoding="utf-8") for one in files},
         },
-        _deployment(cluster, "servers", servers | probes),
+        _deployment(cluster, "servers", _servers(cluster.name)),
         _deployment(cluster, "clients", {"command": ["sleep", "infinity"]}),
     )
     _wait_for_pods(cluster)
+
+
+def _servers(reply: str) -> dict[str, Any]:
+    probes = {
+        kind: {"tcpSocket": {"port": PORTS[name]}, "periodSeconds": period, "failureThreshold": 120}
+        for kind, name, period in (("startupProbe", "grpc", 1), ("readinessProbe", "postgres", 10))
+    }
+    return {
+        "command": ["sh", f"{PROGRAMS}/servers.sh"],
+        "env": [{"name": "CLUSTER", "value": reply}],
+        **probes,
+    }
 
 
 def _deployment(cluster: Cluster, app: str, fields: Mapping[str, Any]) -> dict[str, Any]:
@@ -144,10 +149,36 @@ def cluster_ip(cluster: Cluster, name: str, version: int = 4) -> str:
     return f"[{address}]" if version == 6 else address
 
 
+def address(cluster: Cluster, app: str) -> str:
+    """Return the IP address of an app's newest pod."""
+    pod = cluster.newest_pod(NAMESPACE, f"app={app}")
+    return cluster.kubectl(SCOPE, "get", pod, "--output=jsonpath={.status.podIP}")
+
+
+def pid(cluster: Cluster, app: str = "servers") -> int:
+    """Return the ID of a process in an app's newest pod."""
+    return cluster.pod_pid(NAMESPACE, cluster.newest_pod(NAMESPACE, f"app={app}"))
+
+
+@contextmanager
+def second_pod(cluster: Cluster) -> Iterator[None]:
+    """Run another pod with the servers during the block."""
+    template = _deployment(cluster, "servers", _servers(SECOND))["spec"]["template"]
+    template["metadata"] |= {"name": SECOND, "namespace": NAMESPACE}
+    cluster.apply({"apiVersion": "v1", "kind": "Pod", **template})
+    pod = f"pod/{SECOND}"
+    try:
+        cluster.kubectl(SCOPE, "wait", pod, "--for=condition=Ready", f"--timeout={READY}")
+        yield
+    finally:
+        _kill(cluster, pod)
+        cluster.kubectl(SCOPE, "wait", pod, "--for=delete", f"--timeout={READY}")
+
+
 @contextmanager
 def rolled_out(cluster: Cluster) -> Iterator[None]:
     """Replace the servers. The old pod is terminating, and serves until the block ends."""
-    old = cluster.kubectl(SCOPE, "get", "pods", _SERVERS, "--output=name").strip()
+    old = cluster.newest_pod(NAMESPACE, "app=servers")
     cluster.kubectl(SCOPE, "rollout", "restart", "deployment/servers")
     try:
         terminating = "--for=jsonpath={.metadata.deletionTimestamp}"

@@ -33,6 +33,7 @@ setpriv --reuid=postgres --regid=postgres --init-groups /usr/lib/postgresql/15/b
 
 redis-server --protected-mode no --save '' &
 until redis-cli ping 2> /dev/null; do sleep 0.2; done
+redis-cli set cluster "$CLUSTER"
 redis-cli -r -1 -i 0.2 publish cluster "$CLUSTER" > /dev/null &
 
 python3 /programs/grpc_server.py "$CLUSTER" &
