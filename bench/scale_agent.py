@@ -19,8 +19,9 @@ from types import FrameType
 from typing import Any
 
 from clusters.clock import SystemClock
-from replicator.agent import failover, run
+from replicator.agent import run
 from replicator.agent.build import Parts
+from replicator.agent.surroundings import Surroundings
 from replicator.cli.agent import run_agent
 from replicator.probing.reachability import Result
 
@@ -112,7 +113,5 @@ def _report(**figures: object) -> None:
 
 if __name__ == "__main__":
     instruments = _Instruments()
-    if "dial_tcp" not in vars(failover):
-        sys.exit("cannot replace the probe dialer: replicator.agent.failover has no dial_tcp")
-    vars(failover)["dial_tcp"], vars(run)["run"] = instruments.dial, instruments.run
-    run_agent(Path(sys.argv[1]), SystemClock())
+    vars(run)["run"] = instruments.run
+    run_agent(Path(sys.argv[1]), SystemClock(), Surroundings(dial=instruments.dial))

@@ -69,7 +69,7 @@ _log = structlog.get_logger()
 class KubernetesCluster:
     """Implements :class:`~clusters.base.Cluster` for one API server."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - injected dependencies
         self,
         *,
         cluster: str,
@@ -79,9 +79,11 @@ class KubernetesCluster:
         clock: Clock,
         rng: Random,
         settings: KubernetesSettings,
+        session_class: type[ApiSession] = ApiSession,
     ) -> None:
         """``cluster`` is the local cluster's name. The constructor sends no requests."""
         self._connection = connection
+        self._session_class = session_class
         self._clock = clock
         self._settings = settings
         self._catalog = ServiceCatalog(
@@ -288,7 +290,7 @@ class KubernetesCluster:
         )
 
     def _session(self, seconds: float) -> ApiSession:
-        return ApiSession(
+        return self._session_class(
             self._connection,
             self._clock,
             response_timeout=seconds,

@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection
 
 import structlog
 
-from clusters.clock import Clock, give_way, process_seconds
+from clusters.clock import Clock, give_way
 from clusters.model import ServiceKey
 from crdt import Change
 from replicator.agent.journal import Journal
@@ -56,6 +56,7 @@ class Agent:
         leadership: Leadership | None,
         empty: bool,
         answering: Answering,
+        cpu_seconds: Callable[[], float],
     ) -> None:
         """``expected()`` returns the clusters to connect to.
 
@@ -65,6 +66,7 @@ class Agent:
         self.replica = replica
         self._local = local
         self._clock = clock
+        self._cpu_seconds = cpu_seconds
         self._metrics = metrics
         self._expected = expected
         self.leadership = leadership
@@ -115,7 +117,7 @@ class Agent:
             self._local.imports.review()
             self.agreement.tick(now)
             self.links.review(self._expected(), settled=self._loop.may_publish)
-            self.links.load.note(now, process_seconds(), self._local.waiting)
+            self.links.load.note(now, self._cpu_seconds(), self._local.waiting)
             if writer := self._local.imports.writer:
                 writer.overloaded = self.links.load.shedding
             await self._clock.sleep(TICK_SECONDS)

@@ -12,12 +12,7 @@ from functools import partial
 from clusters.clock import Clock, race
 from replicator.agent.agent import Agent
 from replicator.agent.build_views import build_views
-from replicator.agent.clusters import (
-    open_checkpoint,
-    open_clusters,
-    open_node_agents,
-    open_node_ports,
-)
+from replicator.agent.clusters import open_node_ports
 from replicator.agent.failover import Failover, ProbeSettings
 from replicator.agent.journal import Journal
 from replicator.agent.leader_election import Leadership
@@ -27,6 +22,7 @@ from replicator.agent.open_connections import OpenConnections
 from replicator.agent.publisher import Publisher
 from replicator.agent.restore import restore
 from replicator.agent.servers import xds_server
+from replicator.agent.surroundings import PRODUCTION, Surroundings
 from replicator.agent.views.status import Views
 from replicator.api.queries import Queries
 from replicator.api.watch import Feed
@@ -53,6 +49,7 @@ class Parts:
     views: Views
     failover: Failover
     connections: OpenConnections | None
+    surroundings: Surroundings
 
 
 def new_instance(rng: random.Random) -> str:
@@ -60,7 +57,7 @@ def new_instance(rng: random.Random) -> str:
     return str(uuid.UUID(int=rng.getrandbits(128), version=4))
 
 
-async def build(
+async def build(  # noqa: PLR0913 - injected dependencies
     config: Config,
     clock: Clock,
     rng: random.Random,
@@ -68,6 +65,8 @@ async def build(
     environ: Mapping[str, str],
     term: tuple[Leadership, int] | None = None,
     reload: Callable[[], Config] | None = None,
+    *,
+    surroundings: Surroundings = PRODUCTION,
 ) -> Parts:
     """Restore state from the journal and create the components, propagating their errors.
 
@@ -76,7 +75,7 @@ async def build(
     """
     leadership, number = (None, None) if term is None else term
     xds = None if config.xds.listen is None else xds_server(config)
-    clusters = await open_clusters(config, clock, rng, environ)
+    clusters = await surroundings.open_clusters(config, clock, rng, environ)
     instance = new_instance(rng) if leadership is None else leadership.me
     source, slices = clusters[0], OwnSlices(config.allowed)
     written = partial(slices.remote_services, config.cluster)
@@ -114,6 +113,7 @@ async def build(
         leadership=leadership,
         empty=empty,
         answering=lambda path: queries.get().answer_remote(path),
+        cpu_seconds=surroundings.cpu_seconds,
     )
     publisher.bind(agent.publisher)
     tls.on_change(agent.use)
@@ -123,11 +123,12 @@ async def build(
         clock,
         metrics,
         settings=ProbeSettings(config, environ, reload),
-        store=_fenced(open_checkpoint(config, source), leadership),
+        store=_fenced(surroundings.open_checkpoint(config, source), leadership),
         restored=restored,
+        dial=surroundings.dial,
     )
     connections = None
-    if (node_agents := open_node_agents(config, source, clock)) is not None:
+    if (node_agents := surroundings.open_node_agents(config, source, clock)) is not None:
         orders, nodes = node_agents
         orders = orders if leadership is None else FencedStore(orders, leadership)
         connections = OpenConnections(local.imports.router, orders, nodes, clock, metrics)
@@ -144,7 +145,19 @@ async def build(
         xds=xds,
     )
     queries.bind(Queries(views))
-    return Parts(config, clock, tls, journal, others, local, agent, views, failover, connections)
+    return Parts(
+        config,
+        clock,
+        tls,
+        journal,
+        others,
+        local,
+        agent,
+        views,
+        failover,
+        connections,
+        surroundings,
+    )
 
 
 def _fenced(store: Store | None, leadership: Leadership | None) -> Store | None:

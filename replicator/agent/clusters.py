@@ -89,13 +89,18 @@ async def _kubernetes(
         namespaces=source.namespaces,
         clock=clock,
         rng=rng,
-        settings=KubernetesSettings(
-            multicluster=config.target.form == "mcs",
-            shared=config.target.mode == "shadow",
-            nodes=source.advertise != "pods",
-            lease_seconds=config.lease.request_timeout + 1,  # The election times out first.
-        ),
+        settings=kubernetes_settings(config),
         environ=environ,
+    )
+
+
+def kubernetes_settings(config: Config) -> KubernetesSettings:
+    """Return what the Kubernetes backend watches, and its timeouts."""
+    return KubernetesSettings(
+        multicluster=config.target.form == "mcs",
+        shared=config.target.mode == "shadow",
+        nodes=config.source.advertise != "pods",
+        lease_seconds=config.lease.request_timeout + 1,  # The election times out first.
     )
 
 

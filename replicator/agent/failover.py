@@ -16,7 +16,7 @@ from replicator.controllers.router import Router
 from replicator.errors import ConfigError
 from replicator.metrics import Metrics
 from replicator.origins.decisions import Decision
-from replicator.probing.dialer import dial_tcp
+from replicator.probing.dialer import Dial
 from replicator.probing.latency import Latency
 from replicator.probing.prober import Prober, Scope
 from replicator.replication.replica import Replica
@@ -70,7 +70,7 @@ class ProbeSettings:
 class Failover:
     """The prober and the checkpoint of one agent. Without a ``store`` there is no checkpoint."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - injected dependencies
         self,
         agent: Leader,
         router: Router,
@@ -80,6 +80,7 @@ class Failover:
         settings: ProbeSettings,
         store: Store | None,
         restored: asyncio.Event,
+        dial: Dial,
     ) -> None:
         """This object sets ``restored``, on which the router depends."""
         self._router, self._clock, self._metrics = router, clock, metrics
@@ -88,7 +89,7 @@ class Failover:
         self.prober = Prober(
             router,
             clock,
-            dial_tcp,
+            dial,
             settings.scope,
             seed=int.from_bytes(me.instance.encode()[:8]),
             count=lambda cluster, result: metrics.probes.labels(cluster, result.value).inc(),

@@ -26,7 +26,7 @@ from replicator.agent.leader_check import ask_leader, own_contact
 from replicator.agent.leader_election import Ask, Leadership
 from replicator.agent.leader_labels import LEADER, STANDBY, LabelPod, Roles
 from replicator.agent.run import run
-from replicator.agent.servers import serving
+from replicator.agent.surroundings import PRODUCTION, Surroundings
 from replicator.agent.views.standby import StandByViews
 from replicator.api.address import Address
 from replicator.api.listeners import HealthServer
@@ -56,7 +56,7 @@ class LeaseLostError(TransportError):
 class Lifecycle:
     """Runs a process as a standby and then as the leader."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - injected dependencies
         self,
         config: Config,
         clock: Clock,
@@ -65,12 +65,15 @@ class Lifecycle:
         lease: LeaseStore,
         label: LabelPod,
         ask: Ask | None = None,
+        *,
+        surroundings: Surroundings = PRODUCTION,
     ) -> None:
         """``ask`` replaces the HTTP request with which a standby asks the leader."""
         self._config = config
         self._clock = clock
         self._rng = rng
         self._tls = tls
+        self._surroundings = surroundings
         elector = Elector(new_instance(rng), config.lease.timing)
         self.leadership = Leadership(lease, elector, clock, ask or partial(ask_leader, elector.me))
         self._roles = Roles(self.leadership, label, clock)
@@ -125,7 +128,7 @@ class Lifecycle:
 
     async def _stand_by(self, listen: Listen, stop: asyncio.Event) -> int | None:
         """Wait for leadership and return the term number, or None if stopped first."""
-        async with serving(self._views, self._config, self._health):
+        async with self._surroundings.serving(self._views, self._config, self._health):
             listener = listen(lambda _: STANDING_BY, Load())
             await listener.start(_no_link)
             _log.info("standing_by", instance=self.leadership.me)
@@ -151,6 +154,7 @@ class Lifecycle:
                     environ,
                     term=(self.leadership, term),
                     reload=reload,
+                    surroundings=self._surroundings,
                 )
             except ClusterUnavailableError as error:
                 if error.code in _DENIED and await self.leadership.verify(_RETRY_SECONDS):

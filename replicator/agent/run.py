@@ -14,7 +14,6 @@ import structlog
 
 from replicator.agent.build import Parts
 from replicator.agent.journal import OwnBatch
-from replicator.agent.servers import serving
 from replicator.api.listeners import HealthServer
 from replicator.errors import JournalError
 from replicator.origins.own_origin import OwnOrigin
@@ -41,7 +40,7 @@ async def run(
         stack.push_async_callback(parts.journal.close)
         # Restore before a peer or an operator can connect. A failed read is retried later.
         await parts.failover.flush()
-        await stack.enter_async_context(serving(parts.views, config, health))
+        await stack.enter_async_context(parts.surroundings.serving(parts.views, config, health))
         await listener.start(links.serve)
         me = agent.replica.me
         _log.info("agent_started", cluster=me.cluster, instance=me.instance)

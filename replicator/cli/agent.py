@@ -12,7 +12,7 @@ import sys
 from contextlib import ExitStack
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -44,6 +44,9 @@ from replicator.transport.certificate_check import (
     rfc3339,
 )
 
+if TYPE_CHECKING:
+    from replicator.agent.surroundings import Surroundings
+
 _GIL_SWITCH_SECONDS = 0.001
 """A journal thread needs the GIL after every SQL statement, and demands it only after this long.
 
@@ -59,15 +62,17 @@ def agent(
     run_agent(config, SystemClock())
 
 
-def run_agent(config: Path, clock: Clock) -> None:
+def run_agent(config: Path, clock: Clock, surroundings: Surroundings | None = None) -> None:
     """Run an agent with the given clock until a signal stops it."""
+    from replicator.agent.surroundings import PRODUCTION  # noqa: PLC0415 - slow to import
+
     log_to_stderr()
     gc.set_threshold(*COLLECT_AFTER)
     sys.setswitchinterval(_GIL_SWITCH_SECONDS)
-    asyncio.run(_run(config, clock))
+    asyncio.run(_run(config, clock, surroundings or PRODUCTION))
 
 
-async def _run(path: Path, clock: Clock) -> None:
+async def _run(path: Path, clock: Clock, surroundings: Surroundings) -> None:
     import structlog  # noqa: PLC0415 - slow to import
 
     from replicator.agent.build import build, unless  # noqa: PLC0415 - slow to import
@@ -117,14 +122,17 @@ async def _run(path: Path, clock: Clock) -> None:
     dialer = TlsDialer(tls, now)
     if config.lease.enabled and config.source.kind == "kubernetes":
         lease, label = await open_lease(config, clock, rng, os.environ)
-        life = Lifecycle(config, clock, rng, tls, lease, label)
+        life = Lifecycle(config, clock, rng, tls, lease, label, surroundings=surroundings)
         await life.run(listen, dialer, stop, os.environ, follow)
         return
     with ExitStack() as held:
         shared = config.source.path if config.lease.enabled else None
         if shared is not None and not await lock_source(shared, held, clock, stop):
             return
-        parts = await unless(stop, build(config, clock, rng, tls, os.environ, reload=follow))
+        building = build(
+            config, clock, rng, tls, os.environ, reload=follow, surroundings=surroundings
+        )
+        parts = await unless(stop, building)
         if parts is not None:
             links = parts.agent.links
             await run(parts, listen(links.admit, links.load), dialer, stop)

@@ -30,6 +30,7 @@ from clusters.lease.store import Contact
 from replicator.agent.build import Parts, build
 from replicator.agent.leader_takeover import Lifecycle
 from replicator.agent.run import run
+from replicator.agent.surroundings import PRODUCTION
 from replicator.api.address import parse_address
 from replicator.api.client import AgentClient
 from replicator.config import parse_config
@@ -167,6 +168,7 @@ class AgentHarness:
         self.lease = MemoryLease()
         self.settings: dict[str, Any] = {}
         """Additional settings for the agents that start next."""
+        self.surroundings = PRODUCTION
         self.running: dict[str, RunningAgent] = {}
         self.tls: dict[str, LiveTls] = {}
         self.tasks: list[asyncio.Task[None]] = []
@@ -267,14 +269,19 @@ class AgentHarness:
             return self.listener(name, admit, load)
 
         if len(self._agents_of(config.cluster)) == 1:
-            parts = await asyncio.create_task(build(*inputs, {}), context=_context_of(name))
+            building = build(*inputs, {}, surroundings=self.surroundings)
+            parts = await asyncio.create_task(building, context=_context_of(name))
             running.without_election = parts
             work = run(
                 parts, listen(parts.agent.links.admit, parts.agent.links.load), dialer, running.stop
             )
         else:
             running.lifecycle = Lifecycle(
-                *inputs, _LeaseClient(self, name), self._label, self._health
+                *inputs,
+                _LeaseClient(self, name),
+                self._label,
+                self._health,
+                surroundings=self.surroundings,
             )
             work = running.lifecycle.run(listen, dialer, running.stop, {"POD_NAME": name})
         running.task = asyncio.create_task(work, context=_context_of(name))

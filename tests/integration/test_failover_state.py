@@ -9,6 +9,7 @@ import pytest
 import yaml
 
 from clusters.errors import ClusterError
+from replicator.agent.surroundings import Surroundings
 from replicator.checkpoint.document import KEY, Checkpoint, decode, encode
 from replicator.origins.decisions import Decision, Subject
 from replicator.probing.reachability import Result
@@ -54,6 +55,10 @@ class FailoverHarness:
     @asynccontextmanager
     async def running(self, folder, **settings):
         async with AgentHarness(folder, WITH_STANDBY) as self.agents:
+            self.agents.surroundings = Surroundings(
+                dial=self.dial,
+                open_checkpoint=lambda config, _: self if config.cluster == "mesa" else None,
+            )
             self.agents.settings = {"probes": {"enabled": True}, **settings}
             self.agents.export("fjord", "10.20.1.4", "10.20.1.5")
             self.agents.export("mesa", "10.40.1.4")
@@ -88,14 +93,8 @@ class FailoverHarness:
 
 
 @pytest.fixture
-def harness(monkeypatch):
-    made = FailoverHarness()
-    monkeypatch.setattr("replicator.agent.failover.dial_tcp", made.dial)
-    monkeypatch.setattr(
-        "replicator.agent.build.open_checkpoint",
-        lambda config, _: made if config.cluster == "mesa" else None,
-    )
-    return made
+def harness():
+    return FailoverHarness()
 
 
 @pytest.mark.parametrize(

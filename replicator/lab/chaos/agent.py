@@ -5,8 +5,8 @@ Usage: ``python -m replicator.lab.chaos.agent --config FILE``.
 
 import sys
 from pathlib import Path
-from unittest.mock import patch
 
+from replicator.agent.surroundings import Surroundings
 from replicator.cli.agent import run_agent
 from replicator.lab.chaos.pod_network import PodNetwork
 from replicator.lab.chaos.skewed_clock import SetClock
@@ -14,6 +14,4 @@ from replicator.lab.chaos.skewed_clock import SetClock
 if __name__ == "__main__":
     config = Path(sys.argv[2])
     clock = SetClock(config.with_name("clock.json"))
-    # Unlike an assignment, patch fails if the name is gone, so real sockets are never used instead.
-    with patch("replicator.agent.failover.dial_tcp", PodNetwork(config.parent, clock).dial):
-        run_agent(config, clock)
+    run_agent(config, clock, Surroundings(dial=PodNetwork(config.parent, clock).dial))

@@ -10,11 +10,12 @@ from __future__ import annotations
 
 import sys
 from pathlib import Path
-from unittest.mock import AsyncMock, patch
+from unittest.mock import patch
 
 from clusters.clock import SystemClock
 from clusters.folder.cluster import DirectoryCluster
 from clusters.model import SliceChange
+from replicator.agent.surroundings import Surroundings
 from replicator.cli.agent import run_agent
 from replicator.config import load_config
 from replicator.lab.demo.network import FILE, ProbeDialer
@@ -42,13 +43,12 @@ def main(path: Path) -> None:
     )
     config = config.model_copy(update={"target": target.model_copy(update={"mode": "mcs"})})
     dialer = ProbeDialer(path.parent.with_name(FILE), config.cluster, clock)
-    # Unlike an assignment, patch fails if the name is gone, so pod addresses are never dialed.
-    with (
-        patch("replicator.agent.failover.dial_tcp", dialer.dial),
-        patch("replicator.agent.build.open_clusters", AsyncMock(return_value=(cluster, cluster))),
-        patch("replicator.cli.agent.follow_config", return_value=lambda: config),
-    ):
-        run_agent(path, clock)
+
+    async def open_clusters(*_: object) -> tuple[_Cluster, _Cluster]:
+        return cluster, cluster
+
+    with patch("replicator.cli.agent.follow_config", return_value=lambda: config):
+        run_agent(path, clock, Surroundings(open_clusters=open_clusters, dial=dialer.dial))
 
 
 if __name__ == "__main__":

@@ -1,0 +1,40 @@
+"""The agent's access to the outside, apart from its clock, its peers and its state directory."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import AbstractAsyncContextManager
+from dataclasses import dataclass
+from random import Random
+
+from clusters.base import Cluster
+from clusters.clock import Clock, process_seconds
+from replicator.agent import clusters, servers
+from replicator.api.listeners import HealthServer
+from replicator.api.views import AgentViews
+from replicator.checkpoint.keeper import Store
+from replicator.config import Config
+from replicator.connections.census import Nodes
+from replicator.probing.dialer import Dial, dial_tcp
+
+OpenClusters = Callable[
+    [Config, Clock, Random, Mapping[str, str]], Awaitable[tuple[Cluster, Cluster | None]]
+]
+OpenNodeAgents = Callable[[Config, Cluster, Clock], tuple[Store, Nodes] | None]
+Serving = Callable[[AgentViews, Config, HealthServer | None], AbstractAsyncContextManager[None]]
+
+
+@dataclass(frozen=True, slots=True)
+class Surroundings:
+    """The defaults are those of production. Tests and the lab replace what they simulate."""
+
+    open_clusters: OpenClusters = clusters.open_clusters
+    open_checkpoint: Callable[[Config, Cluster], Store | None] = clusters.open_checkpoint
+    open_node_agents: OpenNodeAgents = clusters.open_node_agents
+    dial: Dial = dial_tcp
+    """Sends a reachability probe."""
+    serving: Serving = servers.serving
+    cpu_seconds: Callable[[], float] = process_seconds
+
+
+PRODUCTION = Surroundings()
