@@ -259,15 +259,21 @@ class NodePorts:
             yield from self._handovers.prepare(_own_name(key), needed, self._clock.monotonic())
 
     def _retire(self, key: ServiceKey, observed: Manifest | None) -> list[SliceChange]:
+        """Keep a companion, or the record of its ports, until no other cluster uses them.
+
+        Kubernetes deletes a companion with its Service, which may be created again.
+        """
         self._reclaiming.pop(key, None)
         self._closing.pop(key, None)
-        if observed is None or not self._sources.may_delete(observed):
+        if observed is not None and not self._sources.may_delete(observed):
+            observed = None
+        if (observed or self.known_ports.get(key)) and not self.retirement.is_released(key):
+            self.unneeded.add(key)
+        elif observed is not None:
+            return [SliceChange(ChangeOp.DELETE, observed)]
+        else:
             self.retirement.cancel(key)
             self.known_ports.set(key, ())
-        elif not self.retirement.is_released(key):
-            self.unneeded.add(key)
-        else:
-            return [SliceChange(ChangeOp.DELETE, observed)]
         return []
 
     def _steps(
@@ -331,7 +337,7 @@ class NodePorts:
                 cure,
             )
         services, clusters = self.retirement.overdue(self._clock.monotonic())
-        if services:
+        if services := [key for key in services if self._observed(key)]:
             message = f"the unused node ports of {some([*map(str, services)])} stay open until "
             message += f"{some(clusters) or 'every cluster'} has acknowledged the change"
             yield Problem(

@@ -186,6 +186,19 @@ async def test_a_companion_keeps_its_node_ports_through_edits_tampering_and_dele
     await edge.imports(name, {N1: "rs"}, {"http": ports["http"]})
 
 
+async def test_a_service_that_is_recreated_while_a_peer_has_no_agent_keeps_its_node_ports(
+    hub, edge, name
+):
+    ports = node_ports(await offer(hub, edge, name))
+    await edge.agent.stop()
+    await hub.api.delete(f"{SERVICES}/{name}")
+    await hub.no_companion(name)
+    await hub.deploy(f"{name}-2")
+    await hub.companion(f"{name}-2")  # The agent has now seen the deletion.
+    await hub.deploy(name)
+    assert node_ports(await hub.companion(name)) == ports
+
+
 async def test_a_companion_takes_its_services_new_ip_families_and_keeps_its_node_ports(hub, name):
     await hub.deploy(name)
     ports = node_ports(await hub.companion(name))

@@ -420,3 +420,32 @@ async def test_a_backend_port_that_the_global_service_omits_gets_no_node_port(
     await harness.run()
     assert list(east.api.node_ports()) == ["http"]
     assert west.visible_addresses(east) == {N1: [east.api.node_ports()["http"]]}
+
+
+@pytest.mark.parametrize(
+    ("cut_off", "seconds", "restarts"), [(False, 1, False), (True, 60, False), (True, 30, True)]
+)
+async def test_a_recreated_service_gets_the_node_ports_that_a_peer_may_still_use(
+    harness, east, port, cut_off, seconds, restarts
+):
+    if cut_off:
+        harness.mesh.cut("west")
+    east.api.remove("cart")
+    east.api.remove(COMPANION)
+    await harness.run(seconds)
+    if restarts:
+        east.start(advertise="nodes")
+        await harness.run(seconds)
+    assert not east.problems()
+    east.api.service()
+    await harness.run()
+    assert east.api.node_ports() == {"http": port}
+
+
+async def test_a_deleted_services_node_ports_are_forgotten_after_peers_acknowledge(
+    harness, east, port
+):
+    east.api.remove("cart")
+    east.api.remove(COMPANION)
+    await harness.run(30)
+    assert east.store.entries == {"node-ports.v1.json": b"[]"}
