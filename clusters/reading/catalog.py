@@ -418,7 +418,8 @@ class ServiceCatalog:
         single = {record.role: record for record in self._by_service.get(key, {}).values()}
         service, old = self._service(key), single.get(Role.SERVICE)
         export: ExportFacts | None = single[Role.EXPORT].content if Role.EXPORT in single else None
-        records = self._by_service.get((old and backend_of(old)) or key, {})
+        selecting = (old and backend_of(old)) or key
+        records = self._by_service.get(selecting, {})
         slices = {ref: one.content for ref, one in records.items() if one.role is Role.SLICE}
         fallback = next((r.content for r in records.values() if r.role is Role.ENDPOINTS), None)
         combination = self._combinations.pop(key, None) or Combination()
@@ -427,7 +428,8 @@ class ServiceCatalog:
         endpoints, skipped = combination.of(slices, fallback)
         skipped += service.typos if service else ()
         has_endpoints = bool(slices) or fallback is not None
-        state = export_state(self._mode, service, export, has_endpoints=has_endpoints)
+        backend = self._service(selecting)
+        state = export_state(self._mode, service, export, backend, has_endpoints=has_endpoints)
         joined = self._checked(key, service.joined) if service and service.joined else None
         uid = (old.uid if old else None) or ""
         misplaced = tuple(name for one in (service, export) if one for name in one.misplaced)

@@ -24,9 +24,13 @@ from clusters.reading.opt_in import (
     opt_in_typos,
 )
 from clusters.settings import ExportMode
+from clusters.skipped_ports import skipped_names
 
 PROBE_PROPERTY = "probe"
 """Exported as False by a Service that must not be probed from any cluster."""
+SKIPPED_PORTS_PROPERTY = "skippedPorts"
+"""The names of the ports that a global Service or its backend declares as SSH or MySQL."""
+_ABOUT_PROBES = PROBE_PROPERTY, SKIPPED_PORTS_PROPERTY
 _EXTERNAL_NAME = "ExternalName"
 _MAX_EXPORTED_BYTES = 16 * 1024
 _MAX_TIMEOUT = 86400
@@ -156,6 +160,7 @@ def export_state(
     mode: ExportMode,
     service: ServiceFacts | None,
     export: ExportFacts | None,
+    backend: ServiceFacts | None = None,
     *,
     has_endpoints: bool,
 ) -> ExportedService | None:
@@ -170,12 +175,20 @@ def export_state(
         return None
     if service is None and not has_endpoints:
         return None
-    properties = () if service is None else service.properties
+    properties = () if service is None else _with_skipped_ports(service, backend)
     if mode is ExportMode.SERVICE_EXPORT and export is not None:
         return ExportedService(export.created_at, tuple(sorted((*properties, *export.properties))))
     if mode is ExportMode.ALL or (
         mode is ExportMode.ANNOTATED and service is not None and service.annotated
     ):
         return ExportedService(None if service is None else service.created_at, properties)
-    opt_out = tuple(item for item in properties if item[0] == PROBE_PROPERTY)
+    opt_out = tuple(item for item in properties if item[0] in _ABOUT_PROBES)
     return ExportedService(service.created_at, opt_out) if service and service.joined else None
+
+
+def _with_skipped_ports(service: ServiceFacts, backend: ServiceFacts | None) -> Properties:
+    """Name a global Service's skipped ports, because peers may not see their numbers."""
+    ports = service.ports + (backend.ports if backend else ())
+    if service.joined is None or not (names := skipped_names(ports)):
+        return service.properties
+    return _sorted(dict(service.properties) | {SKIPPED_PORTS_PROPERTY: sorted(names)})

@@ -17,9 +17,11 @@ from clusters.model import Endpoint, Endpoints, Priority, Remark, ServiceKey
 from clusters.names import texts
 from clusters.policy import allows_probes
 from clusters.reading.exports import PROBE_PROPERTY
+from clusters.skipped_ports import skipping
 from replicator.controllers.inventory import Inventory
 from replicator.controllers.route_inputs import RouteInputs
 from replicator.controllers.service_view import ServiceView
+from replicator.controllers.skipped_ports import declared_as_skipped
 from replicator.routing.decide import route
 from replicator.routing.model import DataPath, Inputs, Output, Route, Summary, VerdictScope
 
@@ -239,10 +241,14 @@ class Router:
                 # A local pod might answer in place of a remote one.
                 if not local and (inside := self.inventory.in_pod_cidr):
                     found = Endpoints(one for one in found if not inside(one.address))
-                if not families or all(family in families for _, family, _ in found.census):
-                    return found
-                return [one for one in found if one.family in families]
+                if families and any(family not in families for _, family, _ in found.census):
+                    found = Endpoints(one for one in found if one.family in families)
+                return skipping(self.skipped_ports(view), found)
         return ()
+
+    def skipped_ports(self, view: ServiceView) -> frozenset[str]:
+        """Return the names of the ports that a Service in any cluster declares as SSH or MySQL."""
+        return declared_as_skipped(view, self.inventory.others.exports(view.key).values())
 
     def opts_out_of_probes(self, view: ServiceView, cluster: str) -> bool:
         """Whether an annotation forbids probes of one cluster's endpoints of a service."""

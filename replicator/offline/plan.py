@@ -19,6 +19,7 @@ from clusters.folder.manifests import Located
 from clusters.model import ChangeOp, ExportedService, LocalService, Manifest, ServiceKey
 from clusters.multicluster.plan import managed
 from clusters.reading.catalog import ServiceCatalog
+from clusters.reading.exports import SKIPPED_PORTS_PROPERTY
 from clusters.reading.objects import service_label
 from clusters.settings import ExportMode, NamespaceFilter
 from clusters.work_queue import WorkQueue
@@ -109,7 +110,8 @@ class _FileCluster(ServiceCatalog):
             return local
         if not self.lists_endpoints(local):
             local = replace(local, endpoints=published.endpoints)
-        described = local.export is not None and local.export.properties
+        properties = () if local.export is None else local.export.properties
+        described = any(name != SKIPPED_PORTS_PROPERTY for name, _ in properties)
         return local if described else replace(local, export=published.export)
 
     def lists_endpoints(self, local: LocalService) -> bool:

@@ -2,25 +2,15 @@
 
 from __future__ import annotations
 
-import re
 from functools import lru_cache
 
 from clusters.model import Port, PortSet
-
-_NUMBERS = frozenset({22, 2222, 3306, 33060, 33062})
-_PROTOCOLS = "ssh|sftp|mysql|mariadb"
-_NAMES = re.compile(f"(?<![a-z])(?:{_PROTOCOLS})|(?:{_PROTOCOLS})(?![a-z])", re.IGNORECASE)
-"""Matches the start or end of a word, as in ``tcp-ssh``, ``openssh`` and ``mysqlx``."""
+from clusters.skipped_ports import blocks_probers
 
 
 def may_probe(port: Port) -> bool:
-    """Whether a connection that sends nothing is possible and harmless on this port.
-
-    OpenSSH and MySQL block source addresses that abort too many handshakes.
-    """
-    if port.protocol != "TCP" or not port.port or port.port in _NUMBERS:
-        return False
-    return not _NAMES.search(f"{port.name} {port.app_protocol or ''}")
+    """Whether a connection that sends nothing is possible and harmless on this port."""
+    return port.protocol == "TCP" and bool(port.port) and not blocks_probers(port)
 
 
 @lru_cache(maxsize=1024)

@@ -1,0 +1,27 @@
+"""Finds the ports of a service that any cluster declares as SSH or MySQL.
+
+An endpoint has the number of the pod's port or of a node port, so it does not show this itself.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from clusters.model import ExportedService
+from clusters.reading.exports import SKIPPED_PORTS_PROPERTY
+from clusters.reading.objects import read_ports
+from clusters.skipped_ports import skipped_names
+from replicator.controllers.service_view import ServiceView
+
+
+def declared_as_skipped(view: ServiceView, remote: Iterable[ExportedService]) -> frozenset[str]:
+    """Return the names of these ports, from the local objects and the ``remote`` exports."""
+    names = skipped_names(view.local.ports)
+    specs = [dict(one.properties) for one in (*remote, view.local.export) if one is not None]
+    if view.imported is not None:
+        specs.append(view.imported.spec)
+    for spec in specs:
+        names |= skipped_names(read_ports(spec.get("ports") or None, "", []) or ())
+        if isinstance(listed := spec.get(SKIPPED_PORTS_PROPERTY), list):
+            names.update(name for name in listed if isinstance(name, str))
+    return frozenset(names)
