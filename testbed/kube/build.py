@@ -37,6 +37,8 @@ from pathlib import Path
 DEFAULT_VERSION = "1.36.3"
 CONDA_VERSION = "1.34.3"
 """The default Kubernetes version when micromamba is available."""
+OLDEST_VERSION = "1.30.3"
+"""The oldest supported Kubernetes, which conda-forge serves too."""
 ETCD_VERSION = "3.6.16"
 PROGRESS_SECONDS = 15.0
 STAGING = re.compile(r"^\s*(k8s\.io/[a-z0-9-]+) => \./staging/", re.MULTILINE)
@@ -84,6 +86,7 @@ def kubernetes_release(
     if found is None:
         raise BuildError(f"not a Kubernetes version: {version!r}; give one like {DEFAULT_VERSION}")
     minor, patch = found.groups()
+    packaged = version.removeprefix("v") in {OLDEST_VERSION, CONDA_VERSION}
     stamp = "k8s.io/component-base/version"
     return Release(
         folder=f"1.{minor}.{patch}",
@@ -94,7 +97,7 @@ def kubernetes_release(
         link_flags=f"-s -w -X {stamp}.gitVersion=v1.{minor}.{patch}"
         f" -X {stamp}.gitMajor=1 -X {stamp}.gitMinor={minor}",
         staging_version=f"v0.{minor}.{patch}",
-        conda=f"kubernetes-server={CONDA_VERSION}" if version.endswith(CONDA_VERSION) else None,
+        conda=f"kubernetes-server=1.{minor}.{patch}" if packaged else None,
     )
 
 

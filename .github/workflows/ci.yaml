@@ -1,0 +1,39 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  workflow_call:
+
+permissions:
+  contents: read
+
+jobs:
+  checks:
+    name: Kubernetes ${{ matrix.kubernetes }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        kubernetes: [1.30.3, 1.34.3]
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0  # The upgrade tests build earlier releases.
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: |
+            3.13
+            3.11
+      - uses: actions/setup-go@v6
+        with: {go-version: stable, cache: false}
+      - uses: mamba-org/setup-micromamba@v2
+      - name: Allow the user namespaces that isolate proxy tests
+        run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
+      - run: sudo apt-get update  # The tests unpack Prometheus from its package.
+      - run: .ci/run
+        env:
+          REPLICATOR_E2E_KUBE: ${{ matrix.kubernetes }}

@@ -1,0 +1,49 @@
+name: Release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions:
+  contents: read
+
+jobs:
+  checks:
+    uses: ./.github/workflows/ci.yaml
+
+  publish:
+    needs: checks
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    permissions:
+      contents: write
+      packages: write
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: |
+            3.14
+            3.13
+            3.12
+            3.11
+      - run: make release
+      - name: Check that the tag names the built version
+        run: ls "dist/crdt-replicator-${GITHUB_REF_NAME#v}.tgz"
+      - uses: docker/setup-qemu-action@v3
+      - uses: docker/setup-buildx-action@v3
+      - name: Publish the image, the chart and the wheels
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          version=${GITHUB_REF_NAME#v}
+          registry=ghcr.io/${GITHUB_REPOSITORY_OWNER,,}
+          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+          helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+          docker buildx build --platform linux/amd64,linux/arm64 --push \
+            --tag "$registry/crdt-replicator:$version" .
+          helm push "dist/crdt-replicator-$version.tgz" "oci://$registry/charts"
+          gh release create "$GITHUB_REF_NAME" --verify-tag dist/crdt* dist/SHA256SUMS \
+            --notes "See CHANGELOG.md. Set image.repository to $registry/crdt-replicator."
