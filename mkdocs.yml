@@ -88,7 +88,6 @@ nav:
       - crdt-kit/guide.md
       - crdt-kit/api.md
       - crdt-kit/detection.md
-      - crdt-kit/survey.md
   - Development:
       - development/architecture.md
       - development/extending.md
@@ -101,6 +100,7 @@ nav:
       - development/decisions.md
   - Results:
       - results/failover.md
+      - results/takeover.md
       - results/benchmarks.md
       - results/benchmarks-kubernetes.md
       - results/conformance.md

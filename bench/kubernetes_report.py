@@ -43,7 +43,7 @@ PARTS = {
         Each figure is a median. A changed pod becomes unready or ready in the slices of both its
         Service and the companion. Its node has other ready pods, so nothing is replicated. The
         agent's idle CPU use is subtracted. The agent reads only the two changed slices at either
-        size, and the cause of the remaining difference has not been isolated.""",
+        size.""",
     ),
     "slices": (
         "Memory for imported EndpointSlices",

@@ -10,12 +10,11 @@ from typing import Any
 from typer import Context
 from typer.main import get_command
 
-from deploy.reference.markdown import code, prose, table
+from deploy.reference.markdown import code, definitions, prose
 from replicator.cli.main import build
 
 _COMMON = 5
 """An option that this many commands share is described only once."""
-_HEADINGS = "Argument", "Description"
 
 
 def _leaves(context: Context) -> Iterator[Context]:
@@ -33,7 +32,7 @@ def _help(context: Context) -> Iterator[str]:
     """Render a command's usage, description and epilog."""
     command = context.command
     usage = " ".join((context.command_path, *command.collect_usage_pieces(context)))
-    yield f"```text\n{usage}\n```\n"
+    yield f"{code(usage)}\n"
     for paragraph in f"{command.help}\n\n{command.epilog or ''}".strip().split("\n\n"):
         if paragraph.startswith("\b"):  # Click's marker for preformatted text.
             yield f"```text\n{dedent(paragraph[1:]).strip()}\n```\n"
@@ -61,12 +60,12 @@ def commands() -> str:
         for row, uses in Counter(chain.from_iterable(arguments.values())).items()
         if uses >= _COMMON and (flag := re.search(r"--[\w-]+", row[0]))
     }
-    parts = [*_help(root), table(_HEADINGS, _arguments(root))]
-    parts += ["## Common options\n", table(_HEADINGS, common)]
+    parts = [*_help(root), definitions(_arguments(root))]
+    parts += ["## Common options\n", definitions(common)]
     for context, rows in arguments.items():
         parts += [f"## {context.command_path.partition(' ')[2]}\n", *_help(context)]
         if own := [row for row in rows if row not in common]:
-            parts.append(table(_HEADINGS, own))
+            parts.append(definitions(own))
         if shared := [code(common[row]) for row in rows if row in common]:
             parts.append(f"[Common options](#common-options): {', '.join(shared)}\n")
     return "\n".join(parts)

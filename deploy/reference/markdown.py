@@ -27,3 +27,8 @@ def _cell(text: str) -> str:
 def table(headings: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     lines = (headings, ["---"] * len(headings), *rows)
     return "".join(f"| {' | '.join(map(_cell, line))} |\n" for line in lines)
+
+
+def definitions(rows: Iterable[tuple[str, str]]) -> str:
+    """Format terms and their descriptions as a list, which needs no headings."""
+    return "".join(f"- {term}: {' '.join(text.split())}\n" for term, text in rows)

@@ -17,7 +17,16 @@ from replicator.node_agent.report import TOKEN_KEY
 from testbed.agent_programs import Agents, change_config
 from testbed.kube import tools
 from testbed.kube.control_plane import ControlPlane
-from testbed.objects import NAMESPACE, SERVICE_LABEL, SERVICES, SLICES, imported, offer, service
+from testbed.objects import (
+    NAMESPACE,
+    SERVICE_LABEL,
+    SERVICES,
+    SLICES,
+    imported,
+    offer,
+    service,
+    versions,
+)
 
 from .multicluster import by_name
 from .node_port_clusters import SYSTEM, entries
@@ -73,14 +82,15 @@ class Installation:
             await offer(plane.admin, name, {ADDRESSES[cluster]: True})
 
     async def remote_slices(self, name, conditions):
-        """Wait until b's endpoint has these conditions, and return its slices."""
-        return await self.api.wait_for(
+        """Wait until b's endpoint has these conditions, and return the versions of its slices."""
+        slices = await self.api.wait_for(
             SLICES,
             lambda found: entries(found) == {ADDRESSES["b"]: conditions},
             what=f"the remote endpoint of {name} has the conditions {conditions!r}",
             query=imported(SERVICE_LABEL, name, "b"),
             seconds=90,
         )
+        return versions(slices)
 
     async def restart(self, fallback):
         await self.agent.stop()
