@@ -104,6 +104,10 @@ class NodeAgent(Section):
 
     enabled: bool = False
     port: int = Field(default=7483, ge=1, le=65535)
+    node_selector: dict[str, str] = {}
+    affinity: dict[str, Any] = {}
+    tolerations: list[dict[str, Any]] = [{"operator": "Exists"}]
+    resources: dict[str, Any] = {}
 
 
 class Values(Section):

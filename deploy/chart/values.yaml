@@ -25,6 +25,15 @@ nodeAgent:
   enabled: false
   # -- Host port of the node agent's health and metrics listener.
   port: 7483
+  # -- Labels that a node needs to get a node agent, besides `kubernetes.io/os: linux`.
+  nodeSelector: {}
+  # -- Affinity of the node agents. The chart adds rules against Fargate and virtual-kubelet nodes.
+  affinity: {}
+  # -- Tolerations of the node agents.
+  tolerations: [{operator: Exists}]
+  # -- Resources of a node agent.
+  resources:
+    requests: {cpu: 50m, memory: 64Mi}
 
 # -- Number of agent pods. Ignored if `config.lease.enabled` is false.
 replicas: 2

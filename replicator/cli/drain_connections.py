@@ -105,7 +105,7 @@ def describe(counts: Mapping[str, Json], drained: str) -> list[str]:
         if found["items"]:
             notes.append(f"clients in {name} still have {_remaining(found['items'])}")
         elif not found["uncounted"]:
-            empty.append(name)
+            empty.append(f"the covered nodes of {name}" if found.get("excluded_nodes") else name)
         notes += open_connections.gaps(found, name)
     if empty:
         notes.append(f"no connection to {drained} remains open in {', '.join(empty)}")

@@ -61,6 +61,11 @@ def gaps(found: Json, cluster: str) -> Iterator[str]:
         elif one["services"]:
             where = f"to {named(one['services'])} in {cluster}"
         yield f"open connections {where} are unknown: {one['reason']}"
+    if excluded := found.get("excluded_nodes"):
+        yield (
+            f"open connections on node {named(excluded)} of {cluster} are neither counted nor "
+            "closed: the node agents' placement excludes these nodes"
+        )
 
 
 def totals(rows: Sequence[Json], key: str) -> str:

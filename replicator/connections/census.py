@@ -15,7 +15,7 @@ from replicator.api.schema.connections import ConnectionCount, OpenConnections, 
 from replicator.api.schema.routing import ServiceSample
 from replicator.connections.coverage import Coverage
 from replicator.connections.dispatcher import Dispatcher
-from replicator.connections.nodes import NO_TOKEN
+from replicator.connections.nodes import EXCLUDED, NO_TOKEN
 from replicator.connections.tally import Tally
 from replicator.controllers.router import Router
 from replicator.node_agent.report import Report
@@ -43,6 +43,7 @@ class _Count:
     began: float
     rows: list[OpenConnections] = field(default_factory=list)
     uncounted: list[Uncounted] = field(default_factory=list)
+    excluded: list[str] = field(default_factory=list)
     unseen: Mapping[ServiceKey, set[str]] = field(default_factory=dict)
 
 
@@ -91,7 +92,10 @@ class Census:
             if service in {"", str(key)} and (not cluster or cluster in clusters)
         ]:
             uncounted.append({"nodes": None, "services": _sample(unseen), "reason": _UNSEEN})
-        return {"node_agents": True, "age_seconds": age, "items": rows, "uncounted": uncounted}
+        found = ConnectionCount(node_agents=True, age_seconds=age, items=rows, uncounted=uncounted)
+        if latest.excluded:
+            found["excluded_nodes"] = _sample(latest.excluded)
+        return found
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -136,6 +140,8 @@ class Census:
             count.uncounted.append({"nodes": None, "services": None, "reason": reason})
             self._coverage.failed(reason)
         else:
+            count.excluded = [node for node, why in silent.items() if why == EXCLUDED]
+            silent = {node: why for node, why in silent.items() if why != EXCLUDED}
             count.uncounted += _by_reason(silent)
             self._coverage.update(reports, silent, began)
             if NO_TOKEN in silent.values():

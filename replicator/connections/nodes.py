@@ -12,16 +12,22 @@ import aiohttp
 from pydantic import TypeAdapter
 
 from clusters.clock import Clock, Deadline
+from clusters.errors import ClusterError
 from clusters.model import Manifest
 from replicator.api.address import TcpAddress
+from replicator.connections import placement
 from replicator.node_agent import report
 from replicator.node_agent.orders import VALID_SECONDS
 from replicator.node_agent.report import Report
 from replicator.units import spoken
 
 LABEL = "replicator.dev/orders"
-"""The label of a node agent's pod, whose value is the name of its ConfigMap."""
+"""The label of the DaemonSet and its pods, whose value is the name of their ConfigMap."""
 NO_TOKEN = "its node agent has not read the ConfigMap with its orders"  # noqa: S105 - a message
+EXCLUDED = "the DaemonSet's placement excludes it"
+"""The only reason for a missing report that is not a fault."""
+_NO_POD = "no node agent runs on it"
+_ALL_EXCLUDED = "nodeAgent.nodeSelector, affinity and tolerations exclude every node"
 _LONGEST_LABEL = 63
 _LIST_SECONDS = 10.0
 """The lists of nodes and pods are reused for this long, through the rounds of one wait."""
@@ -47,8 +53,9 @@ class NodeAgents:
 
     def __init__(self, cluster: Lister, namespace: str, name: str, clock: Clock) -> None:
         self._cluster, self._clock = cluster, clock
-        self._namespace, self._name = namespace, name
-        self._addresses: dict[str, TcpAddress | None] = {}
+        self._namespace = namespace
+        self._selector = f"{LABEL}={name[:_LONGEST_LABEL].removesuffix('-')}"
+        self._addresses: dict[str, TcpAddress | str] = {}
         self._listed_at = -inf
         self._parser = TypeAdapter(Report)
 
@@ -63,11 +70,12 @@ class NodeAgents:
             self._addresses, self._listed_at = await self._list(), self._clock.monotonic()
         silent, slots = dict[str, str](), asyncio.Semaphore(_CONCURRENCY)
 
-        async def ask_one(node: str, address: TcpAddress | None) -> None:
-            found: Report | str = "no node agent runs on it"
-            if address is not None:
-                async with slots:
-                    found = await self._fetch(http, address, "?count=1" if count else "")
+        async def ask_one(node: str, address: TcpAddress | str) -> None:
+            if isinstance(address, str):
+                silent[node] = address
+                return
+            async with slots:
+                found = await self._fetch(http, address, "?count=1" if count else "")
             if isinstance(found, str):
                 silent[node] = found
             else:
@@ -78,16 +86,31 @@ class NodeAgents:
             await asyncio.gather(*(ask_one(*one) for one in self._addresses.items()))
         return silent
 
-    async def _list(self) -> dict[str, TcpAddress | None]:
-        nodes = self._cluster.list_objects("/api/v1/nodes", metadata_only=True)
-        found: dict[str, TcpAddress | None] = {one["metadata"]["name"]: None async for one in nodes}
-        path = f"/api/v1/namespaces/{self._namespace}/pods"
-        selector = f"{LABEL}={self._name[:_LONGEST_LABEL].removesuffix('-')}"
-        async for pod in self._cluster.list_objects(path, selector):
+    async def _list(self) -> dict[str, TcpAddress | str]:
+        """Return the address of each node's node agent, or why it has none."""
+        pod_spec: Manifest = {}
+        missing = _NO_POD
+        try:
+            async for one in self._labelled("/apis/apps/v1", "daemonsets"):
+                pod_spec = one["spec"]["template"]["spec"]
+        except ClusterError as error:  # The chart of release 1.3 does not permit this list.
+            missing += f", and the agent cannot read the DaemonSet's placement: {error.message}"
+        brief = not placement.depends_on_taints(pod_spec)
+        found: dict[str, TcpAddress | str] = {
+            one["metadata"]["name"]: EXCLUDED if placement.excludes(pod_spec, one) else missing
+            async for one in self._cluster.list_objects("/api/v1/nodes", metadata_only=brief)
+        }
+        async for pod in self._labelled("/api/v1", "pods"):
             node = pod["spec"].get("nodeName")
             if node in found and (address := _address_of(pod)):
                 found[node] = address
+        if all(one == EXCLUDED for one in found.values()):
+            return dict.fromkeys(found, _ALL_EXCLUDED)
         return found
+
+    def _labelled(self, api: str, resource: str) -> AsyncIterator[Manifest]:
+        path = f"{api}/namespaces/{self._namespace}/{resource}"
+        return self._cluster.list_objects(path, self._selector)
 
     async def _fetch(
         self, http: aiohttp.ClientSession, address: TcpAddress, query: str

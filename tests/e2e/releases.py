@@ -24,7 +24,8 @@ from replicator.lab.chaos.run import Run
 from replicator.lab.chaos.script import Fault, Script, parse
 from replicator.lab.chaos.world import ChaosWorld
 
-FORMER = ("git", "rev-parse", "--verify", "--quiet", "fbdcfeb^{commit}")
+FORMER_RELEASES = (os.environ.get("REPLICATOR_FORMER") or "fbdcfeb fd328b95").split()
+"""By default, the oldest release that replicates with this one, and the latest."""
 NO_FORMER_RELEASE = (
     "git knows no former release here: fetch all commits, or name one in REPLICATOR_FORMER"
 )
@@ -45,14 +46,14 @@ Program = Sequence[str]
 """The command that runs an agent of one release."""
 
 
-def former_commit() -> str:
-    """The commit of the former release; skips the test where there is none."""
+def former_commit(release: str) -> str:
+    """The commit of a former release; skips the test where there is none."""
     if shutil.which("git") is None:
         pytest.skip("there is no git to get the former release with")
-    named = os.environ.get("REPLICATOR_FORMER")
-    if named:
-        return run("git", "rev-parse", "--verify", f"{named}^{{commit}}").strip()
-    found = subprocess.run(FORMER, cwd=ROOT, capture_output=True, text=True, check=False)
+    command = "git", "rev-parse", "--verify", f"{release}^{{commit}}"
+    if os.environ.get("REPLICATOR_FORMER"):
+        return run(*command).strip()
+    found = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     return found.stdout.strip() or pytest.skip(NO_FORMER_RELEASE)
 
 

@@ -13,7 +13,7 @@ from deploy.release import Commit, export, run
 from replicator.lab.harness.processes import AGENT
 from testbed.kube.build import cache_folder
 
-from .releases import former_commit, upgrade_and_roll_back
+from .releases import FORMER_RELEASES, former_commit, upgrade_and_roll_back
 
 pytestmark = pytest.mark.e2e
 
@@ -23,10 +23,10 @@ def python(release: Path) -> Sequence[str]:
     return ("env", f"PYTHONPATH={release}", sys.executable, "-P")
 
 
-@pytest.fixture(scope="session")
-def former() -> Path:
+@pytest.fixture(scope="session", params=FORMER_RELEASES)
+def former(request: pytest.FixtureRequest) -> Path:
     """Build both wheels of the former release once, and install them in their own directory."""
-    commit = former_commit()
+    commit = former_commit(request.param)
     home = cache_folder() / f"release-{commit}"
     if not home.exists():
         home.parent.mkdir(parents=True, exist_ok=True)

@@ -17,7 +17,8 @@ class Census:
 
     has_node_agents = True
 
-    def __init__(self, *numbers, stay=None, uncounted=()):
+    def __init__(self, *numbers, stay=None, uncounted=(), **more):
+        self.more = more
         self.numbers, self.stay, self.uncounted = list(numbers), stay, list(uncounted)
 
     def count(self, cluster, service, within):
@@ -26,7 +27,13 @@ class Census:
             del self.numbers[0]
         row = {"service": "shop/cart", "cluster": "fjord", "connections": number, "stay": self.stay}
         items = [row] if number else []
-        return {"node_agents": True, "age_seconds": 0, "items": items, "uncounted": self.uncounted}
+        return {
+            "node_agents": True,
+            "age_seconds": 0,
+            "items": items,
+            "uncounted": self.uncounted,
+            **self.more,
+        }
 
 
 @pytest.fixture
@@ -101,6 +108,14 @@ async def test_a_drain_with_a_delay_does_not_take_unknown_for_zero(run, counts, 
     done = await run(*CLOSING)
     assert (done.status, "connections to fjord may still be open" in done.err) == (1, True)
     assert "no connection to fjord remains open in mesa\n" in done.err
+
+
+async def test_a_drain_with_a_delay_names_excluded_nodes_and_succeeds(run, counts):
+    counts(mesa=Census(0), tundra=Census(0, excluded_nodes=NODE["nodes"]))
+    done = await run(*CLOSING)
+    assert done.status == 0
+    assert "on node n1 of tundra are neither counted nor closed" in done.err
+    assert "remains open in mesa, the covered nodes of tundra" in done.err
 
 
 async def test_an_evacuation_also_awaits_the_connections_of_the_drained_cluster(run, counts):

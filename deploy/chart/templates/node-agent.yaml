@@ -8,6 +8,19 @@
 {{- $port := .Values.nodeAgent.port | default 7483 | int }}
 {{- /* Another name label keeps these pods out of the agents' Services and policies. */}}
 {{- $labels := dict "app.kubernetes.io/name" (printf "%s-node-agent" .Chart.Name) "app.kubernetes.io/instance" .Release.Name }}
+{{- $orders := printf "%s-connections" $base | trunc 63 | trimSuffix "-" }}
+{{- /* `helm upgrade --reuse-values` from 1.3 supplies no defaults for the placement and resources. */}}
+{{- $selector := merge (dict "kubernetes.io/os" "linux") (.Values.nodeAgent.nodeSelector | default dict) }}
+{{- $tolerations := dig "tolerations" (list (dict "operator" "Exists")) .Values.nodeAgent }}
+{{- $resources := dig "resources" (dict "requests" (dict "cpu" "50m" "memory" "64Mi")) .Values.nodeAgent }}
+{{- /* A virtual node cannot run a DaemonSet's pod. Terms are alternatives, so each gets the rules. */}}
+{{- $noFargate := dict "key" "eks.amazonaws.com/compute-type" "operator" "NotIn" "values" (list "fargate") }}
+{{- $noVirtualKubelet := dict "key" "type" "operator" "NotIn" "values" (list "virtual-kubelet") }}
+{{- $required := dict "requiredDuringSchedulingIgnoredDuringExecution" (dict "nodeSelectorTerms" (list dict)) }}
+{{- $affinity := merge (deepCopy (.Values.nodeAgent.affinity | default dict)) (dict "nodeAffinity" $required) }}
+{{- range $affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms }}
+{{- $_ := set . "matchExpressions" (concat (.matchExpressions | default list) (list $noFargate $noVirtualKubelet)) }}
+{{- end }}
 # The agent writes its orders here.
 apiVersion: v1
 kind: ConfigMap
@@ -39,6 +52,10 @@ rules:
   # The agent finds the node agents, to ask for their state and their connections.
   - apiGroups: [""]
     resources: [pods]
+    verbs: [list]
+  # The DaemonSet's placement shows which nodes have no node agent on purpose.
+  - apiGroups: [apps]
+    resources: [daemonsets]
     verbs: [list]
   {{- end }}
 ---
@@ -99,6 +116,7 @@ metadata:
   name: {{ $name }}
   namespace: {{ .Release.Namespace }}
   labels: {{- toYaml $labels | nindent 4 }}
+    replicator.dev/orders: {{ $orders }}
 spec:
   updateStrategy: {rollingUpdate: {maxUnavailable: 25%}}
   selector:
@@ -106,13 +124,14 @@ spec:
   template:
     metadata:
       labels: {{- toYaml $labels | nindent 8 }}
-        replicator.dev/orders: {{ printf "%s-connections" $base | trunc 63 | trimSuffix "-" }}
+        replicator.dev/orders: {{ $orders }}
     spec:
       serviceAccountName: {{ $name }}
       enableServiceLinks: false
       hostNetwork: true
-      nodeSelector: {kubernetes.io/os: linux}
-      tolerations: [{operator: Exists}]
+      nodeSelector: {{- toYaml $selector | nindent 8 }}
+      affinity: {{- toYaml $affinity | nindent 8 }}
+      tolerations: {{- toYaml $tolerations | nindent 8 }}
       terminationGracePeriodSeconds: 10
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ quote . }}
@@ -143,8 +162,7 @@ spec:
             readOnlyRootFilesystem: true
             seccompProfile: {type: RuntimeDefault}
             capabilities: {drop: [ALL], add: [NET_ADMIN, NET_RAW]}
-          resources:
-            requests: {cpu: 50m, memory: 64Mi}
+          resources: {{- toYaml $resources | nindent 12 }}
 {{- if .Values.podMonitor.enabled }}
 ---
 apiVersion: monitoring.coreos.com/v1

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import NotRequired
+
 from typing_extensions import TypedDict
 
 from replicator.api.schema.routing import ServiceSample
@@ -31,10 +33,12 @@ class Uncounted(TypedDict):
 class ConnectionCount(TypedDict):
     """The latest count of open connections. It is complete only if ``uncounted`` is empty.
 
-    ``age_seconds`` is the time since the count began; null if there is none.
+    ``age_seconds`` is the time since the count began; null if there is none. ``excluded_nodes`` is
+    present if the DaemonSet leaves out nodes on purpose. Their connections are not counted.
     """
 
     node_agents: bool
     age_seconds: float | None
     items: list[OpenConnections]
     uncounted: list[Uncounted]
+    excluded_nodes: NotRequired[ServiceSample]

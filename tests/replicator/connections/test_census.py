@@ -65,15 +65,21 @@ class Cluster:
     def __init__(self, region):
         self.region, self.coverage, self.error = region, Coverage(), None
         self.nodes = {"a": Node(region), "b": Node(region)}
+        self.placement = {"tolerations": [{"operator": "Exists"}]}
         agents = NodeAgents(self, "replicator-system", "replicator-connections", region.clock)
         self.census = Census(region.router, region.dispatcher, agents, self.coverage, region.clock)
 
     async def list_objects(self, path, selector="", *, metadata_only=False):
         if self.error:
             raise self.error
+        if path.endswith("/daemonsets"):
+            if self.placement is None:
+                raise ClusterError("daemonsets is forbidden")
+            yield {"spec": {"template": {"spec": self.placement}}}
+            return
         for name, node in self.nodes.items():
             if metadata_only:
-                yield {"metadata": {"name": name}}
+                yield {"metadata": {"name": name, "labels": {"pool": name}}}
             elif node is not None:
                 ports = [{"name": "health", "containerPort": node.server.port}]
                 spec = {"nodeName": name, "containers": [{"ports": ports}]}
@@ -214,6 +220,31 @@ async def test_a_node_without_a_pod_is_a_problem_only_once_that_lasts(east):
     ]
     del east.nodes["c"]
     assert await east.problems(11) == []
+
+
+async def test_an_excluded_node_is_listed_and_only_a_selected_one_is_a_problem(east):
+    east.nodes |= {"selected": None, "excluded": None}
+    east.placement["nodeSelector"] = {"pool": "selected"}
+    found = await east.count()
+    assert found["excluded_nodes"] == {"count": 1, "names": ["excluded"]}
+    assert [gap["nodes"]["names"] for gap in found["uncounted"]] == [["selected"]]
+    await east.problems(11)
+    assert list(east.coverage.uncovered) == ["selected"]
+
+
+async def test_a_placement_that_excludes_every_node_is_a_problem(east):
+    east.nodes = {"a": None}
+    east.placement["nodeSelector"] = {"pool": "misspelled"}
+    assert (await east.count())["uncounted"]
+    [message] = await east.problems(11)
+    assert message.endswith("exclude every node")
+
+
+async def test_an_agent_that_may_not_list_daemon_sets_expects_a_node_agent_on_every_node(east):
+    east.placement, east.nodes["c"] = None, None
+    [gap] = (await east.count())["uncounted"]
+    assert gap["nodes"]["names"] == ["c"]
+    assert "daemonsets is forbidden" in gap["reason"]
 
 
 async def test_a_stopped_node_agent_is_unreachable(east):

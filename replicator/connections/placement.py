@@ -1,0 +1,67 @@
+"""Decides whether a DaemonSet's placement leaves out a node on purpose.
+
+The absence of a pod does not show that, because a quota or Pod Security also prevents pods.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from clusters.model import Manifest
+
+_CONDITION_TAINTS = "node.kubernetes.io/"
+"""Kubernetes sets these taints for a node's condition, so they express no operator's choice."""
+
+
+def depends_on_taints(pod_spec: Manifest) -> bool:
+    """Whether :func:`excludes` needs more of a Node than its metadata."""
+    return bool(pod_spec) and {"operator": "Exists"} not in (pod_spec.get("tolerations") or ())
+
+
+def excludes(pod_spec: Manifest, node: Manifest) -> bool:
+    """Whether the node selector, the required node affinity or a taint keeps a pod off a node."""
+    labels = node["metadata"].get("labels") or {}
+    if not (pod_spec.get("nodeSelector") or {}).items() <= labels.items():
+        return True
+    affinity = (pod_spec.get("affinity") or {}).get("nodeAffinity") or {}
+    required = affinity.get("requiredDuringSchedulingIgnoredDuringExecution")
+    if required and not any(_selects(term, node) for term in required["nodeSelectorTerms"]):
+        return True
+    return any(
+        not any(_tolerates(one, taint) for one in pod_spec.get("tolerations") or ())
+        for taint in (node.get("spec") or {}).get("taints") or ()
+        if taint["effect"] != "PreferNoSchedule" and not taint["key"].startswith(_CONDITION_TAINTS)
+    )
+
+
+def _selects(term: Manifest, node: Manifest) -> bool:
+    labels = node["metadata"].get("labels") or {}
+    fields = {"metadata.name": node["metadata"]["name"]}
+    results = [_holds(one, labels) for one in term.get("matchExpressions") or ()]
+    results += [_holds(one, fields) for one in term.get("matchFields") or ()]
+    return bool(results) and all(results)
+
+
+def _holds(requirement: Manifest, labels: Mapping[str, str]) -> bool:
+    value, values = labels.get(requirement["key"]), requirement.get("values") or []
+    match requirement["operator"]:
+        case "In":
+            return value in values
+        case "NotIn":
+            return value not in values
+        case "Exists":
+            return value is not None
+        case "DoesNotExist":
+            return value is None
+    try:
+        difference = int(value or "") - int(values[0])
+    except (ValueError, IndexError):
+        return False
+    return difference > 0 if requirement["operator"] == "Gt" else difference < 0
+
+
+def _tolerates(toleration: Manifest, taint: Manifest) -> bool:
+    if any(toleration.get(part) not in {None, "", taint[part]} for part in ("key", "effect")):
+        return False
+    same_value: bool = toleration.get("value", "") == taint.get("value", "")
+    return same_value or toleration.get("operator") == "Exists"
