@@ -5,15 +5,25 @@ from __future__ import annotations
 import asyncio
 import hmac
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 
 import orjson
 from aiohttp import web
+from aiohttp.typedefs import Handler
 
 from replicator.errors import ConfigError
 from replicator.metrics import CONTENT_TYPE
 from replicator.node_agent import report
 from replicator.node_agent.metrics import NodeMetrics
+from replicator.transport.overload.connection_limiter import (
+    UNHEARD,
+    Caller,
+    ConnectionLimiter,
+    affordable,
+    listen,
+)
+
+_MAX_CONNECTIONS, _REQUEST_SECONDS = 64, 10.0
 
 
 def application(
@@ -39,25 +49,47 @@ def application(
         body = orjson.dumps(found._asdict(), default=list)
         return web.Response(body=body, content_type="application/json")
 
-    app = web.Application()
+    app = web.Application(middlewares=[_one_request])
     app.router.add_get("/healthz", healthz)
     app.router.add_get("/metrics", exposition)
     app.router.add_get(report.PATH, answer)
     return app
 
 
+@web.middleware
+async def _one_request(request: web.Request, handler: Handler) -> web.StreamResponse:
+    """Keep clients from reusing a connection that the limiter is about to close."""
+    response = await handler(request)
+    response.force_close()
+    return response
+
+
 @asynccontextmanager
-async def serving(app: web.Application, address: str, port: int) -> AsyncIterator[None]:
-    """Serve during the block, or raise :class:`ConfigError` if the port is taken."""
-    runner = web.AppRunner(app, access_log=None, keepalive_timeout=10, shutdown_timeout=1)
-    await runner.setup()
+async def serving(app: web.Application, address: str, port: int) -> AsyncIterator[int]:
+    """Serve during the block and yield the port, or raise :class:`ConfigError` if it is taken.
+
+    Any pod can connect, so every connection stays subject to the limiter's deadline and eviction.
+    """
     try:
-        try:
-            await web.TCPSite(runner, address, port).start()
-        except OSError as error:
-            message = f"cannot listen on port {port} of {address}: {error.strerror}"
-            cure = "change nodeAgent.port"
-            raise ConfigError(message, cure=cure, code="cannot_listen") from error
-        yield
-    finally:
-        await runner.cleanup()
+        listening = await listen(address, port)
+    except OSError as error:
+        message = f"cannot listen on port {port} of {address}: {error.strerror}"
+        raise ConfigError(message, cure="change nodeAgent.port", code="cannot_listen") from error
+    runner = web.AppRunner(app, access_log=None, logger=UNHEARD, shutdown_timeout=1)
+    limit = affordable(_MAX_CONNECTIONS, 16)
+    limiter = ConnectionLimiter(limit, limit // 2 + 1, _REQUEST_SECONDS, limit)
+
+    async def serve(caller: Caller) -> None:
+        assert runner.server is not None  # noqa: S101 - the runner is set up first
+        loop = asyncio.get_running_loop()
+        caller.transport, _ = await loop.connect_accepted_socket(runner.server, caller.connection)
+
+    async with AsyncExitStack() as stack:
+        stack.enter_context(listening)
+        await runner.setup()
+        stack.push_async_callback(runner.cleanup)
+        stack.callback(limiter.close)
+        accepting = asyncio.create_task(limiter.accept(listening, serve))
+        stack.push_async_callback(asyncio.wait, [accepting])
+        stack.callback(accepting.cancel)
+        yield listening.getsockname()[1]
