@@ -62,7 +62,7 @@ def wait_for_closing(
         client = connect(agent, name)
         return open_connections.count(client, drain["cluster"], drain["service"] or "")
 
-    incomplete = 0
+    incomplete, shown = 0, ""
     while True:
         with ThreadPoolExecutor(_CONCURRENCY) as pool:
             counts = dict(zip(clusters, pool.map(count, clusters), strict=True))
@@ -72,8 +72,9 @@ def wait_for_closing(
         retry = delayed and 0 < incomplete < _ATTEMPTS
         if not (rows or retry) or time.monotonic() >= deadline:
             return counts
-        if rows:
-            show_note(f"waiting for {_remaining(rows)}")
+        if rows and (line := f"waiting for {_remaining(rows)}") != shown:
+            shown = line
+            show_note(line)
         time.sleep(_RETRY_SECONDS)
 
 

@@ -29,7 +29,7 @@ def wait_for(agent: str, drain: Json, seconds: float) -> Json:
     waiting = {str(row["cluster"]): "" for row in rows}
     relay = next(iter(waiting), None)
     confirmed, skipped = list[str](), dict[str, str]()
-    deadline, print_at = time.monotonic() + seconds, 0.0
+    deadline, print_at, shown = time.monotonic() + seconds, 0.0, ""
     while True:
         for name in list(waiting):
             try:
@@ -54,9 +54,10 @@ def wait_for(agent: str, drain: Json, seconds: float) -> Json:
         now = time.monotonic()
         if not waiting or now >= deadline:
             break
-        if now >= print_at:
-            print_at = now + _PROGRESS_SECONDS
-            show_note("waiting for " + ", ".join(f"{n} ({w})" for n, w in waiting.items() if w))
+        line = "waiting for " + ", ".join(f"{name} ({why})" for name, why in waiting.items() if why)
+        if line != shown and now >= print_at:
+            print_at, shown = now + _PROGRESS_SECONDS, line
+            show_note(line)
         time.sleep(_POLL_SECONDS)
     missing = sorted((n, why or "it was not queried") for n, why in (skipped | waiting).items())
     return {

@@ -74,6 +74,12 @@ async def test_a_drain_with_a_delay_waits_until_no_connection_remains(run, count
     assert "no connection to fjord remains open in mesa, tundra" in done.err
 
 
+async def test_a_drain_prints_the_awaited_connections_only_when_they_change(run, counts):
+    counts(mesa=Census(6, 6, 6, 2, 2, 0), tundra=Census(0))
+    done = await run(*CLOSING)
+    assert [done.err.count(f"waiting for {number} open") for number in (6, 2)] == [1, 1]
+
+
 async def test_a_drain_without_a_delay_reports_the_connections_and_succeeds(run, counts):
     counts(mesa=Census(0, uncounted=[NODE]), tundra=Census(6, stay=NO_DELAY))
     done = await run("drain", "fjord", "--wait")
