@@ -4,9 +4,11 @@ import asyncio
 from contextlib import suppress
 
 import pytest
+from pydantic import ValidationError
 
 from clusters.errors import ClusterUnavailableError
 from replicator.agent.cilium import CiliumCheck
+from replicator.config.settings import Target
 from tests.support.routing_harness import RoutingHarness
 
 PLAIN, CILIUM = {"apps"}, {"apps", "cilium.io"}
@@ -92,3 +94,14 @@ async def test_changing_true_to_auto_on_cilium_removes_the_fallback_endpoints():
     await discover(east, CILIUM)
     assert not fails_over_without_an_agent(east)
     assert east.active_clusters()
+
+
+@pytest.mark.parametrize(("text", "value"), [("auto", "auto"), ("1", True), ("off", False)])
+def test_the_setting_accepts_auto_and_the_spellings_of_a_boolean(text, value):
+    assert Target(fallback=text).fallback == value
+
+
+def test_an_invalid_setting_gets_one_error_that_lists_the_values():
+    with pytest.raises(ValidationError, match="must be auto, true or false") as raised:
+        Target(fallback="automatic")
+    assert raised.value.error_count() == 1
