@@ -12,6 +12,7 @@ import gc
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from random import Random
 from time import process_time
 from types import SimpleNamespace
@@ -23,15 +24,13 @@ from clusters.clock import SystemClock
 from clusters.model import Manifest, ServiceKey
 from clusters.reading.catalog import ServiceCatalog
 from clusters.settings import ExportMode, NamespaceFilter
-from clusters.work_queue import WorkQueue
 from crdt import OriginSet, StampClock
 from replicator.agent.heap import COLLECT_AFTER
 from replicator.companions.nodes import Nodes
+from replicator.controllers.assembly import build_planner
 from replicator.controllers.exporter import Statements
-from replicator.controllers.inventory import Inventory, InventorySettings
-from replicator.controllers.own_slices import OwnSlices
+from replicator.controllers.inventory import InventorySettings
 from replicator.controllers.remote_view import RemoteView
-from replicator.controllers.renderers import ObjectRenderer, Renderer
 from replicator.controllers.service_planner import ServicePlanner
 from replicator.controllers.shadow import Shadow
 from replicator.origins.decisions import DRAIN, DRAINED, Rules, Subject
@@ -105,18 +104,12 @@ class _Pair:
         )
         cluster, clock, nodes = cast("Any", self.target), self.clock, Nodes(external=False)
         others = RemoteView(replica, [_SOURCE], clock.monotonic)
-        settings, owned = InventorySettings(_TARGET, mcs=True), cluster.owned
-        renderer: Renderer = ObjectRenderer(settings.namespaces, clock.wall_ns, others.member)
-        if shadow:
-            renderer = Shadow(renderer, None, owned, clock)
-            owned = renderer.owned
-        slices = OwnSlices(settings.allowed)
-        inventory = Inventory(settings, (cluster,) * 2, others, clock, slices=slices, owned=owned)
+        wrap = partial(Shadow, canary=None, written=cluster.owned, clock=clock) if shadow else None
+        settings = InventorySettings(_TARGET, mcs=True)
+        planner = build_planner(settings, (cluster, cluster), others, clock, shadow=wrap)
         nodes.update("node", {"spec": {"podCIDR": "10.128.0.0/24"}})
-        inventory.in_pod_cidr = nodes.in_pod_cidr
-        return ServicePlanner(
-            inventory, WorkQueue(clock), clock, renderer=renderer, restored=lambda: True
-        )
+        planner.inventory.in_pod_cidr = nodes.in_pod_cidr
+        return planner
 
     def slices(self) -> list[Manifest]:
         return [_slice(*place, pods) for place, pods in self.pods.items()]

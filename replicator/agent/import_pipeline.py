@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, cast
 from clusters.base import Apply, Cluster
 from clusters.clock import Clock
 from clusters.concurrency import Concurrency
-from clusters.model import Endpoints, Manifest, Priority, ServiceKey, SliceChange
+from clusters.model import Endpoints, Priority, ServiceKey, SliceChange
 from clusters.settings import NamespaceFilter
 from clusters.work_queue import WorkQueue
 from replicator.agent.cilium import CiliumCheck
@@ -19,13 +19,13 @@ from replicator.agent.leader_fence import fenced_write
 from replicator.checkpoint.keeper import Store
 from replicator.companions.controller import Companions, companion_in
 from replicator.config import Config
+from replicator.controllers.assembly import build_planner
 from replicator.controllers.exporter import Exporter
-from replicator.controllers.inventory import Inventory, InventorySettings
+from replicator.controllers.inventory import InventorySettings
 from replicator.controllers.own_slices import OwnSlices
 from replicator.controllers.plan_writer import PlanWriter
 from replicator.controllers.remote_view import RemoteView
-from replicator.controllers.renderers import ObjectRenderer, Renderer
-from replicator.controllers.service_planner import ServicePlanner
+from replicator.controllers.renderers import Renderer
 from replicator.controllers.shadow import Shadow
 from replicator.late import Late
 from replicator.metrics import Metrics
@@ -38,10 +38,14 @@ _CRD_POLL_SECONDS = 1.0
 """Interval between checks for the ServiceImport CRD."""
 
 
-def _nothing_owned(key: ServiceKey) -> Sequence[Manifest]:
-    """Return our objects in an agent without a target."""
-    del key
-    return ()
+def _shadow_of(
+    config: Config, target: Cluster | None, clock: Clock, metrics: Metrics
+) -> Callable[[Renderer], Shadow] | None:
+    """Return what wraps the renderer in shadow mode; None in the other modes."""
+    if target is None or config.target.mode != "shadow":
+        return None
+    canary = NamespaceFilter(config.target.canary) if config.target.canary else None
+    return lambda renderer: Shadow(renderer, canary, target.owned, clock, metrics.observe_shadow)
 
 
 class ImportPipeline:
@@ -82,19 +86,18 @@ class ImportPipeline:
             namespaces=config.target.namespaces,
             fallback=config.target.fallback,
         )
-        renderer: Renderer = ObjectRenderer(settings.namespaces, clock.wall_ns, others.member)
-        owned = _nothing_owned if self._target is None else self._target.owned
-        self.shadow: Shadow | None = None
-        if self._target is not None and config.target.mode == "shadow":
-            patterns = config.target.canary
-            canary = NamespaceFilter(patterns) if patterns else None
-            self.shadow = Shadow(renderer, canary, owned, clock, metrics.observe_shadow)
-            renderer, owned = self.shadow, self.shadow.owned
-        self.inventory = Inventory(settings, clusters, others, clock, slices=slices, owned=owned)
-        self.planner = ServicePlanner(
-            self.inventory, self.queue, clock, renderer=renderer, restored=restored
+        self.planner = build_planner(
+            settings,
+            clusters,
+            others,
+            clock,
+            queue=self.queue,
+            slices=slices,
+            restored=restored,
+            shadow=_shadow_of(config, self._target, clock, metrics),
         )
-        self.router = self.planner.router
+        self.inventory, self.router = self.planner.inventory, self.planner.router
+        self.shadow = self.planner.renderer if isinstance(self.planner.renderer, Shadow) else None
         self.cilium = CiliumCheck(self.inventory, clock, self.write_all)
         self.started = False
         """Whether every existing service has been queued for its first plan."""

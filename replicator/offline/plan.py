@@ -22,11 +22,9 @@ from clusters.reading.catalog import ServiceCatalog
 from clusters.reading.exports import SKIPPED_PORTS_PROPERTY
 from clusters.reading.objects import service_label
 from clusters.settings import ExportMode, NamespaceFilter
-from clusters.work_queue import WorkQueue
 from replicator.config import Config
+from replicator.controllers.assembly import build_planner
 from replicator.controllers.inventory import Inventory, InventorySettings
-from replicator.controllers.own_slices import OwnSlices
-from replicator.controllers.renderers import ObjectRenderer
 from replicator.controllers.service_planner import ServicePlanner
 from replicator.controllers.service_view import ServiceView
 from replicator.errors import InputError
@@ -179,19 +177,10 @@ def plan_objects(
     guessed, warnings = _assumed_exports(inputs, target) if mcs else ({}, [])
     others = FileView(settings, inputs, guessed, clock)
     target.published = others.local
-    inventory = _FileInventory(
-        settings,
-        (cast("Cluster", target),) * 2,
-        others,
-        clock,
-        slices=OwnSlices(settings.allowed),
-        owned=target.owned,
-    )
+    clusters = (cast("Cluster", target),) * 2
+    planner = build_planner(settings, clusters, others, clock, inventory_type=_FileInventory)
+    inventory = planner.inventory
     inventory.listed, inventory.imports_served = True, mcs
-    renderer = ObjectRenderer(settings.namespaces, clock.wall_ns, others.member)
-    planner = ServicePlanner(
-        inventory, WorkQueue(clock), clock, renderer=renderer, restored=lambda: True
-    )
     planned = Planned(warnings + others.warnings)
     for key in sorted(inventory.services() | others.local.keys() | target.owned_services()):
         before = target.objects(key)

@@ -10,11 +10,10 @@ from clusters.kubernetes import KubernetesSettings
 from clusters.model import Endpoint, ExportedService, Port
 from clusters.settings import ExportMode
 from clusters.work_queue import WorkQueue
-from replicator.controllers.plan_writer import PlanWriter
 from tests.integration.backend_harness import CART, BackendHarness, cart_slice, running_backend
 from tests.integration.memory_api import MemoryApi, Object
 from tests.integration.scripted_api import eventually
-from tests.support.routing import FakeRemoteView, planner_of
+from tests.support.routing import FakeRemoteView, planner_of, writer_of
 
 HTTP = Port("http", 9090)
 EXPORT = ExportedService(
@@ -50,9 +49,7 @@ class ImportingCluster:
             heard_at=lambda: dict.fromkeys(self.view, clock.monotonic()),
         )
         self.planner = planner_of(cluster, others, clock, queue, mcs=True)
-        self.writer = PlanWriter(
-            cluster, queue, self.planner.plan, clock, apply=cluster.apply, writes=lambda: True
-        )
+        self.writer = writer_of(self.planner, queue, clock)
 
     def due(self) -> list:
         """The services that a tick of the agent would plan again."""

@@ -18,9 +18,8 @@ from clusters.names import LABEL_SERVICE
 from clusters.simulated import SimulatedCluster
 from clusters.work_queue import WorkQueue
 from replicator.agent.views.health import readable
-from replicator.controllers.plan_writer import PlanWriter
 from tests.integration.backend_harness import running_backend
-from tests.support.routing import FakeRemoteView, planner_of
+from tests.support.routing import FakeRemoteView, planner_of, writer_of
 from tests.support.virtual_loop import VirtualClock, VirtualLoop, in_virtual_time
 
 WRITE_SECONDS = 0.1
@@ -55,14 +54,7 @@ class ImportingAgent:
             return self.stated.get(key, {})
 
         self.planner = planner_of(self.cluster, FakeRemoteView(view=view), self.clock, self.queue)
-        self.writer = PlanWriter(
-            self.cluster,
-            self.queue,
-            self.planner.plan,
-            self.clock,
-            apply=self.cluster.apply,
-            writes=lambda: True,
-        )
+        self.writer = writer_of(self.planner, self.queue, self.clock)
 
     def state(self, cluster: str, key: ServiceKey, number: int) -> str:
         address = f"10.{number >> 16 & 255}.{number >> 8 & 255}.{number & 255}"

@@ -4,11 +4,9 @@ from __future__ import annotations
 
 from clusters.base import ClusterHealth
 from clusters.model import LocalService
-from clusters.work_queue import WorkQueue
-from replicator.controllers.inventory import Inventory, InventorySettings
-from replicator.controllers.own_slices import OwnSlices
-from replicator.controllers.renderers import ObjectRenderer
-from replicator.controllers.service_planner import ServicePlanner
+from replicator.controllers.assembly import build_planner
+from replicator.controllers.inventory import InventorySettings
+from replicator.controllers.plan_writer import PlanWriter
 from replicator.origins.decisions import Rules
 from tests.clusters.makers import CART
 
@@ -48,15 +46,10 @@ def planner_of(
 ):
     """The planner of an agent in cluster ``name``. ``shadow(renderer)`` returns its Shadow."""
     clusters, settings = (source or cluster, cluster), InventorySettings(name, **given)
-    renderer, owned = (
-        ObjectRenderer(settings.namespaces, clock.wall_ns, others.member),
-        cluster.owned,
-    )
-    if shadow is not None:
-        renderer = shadow(renderer)
-        owned = renderer.owned
-    inventory = Inventory(
-        settings, clusters, others, clock, slices=OwnSlices(settings.allowed), owned=owned
-    )
-    queue = WorkQueue(clock) if queue is None else queue
-    return ServicePlanner(inventory, queue, clock, renderer=renderer, restored=lambda: True)
+    return build_planner(settings, clusters, others, clock, queue=queue, shadow=shadow)
+
+
+def writer_of(planner, queue, clock, writes=lambda: True):
+    """The writer of a planner's plans. ``writes()`` says whether the agent leads."""
+    target = planner.inventory.target
+    return PlanWriter(target, queue, planner.plan, clock, apply=target.apply, writes=writes)

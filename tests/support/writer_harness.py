@@ -9,12 +9,11 @@ from collections.abc import AsyncIterator, Sequence
 from clusters.model import Endpoint, Endpoints, ExportedService, LocalService, Port, ServiceKey
 from clusters.simulated import SimulatedCluster
 from clusters.work_queue import WorkQueue
-from replicator.controllers.plan_writer import PlanWriter
 from replicator.origins.decisions import Rules, Setting, Subject, counting
 from replicator.routing.staleness import Policy, Rule
 from tests.support.clock import FakeClock
 from tests.support.decisions import decision
-from tests.support.routing import FakeRemoteView, StaticCluster, planner_of
+from tests.support.routing import FakeRemoteView, StaticCluster, planner_of, writer_of
 
 CART = ServiceKey("shop", "cart")
 
@@ -53,14 +52,7 @@ class WriterHarness:
             source=StaticCluster(self._local),
             stale=rule,
         )
-        self.writer = PlanWriter(
-            self.cluster,
-            self.queue,
-            self.planner.plan,
-            self.clock,
-            apply=self.cluster.apply,
-            writes=lambda: self.leads,
-        )
+        self.writer = writer_of(self.planner, self.queue, self.clock, lambda: self.leads)
 
     def _local(self, key: ServiceKey) -> LocalService:
         pod = Endpoint("10.30.1.1", (Port("http", 8080),))

@@ -17,10 +17,10 @@ from clusters.model import (
 )
 from clusters.names import source_cluster_of
 from clusters.simulated import SimulatedCluster
-from replicator.controllers.inventory import Inventory, InventorySettings
-from replicator.controllers.own_slices import OwnSlices
+from replicator.controllers.assembly import build_planner
+from replicator.controllers.inventory import InventorySettings
 from replicator.controllers.remote_view import RemoteView
-from replicator.controllers.renderers import ObjectRenderer, RoutedService
+from replicator.controllers.renderers import RoutedService
 from replicator.controllers.router import Router
 from replicator.lab.simulation.process import Process
 from replicator.lab.simulation.region import Site, SiteClock
@@ -92,17 +92,10 @@ class RoutingAgent:
         self.process, self._key = process, api.key
         self.remote = RemoteView(process.replica, process.peers, api.clock.monotonic)
         settings = InventorySettings(process.cluster, mcs=True)
-        inventory = Inventory(
-            settings,
-            (api, api),
-            self.remote,
-            api.clock,
-            slices=OwnSlices(settings.allowed),
-            owned=api.owned,
-        )
+        planner = build_planner(settings, (api, api), self.remote, api.clock)
+        inventory, self._renderer = planner.inventory, planner.renderer
         self.router = _OneService(inventory, api.clock, lambda *_: None, restored=lambda: True)
         self.router.key, self.router.targets = api.key, {}
-        self._renderer = ObjectRenderer(settings.namespaces, api.clock.wall_ns, self.remote.member)
         self.monitors = {
             name: PathMonitor(name, self.router, saved=saved.get(name))
             for name in sorted(process.peers)

@@ -17,7 +17,6 @@ from clusters.simulated import SimulatedCluster
 from clusters.work_queue import WorkQueue
 from crdt import OriginSet, StampClock
 from replicator.controllers.exporter import Exporter
-from replicator.controllers.plan_writer import PlanWriter
 from replicator.controllers.remote_view import RemoteView
 from replicator.origins.own_origin import OwnOrigin
 from replicator.origins.remote_origin import ChunkOutcome, RemoteOrigin
@@ -26,7 +25,7 @@ from testbed.signers import FakeSigner, FakeVerifier
 from tests.clusters.makers import CART, HTTP, entry, object_of, slice_of
 from tests.support.clock import FakeClock
 from tests.support.replica_mesh import ReplicaMesh
-from tests.support.routing import planner_of
+from tests.support.routing import planner_of, writer_of
 
 SMALL, LARGE = 200, 800
 """Endpoints of the service."""
@@ -71,14 +70,7 @@ class Pipeline:
         self.planner = planner_of(
             self.mesa, others, self.clock, queue, name="mesa", mcs=mode == "global"
         )
-        self.writer = PlanWriter(
-            self.mesa,
-            queue,
-            self.planner.plan,
-            self.clock,
-            apply=self.mesa.apply,
-            writes=lambda: True,
-        )
+        self.writer = writer_of(self.planner, queue, self.clock)
         self.calls: Counter[str] = Counter()
 
     def put(self, number: int, *, ready: bool) -> None:

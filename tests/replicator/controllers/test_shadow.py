@@ -21,12 +21,11 @@ from clusters.model import (
 from clusters.settings import NamespaceFilter
 from clusters.simulated import SimulatedCluster
 from clusters.work_queue import WorkQueue
-from replicator.controllers.plan_writer import PlanWriter
 from replicator.controllers.shadow import OURS, THEIRS, Shadow
 from tests.clusters.makers import CART, entry, slice_of
 from tests.clusters.multicluster.import_store import export
 from tests.support.clock import FakeClock
-from tests.support.routing import FakeRemoteView, StaticCluster, planner_of
+from tests.support.routing import FakeRemoteView, StaticCluster, planner_of, writer_of
 
 WEB = (Port("http", 8080),)
 CLUSTER_SET = "multicluster.kubernetes.io/"
@@ -169,14 +168,7 @@ class Canary:
         shadow = partial(Shadow, canary=canary, written=self.cluster.owned, clock=self.clock)
         self.planner = planner_of(self.cluster, others, self.clock, queue, shadow=shadow)
         self.shadow = self.planner.renderer
-        self.writer = PlanWriter(
-            self.cluster,
-            queue,
-            self.planner.plan,
-            self.clock,
-            apply=self.cluster.apply,
-            writes=lambda: True,
-        )
+        self.writer = writer_of(self.planner, queue, self.clock)
 
     async def write(self, namespace: str, count: int) -> None:
         """Reconcile ``count`` services in a namespace."""
