@@ -9,7 +9,7 @@ from clusters.model import Frontend
 from clusters.names import derived_name
 from clusters.reading.frontends import frontends_of
 from replicator.controllers.own_slices import ready_addresses
-from replicator.controllers.router import Router
+from replicator.controllers.router import Preview
 from replicator.controllers.service_view import ServiceView
 from replicator.routing.applicability import moves_local_clients
 from replicator.routing.closing import Backend, Closing, Stay, usable_backends, verdicts
@@ -39,9 +39,9 @@ def proxied(view: ServiceView) -> Iterator[Proxied]:
             yield Proxied(Output.IMPORT, name, frontends)
 
 
-def decide(router: Router, view: ServiceView, output: Output) -> Decided:
+def decide(view: ServiceView, output: Output, preview: Preview) -> Decided:
     """Decide for each backend of an output, as far as its route is written."""
-    result, inputs, _ = router.preview(view, output)
+    result, inputs, _ = preview
     written = set[str]().union(*(ready_addresses(s.manifest) for s in view.slices_of(output)))
     if not moves_local_clients(view.local, output):
         written.update(one.address for one in view.local.endpoints if one.ready)

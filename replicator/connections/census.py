@@ -115,7 +115,7 @@ class Census:
     @property
     def _interval(self) -> float:
         seconds = _UNCOVERED_SECONDS if self._coverage.has_doubts else _IDLE_SECONDS
-        if self._dispatcher.has_orders:
+        if self._dispatcher.has_new_orders:
             seconds = _CLOSING_SECONDS
         return max(seconds, self._coverage.nodes / _NODES_PER_SECOND)
 
@@ -147,7 +147,7 @@ class Census:
             if NO_TOKEN in silent.values():
                 self._dispatcher.rewrite()
         for key in tally.services:
-            count.rows += tally.rows(key, self._dispatcher.has_expired)
+            count.rows += tally.rows(key, self._dispatcher.why_open)
             await give_way()
         if counting:
             self._latest = count

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import gzip
 import secrets
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from math import inf
 
 import orjson
@@ -16,7 +16,8 @@ from clusters.errors import ClusterError
 from clusters.model import ServiceKey
 from clusters.problem import Problem
 from replicator.checkpoint.keeper import Store
-from replicator.connections.ledger import Ledger, Timers
+from replicator.connections.ledger import ORDER_NS, Ledger, Timers, Weights
+from replicator.connections.reweighting import Weight
 from replicator.controllers.router import Router
 from replicator.node_agent import orders
 from replicator.node_agent.orders import Document, Order
@@ -24,10 +25,12 @@ from replicator.node_agent.report import TOKEN_KEY
 
 TIMERS_KEY = "timers-1.json.gz"
 """The entry with the running delays, which only the next leader reads."""
+WEIGHTS_KEY = "weights-1.json.gz"
+"""The entry from which the next leader learns whether a weight has changed."""
 _POLL_SECONDS, _RETRY_SECONDS = 0.1, 1.0
 _RENEW_SECONDS = orders.VALID_SECONDS / 3
 _BATCH = 32
-_MAX_TIMER_BYTES = 256 << 10
+_MAX_TIMER_BYTES, _MAX_WEIGHT_BYTES = 256 << 10, 64 << 10
 _log = structlog.get_logger()
 
 
@@ -37,7 +40,7 @@ class Dispatcher:
     def __init__(self, router: Router, store: Store, clock: Clock) -> None:
         self._router, self._store, self._clock = router, store, clock
         self._changed: set[ServiceKey] = set()
-        self._written: tuple[list[Order], Timers] | None = None
+        self._written: tuple[list[Order], Timers, Weights] | None = None
         self._written_at = -inf
         self._failing: ClusterError | None = None
         self._left_out = 0
@@ -47,18 +50,19 @@ class Dispatcher:
         router.subscribe(self._note)
 
     @property
-    def has_orders(self) -> bool:
-        """Whether node agents are closing connections."""
-        return self._written is not None and bool(self._written[0])
+    def has_new_orders(self) -> bool:
+        """Whether node agents have orders, other than those of a long outage."""
+        targets = (order.target for order in self._written[0]) if self._written else ()
+        recent_ns = self._clock.wall_ns() - ORDER_NS
+        return any(not one.outage or one.since_ns > recent_ns for one in targets)
 
     def rewrite(self) -> None:
         """Write the ConfigMap again, because something may have replaced it."""
         self._written = None
 
-    def has_expired(self, key: ServiceKey, address: str) -> bool:
-        """Whether the closing of the connections to a backend's address has ended."""
-        ledger = self._ledger
-        return ledger is not None and ledger.has_expired(key, address, self._clock.wall_ns())
+    def why_open(self, key: ServiceKey, address: str) -> str:
+        """See :meth:`Ledger.why_open`."""
+        return self._ledger.why_open(key, address, self._clock.wall_ns()) if self._ledger else ""
 
     def _note(self, keys: Collection[ServiceKey]) -> None:
         self._changed.update(keys)
@@ -77,7 +81,7 @@ class Dispatcher:
                 entries = await self._store.read()
                 if entries.get(TOKEN_KEY, b"").isalnum():
                     self.token = entries[TOKEN_KEY]
-                self._ledger = Ledger(self._router, _timers_of(entries))
+                self._ledger = Ledger(self._router, _timers_of(entries), _weights_of(entries))
                 self._note(self._router.services())
             changed, self._changed = self._changed, set()
             for number, key in enumerate(sorted(changed), 1):
@@ -94,19 +98,19 @@ class Dispatcher:
 
     async def _write(self, ledger: Ledger) -> None:
         now, wall_ns = self._clock.monotonic(), self._clock.wall_ns()
-        due, timers = ledger.due(wall_ns), ledger.timers(wall_ns)
+        due, timers, weights = ledger.due(wall_ns), ledger.timers(wall_ns), dict(ledger.weights)
         expiring = due and now - self._written_at >= _RENEW_SECONDS
-        if (due, timers) == self._written and not expiring:
+        if (due, timers, weights) == self._written and not expiring:
             return
         entries, self._left_out = orders.encode_fitting(Document(wall_ns, tuple(due)))
-        saved = gzip.compress(orjson.dumps(timers), mtime=0)
         entries |= {
-            TIMERS_KEY: saved if len(saved) < _MAX_TIMER_BYTES else b"",
+            TIMERS_KEY: _packed(timers, _MAX_TIMER_BYTES),
+            WEIGHTS_KEY: _packed(weights, _MAX_WEIGHT_BYTES),
             TOKEN_KEY: self.token,
         }
         self._written = None
         if await self._store.write(entries):
-            self._written, self._written_at = (due, timers), now
+            self._written, self._written_at = (due, timers, weights), now
         else:
             await self._store.read()
 
@@ -121,6 +125,27 @@ class Dispatcher:
             return []
         message = f"open connections are not closed: ConfigMap {self._store.name}: {why}"
         return [Problem("closing_orders_failing", message, cure)]
+
+
+def _packed(value: Timers | Weights, limit: int) -> bytes:
+    """Return an entry for the next leader, which is empty if the value is too large."""
+    entry = gzip.compress(orjson.dumps(value, default=_as_list), mtime=0)
+    return entry if len(entry) < limit else b""
+
+
+def _as_list(value: Weight | frozenset[str]) -> Sequence[object]:
+    return list(value) if isinstance(value, Weight) else sorted(value)
+
+
+def _weights_of(entries: Mapping[str, bytes]) -> Weights | None:
+    """Parse the previous leader's weights. If they are lost, the current ones close nothing."""
+    if WEIGHTS_KEY not in entries:
+        return {}
+    try:
+        return TypeAdapter(Weights).validate_json(orders.expand(entries[WEIGHTS_KEY]))
+    except ValueError as error:
+        _log.warning("closing_weights_lost", why=str(error)[:200])
+        return None
 
 
 def _timers_of(entries: Mapping[str, bytes]) -> Timers:

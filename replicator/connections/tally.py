@@ -14,7 +14,6 @@ from replicator.routing.closing import Stay
 from replicator.routing.model import Output
 
 _UNLISTED = "the endpoint was removed"
-_EXPIRED = "their closing ended before a node agent carried it out"
 
 
 class Tally:
@@ -56,14 +55,16 @@ class Tally:
         return sorted(self._counts)
 
     def rows(
-        self, key: ServiceKey, expired: Callable[[ServiceKey, str], bool]
+        self, key: ServiceKey, why_open: Callable[[ServiceKey, str], str]
     ) -> Iterator[OpenConnections]:
         """Total a service's connections by cluster and by what happens to them."""
         view, counts = self._router.inventory.read(key), self._counts[key]
+        outputs = {output for output, _, _ in counts}
+        previews = {output: self._router.preview(view, output) for output in outputs}
         decided = {
             (output, backend.address, backend.port.port): verdict
-            for output in {output for output, _, _ in counts}
-            for backend, verdict in decide(self._router, view, output).items()
+            for output, preview in previews.items()
+            for backend, verdict in decide(view, output, preview).items()
             if backend.port.protocol == "TCP"
         }
         totals = Counter[tuple[str, str]]()
@@ -75,7 +76,7 @@ class Tally:
             if isinstance(verdict, Stay):
                 totals[cluster, verdict.value] += number
             else:
-                totals[cluster, _EXPIRED if expired(key, backend[1]) else ""] += number
+                totals[cluster, why_open(key, backend[1])] += number
         for (cluster, stay), number in sorted(totals.items()):
             yield {
                 "service": str(key),

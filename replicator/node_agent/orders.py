@@ -24,7 +24,7 @@ KEY, KEY_V1 = "orders-2.json.gz", "orders.json.gz"
 """The entries in the ConfigMap's ``binaryData``."""
 MAX_BYTES = 2 << 20
 """The limit of the orders' values before compression, which bounds a node agent's memory."""
-MAX_STORED_BYTES = 750 << 10
+MAX_STORED_BYTES = 700 << 10
 """The limit of both entries together, which leaves room for others in a ConfigMap's 1 MiB."""
 VALID_SECONDS = 45.0
 """Node agents ignore a document that the agent has not renewed for this long."""

@@ -56,9 +56,32 @@ async def test_an_outage_is_ordered_only_once_its_failover_is_written():
     assert (order.frontends, order.target.outage) == ((("10.96.0.5", 80),), True)
 
 
-async def test_orders_are_renewed_and_then_end_and_an_idle_agent_writes_nothing():
+async def test_an_outage_order_lasts_as_long_as_its_verdict():
     east = Region()
     east.set_unreachable("west")
+    await east.closed()
+    assert east.dispatcher.has_new_orders
+    assert await east.closed(3600) == WEST
+    assert east.document.issued_ns == east.clock.wall_ns()
+    assert not east.dispatcher.has_new_orders
+    assert east.dispatcher.why_open(CART, "10.2.0.1") == ""
+    east.set_unreachable()
+    assert await east.closed() == set()
+
+
+async def test_an_outage_order_covers_a_pod_that_started_on_standby():
+    east = Region()
+    east.service({"clusterIP": "10.96.0.5"}, affinity="local", close_connections_after="1h")
+    await east.closed()
+    east.publish(west=3)
+    await east.closed()
+    east.set_unreachable("west")
+    assert await east.closed() == {*WEST, "10.2.0.3"}
+
+
+async def test_planned_orders_are_renewed_and_then_end_and_an_idle_agent_writes_nothing():
+    east = Region(close_connections_after="0s")
+    east.decide(DRAIN)
     await east.closed()
     assert await east.closed(20) == WEST
     assert east.document.issued_ns == east.clock.wall_ns()

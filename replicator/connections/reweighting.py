@@ -1,0 +1,46 @@
+"""Separates the endpoints that an operator's weight turned off from those that pods displaced.
+
+A partial weight selects a share of a cluster's endpoints, and the selection shifts when pods come
+and go. Nobody asked to move the clients of an endpoint that drops out in that way.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from replicator.origins.decisions import FULL_WEIGHT
+from replicator.routing.model import HEALTHY, Inputs, Route
+
+
+class Weight(NamedTuple):
+    """The last known weight of one cluster for one Service."""
+
+    percent: int = FULL_WEIGHT
+    shed: frozenset[str] = frozenset()
+    """The addresses that have been off ever since the weight was lowered."""
+
+
+def follow(before: Mapping[str, Weight] | None, inputs: Inputs, route: Route) -> dict[str, Weight]:
+    """Return the weights below 100 by cluster. If ``before`` is None, all count as unchanged."""
+    if inputs.policy.close_after is None:
+        return {}
+    found = dict(before or {})
+    for name, part in route.clusters.items():
+        percent = inputs.conditions.get(name, HEALTHY).weight
+        last = Weight(percent) if before is None else found.pop(name, Weight())
+        if percent < FULL_WEIGHT:
+            off = frozenset(one.address for one in part.endpoints if not one.ready)
+            found[name] = Weight(percent, off if percent < last.percent else off & last.shed)
+    return found
+
+
+def displaced(weights: Mapping[str, Weight], route: Route) -> set[str]:
+    """Return the addresses that are off only because their cluster's share lies on other pods."""
+    found: set[str] = set()
+    for name in weights.keys() & route.clusters.keys():
+        endpoints = route.clusters[name].endpoints
+        in_use = {(one.family, one.ports) for one in endpoints if one.ready}
+        off = {e.address for e in endpoints if not e.ready and (e.family, e.ports) in in_use}
+        found |= off - weights[name].shed
+    return found
