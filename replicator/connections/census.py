@@ -144,6 +144,7 @@ class Census:
             silent = {node: why for node, why in silent.items() if why != EXCLUDED}
             count.uncounted += _by_reason(silent)
             self._coverage.update(reports, silent, began)
+            self._dispatcher.nodes = self._coverage.nodes
             if NO_TOKEN in silent.values():
                 self._dispatcher.rewrite()
         for key in tally.services:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import gzip
 import secrets
 from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
 from math import inf
 
 import orjson
@@ -47,6 +48,8 @@ class Dispatcher:
         self._ledger: Ledger | None = None
         self.token = secrets.token_hex(16).encode()
         """The secret that node agents require for their reports. The first leader's is kept."""
+        self.nodes = 0
+        """The number of node agents, which the census sets and the next write passes on."""
         router.subscribe(self._note)
 
     @property
@@ -81,6 +84,8 @@ class Dispatcher:
                 entries = await self._store.read()
                 if entries.get(TOKEN_KEY, b"").isalnum():
                     self.token = entries[TOKEN_KEY]
+                with suppress(ValueError):  # This leader replaces unreadable orders.
+                    self.nodes = self.nodes or orders.decode(entries).nodes
                 self._ledger = Ledger(self._router, _timers_of(entries), _weights_of(entries))
                 self._note(self._router.services())
             changed, self._changed = self._changed, set()
@@ -102,7 +107,7 @@ class Dispatcher:
         expiring = due and now - self._written_at >= _RENEW_SECONDS
         if (due, timers, weights) == self._written and not expiring:
             return
-        entries, self._left_out = orders.encode_fitting(Document(wall_ns, tuple(due)))
+        entries, self._left_out = orders.encode_fitting(Document(wall_ns, tuple(due), self.nodes))
         entries |= {
             TIMERS_KEY: _packed(timers, _MAX_TIMER_BYTES),
             WEIGHTS_KEY: _packed(weights, _MAX_WEIGHT_BYTES),

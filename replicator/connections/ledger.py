@@ -108,11 +108,13 @@ class Ledger:
     ) -> None:
         clusters = {cluster for cluster, _ in closings.values()}
         probed = {name for name in clusters if not self._router.opts_out_of_probes(view, name)}
+        skipped = self._router.skipped_ports(view)
         groups: dict[tuple[Target, float], set[str]] = {}
         state.timers = {}
         for backend, since in state.since.items():
             (cluster, closing), port = closings[backend], backend.port
             if isinstance(closing, Closing):
+                permitted = cluster in probed and port.name not in skipped
                 target = Target(
                     namespace=view.key.namespace,
                     service=service,
@@ -121,7 +123,7 @@ class Ledger:
                     protocol=port.protocol,
                     port=port.port or 0,
                     outage=closing.outage,
-                    probe=cluster in probed and bool(probed_numbers((port,))),
+                    probe=permitted and bool(probed_numbers((port,))),
                     since_ns=since,
                     narrow=closing.narrow,
                 )

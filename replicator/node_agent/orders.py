@@ -75,18 +75,27 @@ class Document(NamedTuple):
 
     issued_ns: int = 0
     orders: tuple[Order, ...] = ()
+    nodes: int = 0
+    """The number of node agents, by which they spread their API reads; 0 if unknown."""
+
+
+class _Entry(NamedTuple):
+    issued_ns: int
+    rows: list[Any]
+    nodes: int
 
 
 def encode(document: Document) -> dict[str, bytes]:
     """Return the ConfigMap entries."""
 
-    def entry(version: int, rows: object) -> bytes:
-        text = orjson.dumps({"version": version, "issued_ns": document.issued_ns, "orders": rows})
+    def entry(version: int, **fields: object) -> bytes:
+        text = orjson.dumps({"version": version, "issued_ns": document.issued_ns, **fields})
         return gzip.compress(text, compresslevel=6, mtime=0)
 
+    wide = (order for order in document.orders if not order.target.narrow)
     return {
-        KEY: entry(2, [_fields_of(order) for order in document.orders]),
-        KEY_V1: entry(1, [_v1_row(order) for order in document.orders if not order.target.narrow]),
+        KEY: entry(2, nodes=document.nodes, orders=list(map(_fields_of, document.orders))),
+        KEY_V1: entry(1, orders=list(map(_v1_row, wide))),
     }
 
 
@@ -140,32 +149,32 @@ def expand(data: bytes) -> bytes:
 def decode(entries: Mapping[str, bytes]) -> Document:
     """Parse the entries of the ConfigMap, or raise ValueError."""
     try:
-        issued_ns, rows = _current(entries)
+        issued_ns, rows, nodes = _current(entries)
         known = (row for row in rows if row["cause"] in {_PLANNED, _OUTAGE, _NARROW_OUTAGE})
-        return Document(issued_ns, tuple(map(_order_of, known)))
+        return Document(issued_ns, tuple(map(_order_of, known)), nodes)
     except (LookupError, TypeError) as error:
         raise ValueError(f"the entry is malformed: {error!r}") from error
 
 
-def _current(entries: Mapping[str, bytes]) -> tuple[int, list[Any]]:
-    """Return the time and the orders of the last write.
+def _current(entries: Mapping[str, bytes]) -> _Entry:
+    """Return the newest version that the last write included.
 
     A 1.3 leader rewrites version 1 and leaves version 2 behind. Its clock may be behind its
     predecessor's, so any difference between the two times marks version 2 as stale.
     """
     old = _opened(entries[KEY_V1], 1) if entries.get(KEY_V1) else None
     new = _opened(entries[KEY], 2) if entries.get(KEY) else None
-    if old is None or (new is not None and new[0] == old[0]):
-        return new or (0, [])
-    issued_ns, rows = old
-    return issued_ns, [_named(row) for row in rows]
+    if old is None or (new is not None and new.issued_ns == old.issued_ns):
+        return new or _Entry(0, [], 0)
+    return old._replace(rows=[_named(row) for row in old.rows])
 
 
-def _opened(data: bytes, version: int) -> tuple[int, list[Any]]:
+def _opened(data: bytes, version: int) -> _Entry:
     fields = orjson.loads(expand(data))
     if _typed(fields["version"], int) != version:
         raise ValueError(f"format version {fields['version']} needs a newer node agent")
-    return _typed(fields["issued_ns"], int), _typed(fields["orders"], list)
+    nodes = _typed(fields.get("nodes", 0), int)
+    return _Entry(_typed(fields["issued_ns"], int), _typed(fields["orders"], list), nodes)
 
 
 def _named(row: list[Any]) -> dict[str, object]:

@@ -247,6 +247,15 @@ async def test_an_agent_that_may_not_list_daemon_sets_expects_a_node_agent_on_ev
     assert "daemonsets is forbidden" in gap["reason"]
 
 
+async def test_orders_carry_the_number_of_nodes_even_before_a_new_leader_has_counted(east):
+    await east.census.step()
+    east.region.set_unreachable("west")
+    await east.region.closed()
+    east.region.elect()
+    await east.region.closed()
+    assert east.region.document.nodes == 2
+
+
 async def test_a_stopped_node_agent_is_unreachable(east):
     await east.problems(0)
     await east.nodes["a"].server.close()

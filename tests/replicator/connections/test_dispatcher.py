@@ -1,5 +1,7 @@
 """The orders that an agent writes for its node agents, from real routing and planning."""
 
+import pytest
+
 from clusters.errors import ClusterError
 from clusters.model import Frontend
 from clusters.reading.frontends import frontends_of
@@ -54,6 +56,15 @@ async def test_an_outage_is_ordered_only_once_its_failover_is_written():
     assert await east.closed() == WEST
     [order] = east.document.orders
     assert (order.frontends, order.target.outage) == ((("10.96.0.5", 80),), True)
+
+
+@pytest.mark.parametrize(("port", "probe"), [(80, True), (3306, False)])
+async def test_an_order_forbids_probes_if_the_service_port_is_one_that_probes_skip(port, probe):
+    east, ports = Region(), [{"name": "http", "port": port, "targetPort": 8080}]
+    east.service({"clusterIP": "10.96.0.5", "ports": ports}, affinity="none")
+    east.set_unreachable("west")
+    await east.closed()
+    assert [order.target.probe for order in east.document.orders] == [probe]
 
 
 async def test_an_outage_order_lasts_as_long_as_its_verdict():

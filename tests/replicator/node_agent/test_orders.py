@@ -35,7 +35,7 @@ PLANNED = Order(
 NARROW = Order(
     OUTAGE.target._replace(cluster="south", narrow=True), OUTAGE.frontends, frozenset({"10.4.0.1"})
 )
-ALL = Document(NOW, (OUTAGE, NARROW, PLANNED))
+ALL = Document(NOW, (OUTAGE, NARROW, PLANNED), nodes=12)
 WITHOUT_NARROW = Document(NOW, (OUTAGE, PLANNED))
 
 
@@ -65,7 +65,7 @@ def test_unknown_fields_and_causes_leave_the_other_orders_readable():
     fields = recorded(KEY) | {"added": 1}
     fields["orders"][0]["added"] = 1
     fields["orders"][1] = {"cause": "added"}
-    assert decode({KEY: entry(fields)}) == WITHOUT_NARROW
+    assert decode({KEY: entry(fields)}).orders == (OUTAGE, PLANNED)
 
 
 @pytest.mark.parametrize(
