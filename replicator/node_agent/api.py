@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from base64 import b64decode
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 from random import Random
 
@@ -20,8 +20,8 @@ from clusters.kubernetes.reflector import Reflector
 from clusters.kubernetes.watch_decoder import ObjectEvent, Op
 from clusters.model import Manifest
 from clusters.names import LABEL_PROXIED
-from replicator.node_agent.flows import Socket
-from replicator.node_agent.orders import Document, Target, decode
+from replicator.node_agent.closer import ReadyEndpoints
+from replicator.node_agent.orders import Document, decode
 from replicator.node_agent.report import TOKEN_KEY
 
 _CONFIG_MAPS = Resource("configmaps", "ConfigMap", "", ("v1",))
@@ -102,17 +102,23 @@ class OrderWatch:
         self._update(document)
 
 
-async def ready_endpoints(session: ApiSession, target: Target) -> set[Socket]:
-    """Read the endpoints to which kube-proxy sends new connections for a target's port."""
-    path = object_path(ENDPOINT_SLICES, target.namespace)
-    query = {"labelSelector": f"{LABEL_PROXIED}={target.service}"}
+async def ready_endpoints(session: ApiSession, namespace: str, service: str) -> ReadyEndpoints:
+    """Read the endpoints to which kube-proxy sends a Service's new connections."""
+    path = object_path(ENDPOINT_SLICES, namespace)
+    query = {"labelSelector": f"{LABEL_PROXIED}={service}"}
     listed = await session.call("GET", path, query=query, limit=_MAX_RESPONSE_BYTES)
-    return {
-        (endpoint["addresses"][0], port["port"])
-        for one in listed.get("items") or ()
-        for port in one.get("ports") or ()
-        if port.get("port") and port.get("protocol", "TCP") == target.protocol
-        if (port.get("name") or "") == target.port_name
-        for endpoint in one.get("endpoints") or ()
-        if (endpoint.get("conditions") or {}).get("ready") is not False
-    }
+    return ready_in(listed.get("items") or ())
+
+
+def ready_in(slices: Iterable[Manifest]) -> ReadyEndpoints:
+    """Return the ready endpoints of these EndpointSlices."""
+    found: ReadyEndpoints = {}
+    for one in slices:
+        for port in one.get("ports") or ():
+            key = port.get("name") or "", port.get("protocol", "TCP")
+            found.setdefault(key, set()).update(
+                (endpoint["addresses"][0], port["port"])
+                for endpoint in one.get("endpoints") or ()
+                if port.get("port") and (endpoint.get("conditions") or {}).get("ready") is not False
+            )
+    return found

@@ -9,78 +9,94 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
-from itertools import islice
 from random import Random
 
 import structlog
 
-from clusters.clock import Clock
+from clusters.clock import Clock, race
 from clusters.errors import ClusterError
 from replicator.node_agent.flows import Flow, Socket
 from replicator.node_agent.host import Host, HostError
+from replicator.node_agent.kube_proxy import Sync
+from replicator.node_agent.liveness import Liveness
 from replicator.node_agent.metrics import NodeMetrics
 from replicator.node_agent.orders import VALID_SECONDS, Document, Order, Target
 from replicator.node_agent.report import Kept
-from replicator.probing.dialer import Dial
-from replicator.probing.reachability import Result
-from replicator.probing.target_catalog import first_of_each
+from replicator.node_agent.silence import Silence, chances, tests_needed
 
 _PROXY_SECONDS = 1.1
-"""kube-proxy writes its rules at most once a second by default."""
-_PROBE_SECONDS = 1.3
+"""Allows kube-proxy to receive a change, and to end a sync that began without it."""
+_PATIENCE_SECONDS = 15.0
+"""A kube-proxy that has not applied a change after this long is reported."""
+_HANDSHAKE_SECONDS = 1.3
 """Allows for one retransmitted SYN."""
 _FIRST_INTERVAL, _HELD_INTERVAL, _LONGEST_INTERVAL = 1.0, 4.0, 30.0
+_HELD = frozenset({"kube_proxy_behind", "backend_answers", "test_incomplete"})
+"""The reasons that are checked often, because doing so costs the API server nothing."""
 _STEPS = 4
 """Planned closings are spread over this many steps, one second apart."""
-_WITNESSES = 8
+_READS_PER_SECOND, _LONGEST_SPREAD = 200, 60.0
+"""The rate of API reads that all nodes together aim for, and the most that a node waits for it."""
 _POLL_SECONDS = 0.25
-_FAILURES = frozenset({Result.TIMEOUT, Result.REFUSED, Result.NO_ROUTE})
 _log = structlog.get_logger()
 
-Ready = Callable[[Target], Awaitable[set[Socket]]]
-"""Reads the ready endpoints of a target's Service port from the API server."""
+ReadyEndpoints = dict[tuple[str, str], set[Socket]]
+"""By the name and the protocol of a Service's port."""
+Ready = Callable[[str, str], Awaitable[ReadyEndpoints]]
+"""Reads them from the API server, given a namespace and a Service's name."""
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class _Job:
     order: Order
+    arrived: float
     next_at: float
-    not_before: float
     interval: float = _FIRST_INTERVAL
     busy: bool = False
     cancelled: bool = False
-    sync: str | None = None
-    """kube-proxy's last sync at the time of the last closing."""
-    known: set[Flow] = field(default_factory=set)
-    """The connections that existed then."""
+    scanned: tuple[str, frozenset[Flow]] = "", frozenset()
+    """kube-proxy's mark before the last scan, and the connections found, as if established."""
+    last_closing: tuple[str, frozenset[Flow]] | None = None
+    """The same for the last scan that led to a closing."""
     closed: set[Flow] = field(default_factory=set)
+    silence: Silence = field(default_factory=Silence)
     keeping: Counter[str] = field(default_factory=Counter)
     """The connections that the running sweep leaves open, by reason."""
     kept: Mapping[str, int] = field(default_factory=dict)
     """The same for the last complete sweep."""
 
 
+_Work = dict[_Job, list[Flow]]
+
+
 class Closer:
     """Closes the connections that the current orders name."""
 
     def __init__(
-        self, host: Host, ready: Ready, dial: Dial, clock: Clock, rng: Random, metrics: NodeMetrics
+        self, host: Host, ready: Ready, clock: Clock, rng: Random, metrics: NodeMetrics
     ) -> None:
-        self._host, self._ready, self._dial = host, ready, dial
+        self._host, self._ready = host, ready
         self._clock, self._rng, self._metrics = clock, rng, metrics
         self._jobs: dict[Target, _Job] = {}
         self._issued_ns = 0
         self._changed = asyncio.Event()
-        self._probes, self._reads = asyncio.Semaphore(256), asyncio.Semaphore(8)
+        self._reads = asyncio.Semaphore(8)
+        self._turn = rng.random()
+        """This node's place among those that read from the API server."""
+        self._sweeps: set[asyncio.Task[None]] = set()
 
     def update(self, document: Document) -> None:
         """Replace the orders. One that is left out is cancelled, even during its sweep."""
         before, self._jobs, now = self._jobs, {}, self._clock.monotonic()
         self._issued_ns = document.issued_ns
+        planned = {_service(one.target) for one in document.orders if not one.target.outage}
+        spread = min(document.nodes * len(planned) / _READS_PER_SECOND, _LONGEST_SPREAD)
         for order in document.orders:
-            job = before.get(order.target) or _Job(order, now, now + _PROXY_SECONDS)
+            wait = 0.0 if order.target.outage else self._turn * spread
+            job = before.get(order.target) or _Job(order, now, now + wait)
             job.order, self._jobs[order.target] = order, job
         self._changed.set()
         self._report()
@@ -90,39 +106,59 @@ class Closer:
         return abs(self._clock.wall_ns() - self._issued_ns) < VALID_SECONDS * 1e9
 
     async def run(self) -> None:
-        """Sweep until cancelled. Without current orders nothing runs.
+        """Sweep until cancelled, and retry what fails. Without current orders nothing runs."""
+        async with asyncio.TaskGroup() as group:
+            while True:
+                await self._await_orders()
+                with self._reporting_errors():
+                    await self._start_sweeps(group)
+                with self._reporting_errors():
+                    await self._host.tidy()
+                await race(self._changed.wait(), self._clock.sleep(_POLL_SECONDS))
 
-        Raises :class:`HostError` if the node's connections or rules cannot be read.
-        """
+    @contextmanager
+    def _reporting_errors(self) -> Iterator[None]:
         try:
-            async with asyncio.TaskGroup() as group:
-                while True:
-                    await self._step(group)
-        except ExceptionGroup as errors:
-            # On Python 3.11.2, `except*` would wrap the raised error in a new group.
-            if all(isinstance(error, HostError) for error in errors.exceptions):
-                raise errors.exceptions[0] from None
-            raise
+            yield
+        except HostError as error:
+            self._metrics.errors.inc()
+            _log.warning("closing_failed", why=str(error))
 
-    async def _step(self, group: asyncio.TaskGroup) -> None:
-        if not (self._jobs and self._is_current):
+    async def _await_orders(self) -> None:
+        self._changed.clear()
+        if not (self._sweeps or (self._jobs and self._is_current)):
             if self._jobs:
                 _log.warning("orders_expired", cure="check the agent and the node's clock")
-            await self._host.tidy(now=True)
+            with self._reporting_errors():
+                await self._host.tidy(now=True)
             await self._changed.wait()
-        self._changed.clear()
+
+    async def _start_sweeps(self, group: asyncio.TaskGroup) -> None:
         now = self._clock.monotonic()
         idle = (job for job in self._jobs.values() if not (job.busy or job.cancelled))
-        if self._is_current and (due := [job for job in idle if job.next_at <= now]):
-            sync = await self._host.proxy_sync()
-            group.create_task(self._sweep(due, await self._scan(due), sync))
-        await self._host.tidy()
-        await self._clock.sleep(_POLL_SECONDS)
+        due = [job for job in idle if job.next_at <= now]
+        if not (due and self._is_current):
+            return
+        sync = await self._host.proxy_sync()
+        early = {job for job in due if _is_early(job, sync, now)}
+        due = [job for job in due if job not in early or now > job.arrived + _PATIENCE_SECONDS]
+        for job in due:
+            job.next_at = now + _FIRST_INTERVAL  # In case the scan fails.
+        found = await self._scan(due) if due else {}
+        # Outages share one test, and the planned orders of a service share one read.
+        sweeps: dict[tuple[str, str] | None, _Work] = {}
+        for job in due:
+            job.busy, target = True, job.order.target
+            flows = self._unheld(job, found.get(target, []), None if job in early else sync)
+            sweeps.setdefault(None if target.outage else _service(target), {})[job] = flows
+        for service, work in sweeps.items():
+            task = group.create_task(self._sweep(service, work))
+            self._sweeps.add(task)
+            task.add_done_callback(self._sweeps.discard)
 
     async def _scan(self, jobs: Sequence[_Job]) -> dict[Target, list[Flow]]:
         orders: dict[tuple[str, str, int], list[Order]] = {}
         for job in jobs:
-            job.busy = True
             for frontend in job.order.frontends:
                 orders.setdefault((job.order.target.protocol, *frontend), []).append(job.order)
 
@@ -137,116 +173,124 @@ class Closer:
 
         found: dict[Target, list[Flow]] = {}
         for flow in await self._host.flows(lambda one: target_of(one) is not None):
-            target = target_of(flow)
-            # A handshake with a live backend completes by itself, and the next sweep finds it.
-            if target and (flow.established or target.outage or flow.protocol == "UDP"):
+            if target := target_of(flow):
                 found.setdefault(target, []).append(flow)
         return found
 
-    async def _sweep(
-        self, jobs: Sequence[_Job], found: dict[Target, list[Flow]], sync: str | None
-    ) -> None:
-        work = [(j, self._unheld(j, found.get(j.order.target, []), sync)) for j in jobs]
-        closing = (self._close(job, flows, sync) for job, flows in work if flows)
-        for outcome in await asyncio.gather(*closing, return_exceptions=True):
-            if isinstance(outcome, HostError):
-                self._metrics.errors.inc()
-                _log.warning("closing_failed", why=str(outcome))
-            elif outcome is not None:
-                raise outcome
-        for job in jobs:
+    def _unheld(self, job: _Job, flows: list[Flow], sync: Sync | None) -> list[Flow]:
+        """Leave out the connections that are already reset, or would return to their backend."""
+        job.closed.intersection_update(flows)
+        left = [flow for flow in flows if not (flow.established and flow in job.closed)]
+        unheld = left if sync else []
+        if sync:
+            job.scanned = sync.mark, frozenset(map(_as_established, flows))
+            if job.last_closing and job.last_closing[0] == sync.mark:
+                unheld = [flow for flow in left if _as_established(flow) in job.last_closing[1]]
+        self._keep(job, "kube_proxy_behind", len(left) - len(unheld))
+        return unheld
+
+    async def _sweep(self, service: tuple[str, str] | None, work: _Work) -> None:
+        if service is None:
+            await asyncio.gather(self._close_silent(work), self._move_handshakes(work))
+        else:
+            await self._close_planned(service, work)
+        for job in work:
             job.kept, job.keeping = job.keeping, Counter()
-            held = "kube_proxy_behind" in job.kept
-            wait = min(job.interval, _HELD_INTERVAL) if held else job.interval
-            job.interval = min(2 * job.interval, _LONGEST_INTERVAL)
+            wait = min(job.interval, _HELD_INTERVAL) if _HELD & job.kept.keys() else job.interval
+            job.interval = min(max(2 * job.interval, _FIRST_INTERVAL), _LONGEST_INTERVAL)
             job.busy, job.next_at = False, self._clock.monotonic() + wait
         self._report()
 
-    def _unheld(self, job: _Job, flows: list[Flow], sync: str | None) -> list[Flow]:
-        """Leave out the connections that would only return to their backend."""
-        if sync is not None and sync != job.sync:
-            return flows
-        known = [flow for flow in flows if sync is not None and flow in job.known]
-        self._keep(job, "kube_proxy_behind", len(flows) - len(known))
-        return known
+    async def _move_handshakes(self, work: _Work) -> None:
+        """End the handshakes that do not complete, even if older connections work.
 
-    async def _close(self, job: _Job, flows: list[Flow], sync: str | None) -> None:
-        seen, outage = set(flows), job.order.target.outage
-        if outage:
-            flows = await self._unanswered(job, flows)
-        await self._clock.sleep(max(0.0, job.not_before - self._clock.monotonic()))
-        steps: list[list[Flow]] = [[] for _ in range(1 if outage else _STEPS)]
-        for flow in flows:
-            self._rng.choice(steps).append(flow)
-        for number, step in enumerate(steps):
-            await self._clock.sleep(1.0 if number else 0.0)
-            replaced = step if outage or not step else await self._replaced(job, step)
-            if self._jobs.get(job.order.target) is not job or not self._is_current:
-                return
-            if ordered := [flow for flow in replaced if flow.backend[0] in job.order.addresses]:
-                job.sync, job.known = sync, seen
-                await self._end(job, ordered)
-        job.closed &= seen
-
-    async def _end(self, job: _Job, flows: list[Flow]) -> None:
-        target, new = job.order.target, set(flows) - job.closed
-        if established := [flow for flow in flows if flow.established]:
-            await self._host.reset(established)
-        job.closed |= new
-        self._metrics.closed.labels("outage" if target.outage else "planned").inc(len(new))
-        if new:
-            service = f"{target.namespace}/{target.service}"
-            _log.info("connections_closed", service=service, cluster=target.cluster, count=len(new))
-        await self._host.forget([flow for flow in flows if not flow.established])
-
-    async def _unanswered(self, job: _Job, flows: list[Flow]) -> list[Flow]:
-        """Return the connections whose backends this node cannot reach either."""
-        target = job.order.target
-        backends = {flow.backend for flow in flows} if target.probe else self._witnesses(target)
-        results = await asyncio.gather(*map(self._answers, backends))
-        alive = {backend for backend, answers in zip(backends, results, strict=True) if answers}
-        if alive and not target.probe:
-            alive = {flow.backend for flow in flows}
-        dead = [flow for flow in flows if flow.backend not in alive]
-        self._keep(job, "backend_answers", len(flows) - len(dead))
-        return dead
-
-    def _witnesses(self, target: Target) -> set[Socket]:
-        """Choose other backends of the cluster, for a port that must not be probed.
-
-        They come from as many orders and pods as possible, because some pods may just be dead.
+        An outage leaves UDP flows to kube-proxy, because their silence proves nothing.
         """
-        orders = (
-            job.order
-            for other, job in self._jobs.items()
-            if other.cluster == target.cluster and other.outage and other.probe
-        )
-        samples = []
-        for order in islice(orders, _WITNESSES):
-            count = min(len(order.addresses), _WITNESSES)
-            addresses = self._rng.sample(sorted(order.addresses), count)
-            samples.append([(address, order.target.port) for address in addresses])
-        return set(first_of_each(samples, _WITNESSES))
+        pending = _only(work, _is_handshake)
+        if pending:
+            await self._clock.sleep(_HANDSHAKE_SECONDS)
+            await self._end(pending)
 
-    async def _answers(self, backend: Socket) -> bool:
-        async with self._probes:
-            result, _ = await self._dial(*backend, _PROBE_SECONDS)
-        return result not in _FAILURES  # A local error proves nothing about the backend.
+    async def _close_silent(self, work: _Work) -> None:
+        began = self._clock.monotonic()
+        work = _only(work, lambda flow: flow.established)
+        results = await self._test({job: job.silence.unanswered(work[job], began) for job in work})
+        answered = {target.cluster for target, job in self._jobs.items() if job.silence.was_broken}
+        dead: _Work = {}
+        for job, flows in work.items():
+            target, unanswered = job.order.target, job.silence.unanswered(flows, began)
+            silent = [flow for flow in unanswered if results[flow] is Liveness.SILENT]
+            needed = tests_needed(cluster_answered=target.cluster in answered, narrow=target.narrow)
+            dead[job] = [flow for flow in silent if job.silence.failures[flow] >= needed]
+            self._keep(job, "backend_answers", len(flows) - len(unanswered))
+            self._keep(job, "test_incomplete", len(unanswered) - len(silent))
+            if silent and len(dead[job]) < len(unanswered):
+                job.interval = 0.0  # The next test follows at once.
+        await self._end(dead)
 
-    async def _replaced(self, job: _Job, flows: list[Flow]) -> list[Flow]:
-        """Return the connections that have another ready endpoint now, even if no agent runs."""
+    async def _test(self, work: _Work) -> dict[Flow, Liveness]:
+        flows = [flow for some in work.values() for flow in some]
+        self._rng.shuffle(flows)  # The first of each backend are the sample.
+        results = dict.fromkeys(flows, Liveness.UNKNOWN)
+        if by_cluster := Counter(job.order.target.cluster for job in work for _ in work[job]):
+            with self._reporting_errors():
+                results |= await self._host.test(flows, chances(min(by_cluster.values())))
+        for job, tested in work.items():
+            job.silence.record({flow: results[flow] for flow in tested}, self._clock.monotonic())
+        return results
+
+    async def _close_planned(self, service: tuple[str, str], work: _Work) -> None:
+        # A handshake with a live backend completes by itself, and the next sweep finds it.
+        work = _only(work, lambda flow: not _is_handshake(flow))
+        if not work:
+            return
         try:
             async with self._reads:
-                ready = await self._ready(job.order.target)
+                ready = await self._ready(*service)
         except ClusterError:
-            self._keep(job, "api_unreachable", len(flows))
-            return []
+            for job, flows in work.items():
+                self._keep(job, "api_unreachable", len(flows))
+            return
+        steps: list[_Work] = [{} for _ in range(_STEPS)]
+        for job, flows in work.items():
+            for flow in self._replaced(job, flows, ready):
+                self._rng.choice(steps).setdefault(job, []).append(flow)
+        for number, step in enumerate(steps):
+            await self._clock.sleep(1.0 if number else 0.0)
+            await self._end(step)
+
+    def _replaced(self, job: _Job, flows: list[Flow], endpoints: ReadyEndpoints) -> list[Flow]:
+        """Return the connections that have another ready endpoint now, even if no agent runs."""
+        ready = endpoints.get((job.order.target.port_name, job.order.target.protocol), set())
         families = {":" in address for address, _ in ready}
         served = [flow for flow in flows if (":" in flow.backend[0]) in families]
         job.cancelled |= not served
-        replaced = [] if job.cancelled else [flow for flow in served if flow.backend not in ready]
+        replaced = [flow for flow in served if flow.backend not in ready]
         self._keep(job, "endpoint_in_use", len(flows) - len(replaced))
         return replaced
+
+    async def _end(self, work: _Work) -> None:
+        """Close the connections that a current order still names."""
+        ordered = {
+            job: [flow for flow in flows if flow.backend[0] in job.order.addresses]
+            for job, flows in work.items()
+            if self._jobs.get(job.order.target) is job and self._is_current
+        }
+        flows = [flow for some in ordered.values() for flow in some]
+        with self._reporting_errors():
+            if established := [flow for flow in flows if flow.established]:
+                await self._host.reset(established)
+            await self._host.forget([flow for flow in flows if not flow.established])
+            for job, some in ordered.items():
+                self._count_closed(job, set(some) - job.closed)
+
+    def _count_closed(self, job: _Job, new: set[Flow]) -> None:
+        if new:
+            job.last_closing, target = job.scanned, job.order.target
+            job.closed |= new
+            self._metrics.closed.labels("outage" if target.outage else "planned").inc(len(new))
+            service = f"{target.namespace}/{target.service}"
+            _log.info("connections_closed", service=service, cluster=target.cluster, count=len(new))
 
     def _keep(self, job: _Job, reason: str, count: int) -> None:
         if count:
@@ -269,3 +313,25 @@ class Closer:
         for reason in self._metrics.REASONS:
             total = sum(job.kept.get(reason, 0) for job in self._jobs.values())
             self._metrics.kept.labels(reason).set(total)
+
+
+def _is_early(job: _Job, sync: Sync | None, now: float) -> bool:
+    """Whether a planned closing must wait for kube-proxy. A dead connection has nothing to lose."""
+    applied = sync is not None and now - sync.lag >= job.arrived + _PROXY_SECONDS
+    return not (job.order.target.outage or applied)
+
+
+def _service(target: Target) -> tuple[str, str]:
+    return target.namespace, target.service
+
+
+def _only(work: _Work, wanted: Callable[[Flow], bool]) -> _Work:
+    return {job: some for job, flows in work.items() if (some := list(filter(wanted, flows)))}
+
+
+def _is_handshake(flow: Flow) -> bool:
+    return flow.protocol == "TCP" and not flow.established
+
+
+def _as_established(flow: Flow) -> Flow:
+    return flow if flow.established else flow._replace(established=True)

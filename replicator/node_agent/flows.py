@@ -1,12 +1,10 @@
-"""Parses conntrack entries, and builds the rules and packets that reset their connections."""
+"""Parses conntrack entries, and builds the rules that reset their connections."""
 
 from __future__ import annotations
 
 import re
 import socket
-import struct
 from collections.abc import Iterable
-from ipaddress import ip_address
 from typing import NamedTuple
 
 TABLE = "inet replicator"
@@ -18,8 +16,6 @@ _ENTRY = re.compile(rf"(tcp|udp) +\d+ +(?:\d+ +)?(?:([A-Z_2]+) )?{_TUPLE}.*? {_T
 _ZONE = re.compile(r" zone(?:-orig)?=(\d+)")
 _OPEN = frozenset({"ESTABLISHED", "FIN_WAIT", "CLOSE_WAIT", None})
 """A half-closed connection still carries data in one direction."""
-_SYN, _ACK = 0x02, 0x10
-_IPV4, _TTL, _TCP_BYTES = 4, 64, 20
 _KEY = (
     "ct original {0} saddr . ct original proto-src . ct original {0} daddr"
     " . ct original proto-dst . ct reply {0} saddr"
@@ -94,26 +90,3 @@ def rules(flows: Iterable[Flow]) -> str:
         name = "v6" if ":" in flow.client[0] else "v4"
         lines.append(f"add element {TABLE} {name} {{ {key} timeout {RULE_SECONDS}s }}\n")
     return "".join(lines)
-
-
-def prompts(flow: Flow) -> list[tuple[str, bytes]]:
-    """Return the destinations and IP packets that make both ends of an idle connection send.
-
-    TCP answers an unexpected SYN with an ACK, which the rules then reset.
-    """
-    return [
-        (flow.source[0], _packet(flow.backend, flow.source, _SYN | _ACK)),
-        (flow.backend[0], _packet(flow.source, flow.backend, _SYN)),
-    ]
-
-
-def _packet(sender: Socket, receiver: Socket, flags: int) -> bytes:
-    source, destination = ip_address(sender[0]), ip_address(receiver[0])
-    addresses, tcp = source.packed + destination.packed, socket.IPPROTO_TCP
-    start = struct.pack("!HHIIBBH", sender[1], receiver[1], 1, 0, 5 << 4, flags, 0)
-    summed = addresses + struct.pack("!HH", tcp, _TCP_BYTES) + start
-    checksum = 0xFFFF - int.from_bytes(summed) % 0xFFFF
-    segment = start + struct.pack("!HH", checksum, 0)
-    if source.version == _IPV4:  # The kernel fills in the length and the header's checksum.
-        return struct.pack("!BBHHHBBH", 0x45, 0, 0, 0, 0, _TTL, tcp, 0) + addresses + segment
-    return struct.pack("!IHBB", 6 << 28, _TCP_BYTES, tcp, _TTL) + addresses + segment

@@ -3,30 +3,22 @@
 from __future__ import annotations
 
 import asyncio
-import errno
 import socket
-from asyncio.subprocess import PIPE
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Container, Sequence
 from contextlib import closing, suppress
 from itertools import takewhile
 
-import aiohttp
+from replicator.node_agent import netlink, system
+from replicator.node_agent.flows import REMOVE_RULES, RULE_SECONDS, Flow, parse, rules, zone
+from replicator.node_agent.kube_proxy import KubeProxy, Sync
+from replicator.node_agent.liveness import Liveness
+from replicator.node_agent.packets import client_prompt, server_prompt
+from replicator.node_agent.system import CURE, HostError, Sender, nft
+from replicator.node_agent.tap import Tap
 
-from replicator.errors import ReplicatorError
-from replicator.node_agent import netlink
-from replicator.node_agent.flows import (
-    REMOVE_RULES,
-    RULE_SECONDS,
-    Flow,
-    family,
-    parse,
-    prompts,
-    rules,
-    zone,
-)
+__all__ = ["Host", "HostError"]
 
-_CURE = "run the chart's image as root with NET_ADMIN and NET_RAW on the host's network"
 _OTHER_PROXIES = {
     "kube-ipvs0": "kube-proxy's IPVS mode",
     "kube-dummy-if": "kube-router's IPVS proxy",
@@ -50,17 +42,11 @@ _REPEAT_SECONDS = 0.6
 _CHUNK_BYTES = 1 << 16
 
 
-class HostError(ReplicatorError):
-    """The node agent cannot close connections on this node."""
-
-    code = "node_not_covered"
-
-
 class Host:
     """Reads and changes the network namespace of this process."""
 
-    def __init__(self, http: aiohttp.ClientSession, proxy_url: str) -> None:
-        self._http, self._proxy_url = http, proxy_url
+    def __init__(self, proxy: KubeProxy) -> None:
+        self._proxy, self._tap = proxy, Tap()
         self._rules_until = 0.0
         self._nft = asyncio.Lock()
         self._zones = {0}
@@ -80,24 +66,31 @@ class Host:
                 cure = "use client keepalives instead, or delete the interface if it is a leftover"
                 raise HostError(message, cure=cure)
         if await self.proxy_sync() is None:
-            message = f"kube-proxy is not healthy at {self._proxy_url}"
+            message = f"kube-proxy is not healthy at {self._proxy.health_url}"
             raise HostError(message, cure="check kube-proxy and its healthzBindAddress")
-        await _run("conntrack", "--count")
-        await _run("nft", "--file=-", script=rules(()) + REMOVE_RULES)
-        _raw_socket(socket.AF_INET).close()
-
-    async def proxy_sync(self) -> str | None:
-        """Return a value that changes when kube-proxy writes its rules; None if it is unhealthy."""
+        await system.finish(await system.start("conntrack", "--count"), "conntrack")
+        system.raw_socket(socket.AF_INET).close()
         try:
-            async with asyncio.timeout(1), self._http.get(self._proxy_url) as response:
-                response.raise_for_status()
-                return str((await response.json(content_type=None))["lastUpdated"])
-        except (aiohttp.ClientError, OSError, ValueError, LookupError, TypeError):
-            return None
+            await nft(rules(()) + REMOVE_RULES)
+        except HostError as error:
+            message = f"{error.message.strip()} (the rules need Linux 5.9 or later)"
+            raise HostError(message, cure=CURE) from error
+        try:
+            await self._tap.test((), 1)
+        finally:
+            await self._tap.tidy()
+
+    async def proxy_sync(self) -> Sync | None:
+        """Return the state of kube-proxy's rules, or None if it is unhealthy."""
+        return await self._proxy.sync()
+
+    async def test(self, flows: Sequence[Flow], chances: int) -> dict[Flow, Liveness]:
+        """Test established connections without harming them. A chance takes half a second."""
+        return await self._tap.test(flows, chances)
 
     async def flows(self, wanted: Callable[[Flow], bool]) -> list[Flow]:
         """Return the wanted open connections, without holding the whole table in memory."""
-        process = await _start("conntrack", "--dump", "--dst-nat")
+        process = await system.start("conntrack", "--dump", "--dst-nat")
         assert process.stdout is not None  # noqa: S101 - it is a pipe
         found, rest = [], ""
         try:
@@ -112,7 +105,7 @@ class Host:
                 process.kill()
             await process.communicate()
             raise
-        await _finish(process, "conntrack")
+        await system.finish(process, "conntrack")
         return found
 
     def is_local(self, address: str) -> bool:
@@ -128,7 +121,7 @@ class Host:
         async with self._nft:
             now = asyncio.get_running_loop().time
             self._rules_until = now() + RULE_SECONDS  # A cancelled nft may still add the table.
-            await _run("nft", "--file=-", script=rules(flows))
+            await nft(rules(flows))
             self._rules_until = now() + RULE_SECONDS
             for flow in flows:
                 self._resetting.setdefault(flow, self._rules_until)
@@ -146,6 +139,7 @@ class Host:
         A reset leaves its entry open before Linux 6.3, and so does a connection whose ends are
         both gone. The entry would count as a connection for hours.
         """
+        await self._tap.tidy()
         async with self._nft:
             time = asyncio.get_running_loop().time()
             while self._repeats and self._repeats[0][0] <= time:
@@ -155,7 +149,7 @@ class Host:
                 del self._resetting[flow]
             await self._delete(expired, netlink.OPEN)
             if self._rules_until and (now or time > self._rules_until):
-                await _run("nft", "--file=-", script=REMOVE_RULES)
+                await nft(REMOVE_RULES)
                 self._rules_until, self._resetting = 0.0, {}
                 self._repeats.clear()
 
@@ -169,40 +163,15 @@ class Host:
                         netlink.delete(link, flow, number, states)
         except OSError as error:
             message = f"cannot delete a conntrack entry: {error.strerror}"
-            raise HostError(message, cure=_CURE) from error
-
-
-class _Prompter:
-    """Sends IP packets through one raw socket per family, and never waits."""
-
-    def __init__(self) -> None:
-        self._sockets: dict[socket.AddressFamily, socket.socket] = {}
-
-    def send(self, address: str, packet: bytes) -> None:
-        version = family(address)
-        for _ in range(2):
-            if version not in self._sockets:
-                self._sockets[version] = _raw_socket(version)
-            try:
-                self._sockets[version].sendto(packet, socket.MSG_DONTWAIT, (address, 0))
-            except OSError as error:
-                # Packets that wait for a dead neighbor fill the buffer, so take a new socket.
-                # A backend without a route cannot be prompted, but its client still is.
-                if error.errno in {errno.EAGAIN, errno.ENOBUFS}:
-                    self._sockets.pop(version).close()
-                    continue
-            return
-
-    def close(self) -> None:
-        for raw in self._sockets.values():
-            raw.close()
+            raise HostError(message, cure=CURE) from error
 
 
 async def _prompt(flows: Sequence[Flow]) -> None:
-    with closing(_Prompter()) as prompter:
+    """Make both ends of idle connections send a packet, which the rules then reset."""
+    with closing(Sender()) as sender:
         async for flow in _paced(flows):
-            for address, packet in prompts(flow):
-                prompter.send(address, packet)
+            sender.send(client_prompt(flow))
+            sender.send(server_prompt(flow))
 
 
 async def _paced(flows: Sequence[Flow]) -> AsyncIterator[Flow]:
@@ -210,27 +179,3 @@ async def _paced(flows: Sequence[Flow]) -> AsyncIterator[Flow]:
         yield flow
         if number % _BATCH == 0:
             await asyncio.sleep(0)
-
-
-def _raw_socket(version: socket.AddressFamily) -> socket.socket:
-    try:
-        return socket.socket(version, socket.SOCK_RAW, socket.IPPROTO_RAW)
-    except OSError as error:
-        raise HostError(f"cannot open a raw socket: {error.strerror}", cure=_CURE) from error
-
-
-async def _start(*command: str) -> asyncio.subprocess.Process:
-    try:
-        return await asyncio.create_subprocess_exec(*command, stdin=PIPE, stdout=PIPE, stderr=PIPE)
-    except OSError as error:
-        raise HostError(f"cannot run {command[0]}: {error.strerror}", cure=_CURE) from error
-
-
-async def _finish(process: asyncio.subprocess.Process, name: str, script: str = "") -> None:
-    _, errors = await process.communicate(script.encode())
-    if process.returncode:
-        raise HostError(f"{name} failed: {errors.decode(errors='replace')[:300]}", cure=_CURE)
-
-
-async def _run(*command: str, script: str = "") -> None:
-    await _finish(await _start(*command), command[0], script)

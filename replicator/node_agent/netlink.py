@@ -1,4 +1,4 @@
-"""The two requests that the node agent sends to the kernel without a program.
+"""The requests that the node agent sends to the kernel without a program.
 
 ``conntrack --delete`` reads the whole table for each entry, also with ``--load-file``, whereas the
 kernel finds an entry by its hash.
@@ -10,7 +10,8 @@ import errno
 import os
 import socket
 import struct
-from collections.abc import Container
+from collections.abc import Container, Iterator
+from contextlib import suppress
 
 from replicator.node_agent.flows import Flow, Socket, family
 
@@ -27,6 +28,11 @@ _NUMBER, _SOURCE_PORT, _DESTINATION_PORT = 1, 2, 3
 _TCP_INFO = _TCP_STATE = 1
 _ADDRESS_TYPES = {socket.AF_INET: (1, 2), socket.AF_INET6: (3, 4)}
 _PROTOCOLS = {"TCP": socket.IPPROTO_TCP, "UDP": socket.IPPROTO_UDP}
+# From linux/netfilter/nfnetlink_log.h.
+_LOG_PACKET, _LOG_CONFIG, _PAYLOAD = 0x400, 0x401, 9
+_COMMAND, _MODE, _THRESHOLD, _BIND, _COPY_PACKET = 1, 2, 5, 1, 2
+_SO_RCVBUFFORCE = 33
+_LOG_BYTES, _COPIED_BYTES, _MAX_READS = 8 << 20, 80, 50_000
 
 HANDSHAKE = frozenset({1})
 """The conntrack state SYN_SENT."""
@@ -68,6 +74,45 @@ def delete(link: socket.socket, flow: Flow, zone: int, states: Container[int]) -
     except OSError as error:
         if error.errno != errno.ENOENT:
             raise
+
+
+def packet_log(group: int) -> socket.socket:
+    """Open a socket that receives, without delay, the packets that rules log to a group."""
+    config = (
+        struct.pack("!2xH", group)
+        + _attribute(_COMMAND, bytes([_BIND]))
+        + _attribute(_MODE, struct.pack("!IBx", _COPIED_BYTES, _COPY_PACKET))
+        + _attribute(_THRESHOLD, struct.pack("!I", 1))
+    )
+    link = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETFILTER)
+    try:
+        link.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _LOG_BYTES)
+        with suppress(PermissionError):  # A user namespace cannot exceed rmem_max.
+            link.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, _LOG_BYTES)
+        _ask(link, _LOG_CONFIG, config, _ACKNOWLEDGE)
+    except OSError:
+        link.close()
+        raise
+    return link
+
+
+def logged(link: socket.socket) -> Iterator[bytes]:
+    """Yield the start of each waiting packet. Raise OSError if they come too fast to read all."""
+    lost = False
+    for _ in range(_MAX_READS):
+        try:
+            message = link.recv(8192, socket.MSG_DONTWAIT)
+        except BlockingIOError:
+            if lost:
+                break
+            return
+        except OSError:  # The kernel reports no further loss until the queue has been emptied.
+            lost = True
+            continue
+        length, kind, *_ = _HEADER.unpack_from(message)
+        if kind == _LOG_PACKET:
+            yield _attributes(message[_HEADER.size + 4 : length]).get(_PAYLOAD, b"")
+    raise OSError(errno.ENOBUFS, os.strerror(errno.ENOBUFS))
 
 
 def _ask(link: socket.socket, kind: int, body: bytes, flags: int = 0) -> bytes:

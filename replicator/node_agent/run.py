@@ -18,13 +18,12 @@ from clusters.kubernetes.connection import ApiConnection
 from replicator.node_agent.api import OrderWatch, ready_endpoints
 from replicator.node_agent.closer import Closer
 from replicator.node_agent.host import Host, HostError
+from replicator.node_agent.kube_proxy import KubeProxy
 from replicator.node_agent.metrics import NodeMetrics
 from replicator.node_agent.report import Report, count_open
 from replicator.node_agent.server import application, serving
-from replicator.probing.dialer import dial_tcp
 
 _RECHECK_SECONDS = 15.0
-_KUBE_PROXY = "http://127.0.0.1:10256/livez"
 _log = structlog.get_logger()
 
 
@@ -39,7 +38,7 @@ class NodeAgent:
         self._obstacle = "its node agent is starting"
 
     async def run(self) -> None:
-        """Run until cancelled. A later failure of the node's programs restarts the pod."""
+        """Run until cancelled."""
         while self._obstacle:
             try:
                 await self._host.check()
@@ -75,9 +74,9 @@ async def run(namespace: str, config_map: str, address: str, port: int) -> None:
     async with AsyncExitStack() as stack:
         session = ApiSession(connection, clock, response_timeout=10, warnings=WarningLog())
         await stack.enter_async_context(session)
-        host = Host(await stack.enter_async_context(aiohttp.ClientSession()), _KUBE_PROXY)
+        host = Host(KubeProxy(await stack.enter_async_context(aiohttp.ClientSession())))
         ready = partial(ready_endpoints, session)
-        closer = Closer(host, ready, dial_tcp, clock, Random(), metrics)  # noqa: S311 - spreading
+        closer = Closer(host, ready, clock, Random(), metrics)  # noqa: S311 - spreading
         watch = OrderWatch(namespace, config_map, closer.update, clock)
         agent = NodeAgent(host, closer, watch, clock, metrics)
         app = application(metrics, lambda: watch.token, agent.report)

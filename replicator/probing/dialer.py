@@ -23,6 +23,7 @@ _RESULTS: dict[int | None, Result] = {
     errno.EACCES: Result.REFUSED,  # ICMPv6 "administratively prohibited"
     errno.EHOSTDOWN: Result.NO_ROUTE,
     errno.EHOSTUNREACH: Result.NO_ROUTE,
+    errno.EINVAL: Result.NO_ROUTE,  # A blackhole route
     errno.ENETUNREACH: Result.NO_ROUTE,
 }
 _TCP_INFO_RTT = struct.Struct("68xI")

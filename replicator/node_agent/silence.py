@@ -1,0 +1,55 @@
+"""Decides how much silence closes a connection, given that packet loss also causes silence."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from math import inf
+
+from replicator.node_agent.flows import Flow, Socket
+from replicator.node_agent.liveness import Liveness
+
+_ANSWER_SECONDS = 4.0
+"""A backend that answered is left alone for this long."""
+_FEW = 4
+
+
+def chances(connections: int) -> int:
+    """Return the chances to answer, for a cluster to which the node has so many connections."""
+    return 4 if connections < _FEW else 3
+
+
+def tests_needed(*, cluster_answered: bool, narrow: bool) -> int:
+    """Return how many tests in a row a connection must fail. Only a dark path needs just one."""
+    if cluster_answered:
+        return 3
+    return 2 if narrow else 1
+
+
+class Silence:
+    """The results of the tests for one outage order."""
+
+    def __init__(self) -> None:
+        self._answered_at: dict[Socket, float] = {}
+        self.failures: dict[Flow, int] = {}
+        """By connection: the number of silent tests since its backend's last answer."""
+
+    @property
+    def was_broken(self) -> bool:
+        """Whether any backend has ever answered."""
+        return bool(self._answered_at)
+
+    def unanswered(self, flows: Sequence[Flow], now: float) -> list[Flow]:
+        """Return the connections whose backends have not answered lately."""
+        oldest = now - _ANSWER_SECONDS
+        return [flow for flow in flows if self._answered_at.get(flow.backend, -inf) <= oldest]
+
+    def record(self, results: Mapping[Flow, Liveness], now: float) -> None:
+        """Take the results of one test. One answer counts for the whole backend."""
+        answering = {flow.backend for flow in results if results[flow] is Liveness.ANSWERS}
+        self._answered_at |= dict.fromkeys(answering, now)
+        counts = {
+            flow: self.failures.get(flow, 0) + (result is Liveness.SILENT)
+            for flow, result in results.items()
+            if flow.backend not in answering
+        }
+        self.failures = {flow: count for flow, count in counts.items() if count}
