@@ -49,14 +49,16 @@ def _fill(net: LoneNode) -> None:
             sender.sendto(b"", (_FILLER, _FIRST_PORT + port))
 
 
-def _close(net: LoneNode, ends: Sequence[socket.socket]) -> dict[str, float]:
+def _close(
+    net: LoneNode, ends: Sequence[socket.socket], cause: str = "planned"
+) -> dict[str, float]:
     """Measure one closing, and count the sockets that are not yet reset when it returns."""
     if (entries := int(net.node.run("conntrack", "--count"))) < _ENTRIES:
         sys.exit(f"the table holds only {entries} entries; check net.netfilter.nf_conntrack_max")
     poll = select.poll()
     for end in ends:
         poll.register(end, select.POLLERR)
-    command = [sys.executable, "-m", "bench.node_agent_process", str(PORT)]
+    command = [sys.executable, "-m", "bench.node_agent_process", str(PORT), cause]
     root = Path(__file__).parent.parent
     with (
         net.node.entered(),
@@ -72,7 +74,7 @@ def _close(net: LoneNode, ends: Sequence[socket.socket]) -> dict[str, float]:
 
 
 def _closings() -> dict[str, list[dict[str, float]]]:
-    resets, deletions = [], []
+    resets, outages, deletions = [], [], []
     with ExitStack() as stack:
         net = _node(stack)
         bystander, server = net.connect(net.pod, (IPV4.service, OTHER_PORT))
@@ -84,9 +86,14 @@ def _closings() -> dict[str, list[dict[str, float]]]:
         for _ in range(_RUNS):
             ends = [end for _ in range(_CONNECTIONS) for end in net.connect(net.pod, _SERVICE)]
             resets.append(_close(net, ends))
+        for _ in range(_RUNS):
+            ends = [net.connect(net.pod, _SERVICE)[0] for _ in range(_CONNECTIONS)]
+            net.darken()
+            outages.append(_close(net, ends, "outage"))
+            net.backends.nft("delete table inet dark")
         bystander.sendall(b".")
         server.recv(1)
-    return {"TCP connections": resets, "UDP flows": deletions}
+    return {"TCP connections": resets, "dead TCP connections": outages, "UDP flows": deletions}
 
 
 def _throughput() -> tuple[list[float], list[float]]:

@@ -17,6 +17,9 @@ import aiohttp
 import replicator.node_agent.run  # noqa: F401 - for its memory
 from replicator.node_agent.flows import RULE_SECONDS
 from replicator.node_agent.host import Host
+from replicator.node_agent.kube_proxy import KubeProxy
+from replicator.node_agent.liveness import Liveness
+from replicator.node_agent.silence import chances
 
 _POLL_SECONDS = 0.25
 
@@ -31,11 +34,14 @@ def _cpu_seconds() -> float:
     return sum(os.times()[:4])
 
 
-async def _close(port: int) -> None:
+async def _close(port: int, *, outage: bool) -> None:
     async with aiohttp.ClientSession() as http:
-        host = Host(http, "")
+        host = Host(KubeProxy(http))
         idle, cpu, began = _mebibytes("VmRSS"), _cpu_seconds(), time.monotonic()
         found = await host.flows(lambda flow: flow.frontend[1] == port)
+        if outage:
+            results = await host.test(found, chances(len(found)))
+            found = [flow for flow in found if results[flow] is Liveness.SILENT]
         if established := [flow for flow in found if flow.established]:
             await host.reset(established)
         await host.forget([flow for flow in found if not flow.established])
@@ -50,4 +56,4 @@ async def _close(port: int) -> None:
 
 
 if __name__ == "__main__":
-    asyncio.run(_close(int(sys.argv[1])))
+    asyncio.run(_close(int(sys.argv[1]), outage=sys.argv[2] == "outage"))

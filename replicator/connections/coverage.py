@@ -21,8 +21,12 @@ _COVER = (
 )
 _FAULTS = {
     "backend_answers": (
-        "the backends answer there, although the agent's probes fail",
-        "check the network and the NetworkPolicies between the agent's pod and that cluster",
+        "open connections to these backends still work, although the agent's probes fail",
+        "check for packet loss, and for a firewall that blocks the agent's pod or new connections",
+    ),
+    "test_incomplete": (
+        "the node agent could not test them",
+        "check the node agents' logs and CPU, and that the node's firewall lets their packets out",
     ),
     "kube_proxy_behind": (
         "kube-proxy is unhealthy or has not applied the new route",

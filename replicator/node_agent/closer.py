@@ -12,6 +12,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from math import inf
 from random import Random
 
 import structlog
@@ -215,12 +216,14 @@ class Closer:
         began = self._clock.monotonic()
         work = _only(work, lambda flow: flow.established)
         results = await self._test({job: job.silence.unanswered(work[job], began) for job in work})
-        answered = {target.cluster for target, job in self._jobs.items() if job.silence.was_broken}
+        by_time = sorted(self._jobs.values(), key=lambda job: job.silence.broken_at)
+        last_answers = {job.order.target.cluster: job.silence.broken_at for job in by_time}
         dead: _Work = {}
         for job, flows in work.items():
             target, unanswered = job.order.target, job.silence.unanswered(flows, began)
             silent = [flow for flow in unanswered if results[flow] is Liveness.SILENT]
-            needed = tests_needed(cluster_answered=target.cluster in answered, narrow=target.narrow)
+            answered = last_answers.get(target.cluster, -inf) >= job.arrived
+            needed = tests_needed(cluster_answered=answered, narrow=target.narrow)
             dead[job] = [flow for flow in silent if job.silence.failures[flow] >= needed]
             self._keep(job, "backend_answers", len(flows) - len(unanswered))
             self._keep(job, "test_incomplete", len(unanswered) - len(silent))

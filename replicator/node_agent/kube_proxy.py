@@ -41,7 +41,9 @@ class KubeProxy:
 
     async def sync(self) -> Sync | None:
         """Return the state of the rules, or None if kube-proxy is unhealthy."""
-        health, metrics = await asyncio.gather(*map(self._get, (self.health_url, self._metrics_url)))
+        health, metrics = await asyncio.gather(
+            *map(self._get, (self.health_url, self._metrics_url))
+        )
         if health is None:
             return None
         try:

@@ -8,7 +8,13 @@ from replicator.metrics import Registry
 class NodeMetrics(Registry):
     """The metrics of one node agent."""
 
-    REASONS = ("backend_answers", "kube_proxy_behind", "endpoint_in_use", "api_unreachable", "test_incomplete")
+    REASONS = (
+        "backend_answers",
+        "kube_proxy_behind",
+        "endpoint_in_use",
+        "api_unreachable",
+        "test_incomplete",
+    )
 
     def __init__(self) -> None:
         super().__init__()

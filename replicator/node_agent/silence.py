@@ -32,11 +32,8 @@ class Silence:
         self._answered_at: dict[Socket, float] = {}
         self.failures: dict[Flow, int] = {}
         """By connection: the number of silent tests since its backend's last answer."""
-
-    @property
-    def was_broken(self) -> bool:
-        """Whether any backend has ever answered."""
-        return bool(self._answered_at)
+        self.broken_at = -inf
+        """When any backend last answered."""
 
     def unanswered(self, flows: Sequence[Flow], now: float) -> list[Flow]:
         """Return the connections whose backends have not answered lately."""
@@ -47,6 +44,8 @@ class Silence:
         """Take the results of one test. One answer counts for the whole backend."""
         answering = {flow.backend for flow in results if results[flow] is Liveness.ANSWERS}
         self._answered_at |= dict.fromkeys(answering, now)
+        if answering:
+            self.broken_at = now
         counts = {
             flow: self.failures.get(flow, 0) + (result is Liveness.SILENT)
             for flow, result in results.items()

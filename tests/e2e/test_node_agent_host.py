@@ -15,6 +15,7 @@ from aiohttp import web
 from replicator.node_agent import flows as flows_module
 from replicator.node_agent import host as host_module
 from replicator.node_agent.host import Host, HostError
+from replicator.node_agent.kube_proxy import KubeProxy
 from testbed.lone_node import (
     BACKEND_PORT,
     IPV4,
@@ -28,7 +29,6 @@ from testbed.lone_node import (
 
 pytestmark = pytest.mark.e2e
 
-HEALTH = "http://127.0.0.1:10256/livez"
 families = pytest.mark.parametrize("ips", [IPV4, IPV6], ids=["ipv4", "ipv6"])
 
 
@@ -47,7 +47,7 @@ async def start():
             def make(ips=IPV4, **options):
                 net = LoneNode(stack, ips, **options)
                 stack.enter_context(net.node.entered())
-                return net, Host(http, HEALTH)
+                return net, Host(KubeProxy(http))
 
             yield make
 
@@ -285,7 +285,7 @@ async def covered(start):
     net, host = start()
 
     async def livez(_):
-        return web.json_response({"lastUpdated": "noon"})
+        return web.json_response({})
 
     app = web.Application()
     app.add_routes([web.get("/livez", livez)])
@@ -299,9 +299,8 @@ async def covered(start):
 async def test_check_accepts_kube_router_without_its_proxy_and_removes_old_rules(covered):
     net, host = covered
     net.node.ip("link add kube-bridge type bridge")
-    net.node.nft("add table inet replicator")
+    net.node.nft("add table inet replicator; add table inet replicator-test")
     await host.check()
-    assert await host.proxy_sync() == "noon"
     assert "replicator" not in net.node.run("nft", "list", "tables")
 
 
@@ -334,13 +333,23 @@ async def test_check_names_a_missing_program(covered, monkeypatch, tmp_path, abs
         await covered[1].check()
 
 
-CHECK = f"""
+async def test_check_names_the_oldest_kernel_if_it_refuses_the_rules(covered, monkeypatch):
+    # Every kernel refuses in postrouting what those before 5.9 refuse in prerouting.
+    refused = flows_module._RULES.replace("prerouting", "postrouting")
+    monkeypatch.setattr(flows_module, "_RULES", refused)
+    with pytest.raises(HostError) as failure:
+        await covered[1].check()
+    assert "Linux 5.9" in failure.value.message
+
+
+CHECK = """
 import asyncio, aiohttp
 from replicator.node_agent.host import Host, HostError
+from replicator.node_agent.kube_proxy import KubeProxy
 async def main():
     async with aiohttp.ClientSession() as http:
         try:
-            await Host(http, "{HEALTH}").check()
+            await Host(KubeProxy(http)).check()
             print("covered")
         except HostError as error:
             print(error.message)

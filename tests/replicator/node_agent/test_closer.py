@@ -7,13 +7,16 @@ import pytest
 
 from clusters.errors import ClusterError
 from replicator.node_agent.closer import Closer
-from replicator.node_agent.flows import Flow, parse, prompts, rules
+from replicator.node_agent.flows import Flow, parse, rules
 from replicator.node_agent.host import HostError
+from replicator.node_agent.kube_proxy import Sync
+from replicator.node_agent.liveness import Liveness
 from replicator.node_agent.metrics import NodeMetrics
 from replicator.node_agent.orders import Document, Order, Target
-from replicator.probing.reachability import Result
 from tests.support.clock import FakeClock
+from tests.support.fake_node import FakeNode
 
+ANSWERS, SILENT, UNKNOWN = Liveness
 FRONTEND, BACKEND, SPARE = ("10.96.0.5", 80), ("10.2.0.1", 8080), ("10.3.0.1", 8080)
 OUTAGE = Target("shop", "cart", "west", "http", "TCP", 8080, outage=True, probe=True, since_ns=1)
 PLANNED = OUTAGE._replace(outage=False)
@@ -24,46 +27,24 @@ def flow(port=40000, frontend=FRONTEND, backend=BACKEND, *, established=True):
     return Flow("TCP", client, frontend, backend, client, established)
 
 
-class Node:
-    """The host of a closer, whose table is a set."""
+class Node(FakeNode):
+    """A host with its closer and its API server."""
 
-    def __init__(self):
-        self.table, self.sync, self.ready, self.result = {flow()}, "1", {SPARE}, Result.TIMEOUT
-        self.clock, self.dialled, self.scans = FakeClock(), [], 0
-        self.refusing = set()
-        self.closer = Closer(self, self.read, self.dial, self.clock, Random(1), NodeMetrics())
+    def __init__(self, seed=1):
+        super().__init__(FakeClock())
+        self.table, self.addresses, self.ready, self.reads = {flow()}, {"10.0.0.1"}, {SPARE}, []
+        self.closer = Closer(self, self.read, self.clock, Random(seed), NodeMetrics())
 
-    async def proxy_sync(self):
-        return self.sync
-
-    async def flows(self, wanted):
-        self.scans += 1
-        return sorted(filter(wanted, self.table))
-
-    def is_local(self, address):
-        return address == "10.0.0.1"
-
-    async def reset(self, flows):
-        self.table -= set(flows)
-
-    forget = reset
-
-    async def tidy(self, *, now=False):
-        pass
-
-    async def read(self, target):
+    async def read(self, namespace, service):
+        self.reads.append(service)
         if self.ready is None:
             raise ClusterError("no response")
-        return self.ready
+        return {("http", "TCP"): self.ready, ("admin", "TCP"): self.ready}
 
-    async def dial(self, address, port, seconds):
-        self.dialled.append((address, port))
-        return Result.REFUSED if address in self.refusing else self.result, 0.0
-
-    def order(self, *targets, age=0):
+    def order(self, *targets, age=0, nodes=0):
         frontends, addresses = (FRONTEND, ("", 30080)), frozenset([BACKEND[0]])
         found = tuple(Order(target, frontends, addresses) for target in targets)
-        self.closer.update(Document(self.clock.wall_ns() - age * 10**9, found))
+        self.closer.update(Document(self.clock.wall_ns() - age * 10**9, found, nodes=nodes))
 
     async def after(self, seconds):
         for _ in range(int(seconds * 10)):
@@ -102,40 +83,102 @@ async def test_a_handshake_with_a_dark_backend_is_ended_too(node):
     assert await node.after(3) == set()
 
 
-@pytest.mark.parametrize("result", [Result.ACCEPTED, Result.LOCAL_ERROR])
-async def test_an_outage_that_the_node_cannot_confirm_closes_nothing(node, result):
-    node.result = result
+@pytest.mark.parametrize(
+    ("result", "reason"), [(ANSWERS, b"backend_answers"), (UNKNOWN, b"test_incomplete")]
+)
+async def test_an_outage_closes_nothing_until_a_test_confirms_it(node, result, reason):
+    node.liveness = lambda _: result
     node.order(OUTAGE)
-    assert await node.after(10) == {flow()}
-    assert b'kept{reason="backend_answers"} 1' in node.closer._metrics.exposition()
+    assert await node.after(20) == {flow()}
+    assert b'kept{reason="%s"} 1' % reason in node.closer._metrics.exposition()
+    node.liveness = lambda _: SILENT
+    assert (await node.after(15), node.reads) == (set(), [])
 
 
-async def test_a_port_that_must_not_be_probed_follows_the_clusters_other_backends(node):
-    node.result = Result.ACCEPTED
-    node.order(OUTAGE._replace(probe=False), OUTAGE._replace(port=9090))
-    assert await node.after(5) == {flow()}
-    assert set(node.dialled) == {(BACKEND[0], 9090)}
+async def test_one_answer_keeps_the_backends_connections_but_not_its_stuck_handshakes(node):
+    other_backend = flow(3, backend=(BACKEND[0], 9090))
+    node.table |= {flow(1), flow(2, established=False), other_backend}
+    node.liveness = lambda one: ANSWERS if one == flow() else SILENT
+    node.order(OUTAGE, OUTAGE._replace(port=9090))
+    assert await node.after(10) == {flow(), flow(1)}
 
 
-@pytest.mark.parametrize("dead", range(10, 20))
-async def test_one_dead_pod_does_not_confirm_an_outage_for_a_port_that_is_not_probed(node, dead):
-    node.refusing = {f"10.2.0.{dead}"}
-    node.result, pods = Result.ACCEPTED, frozenset(f"10.2.0.{n}" for n in range(10, 20))
-    database = Order(OUTAGE._replace(probe=False), (FRONTEND,), frozenset([BACKEND[0]]))
-    web = Order(OUTAGE._replace(service="web"), (("10.96.0.6", 80),), pods)
-    node.closer.update(Document(node.clock.wall_ns(), (database, web)))
-    assert await node.after(10) == {flow()}
-
-
-async def test_a_failed_scan_ends_the_closer_with_the_hosts_own_error():
-    async def fail(_):
-        raise HostError("conntrack failed")
-
-    node = Node()
-    node.flows = fail
+async def test_a_lossy_backend_that_answers_every_third_test_keeps_its_connection(node):
+    node.liveness = lambda _: ANSWERS if node.tests % 3 == 1 else SILENT
     node.order(OUTAGE)
-    with pytest.raises(HostError, match="conntrack failed"):
-        await node.closer.run()
+    assert (await node.after(40), node.tests > 6) == ({flow()}, True)
+
+
+@pytest.mark.parametrize(("narrow", "tests"), [(False, 1), (True, 2)])
+async def test_only_a_narrow_outage_needs_a_second_test(node, narrow, tests):
+    node.order(OUTAGE._replace(narrow=narrow))
+    assert (await node.after(6), node.tests) == (set(), tests)
+
+
+async def test_an_outage_leaves_udp_flows_to_kube_proxy(node):
+    udp = flow(established=False)._replace(protocol="UDP")
+    node.table = {udp}
+    node.order(OUTAGE._replace(protocol="UDP"))
+    assert await node.after(10) == {udp}
+
+
+@pytest.mark.parametrize("operation", ["flows", "test", "reset"])
+async def test_a_failed_operation_closes_nothing_and_is_retried(node, operation):
+    async def fail(*_):
+        raise HostError("Too many open files")
+
+    setattr(node, operation, fail)
+    node.order(OUTAGE)
+    assert await node.after(4) == {flow()}
+    assert b"node_errors_total 0" not in node.closer._metrics.exposition()
+    delattr(node, operation)
+    assert await node.after(8) == set()
+
+
+async def test_a_planned_closing_waits_for_kube_proxy_and_reports_only_a_long_wait(node):
+    node.sync = Sync("1", 100.0)
+    node.order(PLANNED)
+    assert (await node.after(12), node.closer.kept(), node.scans) == ({flow()}, (), 0)
+    assert await node.after(8) == {flow()}
+    assert [one.reason for one in node.closer.kept()] == ["kube_proxy_behind"]
+    node.sync = Sync("2", 5.0)  # It has applied this change, and holds back later ones.
+    assert await node.after(9) == set()
+
+
+async def test_a_handshake_that_completes_during_a_planned_closing_is_closed_next(node):
+    node.table.add(flow(2, established=False))
+    node.order(PLANNED)
+    assert await node.after(5) == {flow(2, established=False)}
+    node.table = {flow(2)}
+    assert await node.after(8) == set()
+
+
+async def test_a_planned_closing_reads_each_service_once_for_all_ports_and_steps(node):
+    orders = [
+        Order(
+            PLANNED._replace(service=f"s{number}", port_name=name),
+            ((f"10.96.1.{number}", port),),
+            frozenset([BACKEND[0]]),
+        )
+        for number in range(20)
+        for name, port in (("http", 80), ("admin", 81))
+    ]
+    node.table = {flow(port, order.frontends[0]) for order in orders for port in range(10)}
+    node.closer.update(Document(node.clock.wall_ns(), tuple(orders)))
+    assert (await node.after(20), len(node.reads)) == (set(), 20)
+
+
+async def test_the_nodes_of_a_large_cluster_spread_their_reads():
+    seconds = []
+    for node in map(Node, range(10)):
+        task = asyncio.create_task(node.closer.run())
+        node.order(PLANNED, nodes=4000)
+        seconds.append(
+            [bool(await node.after(1) and not node.reads) for _ in range(21)].index(False)
+        )
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)
+    assert max(seconds) - min(seconds) > 10
 
 
 @pytest.mark.parametrize("ready", [set(), {BACKEND, SPARE}, {("fd00::1", 8080)}, None])
@@ -147,11 +190,11 @@ async def test_a_planned_closing_needs_proof_of_another_ready_endpoint(node, rea
 
 async def test_reconnections_are_kept_until_kube_proxy_has_written_its_rules(node):
     node.order(OUTAGE)
-    assert await node.after(2) == set()
+    assert await node.after(3) == set()
     node.table.add(flow(2))
     assert await node.after(20) == {flow(2)}
-    node.sync = "2"
-    assert await node.after(6) == set()
+    node.sync = Sync("2", 0.0)
+    assert await node.after(8) == set()
 
 
 async def test_a_withdrawn_order_is_cancelled_during_its_sweep(node):
@@ -176,15 +219,14 @@ def test_only_open_and_translated_conntrack_entries_are_parsed():
     assert parse(line.replace("10.2.0.1", "10.96.0.5").replace("8080", "80")) is None
 
 
-def test_rules_name_one_connection_and_both_of_its_ends_are_prompted():
+def test_rules_name_one_connection():
     assert "v4 { 10.1.0.9 . 40000 . 10.96.0.5 . 80 . 10.2.0.1 timeout 5s }" in rules([flow()])
-    assert [address for address, _ in prompts(flow())] == ["10.1.0.9", "10.2.0.1"]
 
 
 async def test_connections_to_a_backend_that_answers_are_reported_between_and_during_sweeps(node):
-    node.result = Result.ACCEPTED
+    node.liveness = lambda _: ANSWERS
     node.order(OUTAGE)
-    await node.after(2)
+    await node.after(3)
     for _ in range(50):
         await node.after(0.2)
         assert node.closer.kept() == (("shop", "cart", "west", "backend_answers", 1),)

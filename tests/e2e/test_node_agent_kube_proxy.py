@@ -1,0 +1,160 @@
+"""A node agent beside the real kube-proxy and API server, in namespaces without a route out."""
+
+import asyncio
+import os
+import shutil
+import socket
+import sys
+import time
+from base64 import b64encode
+from contextlib import AsyncExitStack, suppress
+
+import aiohttp
+import pytest
+
+from replicator.node_agent import orders
+from replicator.node_agent.kube_proxy import KubeProxy
+from testbed.kube.control_plane import COLLECTIONS, ControlPlane
+from testbed.kube.processes import Program
+from testbed.lone_node import BACKEND_PORT, IPV4, PORT, LoneNode, missing
+from testbed.nodes.programs import kubernetes
+
+pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(300)]
+
+CORE = "/api/v1/namespaces/shop"
+SLICES = "/apis/discovery.k8s.io/v1/namespaces/shop/endpointslices"
+USER = "system:serviceaccount:shop:default"
+SERVICES = {f"s{number}": f"10.200.0.{number}" for number in range(10, 30)}
+
+
+def endpoints(ready):
+    return [
+        {"addresses": [one], "conditions": {"ready": one == ready, "serving": one == ready}}
+        for one in (IPV4.backend, IPV4.spare)
+    ]
+
+
+def ports(number):
+    return [{"name": one.lower(), "protocol": one, "port": number} for one in ("TCP", "UDP")]
+
+
+async def populate(plane):
+    create = plane.admin.create
+    await plane.create_namespace("shop")
+    status = {"addresses": [{"type": "InternalIP", "address": IPV4.node}]}
+    await create("/api/v1/nodes", {"metadata": {"name": "lone"}, "status": status})
+    binding = {
+        "metadata": {"name": "node-agent"},
+        "roleRef": {"kind": "ClusterRole", "name": "system:aggregate-to-view"},
+        "subjects": [{"kind": "User", "name": USER}],
+    }
+    await create(COLLECTIONS["ClusterRoleBinding"], binding)
+    for name, address in SERVICES.items():
+        metadata = {"name": name, "labels": {"kubernetes.io/service-name": name}}
+        spec = {"clusterIP": address, "ports": ports(PORT)}
+        await create(f"{CORE}/services", {"metadata": metadata, "spec": spec})
+        fields = {"endpoints": endpoints(IPV4.backend), "ports": ports(BACKEND_PORT)}
+        await create(SLICES, {"metadata": metadata, "addressType": "IPv4", **fields})
+
+
+def kube_proxy(plane, http, mode):
+    async def is_ready():
+        sync = await KubeProxy(http).sync()
+        return sync is not None and sync.lag == 0 and float(sync.mark) > 0
+
+    command = [
+        str(kubernetes() / "kube-proxy"),
+        f"--kubeconfig={plane.admin_kubeconfig}",
+        f"--proxy-mode={mode}",
+        "--hostname-override=lone",
+        "--iptables-min-sync-period=10s",
+        "--conntrack-max-per-core=0",  # kube-proxy would set the limit for the whole machine.
+    ]
+    return Program("kube-proxy", command, log=plane.folder / "logs/proxy.log", ready=is_ready)
+
+
+async def node_agent(plane, http):
+    async def is_ready():
+        async with http.get("http://127.0.0.1:7483/metrics") as response:
+            return "\nreplicator_node_covered 1" in await response.text()
+
+    command = [sys.executable, "-m", "replicator", "node-agent", "--address=127.0.0.1"]
+    kubeconfig = await plane.service_account_kubeconfig("shop", "default")
+    return Program(
+        "node agent",
+        [*command, "--namespace=shop", "--config-map=orders"],
+        log=plane.folder / "logs/node-agent.log",
+        ready=is_ready,
+        environment=os.environ | {"KUBECONFIG": str(kubeconfig)},
+    )
+
+
+@pytest.fixture(params=["iptables", "nftables"])
+async def node(request, programs, tmp_path):
+    if reason := missing() or (None if shutil.which("iptables") else "iptables is not installed"):
+        pytest.skip(reason)
+    kubernetes()  # A download needs the machine's network.
+    async with AsyncExitStack() as stack:
+        net = LoneNode(stack, IPV4)
+        net.node.nft("delete table ip proxy")
+        stack.enter_context(net.node.entered())
+        http = await stack.enter_async_context(aiohttp.ClientSession())
+        plane = await stack.enter_async_context(ControlPlane("lone", 0, programs, tmp_path))
+        await populate(plane)
+        for program in (kube_proxy(plane, http, request.param), await node_agent(plane, http)):
+            stack.push_async_callback(program.kill)
+            await program.start()
+        yield net, plane, http
+
+
+async def resets_until_moved(net, client):
+    """Reconnect after each reset, until the connection leads to the spare backend."""
+    frontend, resets = client.getpeername(), 0
+    while True:
+        client.settimeout(0)
+        with suppress(ConnectionResetError):
+            await asyncio.get_running_loop().sock_recv(client, 1)
+        resets += 1
+        client, server = net.connect(net.pod, frontend)
+        if server.getsockname()[0] == IPV4.spare:
+            return resets
+
+
+async def order_closing(plane):
+    target = orders.Target(
+        "shop", "", "west", "tcp", "TCP", BACKEND_PORT, outage=False, probe=True, since_ns=1
+    )
+    due = tuple(
+        orders.Order(target._replace(service=name), ((address, PORT),), frozenset([IPV4.backend]))
+        for name, address in SERVICES.items()
+    )
+    entries = orders.encode(orders.Document(time.time_ns(), due))
+    data = {key: b64encode(value).decode() for key, value in entries.items()}
+    body = {"metadata": {"name": "orders"}, "binaryData": data}
+    await plane.admin.create(f"{CORE}/configmaps", body)
+
+
+async def test_a_slow_kube_proxy_costs_one_reset_per_client_and_one_read_per_service(node):
+    net, plane, http = node
+    frontends = [(address, PORT) for address in SERVICES.values()]
+    clients = [net.connect(net.pod, frontend)[0] for frontend in frontends * 10]
+    net.node.set("netfilter/nf_conntrack_udp_timeout", 3600)
+    net.pod.socket(IPV4.service, socket.SOCK_DGRAM).sendto(b"", frontends[0])
+    assert IPV4.backend in net.node.run("conntrack", "--dump", "--proto=udp")
+    mark = await plane.mark()
+    for name in SERVICES:
+        await plane.admin.patch(f"{SLICES}/{name}", {"endpoints": endpoints(IPV4.spare)})
+    without_metrics = KubeProxy(http, metrics="http://127.0.0.1:1/")
+    before = await without_metrics.sync()
+
+    await order_closing(plane)
+    async with asyncio.timeout(orders.VALID_SECONDS):
+        resets = await asyncio.gather(*(resets_until_moved(net, one) for one in clients))
+
+    assert set(resets) == {1}
+    await asyncio.sleep(4)  # The next sweeps must not read again.
+    reads = [call for call in await plane.calls_since(mark, USER) if SLICES in call.path]
+    assert len(reads) == len(SERVICES)
+    assert (await without_metrics.sync()).mark != before.mark
+    # An outage order relies on kube-proxy to end UDP flows.
+    assert IPV4.backend not in net.node.run("conntrack", "--dump", "--proto=udp")
