@@ -21,7 +21,7 @@ _COVER = (
 )
 _FAULTS = {
     "backend_answers": (
-        "open connections to these backends still work, although the agent's probes fail",
+        "the backends answer on open connections, although the agent's probes fail",
         "check for packet loss, and for a firewall that blocks the agent's pod or new connections",
     ),
     "test_incomplete": (

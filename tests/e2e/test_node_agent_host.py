@@ -334,8 +334,8 @@ async def test_check_names_a_missing_program(covered, monkeypatch, tmp_path, abs
 
 
 async def test_check_names_the_oldest_kernel_if_it_refuses_the_rules(covered, monkeypatch):
-    # Every kernel refuses in postrouting what those before 5.9 refuse in prerouting.
-    refused = flows_module._RULES.replace("prerouting", "postrouting")
+    # Masquerading is unsupported in prerouting, as rejecting was before Linux 5.9.
+    refused = flows_module._RULES.replace("reject with tcp reset", "masquerade")
     monkeypatch.setattr(flows_module, "_RULES", refused)
     with pytest.raises(HostError) as failure:
         await covered[1].check()
