@@ -26,7 +26,7 @@ from replicator.node_agent.liveness import Liveness
 from replicator.node_agent.metrics import NodeMetrics
 from replicator.node_agent.orders import VALID_SECONDS, Document, Order, Target
 from replicator.node_agent.report import Kept
-from replicator.node_agent.silence import Silence, chances, tests_needed
+from replicator.node_agent.silence import Silence, chances
 
 _PROXY_SECONDS = 1.1
 """Allows kube-proxy to receive a change, and to end a sync that began without it."""
@@ -221,9 +221,9 @@ class Closer:
         dead: _Work = {}
         for job, flows in work.items():
             target, unanswered = job.order.target, job.silence.unanswered(flows, began)
-            silent = [flow for flow in unanswered if results[flow] is Liveness.SILENT]
+            silent = [flow for flow in unanswered if results.get(flow) is Liveness.SILENT]
             answered = last_answers.get(target.cluster, -inf) >= job.arrived
-            needed = tests_needed(cluster_answered=answered, narrow=target.narrow)
+            needed = job.silence.tests_needed(cluster_answered=answered, narrow=target.narrow)
             dead[job] = [flow for flow in silent if job.silence.failures[flow] >= needed]
             self._keep(job, "backend_answers", len(flows) - len(unanswered))
             self._keep(job, "test_incomplete", len(unanswered) - len(silent))
@@ -298,6 +298,7 @@ class Closer:
     def _keep(self, job: _Job, reason: str, count: int) -> None:
         if count:
             job.keeping[reason] += count
+        if count and reason not in job.kept:
             target = job.order.target
             service = f"{target.namespace}/{target.service}"
             _log.warning(

@@ -71,10 +71,11 @@ class Host:
         await system.finish(await system.start("conntrack", "--count"), "conntrack")
         system.raw_socket(socket.AF_INET).close()
         try:
-            await nft(rules(()) + REMOVE_RULES)
+            await nft(rules(()))
         except HostError as error:
             message = f"{error.message.strip()} (the rules need Linux 5.9 or later)"
             raise HostError(message, cure=CURE) from error
+        await nft(REMOVE_RULES)  # In the same transaction, the kernel would not validate them.
         try:
             await self._tap.test((), 1)
         finally:

@@ -10,19 +10,13 @@ from replicator.node_agent.liveness import Liveness
 
 _ANSWER_SECONDS = 4.0
 """A backend that answered is left alone for this long."""
+_MEMORY_SECONDS = 60.0
 _FEW = 4
 
 
 def chances(connections: int) -> int:
     """Return the chances to answer, for a cluster to which the node has so many connections."""
     return 4 if connections < _FEW else 3
-
-
-def tests_needed(*, cluster_answered: bool, narrow: bool) -> int:
-    """Return how many tests in a row a connection must fail. Only a dark path needs just one."""
-    if cluster_answered:
-        return 3
-    return 2 if narrow else 1
 
 
 class Silence:
@@ -32,8 +26,18 @@ class Silence:
         self._answered_at: dict[Socket, float] = {}
         self.failures: dict[Flow, int] = {}
         """By connection: the number of silent tests since its backend's last answer."""
+        self._lossy = False
+        """A backend has answered after a silent test. Over hours, short runs of these add up."""
         self.broken_at = -inf
         """When any backend last answered."""
+
+    def tests_needed(self, *, cluster_answered: bool, narrow: bool) -> int:
+        """Return how many tests in a row a connection must fail. A dark path needs just one."""
+        if self._lossy:
+            return 8
+        if cluster_answered:
+            return 3
+        return 2 if narrow else 1
 
     def unanswered(self, flows: Sequence[Flow], now: float) -> list[Flow]:
         """Return the connections whose backends have not answered lately."""
@@ -43,9 +47,11 @@ class Silence:
     def record(self, results: Mapping[Flow, Liveness], now: float) -> None:
         """Take the results of one test. One answer counts for the whole backend."""
         answering = {flow.backend for flow in results if results[flow] is Liveness.ANSWERS}
-        self._answered_at |= dict.fromkeys(answering, now)
+        recent = (one for one in self._answered_at.items() if one[1] > now - _MEMORY_SECONDS)
+        self._answered_at = dict(recent) | dict.fromkeys(answering, now)
         if answering:
             self.broken_at = now
+            self._lossy |= any(flow.backend in answering for flow in self.failures)
         counts = {
             flow: self.failures.get(flow, 0) + (result is Liveness.SILENT)
             for flow, result in results.items()

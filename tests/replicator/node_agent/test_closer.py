@@ -103,10 +103,12 @@ async def test_one_answer_keeps_the_backends_connections_but_not_its_stuck_hands
     assert await node.after(10) == {flow(), flow(1)}
 
 
-async def test_a_lossy_backend_that_answers_every_third_test_keeps_its_connection(node):
-    node.liveness = lambda _: ANSWERS if node.tests % 3 == 1 else SILENT
-    node.order(OUTAGE)
-    assert (await node.after(40), node.tests > 6) == ({flow()}, True)
+async def test_a_lossy_backend_keeps_its_connection_through_longer_runs_of_silence(node):
+    node.liveness = lambda _: ANSWERS if node.tests in {1, 4, 12} else SILENT
+    for _ in range(2):
+        node.order(OUTAGE)
+        await node.after(40)
+    assert (node.table, node.tests) == (set(), 12 + 8)
 
 
 @pytest.mark.parametrize(("narrow", "tests"), [(False, 1), (True, 2)])

@@ -47,7 +47,7 @@ def test_only_a_reply_at_or_after_the_clients_acknowledgement_is_an_answer(reply
 
 @pytest.mark.parametrize(("reply", "tested"), [((ACK, RECEIVED), 4), (None, 300)])
 def test_connections_beyond_the_sample_are_tested_only_if_it_is_silent(reply, tested):
-    assert len({one.sender for one in run(300, reply)[1] if one.flags == ACK}) == tested
+    assert len({one.receiver for one in run(300, reply)[1] if one.flags & SYN}) == tested
 
 
 @pytest.mark.parametrize("fault", ["prompted", "sendable"])
