@@ -1,4 +1,4 @@
-"""Releases 1.1 and 1.2 read the checkpoint that this version writes, and the reverse."""
+"""Releases 1.1 to 1.3 read the checkpoint that this version writes, and the reverse."""
 
 import subprocess
 import sys
@@ -10,7 +10,6 @@ from replicator.checkpoint.document import KEY, decode, encode
 from replicator.probing.reachability import PathState
 from replicator.probing.target_catalog import ServicePort
 from replicator.routing.model import Reachability, Verdict, VerdictScope
-from tests.compat.record import extract
 from tests.replicator.checkpoint.test_document import DRAIN, OWNER, example
 from tests.support.probing import CART
 
@@ -23,25 +22,21 @@ sys.stdout.buffer.write(encode(checkpoint, {OWNER!r})[KEY])
 """
 
 
-def rewritten_by(release, checkpoint, directory):
-    try:
-        tree = extract(release, directory / "tree")
-    except (OSError, subprocess.CalledProcessError):
-        pytest.skip("needs the repository's Git history")
+def rewritten_by(tree, checkpoint):
     written = encode(checkpoint, OWNER)[KEY]
     rewritten = subprocess.check_output([sys.executable, "-c", REWRITE], input=written, cwd=tree)
     return decode({KEY: rewritten}, OWNER)
 
 
 @pytest.mark.slow
-def test_release_1_1_rewrites_a_newer_checkpoint_and_drops_only_the_zone_verdicts(tmp_path):
+def test_release_1_1_rewrites_a_newer_checkpoint_and_drops_only_the_zone_verdicts(source_of):
     checkpoint = replace(example(a=DOWN), history=(DRAIN,))
     expected = replace(checkpoint, paths=example().paths)
-    assert rewritten_by("9a7b799", checkpoint, tmp_path) == expected
+    assert rewritten_by(source_of("9a7b799"), checkpoint) == expected
 
 
 @pytest.mark.slow
-def test_release_1_2_rewrites_a_newer_checkpoint_and_keeps_drains_and_remote_zones(tmp_path):
+def test_release_1_2_rewrites_a_newer_checkpoint_and_keeps_drains_and_remote_zones(source_of):
     known = replace(example(a=DOWN), history=(DRAIN,))
     west = known.paths["west"]
     paths = {
@@ -52,4 +47,4 @@ def test_release_1_2_rewrites_a_newer_checkpoint_and_keeps_drains_and_remote_zon
     }
     delay = replace(DRAIN, kind="close-connections", setting="30s")
     newer = replace(known, decisions=(delay, DRAIN), history=(delay, DRAIN), paths=paths)
-    assert rewritten_by("c92441f4", newer, tmp_path) == known
+    assert rewritten_by(source_of("c92441f4"), newer) == known

@@ -16,6 +16,7 @@ from testbed.kube.build import cache_folder
 from .releases import FORMER_RELEASES, former_commit, upgrade_and_roll_back
 
 pytestmark = pytest.mark.e2e
+OLDER = [pytest.param(one, marks=pytest.mark.slow) for one in FORMER_RELEASES[:-1]]
 
 
 def python(release: Path) -> Sequence[str]:
@@ -23,7 +24,7 @@ def python(release: Path) -> Sequence[str]:
     return ("env", f"PYTHONPATH={release}", sys.executable, "-P")
 
 
-@pytest.fixture(scope="session", params=FORMER_RELEASES)
+@pytest.fixture(scope="session", params=[*OLDER, FORMER_RELEASES[-1]])
 def former(request: pytest.FixtureRequest) -> Path:
     """Build both wheels of the former release once, and install them in their own directory."""
     commit = former_commit(request.param)

@@ -36,3 +36,4 @@ fbdcfeb: &not_a_code
     - code wrong_key_usage
 9a7b799: *not_a_code
 c92441f4: *not_a_code
+fd328b95: {}
