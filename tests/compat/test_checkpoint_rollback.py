@@ -38,13 +38,21 @@ def test_release_1_1_rewrites_a_newer_checkpoint_and_drops_only_the_zone_verdict
 @pytest.mark.slow
 def test_release_1_2_rewrites_a_newer_checkpoint_and_keeps_drains_and_remote_zones(source_of):
     known = replace(example(a=DOWN), history=(DRAIN,))
-    west = known.paths["west"]
+    assert rewritten_by(source_of("c92441f4"), known_to_1_3()) == known
+
+
+def known_to_1_3():
+    """Return a checkpoint with every kind of decision and verdict that release 1.3 stores."""
+    base, delay = example(a=DOWN), replace(DRAIN, kind="close-connections", setting="30s")
+    west, port = base.paths["west"], ServicePort(CART, 80, "IPv4").scope
     paths = {
         "east": PathState(verdicts={VerdictScope(zone="a"): DOWN}),
-        "west": replace(
-            west, verdicts={**west.verdicts, ServicePort(CART, 80, "IPv4").scope: DOWN}
-        ),
+        "west": replace(west, verdicts={**west.verdicts, port: DOWN}),
     }
-    delay = replace(DRAIN, kind="close-connections", setting="30s")
-    newer = replace(known, decisions=(delay, DRAIN), history=(delay, DRAIN), paths=paths)
-    assert rewritten_by(source_of("c92441f4"), newer) == known
+    return replace(base, decisions=(delay, DRAIN), history=(delay, DRAIN), paths=paths)
+
+
+@pytest.mark.slow
+def test_release_1_3_rewrites_a_newer_checkpoint_and_keeps_all_that_it_knows(source_of):
+    known = known_to_1_3()
+    assert rewritten_by(source_of("fd328b95"), known) == decode(encode(known, OWNER), OWNER)
