@@ -15,10 +15,11 @@ Code = Literal[
     "services_affected",  # Services have failed over, use a last resort or have no endpoints. Run `replicator explain`.
     "cluster_unreachable",  # Probes to a cluster's pods fail. Check that cluster and the pod network.
     "zone_unreachable",  # Probes to one zone of a local or remote cluster fail while another zone accepts them. Check that zone's nodes and routes.
-    "service_unreachable",  # A service stopped accepting probes in a cluster that accepts others. Check its pods, firewalls and NetworkPolicies. A warning if that cluster is on standby. See [Services](../concepts/routing.md#services).
+    "service_unreachable",  # A service stopped accepting probes in a cluster that is not unreachable. Check its pods, firewalls and NetworkPolicies. A warning if that cluster is on standby. See [Verdicts](../concepts/routing.md#verdicts).
     "service_port_unreachable",  # The same for some ports or address families of a service. No traffic moves.
-    "service_endpoint_unreachable",  # The same for some endpoints of a service, while others accept. No traffic moves. Check those pods and their nodes.
+    "service_endpoint_unreachable",  # The same for some endpoints of a service, while others accept. Up to half are set aside. Check those pods and their nodes.
     "service_unverified",  # The same for a service that has never accepted a probe there. No traffic moves.
+    "packet_loss",  # At least 15% of the probes to a cluster time out. Traffic moves from 30%. Check the links.
     "clients_without_endpoints",  # One address family or port of a service has no ready endpoint, while another has.
     "traffic_to_silent_cluster",  # Traffic still goes to a cluster whose agent is silent. Drain it if it is down.
     "path_unverified",  # Warning: no probe has reached a cluster. Either clients cannot reach it (see `source.advertise`), or only the agent is blocked and cannot detect an outage.

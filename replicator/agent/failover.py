@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from typing import Protocol
 
-from clusters.clock import Clock
+from clusters.clock import Clock, Deadline, give_way
 from clusters.problem import Problem
 from replicator.checkpoint.keeper import Keeper, Store
 from replicator.checkpoint.state import AgentState
@@ -25,6 +25,8 @@ from replicator.routing.model import Reachability, VerdictScope
 
 _CONFIRM_SECONDS = 5.0
 """The longest that a new leader delays its writes to confirm the checkpointed probe results."""
+_VERIFY_SECONDS, _VERIFIED_AT_ONCE = 1.0, 16
+"""No further service is verified after this time, because a mass failover may be waiting."""
 _POLL_SECONDS = 0.05
 
 
@@ -123,16 +125,33 @@ class Failover:
             await self._clock.sleep(_POLL_SECONDS)
 
     async def _confirm_paths(self) -> None:
-        """Allow writes once probes have tested each cluster and zone checkpointed as reachable.
+        """Allow writes once probes have tested what is checkpointed as reachable.
 
         The previous leader may have written a failover but not the checkpoint that records it.
         """
-        if self.prober.unconfirmed:
+        if self.prober.monitors:
             await self._listed()
-        give_up_at = self._clock.monotonic() + _CONFIRM_SECONDS
-        while self.prober.unconfirmed and self._clock.monotonic() < give_up_at:
-            await self._clock.sleep(_POLL_SECONDS)
+            with suppress(TimeoutError):
+                async with Deadline(self._clock, self._clock.monotonic() + _CONFIRM_SECONDS):
+                    await self._verify_services()
+                    while self.prober.unconfirmed:
+                        await self._clock.sleep(_POLL_SECONDS)
         self._restored.set()
+
+    async def _verify_services(self) -> None:
+        """Probe the endpoints that the first writes would turn on, a few services at a time."""
+        keys = iter(sorted(self._router.services()))
+        end = self._clock.monotonic() + _VERIFY_SECONDS
+
+        async def work() -> None:
+            for key in keys:
+                if self._clock.monotonic() >= end:
+                    return
+                found = self._router.would_turn_on(key).items()
+                await asyncio.gather(*(self.prober.verify(name, key, off) for name, off in found))
+                await give_way()
+
+        await asyncio.gather(*(work() for _ in range(_VERIFIED_AT_ONCE)))
 
     async def _measure_links(self) -> None:
         """Estimate distances from heartbeats, so that ``nearest`` works without probes."""
@@ -172,6 +191,7 @@ class Failover:
             for state in () if name == local else Reachability:
                 metrics.data_path_state.labels(name, state.value).set(path.state is state)
         metrics.probe_rtt_seconds.clear()
+        metrics.probe_loss_ratio.clear()
         metrics.zone_unreachable.clear()
         for name, monitor in self.prober.monitors.items():
             failing = monitor.path.verdicts
@@ -179,3 +199,4 @@ class Failover:
                 metrics.zone_unreachable.labels(name, zone).set(VerdictScope(zone=zone) in failing)
             if monitor.path.state is Reachability.REACHABLE and monitor.latency.rtt is not None:
                 metrics.probe_rtt_seconds.labels(name).set(monitor.latency.rtt)
+                metrics.probe_loss_ratio.labels(name).set(monitor.path.loss.percent / 100)

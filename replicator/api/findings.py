@@ -14,7 +14,7 @@ from typing import Any
 from clusters.problem import Code, ForeignCode, Problem
 from replicator.api.finding import CHECK_FAILED, named
 from replicator.api.finding import Finding as Finding  # noqa: PLC0414 - part of this interface
-from replicator.api.probe_findings import of_local_zones, of_path
+from replicator.api.probe_findings import of_local_cluster, of_path
 from replicator.formats import Json
 from replicator.units import moment, spoken
 
@@ -47,7 +47,16 @@ RESTRICTIONS: frozenset[Code] = frozenset(
 """Codes of the notices about drains, evacuations and weights in force."""
 SUGGESTIONS: frozenset[Code] = frozenset({"fallback_unset", "open_connections_stay"})
 """Codes of the notices that only suggest a setting."""
-_LOST = frozenset({"unreachable", "zone_unreachable", "service_unreachable", "stale", "withdrawn"})
+_LOST = {
+    "unreachable": "{}",
+    "stale": "{}",
+    "withdrawn": "{}",
+    "zone_unreachable": "each unreachable zone of {}",
+    "service_unreachable": "the service in {}",
+    "endpoint_unreachable": "each failing endpoint in {}",
+    "packet_loss": "the path to {}",
+}
+"""What must recover, by the cause of a route."""
 _ADDRESS_CURES = {
     "address_overlap": "set source.advertise to nodes in {}, or use distinct pod CIDRs",
     "address_rejected": "add the pod or node CIDRs of {} to `networks`",
@@ -216,9 +225,7 @@ def _of_routes(routing: Json, *, fault: bool) -> Iterator[Finding]:
         lost = (name for name, cause in group["causes"].items() if cause in _LOST)
         about, cure = next(lost, None), ""
         partly = group["causes"].get(about) == "zone_unreachable"
-        what = f"each unreachable zone of {about}" if partly else about
-        if group["causes"].get(about) == "service_unreachable":
-            what = f"the service in {about}"
+        what = _LOST.get(group["causes"].get(about), "{}").format(about)
         if group.get("still_listed"):
             cure = f"restore {what}, or wait until Kubernetes marks its pods unready; to avoid "
             cure += "this wait, replace the Service's selector with replicator.dev/backend"
@@ -246,7 +253,7 @@ def _of_paths(routing: Json, silent: set[str | None]) -> Iterator[Finding]:
                 cure += f"restore its agent, or run `replicator drain {name}`"
             yield Finding("traffic_to_silent_cluster", message, cure, about=name, key=message)
         yield from of_path(path)
-    yield from of_local_zones(routing)
+    yield from of_local_cluster(routing)
 
 
 def _still_heard(status: Json) -> Iterator[str | None]:

@@ -44,11 +44,13 @@ def of_services(cluster: str, row: Json) -> Finding:
     parts = endpoints or ", ".join(row["ports"])
     where = f" ({parts})" if parts else ""
     since = f" (since {moment(int(row['since']))})" if row["since"] else ""
-    contrast = "other endpoints accept them" if endpoints else "that cluster answers other probes"
+    contrast = (
+        "other endpoints accept them" if endpoints else "that cluster is not known to be down"
+    )
     message = f"{subject}{where}{since}, although {contrast}"
     if not row["in_use"]:
         message += f"; a failover to {cluster} may fail"
-    elif row["state"] != "unreachable":
+    elif not row.get("set_aside", row["state"] == "unreachable"):
         message += "; clients are still sent there, so requests may be failing"
     pods = "the pods at those addresses" if endpoints else f"its pods in {cluster}"
     cure = (
@@ -58,6 +60,22 @@ def of_services(cluster: str, row: Json) -> Finding:
     )
     status = CHECK_FAILED if row["in_use"] else 0
     return Finding(code, message, cure, status, key=f"{subject} {status}")
+
+
+def of_packet_loss(cluster: str, loss: Json) -> Finding:
+    """Report a cluster whose endpoints answer only some probes."""
+    subject = f"cluster {cluster}: packet loss"
+    whose = f"of {named(loss['only'])} " if loss["only"]["count"] else ""
+    message = f"{subject} since {moment(int(loss['since']))}: about {loss['percent']}% of the "
+    message += f"probes {whose}time out, at endpoints that answer at other times; "
+    cure = f"check the links to {cluster}, and the load and conntrack tables of the nodes; "
+    if loss["set_aside"]:
+        message += "new connections avoid it where other clusters have enough endpoints"
+        cure += _RETURNS
+    else:
+        message += "traffic moves only from 30%"
+        cure += f"to move traffic now, run `replicator drain {cluster}`"
+    return Finding("packet_loss", message, cure, key=subject)
 
 
 def _of_blocked_path(path: Json) -> Finding:
@@ -99,10 +117,13 @@ def of_path(path: Json) -> Iterator[Finding]:
         yield _of_unreachable_path(path)
     elif path["blocked"]:
         yield _of_blocked_path(path)
+    if loss := path.get("packet_loss"):
+        yield of_packet_loss(path["cluster"], loss)
     yield from (_of_zone(path["cluster"], row) for row in path.get("unreachable_zones") or [])
     yield from (of_services(path["cluster"], row) for row in path.get("failing_services") or [])
 
 
-def of_local_zones(routing: Json) -> Iterator[Finding]:
-    """Report the unreachable zones of the agent's own cluster."""
-    return (_of_zone(row["cluster"], row) for row in routing.get("local_zones") or [])
+def of_local_cluster(routing: Json) -> Iterator[Finding]:
+    """Report the unreachable zones and endpoints of the agent's own cluster."""
+    yield from (_of_zone(row["cluster"], row) for row in routing.get("local_zones") or [])
+    yield from (of_services(row["cluster"], row) for row in routing.get("local_endpoints") or [])

@@ -19,15 +19,15 @@ from replicator.errors import InputError, ReplicatorError
 from replicator.origins.decisions import CLOSE, MOST_NUMBER, Decision, described, parse
 from replicator.probing.reachability import PathState
 from replicator.probing.target_catalog import ServicePort
-from replicator.routing.model import DataPath, Reachability, Verdict, VerdictScope
+from replicator.routing.model import DataPath, Loss, Reachability, Verdict, VerdictScope
 
 VERSION = 1
 """Agents reject a higher version, drains included, so only an incompatible change raises it."""
-REVISION = 3
+REVISION = 4
 """Counts the formats within a version. A revision adds keys, which older agents ignore.
 
 Revision 2 adds ``zones`` to each path. Revision 3 adds ``closings``, ``closing_history`` and
-``local_path``, and ``ports`` to each path.
+``local_path``, and ``ports`` to each path. Revision 4 adds ``endpoints`` and ``loss`` to each path.
 """
 KEY = "state.json.gz"
 """The entry in the ConfigMap's ``binaryData``."""
@@ -64,6 +64,20 @@ class _Zone(BaseModel):
     outages: _Number
 
 
+class _Loss(BaseModel):
+    percent: _Number
+    since_ns: _Number
+    services: list[tuple[str, str]]
+
+    @classmethod
+    def of(cls, loss: Loss) -> _Loss:
+        return cls(percent=loss.percent, since_ns=loss.since_ns, services=list(loss.services))
+
+    def restored(self) -> Loss:
+        services = tuple(ServiceKey(*one) for one in self.services)
+        return Loss(self.percent, self.since_ns, severe=True, services=services)
+
+
 class _Path(BaseModel):
     state: Reachability
     since_ns: _Number
@@ -71,14 +85,18 @@ class _Path(BaseModel):
     detail: str
     outages: _Number
     witnesses: list[tuple[str, str, int, str]]
-    """Namespace, service, port and address family."""
+    """The anchors: namespace, service, port and address family."""
     zones: dict[str, _Zone] = {}
     """The zones that have accepted a probe."""
     ports: list[tuple[str, str, int, str, bool, _Number, _Number]] = []
-    """The service ports that have accepted a probe: a witness's fields, and then a zone's.
+    """The service ports that have accepted a probe: an anchor's fields, and then a zone's.
 
     Port 0 marks a service that also has a port that probes skip.
     """
+    endpoints: list[tuple[str, str, str, _Number, _Number]] = []
+    """The endpoints that are set aside: namespace, service, address, time and outages."""
+    loss: _Loss | None = None
+    """The packet loss, if it sets the cluster aside."""
 
     @classmethod
     def of(cls, saved: PathState) -> _Path:
@@ -89,27 +107,37 @@ class _Path(BaseModel):
             band=path.band,
             detail=path.detail,
             outages=saved.outages,
-            witnesses=[(k.namespace, k.name, port, family) for k, port, family in saved.witnesses],
+            witnesses=[(k.namespace, k.name, port, family) for k, port, family in saved.anchors],
             zones={
                 name: _Zone(unreachable=one.unreachable, since_ns=one.since_ns, outages=one.outages)
                 for name, one in saved.zones.items()
             },
             ports=[
                 (key.namespace, key.name, port, family, one.unreachable, one.since_ns, one.outages)
-                for (_, key, port, family), one in saved.verdicts.items()
-                if key is not None
+                for (_, key, port, family, address), one in saved.verdicts.items()
+                if key is not None and not address
             ],
+            endpoints=[
+                (*scope.service, scope.address, one.since_ns, one.outages)
+                for scope, one in saved.verdicts.items()
+                if scope.service is not None and scope.address
+            ],
+            loss=_Loss.of(path.loss) if path.loss.severe else None,
         )
 
     def restored(self) -> PathState:
         witnesses = tuple(ServicePort(ServiceKey(*one[:2]), *one[2:]) for one in self.witnesses)
-        path = DataPath(self.state, self.since_ns, self.band, self.detail)
+        loss = self.loss.restored() if self.loss else Loss()
+        path = DataPath(self.state, self.since_ns, self.band, self.detail, loss=loss)
         verdicts = {
             VerdictScope(zone=name): _verdict((one.unreachable, one.since_ns, one.outages))
             for name, one in self.zones.items()
         }
         for row in self.ports:
             verdicts[ServicePort(ServiceKey(*row[:2]), *row[2:4]).scope] = _verdict(row[4:])
+        for namespace, name, address, since_ns, outages in self.endpoints:
+            scope = VerdictScope(service=ServiceKey(namespace, name), address=address)
+            verdicts[scope] = Verdict(Reachability.UNREACHABLE, since_ns, outages)
         return PathState(path, witnesses, self.outages, verdicts)
 
 
@@ -166,6 +194,7 @@ def encode(checkpoint: Checkpoint, owner: str) -> dict[str, bytes]:
         # Probes can find working ports again, so those must never crowd out a decision.
         for path in document.paths.values():
             failing = {row[:2] for row in path.ports if row[4]}
+            failing.update(row[:2] for row in path.endpoints)
             path.ports = [row for row in path.ports if row[:2] in failing]
         data, fits = _packed(document)
     if not fits:

@@ -290,6 +290,8 @@ def _path_state(path: Row) -> str:
     zones = [row["zone"] for row in path.get("unreachable_zones") or []]
     if zones and path["state"] == "reachable":
         return f"reachable except {', '.join(zones)}"
+    if loss := path.get("packet_loss"):
+        return f"{loss['percent']}% loss"
     return str(path["state"])
 
 

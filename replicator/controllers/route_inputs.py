@@ -16,6 +16,7 @@ from clusters.policy import (
     recorded_policy,
 )
 from replicator.controllers.inventory import Inventory
+from replicator.controllers.probe_results import ProbeResults
 from replicator.controllers.service_view import ServiceView
 from replicator.origins.decisions import Traffic
 from replicator.routing.applicability import (
@@ -31,12 +32,10 @@ from replicator.routing.model import (
     Inputs,
     Output,
     Reason,
-    VerdictScope,
 )
 from replicator.routing.staleness import Policy
 
 _UNVERIFIED = DataPath()
-_CLUSTER = VerdictScope()
 
 
 class RouteInputs:
@@ -45,9 +44,8 @@ class RouteInputs:
     def __init__(self, inventory: Inventory) -> None:
         self._inventory = inventory
         self.paths: Mapping[str, DataPath] = {}
-        self.set_aside: dict[str, frozenset[VerdictScope]] = {}
-        """The scopes that routing avoids, for each cluster that has any."""
-        self._zones: dict[str, frozenset[str]] = {}
+        self.results: dict[str, ProbeResults] = {}
+        """The clusters in which any probe fails."""
         self.link_bands: Mapping[str, int] = {}
         """Distances measured between the agents, for clusters that probes have not measured."""
         self._policies: dict[tuple[ServiceKey, bool], tuple[str | None, ServicePolicy]] = {}
@@ -56,11 +54,8 @@ class RouteInputs:
     def set_paths(self, paths: Mapping[str, DataPath]) -> None:
         """Replace all probe results."""
         self.paths = dict(paths)
-        self.set_aside = {name: found for name in paths if (found := paths[name].set_aside)}
-        self._zones = {
-            name: frozenset(scope.zone for scope in scopes if scope.zone)
-            for name, scopes in self.set_aside.items()
-        }
+        results = {name: ProbeResults(path) for name, path in paths.items()}
+        self.results = {name: one for name, one in results.items() if not one.healthy}
 
     def of(
         self, view: ServiceView, output: Output, assumed: Mapping[str, Traffic] | None = None
@@ -85,7 +80,7 @@ class RouteInputs:
             for name in endpoints
         }
         if follows_probes(output, headless=headless):
-            for name in self.set_aside.keys() & conditions.keys():
+            for name in self.results.keys() & conditions.keys():
                 conditions[name] = self._probed(view, output, name, conditions[name])
         families: tuple[str, ...] = ()
         ports, expects_local = frozenset[tuple[str, str]](), view.local.export is not None
@@ -170,13 +165,18 @@ class RouteInputs:
 
     def _probed(self, view: ServiceView, output: Output, name: str, base: Condition) -> Condition:
         """Add the verdicts that cover a service's endpoints in one cluster."""
-        scopes = self.set_aside[name]
+        found = self.results[name].of(view.key)
+        listed = name == view.cluster and not moves_local_clients(view.local, output)
         return replace(
             base,
-            unreachable=_CLUSTER in scopes,
-            unreachable_zones=self._zones[name],
-            service_unreachable=VerdictScope(service=view.key) in scopes,
-            always_listed=name == view.cluster and not moves_local_clients(view.local, output),
+            unreachable=found.unreachable,
+            unreachable_zones=found.unreachable_zones,
+            service_unreachable=found.service_unreachable,
+            unreachable_addresses=frozenset() if listed else found.unreachable_addresses,
+            recovering=found.recovering,
+            lossy=found.lossy,
+            doubted=found.doubted or (listed and bool(found.unreachable_addresses)),
+            always_listed=listed,
         )
 
     def _remote(

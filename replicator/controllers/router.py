@@ -13,17 +13,21 @@ from typing import NamedTuple
 import structlog
 
 from clusters.clock import Clock
-from clusters.model import Endpoint, Endpoints, Priority, Remark, ServiceKey
+from clusters.model import Endpoint, Endpoints, Fallback, Priority, Remark, ServiceKey
 from clusters.names import texts
 from clusters.policy import allows_probes
 from clusters.reading.exports import PROBE_PROPERTY
 from clusters.skipped_ports import skipping
+from clusters.slices.published import ANNOTATION_PUBLISHED
 from replicator.controllers.inventory import Inventory
+from replicator.controllers.own_slices import serving_addresses
+from replicator.controllers.probe_results import NO_RESULTS
 from replicator.controllers.route_inputs import RouteInputs
 from replicator.controllers.service_view import ServiceView
 from replicator.controllers.skipped_ports import declared_as_skipped
+from replicator.routing.applicability import moves_local_clients
 from replicator.routing.decide import route
-from replicator.routing.model import DataPath, Inputs, Output, Route, Summary, VerdictScope
+from replicator.routing.model import DataPath, Inputs, Output, Route, Summary
 
 STARTUP_SECONDS = 30.0
 """The longest wait for missing clusters before routes are served to discovery clients."""
@@ -170,7 +174,7 @@ class Router:
         """Whether any cluster may be set aside, so that local endpoints affect plain slices."""
         inventory = self.inventory
         decided = inventory.others.rules.settings or inventory.stale_policies()
-        return bool(decided or self.inputs.set_aside)
+        return bool(decided or self.inputs.results)
 
     # ---- probes and checkpoints ----------------------------------------------------------------
 
@@ -181,16 +185,15 @@ class Router:
 
     def set_paths(self, paths: Mapping[str, DataPath]) -> None:
         """Replace all probe results and reroute the services that they affect."""
-        before, was_aside = self.paths, self.inputs.set_aside
+        before, former = self.paths, self.inputs.results
         self.inputs.set_paths(paths)
-        aside, nothing = self.inputs.set_aside, frozenset[VerdictScope]()
-        self.inventory.unreachable = frozenset(n for n in aside if VerdictScope() in aside[n])
+        results = self.inputs.results
+        self.inventory.unreachable = frozenset(n for n in results if results[n].common.unreachable)
         for cluster in sorted({*before, *paths}):
-            if scopes := was_aside.get(cluster, nothing) ^ aside.get(cluster, nothing):
-                services = {scope.service for scope in scopes if scope.service is not None}
-                wider = len(services) < len(scopes)
-                affected = self.services_of(cluster) if wider else services
-                self._reroute(affected, cluster, Priority.RESTORE)
+            old, new = former.get(cluster, NO_RESULTS), results.get(cluster, NO_RESULTS)
+            services = old.differing(new)
+            if affected := self.services_of(cluster) if services is None else services:
+                self._reroute(affected, cluster, Priority.RESTORE if old.acts or new.acts else None)
             if before.get(cluster, DataPath()).band != paths.get(cluster, DataPath()).band:
                 self._reroute(self.inputs.by_distance(), cluster, None)
 
@@ -220,8 +223,27 @@ class Router:
 
     def in_use(self, cluster: str, key: ServiceKey) -> bool:
         """Whether clients of a service go to a cluster, or would if it had no fault."""
-        summaries = self.summaries.get(key, {}).values()
-        return any(cluster in one.active or cluster in one.causes for one in summaries)
+        summaries = self.summaries.get(key, {}).items()
+        used = [out for out, one in summaries if cluster in one.active or cluster in one.causes]
+        if used and cluster == self.local_cluster:
+            return any(moves_local_clients(self.inventory.source.local(key), out) for out in used)
+        return bool(used)
+
+    def would_turn_on(self, key: ServiceKey) -> dict[str, set[str]]:
+        """Return the addresses, by cluster, that slices have turned off but the route uses."""
+        view, found = self.inventory.read(key), dict[str, set[str]]()
+        for output in view.outputs:
+            slices = view.slices_of(output)
+            turned_off = (
+                s for s in slices if ANNOTATION_PUBLISHED in texts(s.manifest, "annotations")
+            )
+            off = {one.address for s in turned_off for one in s.published if one.ready}
+            if off := off and off.difference(*(serving_addresses(s.manifest) for s in slices)):
+                for name, part in self.preview(view, output).route.clusters.items():
+                    used = (e.address for e in part.endpoints if e.ready or isinstance(e, Fallback))
+                    if addresses := off.intersection(used):
+                        found.setdefault(name, set()).update(addresses)
+        return found
 
     def last_heard(self, cluster: str) -> float | None:
         """Return the monotonic time of a cluster's last heartbeat; None if there was none."""
@@ -230,9 +252,14 @@ class Router:
     def probeable(self, cluster: str, key: ServiceKey) -> Sequence[Endpoint]:
         """Return the endpoints of one cluster and service that probes may connect to."""
         view = self.inventory.read(key, only=cluster)
-        if self.opts_out_of_probes(view, cluster):
-            return ()
-        outputs = view.outputs or tuple(self.summaries.get(key, ()))
+        return () if self.opts_out_of_probes(view, cluster) else self._imported(view, cluster)
+
+    def imported(self, cluster: str, key: ServiceKey) -> Sequence[Endpoint]:
+        """Return the endpoints of one cluster and service that a verdict could move."""
+        return self._imported(self.inventory.read(key, only=cluster), cluster)
+
+    def _imported(self, view: ServiceView, cluster: str) -> Sequence[Endpoint]:
+        outputs = view.outputs or tuple(self.summaries.get(view.key, ()))
         for output in outputs if self.inventory.target is not None else (Output.DISCOVERY,):
             inputs, _ = self.inputs.of(view, output)
             found, families = inputs.endpoints.get(cluster), inputs.families

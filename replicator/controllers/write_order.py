@@ -91,11 +91,12 @@ def _source(change: SliceChange) -> str:
 
 
 def _is_set_aside(route: Route, cluster: str) -> bool:
-    """Whether a cluster or a zone of it is excluded, or only a last resort."""
+    """Whether a cluster or a part of it is excluded, or only a last resort."""
     part = route.clusters.get(cluster)
-    return part is not None and (
-        part.state is State.EXCLUDED or part.reason in _LAST_RESORT or bool(part.unreachable_zones)
-    )
+    if part is None:
+        return False
+    partly = part.unreachable_zones or part.unreachable_addresses
+    return part.state is State.EXCLUDED or part.reason in _LAST_RESORT or bool(partly)
 
 
 def _is_served(route: Route, slices: Sequence[OwnSlice], *, writes_local: bool) -> bool:

@@ -32,7 +32,9 @@ class Probe:
     extra: bool = False
     """It examines a zone or looks for a survivor. Its failure is no evidence on the cluster."""
     of_service: bool = False
-    """Its result is evidence only on the service."""
+    """Its failure is evidence only on the service."""
+    of_loss: bool = False
+    """It measures packet loss."""
 
 
 @dataclass(slots=True)
@@ -69,6 +71,12 @@ class ProbeEvidence:
         return self.unreachable and self.working_since is None
 
     @property
+    def current(self) -> Verdict:
+        """The verdict, marked as recovering if it is."""
+        recovering = self.unreachable and not self.down
+        return replace(self.verdict, recovering=True) if recovering else self.verdict
+
+    @property
     def recovery_seconds(self) -> float:
         """How long probes must succeed to end an outage."""
         return RECOVERY_SECONDS * (1 << min(max(self.verdict.outages - 1, 0), _MAX_DOUBLINGS))
@@ -82,9 +90,13 @@ class ProbeEvidence:
         if now - self._failed_at > GAP_SECONDS:
             self.failures = 0
 
+    def supersedes(self, probe: Probe) -> bool:
+        """Whether a success or a stall came after a probe was started."""
+        return probe.started <= self._ignore_until
+
     def failed(self, probe: Probe, now: float) -> bool:
         """Count a failure. Return False if it is superseded."""
-        if probe.started <= self._ignore_until:
+        if self.supersedes(probe):
             return False
         if not self.failures:
             self.failing_since = probe.started
@@ -98,10 +110,14 @@ class ProbeEvidence:
 
     def accepted(self, probe: Probe, now: float, wall_ns: int) -> None:
         """Count a success, which verifies the scope or contributes to its recovery."""
+        self.discard(probe.started)
+        self.worked(now, wall_ns)
+
+    def worked(self, now: float, wall_ns: int) -> None:
+        """Note that the scope works now, and end its outage if it has done so for long enough."""
         if self.working_since is None or now - self.accepted_at > GAP_SECONDS:
             self.working_since = now
         self.accepted_at = now
-        self.discard(probe.started)
         if not self.unreachable or now - self.working_since >= self.recovery_seconds:
             self.enter(Reachability.REACHABLE, wall_ns)
 
@@ -112,6 +128,16 @@ class ProbeEvidence:
             flapping = wall_ns - self.verdict.since_ns < _FLAP_NS
             outages = self.verdict.outages + 1 if flapping else 1
             self.verdict = Verdict(Reachability.UNREACHABLE, wall_ns, outages)
+
+    def forgive(self) -> None:
+        """Undo the doubling of the recovery delay, because the pods that failed are gone."""
+        self.verdict = replace(self.verdict, outages=int(self.unreachable))
+
+    def acquit(self, wall_ns: int) -> None:
+        """End an outage without a recovery, because its evidence is gone."""
+        if self.unreachable:
+            self.verdict = Verdict(Reachability.REACHABLE, wall_ns)
+            self.failures = 0
 
     def enter(self, state: Reachability, wall_ns: int) -> None:
         """Change the verdict, unless it has this state already."""

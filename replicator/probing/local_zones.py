@@ -1,6 +1,6 @@
-"""Probes the zones of the agent's own cluster, and decides whether one may be set aside.
+"""Probes the agent's own cluster, and decides which zone and endpoints may be set aside.
 
-The zones get their verdicts like remote ones. But a leader that is cut off sees the healthy zones
+They get their verdicts like remote ones. But a leader that is cut off sees the healthy zones
 fail, so a verdict is *withheld* from routing until the leader has shown that it is not isolated.
 """
 
@@ -26,7 +26,7 @@ _IDLE_REFRESH_SECONDS = 2.0
 
 
 class LocalMonitor(PathMonitor):
-    """Sets at most one local zone aside, and never the cluster."""
+    """Sets at most one local zone aside, and never the cluster or a whole service."""
 
     def __init__(
         self,
@@ -34,9 +34,11 @@ class LocalMonitor(PathMonitor):
         contact: Callable[[], float],
         seed: int = 0,
         saved: PathState | None = None,
+        *,
+        services: bool = False,
     ) -> None:
         """``contact`` returns when another cluster last answered; infinite if there is none."""
-        super().__init__(source.local_cluster, source, seed, saved)
+        super().__init__(source.local_cluster, source, seed, saved, services=services)
         self._contact = contact
         self._last_heard = lambda: self._polled_at
         self._aside = next((name for name, one in self._zones.items() if one.unreachable), None)
@@ -46,9 +48,10 @@ class LocalMonitor(PathMonitor):
 
     @property
     def path(self) -> DataPath:
-        """The verdicts on the zones."""
+        """The verdicts on the zones and endpoints."""
         found = super().path.verdicts.items()
-        return DataPath(verdicts={s: replace(v, withheld=s.zone != self._aside) for s, v in found})
+        zones = {s: replace(one, withheld=s.zone != self._aside) for s, one in found if s.zone}
+        return DataPath(verdicts=zones | {scope: one for scope, one in found if scope.address})
 
     @property
     def state(self) -> PathState:
@@ -56,7 +59,7 @@ class LocalMonitor(PathMonitor):
         state = super().state
         verdicts = {
             scope: Verdict(Reachability.REACHABLE)
-            if one.unreachable and scope.zone != self._aside
+            if one.unreachable and not scope.address and scope.zone != self._aside
             else one
             for scope, one in state.verdicts.items()
         }
@@ -68,24 +71,41 @@ class LocalMonitor(PathMonitor):
         return False
 
     def poll(self, now: float, wall_ns: int) -> list[Probe]:
-        """Return the probes to start now; none unless there are zones to compare."""
+        """Return the probes to start now; without zones to compare, only those of services."""
         if len(self._present_zones()) > 1 or self._dark_zones():
             probes = super().poll(now, wall_ns)
             self._choose(now)
-            held = {one.node for one in self.pool.targets}
-            self._nodes = {
-                node: (zone, at)
-                for node, (zone, at) in self._nodes.items()
-                if node in held or now - at <= _RECENT_SECONDS
-            }
+            self._forget_nodes(now)
             return probes
         if now - self._refreshed_at >= _IDLE_REFRESH_SECONDS or not self.pool.targets:
             self._refreshed_at = now
             self.pool.refresh()
-        return []
+            self._forget_nodes(now)
+        self._note_poll(now)
+        self._evidence.acquit(wall_ns)
+        return self._poll_services(now, wall_ns)
+
+    def _forget_nodes(self, now: float) -> None:
+        held = {one.node for one in self.pool.targets}
+        self._nodes = {
+            node: (zone, at)
+            for node, (zone, at) in self._nodes.items()
+            if node in held or now - at <= _RECENT_SECONDS
+        }
+
+    def _may_be_isolated(self, now: float) -> bool:
+        """Whether the leader may reach nothing beyond its own node or zone."""
+        since = now - _RECENT_SECONDS
+        if self._contact() > since:
+            return False
+        zones = [zone for zone, at in self._nodes.values() if at > since]
+        return len(set(zones) if len(self._present_zones()) > 1 else zones) <= 1
 
     def record(self, probe: Probe, result: Result, rtt: float, now: float, wall_ns: int) -> None:
         """Take the result of a probe."""
+        unanswered = probe.of_service and result in {Result.TIMEOUT, Result.NO_ROUTE}
+        if unanswered and self.services is not None and self._may_be_isolated(now):
+            self.services.discard(now)
         super().record(probe, result, rtt, now, wall_ns)
         if result is Result.ACCEPTED:
             self._nodes[probe.target.node] = probe.target.zone, now

@@ -16,12 +16,14 @@ from replicator.probing.evidence import Probe
 from replicator.probing.local_zones import LocalMonitor
 from replicator.probing.reachability import TICK_SECONDS, PathMonitor, PathState
 from replicator.probing.result import Result
+from replicator.probing.service_reachability import SAMPLE_SIZE
 from replicator.routing.model import DataPath, Reachability, VerdictScope
 from replicator.routing.source import ProbeTargets
 
 _STEP_SECONDS = 0.01
 """Selecting targets reads many services, so a round yields to the event loop after this long."""
 _REVIEW_SECONDS = 1.0
+_VERIFY_ATTEMPTS = 2
 _NOTHING = DataPath()
 _log = structlog.get_logger()
 
@@ -34,7 +36,7 @@ class Scope:
     """Why no cluster is probed; empty if probes are on."""
     exclude: Collection[str] = ()
     services: bool = True
-    """Whether the services of remote clusters get verdicts of their own."""
+    """Whether services and their endpoints get verdicts of their own."""
 
     def why_not(self, cluster: str) -> str:
         """Return why a cluster is not probed, or an empty string."""
@@ -78,7 +80,7 @@ class Prober:
 
     def states(self) -> dict[str, PathState]:
         """Return the state of every cluster that has ever accepted a probe."""
-        return {name: one.state for name, one in self.monitors.items() if one.pool.witnesses}
+        return {name: one.state for name, one in self.monitors.items() if one.pool.catalog.proven}
 
     def restore(self, states: Mapping[str, PathState]) -> None:
         """Continue from a previous leader's verdicts, except where we have our own."""
@@ -90,7 +92,9 @@ class Prober:
 
     def _monitor(self, name: str, scope: Scope, saved: PathState | None = None) -> PathMonitor:
         if name == self._source.local_cluster:
-            return LocalMonitor(self._source, self._contact, self._seed, saved)
+            return LocalMonitor(
+                self._source, self._contact, self._seed, saved, services=scope.services
+            )
         return PathMonitor(name, self._source, self._seed, saved, services=scope.services)
 
     def _contact(self) -> float:
@@ -127,9 +131,34 @@ class Prober:
                 self._skipped[name] = DataPath(detail=why)
             else:
                 self.monitors[name] = before.get(name) or self._monitor(name, scope)
-                self.monitors[name].probe_services(enabled=scope.services)
         if not scope.why_not(local := self._source.local_cluster):
             self.monitors[local] = before.get(local) or self._monitor(local, scope)
+        for monitor in self.monitors.values():
+            monitor.probe_services(enabled=scope.services)
+
+    async def verify(self, cluster: str, key: ServiceKey, addresses: Collection[str]) -> None:
+        """Probe addresses that the previous leader turned off, and keep those off that fail.
+
+        That leader may have had a verdict that did not reach the checkpoint.
+        """
+        monitor, clock = self.monitors.get(cluster), self._clock
+        if monitor is None or (services := monitor.services) is None:
+            return
+        sample = sorted(addresses)[:SAMPLE_SIZE]
+        targets = services.targets(key, sample, clock.monotonic(), clock.wall_ns())
+        probed = len(targets)
+        for _ in range(_VERIFY_ATTEMPTS):
+            dials = (self._dial(one.address, one.kind.port, monitor.patience) for one in targets)
+            cleared = set()
+            for target, (result, _) in zip(targets, await asyncio.gather(*dials), strict=True):
+                self._count(cluster, result)
+                if result in {Result.ACCEPTED, Result.LOCAL_ERROR}:
+                    cleared.add(target.address)
+            targets = [one for one in targets if one.address not in cleared]
+        if targets and monitor.path.state is not Reachability.UNREACHABLE:
+            failed = addresses if len(targets) == probed else {one.address for one in targets}
+            services.condemn(key, sorted(failed), clock.monotonic(), clock.wall_ns())
+            self._publish()
 
     async def _probe(self, name: str, monitor: PathMonitor, probe: Probe) -> None:
         result, rtt = await self._dial(probe.target.address, probe.target.kind.port, probe.timeout)
@@ -164,6 +193,10 @@ def _log_changes(cluster: str, before: DataPath, path: DataPath | None) -> None:
         # A verdict on the whole service replaces those on its ports.
         if VerdictScope(service=scope.service) not in new:
             _log.info(f"{scope.kind}_restored", cluster=cluster, **_fields(scope))
+    loss = (path or _NOTHING).loss
+    if loss.since_ns != before.loss.since_ns:
+        log = _log.warning if loss.percent else _log.info
+        log("packet_loss_changed", cluster=cluster, percent=loss.percent, set_aside=loss.severe)
     if path is not None and path.state is not before.state:
         log = _log.warning if path.state is Reachability.UNREACHABLE else _log.info
         log("data_path_changed", cluster=cluster, state=path.state.value, detail=path.detail)

@@ -7,8 +7,8 @@ one cluster's endpoints cannot affect the verdict on another.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass, field, replace
 from functools import partial
 from math import inf, nextafter
 
@@ -22,29 +22,30 @@ from replicator.probing.evidence import (
     ProbeEvidence,
 )
 from replicator.probing.latency import Latency
+from replicator.probing.packet_loss import SEVERE_PERCENT, TIMEOUT_SECONDS, LossMeter
 from replicator.probing.result import Result as Result  # noqa: PLC0414 - part of this interface
 from replicator.probing.service_rotation import ServiceRotation
+from replicator.probing.silence import Silence
 from replicator.probing.target_catalog import Catalog, ServicePort, Target
 from replicator.probing.target_pool import TargetPool
+from replicator.probing.witnesses import Witnesses
 from replicator.probing.zone_reachability import MAX_ZONES, ZoneMonitor
-from replicator.routing.model import DataPath, Reachability, Verdict, VerdictScope
+from replicator.routing.model import NO_ANSWER as NO_ANSWER  # noqa: PLC0414 - part of this interface
+from replicator.routing.model import DataPath, Loss, Reachability, Verdict, VerdictScope
 from replicator.routing.source import ProbeTargets
 
 TICK_SECONDS = 0.25
 """Time between rounds after a failure. Otherwise every second tick sends one probe."""
 OUTAGE_SECONDS = 1.5
 _STALL_SECONDS = 1.25
-_NO_WITNESS_SECONDS = 5.0
-"""How long a verdict stands without a witness, for example while pods are replaced."""
+_NO_ANCHOR_SECONDS = 5.0
+"""How long a cluster stays reachable without an anchor, for example while pods are replaced."""
 _REFRESH_SECONDS = 2.0
-_SILENT_SECONDS = 2.5
-"""The services of a cluster that accepts no probe for this long get no verdict of their own."""
+_BURST_SECONDS = 8.0
+"""Failures that give no verdict on the cluster in this time are left to narrower verdicts."""
 _Verdicts = Mapping[VerdictScope, Verdict]
 
 NO_TARGETS = "no imported service has a ready TCP endpoint that may be probed"
-NO_ANSWER = "no current endpoint has accepted a probe; check routes, firewalls and NetworkPolicies"
-
-
 _DETAILS = {
     Result.TIMEOUT: "connections to its endpoints time out",
     Result.REFUSED: "connections to its endpoints are refused",
@@ -58,11 +59,11 @@ class PathState:
 
     path: DataPath = field(default_factory=DataPath)
     """The verdict on the cluster, without those on its parts."""
-    witnesses: tuple[ServicePort, ...] = ()
+    anchors: tuple[ServicePort, ...] = ()
     outages: int = 0
     """The length of the latest series of closely spaced outages."""
     verdicts: Mapping[VerdictScope, Verdict] = field(default_factory=dict)
-    """The zones and service ports that have accepted a probe."""
+    """The zones and service ports that have accepted a probe, and the endpoints set aside."""
 
     @property
     def zones(self) -> dict[str, Verdict]:
@@ -98,34 +99,43 @@ class PathMonitor:
     ) -> None:
         """With ``services``, each service is probed and gets its own verdict."""
         saved = saved or PathState()
-        self.pool = TargetPool(Catalog(cluster, source, seed), saved.witnesses)
+        catalog = Catalog(cluster, source, seed)
+        for scope in (*saved.verdicts, *(kind.scope for kind in saved.anchors)):
+            if scope.service is not None and scope.port:
+                catalog.prove(ServicePort(scope.service, scope.port, scope.family))
+        self.pool = TargetPool(catalog, saved.anchors)
         self.latency = Latency(saved.path.band)
         self._last_heard: Callable[[], float | None] = partial(source.last_heard, cluster)
         self._evidence = ProbeEvidence(
             Verdict(saved.path.state, saved.path.since_ns, saved.outages)
         )
+        self._witnesses = Witnesses(catalog, self._evidence)
+        self._silence = Silence()
+        self._loss = LossMeter(catalog, saved.path.loss)
+        self._remote = cluster != source.local_cluster
         self._detail = saved.path.detail
         self._zones = {
             name: ZoneMonitor(name, self.pool, self.latency, verdict)
             for name, verdict in list(saved.zones.items())[:MAX_ZONES]
         }
-        self._new_rotation = partial(ServiceRotation, cluster, source, seed)
-        self._services = self._new_rotation(saved.verdicts) if services else None
+        self._new_rotation = partial(ServiceRotation, cluster, source, catalog)
+        self.services = self._new_rotation(saved.verdicts) if services else None
         self._failing, self._saved = _Merged(), _Merged()
         self._ticks = self._rounds = 0
-        self._polled_at = self._refreshed_at = self._witnessed_at = -inf
+        self._polled_at = self._refreshed_at = self._anchored_at = -inf
         self._sweep: list[Target] | None = None
         """What remains of the current burst's sweep; None before it starts."""
 
     def probe_services(self, *, enabled: bool) -> None:
         """Start the probes of services, or stop them and discard their verdicts."""
-        self._services = (self._services or self._new_rotation({})) if enabled else None
+        self.services = (self.services or self._new_rotation({})) if enabled else None
 
     def changed(self, keys: Collection[ServiceKey]) -> None:
         """Note services whose endpoints may have changed."""
         self.pool.changed(keys)
-        if self._services is not None:
-            self._services.changed(keys)
+        self._loss.changed(keys)
+        if self.services is not None:
+            self.services.changed(keys)
 
     @property
     def path(self) -> DataPath:
@@ -133,19 +143,28 @@ class PathMonitor:
         evidence, detail = self._evidence, self._detail
         if recovering := evidence.unreachable and not evidence.down:
             detail = f"it responds again, but must do so for {evidence.recovery_seconds:.0f} s"
-        zones = self._zone_verdicts(self._dark_zones())
-        verdicts = self._failing.of(zones, self._services.verdicts if self._services else {})
+        zones = {
+            VerdictScope(name): self._zones[name].evidence.current for name in self._dark_zones()
+        }
+        verdicts = self._failing.of(zones, self.services.verdicts if self.services else {})
         verdict, band = evidence.verdict, self.latency.band
-        return DataPath(verdict.state, verdict.since_ns, band, detail, recovering, verdicts)
+        return DataPath(
+            verdict.state, verdict.since_ns, band, detail, recovering, verdicts, self._loss.loss
+        )
 
     @property
     def state(self) -> PathState:
         """The state to checkpoint. It is constant while the path and the services are."""
         verdict = self._evidence.verdict
-        path = DataPath(verdict.state, verdict.since_ns, self.latency.band, self._detail)
-        zones = self._zone_verdicts(n for n, one in self._zones.items() if one.evidence.proven)
-        verdicts = self._saved.of(zones, self._services.saved if self._services else {})
-        return PathState(path, self.pool.witnesses, verdict.outages, verdicts)
+        loss = (
+            replace(self._loss.loss, percent=SEVERE_PERCENT) if self._loss.loss.severe else Loss()
+        )
+        path = DataPath(verdict.state, verdict.since_ns, self.latency.band, self._detail, loss=loss)
+        zones = {
+            VerdictScope(n): z.evidence.verdict for n, z in self._zones.items() if z.evidence.proven
+        }
+        verdicts = self._saved.of(zones, self.services.saved if self.services else {})
+        return PathState(path, self.pool.anchors, verdict.outages, verdicts)
 
     @property
     def accepted_at(self) -> float:
@@ -155,8 +174,8 @@ class PathMonitor:
     def _dark_zones(self) -> list[str]:
         return [name for name, one in self._zones.items() if one.unreachable]
 
-    def _zone_verdicts(self, names: Iterable[str]) -> _Verdicts:
-        return {VerdictScope(zone=name): self._zones[name].evidence.verdict for name in names}
+    def _down_zones(self) -> list[str]:
+        return [name for name, one in self._zones.items() if one.evidence.down]
 
     @property
     def unconfirmed(self) -> bool:
@@ -164,7 +183,7 @@ class PathMonitor:
         if self._evidence.verdict.state is not Reachability.REACHABLE:
             return False
         if self._evidence.accepted_at == -inf:
-            return not self._ticks or self.pool.has_witness
+            return not self._ticks or self.pool.has_anchor
         present = self._present_zones()
         waiting = (one.unconfirmed for name, one in self._zones.items() if name in present)
         return len(present) > 1 and any(waiting)
@@ -172,58 +191,111 @@ class PathMonitor:
     @property
     def _suspect(self) -> bool:
         """Whether a path that was working has just failed a probe."""
-        return self._evidence.failures > 0 and not self._evidence.down and self.pool.has_witness
+        return self._evidence.failures > 0 and not self._evidence.down and self.pool.has_anchor
 
     def _answers(self, now: float) -> bool:
         """Whether the latest result that counts is a recent success."""
         return not self._evidence.failures and now - self._evidence.accepted_at <= GAP_SECONDS
 
-    def poll(self, now: float, wall_ns: int) -> list[Probe]:
-        """Return the probes to start now."""
+    def _note_poll(self, now: float) -> None:
+        """Discard the failures around a stall of the event loop, which may have caused them."""
         if now - self._polled_at > _STALL_SECONDS:
             for evidence in (self._evidence, *(one.evidence for one in self._zones.values())):
                 evidence.discard(self._polled_at)
-            if self._services is not None:
-                self._services.discard(self._polled_at)
-            self._witnessed_at = now
+            if self.services is not None:
+                self.services.discard(self._polled_at)
+            self._loss.discard(self._polled_at)
+            self._anchored_at = now
         self._polled_at = now
+
+    def poll(self, now: float, wall_ns: int) -> list[Probe]:
+        """Return the probes to start now."""
+        self._note_poll(now)
         self._evidence.expire(now)
         self._ticks += 1
-        self._rounds = self._rounds + 1 if self._suspect else 0
+        bursting = self._suspect and now - self._evidence.failing_since < _BURST_SECONDS
+        self._rounds = self._rounds + 1 if bursting else 0
         probes = []
         if self._rounds or self._ticks % 2:
             self._refresh(now, wall_ns)
-            timeout = self.latency.timeout
-            if self._evidence.failures:
-                timeout = max(timeout, RETRY_TIMEOUT_SECONDS)
+            timeout = self.patience if self._evidence.failures else self.latency.timeout
             probes = [Probe(target, now, timeout) for target in self._next_targets(now)]
-        probes += self._poll_sweep(now) + self._poll_zones(now, wall_ns)
+            probes += self._review_witnesses(now, wall_ns)
+        probes += self._poll_sweep(now) + self._poll_zones(now) + self._poll_loss(now, wall_ns)
         return probes + self._poll_services(now, wall_ns)
 
+    def _is_silent(self, now: float) -> bool:
+        self._silence.note(self._last_heard(), now)
+        return self._silence.confirms(self._evidence.failing_since, now)
+
+    def _review_witnesses(self, now: float, wall_ns: int) -> list[Probe]:
+        """End the verdicts that have lost their witnesses, after a search for new ones."""
+        heard = self._last_heard()
+        if self._witnesses.review(now, heard, agent_silent=self._is_silent(now)):
+            self._narrow(None, self._evidence, self._witnesses, now, wall_ns)
+            self._detail = ""
+            self._expire_verdict(now, wall_ns)
+        targets = self._witnesses.search(now)
+        # While the whole cluster is down, nothing can be learned about its zones.
+        for name, zone in () if self._evidence.down else self._zones.items():
+            if zone.witnesses.review(now, heard):
+                self._narrow(name, zone.evidence, zone.witnesses, now, wall_ns)
+            targets += zone.witnesses.search(now)
+        return [Probe(one, now, self.patience, extra=True) for one in targets]
+
+    def _narrow(
+        self,
+        zone: str | None,
+        evidence: ProbeEvidence,
+        witnesses: Witnesses,
+        now: float,
+        wall_ns: int,
+    ) -> None:
+        """Replace the verdict on a zone or the cluster by verdicts on the services that failed."""
+        evidence.acquit(wall_ns)
+        if self.services is None:
+            return
+        for key in witnesses.services:
+            endpoints = self.pool.catalog.read(key)
+            addresses = [one.address for one in endpoints if zone in {None, one.zone}]
+            self.services.condemn(key, addresses, now, wall_ns)
+
+    @property
+    def patience(self) -> float:
+        """The timeout of a probe whose failure may lead to a verdict."""
+        return max(self.latency.timeout, RETRY_TIMEOUT_SECONDS)
+
+    def _poll_loss(self, now: float, wall_ns: int) -> list[Probe]:
+        if self._evidence.down:
+            self._loss.discard(now)
+            return []
+        timeout = max(self.latency.timeout, TIMEOUT_SECONDS)
+        targets = self._loss.poll(now, wall_ns, self._down_zones())
+        return [Probe(one, now, timeout, extra=True, of_loss=True) for one in targets]
+
     def _poll_services(self, now: float, wall_ns: int) -> list[Probe]:
-        """Let the services probe while the cluster answers."""
-        if self._services is None:
+        """Let the services probe, unless a verdict on the cluster explains their failures."""
+        if self.services is None:
             return []
-        self._services.review(now, wall_ns)
-        if self._evidence.down or now - self.accepted_at > _SILENT_SECONDS:
-            self._services.discard(now)
+        self.services.review(now, wall_ns)
+        if self._evidence.down or (self._remote and not self._evidence.proven):
+            self.services.discard(now)
             return []
-        timeout = max(self.latency.timeout, RETRY_TIMEOUT_SECONDS)
-        targets = self._services.poll(now, wall_ns, self._dark_zones())
-        return [Probe(one, now, timeout, extra=True, of_service=True) for one in targets]
+        targets = self.services.poll(now, wall_ns, self._down_zones())
+        return [Probe(one, now, self.patience, extra=True, of_service=True) for one in targets]
 
     def _next_targets(self, now: float) -> list[Target]:
         pool = self.pool
         if self._rounds:
             latest = pool.take_latest()
-            return latest + pool.take_witnesses(3 - len(latest)) + pool.take_any(2)
+            return latest + pool.take_anchors(3 - len(latest)) + pool.take_any(2)
         troubled = [name for name, one in self._zones.items() if one.troubled]
         if self._answers(now) and (working := pool.take_working(avoid=troubled)):
             return working
         # Until a probe succeeds, every second probe looks for any endpoint that accepts it.
         if self._ticks // 2 % 2 and (found := pool.catalog.explore(None)):
             return found
-        return pool.take_witnesses(1) or pool.take_any(1)
+        return pool.take_anchors(1) or pool.take_any(1)
 
     def _poll_sweep(self, now: float) -> list[Probe]:
         """Try many services before a verdict, because one that accepts disproves the outage."""
@@ -239,7 +311,7 @@ class PathMonitor:
     def _present_zones(self) -> list[str]:
         return list(dict.fromkeys(one.zone for one in self.pool.targets if one.zone is not None))
 
-    def _poll_zones(self, now: float, wall_ns: int) -> list[Probe]:
+    def _poll_zones(self, now: float) -> list[Probe]:
         """Let the zones probe while the cluster answers and there are zones to compare."""
         present = self._present_zones()
         for name in present:
@@ -247,10 +319,6 @@ class PathMonitor:
         for name, zone in self._zones.items():
             if self._evidence.down or name not in present:
                 zone.suspend(now)
-            if name in present:
-                zone.seen(now)
-            elif zone.unreachable:
-                zone.expire(now, self._last_heard(), wall_ns)
         if not self._answers(now):
             return []
         return [
@@ -278,60 +346,72 @@ class PathMonitor:
         bursting = self._rounds or any(one.bursting for one in self._zones.values())
         if now - self._refreshed_at >= _REFRESH_SECONDS or bursting or not pool.targets:
             self._refreshed_at = now
-            had_witness = pool.has_witness
+            had_anchor = pool.has_anchor
             pool.refresh()
-            if pool.has_witness and not had_witness:
+            if pool.has_anchor and not had_anchor:
                 self._evidence.discard(nextafter(now, -inf))
         self._expire_verdict(now, wall_ns)
 
     def _expire_verdict(self, now: float, wall_ns: int) -> None:
-        """Drop a verdict that probes can no longer confirm.
-
-        Ending an outage sends traffic to the cluster, so that needs a sign of life: a successful
-        probe, or a heartbeat if there is nothing to probe.
-        """
-        pool, state = self.pool, self._evidence.verdict.state
-        down = state is Reachability.UNREACHABLE
-        if pool.has_witness or (down and pool.targets):
-            self._witnessed_at = now
-            return
-        until = (self._last_heard() or -inf) if down else now
-        if state is Reachability.UNVERIFIED or until - self._witnessed_at >= _NO_WITNESS_SECONDS:
+        """Mark a reachable cluster as unverified if probes can no longer confirm that."""
+        pool, evidence = self.pool, self._evidence
+        if pool.has_anchor:
+            self._anchored_at = now
+        elif evidence.unreachable:
+            self._anchored_at = -inf
+        elif not evidence.proven or now - self._anchored_at >= _NO_ANCHOR_SECONDS:
             self._evidence.enter(Reachability.UNVERIFIED, wall_ns)
             self._detail = NO_ANSWER if pool.targets else NO_TARGETS
 
     def record(self, probe: Probe, result: Result, rtt: float, now: float, wall_ns: int) -> None:
         """Take the result of a probe. ``rtt`` is used only if the connection was accepted."""
-        if probe.of_service:
-            self._record_service(probe, result, now, wall_ns)
+        accepted = result is Result.ACCEPTED
+        if accepted:
+            self.pool.catalog.prove(probe.target.kind)
+        elif result is Result.LOCAL_ERROR or now - self._polled_at > _STALL_SECONDS:
+            probe.target.failed = True
             return
-        if result is Result.ACCEPTED:
+        if probe.of_loss:
+            self._loss.record(probe, result, now)
+        if probe.of_service and self.services is not None:
+            self.services.record(probe, result, now, wall_ns)
+        own = not probe.of_loss and not probe.of_service
+        if accepted and (own or self._disproves_outage(probe)):
             self._accepted(probe, rtt, now, wall_ns)
-            return
-        probe.target.failed = True
-        if result is Result.LOCAL_ERROR or now - self._polled_at > _STALL_SECONDS:
-            return
+        elif own:
+            self._failed(probe, result, now, wall_ns)
+
+    def _disproves_outage(self, probe: Probe) -> bool:
+        """Whether the cluster or the target's zone was failing when an accepted probe began."""
+        zone = self._zones.get(probe.target.zone or "")
+        scopes = [self._evidence, zone.evidence] if zone else [self._evidence]
+        return any(one.failures and one.failing_since <= probe.started for one in scopes)
+
+    def _failed(self, probe: Probe, result: Result, now: float, wall_ns: int) -> None:
+        target, evidence = probe.target, self._evidence
+        if result is Result.TIMEOUT and self._remote and target.accepted_turn and not target.failed:
+            self._loss.start()
+        target.failed = True
         for zone in self._zones.values():
-            zone.failed(probe, now, wall_ns)
-        evidence = self._evidence
-        if probe.extra or not evidence.failed(probe, now):
+            zone.failed(probe, result, now, wall_ns)
+        if evidence.supersedes(probe):
             return
+        if not evidence.failures:
+            self._witnesses.begin_series()
+        self._witnesses.failed(target, result)
+        if probe.extra:
+            return
+        evidence.failed(probe, now)
         # The margin lets a probe sent at the end of the period succeed first.
         rtt_seen = self.latency.expected
         margin = self.latency.timeout if rtt_seen is None else JITTER_SECONDS + 2 * rtt_seen
-        witnessed = probe.target.kind in self.pool.witnesses and self._suspect
-        if witnessed and evidence.lasted(OUTAGE_SECONDS + margin, now):
+        expected = target.kind in self.pool.anchors and self._suspect
+        if not expected or not evidence.lasted(OUTAGE_SECONDS + margin, now):
+            return
+        if self._witnesses.suffice(agent_silent=self._is_silent(now)):
             if not evidence.unreachable:
                 self._detail = _DETAILS[result]
             evidence.condemn(wall_ns)
-
-    def _record_service(self, probe: Probe, result: Result, now: float, wall_ns: int) -> None:
-        if self._services is None or result is Result.LOCAL_ERROR:
-            return
-        if result is Result.ACCEPTED:
-            self._services.accepted(probe, now, wall_ns)
-        elif now - self._polled_at <= _STALL_SECONDS:
-            self._services.failed(probe, now, wall_ns, self.accepted_at)
 
     def _accepted(self, probe: Probe, rtt: float, now: float, wall_ns: int) -> None:
         own = self._zones.get(probe.target.zone or "")

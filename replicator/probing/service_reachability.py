@@ -3,29 +3,32 @@
 Each port and address family has its own evidence, and only one that has accepted a probe can show
 an outage. The service is unreachable if all of those are, so one working port keeps it in use.
 So does a port that probes skip, because it may be the one that clients need.
+
+Only an accepted probe or an opt-out restores an unreachable service, whatever its ports become.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
+from dataclasses import replace
 from math import inf
 
-from clusters.model import ServiceKey
-from replicator.probing.endpoint_suspects import Suspects
+from clusters.model import Endpoint, ServiceKey
+from replicator.probing.endpoint_reachability import EndpointMonitor
 from replicator.probing.evidence import Probe, ProbeEvidence
-from replicator.probing.target_catalog import ServicePort, Target
+from replicator.probing.publication import Publication
+from replicator.probing.result import Result
+from replicator.probing.target_catalog import ServicePort, Target, varied
 from replicator.routing.model import Reachability, Verdict, VerdictScope
 
 SERVICE_OUTAGE_SECONDS = 6.0
 """Longer than for a zone, whose verdict explains more, and than a pod's removal takes to arrive."""
 SAMPLE_SIZE = 12
-"""The most endpoints of a service that are probed."""
+"""The most endpoints that must fail for a verdict on the service."""
 _MISSES = 6
 """The failures on each port after which a service that never accepted a probe is reported."""
-_GONE_SECONDS = 5.0
-"""How long a verdict stands without a target, for example while pods are replaced."""
 _FORGET_SECONDS = 300.0
-"""How long a port without a target is remembered to have accepted a probe."""
+"""How long a port without a target is remembered, with its verdict."""
 _ACCEPTED = Verdict(Reachability.REACHABLE)
 
 
@@ -45,6 +48,8 @@ class PortMonitor:
         """The address that accepted last."""
         self._failing: dict[str, float] = {}
         """When each address first failed in the current series."""
+        self._blamed: set[str] = set()
+        """The pods that failed in the latest outage."""
 
     @property
     def unsettled(self) -> bool:
@@ -65,19 +70,23 @@ class PortMonitor:
         self.empty_since = inf if targets else min(self.empty_since, now)
         current = {one.address for one in targets}
         self._failing = {address: at for address, at in self._failing.items() if address in current}
+        if self._blamed and self._blamed.isdisjoint(one.pod for one in targets):
+            self.evidence.forgive()
+        self._blamed.intersection_update(one.pod for one in targets)
+
+    def condemn(self, wall_ns: int) -> None:
+        """Begin an outage."""
+        self.evidence.condemn(wall_ns)
+        self._blamed = {one.pod for one in self.targets}
 
     def outside(self, zones: Collection[str]) -> list[Target]:
         """Return the targets that are not in one of these zones."""
         return [one for one in self.targets if one.zone not in zones]
 
-    def take(self, dark: Collection[str], avoid: Collection[str] = ()) -> Target | None:
-        """Return the next target outside the ``dark`` zones. A recovery stays with one target.
-
-        The addresses in ``avoid`` are used only if there is no other.
-        """
+    def take(self, dark: Collection[str]) -> Target | None:
+        """Return the next target outside the ``dark`` zones. A recovery stays with one target."""
         if not (targets := self.outside(dark)):
             return None
-        targets = [one for one in targets if one.address not in avoid] or targets
         if self.evidence.unreachable and not self.evidence.failures:
             for one in targets:
                 if one.address == self._working:
@@ -103,18 +112,19 @@ class PortMonitor:
                 self._failing.setdefault(probe.target.address, probe.started)
             if evidence.unreachable and evidence.lasted(0.0, now):
                 evidence.working_since = None
+                self._blamed.add(probe.target.pod)
 
-    def shows_outage(self, dark: Collection[str], answered_at: float) -> bool:
-        """Whether every target fails, and one did so for long enough while the cluster answered.
+    def shows_outage(self, dark: Collection[str], now: float) -> bool:
+        """Whether every target fails, and one did so for long enough.
 
         Only current targets count, so the pods that a rollout has removed prove nothing.
         """
-        if self.evidence.unreachable or not self.evidence.lasted(0.0, answered_at):
+        if self.evidence.unreachable or not self.evidence.lasted(0.0, now):
             return False
         since = [self._failing.get(one.address, inf) for one in self.outside(dark)]
         if not since or inf in since:
             return False
-        return answered_at - min(since) >= SERVICE_OUTAGE_SECONDS
+        return now - min(since) >= SERVICE_OUTAGE_SECONDS
 
 
 class ServiceMonitor:
@@ -123,7 +133,7 @@ class ServiceMonitor:
     def __init__(self, key: ServiceKey) -> None:
         self.key = key
         self.ports: dict[ServicePort, PortMonitor] = {}
-        self.suspects = Suspects()
+        self.endpoints = EndpointMonitor(key)
         self.outdated = True
         """The service may have changed since its targets were read."""
         self.in_use = False
@@ -155,23 +165,59 @@ class ServiceMonitor:
         port.visited = self._visits = self._visits + 1
         # Suspects have probes of their own, but proving an outage takes every address in turn.
         healthy = port.reachable and not port.unsettled
-        return port.take(dark, self.suspects.addresses if healthy else ())
+        return (self.endpoints.visit(port.targets[0].kind, dark) if healthy else None) or port.take(
+            dark
+        )
 
-    def expected_to_accept(self, dark: Collection[str]) -> list[Target]:
-        """Return the targets whose failure no verdict on a port or a zone would explain."""
-        return [one for port in self.ports.values() if port.reachable for one in port.outside(dark)]
+    @property
+    def expected_ports(self) -> list[ServicePort]:
+        """The ports on which an address is expected to accept."""
+        ports = self.ports.items()
+        return [kind for kind, one in ports if one.evidence.proven and not one.evidence.down]
 
-    def is_known_failure(self, target: Target, dark: Collection[str]) -> bool:
-        """Whether a target is a suspect, and routine probes test its port at other addresses."""
-        port, suspects = self.ports[target.kind], self.suspects.addresses
+    def accepted(self, probe: Probe, now: float, wall_ns: int) -> None:
+        """Take a success. A new port of an unreachable service must recover like the old ones."""
+        port = self.ports[probe.target.kind]
+        if not port.evidence.proven and (outage := self._outage(self._counted())):
+            port.evidence.verdict = replace(outage, recovering=False)
+        port.accepted(probe, now, wall_ns)
+        self.endpoints.accepted(probe, now, wall_ns)
+
+    def failed(
+        self, probe: Probe, result: Result, dark: Collection[str], now: float, wall_ns: int
+    ) -> None:
+        """Take a failure."""
+        port, suspects = self.ports[probe.target.kind], self.endpoints.suspects
         others = any(one.address not in suspects for one in port.outside(dark))
-        return port.reachable and target.address in suspects and others
+        known = probe.target.address in suspects and others and not port.evidence.failures
+        if not known or port.evidence.down:
+            port.failed(probe, now)
+            if port.shows_outage(dark, now):
+                port.condemn(wall_ns)
+        if probe.target.kind in self.expected_ports:
+            self.endpoints.failed(probe, result, now, wall_ns)
 
-    def update(self, targets: Iterable[Target], now: float) -> None:
-        """Replace the targets."""
+    def condemn(self, addresses: Collection[str], wall_ns: int) -> None:
+        """Take evidence from elsewhere that these addresses fail. They may be all or none."""
+        if all(one.address in addresses for port in self.ports.values() for one in port.targets):
+            for port in self.current(proven=True) or self.ports.values():
+                if port.evidence.proven:
+                    port.condemn(wall_ns)
+            return
+        for address in addresses:
+            self.endpoints.condemn(address, wall_ns)
+
+    def update(self, publication: Publication, endpoints: list[Endpoint], now: float) -> None:
+        """Replace the targets. ``endpoints`` are the probed ones, in this agent's order."""
         self.outdated = False
+        if publication.unprobeable:
+            self.ports.clear()
+        if endpoints:
+            self.has_skipped_port = not publication.fully_probed
+        self.endpoints.update(endpoints)
+        proven = [kind for kind, port in self.ports.items() if port.evidence.proven]
         by_port: dict[ServicePort, list[Target]] = {}
-        for one in targets:
+        for one in varied(self.key, endpoints, SAMPLE_SIZE, proven):
             if one.kind not in self.ports:
                 self.ports[one.kind] = PortMonitor()
             by_port.setdefault(one.kind, []).append(one)
@@ -179,41 +225,48 @@ class ServiceMonitor:
             port.replace_targets(by_port.get(kind, []), now)
         self.has_empty_port = not all(port.targets for port in self.ports.values())
 
-    def expire(self, now: float, wall_ns: int) -> bool:
-        """Drop the verdicts that probes can no longer confirm. Return whether any changed."""
-        changed = False
+    def expire(self, now: float) -> bool:
+        """Forget the ports that the service has given up. Return whether there were any."""
+        before = len(self.ports)
+        succeeded = bool(self.current(proven=True))
         for kind, port in list(self.ports.items()):
-            empty = now - port.empty_since
-            if empty >= (_FORGET_SECONDS if port.evidence.proven else 0.0):
+            limit = _FORGET_SECONDS if port.evidence.proven else 0.0
+            if port.evidence.unreachable and self.has_targets:
+                limit = 0.0 if succeeded else inf
+            if now - port.empty_since >= limit:
                 del self.ports[kind]
-                changed = True
-            elif empty >= _GONE_SECONDS and port.evidence.unreachable:
-                port.evidence.enter(Reachability.REACHABLE, wall_ns)
-                changed = True
-        return changed
+        return len(self.ports) < before
+
+    def _counted(self) -> dict[ServicePort, ProbeEvidence]:
+        """Return the proven ports with targets, or else the former ports that had an outage."""
+        # A port from the checkpoint has no targets until it is read, but is not known to be empty.
+        ports = self.ports.items()
+        found = {
+            k: one.evidence for k, one in ports if one.evidence.proven and one.empty_since == inf
+        }
+        return found or {kind: one.evidence for kind, one in ports if one.evidence.unreachable}
+
+    def _outage(self, counted: dict[ServicePort, ProbeEvidence]) -> Verdict | None:
+        """Return the verdict on the whole service, if it is unreachable."""
+        if self.has_skipped_port or not all(one.unreachable for one in counted.values()):
+            return None
+        verdicts = (one.current for one in counted.values())
+        return max(verdicts, key=lambda one: (one.recovering, one.since_ns), default=None)
 
     def verdicts(self, wall_ns: int) -> dict[VerdictScope, Verdict]:
-        """Return the verdict on the service if it fails as a whole, or else on its lost parts."""
-        whole = VerdictScope(service=self.key)
-        # A port from the checkpoint has no targets until it is read, but is not known to be empty.
-        counted = {
-            kind: port.evidence
-            for kind, port in self.ports.items()
-            if port.evidence.unreachable or (port.evidence.proven and port.empty_since == inf)
-        }
+        """Return the verdicts on the service or its lost ports, and on its endpoints."""
+        whole, counted = VerdictScope(service=self.key), self._counted()
         if not counted and self.has_targets and not self.undecided:
             self._reported_ns = self._reported_ns or wall_ns
             return {whole: Verdict(Reachability.UNVERIFIED, self._reported_ns)}
         self._reported_ns = 0
         lost = {kind.scope: one.verdict for kind, one in counted.items() if one.unreachable}
-        if lost and len(lost) == len(counted) and not self.has_skipped_port:
-            return {whole: max(lost.values(), key=lambda one: one.since_ns)}
-        if partly := self.suspects.verdict:
-            lost[whole] = partly
-        return lost
+        if outage := self._outage(counted):
+            lost = {whole: outage}
+        return {**lost, **self.endpoints.verdicts()}
 
     def saved(self) -> dict[VerdictScope, Verdict]:
-        """Return the ports that have accepted a probe, for the checkpoint.
+        """Return the ports that have accepted a probe and the endpoints that are set aside.
 
         Port 0 stands for the skipped ports.
         """
@@ -224,11 +277,16 @@ class ServiceMonitor:
         }
         if found and self.has_skipped_port:
             found[VerdictScope(service=self.key)] = _ACCEPTED
+        for scope, verdict in self.endpoints.verdicts().items():
+            if not verdict.withheld:
+                found[scope] = replace(verdict, recovering=False)
         return found
 
     def restore(self, scope: VerdictScope, verdict: Verdict) -> None:
         """Take one entry of a previous leader's :meth:`saved`."""
-        if scope.port:
+        if scope.address:
+            self.endpoints.restore(scope.address, verdict)
+        elif scope.port:
             self.ports[ServicePort(self.key, scope.port, scope.family)] = PortMonitor(verdict)
         else:
             self.has_skipped_port = True

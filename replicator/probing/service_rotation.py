@@ -1,7 +1,7 @@
-"""Rotates probes over the services of one remote cluster, without I/O or clocks.
+"""Rotates probes over the services of one cluster, without I/O or clocks.
 
-Routine probes share a fixed budget. A port whose result contradicts its verdict is *examined*
-outside that budget until the two agree again. A single address that fails is *rechecked* within it.
+Routine probes share a fixed budget. A port or address whose result contradicts its verdict is
+*examined* outside that budget until the two agree. An unreachable address is *rechecked* within it.
 """
 
 from __future__ import annotations
@@ -12,10 +12,11 @@ from itertools import islice
 from math import inf
 
 from clusters.model import ServiceKey
+from replicator.probing.endpoint_reachability import Suspect
 from replicator.probing.evidence import Probe
-from replicator.probing.ports import skips_port
-from replicator.probing.service_reachability import SAMPLE_SIZE, PortMonitor, ServiceMonitor
-from replicator.probing.target_catalog import Catalog, Target, varied
+from replicator.probing.result import Result
+from replicator.probing.service_reachability import PortMonitor, ServiceMonitor
+from replicator.probing.target_catalog import Catalog, Target
 from replicator.routing.model import Verdict, VerdictScope
 from replicator.routing.source import ProbeTargets
 
@@ -25,7 +26,7 @@ _MOST_TOKENS = 4.0
 _STANDBY_TURN = 20
 """While services in use could take the whole budget, the others get one probe in this many."""
 _IN_USE_SECONDS, _STANDBY_SECONDS, _UNDECIDED_SECONDS = 4.0, 30.0, 1.0
-_RECHECK_SECONDS = 1.0
+_RECHECK_SECONDS = _SPARE_SECONDS = 1.0
 _EXAMINE_SECONDS = 0.45
 """Seconds between the probes of an examined port: every second tick."""
 _MOST_EXAMINED = 64
@@ -70,20 +71,27 @@ class ServiceRotation:
     """Schedules the probes of a cluster's services and collects their verdicts."""
 
     def __init__(
-        self, cluster: str, source: ProbeTargets, seed: int, saved: Mapping[VerdictScope, Verdict]
+        self,
+        cluster: str,
+        source: ProbeTargets,
+        catalog: Catalog,
+        saved: Mapping[VerdictScope, Verdict],
     ) -> None:
         self._cluster, self._source = cluster, source
-        self._catalog = Catalog(cluster, source, seed)
+        self._catalog = catalog
+        self._local = cluster == source.local_cluster
         self._services: dict[ServiceKey, ServiceMonitor] = {}
         self.verdicts: Mapping[VerdictScope, Verdict] = {}
-        """The services and ports that fail. A change replaces the mapping."""
+        """The services, ports and endpoints that fail. A change replaces the mapping."""
         self.saved = {scope: one for scope, one in saved.items() if scope.service is not None}
         """The ports that have accepted a probe, for the checkpoint."""
         self._reported: dict[ServiceKey, dict[VerdictScope, Verdict]] = {}
         self._in_use, self._standby = _Lane(_IN_USE_SECONDS), _Lane(_STANDBY_SECONDS)
         self._undecided, self._rechecks = _Lane(_UNDECIDED_SECONDS), _Lane(_RECHECK_SECONDS)
-        self._examined: dict[PortMonitor, tuple[ServiceMonitor, float]] = {}
-        """Each port with its service and the time of its next probe."""
+        self._spare = _Lane(_SPARE_SECONDS)
+        """Takes the rest of the budget, to find a dead pod or the end of an outage sooner."""
+        self._examined: dict[PortMonitor | Suspect, tuple[ServiceMonitor, float]] = {}
+        """Each port or address with its service and the time of its next probe."""
         self._reviews: deque[ServiceKey] = deque()
         self._dark: Collection[str] = ()
         self._tokens, self._turn, self._unsaved = 0.0, 0, False
@@ -107,8 +115,26 @@ class ServiceRotation:
     def discard(self, until: float) -> None:
         """Forget the failures up to a time, because the agent stalled or the cluster failed."""
         self._ignore_until = until
-        for port in self._examined:
-            port.evidence.discard(until)
+        for examined in self._examined:
+            examined.evidence.discard(until)
+
+    def targets(
+        self, key: ServiceKey, addresses: Collection[str], now: float, wall_ns: int
+    ) -> list[Target]:
+        """Return the targets at these addresses that are expected to accept."""
+        if (service := self._services.get(key)) is None:
+            return []
+        kinds = self._fresh(service, now, wall_ns).expected_ports
+        return [one for address in addresses for one in service.endpoints.targets(address, kinds)]
+
+    def condemn(
+        self, key: ServiceKey, addresses: Collection[str], now: float, wall_ns: int
+    ) -> None:
+        """Take evidence from elsewhere that these addresses of a service fail."""
+        if service := self._services.get(key):
+            self._fresh(service, now, wall_ns).condemn(addresses, wall_ns)
+            self._report(service, wall_ns)
+            self._assign(service)
 
     def review(self, now: float, wall_ns: int) -> None:
         """Follow changes of the services and of their use. Call it on every tick."""
@@ -120,10 +146,10 @@ class ServiceRotation:
         if not self._reviews:
             self._reviews.extend(self._services)
         # Until the cluster is heard, a missing target says nothing about its service.
-        heard = self._source.last_heard(self._cluster) is not None
+        heard = self._local or self._source.last_heard(self._cluster) is not None
         for _ in range(min(len(self._reviews), _REVIEW_SERVICES)):
             service = self._services[self._reviews.popleft()]
-            if heard and service.has_empty_port and service.expire(now, wall_ns):
+            if heard and service.has_empty_port and service.expire(now):
                 self._unsaved = True
                 self._report(service, wall_ns)
             if service.in_use != self._source.in_use(self._cluster, service.key):
@@ -146,22 +172,22 @@ class ServiceRotation:
             lanes = deque([self._undecided, self._standby, self._rechecks])
             lanes.rotate(self._turn // _STANDBY_TURN % len(lanes))
             lanes.insert(0 if self._turn % _STANDBY_TURN else len(lanes), self._in_use)
+            lanes.append(self._spare)
             due = ((lane, key) for lane in lanes if (key := lane.take(now)) is not None)
             if (found := next(due, None)) is None:
                 return
             lane, key = found
             service = self._fresh(self._services[key], now, wall_ns)
-            if target := self._next_target(lane, service, wall_ns):
+            if target := self._next_target(lane, service):
                 yield target
 
-    def _next_target(self, lane: _Lane, service: ServiceMonitor, wall_ns: int) -> Target | None:
+    def _next_target(self, lane: _Lane, service: ServiceMonitor) -> Target | None:
         if lane is self._rechecks:
-            target = service.suspects.take(service.expected_to_accept(self._dark))
-            self._report(service, wall_ns)
+            target = service.endpoints.take(None, service.expected_ports, self._dark)
             self._assign(service)
             return target
         # A port that never accepted must not delay the detection of an outage on the others.
-        if lane is self._in_use:
+        if lane in {self._in_use, self._spare}:
             ports = service.current(proven=True) or service.current(proven=False)
         else:
             ports = service.current(proven=False)
@@ -170,63 +196,64 @@ class ServiceRotation:
         return service.take(ports, self._dark)
 
     def _examine(self, now: float, wall_ns: int) -> Iterator[Target]:
-        for port, (service, due) in list(islice(self._examined.items(), _MOST_EXAMINED)):
+        for examined, (service, due) in list(islice(self._examined.items(), _MOST_EXAMINED)):
             if now < due:
                 continue
             self._fresh(service, now, wall_ns)
-            if target := port.take(self._dark):
-                self._examined[port] = service, now + _EXAMINE_SECONDS
-                yield target
+            if targets := self._examine_one(service, examined, now):
+                self._examined[examined] = service, now + _EXAMINE_SECONDS
+                yield from targets
             else:
-                del self._examined[port]
-                port.evidence.discard(now)
+                del self._examined[examined]
 
-    def accepted(self, probe: Probe, now: float, wall_ns: int) -> None:
-        """Take a success."""
-        if found := self._find(probe):
-            service, port = found
-            before, unsettled = port.evidence.verdict, port.unsettled
-            port.accepted(probe, now, wall_ns)
-            self._follow(service, port, was_unsettled=unsettled)
-            if service.suspects.accepted(probe) or port.evidence.verdict is not before:
-                self._report(service, wall_ns)
-                self._assign(service)
-            if port.evidence.verdict is not before:
-                self._unsaved = True
-                if before.unreachable:
-                    self._save(now)
+    def _examine_one(
+        self, service: ServiceMonitor, examined: PortMonitor | Suspect, now: float
+    ) -> list[Target]:
+        if isinstance(examined, PortMonitor):
+            if examined in service.ports.values() and (target := examined.take(self._dark)):
+                return [target]
+            examined.evidence.discard(now)
+            return []
+        endpoints, kinds = service.endpoints, service.expected_ports
+        if not examined.unsettled or not (target := endpoints.take(examined, kinds, self._dark)):
+            return []
+        compare = not examined.evidence.unreachable and endpoints.lacks_contrast(target.kind, now)
+        control = endpoints.visit(target.kind, self._dark) if compare else None
+        return [target, control] if control else [target]
 
-    def failed(self, probe: Probe, now: float, wall_ns: int, answered_at: float) -> None:
-        """Take a failure. ``answered_at`` is when the cluster last accepted a probe of its own."""
-        if probe.started <= self._ignore_until or not (found := self._find(probe)):
+    def record(self, probe: Probe, result: Result, now: float, wall_ns: int) -> None:
+        """Take the result of a probe."""
+        accepted = result is Result.ACCEPTED
+        service = self._services.get(probe.target.kind.service)
+        if service is None or (not accepted and probe.started <= self._ignore_until):
             return
-        service, port = found
-        self._fresh(service, now, wall_ns)
-        if port in self._examined or not service.is_known_failure(probe.target, self._dark):
-            unsettled = port.unsettled
-            port.failed(probe, now)
-            if port.shows_outage(self._dark, answered_at):
-                port.evidence.condemn(wall_ns)
-                self._save(now)
-            self._follow(service, port, was_unsettled=unsettled)
-        if port.reachable:
-            service.suspects.failed(probe, now, wall_ns)
-        service.suspects.keep(service.expected_to_accept(self._dark))
-        # When probes are scarce, one suspect gets its evidence before the next one's turn.
-        if service.suspects.lacks_evidence(probe.target.address):
-            self._rechecks.hasten(service.key)
+        if not accepted:
+            self._fresh(service, now, wall_ns)
+        if (port := service.ports.get(probe.target.kind)) is None:
+            return
+        before, unsettled = port.evidence.verdict, port.unsettled
+        routine = accepted and port.reachable and not service.endpoints.suspects
+        if accepted:
+            service.accepted(probe, now, wall_ns)
+        else:
+            service.failed(probe, result, self._dark, now, wall_ns)
+        self._follow(service, port, was_unsettled=unsettled)
+        if routine:
+            return
+        self._unsaved |= port.evidence.verdict is not before
+        suspect = service.endpoints.suspects.get(probe.target.address)
+        # While the whole port is in doubt, its examination covers the addresses.
+        if suspect is not None and suspect.unsettled and not port.evidence.failures:
+            self._examined.setdefault(suspect, (service, -inf))
         self._report(service, wall_ns)
         self._assign(service)
-
-    def _find(self, probe: Probe) -> tuple[ServiceMonitor, PortMonitor] | None:
-        kind = probe.target.kind
-        service = self._services.get(kind.service)
-        return (service, service.ports[kind]) if service and kind in service.ports else None
 
     def _follow(self, service: ServiceMonitor, port: PortMonitor, *, was_unsettled: bool) -> None:
         """Examine all ports of a service when one becomes unsettled, each until it is settled."""
         if not port.unsettled:
-            self._examined.pop(port, None)
+            if self._examined.pop(port, None):
+                for suspect in service.endpoints.suspects.values():
+                    self._examined.setdefault(suspect, (service, -inf))
         elif not was_unsettled or port not in self._examined:
             for one in service.ports.values():
                 self._examined.setdefault(one, (service, -inf))
@@ -243,14 +270,9 @@ class ServiceRotation:
         if endpoints and key not in self._services:
             self._services[key] = ServiceMonitor(key)
         if service := self._services.get(key):
-            proven = [kind for kind, port in service.ports.items() if port.evidence.proven]
-            service.update(varied(key, endpoints, SAMPLE_SIZE, proven), now)
-            if endpoints:
-                skipped = any(map(skips_port, {one.ports for one in endpoints}))
-                self._unsaved |= skipped != service.has_skipped_port
-                service.has_skipped_port = skipped
-            if service.suspects.addresses:
-                service.suspects.keep(service.expected_to_accept(self._dark))
+            before = service.has_skipped_port, len(service.ports)
+            service.update(self._catalog.publication(key), endpoints, now)
+            self._unsaved |= before != (service.has_skipped_port, len(service.ports))
             self._report(service, wall_ns)
             self._assign(service)
         return len(endpoints)
@@ -259,18 +281,26 @@ class ServiceRotation:
         """Put a service into the lanes that its use and its evidence call for."""
         key, probed = service.key, service.has_targets
         service.in_use = self._source.in_use(self._cluster, key)
+        several = service.endpoints.size > 1
+        if self._local:  # Only the verdicts on endpoints count here.
+            probed = probed and service.in_use and several
         in_use = probed and service.in_use
         proven, unproven = service.current(proven=True), service.current(proven=False)
         self._in_use.include(key, wanted=in_use)
         self._standby.include(key, wanted=bool(proven and unproven) if in_use else probed)
         retried = not proven and any(port.misses for port in unproven) and service.undecided
-        self._undecided.include(key, wanted=retried)
-        self._rechecks.include(key, wanted=bool(service.suspects.addresses))
+        self._undecided.include(key, wanted=probed and retried)
+        self._rechecks.include(key, wanted=bool(service.endpoints.suspects))
+        down = any(port.evidence.down for port in service.ports.values())
+        self._spare.include(key, wanted=in_use and (down or (several and bool(proven))))
 
     def _report(self, service: ServiceMonitor, wall_ns: int) -> None:
         found = service.verdicts(wall_ns)
-        if found == self._reported.get(service.key, {}):
+        before = self._reported.get(service.key, {})
+        if found == before:
             return
+        if any(one.unreachable for one in (*found.values(), *before.values())):
+            self._unsaved, self._saved_at = True, -inf
         if found:
             self._reported[service.key] = found
         else:

@@ -10,6 +10,7 @@ from typing import NamedTuple, TypeVar
 
 from clusters.model import Endpoint, ServiceKey
 from replicator.probing.ports import probed_numbers
+from replicator.probing.publication import Publication, pod_of, zone_of
 from replicator.routing.model import VerdictScope
 from replicator.routing.source import ProbeTargets
 
@@ -18,7 +19,7 @@ SWEEP_SIZE = 96
 _SWEEP_ENDPOINTS = 10_000
 """A sweep stops looking at further services after this many endpoints."""
 _PORTS = 4
-_ZONE_LENGTH = 253
+_PROVEN_PORTS = 10_000
 _T = TypeVar("_T")
 
 
@@ -43,6 +44,7 @@ class Target:
     kind: ServicePort
     zone: str | None
     node: str
+    pod: str
     turn: int = 0
     """The number of the latest probe sent to it."""
     accepted_turn: int = 0
@@ -53,13 +55,37 @@ class Target:
 
 
 class Catalog:
-    """Remembers which services have something to probe, and in which zones."""
+    """Remembers what each service published when it was last read, and which ports accept."""
 
     def __init__(self, cluster: str, source: ProbeTargets, seed: int) -> None:
         """Agents with different values of ``seed`` choose different pods."""
         self._cluster, self._source, self._seed = cluster, source, seed
         self._zones: dict[ServiceKey, tuple[str | None, ...]] = {}
         self._steps: dict[str | None, int] = {}
+        self._publications: dict[ServiceKey, Publication] = {}
+        self.proven: dict[ServicePort, None] = {}
+        """The ports that have accepted a probe, the latest last. They outlive their pods."""
+
+    def prove(self, kind: ServicePort) -> None:
+        """Note that a port has accepted a probe."""
+        self.proven.pop(kind, None)
+        self.proven[kind] = None
+        if len(self.proven) > _PROVEN_PORTS:
+            del self.proven[next(iter(self.proven))]
+
+    def publication(self, key: ServiceKey) -> Publication:
+        """Return a service as it was last read."""
+        return self._publications.get(key) or Publication(key, (), opted_out=False)
+
+    def publications(self, zone: str | None) -> Iterator[Publication]:
+        """Yield the services that may get traffic in a zone, or anywhere for None."""
+        return (one for one in self._publications.values() if zone in one.nodes)
+
+    def has_one_node(self, zone: str | None) -> bool:
+        """Whether all endpoints of a zone, probed or not, are on the same node."""
+        nodes = (node for one in self.publications(zone) for node in one.nodes[zone])
+        first = next(nodes, None)
+        return all(node == first for node in nodes)
 
     def published(self) -> list[ServiceKey]:
         """Return all services of the cluster, shuffled."""
@@ -70,11 +96,12 @@ class Catalog:
 
     def read(self, key: ServiceKey) -> list[Endpoint]:
         """Return the endpoints of a service that may be probed."""
-        found = [
-            one
-            for one in self._source.probeable(self._cluster, key)
-            if one.ready and not one.terminating and probed_numbers(one.ports)
-        ]
+        allowed = self._source.probeable(self._cluster, key)
+        if endpoints := allowed or self._source.imported(self._cluster, key):
+            self._publications[key] = Publication(key, endpoints, opted_out=not allowed)
+        else:
+            self._publications.pop(key, None)
+        found = self.publication(key).probed
         if not found:
             self._zones.pop(key, None)
             return []
@@ -97,11 +124,12 @@ class Catalog:
         """Return targets of as many services as possible in a zone, or anywhere for None.
 
         The second list has targets of the same services in other zones. The services in ``first``
-        have priority, and then those that span zones.
+        have priority, then those that have accepted a probe, and then those that span zones.
         """
         inside, outside, budget = [], [], _SWEEP_ENDPOINTS
         keys = self.services(zone)
-        keys.sort(key=lambda key: (key not in first, len(self._zones[key]) == 1))
+        proven = {kind.service for kind in self.proven}
+        keys.sort(key=lambda key: (key not in first, key not in proven, len(self._zones[key]) == 1))
         for key in keys[:SWEEP_SIZE]:
             endpoints = self.read(key)
             here, elsewhere = _split(endpoints, zone)
@@ -127,22 +155,16 @@ class Catalog:
             return []
         lap, index = divmod(visit, len(here))
         numbers = probed_numbers(here[index].ports)
-        target = _target(key, here[index], numbers[(lap + index) % len(numbers)])
+        target = target_of(key, here[index], numbers[(lap + index) % len(numbers)])
         port, family = target.kind[1:]
         alike = [
             one for one in elsewhere if one.family == family and port in probed_numbers(one.ports)
         ]
-        return [target, _target(key, alike[visit % len(alike)], port)] if alike else [target]
+        return [target, target_of(key, alike[visit % len(alike)], port)] if alike else [target]
 
     def forget(self, zone: str) -> None:
         """Drop the position of :meth:`explore` in a zone."""
         self._steps.pop(zone, None)
-
-
-def zone_of(endpoint: Endpoint) -> str | None:
-    """Return an endpoint's zone; None if it is missing or too long to be a label value."""
-    zone = endpoint.zone
-    return zone if zone and len(zone) <= _ZONE_LENGTH else None
 
 
 def _split(endpoints: list[Endpoint], zone: str | None) -> tuple[list[Endpoint], list[Endpoint]]:
@@ -153,9 +175,10 @@ def _split(endpoints: list[Endpoint], zone: str | None) -> tuple[list[Endpoint],
     return here, [one for one in endpoints if zone_of(one) not in {zone, None}]
 
 
-def _target(key: ServiceKey, endpoint: Endpoint, port: int) -> Target:
-    kind = ServicePort(key, port, endpoint.family)
-    return Target(endpoint.address, kind, zone_of(endpoint), endpoint.node or endpoint.address)
+def target_of(key: ServiceKey, endpoint: Endpoint, port: int) -> Target:
+    """Return one port of an endpoint as a target."""
+    kind, node = ServicePort(key, port, endpoint.family), endpoint.node or endpoint.address
+    return Target(endpoint.address, kind, zone_of(endpoint), node, pod_of(key, endpoint))
 
 
 def varied(
@@ -174,7 +197,7 @@ def varied(
     for one in islice(
         chain(_interleaved(nodes.values() for nodes in groups.values()), spare), most
     ):
-        targets = [_target(key, one, port) for port in probed_numbers(one.ports)]
+        targets = [target_of(key, one, port) for port in probed_numbers(one.ports)]
         yield from sorted(targets, key=lambda target: target.kind not in first)[:_PORTS]
 
 

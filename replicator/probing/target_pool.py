@@ -1,7 +1,7 @@
 """Keeps a small, varied set of probe targets for one cluster.
 
-A *witness* is a service port that has accepted a probe. Only a witness can show an outage: any
-other port may be closed, or blocked by a NetworkPolicy. A witness outlives its pods.
+An *anchor* is one of a few service ports that have accepted a probe, and always keeps a target in
+the pool. Any other port may be closed, or blocked by a NetworkPolicy. An anchor outlives its pods.
 """
 
 from __future__ import annotations
@@ -13,18 +13,18 @@ from operator import attrgetter
 
 from clusters.model import ServiceKey
 from replicator.probing.ports import probed_numbers
+from replicator.probing.publication import pod_of, zone_of
 from replicator.probing.target_catalog import (
     Catalog,
     ServicePort,
     Target,
     first_of_each,
     varied,
-    zone_of,
 )
 
 POOL_SIZE = 16
-_ACTIVE_WITNESSES = 4
-_REMEMBERED_WITNESSES = 8
+_ACTIVE_ANCHORS = 4
+_REMEMBERED_ANCHORS = 8
 _SCAN_SERVICES = 32
 _SCAN_ENDPOINTS = 2000
 """A refresh stops looking at further services after this many services or endpoints."""
@@ -36,11 +36,11 @@ _ACCEPTED_TURN = attrgetter("accepted_turn")
 class TargetPool:
     """At most ``POOL_SIZE`` targets. Endpoints are read only after a change or a failure."""
 
-    def __init__(self, catalog: Catalog, witnesses: Iterable[ServicePort] = ()) -> None:
+    def __init__(self, catalog: Catalog, anchors: Iterable[ServicePort] = ()) -> None:
         self.catalog = catalog
         self._turn = 0
         self.targets: list[Target] = []
-        self.witnesses = tuple(witnesses)
+        self.anchors = tuple(anchors)
         self._unread = dict.fromkeys(catalog.published())
         """Services that changed since they were last read, oldest first."""
         self._zone_turns: dict[str | None, int] = {}
@@ -48,9 +48,9 @@ class TargetPool:
         """The number of the latest probe sent to each zone and node."""
 
     @property
-    def has_witness(self) -> bool:
+    def has_anchor(self) -> bool:
         """Whether any current target is expected to accept connections."""
-        return any(one.kind in self.witnesses for one in self.targets)
+        return any(one.kind in self.anchors for one in self.targets)
 
     def within(self, zone: str | None) -> list[Target]:
         """Return the targets in a zone, or all for None."""
@@ -71,14 +71,16 @@ class TargetPool:
                 return
             self._select([target])
             self.changed([target.kind.service])  # The pod may have gone since it was read.
-        if target.kind in self.witnesses:
+        if target.kind in self.anchors:
             return
-        # Witnesses are checkpointed, so they change only if too few remain or none works.
-        proven = [one for one in self.targets if one.kind in self.witnesses]
+        # Anchors are checkpointed, so they change only if too few remain or none works.
+        proven = [one for one in self.targets if one.kind in self.anchors]
         present = {one.kind for one in proven}
-        if len(present) < _ACTIVE_WITNESSES or all(one.failed for one in proven):
-            ranked = sorted(self.witnesses, key=lambda kind: kind not in present)
-            self.witnesses = (target.kind, *ranked)[:_REMEMBERED_WITNESSES]
+        services = {kind.service for kind in present}
+        second = len(services) == 1 and target.kind.service not in services
+        if len(present) < _ACTIVE_ANCHORS or second or all(one.failed for one in proven):
+            ranked = sorted(self.anchors, key=lambda kind: kind not in present)
+            self.anchors = (target.kind, *ranked)[:_REMEMBERED_ANCHORS]
 
     def take_working(self, avoid: Collection[str]) -> list[Target]:
         """Return the next target that did not fail its latest probe, if there is one.
@@ -93,13 +95,13 @@ class TargetPool:
         return [] if best is None else [self._take(best)]
 
     def take_latest(self, zone: str | None = None) -> list[Target]:
-        """Return the target that accepted a probe last, whether or not it is of a witness."""
+        """Return the target that accepted a probe last, whether or not it is of an anchor."""
         best = max(self.within(zone), key=_ACCEPTED_TURN, default=None)
         return [self._take(best)] if best is not None and best.accepted_turn else []
 
-    def take_witnesses(self, count: int) -> list[Target]:
-        """Return targets of witnesses, repeated if necessary."""
-        proven = [one for one in self.targets if one.kind in self.witnesses]
+    def take_anchors(self, count: int) -> list[Target]:
+        """Return targets of anchors, repeated if necessary."""
+        proven = [one for one in self.targets if one.kind in self.anchors]
         return [
             self._take(min(proven, key=lambda one: (not one.answered, self._recency(one))))
             for _ in range(count if proven else 0)
@@ -125,7 +127,7 @@ class TargetPool:
         if not self._unread:
             return
         before = self.targets
-        held = {kind.service for kind in (*self.witnesses, *(one.kind for one in before))}
+        held = {kind.service for kind in (*self.anchors, *(one.kind for one in before))}
         samples = [self._read(key)[0] for key in sorted(held) if key in self._unread]
         for zone in dict.fromkeys(one.zone for one in before if one not in self.targets):
             others = (key for key in self.catalog.services(zone) if key not in held)
@@ -140,10 +142,12 @@ class TargetPool:
         zones = {one.zone for one in self.targets}
         found = first_of_each(samples, _SCAN_TARGETS)
         new = {one.zone: one for sample in samples for one in sample if one.zone not in zones}
-        absent = set(self.witnesses).difference(one.kind for one in self.targets)
+        absent = set(self.anchors).difference(one.kind for one in self.targets)
         returned = [one for sample in samples for one in sample if one.kind in absent]
         wanted = [*islice(new.values(), POOL_SIZE - len(zones)), *returned[:_SCAN_TARGETS]]
-        if wanted or (found and (len(self.targets) < POOL_SIZE or not self.has_witness)):
+        # A verdict needs anchors of two services, so one large service must not fill the pool.
+        uniform = len({one.kind.service for one in self.targets}) == 1
+        if wanted or (found and (uniform or len(self.targets) < POOL_SIZE or not self.has_anchor)):
             self._select(found + wanted)
 
     def _read(self, key: ServiceKey) -> tuple[list[Target], int]:
@@ -152,7 +156,7 @@ class TargetPool:
         endpoints = self.catalog.read(key)
         if addresses := {one.address for one in self.targets if one.kind.service == key}:
             valid = {
-                (one.address, port, zone_of(one))
+                (one.address, port, zone_of(one), pod_of(key, one))
                 for one in endpoints
                 if one.address in addresses
                 for port in probed_numbers(one.ports)
@@ -160,14 +164,15 @@ class TargetPool:
             self.targets = [
                 one
                 for one in self.targets
-                if one.kind.service != key or (one.address, one.kind.port, one.zone) in valid
+                if one.kind.service != key
+                or (one.address, one.kind.port, one.zone, one.pod) in valid
             ]
-        return list(varied(key, endpoints, POOL_SIZE, self.witnesses)), len(endpoints)
+        return list(varied(key, endpoints, POOL_SIZE, self.anchors)), len(endpoints)
 
     def _select(self, found: Sequence[Target]) -> None:
         """Fill the pool from the least used failure domains.
 
-        Each zone keeps the target that accepted last, and each witness keeps one target.
+        Each zone keeps the target that accepted last, and each anchor keeps one target.
         """
         unique: dict[object, Target] = {}
         for one in (*self.targets, *found):
@@ -176,7 +181,7 @@ class TargetPool:
         proven = sorted(filter(_ACCEPTED_TURN, candidates), key=_ACCEPTED_TURN)
         latest = set({one.zone: one for one in proven}.values())
         zones, nodes, kinds = Counter[str | None](), Counter[str](), Counter[ServicePort]()
-        missing = set(self.witnesses)
+        missing = set(self.anchors)
 
         def rank(one: Target) -> tuple[int, ...]:
             used = nodes.get(one.node, 0) + kinds.get(one.kind, 0)

@@ -18,9 +18,11 @@ from replicator.probing.evidence import (
     ProbeEvidence,
 )
 from replicator.probing.latency import Latency
+from replicator.probing.result import Result
 from replicator.probing.target_catalog import ServicePort, Target
 from replicator.probing.target_pool import TargetPool
-from replicator.routing.model import Reachability, Verdict
+from replicator.probing.witnesses import Witnesses
+from replicator.routing.model import Verdict
 
 MAX_ZONES = 16
 """The most zones of one cluster that have a verdict."""
@@ -33,8 +35,6 @@ _RECOVERY_INTERVAL = 0.45
 """Seconds between the probes of an unreachable zone: every second tick."""
 _RETRY_INTERVAL = 2.0
 """Seconds between the probes of a zone that fails without a verdict."""
-_EMPTY_SECONDS = 300.0
-"""How long a verdict stands while the zone has nothing to probe."""
 _Spans = dict[ServicePort, tuple[float, float]]
 """When the first and the latest probe of each port started."""
 
@@ -55,7 +55,6 @@ class _Burst:
     """The first control that was accepted, until it fails."""
     failing: _Spans = field(default_factory=dict)
     answering: _Spans = field(default_factory=dict)
-    failed_nodes: set[str] = field(default_factory=set)
 
     @property
     def contrast(self) -> float:
@@ -72,12 +71,12 @@ class ZoneMonitor:
     ) -> None:
         self._name, self._pool, self._latency = name, pool, latency
         self.evidence = ProbeEvidence(saved or Verdict())
+        self.witnesses = Witnesses(pool.catalog, self.evidence, name)
         self._burst = _Burst()
         self._untested = True
         """No probe was accepted since the monitor started or the whole cluster failed."""
         self._next_at = -inf
         self._probes = 0
-        self._seen_at = inf
 
     @property
     def unreachable(self) -> bool:
@@ -105,16 +104,6 @@ class ZoneMonitor:
         self.evidence.discard(now)
         self.evidence.working_since = None
         self._burst, self._untested, self._next_at = _Burst(), True, -inf
-
-    def seen(self, now: float) -> None:
-        """Note that the zone has something to probe."""
-        self._seen_at = now
-
-    def expire(self, now: float, heard: float | None, wall_ns: int) -> None:
-        """Drop the verdict if heartbeats show that the zone has long had nothing to probe."""
-        self._seen_at = min(self._seen_at, now)
-        if heard is not None and heard - self._seen_at >= _EMPTY_SECONDS:
-            self.evidence.verdict = Verdict(Reachability.REACHABLE, wall_ns)
 
     def poll(self, now: float) -> list[Probe]:
         """Return the probes to start now."""
@@ -159,7 +148,7 @@ class ZoneMonitor:
         """Return the next part of the sweep, and targets of one port inside and outside."""
         burst = self._burst
         if burst.inside is None:
-            proven = {kind.service for kind in (*self._pool.witnesses, *burst.answering)}
+            proven = {kind.service for kind in (*self._pool.anchors, *burst.answering)}
             burst.inside, controls = self._pool.catalog.sweep(self._name, proven)
             kinds = {one.kind for one in burst.inside}
             burst.controls = [one for one in controls if one.kind in kinds]
@@ -179,7 +168,7 @@ class ZoneMonitor:
 
     def accepted(self, probe: Probe, now: float, wall_ns: int) -> None:
         """Take a success in any zone of the cluster."""
-        target, burst, proven = probe.target, self._burst, self.evidence.proven
+        target, burst = probe.target, self._burst
         if target.zone == self._name:
             self.evidence.accepted(probe, now, wall_ns)
             self._burst, self._untested = _Burst(), False
@@ -187,11 +176,15 @@ class ZoneMonitor:
             _extend(burst.answering, probe)
             if burst.control is None and target in burst.controls:
                 burst.control = target
-        elif target.zone is not None and proven and burst.over and target.kind in burst.failing:
+        elif target.zone is not None and burst.over and self._could_prove(target.kind):
             self._burst = _Burst()
             _extend(self._burst.answering, probe)
 
-    def failed(self, probe: Probe, now: float, wall_ns: int) -> None:
+    def _could_prove(self, kind: ServicePort) -> bool:
+        """Whether a verdict lacks only the contrast that this port now offers."""
+        return self.evidence.proven and kind in self._burst.failing and self.witnesses.suffice()
+
+    def failed(self, probe: Probe, result: Result, now: float, wall_ns: int) -> None:
         """Take a failure in any zone of the cluster."""
         evidence, target = self.evidence, probe.target
         if target.zone != self._name:
@@ -202,6 +195,8 @@ class ZoneMonitor:
             return
         if evidence.failures == 1:
             self._burst = _Burst()
+            self.witnesses.begin_series()
+        self.witnesses.failed(target, result)
         if self.unreachable:
             if evidence.lasted(ZONE_OUTAGE_SECONDS, now):
                 evidence.working_since = None
@@ -209,7 +204,7 @@ class ZoneMonitor:
         if self._burst.over:
             self._burst.failing.clear()
         _extend(self._burst.failing, probe)
-        if evidence.proven and not self._burst.over and self._shows_outage(target, now):
+        if evidence.proven and not self._burst.over and self._shows_outage(now):
             evidence.condemn(wall_ns)
 
     def _replace_control(self, failed: Target) -> None:
@@ -218,15 +213,11 @@ class ZoneMonitor:
         alike = [one for one in burst.controls if one.kind == failed.kind]
         burst.control = next((one for one in alike if not one.failed), None)
 
-    def _shows_outage(self, failed: Target, now: float) -> bool:
-        """Count a failure on a node, and return whether the burst has shown an outage."""
-        burst = self._burst
-        burst.failed_nodes.add(failed.node)
-        nodes = {one.node for one in (*self._pool.within(self._name), *(burst.inside or ()))}
+    def _shows_outage(self, now: float) -> bool:
         return (
             self.evidence.lasted(ZONE_OUTAGE_SECONDS, now)
-            and len(burst.failed_nodes) >= min(2, len(nodes))
-            and burst.contrast >= _CONTRAST_SECONDS
+            and self._burst.contrast >= _CONTRAST_SECONDS
+            and self.witnesses.suffice()
         )
 
 

@@ -2,13 +2,14 @@
 
 A route only steers new connections. The connections to an endpoint that it turned off are closed:
 
-- at once if the endpoint's cluster or zone is unreachable;
+- at once if a verdict of unreachability covers it, and the connections themselves are silent;
 - after the service's delay, or else the drain's, if a drain, a weight or the policy turned it off;
 - never if its cluster is stale, or marked it as not ready or terminating;
-- never for a verdict on the service alone, or while Kubernetes itself lists the endpoint.
+- never for packet loss, or while Kubernetes itself lists the endpoint.
 
 Nothing is closed unless another usable endpoint serves the same port and address family. A last
-resort is not usable.
+resort is not usable. A working connection is not closed if its client could then be sent to an
+endpoint that fails probes.
 """
 
 from __future__ import annotations
@@ -80,9 +81,10 @@ def usable_backends(inputs: Inputs, route: Route) -> set[Backend]:
     return {
         backend
         for name, part in route.clusters.items()
-        if rank_of(inputs, name)[0] == Rank.USABLE
+        if rank_of(inputs, name)[0] <= Rank.LOSSY
         for one in part.endpoints
         if one.ready and not one.terminating and one.zone not in part.unreachable_zones
+        if one.address not in part.unreachable_addresses
         for backend in backends_of(one)
     }
 
@@ -100,16 +102,20 @@ def verdicts(inputs: Inputs, route: Route, usable: set[Backend]) -> Verdicts:
         if one.ready
         for backend in backends_of(one)
     }
+    risky = route.summary.still_listed or any(
+        one.doubted or one.lossy for name, one in inputs.conditions.items() if name in route.active
+    )
     found: Verdicts = {}
     for name, part in route.clusters.items():
         decided = found[name] = {}
         condition = inputs.conditions.get(name, HEALTHY)
         for routed, published in zip(part.endpoints, part.published, strict=True):
             rule = _rule(inputs, condition, part, published)
+            planned = isinstance(rule, Closing) and not rule.outage
             for backend in backends_of(routed):
                 if backend.socket in in_use or condition.always_listed:
                     decided[backend] = Stay.IN_USE
-                elif backend.purpose not in served:
+                elif backend.purpose not in served or (planned and risky):
                     decided[backend] = Stay.NO_ALTERNATIVE
                 else:
                     decided[backend] = _for_protocol(rule, backend, routed)
@@ -124,12 +130,25 @@ def _rule(
         return Stay.EXEMPT
     if condition.unreachable or published.zone in condition.unreachable_zones:
         return Closing(0.0, outage=True)
+    planned = _planned_rule(inputs, condition, part, published)
+    if not (condition.service_unreachable or published.address in condition.unreachable_addresses):
+        return planned
+    # A policy may block only the agent, and a drain must still end the connections that work.
+    if condition.drained and isinstance(planned, Closing):
+        return planned
+    # On a lossy path, chance alone can fail a few probes and silence a connection.
+    return Stay.UNCERTAIN if condition.lossy else Closing(0.0, outage=True, narrow=True)
+
+
+def _planned_rule(
+    inputs: Inputs, condition: Condition, part: ClusterRoute, published: Endpoint
+) -> Closing | Stay:
     if condition.stale:
         return Stay.STALE
     if published.terminating or not published.ready:
         return Stay.NOT_READY
     planned = part.state is State.ACTIVE or part.reason in _PLANNED
-    if not condition.drained and (condition.service_unreachable or not planned):
+    if not condition.drained and not planned:
         return Stay.UNCERTAIN
     after = inputs.policy.close_after
     if after is None and condition.drained:

@@ -2,11 +2,10 @@
 
 For each port and address family:
 
-1. Set aside unreachable zones, and unreachable, stale, drained and zero-weight clusters,
-   as well as those in which the service fails probes.
+1. Set aside whatever is unreachable, and lossy, stale, drained and zero-weight clusters.
 2. Choose among the rest by the service's policy.
 3. If no ready endpoint is left, fail open: choose among the best-ranked clusters set aside.
-   Terminating endpoints that still serve come before stale and unreachable clusters.
+   Terminating endpoints that still serve come before those that are stale or do not answer.
 4. Name the fallback: the endpoints that step 2 would choose without the local cluster.
 
 A cluster that is no longer needed stays active for :data:`FAILBACK_SECONDS`, so that flapping pods
@@ -33,11 +32,12 @@ from replicator.routing.model import (
     State,
     Summary,
 )
+from replicator.routing.outages import Outages, family_of
 from replicator.routing.selection import Rank, rank_of, select, tiers_of
 from replicator.routing.weights import chosen
-from replicator.routing.zones import without_unreachable_zones
 
 FAILBACK_SECONDS = 10.0
+_FALLBACK_FAULTS = Rank.LOSSY | Rank.RECOVERING | Rank.SERVICE_UNREACHABLE
 
 
 def route(inputs: Inputs, previous: Summary | None = None, now: float = 0.0) -> Route:
@@ -53,8 +53,9 @@ def route(inputs: Inputs, previous: Summary | None = None, now: float = 0.0) -> 
     outcome, causes = evaluation.outcome()
     active = tuple(sorted(evaluation.active))
     short = evaluation.below_min_ready or not active
-    zones = {n: evaluation.zones[n] for n in causes if causes[n] is Reason.ZONE_UNREACHABLE}
-    listed = inputs.local in evaluation.zones and inputs.conditions[inputs.local].always_listed
+    dark = evaluation.outages.zones
+    zones = {name: dark[name] for name in causes if causes[name] is Reason.ZONE_UNREACHABLE}
+    listed = inputs.local in dark and inputs.conditions[inputs.local].always_listed
     state = outcome, active, causes, zones
     if previous and (previous.outcome, previous.active, previous.causes, previous.zones) == state:
         now = previous.since
@@ -67,17 +68,16 @@ class _Evaluation:
 
     def __init__(self, inputs: Inputs) -> None:
         self.published = inputs.endpoints
-        inputs, self.zones = without_unreachable_zones(inputs)
-        self.inputs = inputs
+        self.outages = Outages(inputs)
+        self.inputs = inputs = self.outages.inputs
         self.groups = groups_of(inputs)
         self.tiers = tiers_of(inputs)
         self.ranks: dict[str, int] = {}
         self.faults: dict[str, Reason] = {}
         for name, endpoints in inputs.endpoints.items():
             if endpoints:
-                self.ranks[name], fault = rank_of(inputs, name)
-                if fault is Reason.UNREACHABLE and name in self.zones:
-                    fault = Reason.ZONE_UNREACHABLE
+                best = min(self.outages.remaining.get(name, {}).values(), default=None)
+                self.ranks[name], fault = rank_of(inputs, name, best)
                 if fault is not None:
                     self.faults[name] = fault
         self.on: set[Group] = set()
@@ -91,9 +91,20 @@ class _Evaluation:
         """Clusters that the policy would use if none were set aside."""
         self.below_min_ready = False
 
+    def _ranks(self, family: str) -> dict[str, int]:
+        """Return the ranks for one family, whose best endpoints may be worse than the other's."""
+        if not self.outages.remaining:
+            return self.ranks
+        family = family_of(self.inputs, family)
+        return self.ranks | {
+            name: rank_of(self.inputs, name, outages[family])[0]
+            for name, outages in self.outages.remaining.items()
+            if family in outages
+        }
+
     def serve(self, demands: list[Demand]) -> None:
         """Turn on the groups that each demand needs."""
-        ranks, min_ready = self.ranks, self.inputs.policy.min_ready
+        min_ready = self.inputs.policy.min_ready
         levels = [self._level(demand) for demand in demands]
         best: dict[str, int] = {}
         for demand, level in zip(demands, levels, strict=True):
@@ -102,7 +113,9 @@ class _Evaluation:
             # An endpoint is turned on for all of its ports. A port that only a dead cluster
             # offers must therefore not bring that cluster back while other ports are served.
             level = own_level if own_level < Rank.STALE else best[demand.family]
-            candidates = {name for name, rank in ranks.items() if rank <= level}
+            candidates = {
+                name for name, rank in self._ranks(demand.family).items() if rank <= level
+            }
             selected = select(self.tiers, candidates, demand.ready, min_ready)
             serving = selected & demand.ready.keys()
             self.on.update(group for group in demand.groups if group.cluster in selected)
@@ -115,21 +128,34 @@ class _Evaluation:
 
     def _level(self, demand: Demand) -> int:
         """Return the best rank among the clusters that can serve a demand."""
-        ranks = self.ranks
-        level = min((ranks[name] for name in demand.ready), default=Rank.FORBIDDEN)
-        groups = list(self._still_serving(demand)) if level >= Rank.STALE else []
+        ranks = self._ranks(demand.family)
+        level = self._ready_level(demand, ranks)
+        groups = list(self._still_serving(demand, ranks)) if level >= Rank.STALE else []
         if not groups:
             return level
         best = min(ranks[group.cluster] for group in groups)
-        if level < Rank.FORBIDDEN:
+        if level < Rank.FORBIDDEN or self.outages.remaining:
             self.terminating.update(group for group in groups if ranks[group.cluster] == best)
             self.active.update(group.cluster for group in self.terminating)
         return best
 
-    def _still_serving(self, demand: Demand) -> Iterator[Group]:
+    def _ready_level(self, demand: Demand, ranks: dict[str, int]) -> int:
+        """Return the rank up to which clusters are candidates for their ready endpoints.
+
+        A lossy cluster is set aside only if clean ones can take over.
+        """
+        offered = {name: ranks[name] for name in demand.ready if name in ranks}
+        if Rank.LOSSY in offered.values():
+            usable = (name for name in offered if offered[name] == Rank.USABLE)
+            clean = (n for n in usable if not self.inputs.conditions.get(n, HEALTHY).doubted)
+            if sum(demand.ready[name] for name in clean) < self.inputs.policy.min_ready:
+                return Rank.LOSSY
+        return min(offered.values(), default=Rank.FORBIDDEN)
+
+    def _still_serving(self, demand: Demand, ranks: dict[str, int]) -> Iterator[Group]:
         """Yield the groups of live clusters that have a terminating endpoint which serves."""
         for group in demand.groups:
-            if self.ranks[group.cluster] < Rank.STALE and any(
+            if ranks[group.cluster] < Rank.STALE and any(
                 one.serving and one.terminating and (one.family, one.ports) == group[1:]
                 for one in self.inputs.endpoints[group.cluster]
             ):
@@ -138,13 +164,16 @@ class _Evaluation:
     def choose_fallback(self, demands: list[Demand]) -> None:
         """Find the groups that would be turned on without local endpoints and failing open.
 
-        A cluster in which only the service fails probes is better than no fallback.
+        A cluster that may answer is better than no fallback, unless an operator set it aside.
         """
-        remote = {name: rank for name, rank in self.ranks.items() if name != self.inputs.local}
-        usable = {name for name, rank in remote.items() if rank == Rank.USABLE}
-        doubtful = {name for name, rank in remote.items() if rank <= Rank.SERVICE_UNREACHABLE}
         for demand in demands:
-            candidates = doubtful if usable.isdisjoint(demand.ready) else usable
+            remote = {
+                name: rank
+                for name, rank in self._ranks(demand.family).items()
+                if name != self.inputs.local and not rank & ~_FALLBACK_FAULTS
+            }
+            level = self._ready_level(demand, remote)
+            candidates = {name for name, rank in remote.items() if rank <= level}
             selected = select(self.tiers, candidates, demand.ready, self.inputs.policy.min_ready)
             self.fallback.update(g for g in demand.groups if g.cluster in selected)
         self.fallback -= self.on
@@ -153,7 +182,7 @@ class _Evaluation:
         """Keep recently needed, usable clusters on; return the holds for the next route."""
         holds = dict.fromkeys(self.needed, inf)
         for place, until in () if previous is None else previous.holds.items():
-            if place in holds or now >= until or self.ranks.get(place[0]) != Rank.USABLE:
+            if place in holds or now >= until or self._ranks(place[1]).get(place[0]) != Rank.USABLE:
                 continue
             groups = {group: n for group, n in self.groups.items() if group[:2] == place}
             if any(groups.values()):
@@ -183,7 +212,8 @@ class _Evaluation:
             published=self.published[name],
             weight=weight,
             fallback=sum(self.groups[group] for group in self.fallback if group.cluster == name),
-            unreachable_zones=self.zones.get(name, ()),
+            unreachable_zones=self.outages.zones.get(name, ()),
+            unreachable_addresses=self.outages.addresses.get(name, ()),
         )
 
     def _state(self, name: str) -> tuple[State, Reason]:
@@ -256,8 +286,8 @@ class _Evaluation:
         for name in self.active:
             if self._purpose(name) is Reason.TERMINATING:
                 causes.setdefault(name, Reason.TERMINATING)
-        for name in self.zones.keys() & (self.wanted | self.active):
-            causes.setdefault(name, Reason.ZONE_UNREACHABLE)
+        for name in self.outages.remaining.keys() & (self.wanted | self.active):
+            causes.setdefault(name, self.outages.cause(name))
         prefers_local = inputs.policy.affinity is Affinity.LOCAL and inputs.expects_local
         if prefers_local and self.wanted - {inputs.local}:
             some = inputs.local in self.wanted

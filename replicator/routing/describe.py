@@ -17,6 +17,8 @@ _FAULTS = {
     Reason.WITHDRAWN: "is stale and withdrawn",
     Reason.UNREACHABLE: "is unreachable",
     Reason.SERVICE_UNREACHABLE: "fails the probes of this service",
+    Reason.ENDPOINT_UNREACHABLE: "has endpoints that fail probes",
+    Reason.PACKET_LOSS: "has heavy packet loss",
     Reason.ADDRESS_OVERLAP: "has ready endpoints only at addresses that local pods have too",
     Reason.ADDRESS_REJECTED: "has no ready endpoint in the ranges that `networks` allows",
     Reason.TERMINATING: "has only terminating endpoints",

@@ -12,6 +12,9 @@ from clusters.immutable import immutable
 from clusters.model import Endpoints, Port, ServiceKey
 from clusters.policy import ServicePolicy
 
+NO_ANSWER = "no current endpoint has accepted a probe; check routes, firewalls and NetworkPolicies"
+"""The :attr:`DataPath.detail` of a cluster that is probed in vain."""
+
 
 class Output(StrEnum):
     """The way clients reach a service. It determines whether local clients can be moved."""
@@ -66,6 +69,9 @@ class Reason(StrEnum):
     """All ready endpoints are in unreachable zones. As a cause: at least one endpoint is."""
     SERVICE_UNREACHABLE = "service_unreachable"
     """The service fails probes in a cluster that accepts others."""
+    ENDPOINT_UNREACHABLE = "endpoint_unreachable"
+    """Each ready endpoint has a verdict of its own. As a cause: at least one has."""
+    PACKET_LOSS = "packet_loss"
     TERMINATING = "terminating"
     """Terminating endpoints still serve, and only stale or unreachable clusters have ready ones."""
     ADDRESS_OVERLAP = "address_overlap"
@@ -75,7 +81,12 @@ class Reason(StrEnum):
 
 
 UNREACHABLE_REASONS = frozenset(
-    {Reason.UNREACHABLE, Reason.ZONE_UNREACHABLE, Reason.SERVICE_UNREACHABLE}
+    {
+        Reason.UNREACHABLE,
+        Reason.ZONE_UNREACHABLE,
+        Reason.SERVICE_UNREACHABLE,
+        Reason.ENDPOINT_UNREACHABLE,
+    }
 )
 
 
@@ -102,18 +113,21 @@ class Reachability(StrEnum):
 
 
 class VerdictScope(NamedTuple):
-    """The endpoints of a cluster that a verdict covers: all, a zone, a service, or one port."""
+    """What a verdict covers: a cluster, a zone, a service, or one port or address of a service."""
 
     zone: str = ""
     service: ServiceKey | None = None
     port: int = 0
     family: str = ""
+    address: str = ""
 
     @property
     def kind(self) -> str:
-        """``cluster``, ``zone``, ``service`` or ``port``."""
+        """``cluster``, ``zone``, ``service``, ``port`` or ``endpoint``."""
         if self.service is None:
             return "zone" if self.zone else "cluster"
+        if self.address:
+            return "endpoint"
         return "port" if self.port else "service"
 
 
@@ -127,7 +141,9 @@ class Verdict:
     outages: int = 0
     """The length of the latest series of closely spaced outages."""
     withheld: bool = False
-    """Routing ignores it: the leader may be isolated, or another local zone is set aside."""
+    """Routing ignores it, because the leader may be isolated or too much would be set aside."""
+    recovering: bool = False
+    """The scope is unreachable but accepts probes again, and the recovery delay is running."""
 
     @property
     def unreachable(self) -> bool:
@@ -136,8 +152,21 @@ class Verdict:
 
 
 @immutable
+class Loss:
+    """Packet loss on the path to a cluster."""
+
+    percent: int = 0
+    """The share of probes that time out, in steps of 5; 0 if it is too low to report."""
+    since_ns: int = 0
+    severe: bool = False
+    """Routing avoids the cluster."""
+    services: tuple[ServiceKey, ...] = ()
+    """The only services that it applies to, if no other pods could be measured."""
+
+
+@immutable
 class DataPath:
-    """Probe results for one cluster. The local cluster has only verdicts on its zones."""
+    """Probe results for one cluster. The local cluster has verdicts on zones and endpoints."""
 
     state: Reachability = Reachability.UNVERIFIED
     since_ns: int = 0
@@ -150,10 +179,11 @@ class DataPath:
     """The cluster is unreachable but accepts probes again, and the recovery delay is running."""
     verdicts: Mapping[VerdictScope, Verdict] = field(default_factory=dict)
     """The parts of the cluster that fail probes while other parts accept them."""
+    loss: Loss = Loss()
 
     @property
     def set_aside(self) -> frozenset[VerdictScope]:
-        """The scopes that routing avoids. A verdict on a single port is only reported."""
+        """The unreachable scopes that routing avoids. A verdict on a port is only reported."""
         parts = (
             scope
             for scope, one in self.verdicts.items()
@@ -188,8 +218,12 @@ class Condition:
     close_after: float | None = None
     """The drain's closing delay in seconds, for a service that has none of its own."""
     service_unreachable: bool = False
-    """The service fails probes there. A policy may block only the agent, so this is the mildest
-    reason to set a cluster aside."""
+    unreachable_addresses: frozenset[str] = frozenset()
+    recovering: frozenset[VerdictScope] = frozenset()
+    """The unreachable scopes that answer again."""
+    lossy: bool = False
+    doubted: bool = False
+    """Probes fail without setting anything aside, as on a port that never accepted one."""
     always_listed: bool = False
     """Kubernetes lists these local endpoints itself, so clients use them whatever the route is."""
 
@@ -268,6 +302,8 @@ class ClusterRoute:
     """The number of :attr:`endpoints` that are a :class:`~clusters.model.Fallback`."""
     unreachable_zones: tuple[str, ...] = ()
     """The unreachable zones in which the cluster has ready or serving endpoints, sorted."""
+    unreachable_addresses: tuple[str, ...] = ()
+    """The ready or serving addresses that have a verdict of their own, sorted."""
 
 
 @immutable

@@ -5,51 +5,100 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from enum import IntEnum
 from hashlib import blake2b
+from typing import NamedTuple
 
 from clusters.model import ServiceKey
 from clusters.policy import REST, Affinity
-from replicator.routing.model import HEALTHY, Condition, Inputs, Reason
+from replicator.routing.model import HEALTHY, Condition, Inputs, Reason, VerdictScope
 
 
 class Rank(IntEnum):
     """The order in which routing falls back to clusters that it has set aside.
 
     A cluster's rank is the sum of its faults, so a drain also counts among unreachable clusters.
+    Below ``STALE``, a cluster is expected to answer.
     """
 
     USABLE = 0
-    SERVICE_UNREACHABLE = 1
+    LOSSY = 1
     ZERO_WEIGHT = 2
     DRAINED = 4
-    STALE = 8
-    UNREACHABLE = 16
-    FORBIDDEN = 32
+    RECOVERING = 8
+    DOUBTED = 16
+    """Counts only for a drained, zero-weight or stale cluster, which probes do not vouch for."""
+    STALE = 32
+    SERVICE_UNREACHABLE = 64
+    """Better than an unreachable cluster, because a policy may block only the agent."""
+    UNREACHABLE = 128
+    FORBIDDEN = 256
     """Never used, even if the service has no other endpoints."""
 
 
-def rank_of(inputs: Inputs, cluster: str) -> tuple[int, Reason | None]:
-    """Return a cluster's rank, and the worst reason why it is set aside."""
+class Outage(NamedTuple):
+    """The effect of a verdict of unreachability on the endpoints that it covers."""
+
+    rank: Rank
+    reason: Reason
+
+    @staticmethod
+    def of(scope: VerdictScope, condition: Condition) -> Outage:
+        """Rank an unreachable scope."""
+        silent = _OUTAGES[scope.kind]
+        return Outage(Rank.RECOVERING, silent.reason) if scope in condition.recovering else silent
+
+
+NO_OUTAGE = Outage(Rank.USABLE, Reason.BALANCED)
+_OUTAGES = {
+    "cluster": Outage(Rank.UNREACHABLE, Reason.UNREACHABLE),
+    "zone": Outage(Rank.UNREACHABLE, Reason.ZONE_UNREACHABLE),
+    "service": Outage(Rank.SERVICE_UNREACHABLE, Reason.SERVICE_UNREACHABLE),
+    "endpoint": Outage(Rank.UNREACHABLE, Reason.ENDPOINT_UNREACHABLE),
+}
+
+
+def outage_of(key: ServiceKey, condition: Condition) -> Outage:
+    """Return the worst outage that covers all of a service's endpoints in a cluster."""
+    cluster = Outage.of(VerdictScope(), condition) if condition.unreachable else NO_OUTAGE
+    if not condition.service_unreachable:
+        return cluster
+    service = Outage.of(VerdictScope(service=key), condition)
+    return service if service.rank > cluster.rank else cluster
+
+
+def rank_of(
+    inputs: Inputs, cluster: str, outage: Outage | None = None
+) -> tuple[int, Reason | None]:
+    """Return a cluster's rank, and the worst reason why it is set aside.
+
+    ``outage`` is that of its best endpoints, if they differ.
+    """
     if cluster != inputs.local and not inputs.policy.failover.permits(cluster):
         return Rank.FORBIDDEN, Reason.NOT_LISTED
-    faults = list(_faults(inputs.conditions.get(cluster, HEALTHY)))
-    return (sum(rank for rank, _ in faults), faults[0][1]) if faults else (Rank.USABLE, None)
+    condition = inputs.conditions.get(cluster, HEALTHY)
+    outage = outage or outage_of(inputs.key, condition)
+    if not (faults := list(_faults(condition, outage))):
+        return Rank.USABLE, None
+    rank = sum(rank for rank, _ in faults)
+    if condition.doubted and not outage.rank and rank > Rank.LOSSY:
+        rank += Rank.DOUBTED
+    return rank, faults[0][1]
 
 
-def _faults(condition: Condition) -> Iterator[tuple[Rank, Reason]]:
+def _faults(condition: Condition, outage: Outage) -> Iterator[tuple[Rank, Reason]]:
     if condition.stale and condition.withdraw and condition.withdraw_last:
         yield Rank.FORBIDDEN, Reason.WITHDRAWN
     if condition.drain_last:
         yield Rank.FORBIDDEN, Reason.DRAINED
-    if condition.unreachable:
-        yield Rank.UNREACHABLE, Reason.UNREACHABLE
-    elif condition.stale:
+    if outage.rank:
+        yield outage
+    if condition.stale and outage.rank < Rank.UNREACHABLE:
         yield Rank.STALE, Reason.STALE
     if condition.drained:
         yield Rank.DRAINED, Reason.DRAINED
     if not condition.weight:
         yield Rank.ZERO_WEIGHT, Reason.ZERO_WEIGHT
-    if condition.service_unreachable:
-        yield Rank.SERVICE_UNREACHABLE, Reason.SERVICE_UNREACHABLE
+    if condition.lossy:
+        yield Rank.LOSSY, Reason.PACKET_LOSS
 
 
 def spread(key: ServiceKey, cluster: str) -> bytes:

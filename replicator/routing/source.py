@@ -47,7 +47,10 @@ class ProbeTargets(Protocol):
         ...
 
     def in_use(self, cluster: str, key: ServiceKey) -> bool:
-        """Whether clients of a service go to a cluster, or would if it had no fault."""
+        """Whether clients of a service go to a cluster, or would if it had no fault.
+
+        The local cluster counts only where routing can turn its endpoints off.
+        """
         ...
 
     def remote_clusters(self) -> Collection[str]:
@@ -67,6 +70,10 @@ class ProbeTargets(Protocol):
 
         The result is empty if the service is not imported or has opted out of probes.
         """
+        ...
+
+    def imported(self, cluster: str, key: ServiceKey) -> Sequence[Endpoint]:
+        """Like :meth:`probeable`, but also for a service that has opted out."""
         ...
 
     def set_paths(self, paths: Mapping[str, DataPath]) -> None:

@@ -1,6 +1,7 @@
 """Whole agents around a service that is blocked in a reachable cluster."""
 
 import asyncio
+from random import Random
 
 import yaml
 
@@ -58,21 +59,22 @@ async def test_blocked_service_is_turned_off_and_named_until_the_setting_ends_it
 
 
 @in_virtual_time
-async def test_dead_pod_stays_in_use_and_is_named_until_it_answers(tmp_path, capsys):
+async def test_dead_pod_is_turned_off_and_named_until_it_answers(tmp_path, capsys):
     async with two_clusters(tmp_path) as agents:
         export_pay(agents, "10.41.0.2")
         probe(agents)
         await asyncio.sleep(15)
         before = ready(agents)
         probe(agents, "10.41.0.2")
-        await asyncio.sleep(26)
-        assert ready(agents) == before
+        await asyncio.sleep(12)
+        assert ready(agents) == before - {"10.41.0.2"}
         cause = "shop/pay: some endpoints fail probes in mesa (10.41.0.2)"
         doctor = await run_cli(agents, capsys, "doctor")
         assert (doctor.status, cause in doctor.out) == (1, True), doctor.out
         assert cause in (await run_cli(agents, capsys, "explain", "shop/pay")).out
         probe(agents)
-        await asyncio.sleep(2)
+        await asyncio.sleep(13)
+        assert ready(agents) == before
         assert "fail probes" not in (await run_cli(agents, capsys, "doctor")).out
 
 
@@ -95,3 +97,26 @@ async def test_impact_names_a_service_that_never_accepted_a_probe_where_it_would
         )
         drain = await run_cli(agents, capsys, "drain", "fjord", "--dry-run")
         assert "Probes from fjord to shop/pay in mesa fail" in drain.out
+
+
+@in_virtual_time
+async def test_heavy_packet_loss_moves_traffic_and_is_named_until_it_ends(tmp_path, capsys):
+    rng = Random(0)
+
+    async def dial(*_):
+        return rng.choice([Result.TIMEOUT, Result.ACCEPTED]), 0.01
+
+    async with two_clusters(tmp_path) as agents:
+        export_pay(agents)
+        probe(agents)
+        await asyncio.sleep(15)
+        agents["fjord-a"].failover.prober._dial = dial
+        await asyncio.sleep(25)
+        assert PAY["mesa"] not in ready(agents)
+        assert b'probe_loss_ratio{cluster="mesa"} 0.0' not in agents["fjord-a"].views.metrics()
+        for command in (["doctor"], ["explain", "shop/pay"]):
+            assert "cluster mesa: packet loss" in (await run_cli(agents, capsys, *command)).out
+        probe(agents)
+        await asyncio.sleep(20)
+        assert PAY["mesa"] in ready(agents)
+        assert b'probe_loss_ratio{cluster="mesa"} 0.0' in agents["fjord-a"].views.metrics()

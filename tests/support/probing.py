@@ -24,6 +24,7 @@ class FakeProbeTargets:
 
     def __init__(self, **clusters):
         self.standby = set()
+        self.opted_out = set()
         self.clusters = clusters
         self.reads = 0
         self.heard = None
@@ -40,6 +41,9 @@ class FakeProbeTargets:
 
     def probeable(self, cluster, key):
         self.reads += 1
+        return () if key in self.opted_out else self.imported(cluster, key)
+
+    def imported(self, cluster, key):
         return self.clusters.get(cluster, {}).get(key, ())
 
     def last_heard(self, cluster):

@@ -17,8 +17,9 @@ from replicator.controllers.service_view import ServiceView
 from replicator.probing.dialer import Dial
 from replicator.probing.ports import probed_numbers
 from replicator.probing.prober import Scope
+from replicator.probing.publication import zone_of
 from replicator.probing.reachability import Result
-from replicator.probing.target_catalog import first_of_each, zone_of
+from replicator.probing.target_catalog import first_of_each
 from replicator.routing.model import Output
 
 MOST_PER_CLUSTER = 16

@@ -7,7 +7,7 @@ from itertools import takewhile
 
 from clusters.model import ServiceKey
 from replicator.agent.views.routing_report import DECISION_KINDS, RoutingReport
-from replicator.api.probe_findings import of_services
+from replicator.api.probe_findings import of_packet_loss, of_services
 from replicator.api.schema.explain import ExplainedRoute, RoutedCluster
 from replicator.origins.decisions import FULL_WEIGHT, WEIGHT
 from replicator.replication.session import LAGGING_RELAYED_SECONDS
@@ -39,6 +39,8 @@ _REASONS = {
     Reason.UNREACHABLE: "is unreachable",
     Reason.ZONE_UNREACHABLE: "has ready endpoints only in unreachable zones",
     Reason.SERVICE_UNREACHABLE: "fails the probes of this service",
+    Reason.ENDPOINT_UNREACHABLE: "has only ready endpoints that fail probes",
+    Reason.PACKET_LOSS: "has heavy packet loss",
     Reason.ADDRESS_OVERLAP: "has ready endpoints only at addresses that local pods have too",
     Reason.ADDRESS_REJECTED: "has no ready endpoint in the ranges that `networks` allows",
     Reason.TERMINATING: "has only terminating endpoints, which serve until they stop",
@@ -95,6 +97,8 @@ class ServiceRoutes:
                 if any(name in one.active for one in self.routes.values()):
                     text += f" Clients are still sent there. If it is down: replicator drain {name}"
                 yield text
+            if loss := self._report.packet_loss(name):
+                yield f"{of_packet_loss(name, dict(loss))}."
             for row in self._report.failing_services(name, self.key):
                 yield f"{of_services(name, dict(row))}."
         yield from dict.fromkeys(one.message for one in self._warnings)
@@ -110,16 +114,19 @@ class ServiceRoutes:
             return ""
         return f"has been silent for {spoken(age)}, so its endpoints may be outdated"
 
-    def turned_off(self, cluster: str, zone: str | None = None) -> str | None:
+    def turned_off(self, cluster: str, zone: str | None = None, address: str = "") -> str | None:
         """Say why routing turns off ready endpoints in a cluster's slices, if it does."""
         for _, part in self._written(cluster):
             if zone is not None and zone in part.unreachable_zones:
                 return unreachable_zones(cluster, [zone])
+            if address in part.unreachable_addresses:
+                return f"{address} fails probes that other endpoints of the service accept"
             if part.state is not State.ACTIVE:
                 return self._reason(cluster, part.reason)
             if part.weight < FULL_WEIGHT:
                 return self._weight(cluster, part.weight)
-            if part.endpoints.ready < part.published.ready and not part.unreachable_zones:
+            partly = part.unreachable_zones or part.unreachable_addresses
+            if part.endpoints.ready < part.published.ready and not partly:
                 return f"{cluster} is needed only for other ports or address families"
         return None
 
@@ -178,6 +185,8 @@ class ServiceRoutes:
             message += f"; {self._weight(name, part.weight)}"
         if part.unreachable_zones:
             message += f"; {unreachable_zones(name, part.unreachable_zones)}"
+        if part.unreachable_addresses:
+            message += f"; probes fail at {len(part.unreachable_addresses)} of its endpoints"
         if part.fallback:
             message += f"; kube-proxy falls back to {part.fallback} of its endpoints"
         path: Reachability | None = None

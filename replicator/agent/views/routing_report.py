@@ -12,7 +12,9 @@ from clusters.model import ServiceKey
 from clusters.policy import GLOBAL_DEFAULT, Affinity, read_policy
 from replicator.api.schema.routing import (
     FailingServices,
+    LocalEndpoints,
     LocalZone,
+    PacketLoss,
     PathRow,
     Restriction,
     RouteSummary,
@@ -22,7 +24,6 @@ from replicator.api.schema.routing import (
 )
 from replicator.controllers.service_planner import ServicePlanner
 from replicator.origins.decisions import DRAIN, EVACUATE, WEIGHT, Decision, Subject
-from replicator.probing.endpoint_suspects import PartlyReachable
 from replicator.probing.reachability import NO_ANSWER
 from replicator.replication.decisions import Decisions
 from replicator.routing.applicability import allows_fallback
@@ -43,7 +44,7 @@ from replicator.units import moment
 MAX_NAMES = 5
 MAX_GROUPS = 10
 DECISION_KINDS = {Reason.DRAINED: DRAIN, Reason.ZERO_WEIGHT: WEIGHT}
-_FAULTS = UNREACHABLE_REASONS | {Reason.STALE, Reason.WITHDRAWN}
+_FAULTS = UNREACHABLE_REASONS | {Reason.PACKET_LOSS, Reason.STALE, Reason.WITHDRAWN}
 _UNUSABLE = frozenset({Reason.ADDRESS_OVERLAP, Reason.ADDRESS_REJECTED})
 _SEVERITY = {outcome: rank for rank, outcome in enumerate(RouteOutcome)}
 _NOT_PROBED = DataPath(detail="it has not been probed yet")
@@ -89,6 +90,7 @@ class RoutingReport:
             "affected_omitted": len(omitted),
             "paths": [self._path_row(cluster, groups) for cluster in clusters],
             "local_zones": self._local_zones(),
+            "local_endpoints": self._local_endpoints(),
             "warnings": list(self._warnings()),
             "restrictions": [self._restriction(one) for one in restrictions[:MAX_GROUPS]],
             "restrictions_omitted": len(restrictions[MAX_GROUPS:]),
@@ -176,6 +178,11 @@ class RoutingReport:
 
     def _cause_time(self, key: ServiceKey, summary: Summary, cluster: str) -> int:
         reason = summary.causes[cluster]
+        if reason is Reason.PACKET_LOSS:
+            return self.path(cluster).loss.since_ns
+        if reason is Reason.ENDPOINT_UNREACHABLE:
+            verdicts = self.path(cluster).verdicts.items()
+            return max((one.since_ns for s, one in verdicts if s.service == key), default=0)
         if reason in UNREACHABLE_REASONS:
             return max(map(self.path(cluster).since, _scopes(key, summary, cluster)))
         if reason in _FAULTS:
@@ -223,7 +230,24 @@ class RoutingReport:
                 {"zone": scope.zone, "since": str(path.since(scope))} for scope in _zones(path)
             ],
             "failing_services": self.failing_services(cluster),
+            "packet_loss": self.packet_loss(cluster),
         }
+
+    def packet_loss(self, cluster: str) -> PacketLoss | None:
+        """Describe the loss on the path to a cluster, unless that is unreachable."""
+        path = self.path(cluster)
+        if not path.loss.percent or path.state is not Reachability.REACHABLE:
+            return None
+        return {
+            "percent": path.loss.percent,
+            "since": str(path.loss.since_ns),
+            "set_aside": path.loss.severe,
+            "only": _sample(path.loss.services),
+        }
+
+    def _local_endpoints(self) -> list[LocalEndpoints]:
+        cluster = self.planner.router.local_cluster
+        return [{"cluster": cluster, **row} for row in self.failing_services(cluster)]
 
     def _local_zones(self) -> list[LocalZone]:
         cluster = self.planner.router.local_cluster
@@ -244,20 +268,26 @@ class RoutingReport:
         """Group the services that fail in a cluster, unless the whole cluster does."""
         path, router = self.path(cluster), self.planner.router
         groups = defaultdict[tuple[str, bool], dict[VerdictScope, ServiceKey]](dict)
-        for scope, verdict in path.verdicts.items() if path.state is Reachability.REACHABLE else ():
-            if (key := scope.service) is not None and only in {None, key}:
+        for scope, verdict in (
+            () if path.state is Reachability.UNREACHABLE else path.verdicts.items()
+        ):
+            if (key := scope.service) is None or only not in {None, key}:
+                continue
+            explained = scope.address and VerdictScope(service=key) in path.verdicts
+            # A verdict waits for a while for a deleted service, in case it is created again.
+            if not explained and (not verdict.unreachable or router.probeable(cluster, key)):
                 groups[_service_state(scope, verdict), router.in_use(cluster, key)][scope] = key
         rows: list[FailingServices] = []
         for (state, in_use), scopes in sorted(groups.items()):
             keys = set(scopes.values())
             details = list(scopes) if len(keys) == 1 else []
             since = max(map(path.since, details), default=0)
-            verdicts = (path.verdicts[scope] for scope in scopes)
-            failing = {a for v in verdicts if isinstance(v, PartlyReachable) for a in v.failing}
+            failing = {scope.address for scope in scopes if scope.address}
             rows.append(
                 {
                     "state": state,
                     "in_use": in_use,
+                    "set_aside": path.set_aside >= scopes.keys(),
                     "since": str(since) if since and state != "unverified" else None,
                     "ports": sorted(f"{one.port} over {one.family}" for one in details if one.port),
                     "endpoints": {"count": len(failing), "names": nsmallest(MAX_NAMES, failing)},
@@ -281,7 +311,7 @@ class RoutingReport:
 
 
 def _service_state(scope: VerdictScope, verdict: Verdict) -> str:
-    if isinstance(verdict, PartlyReachable):
+    if scope.address:
         return "endpoint_unreachable"
     return "port_unreachable" if scope.port else verdict.state.value
 
@@ -298,8 +328,9 @@ def _scopes(key: ServiceKey, summary: Summary, cluster: str) -> list[VerdictScop
 
 
 def _serves(summary: Summary, cluster: str) -> bool:
-    """Whether clients go to a cluster, or to its reachable zones, other than as a last resort."""
-    partly = cluster in summary.zones and summary.outcome is not RouteOutcome.LAST_RESORT
+    """Whether clients go to a cluster, or to its reachable part, other than as a last resort."""
+    partial = cluster in summary.zones or summary.causes.get(cluster) is Reason.ENDPOINT_UNREACHABLE
+    partly = partial and summary.outcome is not RouteOutcome.LAST_RESORT
     return cluster in summary.active and (partly or cluster not in summary.causes)
 
 

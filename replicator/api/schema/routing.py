@@ -56,17 +56,33 @@ class FailingServices(TypedDict):
     """Services that fail probes in a remote cluster that accepts others.
 
     ``state`` is unreachable, port_unreachable, endpoint_unreachable, or unverified if no probe was
-    ever accepted. Only the first moves traffic. ``in_use`` is false if the cluster is on standby
-    for these services. ``since`` and ``ports`` are given for a single service. ``endpoints`` are
-    the addresses that fail while others of their service accept.
+    ever accepted. ``set_aside`` means that routing avoids all that is listed. ``in_use`` is false
+    if the cluster is on standby for these services. ``since`` and ``ports`` are given for a single
+    service. ``endpoints`` are the addresses that fail while others of their service accept.
     """
 
     state: str
     in_use: bool
+    set_aside: NotRequired[bool]
     since: str | None
     ports: list[str]
     endpoints: NotRequired[ServiceSample]
     services: ServiceSample
+
+
+class LocalEndpoints(FailingServices):
+    """Endpoints of the agent's own cluster that fail probes."""
+
+    cluster: str
+
+
+class PacketLoss(TypedDict):
+    """The share of probes that time out. It applies to all services, or else to ``only``."""
+
+    percent: int
+    since: str
+    set_aside: bool
+    only: ServiceSample
 
 
 class PathRow(TypedDict):
@@ -89,6 +105,7 @@ class PathRow(TypedDict):
     at_risk: ServiceSample
     unreachable_zones: list[UnreachableZone]
     failing_services: NotRequired[list[FailingServices]]
+    packet_loss: NotRequired[PacketLoss | None]
 
 
 class ServiceWarning(TypedDict):
@@ -126,6 +143,7 @@ class RoutingStatus(TypedDict):
     affected_omitted: int
     paths: list[PathRow]
     local_zones: NotRequired[list[LocalZone]]
+    local_endpoints: NotRequired[list[LocalEndpoints]]
     warnings: list[ServiceWarning]
     restrictions: list[Restriction]
     restrictions_omitted: int

@@ -75,6 +75,10 @@ class _OneService(Router):
     targets: dict[str, Sequence[Endpoint]]
     """Must be cleared when any cluster's endpoints change."""
 
+    def imported(self, cluster: str, key: ServiceKey) -> Sequence[Endpoint]:
+        """No simulated service opts out of probes."""
+        return self.probeable(cluster, key)
+
     def probeable(self, cluster: str, key: ServiceKey) -> Sequence[Endpoint]:
         if cluster not in self.targets:
             self.targets[cluster] = super().probeable(cluster, key)

@@ -10,7 +10,6 @@ from replicator.agent.views.explain_routes import ServiceRoutes
 from replicator.agent.views.routing_report import RoutingReport
 from replicator.api.findings import assess
 from replicator.origins.decisions import Subject
-from replicator.probing.endpoint_suspects import PartlyReachable
 from replicator.probing.reachability import NO_ANSWER
 from replicator.routing.closing import Closing, Stay, usable_backends, verdicts
 from replicator.routing.decide import route
@@ -80,11 +79,11 @@ def test_verdict_on_another_service_moves_nothing(east):
 
 
 @pytest.mark.parametrize("decision", [("drain", "drained"), ("weight", 0)])
-def test_blocked_service_stays_where_the_alternative_is_only_a_last_resort(east, decision):
+def test_blocked_service_moves_to_a_last_resort_that_answers(east, decision):
     east.service(affinity="none")
     east.decide((decision[0], Subject("north"), decision[1]))
     east.router.set_paths({"west": BLOCKED})
-    assert proxied(east) == WEST
+    assert proxied(east) == NORTH
     assert "requests may be failing" in findings(east)["services_affected"].cure
 
 
@@ -114,8 +113,8 @@ def test_blocked_standby_is_a_warning_and_the_fallback_only_if_there_is_no_other
             "service_port_unreachable",
         ),
         (
-            VerdictScope(service=CART),
-            PartlyReachable(Reachability.REACHABLE, 1, failing=("10.2.0.1",)),
+            VerdictScope(service=CART, address="10.2.0.1"),
+            Verdict(Reachability.UNREACHABLE, 1, withheld=True),
             "service_endpoint_unreachable",
         ),
     ],
@@ -130,12 +129,10 @@ def test_verdicts_that_move_nothing_are_named(east, affinity, status, scope, ver
     assert list(ServiceRoutes(report_of(east), CART).warnings()) == [f"{findings(east)[code]}."]
 
 
-def test_service_verdict_closes_nothing_unless_the_cluster_is_also_drained_or_dark(east):
+def test_service_verdict_gives_a_narrow_outage_order_unless_the_cluster_is_dark(east):
     east.service(affinity="none", **DELAY)
     east.router.set_paths({"west": BLOCKED})
-    assert set(closings(east, "west").values()) == {Stay.UNCERTAIN}
-    east.decide(("weight", Subject("west"), 0))
-    assert set(closings(east, "west").values()) == {Stay.UNCERTAIN}
+    assert set(closings(east, "west").values()) == {Closing(0, outage=True, narrow=True)}
     east.decide(("drain", Subject("west"), "drained"))
     assert set(closings(east, "west").values()) == {Closing(0)}
     east.router.set_paths({"west": replace(BLOCKED, state=Reachability.UNREACHABLE)})

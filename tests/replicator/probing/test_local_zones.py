@@ -11,7 +11,7 @@ from replicator.probing.prober import Prober, Scope
 from replicator.probing.reachability import Result
 from tests.replicator.probing.test_service_reachability import FAILURES, disturb
 from tests.replicator.probing.test_zone_reachability import in_zones, services, spread
-from tests.support.probing import CART, FakeProbeTargets, SimulatedPath, pods, zones_of
+from tests.support.probing import CART, VAULT, FakeProbeTargets, SimulatedPath, pods, zones_of
 from tests.support.virtual_loop import VirtualClock, in_virtual_time
 
 DETECTION_SECONDS = 5
@@ -128,3 +128,22 @@ async def test_prober_lets_another_cluster_break_the_tie_between_two_zones(
     await asyncio.sleep(DETECTION_SECONDS)
     assert task.cancel()
     assert (zones_of(prober.paths["here"]) if "here" in prober.paths else set()) == expected
+
+
+@pytest.mark.parametrize("zones", ["a", "abc"])
+@pytest.mark.parametrize("result", FAILURES)
+def test_dead_local_pod_beside_a_database_is_set_aside_alone(zones, result):
+    cart = spread(zones, 3 // len(zones))
+    path = local({CART: cart, VAULT: pods(1, "10.9.0.", 3306, zone="a")})
+    path.monitor.probe_services(enabled=True)
+    path.run(10).fail(lambda one: one.address == cart[0].address, result).run(15)
+    assert [scope.address for scope in path.monitor.path.set_aside] == [cart[0].address]
+    assert path.heal().run(13).monitor.path.verdicts == {}
+
+
+@pytest.mark.parametrize("zones", ["a", "abc"])
+def test_leader_on_an_isolated_node_sets_no_local_pod_aside(zones):
+    path = local({CART: spread(zones, 3)})
+    path.monitor.probe_services(enabled=True)
+    isolate(path.run(10), lambda one: one.node != "a0")
+    assert not any(path.run(1).monitor.path.set_aside for _ in range(40))

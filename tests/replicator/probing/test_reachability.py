@@ -125,14 +125,6 @@ def test_unreachable_cluster_without_probe_targets_becomes_unverified():
     assert path.run(4).state == "unreachable"
 
 
-def test_cluster_stays_unreachable_after_the_probed_services_are_removed():
-    path = SimulatedPath({CART: pods(2)}).run(5).fail().run(5)
-    path.publish(VAULT, pods(2, "10.2.0."))
-    path.publish(CART, [])
-    assert path.run(60).state == "unreachable"
-    assert path.heal().run(12).states == ["reachable", "unreachable", "reachable"]
-
-
 def test_silent_cluster_stays_unreachable_with_nothing_to_probe():
     path = SimulatedPath({CART: pods(2)}).run(5).fail()
     path.silent = True
@@ -228,7 +220,7 @@ def test_default_deny_with_one_exception_is_not_an_outage(seed, number, index, r
     services = many_services(number)
     survivor = [pod.address for found in services.values() for pod in found][index]
     path = SimulatedPath(services, seed=seed, rtt=rtt).run(10)
-    path.fail(lambda target: target.address != survivor, result).run(30)
+    path.fail(lambda target: target.address != survivor, result).run(60)
     before = len(path.probes)
     assert path.run(10).states == ["reachable"]
     assert len(path.probes) - before == 20

@@ -36,7 +36,7 @@ def of_cart(target):
 
 
 def aside(path):
-    return {scope.service for scope in path.monitor.path.set_aside}
+    return {scope.service for scope in path.monitor.path.set_aside if not scope.address}
 
 
 def two_ports(number=3):
@@ -156,11 +156,33 @@ def test_scale_to_zero_gives_no_verdict_and_keeps_the_earlier_success():
 
 def test_opting_out_stops_the_probes_at_once_and_ends_the_verdict():
     path = blocked()
-    path.publish(CART, [])
+    path.source.opted_out.add(CART)
+    path.monitor.changed([CART])
     before = len(path.probes)
     assert aside(path.run(6)) == set()
     assert not any(one.of_service and of_cart(one.target) for one in path.probes[before:])
     assert CART not in {scope.service for scope in path.run(320).monitor.state.verdicts}
+
+
+@pytest.mark.parametrize("port", [8080, 9090])
+@pytest.mark.parametrize("gap", [0, 60])
+def test_recreated_service_or_new_port_returns_only_through_accepted_probes(gap, port):
+    old, cart = blocked(), pods(2, "10.2.0.", port)
+    old.publish(CART, [])
+    old.run(gap).publish(CART, cart)
+    assert all(aside(old.run(1)) == {CART} for _ in range(320))
+    new = new_leader({CART: cart} | others(19), old).fail(of_cart)
+    assert aside(new) == aside(new.run(30)) == aside(new.heal().run(9)) == {CART}
+    assert new.run(6).monitor.path.verdicts == {}
+
+
+@pytest.mark.parametrize("number", [0, 3])
+def test_replacing_the_pod_that_kept_failing_resets_the_recovery_delay(number):
+    path = simulated(pods(1), number)
+    for _ in range(3):
+        assert path.heal().run(30).fail(of_cart, Result.REFUSED).run(15).monitor.path.set_aside
+    path.publish(CART, pods(1, "10.2.0."))
+    assert path.heal().run(13).monitor.path.set_aside == set()
 
 
 def test_turning_service_probes_off_discards_their_verdicts():

@@ -195,12 +195,12 @@ def test_dead_zone_is_detected_when_its_endpoints_have_no_node_names():
 
 @pytest.mark.parametrize("zones", ["ab", "abc"])
 @pytest.mark.parametrize("unready", [False, True])
-def test_zone_stays_unreachable_while_its_endpoints_are_absent_or_not_ready(zones, unready):
+def test_zone_verdict_ends_with_its_pods_and_returns_when_new_ones_fail(zones, unready):
     path = dead_zone(zones)
     away = [replace(pod, ready=pod.zone != "a") for pod in spread(zones)]
     path.publish(CART, [pod for pod in away if pod.ready or unready])
     path.run(120).publish(CART, spread(zones, net=2))
-    assert path.run(30).zone_history == [{"a"}]
+    assert path.run(DETECTION_SECONDS + 2).zone_history == [{"a"}, set(), {"a"}]
     assert path.heal().run(12).dead_zones == set()
 
 

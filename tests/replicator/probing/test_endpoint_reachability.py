@@ -5,16 +5,14 @@ from random import Random
 
 import pytest
 
-from clusters.model import ServiceKey
-from replicator.probing.endpoint_suspects import PartlyReachable
+from clusters.model import Port
 from replicator.probing.reachability import Result
-from replicator.routing.model import VerdictScope
 from tests.replicator.probing.test_service_reachability import (
     DETECTION_SECONDS,
     FAILURES,
-    WHOLE,
     aside,
     disturb,
+    new_leader,
     of_cart,
     others,
     simulated,
@@ -31,8 +29,14 @@ def is_dead(target):
 
 
 def failing(path):
-    found = path.monitor.path.verdicts.items()
-    return {s.service: one.failing for s, one in found if isinstance(one, PartlyReachable)}
+    found = {}
+    for scope in sorted(scope for scope in path.monitor.path.verdicts if scope.address):
+        found[scope.service] = (*found.get(scope.service, ()), scope.address)
+    return found
+
+
+def addresses_aside(path):
+    return {scope.address for scope in path.monitor.path.set_aside}
 
 
 def with_dead_pod(cart=None, number=3):
@@ -43,22 +47,42 @@ def with_dead_pod(cart=None, number=3):
 
 @pytest.mark.parametrize("result", FAILURES)
 @pytest.mark.parametrize("seed", range(4))
-def test_dead_pod_of_two_is_named_within_26_seconds_and_moves_nothing(seed, result):
-    services = {ServiceKey("shop", name): pods(2) for name in "abcd"}
+def test_dead_node_of_twenty_services_is_set_aside_within_18_seconds_and_recovers(seed, result):
+    services = {key: pods(2 + seed % 3) for key in others(20)}
     path = SimulatedPath(services, seed=seed, probe_services=True).run(20 + 2 * seed)
-    assert failing(path.fail(is_dead, result).run(14.9)) == {}
-    assert failing(path.run(11.1)) == dict.fromkeys(services, (DEAD,))
-    assert (aside(path), path.states, path.zone_history) == (set(), ["reachable"], [])
-    assert path.heal().run(2).monitor.path.verdicts == {}
+    assert failing(path.fail(is_dead, result).run(5.9)) == {}
+    assert failing(path.run(12.1)) == dict.fromkeys(services, (DEAD,))
+    assert (addresses_aside(path), path.states) == ({DEAD}, ["reachable"])
+    assert len(failing(path.heal().run(9))) == 20
+    assert path.run(8).monitor.path.verdicts == {}
+
+
+def test_dead_pod_outside_the_sample_of_a_large_service_is_set_aside():
+    path = simulated(pods(40), 1).run(10).fail(lambda one: of_cart(one) and one.address[-1] == "7")
+    assert addresses_aside(path.run(50)) == {f"10.1.0.{n}" for n in (7, 17, 27, 37)}
+
+
+@pytest.mark.parametrize(("result", "off"), [(Result.REFUSED, set()), (Result.TIMEOUT, {DEAD})])
+def test_pod_with_a_skipped_port_is_set_aside_only_if_it_does_not_answer(result, off):
+    cart = [replace(pod, ports=(Port("mysql", 3306), Port("admin", 9090))) for pod in pods(3)]
+    path = simulated(cart, 1).run(10).fail(is_dead, result).run(20)
+    assert (failing(path), addresses_aside(path)) == ({CART: (DEAD,)}, off)
+
+
+def test_new_pod_at_the_address_of_a_dead_one_does_not_inherit_its_verdict():
+    path = with_dead_pod([replace(one, pod=f"old-{n}") for n, one in enumerate(pods(3))])
+    path.publish(CART, [replace(one, pod=f"new-{n}") for n, one in enumerate(pods(3))])
+    assert failing(path.heal().run(0.5)) == {}
 
 
 def test_pod_that_never_accepted_is_named_while_another_accepts():
     assert failing(simulated(two_ports(), 3).fail(is_dead).run(60)) == {CART: (DEAD,)}
 
 
-def test_several_dead_pods_of_a_service_are_all_named():
+def test_several_dead_pods_of_a_service_are_all_named_and_at_most_half_are_set_aside():
     path = simulated(pods(4), 3).run(20).fail(lambda one: of_cart(one) and one.address >= DEAD)
     assert failing(path.run(60)) == {CART: (DEAD, "10.1.0.3", "10.1.0.4")}
+    assert len(addresses_aside(path)) == 2
 
 
 @pytest.mark.parametrize("remaining", [[], pods(1)])
@@ -70,25 +94,28 @@ def test_finding_ends_when_the_pod_leaves(remaining):
     assert not any(one.of_service and is_dead(one.target) for one in path.run(9).probes[before:])
 
 
-def test_finding_is_constant_and_stays_out_of_the_checkpoint():
+def test_verdict_is_constant_and_outlasts_a_change_of_leader():
     path = with_dead_pod()
     verdicts = path.monitor.path.verdicts
     assert path.run(60).monitor.path.verdicts is verdicts
-    assert not any(one.unreachable for one in path.monitor.state.verdicts.values())
-    assert WHOLE not in path.monitor.state.verdicts
+    new = new_leader({CART: pods(3)} | others(3), path).fail(is_dead)
+    assert new.monitor.path.verdicts == verdicts == new.run(30).monitor.path.verdicts
+    assert failing(new.heal().run(12)) == {}
 
 
 @pytest.mark.parametrize("delay", range(4))
-def test_dead_pod_does_not_delay_the_verdict_on_its_service_which_replaces_the_finding(delay):
+def test_dead_pod_does_not_delay_the_verdict_on_its_service_and_stays_off_after_it(delay):
     path = with_dead_pod(two_ports()).run(delay).fail(of_cart).run(DETECTION_SECONDS)
-    assert (aside(path), failing(path)) == ({CART}, {})
+    assert aside(path) == {CART}
+    assert addresses_aside(path.fail(is_dead).run(16)) == {DEAD}
 
 
-def test_verdict_on_the_zone_replaces_the_finding():
+def test_dead_pod_stays_off_when_its_zone_fails_and_recovers():
     path = SimulatedPath({CART: spread(), VAULT: spread(net=2)}, probe_services=True).run(20)
     dead = next(pod.address for pod in spread() if pod.zone == "a")
     assert failing(path.fail(lambda one: one.address == dead).run(60)) == {CART: (dead,)}
-    assert set(path.fail(in_zones("a")).run(8).monitor.path.verdicts) == {VerdictScope("a")}
+    assert path.fail(in_zones("a")).run(8).dead_zones == {"a"}
+    assert addresses_aside(path.fail(lambda one: one.address == dead).run(15)) == {dead}
 
 
 def test_port_on_which_only_one_pod_listens_gives_no_finding():
@@ -97,13 +124,13 @@ def test_port_on_which_only_one_pod_listens_gives_no_finding():
     assert path.run(200).ever_failing == set()
 
 
-def test_rollout_whose_old_pods_stay_published_for_ten_seconds_gives_no_finding():
+def test_rollout_whose_old_pods_stay_published_for_five_seconds_gives_no_finding():
     cart, gone = pods(2), set()
     path = simulated(cart, 3).run(20).fail(lambda one: one.address in gone)
     for number in range(10):
         gone.add(cart[0].address)
         cart = [cart[1], replace(cart[0], address=f"10.2.0.{number}")]
-        path.run(10).publish(CART, cart)
+        path.run(5).publish(CART, cart)
     assert path.run(20).ever_failing == set()
 
 

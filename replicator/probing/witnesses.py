@@ -1,0 +1,158 @@
+"""Decides whether failures are evidence against a whole zone or cluster, and for how long.
+
+A *witness* is a pod that fails on a service port which has accepted a probe before. A verdict on a
+zone or cluster also moves the services that were not seen to fail, its *bystanders*. It therefore
+needs two independent witnesses, unless there are no bystanders. It ends with its witnesses.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from itertools import combinations
+from math import inf
+from typing import NamedTuple
+
+from clusters.model import ServiceKey
+from replicator.probing.evidence import SWEEP_STEP, ProbeEvidence
+from replicator.probing.result import Result
+from replicator.probing.target_catalog import SWEEP_SIZE, Catalog, Target
+
+_GRACE_SECONDS = 3.0
+"""How long a verdict stands without witnesses, so that the pods that replace them can be probed."""
+_SEARCH_SECONDS = 2.0
+_PER_SERVICE, _PER_NODE = 6, 2
+"""The most witnesses that are kept of one service, and of one service on one node."""
+
+
+class _Witness(NamedTuple):
+    target: Target
+    refused: bool
+    """A live host or a firewall answered, which says nothing about other services."""
+
+
+_Testimony = dict[ServiceKey, dict[str, _Witness]]
+"""The services that failed, each with its witnesses that are still published, by pod."""
+
+
+class Witnesses:
+    """The witnesses against one zone, or against the cluster if ``zone`` is None."""
+
+    def __init__(self, catalog: Catalog, evidence: ProbeEvidence, zone: str | None = None) -> None:
+        self._catalog, self._evidence, self._zone = catalog, evidence, zone
+        self._failed: _Testimony = {}
+        """Of the current series of failures, or of the verdict."""
+        self._blamed: _Testimony = {}
+        """Of the latest verdict, also after its end."""
+        self._corroborated = self._narrow = False
+        """The verdict has had two independent witnesses, or rests on having no bystanders."""
+        self._doubted_at, self._searched_at = inf, -inf
+
+    @property
+    def services(self) -> Collection[ServiceKey]:
+        """The services that were seen to fail."""
+        return self._failed.keys()
+
+    def failed(self, target: Target, result: Result) -> None:
+        """Take a failure that no later success supersedes."""
+        key = target.kind.service
+        full = key not in self._failed and len(self._failed) >= SWEEP_SIZE
+        if full or target.kind not in self._catalog.proven:
+            return
+        pods = self._failed.setdefault(key, {})
+        beside = sum(one.target.node == target.node for one in pods.values())
+        if target.pod in pods or (len(pods) < _PER_SERVICE and beside < _PER_NODE):
+            pods[target.pod] = _Witness(target, result is Result.REFUSED)
+
+    def begin_series(self) -> None:
+        """Forget the earlier failures, unless a verdict rests on them."""
+        if not self._evidence.unreachable:
+            self._failed, self._doubted_at = {}, inf
+            self._corroborated = self._narrow = False
+
+    def suffice(self, *, agent_silent: bool = False) -> bool:
+        """Whether the witnesses justify a new verdict."""
+        witnesses = self._current(self._failed)
+        if not witnesses:
+            return False
+        if self._are_independent(witnesses, agent_silent=agent_silent):
+            return True
+        # A terminating pod is not probed, and may be all that still works in its zone.
+        published = self._catalog.publications(self._zone)
+        if self._zone is not None and any(self._zone in one.terminating for one in published):
+            return False
+        return not self._has_bystanders()
+
+    def review(self, now: float, heard: float | None, *, agent_silent: bool = False) -> bool:
+        """Follow the published pods. Return True if the verdict has lost its witnesses.
+
+        ``heard`` is the time of the last heartbeat: only a connected cluster can withdraw a pod.
+        """
+        evidence = self._evidence
+        if evidence.unreachable:
+            self._blamed = self._failed
+        if self._blamed and not self._current(self._blamed):
+            self._blamed = {}
+            evidence.forgive()
+        if not evidence.unreachable or self._stands(agent_silent=agent_silent):
+            self._doubted_at = inf
+            return False
+        self._doubted_at = min(self._doubted_at, now)
+        return heard is not None and heard - self._doubted_at >= _GRACE_SECONDS
+
+    def search(self, now: float) -> list[Target]:
+        """Return possible witnesses to probe, while a verdict lacks them."""
+        recent = 0 <= now - self._doubted_at <= _GRACE_SECONDS
+        if not recent or now - self._searched_at < _SEARCH_SECONDS:
+            return []
+        self._searched_at = now
+        return self._catalog.sweep(self._zone)[0][:SWEEP_STEP]
+
+    def _stands(self, *, agent_silent: bool) -> bool:
+        witnesses = self._current(self._failed)
+        if self._corroborated and witnesses:
+            return True
+        if self._are_independent(witnesses, agent_silent=agent_silent):
+            self._narrow = False
+            self._corroborated = self._are_independent(witnesses, agent_silent=False)
+            return True
+        # An inherited verdict has no record of its witnesses, and a silent agent has returned.
+        if not self._evidence.down and not self._narrow and (witnesses or not self._failed):
+            return True
+        if self._catalog.services(self._zone) and not self._has_bystanders():
+            self._narrow = True
+            return True
+        return False
+
+    def _current(self, testimony: _Testimony) -> list[_Witness]:
+        for key, pods in testimony.items():
+            published = self._catalog.publication(key).probed_pods
+            for pod in [pod for pod in pods if pod not in published]:
+                del pods[pod]
+        return [one for pods in testimony.values() for one in pods.values()]
+
+    def _has_bystanders(self) -> bool:
+        published = self._catalog.publications(self._zone)
+        return any(one.key not in self._failed or not one.fully_probed for one in published)
+
+    def _are_independent(self, witnesses: list[_Witness], *, agent_silent: bool) -> bool:
+        if agent_silent and not all(one.refused for one in witnesses):
+            return True
+        one_node = self._catalog.has_one_node(self._zone)
+        return any(
+            (one_node or first.target.node != second.target.node) and self._differ(first, second)
+            for first, second in combinations(witnesses, 2)
+        )
+
+    def _differ(self, first: _Witness, second: _Witness) -> bool:
+        """Whether one application or one NetworkPolicy cannot explain both failures."""
+        one, other = first.target, second.target
+        if one.kind.service == other.kind.service:
+            # A policy would block the service in all zones, and a zone's verdict rules that out.
+            lost = not first.refused and not second.refused
+            two_pods = one.address != other.address and one.kind.family == other.kind.family
+            return self._zone is not None and lost and two_pods
+        # Several Services can select the same pods.
+        return (
+            one.pod not in self._catalog.publication(other.kind.service).probed_pods
+            and other.pod not in self._catalog.publication(one.kind.service).probed_pods
+        )

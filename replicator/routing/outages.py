@@ -1,0 +1,86 @@
+"""Applies the verdicts of unreachability to a service's endpoints, before clusters are chosen.
+
+An endpoint is as bad as the worst verdict that covers it, whatever that verdict's scope. In each
+cluster and address family, only the best endpoints remain candidates, and they give it its rank.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from clusters.model import Endpoint, Endpoints, turned_off
+from replicator.routing.model import Condition, Inputs, Reason, VerdictScope
+from replicator.routing.selection import NO_OUTAGE, Outage, Rank, outage_of
+
+
+class Outages:
+    """The effect of the verdicts on zones and endpoints on one service."""
+
+    def __init__(self, inputs: Inputs) -> None:
+        self.inputs = inputs
+        """The inputs, with those endpoints turned off that have a better one beside them."""
+        self.zones: dict[str, tuple[str, ...]] = {}
+        self.addresses: dict[str, tuple[str, ...]] = {}
+        """The unreachable zones and addresses that matter to this service, by cluster."""
+        self.remaining: dict[str, dict[str, Outage]] = {}
+        """For those clusters, by family: the outage that covers the best endpoints."""
+        for name, condition in inputs.conditions.items():
+            partial = condition.unreachable_zones or condition.unreachable_addresses
+            if partial and outage_of(inputs.key, condition).rank < Rank.UNREACHABLE:
+                self._apply(name, condition)
+
+    def cause(self, cluster: str) -> Reason:
+        """Return the widest kind of verdict on a cluster in :attr:`remaining`."""
+        return Reason.ZONE_UNREACHABLE if cluster in self.zones else Reason.ENDPOINT_UNREACHABLE
+
+    def _apply(self, name: str, condition: Condition) -> None:
+        inputs = self.inputs
+        live = [one for one in inputs.endpoints.get(name, ()) if one.ready or one.serving]
+        if zones := condition.unreachable_zones.intersection(one.zone for one in live):
+            self.zones[name] = tuple(sorted(zones))
+        if addresses := condition.unreachable_addresses.intersection(one.address for one in live):
+            self.addresses[name] = tuple(sorted(addresses))
+        if not zones and not addresses:
+            return
+        whole = outage_of(inputs.key, condition)
+        outages = {one.address: self._outage(one, condition, whole) for one in live}
+        best = self.remaining[name] = {}
+        usable = (one for one in live if _is_usable(inputs, one))
+        for one in sorted(usable, key=lambda one: _preference(one, outages[one.address])):
+            best.setdefault(family_of(inputs, one.family), outages[one.address])
+
+        def narrowed(one: Endpoint) -> Endpoint:
+            limit = best.get(family_of(inputs, one.family), whole).rank
+            return turned_off(one) if outages.get(one.address, whole).rank > limit else one
+
+        endpoints = Endpoints(map(narrowed, inputs.endpoints[name]))
+        self.inputs = replace(inputs, endpoints={**inputs.endpoints, name: endpoints})
+
+    def _outage(self, endpoint: Endpoint, condition: Condition, whole: Outage) -> Outage:
+        zone = address = NO_OUTAGE
+        if endpoint.zone in condition.unreachable_zones:
+            zone = Outage.of(VerdictScope(zone=endpoint.zone), condition)
+        if endpoint.address in condition.unreachable_addresses:
+            scope = VerdictScope(service=self.inputs.key, address=endpoint.address)
+            address = Outage.of(scope, condition)
+        return max(whole, zone, address, key=lambda one: one.rank)
+
+
+def _preference(endpoint: Endpoint, outage: Outage) -> tuple[bool, bool, int]:
+    """A terminating pod that serves comes after a ready one, unless that one does not answer."""
+    return outage.rank > Rank.RECOVERING, not endpoint.ready, outage.rank
+
+
+def _is_usable(inputs: Inputs, endpoint: Endpoint) -> bool:
+    if not endpoint.ready and not endpoint.terminating:
+        return False
+    if inputs.families and endpoint.family not in inputs.families:
+        return False
+    if not inputs.ports or endpoint.ports is None:
+        return True
+    return any((port.name, port.protocol) in inputs.ports for port in endpoint.ports)
+
+
+def family_of(inputs: Inputs, family: str) -> str:
+    """Return the family within which an endpoint competes; empty if clients mix the families."""
+    return "" if inputs.mixes_families else family

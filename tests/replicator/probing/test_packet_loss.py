@@ -1,0 +1,71 @@
+"""Packet loss on a simulated path."""
+
+from random import Random
+
+import pytest
+
+from replicator.routing.model import Loss
+from tests.replicator.probing.test_service_reachability import (
+    new_leader,
+    of_cart,
+    others,
+    simulated,
+)
+from tests.support.probing import CART, pods
+
+
+def losing(path, share, seed=0, which=lambda _: True):
+    rng = Random(seed)
+    return path.fail(lambda target: which(target) and rng.random() < share)
+
+
+def loss(path):
+    return path.monitor.path.loss
+
+
+@pytest.mark.parametrize("share", [0.5, 0.75])
+@pytest.mark.parametrize("number", [0, 1, 19])
+@pytest.mark.parametrize("seed", range(3))
+def test_heavy_loss_sets_the_cluster_aside_within_27_seconds_until_it_ends(seed, number, share):
+    path = losing(simulated(pods(1 + seed), number).run(10), share, seed).run(26)
+    assert all(loss(path.run(1)).severe for _ in range(60))
+    assert loss(path).services == (() if number else (CART,))
+    assert loss(path.heal().run(10)).severe
+    assert loss(path.run(12)) == Loss()
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_moderate_loss_is_reported_within_two_minutes_and_moves_nothing(seed):
+    path = losing(simulated(number=seed).run(10), 0.2, seed).run(120)
+    assert (loss(path).percent in {15, 20, 25}, loss(path).severe) == (True, False)
+    assert path.monitor.path.set_aside == set()
+    assert loss(path.heal().run(10)) == Loss()
+
+
+def test_five_percent_loss_in_each_direction_is_not_reported():
+    path = losing(simulated(number=2).run(10), 1 - 0.95**2)
+    assert {loss(path.run(1)) for _ in range(1800)} == {Loss()}
+
+
+@pytest.mark.parametrize("number", [1, 3])
+def test_one_overloaded_service_does_not_make_its_cluster_lossy(number):
+    path = losing(simulated(pods(8), number).run(10), 0.7, which=of_cart)
+    assert {loss(path.run(1)) for _ in range(150)} == {Loss()}
+
+
+@pytest.mark.parametrize("seconds", [1, 4, 20])
+@pytest.mark.parametrize("prefix", ["10.1.0.1", "10."])
+def test_repeated_outages_of_a_pod_or_the_cluster_are_not_packet_loss(prefix, seconds):
+    path = simulated(pods(2), 1).run(10)
+    for _ in range(5):
+        path.fail(lambda one: one.address.startswith(prefix)).run(seconds).heal()
+        assert {loss(path.run(1)) for _ in range(10)} == {Loss()}
+
+
+def test_new_leader_keeps_a_lossy_cluster_aside_until_nothing_is_left_to_measure():
+    services = {CART: pods(3)} | others(1)
+    path = losing(new_leader(services, losing(simulated(number=1).run(10), 0.5).run(30)), 0.5)
+    assert all(loss(path.run(1)).severe for _ in range(40))
+    for key in services:
+        path.publish(key, [])
+    assert loss(path.run(32)) == Loss()

@@ -1,0 +1,131 @@
+"""How wide a verdict is and how long it lasts, beside a database that probes cannot test."""
+
+from dataclasses import replace
+
+import pytest
+
+from clusters.model import ServiceKey
+from replicator.probing.result import Result
+from tests.replicator.probing.test_service_reachability import FAILURES, WHOLE, new_leader
+from tests.replicator.probing.test_zone_reachability import in_zones, spread
+from tests.support.probing import CART, VAULT, SimulatedPath, pods
+
+DB = ServiceKey("shop", "db")
+MYSQL = pods(1, "10.9.0.", 3306, zone="a", node="a0")
+
+
+def running(services):
+    return SimulatedPath(services, probe_services=True).run(15)
+
+
+def kinds(path):
+    return {scope.kind for scope in path.monitor.path.set_aside}
+
+
+def stayed_narrow(path):
+    return (path.states, path.zone_history) == (["reachable"], [])
+
+
+@pytest.mark.parametrize("result", FAILURES)
+@pytest.mark.parametrize("database", ["skipped", "opted out", "admits only clients"])
+def test_one_dead_pod_is_set_aside_without_its_zone(database, result):
+    db = MYSQL if database == "skipped" else pods(1, "10.9.0.", 5432, zone="a", node="a0")
+    path = SimulatedPath({CART: spread(size=1), DB: db}, probe_services=True)
+    path.source.opted_out = {DB} if database == "opted out" else set()
+    path.fail(lambda one: one.kind.service == DB).run(15).fail(in_zones("a"), result).run(60)
+    assert (kinds(path), stayed_narrow(path)) == ({"endpoint"}, True)
+
+
+@pytest.mark.parametrize("result", FAILURES)
+@pytest.mark.parametrize("size", [1, 3])
+def test_only_probed_service_of_a_connected_cluster_is_set_aside_alone(size, result):
+    path = running({CART: spread(size=size), DB: MYSQL}).fail(result=result).run(13)
+    assert path.monitor.path.set_aside == {WHOLE}
+    before = len(path.run(30).probes)
+    assert len(path.run(50).probes) - before < 300
+    assert (kinds(path.heal().run(13)), stayed_narrow(path)) == (set(), True)
+
+
+@pytest.mark.parametrize(
+    ("result", "kind"), [(Result.TIMEOUT, "zone"), (Result.REFUSED, "endpoint")]
+)
+def test_two_pods_of_one_service_condemn_their_zone_unless_they_refuse(result, kind):
+    assert kinds(running({CART: spread(), DB: MYSQL}).fail(in_zones("a"), result).run(20)) == {kind}
+
+
+@pytest.mark.parametrize(("node", "kind"), [("a0", "zone"), ("a1", "endpoint")])
+def test_two_services_on_one_node_condemn_only_a_zone_that_has_no_other_node(node, kind):
+    db = [replace(MYSQL[0], node=node)]
+    path = running({CART: spread(size=1), VAULT: spread(size=1, net=2), DB: db})
+    assert kinds(path.fail(in_zones("a")).run(20)) == {kind}
+
+
+def test_two_services_that_select_the_same_pods_are_one_witness():
+    path = running({CART: spread(), VAULT: spread(), DB: MYSQL}).fail(result=Result.REFUSED).run(20)
+    assert (kinds(path), stayed_narrow(path)) == ({"service"}, True)
+
+
+def test_node_ports_of_two_services_on_one_node_are_two_witnesses():
+    node = {key: pods(1, port=port, node="a0") for key, port in ((CART, 30001), (VAULT, 30002))}
+    assert kinds(running(node | {DB: MYSQL}).fail().run(3)) == {"cluster"}
+
+
+def test_silent_agent_is_the_second_witness_until_it_is_heard_again():
+    path = running({CART: pods(1), DB: MYSQL}).fail()
+    path.silent = True
+    assert kinds(path.run(3)) == kinds(path.run(60)) == {"cluster"}
+    path.silent = False
+    assert all(kinds(path.run(0.25)) for _ in range(20))
+    assert kinds(path) == {"service"}
+
+
+def test_restart_of_the_agent_does_not_widen_the_verdict_on_a_service():
+    path = running({CART: pods(1), DB: MYSQL}).fail().run(20)
+    path.silent = True
+    assert stayed_narrow(path.run(15))
+
+
+def test_ready_pod_that_does_not_serve_is_no_evidence():
+    path = running({CART: spread(size=1)})
+    path.publish(CART, [replace(one, serving=one.zone != "a") for one in spread(size=1)])
+    assert path.fail(in_zones("a"), Result.REFUSED).run(30).ever_failing == set()
+
+
+def test_new_pod_without_a_network_does_not_condemn_the_zone_of_its_terminating_predecessor():
+    old, *rest = spread(size=1)
+    path = running({CART: [old, *rest]}).fail(in_zones("a"))
+    leaving = replace(old, ready=False, terminating=True)
+    path.publish(CART, [leaving, replace(old, address="10.2.0.1"), *rest])
+    assert stayed_narrow(path.run(20))
+
+
+@pytest.mark.parametrize(
+    ("dark", "wide", "narrow"), [("a", "zone", "endpoint"), ("abc", "cluster", "service")]
+)
+def test_verdict_from_one_witness_narrows_when_a_bystander_arrives(dark, wide, narrow):
+    path = running({CART: spread(size=1)}).fail(in_zones(dark)).run(6)
+    assert kinds(path) == {wide}
+    path.publish(DB, MYSQL)
+    assert all(kinds(path.run(0.25)) for _ in range(24))
+    assert kinds(path) == {narrow}
+
+
+@pytest.mark.parametrize("dark", ["a", "abc"])
+def test_verdict_outlasts_rollouts_and_leaders_and_ends_when_the_last_witness_is_withdrawn(dark):
+    services = {CART: spread(), VAULT: spread(net=2), DB: MYSQL}
+    old = running(services).fail(in_zones(dark)).run(6)
+    verdict = old.monitor.path.set_aside
+    path = new_leader(services, old).fail(in_zones(dark)).run(20)
+    path.publish(CART, spread(net=3))
+    path.publish(VAULT, spread(net=4))
+    path.run(20).publish(VAULT, [])
+    assert all(path.run(1).monitor.path.set_aside == verdict for _ in range(20))
+    path.publish(CART, [])
+    assert {scope.service for scope in path.run(6).monitor.path.set_aside} <= {CART, VAULT}
+
+
+def test_port_that_never_accepted_does_not_prolong_the_verdict_on_a_cluster():
+    path = running({CART: pods(2)}).fail().run(5)
+    path.publish(VAULT, pods(2, "10.2.0."))
+    path.publish(CART, [])
+    assert (path.run(7).state, path.monitor.path.set_aside) == ("unverified", {WHOLE})
