@@ -156,6 +156,7 @@ class ServiceRotation:
                 self._assign(service)
             if not service.ports:
                 del self._services[service.key]
+                self._examined = {k: v for k, v in self._examined.items() if v[0] is not service}
         if self._unsaved and now - self._saved_at >= _SAVE_SECONDS:
             self._save(now)
 
@@ -205,6 +206,7 @@ class ServiceRotation:
                 yield from targets
             else:
                 del self._examined[examined]
+                self._assign(service)
 
     def _examine_one(
         self, service: ServiceMonitor, examined: PortMonitor | Suspect, now: float
@@ -290,7 +292,10 @@ class ServiceRotation:
         self._standby.include(key, wanted=bool(proven and unproven) if in_use else probed)
         retried = not proven and any(port.misses for port in unproven) and service.undecided
         self._undecided.include(key, wanted=probed and retried)
-        self._rechecks.include(key, wanted=bool(service.endpoints.suspects))
+        suspects = service.endpoints.suspects.values()
+        self._rechecks.include(
+            key, wanted=any(one not in self._examined or not one.unsettled for one in suspects)
+        )
         down = any(port.evidence.down for port in service.ports.values())
         self._spare.include(key, wanted=in_use and (down or (several and bool(proven))))
 

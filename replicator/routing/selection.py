@@ -78,7 +78,7 @@ def rank_of(
     outage = outage or outage_of(inputs.key, condition)
     if not (faults := list(_faults(condition, outage))):
         return Rank.USABLE, None
-    rank = sum(rank for rank, _ in faults)
+    rank: int = sum(rank for rank, _ in faults)
     if condition.doubted and not outage.rank and rank > Rank.LOSSY:
         rank += Rank.DOUBTED
     return rank, faults[0][1]

@@ -57,7 +57,7 @@ class SimulatedPath:
                 result = Result.ACCEPTED if probe.target.address in self.pods else Result.REFUSED
                 monitor.record(probe, result, self._rtt, now, wall_ns)
         state = monitor.path.state
-        detectable = down and state is Reachability.REACHABLE and monitor.pool.has_witness
+        detectable = down and state is Reachability.REACHABLE and monitor.pool.has_anchor
         self._undetected_since = min(self._undetected_since, now) if detectable else inf
         self.must_recover = state is Reachability.UNREACHABLE and bool(monitor.pool.targets)
         self._check(state, now)

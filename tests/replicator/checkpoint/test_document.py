@@ -57,8 +57,9 @@ def test_later_revisions_only_add_keys_to_the_format_of_release_1_1():
     zones = written["paths"]["west"].pop("zones")
     assert zones == {"a": {"unreachable": True, "since_ns": 8, "outages": 2}}
     assert (written["paths"]["west"].pop("ports"), written.pop("local_path")) == ([], None)
+    assert [written["paths"]["west"].pop(key) for key in ("endpoints", "loss")] == [[], None]
     assert (written.pop("closings"), written.pop("closing_history")) == ([], [])
-    assert (list(entries), written.pop("revision"), written) == ([KEY], 3, VERSION_1)
+    assert (list(entries), written.pop("revision"), written) == ([KEY], 4, VERSION_1)
 
 
 def test_closing_delays_are_stored_apart_from_the_decisions_that_release_1_2_parses():
