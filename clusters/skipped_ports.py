@@ -12,7 +12,7 @@ _NUMBERS = frozenset({22, 2222, 3306, 33060, 33062})
 _PROTOCOLS = "ssh|sftp|mysql|mariadb"
 _NAMES = re.compile(f"(?<![a-z])(?:{_PROTOCOLS})|(?:{_PROTOCOLS})(?![a-z])", re.IGNORECASE)
 """Matches the start or end of a word, as in ``tcp-ssh``, ``openssh`` and ``mysqlx``."""
-_SKIPPED = "replicator.dev/skipped"
+_SKIPPED = "skipped by its Service"
 """The ``appProtocol`` that :func:`skipping` marks a port with. It is never written or published."""
 
 
