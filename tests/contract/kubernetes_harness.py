@@ -9,10 +9,8 @@ from typing import Any
 from clusters.base import Cluster
 from clusters.model import ServiceKey
 from tests.integration.backend_harness import BackendHarness, running_backend
-from tests.integration.memory_api import KINDS
+from tests.integration.memory_api import PLURALS
 from tests.integration.scripted_api import eventually
-
-_PLURALS = {kind: plural for plural, (kind, _) in KINDS.items()}
 
 
 class KubernetesHarness:
@@ -37,15 +35,15 @@ class KubernetesHarness:
 
     async def put(self, manifest: dict[str, Any]) -> None:
         """Create or replace an object as a user of the cluster."""
-        self._bed.memory.put(_PLURALS[manifest["kind"]], manifest)
+        self._bed.memory.put(PLURALS[manifest["kind"]], manifest)
 
     async def remove(self, kind: str, namespace: str, name: str) -> None:
         """Delete an object as a user of the cluster."""
-        self._bed.memory.remove(_PLURALS[kind], namespace, name)
+        self._bed.memory.remove(PLURALS[kind], namespace, name)
 
     async def stored(self, kind: str = "EndpointSlice") -> list[dict[str, Any]]:
         """All objects of a kind as the cluster holds them."""
-        return list(self._bed.memory.objects[_PLURALS[kind]].values())
+        return self._bed.memory.store.list(kind)
 
     async def until(self, condition: Callable[[], object]) -> None:
         """Wait until the condition holds, without advancing the cluster's clock."""

@@ -16,21 +16,12 @@ from typing import Any
 
 from clusters.model import ChangeOp
 from tests.integration.scripted_api import Exchange, Stream
-from tests.support.write_rules import WriteRejectedError, check_write, next_revision
+from tests.support.object_store import API_VERSIONS, KINDS, ObjectStore, key_of
+from tests.support.write_rules import WriteRejectedError
 
 Object = dict[str, Any]
 _OPERATIONS = {"POST": ChangeOp.CREATE, "PUT": ChangeOp.UPDATE, "DELETE": ChangeOp.DELETE}
-KINDS = {
-    "endpointslices": ("EndpointSlice", "discovery.k8s.io/v1"),
-    "endpoints": ("Endpoints", "v1"),
-    "services": ("Service", "v1"),
-    "namespaces": ("Namespace", "v1"),
-    "leases": ("Lease", "coordination.k8s.io/v1"),
-    "configmaps": ("ConfigMap", "v1"),
-    "events": ("Event", "v1"),
-    "serviceexports": ("ServiceExport", "multicluster.x-k8s.io/v1beta1"),
-    "serviceimports": ("ServiceImport", "multicluster.x-k8s.io/v1beta1"),
-}
+PLURALS = {kind: plural for plural, kind in KINDS.items()}
 
 
 @dataclass
@@ -48,13 +39,13 @@ class _Snapshot:
 
 
 class MemoryApi:
-    """Stores the objects. Pass :meth:`answer` as the ``answerer`` of a ``ScriptedApi``."""
+    """Serves an object store. Pass :meth:`answer` as the ``answerer`` of a ``ScriptedApi``."""
 
     def __init__(
         self, *, not_served: frozenset[str] = frozenset({"serviceexports", "serviceimports"})
     ) -> None:
-        self.objects: dict[str, dict[tuple[str, str], Object]] = {plural: {} for plural in KINDS}
-        self.version = 100
+        self.store = ObjectStore()
+        self.store.watchers.append(self._record)
         self.not_served = not_served
         self.refuse_writes: list[tuple[int, str, dict[str, Any]]] = []
         """Errors for the next writes, in order: code, reason, details."""
@@ -78,26 +69,19 @@ class MemoryApi:
 
     def put(self, plural: str, manifest: Object) -> Object:
         """Create or replace an object as another client, and return the stored object."""
-        kind, api_version = KINDS[plural]
-        key = (manifest["metadata"].get("namespace", ""), manifest["metadata"]["name"])
-        known = self.objects[plural].get(key)
-        self.version += 1
-        stored = next_revision(manifest, known, self.version)
-        stored.update(kind=kind, apiVersion=api_version)
-        self.objects[plural][key] = stored
-        self._record(plural, "ADDED" if known is None else "MODIFIED", stored)
-        return stored
+        return self.store.put(manifest | {"kind": KINDS[plural]})
 
     def remove(self, plural: str, namespace: str, name: str) -> None:
         """Delete an object as another client."""
-        gone = copy.deepcopy(self.objects[plural].pop((namespace, name)))
-        self.version += 1
-        gone["metadata"]["resourceVersion"] = str(self.version)
-        self._record(plural, "DELETED", gone)
+        self.store.remove(KINDS[plural], namespace, name)
+
+    def objects(self, plural: str) -> dict[tuple[str, str], Object]:
+        """Return the objects of a resource by namespace and name."""
+        return {key_of(one)[1:]: one for one in self.store.list(KINDS[plural])}
 
     def compact(self) -> None:
         """Discard the history, so that watches from older versions fail with 410."""
-        self._compacted = self.version
+        self._compacted = self.store.version
         self._history.clear()
 
     def end_watches(self) -> None:
@@ -113,7 +97,7 @@ class MemoryApi:
     def bookmark(self) -> None:
         """Send a bookmark with the current version to every watch."""
         for queue, plural in self._watches.items():
-            shell = {"metadata": {"resourceVersion": str(self.version)}}
+            shell = {"metadata": {"resourceVersion": str(self.store.version)}}
             queue.put_nowait(_line("BOOKMARK", plural, shell))
 
     # Request handling
@@ -133,7 +117,7 @@ class MemoryApi:
         elif exchange.method != "GET":
             self._write(exchange, plural, namespace, name)
         elif name is not None:
-            found = self.objects[plural].get((namespace, name))
+            found = self.store.get(KINDS[plural], namespace, name)
             if self.refuse_reads:
                 exchange.refuse(*self.refuse_reads.pop(0))
             elif found is None:
@@ -151,8 +135,9 @@ class MemoryApi:
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    def _record(self, plural: str, kind: str, stored: Object) -> None:
-        change = _Change(self.version, plural, kind, copy.deepcopy(stored))
+    def _record(self, kind: str, stored: Object) -> None:
+        plural = PLURALS[stored["kind"]]
+        change = _Change(self.store.version, plural, kind, copy.deepcopy(stored))
         self._history.append(change)
         for queue, watched in self._watches.items():
             if watched == plural:
@@ -161,8 +146,8 @@ class MemoryApi:
     def _list(self, exchange: Exchange, plural: str) -> None:
         token = exchange.query.get("continue")
         if token is None:
-            items = [copy.deepcopy(one) for _, one in sorted(self.objects[plural].items())]
-            snapshot = _Snapshot(str(self.version), items)
+            items = copy.deepcopy(self.store.list(KINDS[plural]))
+            snapshot = _Snapshot(str(self.store.version), items)
         elif token in self._tokens:
             snapshot = self._tokens.pop(token)
         else:
@@ -212,20 +197,22 @@ class MemoryApi:
             return
         name = name or body["metadata"]["name"]
         manifest = {"metadata": body.get("preconditions", {})} if op is ChangeOp.DELETE else body
+        metadata = manifest["metadata"] | {"namespace": namespace, "name": name}
+        manifest = manifest | {"kind": KINDS[plural], "metadata": metadata}
+        subresource = "status" if exchange.path.endswith(f"/{name}/status") else ""
         try:
-            check_write(op, manifest, self.objects[plural].get((namespace, name)))
+            stored = self.store.write(op, manifest, subresource)
         except WriteRejectedError as error:
             exchange.refuse(error.code, error.reason, f"{name}: {error}", kind=plural)
             return
         self.writes.append((exchange.method, name))
         if op is ChangeOp.DELETE:
-            self.remove(plural, namespace, name)
             exchange.answer({"kind": "Status", "apiVersion": "v1", "status": "Success"})
         else:
-            exchange.answer(self.put(plural, body), 201 if op is ChangeOp.CREATE else 200)
+            exchange.answer(stored, 201 if op is ChangeOp.CREATE else 200)
 
     def _rejects_namespace(self, exchange: Exchange, name: str) -> bool:
-        namespace = self.objects["namespaces"].get(("", name))
+        namespace = self.store.get("Namespace", "", name)
         if namespace is None:
             exchange.refuse(404, "NotFound", f'namespaces "{name}" not found', kind="namespaces")
         elif namespace.get("status", {}).get("phase") == "Terminating":
@@ -235,6 +222,5 @@ class MemoryApi:
 
 
 def _line(kind: str, plural: str, stored: Object) -> bytes:
-    named, api_version = KINDS[plural]
-    whole = {"kind": named, "apiVersion": api_version, **stored}
+    whole = {"kind": KINDS[plural], "apiVersion": API_VERSIONS[KINDS[plural]], **stored}
     return json.dumps({"type": kind, "object": whole}).encode() + b"\n"

@@ -16,6 +16,7 @@ from replicator.probing.reachability import Result
 from replicator.protocol.signatures import CertificateSigner, der
 from replicator.transport.certificate_authority import issue_operator
 from tests.integration.agent_harness import WITH_STANDBY, AgentHarness
+from tests.support.memory_config_map import MemoryConfigMap
 from tests.support.virtual_loop import in_virtual_time
 
 MESA, OWNER = "mesa-a", "prod/mesa"
@@ -26,26 +27,13 @@ FORBIDDEN = ClusterError("forbidden", code="api_forbidden")
 class FailoverHarness:
     """A fake checkpoint ConfigMap for mesa, and a fake network path to fjord."""
 
-    name = "system/state"
-
     def __init__(self):
-        self.entries = {}
-        self.writes = 0
-        self.read_error = self.write_error = self.agents = None
+        self.checkpoint, self.agents = MemoryConfigMap("state"), None
         self.dark = False
         self.dead = set()
 
-    async def read(self):
-        if self.read_error:
-            raise self.read_error
-        return self.entries
-
-    async def write(self, entries):
-        if self.write_error:
-            raise self.write_error
-        self.entries = entries
-        self.writes += 1
-        return True
+    def open_checkpoint(self, config, _):
+        return self.checkpoint.client() if config.cluster == "mesa" else None
 
     async def dial(self, address, port, seconds):
         lost = self.dark or address in self.dead
@@ -57,7 +45,7 @@ class FailoverHarness:
         async with AgentHarness(folder, WITH_STANDBY) as self.agents:
             self.agents.surroundings = Surroundings(
                 dial=self.dial,
-                open_checkpoint=lambda config, _: self if config.cluster == "mesa" else None,
+                open_checkpoint=self.open_checkpoint,
             )
             self.agents.settings = {"probes": {"enabled": True}, **settings}
             self.agents.export("fjord", "10.20.1.4", "10.20.1.5")
@@ -116,13 +104,13 @@ async def test_decisions_survive_the_loss_of_all_agents(
         assert harness.ready() == ready
         before = (
             agents.file_versions("mesa"),
-            harness.writes,
+            harness.checkpoint.writes,
             agents[MESA].views.operations.history(),
         )
         await harness.replace_agents()
         assert (
             agents.file_versions("mesa"),
-            harness.writes,
+            harness.checkpoint.writes,
             agents[MESA].views.operations.history(),
         ) == before
 
@@ -133,16 +121,16 @@ async def test_failover_survives_the_loss_of_all_agents_and_then_recovers(
     harness, tmp_path, write_error
 ):
     async with harness.running(tmp_path) as agents:
-        harness.dark, harness.write_error = True, write_error
+        harness.dark, harness.checkpoint.write_error = True, write_error
         await asyncio.sleep(3)
         assert harness.ready() == 0
         metrics = agents[MESA].views.metrics()
         assert b'data_path_state{cluster="fjord",state="unreachable"} 1' in metrics
-        harness.write_error = None
+        harness.checkpoint.write_error = None
         await asyncio.sleep(3)
-        before = agents.file_versions("mesa"), harness.writes
+        before = agents.file_versions("mesa"), harness.checkpoint.writes
         await harness.replace_agents()
-        assert (agents.file_versions("mesa"), harness.writes) == before
+        assert (agents.file_versions("mesa"), harness.checkpoint.writes) == before
         harness.dark = False
         await asyncio.sleep(12)
         assert harness.ready() == 2
@@ -151,16 +139,19 @@ async def test_failover_survives_the_loss_of_all_agents_and_then_recovers(
 @in_virtual_time
 async def test_an_outdated_checkpoint_does_not_undo_a_failover(harness, tmp_path):
     async with harness.running(tmp_path) as agents:
-        harness.dark, harness.write_error = True, OUTAGE
+        harness.dark, harness.checkpoint.write_error = True, OUTAGE
         await asyncio.sleep(3)
         assert harness.ready() == 0
         await agents.kill(MESA)
-        harness.write_error = None
+        harness.checkpoint.write_error = None
         await agents.start(MESA)
         for _ in range(400):
             await asyncio.sleep(0.1)
             assert harness.ready() == 0
-        assert decode(harness.entries, OWNER).paths["fjord"].path.state.value == "unreachable"
+        assert (
+            decode(harness.checkpoint.entries, OWNER).paths["fjord"].path.state.value
+            == "unreachable"
+        )
 
 
 @pytest.mark.parametrize("change", [{"enabled": False}, {"exclude": ("fjord", "fjrod")}])
@@ -174,7 +165,7 @@ async def test_turning_probes_off_discards_the_unreachable_verdict_and_restores_
         settings = agents[MESA].failover.settings
         settings.current = settings.current.model_copy(update=change)
         await asyncio.sleep(2)
-        assert (harness.ready(), decode(harness.entries, OWNER).paths) == (2, {})
+        assert (harness.ready(), decode(harness.checkpoint.entries, OWNER).paths) == (2, {})
         assert ("unmatched_setting" in harness.problems()) == ("exclude" in change)
 
 
@@ -183,10 +174,13 @@ async def test_a_stale_cluster_stays_not_ready_after_the_loss_of_all_agents(harn
     async with harness.running(tmp_path, stale={"policy": "not-ready", "after": "10s"}) as agents:
         await agents.kill("fjord-a")
         await asyncio.sleep(15)
-        assert (harness.ready(), list(decode(harness.entries, OWNER).stale_since)) == (0, ["fjord"])
-        before = agents.file_versions("mesa"), harness.writes
+        assert (harness.ready(), list(decode(harness.checkpoint.entries, OWNER).stale_since)) == (
+            0,
+            ["fjord"],
+        )
+        before = agents.file_versions("mesa"), harness.checkpoint.writes
         await harness.replace_agents()
-        assert (agents.file_versions("mesa"), harness.writes) == before
+        assert (agents.file_versions("mesa"), harness.checkpoint.writes) == before
 
 
 @in_virtual_time
@@ -203,14 +197,15 @@ async def test_a_checkpoint_read_failure_does_not_undo_a_drain(harness, tmp_path
     async with harness.running(tmp_path) as agents:
         await harness.decide("drain", "drained")
         await asyncio.sleep(1)
-        before, harness.read_error = (agents.file_versions("mesa"), harness.writes), OUTAGE
+        before = agents.file_versions("mesa"), harness.checkpoint.writes
+        harness.checkpoint.read_error = OUTAGE
         await harness.replace_agents()
         assert "checkpoint_failing" in harness.problems()
         assert not agents[MESA].local.imports.router.current
-        harness.read_error = None
+        harness.checkpoint.read_error = None
         await asyncio.sleep(3)
         assert "checkpoint_failing" not in harness.problems()
-        assert (agents.file_versions("mesa"), harness.writes) == before
+        assert (agents.file_versions("mesa"), harness.checkpoint.writes) == before
 
 
 @pytest.mark.parametrize(
@@ -225,14 +220,17 @@ async def test_a_checkpoint_read_failure_does_not_undo_a_drain(harness, tmp_path
 async def test_a_drain_applies_while_the_checkpoint_is_unusable_and_is_stored_later(
     harness, tmp_path, fault, code
 ):
-    vars(harness).update(fault)
+    for name, value in fault.items():
+        setattr(harness.checkpoint, name, value)
     async with harness.running(tmp_path):
         assert not (await harness.decide("drain", "drained"))["durable"]
         await asyncio.sleep(1)
-        assert (harness.ready(), harness.writes, code in harness.problems()) == (0, 0, True)
-        harness.read_error, harness.write_error, harness.entries = None, None, {}
+        assert (harness.ready(), harness.checkpoint.writes) == (0, 0)
+        assert code in harness.problems()
+        harness.checkpoint.read_error = harness.checkpoint.write_error = None
+        harness.checkpoint.entries = {}
         await asyncio.sleep(16)
-        assert len(decode(harness.entries, OWNER).decisions) == 1
+        assert len(decode(harness.checkpoint.entries, OWNER).decisions) == 1
         assert code not in harness.problems()
 
 
@@ -240,11 +238,11 @@ async def test_a_drain_applies_while_the_checkpoint_is_unusable_and_is_stored_la
 async def test_edited_decision_is_reported_and_kept_but_not_applied(harness, tmp_path):
     async with harness.running(tmp_path) as agents:
         edited = replace(harness.signed("drain", "undrained"), setting="drained")
-        harness.entries = encode(Checkpoint((edited,), (edited,)), OWNER)
+        harness.checkpoint.entries = encode(Checkpoint((edited,), (edited,)), OWNER)
         await harness.replace_agents()
         assert (harness.ready(), agents[MESA].views.operations.history()) == (2, [])
         assert "checkpoint_unverified" in harness.problems()
-        assert decode(harness.entries, OWNER).decisions == (edited,)
+        assert decode(harness.checkpoint.entries, OWNER).decisions == (edited,)
         await harness.decide("drain", "undrained")
         assert "checkpoint_unverified" not in harness.problems()
 
@@ -264,10 +262,10 @@ async def test_unverified_decision_is_a_fault_only_if_it_would_have_an_effect(
     async with harness.running(tmp_path):
         signed = (harness.signed(*setting) for setting in settings.items())
         stored = tuple(replace(one, until=until, reason="edited") for one in signed)
-        harness.entries = encode(Checkpoint(stored), OWNER)
+        harness.checkpoint.entries = encode(Checkpoint(stored), OWNER)
         await harness.replace_agents()
         assert ("checkpoint_unverified" in harness.problems()) is reported
-        assert decode(harness.entries, OWNER).decisions == stored
+        assert decode(harness.checkpoint.entries, OWNER).decisions == stored
 
 
 @pytest.mark.parametrize("seconds_dead", [0, 6])

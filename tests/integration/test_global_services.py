@@ -90,7 +90,7 @@ class ImportingCluster:
         assert stored["metadata"]["name"] == "cart"
 
     def joined(self) -> list[Object]:
-        held = self.backend.memory.objects["endpointslices"].values()
+        held = self.backend.memory.objects("endpointslices").values()
         label = "multicluster.kubernetes.io/source-cluster"
         return [one for one in held if label in one["metadata"].get("labels", {})]
 
@@ -104,7 +104,7 @@ class ImportingCluster:
 
     def events(self) -> list[tuple[str, str]]:
         """Reasons and messages of the events, in the order of time."""
-        held = sorted(self.backend.memory.objects["events"].items())
+        held = sorted(self.backend.memory.objects("events").items())
         return [(one["reason"], one["message"]) for _, one in held]
 
 
@@ -228,8 +228,8 @@ async def test_ports_that_the_service_lacks_are_omitted_with_one_event() -> None
         ((reason, message),) = here.events()
         assert reason == "PortsLeftOut"
         assert "debug of mesa" in message
-        (event,) = here.backend.memory.objects["events"].values()
-        service = here.backend.memory.objects["services"]["shop", "cart"]
+        (event,) = here.backend.memory.objects("events").values()
+        service = here.backend.memory.objects("services")["shop", "cart"]
         assert event["involvedObject"]["uid"] == service["metadata"]["uid"]
 
 
@@ -282,11 +282,11 @@ async def test_a_service_can_be_both_global_and_imported_through_mcs() -> None:
         here.view = {"mesa": [Endpoint("10.2.0.1", (HTTP,))]}
         here.planner.inventory.imports_served = True
         assert await here.reconcile_twice() == ["POST"]
-        assert here.backend.memory.objects["serviceimports"] == {}, "only global: no import"
+        assert here.backend.memory.objects("serviceimports") == {}, "only global: no import"
         here.exports = {"mesa": EXPORT}
         await here.writer.reconcile(CART)
         await here.writer.reconcile(CART)
-        assert list(here.backend.memory.objects["serviceimports"]) == [("shop", "cart")]
+        assert list(here.backend.memory.objects("serviceimports")) == [("shop", "cart")]
         names = {one["metadata"]["labels"]["kubernetes.io/service-name"] for one in here.joined()}
         assert len(names) == 2
         assert "cart" in names

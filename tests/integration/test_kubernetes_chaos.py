@@ -50,7 +50,7 @@ def change_something(backend: BackendHarness, rng: Random) -> None:
     """Change a slice, or compact, end or cut the server's watches."""
     memory = backend.memory
     name = f"cart-{rng.randrange(6)}"
-    present = ("shop", name) in memory.objects["endpointslices"]
+    present = ("shop", name) in memory.objects("endpointslices")
     match rng.randrange(12):
         case 0 | 1 | 2 | 3 | 4:
             addresses = {f"10.20.1.{rng.randrange(1, 30)}" for _ in range(rng.randrange(4))}
@@ -72,7 +72,7 @@ def change_something(backend: BackendHarness, rng: Random) -> None:
 def server_addresses(backend: BackendHarness) -> list[str]:
     """Addresses of shop/cart on the server."""
     found: set[str] = set()
-    for one in backend.memory.objects["endpointslices"].values():
+    for one in backend.memory.objects("endpointslices").values():
         if one["metadata"]["labels"].get("kubernetes.io/service-name") == "cart":
             found |= {endpoint["addresses"][0] for endpoint in one["endpoints"]}
     return sorted(found)
@@ -88,7 +88,7 @@ async def write(backend: BackendHarness, *addresses: str) -> None:
 def written(backend: BackendHarness) -> list[dict[str, Any]]:
     return [
         one
-        for one in backend.memory.objects["endpointslices"].values()
+        for one in backend.memory.objects("endpointslices").values()
         if "pay" in one["metadata"]["labels"].values()
     ]
 

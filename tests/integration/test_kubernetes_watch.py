@@ -127,7 +127,7 @@ async def test_a_relist_finds_a_missed_deletion_and_queues_only_that_service() -
 async def test_a_changed_cluster_uid_blocks_the_relist_and_keeps_the_state() -> None:
     async with running_backend("endpointslices") as kube:
         ours = await kube.cluster.uid()
-        metadata = kube.memory.objects["namespaces"]["", "kube-system"]["metadata"]
+        metadata = kube.memory.objects("namespaces")["", "kube-system"]["metadata"]
         await kube.listed("500", cart_slice("480", A))
         stream = await kube.watched("500")
         metadata["uid"] = "another"

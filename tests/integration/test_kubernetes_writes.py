@@ -178,7 +178,7 @@ async def test_deleting_a_missing_or_recreated_object_is_a_no_op() -> None:
 
         await write(backend, "10.9.0.1")
         await backend.cluster.apply(delete)
-        assert len(backend.memory.objects["endpointslices"]) == 1
+        assert len(backend.memory.objects("endpointslices")) == 1
         assert len(backend.cluster.owned(PAY)) == 1
 
 
@@ -190,7 +190,7 @@ async def test_a_delete_without_a_uid_succeeds() -> None:
         bare = {"namespace": "shop", "name": delete.name}
         manifest = {"kind": "EndpointSlice", "metadata": bare}
         await backend.cluster.apply(SliceChange(ChangeOp.DELETE, manifest))
-        assert backend.memory.objects["endpointslices"] == {}
+        assert backend.memory.objects("endpointslices") == {}
 
 
 @pytest.mark.covers("EC69")
@@ -340,7 +340,7 @@ async def test_a_failed_read_after_a_409_already_exists_raises_a_write_error() -
 
 async def test_the_cluster_uid_is_read_once_from_kube_system() -> None:
     async with running_backend(run=False) as backend:
-        uid = backend.memory.objects["namespaces"]["", "kube-system"]["metadata"]["uid"]
+        uid = backend.memory.objects("namespaces")["", "kube-system"]["metadata"]["uid"]
         assert await backend.cluster.uid() == uid
         assert await backend.cluster.uid() == uid
         assert len(backend.api.log) == 1

@@ -1,7 +1,6 @@
 """``replicator plan`` previews the objects that an in-process agent writes for the same inputs."""
 
 import json
-from copy import deepcopy
 
 import pytest
 
@@ -12,6 +11,7 @@ from replicator.formats.snapshot import entry_json
 from tests.replicator.cli.offline import run_json
 from tests.support import companion_harness
 from tests.support.companion_harness import running_clusters
+from tests.support.object_store import content_of
 
 CASES = {
     "local pods are preferred": {"annotations": {"affinity": "local"}},
@@ -29,10 +29,12 @@ CASES = {
 def comparable(objects):
     """Index objects by kind and name, without what the API server or the clock determines."""
     found = {}
-    for one in deepcopy(objects):
+    for one in map(content_of, objects):
         metadata = one["metadata"]
-        for part, name in ((one, "status"), (metadata, "uid"), (metadata, "ownerReferences")):
-            part.pop(name, None)
+        one.pop("status", None)
+        metadata.pop("ownerReferences", None)
+        for allocated in ("clusterIP", "clusterIPs", "ips"):
+            one.get("spec", {}).pop(allocated, None)
         metadata["annotations"].pop(ANNOTATION_SINCE, None)
         found[one["kind"], metadata["name"]] = one
     return found

@@ -2,17 +2,15 @@
 
 import asyncio
 from contextlib import asynccontextmanager
-from copy import deepcopy
 from functools import partial
-from itertools import count
 from pathlib import Path
 
 import yaml
 
 from clusters.base import ClusterHealth
 from clusters.companion_marks import node_companion_name
-from clusters.errors import WriteError
-from clusters.model import ChangeOp, ServiceKey
+from clusters.kubernetes.api_errors import write_error_of
+from clusters.model import ServiceKey
 from clusters.reading.catalog import ServiceCatalog
 from clusters.reading.unmanaged import UnmanagedSlices
 from replicator.agent.local_cluster import LocalCluster
@@ -24,7 +22,10 @@ from replicator.metrics import Metrics
 from replicator.origins.decisions import Subject
 from tests.support.clock import FakeClock
 from tests.support.decisions import submit_decision
+from tests.support.memory_config_map import MemoryConfigMap
+from tests.support.object_store import ObjectStore
 from tests.support.replica_mesh import CART, ReplicaMesh
+from tests.support.write_rules import WriteRejectedError
 
 COMPANION = node_companion_name("cart")
 HTTP = {"name": "http", "port": 80, "targetPort": 8080, "protocol": "TCP"}
@@ -53,9 +54,9 @@ class _Unmanaged(UnmanagedSlices):
 
 
 class FakeApiServer(ServiceCatalog):
-    """Stores Services, allocates node ports, and writes the slices of Services with selectors."""
+    """Shows an object store to one agent, and writes the slices of Services with selectors."""
 
-    def __init__(self, config):
+    def __init__(self, config, store):
         source = config.source
         super().__init__(
             cluster=config.cluster,
@@ -63,13 +64,13 @@ class FakeApiServer(ServiceCatalog):
             namespaces=source.namespaces,
             multicluster=True,
         )
-        self.objects, self.events, self.writes = {}, [], []
+        self.store, self.events, self.writes = store, [], []
+        store.watchers[:] = [self._notify]
         self.nodes, self.running, self.unmanaged = {}, {}, _Unmanaged()
         self.labels, self.messages = {}, []
         """The labels of pods besides ``app: cart``, by address; the texts of the Events."""
         self.refuse = lambda _: None
         self.controller_runs = True
-        self._numbers = count(30000)
         self._sinks = (lambda _: None,) * 2
 
     health = staticmethod(ClusterHealth)
@@ -89,20 +90,21 @@ class FakeApiServer(ServiceCatalog):
     async def run(self, local, owned, _usable):
         self._sinks = local, owned
 
-    def _notify(self, touched):
+    @property
+    def objects(self):
+        return {(one["kind"], one["metadata"]["name"]): one for one in self.store.everything()}
+
+    def _notify(self, event, manifest):
+        touched = self.delete(manifest) if event == "DELETED" else self.upsert(manifest)
         for sink, keys in zip(self._sinks, touched, strict=False):
             for key in sorted(keys):
                 sink(key)
 
     def put(self, manifest):
-        metadata = manifest["metadata"]
-        metadata.setdefault("uid", f"uid-{metadata['name']}")
-        if self.objects.get((manifest["kind"], metadata["name"])) != manifest:
-            self.objects[manifest["kind"], metadata["name"]] = manifest
-            self._notify(self.upsert(manifest))
+        self.store.put(manifest)
 
     def remove(self, name, kind="Service"):
-        self._notify(self.delete(self.objects.pop((kind, name))))
+        self.store.remove(kind, "shop", name)
 
     def put_node(self, manifest):
         self.nodes[manifest["metadata"]["name"]] = manifest
@@ -112,17 +114,18 @@ class FakeApiServer(ServiceCatalog):
         values = {"global": "true"} | annotations
         marks = {f"replicator.dev/{k.replace('_', '-')}": v for k, v in values.items() if v}
         spec = {"selector": {"app": "cart"}, "ports": [HTTP], "ipFamilies": ["IPv4"], **dict(spec)}
+        spec["ipFamilyPolicy"] = "RequireDualStack" if spec["ipFamilies"][1:] else "SingleStack"
         metadata = {"namespace": "shop", "name": name, "annotations": marks, **dict(metadata)}
         self.put({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec})
 
     def get(self, name):
-        return self.objects.get(("Service", name))
+        return self.store.get("Service", "shop", name)
 
     def node_ports(self):
         return {one["name"]: one["nodePort"] for one in self.get(COMPANION)["spec"]["ports"]}
 
     async def apply(self, change):
-        manifest = deepcopy(change.manifest)
+        manifest = change.manifest
         if change.kind == "Event":
             self.events.append(manifest["reason"])
             self.messages.append(manifest.get("message") or manifest["note"])
@@ -131,23 +134,13 @@ class FakeApiServer(ServiceCatalog):
             raise error
         if change.kind == "Service":
             self.writes.append((change.op.value, change.name))
-        if change.op is ChangeOp.DELETE:
-            self.remove(change.name, change.kind)
-            return
-        if change.kind == "Service" and manifest["spec"]["type"] == "NodePort":
-            self._allocate(manifest)
-        self.put(manifest)
-
-    def _allocate(self, manifest):
-        ports = manifest["spec"]["ports"]
-        assert len(ports) == 1 or all(one.get("name") for one in ports)
-        assert len({one.get("name") for one in ports}) == len(ports) > 0
-        assert len({(one["port"], one["protocol"]) for one in ports}) == len(ports)
-        others = (o for (k, n), o in self.objects.items() if k == "Service" and n != COMPANION)
-        taken = {port.get("nodePort") for one in others for port in one["spec"]["ports"]}
-        for port in manifest["spec"]["ports"]:
-            if port.setdefault("nodePort", next(self._numbers)) in taken:
-                raise WriteError("already allocated", code="node_port_unavailable", retryable=True)
+        try:
+            self.store.apply(change)
+        except WriteRejectedError as rejection:
+            error = write_error_of(change, rejection.status)
+            if error.code != "node_port_unavailable":
+                raise  # The agent planned an invalid write.
+            raise error from rejection
 
     def write_slices(self):
         """Act as the EndpointSlice controller for the pods in ``running``."""
@@ -177,28 +170,12 @@ class FakeApiServer(ServiceCatalog):
         return {"kind": "EndpointSlice", "metadata": metadata, **body}
 
 
-class MemoryStore:
-    name = "ports"
-
-    def __init__(self):
-        self.entries, self.error = {}, None
-
-    async def read(self):
-        if self.error:
-            raise self.error
-        return self.entries
-
-    async def write(self, entries):
-        self.entries = self.entries | entries
-        return True
-
-
 class CompanionCluster:
     """One cluster. Its Nodes are n1 and n2, and it has a ready pod on n1."""
 
     def __init__(self, harness, name, number):
         self.harness, self.name, self.tasks, self.api = harness, name, [], None
-        self.store, self.first_pod = MemoryStore(), f"10.{number}.0.1"
+        self.store, self.first_pod = MemoryConfigMap("ports"), f"10.{number}.0.1"
         self.addresses = [f"172.18.{number}.{n}" for n in (1, 2)]
 
     @property
@@ -211,13 +188,12 @@ class CompanionCluster:
         settings = {"clusterset": "test", "cluster": self.name, "source": source}
         text = yaml.safe_dump(settings | {"target": {"mode": mode}}).encode()
         config, former = parse_config(text, Path("agent.yaml"), {}), self.api
-        self.api = api = FakeApiServer(config)
+        self.api = api = FakeApiServer(config, former.store if former else ObjectStore())
         if former is None:
             api.nodes = {f"n{n}": node(f"n{n}", a) for n, a in enumerate(self.addresses, 1)}
             api.running = {self.first_pod: ("n1", "ready")}
         else:
-            kept = "objects", "nodes", "running", "labels", "refuse", "controller_runs", "_numbers"
-            for name in kept:
+            for name in ("nodes", "running", "labels", "refuse", "controller_runs"):
                 setattr(api, name, getattr(former, name))
         if config.source.advertise == "pods":
             api.nodes = {} if former is None else api.nodes
@@ -237,7 +213,7 @@ class CompanionCluster:
             leadership=None,
             slices=slices,
             restored=lambda: self.restored,
-            port_store=self.store,
+            port_store=self.store.client(),
         )
         self.imports, self.companions = self.local.imports, self.local.imports.companions
         self.views = DrainViews(self.imports, replica.decisions)

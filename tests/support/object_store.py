@@ -33,6 +33,14 @@ def clone(manifest):
     return orjson.loads(orjson.dumps(manifest))
 
 
+def content_of(manifest):
+    """Return a copy without the metadata that the API server assigns."""
+    content = clone(manifest)
+    for field in _ASSIGNED:
+        content["metadata"].pop(field, None)
+    return content
+
+
 def key_of(manifest):
     """Return an object's kind, namespace and name."""
     metadata = manifest["metadata"]
@@ -60,6 +68,10 @@ class ObjectStore:
         """Return the objects of a kind, by namespace and name."""
         return [one for _, one in sorted(self._objects[kind].items())]
 
+    def everything(self):
+        """Return the objects of all kinds."""
+        return [one for some in self._objects.values() for one in some.values()]
+
     def write(self, op, manifest, subresource=""):
         """Handle a client's request. Return the stored object, or None after a deletion."""
         stored = self.get(*key_of(manifest))
@@ -69,9 +81,7 @@ class ObjectStore:
             return None
         if subresource == "status":
             return self.put(stored | {"status": manifest["status"]})
-        manifest = clone(manifest)
-        for field in _ASSIGNED:
-            manifest["metadata"].pop(field, None)
+        manifest = content_of(manifest)
         if manifest["kind"] in _WITH_STATUS:
             manifest.pop("status", None)
             if stored and "status" in stored:
@@ -119,7 +129,7 @@ class ObjectStore:
                 self.remove(*key_of(orphan))
 
     def _orphans(self):
-        objects = [one for some in self._objects.values() for one in some.values()]
+        objects = self.everything()
         uids = {one["metadata"]["uid"] for one in objects}
         return [
             one

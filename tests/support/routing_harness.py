@@ -3,7 +3,7 @@
 from copy import deepcopy
 
 from clusters.base import ClusterHealth
-from clusters.model import ChangeOp, Endpoint, Port
+from clusters.model import Endpoint, Port
 from clusters.names import LABEL_PROXIED, source_cluster_of
 from clusters.reading.catalog import ServiceCatalog
 from clusters.settings import ExportMode, NamespaceFilter
@@ -12,6 +12,7 @@ from replicator.routing.model import DataPath, Reachability, Verdict, VerdictSco
 from tests.clusters.makers import CART, entry, object_of, slice_of
 from tests.support.clock import FakeClock
 from tests.support.decisions import decision
+from tests.support.object_store import ObjectStore, key_of
 from tests.support.routing import FakeRemoteView, planner_of
 
 WEB = (Port("http", 8080),)
@@ -43,6 +44,8 @@ class RoutingHarness:
             multicluster=True,
         )
         self.catalog.health = ClusterHealth
+        self.store = ObjectStore()
+        self.store.watchers.append(self._observe)
         self.remote, self.exports, self.events, self.heard = {}, {}, [], {}
         self.others = FakeRemoteView(
             view=lambda _: self.remote,
@@ -55,6 +58,13 @@ class RoutingHarness:
         self.publish(west=2, north=2)
         self.start()
         self.planner.review()
+
+    def _observe(self, event, manifest):
+        observe = self.catalog.delete if event == "DELETED" else self.catalog.upsert
+        self._touched = observe(manifest)
+
+    def delete(self, manifest):
+        self.store.remove(*key_of(manifest))
 
     def start(self):
         self.planner = planner_of(
@@ -83,9 +93,11 @@ class RoutingHarness:
             "ports": [{"name": "http", "port": 80}],
             **(spec or {}),
         }
+        dual = len(spec.get("ipFamilies", ())) > 1
+        spec["ipFamilyPolicy"] = "RequireDualStack" if dual else "SingleStack"
         marks = annotations({"global": "true", **values}) | (extra or {})
         metadata = {"uid": "service", "annotations": marks}
-        self.catalog.upsert(object_of("Service", "cart", metadata=metadata, spec=spec))
+        self.store.put(object_of("Service", "cart", metadata=metadata, spec=spec))
 
     def pods(
         self, count, service="cart", network="10.1.0", namespace="shop", conditions=None, zones=""
@@ -100,14 +112,16 @@ class RoutingHarness:
         manifest = slice_of(f"{service}-abc", *entries, service=service)
         manifest["metadata"]["labels"] |= CONTROLLER
         manifest["metadata"]["namespace"] = namespace
-        return self.catalog.upsert(manifest)
+        self._touched = None
+        self.store.put(manifest)
+        return self._touched
 
     def annotate_import(self, **values):
         (manifest,) = (
             deepcopy(m) for m in self.catalog.owned(CART) if m["kind"] == "ServiceImport"
         )
         manifest["metadata"]["annotations"] |= annotations(values)
-        self.catalog.upsert(manifest)
+        self.store.put(manifest)
 
     def set_unreachable(self, *names):
         """Set the probe results; west is nearer than north."""
@@ -143,10 +157,8 @@ class RoutingHarness:
             for change in changes:
                 if change.kind == "Event":
                     self.events.append((change.manifest["reason"], change.manifest["message"]))
-                elif change.op is ChangeOp.DELETE:
-                    self.catalog.delete(change.manifest)
                 else:
-                    self.catalog.upsert(deepcopy(change.manifest))
+                    self.store.apply(change)
             writes += changes
         raise AssertionError(f"the plan does not converge: {changes}")
 

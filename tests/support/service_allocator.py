@@ -1,4 +1,4 @@
-"""What a dual-stack API server does to a Service: defaults, cluster IPs and node ports."""
+"""What the API server does to a Service: defaults, cluster IPs and node ports."""
 
 from ipaddress import ip_address
 from itertools import count
@@ -14,6 +14,8 @@ class ServiceAllocator:
     def __init__(self, services):
         """``services()`` returns the stored Services."""
         self._services = services
+        self.families = tuple(_RANGES)
+        """The cluster's IP families, the primary one first."""
         self._addresses, self._ports = count(10), count(30000)
 
     def admit(self, service, stored):
@@ -33,13 +35,15 @@ class ServiceAllocator:
             if known and address != known[0]:
                 raise _invalid("spec.clusterIPs[0]: may not change once set")
             known = spec.get("clusterIPs") or known or [address]
-        families = spec.get("ipFamilies") or before.get("ipFamilies") or ["IPv4"]
+        families = spec.get("ipFamilies") or before.get("ipFamilies") or [self.families[0]]
+        if not set(families) <= set(self.families):
+            raise _invalid("spec.ipFamilies: not configured on this cluster")
         default = "SingleStack" if len(families) == 1 else "RequireDualStack"
         policy = spec.setdefault("ipFamilyPolicy", before.get("ipFamilyPolicy", default))
         if policy == "SingleStack":
             families = families[:1]
         else:
-            families = list(dict.fromkeys([*families, *_RANGES]))
+            families = list(dict.fromkeys([*families, *self.families]))
         addresses = known[: len(families)]
         if addresses != ["None"]:
             missing = families[len(known) :]

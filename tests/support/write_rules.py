@@ -1,7 +1,6 @@
-"""The API server's rules for writes, shared by the fake object stores."""
+"""The API server's rules for writes, which ``ObjectStore`` applies."""
 
-from copy import deepcopy
-
+from clusters.kubernetes.api_errors import ApiStatus
 from clusters.model import ChangeOp
 
 
@@ -11,6 +10,7 @@ class WriteRejectedError(AssertionError):
     def __init__(self, code, reason, message):
         super().__init__(message)
         self.code, self.reason = code, reason
+        self.status = ApiStatus(code, reason, message)
 
 
 def check_write(op, manifest, stored):
@@ -26,29 +26,3 @@ def check_write(op, manifest, stored):
             raise WriteRejectedError(409, "Conflict", f"the object has been modified ({field})")
     if op is ChangeOp.UPDATE and manifest.get("addressType") != stored.get("addressType"):
         raise WriteRejectedError(422, "Invalid", "addressType: field is immutable")
-
-
-def next_revision(manifest, stored, version, subresource=""):
-    """Return a copy of ``manifest`` with the UID and resourceVersion that the server assigns."""
-    if subresource == "status":
-        manifest = {**stored, "status": manifest["status"]}
-    result = deepcopy(manifest)
-    metadata = result.setdefault("metadata", {})
-    metadata.setdefault("uid", f"uid-{version}")
-    if stored is not None:
-        metadata["uid"] = stored["metadata"]["uid"]
-    metadata["resourceVersion"] = str(version)
-    return result
-
-
-def apply_change(objects, key, change, version):
-    """Apply a planned change to ``objects[key]``. Return the new object, or None if deleted."""
-    stored = objects.get(key)
-    check_write(change.op, change.manifest, stored)
-    if change.op is ChangeOp.DELETE:
-        del objects[key]
-        return None
-    if change.op is ChangeOp.UPDATE:
-        assert {"uid", "resourceVersion"} <= change.manifest["metadata"].keys(), "unconditional"
-    objects[key] = next_revision(change.manifest, stored, version, change.subresource)
-    return objects[key]

@@ -13,7 +13,7 @@ from clusters.names import exporters_since
 from clusters.slices.plan import Plan
 from tests.clusters.makers import CART
 from tests.clusters.slices.slice_store import yes
-from tests.support.write_rules import apply_change
+from tests.support.object_store import ObjectStore, key_of
 
 HTTP = {"name": "http", "port": 80, "protocol": "TCP"}
 START_NS = 1_772_362_800_000_000_000
@@ -34,10 +34,13 @@ class ImportStore:
 
     def __init__(self, key: ServiceKey = CART, families: tuple[str, ...] = ("IPv4",)) -> None:
         self.key = key
-        self.families = families
-        self.objects: dict[tuple[str, str], Manifest] = {}
-        self.version = 0
+        self.store = ObjectStore()
+        self.store.services.families = families
         self.seconds = 0
+
+    @property
+    def objects(self) -> dict[tuple[str, str], Manifest]:
+        return {(one["kind"], one["metadata"]["name"]): one for one in self.store.everything()}
 
     def plan(
         self,
@@ -72,30 +75,17 @@ class ImportStore:
         raise AssertionError(message)
 
     def apply(self, change: SliceChange) -> None:
-        key = change.kind, change.name
-        before = self.objects.get(key, {})
-        self.version += 1
-        stored = apply_change(self.objects, key, change, self.version)
-        if stored and change.kind == "ServiceImport" and not change.subresource:
-            stored.pop("status", None)  # Only a write to the subresource changes it.
-            stored.update({"status": before["status"]} if "status" in before else {})
+        stored = self.store.apply(change)
         if stored and change.kind == "Service":
-            self._defaults(stored["spec"], before.get("spec", {}))
+            spec = stored["spec"]
+            assert spec["ports"]
+            assert spec["sessionAffinity"] != "None" or "sessionAffinityConfig" not in spec
 
-    def _defaults(self, spec: Manifest, before: Manifest) -> None:
-        """Allocate cluster IPs and fill in a Service's defaults."""
-        policy = spec.setdefault("ipFamilyPolicy", "SingleStack")
-        asked = spec.get("ipFamilies") or list(self.families)
-        assert set(asked) <= set(self.families)
-        spec["ipFamilies"] = list(self.families) if policy == "PreferDualStack" else asked[:1]
-        chosen = {"IPv4": "10.96.0.7", "IPv6": "fd00::7"}
-        spec["clusterIPs"] = [chosen[family] for family in spec["ipFamilies"]]
-        spec["clusterIP"] = spec["clusterIPs"][0]
-        assert before.get("clusterIP") in (None, spec["clusterIP"])
-        assert spec["ports"]
-        assert len({port.get("name") for port in spec["ports"]}) == len(spec["ports"])
-        if spec["sessionAffinity"] == "None":
-            assert "sessionAffinityConfig" not in spec
+    def remove(self, kind: str) -> Manifest:
+        """Delete the only object of a kind, and return it."""
+        found = self.of(kind)
+        self.store.remove(*key_of(found))
+        return found
 
     def of(self, kind: str) -> Manifest:
         """Return the only object of a kind."""

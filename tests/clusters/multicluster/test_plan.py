@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import copy
 from collections.abc import Callable
 from typing import Any
 
@@ -14,6 +13,7 @@ from clusters.multicluster.plan import observed_of
 from tests.clusters.makers import CART, object_of
 from tests.clusters.multicluster.import_store import GRPC, HTTP, ImportStore, conditions, export
 from tests.clusters.slices.slice_store import no
+from tests.support.object_store import content_of
 
 WEB = (Port("http", 8080),)
 HERE = {"fjord": [Endpoint("10.1.0.1", WEB)]}
@@ -102,7 +102,7 @@ def test_the_import_and_derived_service_reflect_all_exported_properties() -> Non
             {"name": "grpc", "protocol": "TCP", "port": 90},
             {"name": "http", "protocol": "TCP", "appProtocol": "http", "port": 80},
         ],
-        "ips": ["fd00::7", "10.96.0.7"],
+        "ips": ["fd00:96::a", "10.96.0.11"],
         "ipFamilies": ["IPv6", "IPv4"],
         "sessionAffinity": "ClientIP",
         "sessionAffinityConfig": {"clientIP": {"timeoutSeconds": 10}},
@@ -140,8 +140,8 @@ def test_the_import_and_derived_service_reflect_all_exported_properties() -> Non
         "internalTrafficPolicy": "Local",
         "ipFamilyPolicy": "PreferDualStack",
         "ipFamilies": ["IPv6", "IPv4"],
-        "clusterIP": "fd00::7",
-        "clusterIPs": ["fd00::7", "10.96.0.7"],
+        "clusterIP": "fd00:96::a",
+        "clusterIPs": ["fd00:96::a", "10.96.0.11"],
     }
 
 
@@ -188,7 +188,7 @@ def test_switching_to_headless_and_back_removes_and_restores_the_ip() -> None:
     (found,) = server.slices()
     assert "kubernetes.io/service-name" not in found["metadata"]["labels"]
     server.sync(EXPORTS, HERE)
-    assert server.of("ServiceImport")["spec"]["ips"] == ["10.96.0.7"]
+    assert server.of("ServiceImport")["spec"]["ips"] == server.of("Service")["spec"]["clusterIPs"]
 
 
 def test_removing_the_last_export_deletes_slices_service_and_import() -> None:
@@ -306,15 +306,10 @@ def test_external_edits_of_managed_objects_are_reverted(
 
 
 def _without_versions(server: ImportStore) -> dict[tuple[str, str], Any]:
-    found = {}
-    for name, item in server.objects.items():
-        metadata = {k: v for k, v in item["metadata"].items() if k != "resourceVersion"}
-        status = dict(item.get("status", {}))
-        status["conditions"] = [
-            {**one, "lastTransitionTime": ""} for one in status.get("conditions", [])
-        ]
-        found[name] = {**item, "metadata": metadata, "status": status}
-    return copy.deepcopy(found)
+    found = {key: (one["metadata"]["uid"], content_of(one)) for key, one in server.objects.items()}
+    for condition in found["ServiceImport", "cart"][1]["status"]["conditions"]:
+        del condition["observedGeneration"], condition["lastTransitionTime"]
+    return found
 
 
 def test_foreign_owners_and_server_defaults_cause_no_writes() -> None:
@@ -342,9 +337,9 @@ def test_a_second_ip_family_is_added_and_never_removed() -> None:
     server.sync({"fjord": one}, HERE)
     assert server.of("Service")["spec"]["ipFamilies"] == ["IPv4"]
     server.sync({"fjord": two}, HERE)
-    assert server.of("ServiceImport")["spec"]["ips"] == ["10.96.0.7", "fd00::7"]
+    assert server.of("ServiceImport")["spec"]["ips"] == ["10.96.0.10", "fd00:96::b"]
     server.sync({"fjord": one}, HERE)
-    assert server.of("ServiceImport")["spec"]["ips"] == ["10.96.0.7", "fd00::7"]
+    assert server.of("ServiceImport")["spec"]["ips"] == ["10.96.0.10", "fd00:96::b"]
     assert server.of("ServiceImport")["spec"]["ipFamilies"] == ["IPv4", "IPv6"]
 
 
@@ -362,7 +357,7 @@ def test_a_terminating_import_is_recreated_after_it_is_gone() -> None:
     first = server.of("ServiceImport")
     first["metadata"]["deletionTimestamp"] = "2026-03-01T12:00:00Z"
     assert server.plan(EXPORTS, BOTH).changes == ()
-    del server.objects["ServiceImport", "cart"]
+    server.remove("ServiceImport")
     assert server.sync(EXPORTS, BOTH)[0] == "create ServiceImport"
     uid = server.of("ServiceImport")["metadata"]["uid"]
     assert uid != first["metadata"]["uid"]

@@ -25,7 +25,7 @@ def test_an_import_uses_another_exports_ip_family_if_the_cluster_rejects_the_fir
     server = ImportStore()
     exports = {"mesa": export(1, ipFamilies=["IPv6"]), "fjord": export(2, ipFamilies=["IPv4"])}
     server.sync(exports, refusal=NO_IPV6)
-    assert server.of("ServiceImport")["spec"]["ips"] == ["10.96.0.7"]
+    assert server.of("ServiceImport")["spec"]["ips"] == ["10.96.0.10"]
     assert server.sync(exports) == []
 
 
@@ -38,4 +38,4 @@ def test_an_optional_field_that_the_api_server_rejects_is_omitted_and_the_import
     rich = export(ports=[HTTP | {"appProtocol": "h3"}], trafficDistribution="PreferSameZone")
     server.sync({"mesa": rich}, refusal=f"create {kind} shop/x: spec.{field}: Unsupported value")
     assert field not in str(server.of(kind)["spec"])
-    assert server.of("ServiceImport")["spec"]["ips"] == ["10.96.0.7"]
+    assert server.of("ServiceImport")["spec"]["ips"] == ["10.96.0.10"]

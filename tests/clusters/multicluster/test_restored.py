@@ -16,7 +16,7 @@ def imported(**fields):
 
 
 def lose_derived(server):
-    return server.objects.pop(("Service", server.of("Service")["metadata"]["name"]))
+    return server.remove("Service")
 
 
 def test_a_derived_services_owner_reference_is_updated_to_the_restored_imports_uid(known):
@@ -33,8 +33,9 @@ def test_a_missing_derived_service_is_rebuilt_from_the_import(known):
     lost, spec = lose_derived(server), dict(server.of("ServiceImport")["spec"])
     server.of("ServiceImport")["spec"]["ips"] = ["10.96.9.9"]
     assert server.sync(known, {}, no) == ["create Service", "update ServiceImport"]
-    assert server.of("Service")["spec"] == lost["spec"]
-    assert server.of("ServiceImport")["spec"] == spec
+    rebuilt = server.of("Service")["spec"]
+    assert rebuilt == lost["spec"] | {name: rebuilt[name] for name in ("clusterIP", "clusterIPs")}
+    assert server.of("ServiceImport")["spec"] == spec | {"ips": rebuilt["clusterIPs"]}
 
 
 def test_a_headless_import_gets_no_derived_service(known):

@@ -10,7 +10,7 @@ from typing import Any
 from clusters.model import Endpoint, Manifest, Port, ServiceKey, SliceChange
 from clusters.slices.plan import plan
 from tests.clusters.makers import CART
-from tests.support.write_rules import apply_change
+from tests.support.object_store import ObjectStore
 
 HTTP = (Port("http", 8080),)
 Remote = Mapping[str, Collection[Endpoint]]
@@ -43,10 +43,13 @@ class SliceStore:
     """The managed slices of one service, by name."""
 
     def __init__(self, limit: int = 100, *, key: ServiceKey = CART) -> None:
-        self.objects: dict[str, Manifest] = {}
+        self.store = ObjectStore()
         self.limit = limit
         self.key = key
-        self.version = 0
+
+    @property
+    def objects(self) -> dict[str, Manifest]:
+        return {one["metadata"]["name"]: one for one in self.store.everything()}
 
     def plan(self, remote: Remote, deletable: Callable[[str], bool] = yes) -> list[SliceChange]:
         return plan(
@@ -65,8 +68,7 @@ class SliceStore:
         return [change.op.value for change in changes]
 
     def apply(self, change: SliceChange) -> None:
-        self.version += 1
-        if stored := apply_change(self.objects, change.name, change, self.version):
+        if stored := self.store.apply(change):
             self.accept(stored)
 
     def accept(self, manifest: Manifest) -> None:

@@ -178,7 +178,7 @@ def test_an_update_keeps_foreign_labels_annotations_and_owners() -> None:
     assert metadata["labels"]["team"] == "blue"
     assert metadata["annotations"]["note"] == "x"
     assert metadata["ownerReferences"] == [{"name": "x"}]
-    assert (metadata["uid"], metadata["resourceVersion"]) == ("uid-1", "1")
+    assert all(metadata[name] == found["metadata"][name] for name in ("uid", "resourceVersion"))
     assert "managedFields" not in metadata
 
 
@@ -388,7 +388,7 @@ def test_copies_of_a_slice_are_deleted_once_and_the_original_stays() -> None:
     keyless = copy.deepcopy(copied)
     keyless["metadata"].update(name="cart-copy3", annotations={})
     for manifest in (copied, unlabelled, keyless):
-        server.objects[manifest["metadata"]["name"]] = manifest
+        server.store.put(manifest)
     assert server.sync(remote, no) == []
     assert server.sync(remote) == ["delete"] * 3
     assert server.only() is original
@@ -401,7 +401,7 @@ def test_a_managed_slice_without_a_source_cluster_is_left_alone() -> None:
         "kind": "EndpointSlice",
         "metadata": {"name": "crdt-replicator.x", "namespace": "shop"},
     }
-    server.objects["crdt-replicator.x"] = stray
+    server.store.put(stray)
     assert server.sync({}) == []
 
 

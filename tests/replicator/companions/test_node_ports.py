@@ -12,6 +12,7 @@ from clusters.model import ServiceKey
 from replicator.config import parse_config
 from replicator.errors import ConfigError
 from tests.support.companion_harness import COMPANION, HTTP, node, running_clusters
+from tests.support.object_store import content_of
 from tests.support.replica_mesh import CART
 
 pytestmark = pytest.mark.asyncio
@@ -135,12 +136,12 @@ async def test_a_corrupt_record_of_allocated_node_ports_is_rewritten(harness, ea
 async def test_a_failure_to_save_node_ports_is_reported_and_does_not_block_the_export(
     harness, east, west
 ):
-    east.store.error = ClusterError("forbidden")
+    east.store.read_error = ClusterError("forbidden")
     east.start(advertise="nodes").api.service()
     await harness.run(4)
     assert list(west.visible_addresses(east)) == [N1]
     assert "forbidden" in east.problems()["node_ports_not_saved"]
-    east.store.error = None
+    east.store.read_error = None
     await harness.run(11)
     assert not east.problems()
 
@@ -172,11 +173,12 @@ async def test_repairing_a_companion_keeps_its_cluster_ip_and_third_party_labels
 ):
     edited = deepcopy(east.api.get(COMPANION))
     edited["metadata"]["labels"]["team"] = "shop"
-    edited["spec"] |= {"clusterIPs": ["10.96.0.9"], "externalIPs": ["192.0.2.1"]}
+    edited["spec"] |= {"externalIPs": ["192.0.2.1"]}
     east.api.put(edited)
     await harness.run()
     found = east.api.get(COMPANION)
-    assert (found["metadata"], found["spec"]["clusterIP"]) == (edited["metadata"], "10.96.0.9")
+    assert content_of(found)["metadata"] == content_of(edited)["metadata"]
+    assert found["spec"]["clusterIP"] == edited["spec"]["clusterIP"]
     assert "externalIPs" not in found["spec"]
 
 

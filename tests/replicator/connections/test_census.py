@@ -160,6 +160,7 @@ async def test_a_count_says_why_connections_to_a_drained_cluster_stay(
 
 
 async def test_a_headless_service_is_uncounted_instead_of_having_no_connections(east):
+    east.region.store.remove("Service", "shop", "cart")
     east.region.service({"clusterIP": "None"}, affinity="none")
     [gap] = (await east.count("west"))["uncounted"]
     assert gap["services"] == {"count": 1, "names": ["shop/cart"]}
@@ -282,12 +283,13 @@ async def test_a_lasting_disagreement_with_the_probes_is_a_problem(east):
 
 async def test_a_replaced_config_map_is_written_again_and_a_new_leader_keeps_its_token(east):
     region, token = east.region, east.region.dispatcher.token
-    region.entries, east.nodes["a"].token = {}, b""
+    region.config_map.entries, east.nodes["a"].token = {}, b""
     await east.census.step()
+    await region.closed()  # This write conflicts with the replacement.
     await region.closed()
     region.elect()
     await region.closed()
-    assert region.entries[report.TOKEN_KEY] == token
+    assert region.config_map.entries[report.TOKEN_KEY] == token
 
 
 async def test_an_idle_census_asks_once_a_minute_and_a_request_wakes_it():

@@ -9,6 +9,7 @@ from replicator.connections.dispatcher import TIMERS_KEY, Dispatcher
 from replicator.node_agent import orders
 from replicator.origins.decisions import Subject
 from tests.clusters.makers import CART
+from tests.support.memory_config_map import MemoryConfigMap
 from tests.support.routing_harness import RoutingHarness
 
 WEST = {"10.2.0.1", "10.2.0.2"}
@@ -16,35 +17,24 @@ DRAIN = "drain", Subject("west"), "drained"
 
 
 class Region(RoutingHarness):
-    """East with a dispatcher. It is also the dispatcher's store."""
-
-    name = "replicator-system/replicator-connections"
+    """East with a dispatcher and its ConfigMap."""
 
     def __init__(self, **values):
         super().__init__()
-        self.entries, self.error, self.writes = {}, None, 0
+        self.config_map = MemoryConfigMap("replicator-connections")
         self.service({"clusterIP": "10.96.0.5"}, affinity="none", **values)
         self.pods(1)
         self.elect()
 
     def elect(self):
-        self.dispatcher = Dispatcher(self.router, self, self.clock)
-
-    async def read(self):
-        return self.entries
-
-    async def write(self, entries):
-        if self.error:
-            raise self.error
-        self.entries, self.writes = dict(entries), self.writes + 1
-        return True
+        self.dispatcher = Dispatcher(self.router, self.config_map.client(), self.clock)
 
     async def closed(self, seconds=0.0, *, settle=True):
         if settle:
             self.settle(seconds)
         self.router.touch((CART,))
         await self.dispatcher.step()
-        self.document = orders.decode(self.entries)
+        self.document = orders.decode(self.config_map.entries)
         return {address for order in self.document.orders for address in order.addresses}
 
 
@@ -97,9 +87,9 @@ async def test_planned_orders_are_renewed_and_then_end_and_an_idle_agent_writes_
     assert await east.closed(20) == WEST
     assert east.document.issued_ns == east.clock.wall_ns()
     assert await east.closed(300) == set()
-    writes = east.writes
+    writes = east.config_map.writes
     await east.closed(100)
-    assert east.writes == writes
+    assert east.config_map.writes == writes
 
 
 async def test_a_new_leader_neither_restarts_nor_shortens_a_delay():
@@ -127,7 +117,7 @@ async def test_corrupt_timers_restart_the_delay():
     east = Region(close_connections_after="30s")
     east.decide(DRAIN)
     await east.closed()
-    east.entries[TIMERS_KEY] = b"junk"
+    east.config_map.entries |= {TIMERS_KEY: b"junk"}
     east.elect()
     assert await east.closed(30) == set()
     assert await east.closed(30) == WEST
@@ -156,10 +146,10 @@ async def test_the_delay_of_a_drain_closes_only_the_pods_that_had_traffic():
 
 async def test_a_failing_write_is_reported_until_it_succeeds():
     east = Region()
-    east.error = ClusterError("forbidden", cure="upgrade the chart")
+    east.config_map.write_error = ClusterError("forbidden", cure="upgrade the chart")
     await east.dispatcher.step()
     assert [one.code for one in east.dispatcher.problems()] == ["closing_orders_failing"]
-    east.error = None
+    east.config_map.write_error = None
     await east.closed()
     assert east.dispatcher.problems() == []
 

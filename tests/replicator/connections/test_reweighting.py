@@ -115,7 +115,7 @@ async def test_another_cause_closes_displaced_pods_too(cause):
 @pytest.mark.parametrize("entry", [b"", b"junk"])
 async def test_a_leader_without_the_saved_weights_closes_only_for_the_next_change(entry):
     east, displaced = await scaled_up()
-    east.entries[WEIGHTS_KEY] = entry
+    east.config_map.entries |= {WEIGHTS_KEY: entry}
     east.elect()
     assert await closed_after_delay(east) == set()
     east.decide(weight(10))

@@ -109,7 +109,7 @@ def test_no_fallback_is_written_if_disabled_or_for_a_headless_or_backend_service
     east = RoutingHarness(fallback=kind != "setting off")
     if kind == "backend":
         spec = {"selector": {"app": "cart"}, "ports": [{"name": "http", "port": 80}]}
-        east.catalog.upsert(object_of("Service", "pods", spec=spec))
+        east.store.put(object_of("Service", "pods", spec=spec))
         east.service({"selector": None}, backend="pods")
         east.pods(1, "pods")
     else:
@@ -153,7 +153,7 @@ def test_an_edited_fallback_entry_is_repaired(east):
     manifest = deepcopy(east.slices()[0])
     manifest["endpoints"][0]["conditions"] = {"ready": True}
     del manifest["endpoints"][1]
-    east.catalog.upsert(manifest)
+    east.store.put(manifest)
     assert len(east.settle()) == 1
     assert east.proxied() == LOCAL
     assert without_local_pods(east) == WEST | NORTH

@@ -13,6 +13,7 @@ from replicator.routing.model import Output
 from replicator.routing.staleness import Policy, Rule
 from tests.clusters.makers import CART
 from tests.clusters.multicluster.import_store import export
+from tests.support.object_store import content_of
 from tests.support.routing_harness import WEB, RoutingHarness
 
 BOTH = {"west", "north"}
@@ -183,13 +184,13 @@ def test_slices_survive_a_rollback_and_an_upgrade_while_peers_are_silent():
             {**one["conditions"], "serving": True} for one in new["endpoints"]
         ]
         assert in_format_1_0(old) is None
-        east.catalog.upsert(old)
-        east.catalog.delete(new)
+        east.store.put(old)
+        east.delete(new)
     east.replace_agent()
     assert [change.op for change in east.settle()] == (
         [ChangeOp.CREATE] * 2 + [ChangeOp.DELETE] * 2
     ) * 2
-    assert east.slices() == original
+    assert [*map(content_of, east.slices())] == [*map(content_of, original)]
 
 
 def test_new_endpoints_are_turned_on_first_and_a_services_first_one_has_top_priority():
@@ -228,7 +229,7 @@ def test_the_last_valid_policy_survives_an_agent_replacement(invalid):
     east.service(**valid)
     east.annotate_import(**valid)
     east.settle()
-    assert east.slices() == written[0]
+    assert [*map(content_of, east.slices())] == [*map(content_of, written[0])]
 
 
 @pytest.mark.parametrize("record", ["{", "[]", '{"replicator.dev/failover": 1}'])

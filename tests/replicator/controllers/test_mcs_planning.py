@@ -74,8 +74,10 @@ def test_an_export_known_only_from_the_journal_neither_creates_nor_deletes_an_im
         return harness.plan(stored=["mesa"])
 
     assert unconfirmed() == []
-    harness.server.objects["ServiceExport", "cart"] = object_of(
-        "ServiceExport", "cart", metadata={"uid": "u", "resourceVersion": "1", "generation": 1}
+    harness.server.store.put(
+        object_of(
+            "ServiceExport", "cart", metadata={"uid": "u", "resourceVersion": "1", "generation": 1}
+        )
     )
     harness.export_locally()
     harness.settle()
@@ -90,8 +92,10 @@ def test_imported_objects_are_deleted_from_an_excluded_namespace() -> None:
     harness = PlannerHarness()
     harness.export_locally()
     harness.export_remotely()
-    harness.server.objects["ServiceExport", "cart"] = object_of(
-        "ServiceExport", "cart", metadata={"uid": "u", "resourceVersion": "1", "generation": 1}
+    harness.server.store.put(
+        object_of(
+            "ServiceExport", "cart", metadata={"uid": "u", "resourceVersion": "1", "generation": 1}
+        )
     )
     harness.settle()
     for namespaces in (NamespaceFilter(exclude=("sh*",)), NamespaceFilter(include=("bank",))):
@@ -145,8 +149,10 @@ def test_an_import_omits_local_endpoints_that_are_not_exported() -> None:
 
 def test_a_service_export_gets_valid_ready_and_conflict_conditions() -> None:
     harness = PlannerHarness()
-    harness.server.objects["ServiceExport", "cart"] = object_of(
-        "ServiceExport", "cart", metadata={"uid": "u", "resourceVersion": "1", "generation": 1}
+    harness.server.store.put(
+        object_of(
+            "ServiceExport", "cart", metadata={"uid": "u", "resourceVersion": "1", "generation": 1}
+        )
     )
     harness.settle()
     assert conditions(harness.server.of("ServiceExport"))["Valid"]["reason"] == "NoService"

@@ -54,7 +54,7 @@ def closings(region, cluster, output=Output.GLOBAL):
 
 def with_backend(region, zones, **values):
     spec = {"selector": {"app": "cart"}, "ports": [{"name": "http", "port": 80}]}
-    region.catalog.upsert(object_of("Service", "cart-pods", spec=spec))
+    region.store.put(object_of("Service", "cart-pods", spec=spec))
     region.service({"selector": None}, backend="cart-pods", **values)
     region.pods(len(zones), "cart-pods", zones=zones)
 
@@ -254,7 +254,7 @@ def test_family_that_only_local_pods_serve_is_a_warning_beforehand(east):
     east.pods(1)
     six = slice_of("cart-six", entry("fd00:1::1"), service="cart") | {"addressType": "IPv6"}
     six["metadata"]["labels"] |= CONTROLLER
-    east.catalog.upsert(six)
+    east.store.put(six)
     east.settle()
     east.settle(3)
     (finding,) = findings(east).values()

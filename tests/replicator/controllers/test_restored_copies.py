@@ -4,7 +4,7 @@ from copy import deepcopy
 
 import pytest
 
-from clusters.model import ChangeOp, ServiceKey
+from clusters.model import ServiceKey
 from clusters.names import derived_name
 from clusters.settings import NamespaceFilter
 from tests.clusters.makers import CART, object_of
@@ -22,7 +22,7 @@ def restored(*, exported=False):
     for manifest in map(deepcopy, east.catalog.owned(CART)):
         manifest["metadata"]["namespace"] = "copy"
         manifest["metadata"].pop("ownerReferences", None)
-        east.catalog.upsert(manifest)
+        east.store.put(manifest)
     if not exported:
         east.remote, east.exports = {"west": [], "north": []}, {}
     return east
@@ -31,10 +31,8 @@ def restored(*, exported=False):
 def converge(east, key):
     for _ in range(8):
         for change in east.planner.plan(key):
-            if change.op is ChangeOp.DELETE:
-                east.catalog.delete(change.manifest)
-            elif change.kind != "Event":
-                east.catalog.upsert(deepcopy(change.manifest))
+            if change.kind != "Event":
+                east.store.apply(change)
     return [(one["kind"], one["metadata"]["name"]) for one in east.catalog.owned(key)]
 
 
@@ -62,9 +60,7 @@ def test_a_users_service_that_resembles_a_derived_one_is_not_treated_as_managed(
     name, annotations, spec
 ):
     east = RoutingHarness()
-    east.catalog.upsert(
-        object_of("Service", name, metadata={"annotations": annotations}, spec=spec)
-    )
+    east.store.put(object_of("Service", name, metadata={"annotations": annotations}, spec=spec))
     assert east.catalog.owned(CART) == ()
 
 
@@ -76,9 +72,7 @@ def test_the_import_and_derived_service_of_another_controller_are_kept(namespace
         "kind": "ServiceImport",
         "name": "cart",
     }
-    east.catalog.upsert(object_of("ServiceImport", "cart") | {"apiVersion": owner["apiVersion"]})
-    east.catalog.upsert(
-        object_of("Service", derived_name(CART), metadata={"ownerReferences": [owner]})
-    )
+    east.store.put(object_of("ServiceImport", "cart") | {"apiVersion": owner["apiVersion"]})
+    east.store.put(object_of("Service", derived_name(CART), metadata={"ownerReferences": [owner]}))
     east.settle(11)
     assert [kind for kind, _ in converge(east, CART)] == ["Service", "ServiceImport"]

@@ -165,7 +165,7 @@ def test_only_an_evacuation_moves_the_local_clients_of_a_backend(east):
     east.service({"selector": None}, backend="pods")
     east.settle()
     assert east.reasons() == ["BackendNotFound"]
-    east.catalog.upsert(object_of("Service", "pods", spec={"selector": {"app": "cart"}}))
+    east.store.put(object_of("Service", "pods", spec={"selector": {"app": "cart"}}))
     assert CART in east.pods(2, "pods").local
     assert len(east.catalog.local(CART).endpoints) == 2, "they are exported under the global name"
     east.settle()
@@ -192,7 +192,7 @@ def test_remote_affinity_uses_local_pods_last(east):
 
 def test_an_import_follows_its_own_annotations_and_an_evacuation(east):
     east.service(**{"global": "false"})
-    east.catalog.upsert(object_of("ServiceExport", "cart"))
+    east.store.put(object_of("ServiceExport", "cart"))
     east.pods(1)
     east.exports = {"west": export(1), "north": export(2)}
     assert east.active_clusters() == {"east", *BOTH}
@@ -315,7 +315,7 @@ def test_a_failover_annotation_on_a_service_export_or_non_global_service_emits_a
     policy = {"replicator.dev/failover": "west"}
     east.service(extra=policy if place == "Service" else None, **{"global": "false"})
     metadata = {"annotations": policy if place == "ServiceExport" else {}}
-    east.catalog.upsert(object_of("ServiceExport", "cart", metadata=metadata, spec={place: policy}))
+    east.store.put(object_of("ServiceExport", "cart", metadata=metadata, spec={place: policy}))
     east.settle()
     assert "replicator.dev/failover" in dict(east.events)["PolicyHasNoEffect"]
 

@@ -94,7 +94,7 @@ def test_a_slice_of_version_1_1_records_zones_only_with_its_next_write(east):
     assert annotations["replicator.dev/format"] == "1.2"
     assert annotations.pop("replicator.dev/zones") == '{"a":["10.2.0.1"],"b":["10.2.0.2"]}'
     annotations["replicator.dev/format"] = "1.1"
-    east.catalog.upsert(manifest)
+    east.store.put(manifest)
     assert east.settle() == []
     east.set_unreachable_zones(west=["b"])
     (write,) = east.settle()

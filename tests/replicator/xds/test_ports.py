@@ -30,14 +30,14 @@ def region(*remote, kind="global", port=GRPC, target="main"):
         spec, {} if kind == "global" else {"replicator.dev/global": "false"}, affinity="none"
     )
     if kind == "exported":
-        east.catalog.upsert(object_of("ServiceExport", "cart"))
+        east.store.put(object_of("ServiceExport", "cart"))
     set_pods(east, port.get("name", ""), "10.1.0.1")
     return east
 
 
 def set_pods(east, name, *addresses):
     manifest = slice_of("cart-abc", *map(entry, addresses), service="cart")
-    east.catalog.upsert(manifest | {"ports": [{"name": name, "port": 5000}]})
+    east.store.put(manifest | {"ports": [{"name": name, "port": 5000}]})
     east.router.touch([CART])
 
 

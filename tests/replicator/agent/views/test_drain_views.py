@@ -44,14 +44,14 @@ def predict(east, cluster, scenario):
 
 def with_backend(east):
     east.service({"selector": None}, backend="cart-local")
-    east.catalog.upsert(object_of("Service", "cart-local", spec={"selector": {"app": "cart"}}))
+    east.store.put(object_of("Service", "cart-local", spec={"selector": {"app": "cart"}}))
     east.pods(1, service="cart-local")
 
 
 def attach(east, address, service="cart", **labels):
     manifest = slice_of("theirs", entry(address), service=service)
     manifest["metadata"]["labels"] |= labels
-    east.catalog.upsert(manifest)
+    east.store.put(manifest)
     return manifest
 
 
@@ -70,7 +70,7 @@ def test_slices_left_by_a_removed_selector_block_an_evacuation(east):
 def test_a_leftover_endpoints_object_blocks_an_evacuation(east):
     with_backend(east)
     subsets = [{"addresses": [{"ip": "10.1.0.1"}], "ports": [{"name": "http", "port": 8080}]}]
-    east.catalog.upsert(object_of("Endpoints", "cart", subsets=subsets))
+    east.store.put(object_of("Endpoints", "cart", subsets=subsets))
     assert predict(east, "east", "evacuate")[0].startswith("immovable")
 
 
@@ -93,7 +93,7 @@ def test_an_unmanaged_slice_with_a_remote_pod_keeps_clients_on_its_cluster(east,
         "immovable: EndpointSlices that Replicator does not manage list its pods: theirs"
     ]
     assert predict(east, "north", scenario) == ["moved"]
-    east.catalog.delete(theirs)
+    east.delete(theirs)
     assert predict(east, "west", scenario) == ["moved"]
 
 
