@@ -28,6 +28,10 @@ class _Cluster(DirectoryCluster):
         if change.manifest["kind"] != "Event":
             await super().apply(change)
 
+    async def api_groups(self) -> frozenset[str]:
+        """Answer API discovery as a cluster without Cilium."""
+        return frozenset()
+
 
 def main(path: Path) -> None:
     """Run the agent of a directory-mode configuration in ``mcs`` mode, for global Services."""
