@@ -272,9 +272,9 @@ class ServiceRotation:
         if endpoints and key not in self._services:
             self._services[key] = ServiceMonitor(key)
         if service := self._services.get(key):
-            before = service.has_skipped_port, len(service.ports)
+            skipped = service.has_skipped_port
             service.update(self._catalog.publication(key), endpoints, now)
-            self._unsaved |= before != (service.has_skipped_port, len(service.ports))
+            self._unsaved |= skipped != service.has_skipped_port or not service.ports
             self._report(service, wall_ns)
             self._assign(service)
         return len(endpoints)
