@@ -9,7 +9,7 @@ import pytest
 from replicator.checkpoint.document import KEY, decode, encode
 from replicator.probing.reachability import PathState
 from replicator.probing.target_catalog import ServicePort
-from replicator.routing.model import Reachability, Verdict, VerdictScope
+from replicator.routing.model import Loss, Reachability, Verdict, VerdictScope
 from tests.replicator.checkpoint.test_document import DRAIN, OWNER, example
 from tests.support.probing import CART
 
@@ -49,10 +49,15 @@ def known_to_1_3():
         "east": PathState(verdicts={VerdictScope(zone="a"): DOWN}),
         "west": replace(west, verdicts={**west.verdicts, port: DOWN}),
     }
-    return replace(base, decisions=(delay, DRAIN), history=(delay, DRAIN), paths=paths)
+    return replace(base, decisions=(delay, DRAIN), history=(DRAIN, delay), paths=paths)
 
 
 @pytest.mark.slow
-def test_release_1_3_rewrites_a_newer_checkpoint_and_keeps_all_that_it_knows(source_of):
+def test_release_1_3_rewrites_a_newer_checkpoint_and_drops_only_endpoints_and_loss(source_of):
     known = known_to_1_3()
-    assert rewritten_by(source_of("fd328b95"), known) == decode(encode(known, OWNER), OWNER)
+    west, endpoint = known.paths["west"], VerdictScope(service=CART, address="10.2.0.1")
+    lossy = replace(west.path, loss=Loss(40, 8, severe=True))
+    west = replace(west, path=lossy, verdicts={**west.verdicts, endpoint: DOWN})
+    newer = replace(known, paths={**known.paths, "west": west})
+    assert decode(encode(newer, OWNER), OWNER) == newer
+    assert rewritten_by(source_of("fd328b95"), newer) == known

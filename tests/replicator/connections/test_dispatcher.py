@@ -10,7 +10,7 @@ from replicator.node_agent import orders
 from replicator.origins.decisions import Subject
 from tests.clusters.makers import CART
 from tests.support.memory_config_map import MemoryConfigMap
-from tests.support.routing_harness import RoutingHarness
+from tests.support.routing_harness import RoutingHarness, unreachable_in
 
 WEST = {"10.2.0.1", "10.2.0.2"}
 DRAIN = "drain", Subject("west"), "drained"
@@ -55,6 +55,13 @@ async def test_an_order_forbids_probes_if_the_service_port_is_one_that_probes_sk
     east.set_unreachable("west")
     await east.closed()
     assert [order.target.probe for order in east.document.orders] == [probe]
+
+
+async def test_the_outage_of_one_service_is_left_out_of_the_entry_for_1_3_node_agents():
+    east = Region()
+    east.router.set_paths({"west": unreachable_in(service=CART)})
+    assert await east.closed() == WEST
+    assert orders.decode({orders.KEY_V1: east.config_map.entries[orders.KEY_V1]}).orders == ()
 
 
 async def test_an_outage_order_lasts_as_long_as_its_verdict():
