@@ -265,9 +265,9 @@ class Probes(Section):
     `false` also discards all verdicts. Reloads without a restart."""
     exclude: tuple[Label, ...] = ()
     """Clusters that are not probed and never count as unreachable. The agent's own cluster here
-    turns off the verdicts on local zones. Reloads without a restart."""
+    turns off local probes. Reloads without a restart."""
     services: bool = True
-    """Probe each imported service, and avoid a remote cluster for a service that fails there.
+    """Probe each imported service, and avoid the services and single endpoints that fail.
     `false` leaves only the verdicts on clusters and zones. Reloads without a restart."""
 
 

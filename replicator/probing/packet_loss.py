@@ -26,6 +26,7 @@ _PER_TICK = 2
 _SERVICES, _TARGETS = 4, 8
 _DEAD_RUN = 12
 """More consecutive timeouts than this are an outage of the endpoint."""
+_ALLOWANCE_SECONDS = 2.0
 _REVIEW_SECONDS, _IDLE_SECONDS = 1.0, 30.0
 
 
@@ -66,6 +67,11 @@ class LossMeter:
         self._turn = 0
         self._reviewed_at = self._ignore_until = -inf
         self._sampled_at = inf
+
+    @property
+    def allowance(self) -> float:
+        """The extra seconds that an outage must last, because loss causes runs of failures too."""
+        return _ALLOWANCE_SECONDS if self.loss.severe else 0.0
 
     def start(self) -> None:
         """Measure, because a target that had accepted a probe timed out."""

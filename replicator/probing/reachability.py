@@ -393,7 +393,7 @@ class PathMonitor:
             self._loss.start()
         target.failed = True
         for zone in self._zones.values():
-            zone.failed(probe, result, now, wall_ns)
+            zone.failed(probe, result, now, wall_ns, self._loss.allowance)
         if evidence.supersedes(probe):
             return
         if not evidence.failures:
@@ -406,7 +406,7 @@ class PathMonitor:
         rtt_seen = self.latency.expected
         margin = self.latency.timeout if rtt_seen is None else JITTER_SECONDS + 2 * rtt_seen
         expected = target.kind in self.pool.anchors and self._suspect
-        if not expected or not evidence.lasted(OUTAGE_SECONDS + margin, now):
+        if not expected or not evidence.lasted(OUTAGE_SECONDS + margin + self._loss.allowance, now):
             return
         if self._witnesses.suffice(agent_silent=self._is_silent(now)):
             if not evidence.unreachable:

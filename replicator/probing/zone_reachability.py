@@ -184,8 +184,10 @@ class ZoneMonitor:
         """Whether a verdict lacks only the contrast that this port now offers."""
         return self.evidence.proven and kind in self._burst.failing and self.witnesses.suffice()
 
-    def failed(self, probe: Probe, result: Result, now: float, wall_ns: int) -> None:
-        """Take a failure in any zone of the cluster."""
+    def failed(
+        self, probe: Probe, result: Result, now: float, wall_ns: int, allowance: float
+    ) -> None:
+        """Take a failure in any zone. An outage must last ``allowance`` seconds longer."""
         evidence, target = self.evidence, probe.target
         if target.zone != self._name:
             if target is self._burst.control:
@@ -204,7 +206,7 @@ class ZoneMonitor:
         if self._burst.over:
             self._burst.failing.clear()
         _extend(self._burst.failing, probe)
-        if evidence.proven and not self._burst.over and self._shows_outage(now):
+        if evidence.proven and not self._burst.over and self._shows_outage(now - allowance):
             evidence.condemn(wall_ns)
 
     def _replace_control(self, failed: Target) -> None:

@@ -69,3 +69,8 @@ def test_new_leader_keeps_a_lossy_cluster_aside_until_nothing_is_left_to_measure
     for key in services:
         path.publish(key, [])
     assert loss(path.run(32)) == Loss()
+
+
+def test_lossy_cluster_must_fail_for_longer_to_be_unreachable():
+    path = losing(simulated(number=1).run(10), 0.5).run(30).fail()
+    assert (path.run(2.8).state, path.run(2).state) == ("reachable", "unreachable")
