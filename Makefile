@@ -27,7 +27,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help demo unit test test-all coverage check format e2e e2e-all install-test conformance chaos soak sim sim-long exhaustive mutants fuzz bench docs pictures manifests lowest release version lock clean
+.PHONY: help demo unit test test-all coverage check format e2e e2e-all install-test conformance chaos soak sim sim-long explore exhaustive mutants fuzz bench docs pictures manifests lowest release version lock clean
 
 help: ## List the targets
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1\t/p' Makefile | expand -t 14
@@ -106,6 +106,9 @@ sim: $(STAMP) ## Run the long seeded simulations
 
 sim-long: $(STAMP) ## Simulate 20,000 schedules on one core (ARGS="--schedules 500")
 	$(PY) -m tests.long $(ARGS)
+
+explore: $(STAMP) ## Check the failover guarantees under random faults (ARGS="0-1999 --minimize")
+	$(PY) -m tests.explorer $(or $(ARGS),0-199)
 
 exhaustive: $(STAMP) ## Check every interleaving of small scenarios
 	$(PY) -m tests.exhaustive $(ARGS)

@@ -1,0 +1,5 @@
+# Clients leave a dead node behind which a service has node ports.
+services: {web: /aab/a}
+node_ports: [west]
+steps:
+- 10 drop west node=a1 38

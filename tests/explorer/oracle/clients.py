@@ -1,0 +1,54 @@
+"""Applies the first four guarantees to the clients of one cluster."""
+
+from tests.explorer.oracle.connections import Connections
+from tests.explorer.oracle.harmless import Harmless
+from tests.explorer.oracle.isolated import Isolated
+from tests.explorer.oracle.outages import Outages
+from tests.explorer.oracle.served import Served
+from tests.explorer.oracle.truth import Truth
+
+
+class ClientOracle:
+    def __init__(self, world, name, report):
+        def report_here(rule, detail):
+            report(rule, f"in {name}, {detail}")
+
+        self._truth = truth = Truth(world, name)
+        outages = Outages(truth)
+        self._harmless = Harmless(truth, outages, report_here)
+        self._isolated = Isolated(truth, report_here)
+        self._periodic = (
+            outages,
+            Served(truth, outages, report_here),
+            self._isolated,
+            Connections(truth, outages, report_here),
+        )
+        self._before = self._after = self._backends()
+        truth.cluster.store.watchers.append(self._stored)
+        truth.cluster.api.on_write.append(self._written)
+
+    def tick(self):
+        for check in self._periodic:
+            check.tick()
+
+    def stop(self):
+        self._truth.cluster.store.watchers.remove(self._stored)
+        self._truth.cluster.api.on_write.remove(self._written)
+
+    def _backends(self):
+        return {one: self._truth.cluster.backends(*one) for one in self._truth.frontends}
+
+    def _stored(self, event, manifest):
+        if manifest["kind"] == "EndpointSlice":
+            self._before, self._after = self._after, self._backends()
+
+    def _written(self, subject, sent_at):
+        """Judge the last change of a slice, which was the agent's."""
+        if subject != "slices":
+            return
+        truth = self._truth
+        for (service, family), after in self._after.items():
+            if (before := self._before[service, family]) != after:
+                truth.world.say(truth.name, service, family, "uses", truth.describe(service, after))
+                self._harmless.rerouted(service, before, after, sent_at)
+                self._isolated.rerouted(service, before, after)

@@ -1,0 +1,42 @@
+"""Guarantee 2: no write turns off what works in favour of what does not."""
+
+from tests.explorer.oracle.truth import NOTICE_SECONDS, REPLICATION_SECONDS
+from tests.explorer.schedule import PROFILES
+
+_WATCH_SECONDS = 0.2
+
+
+class Harmless:
+    def __init__(self, truth, outages, report):
+        self._truth, self._outages, self._report = truth, outages, report
+        truth.network.on_probe.append(self._probed)
+
+    def rerouted(self, service, before, after, sent_at):
+        """Judge a write that changed a service's backends."""
+        truth = self._truth
+        permitted = {cluster.name for cluster in truth.permitted_clusters(service)}
+        pods = [pod for pod in truth.pods_behind(service, *before) if pod.cluster in permitted]
+        if not any(self._was_known_to_work(pod, sent_at) for pod in pods):
+            return
+        dead = {backend for backend in after if self._outages.is_evident(service, backend)}
+        change = f"{service}: {truth.describe(service, before)} -> {truth.describe(service, after)}"
+        if dead == after:
+            self._report("harmless/live-turned-off", change)
+        elif dead - before:
+            self._report("harmless/dead-turned-on", change)
+
+    def _was_known_to_work(self, pod, sent_at):
+        truth = self._truth
+        declared = (one.workloads[pod.service].declared_at for one in truth.world.clusters.values())
+        if any(at > sent_at for at in declared):
+            return False  # The write was in flight.
+        if pod.state == "terminating":
+            return truth.is_visibly_alive(pod)
+        latency = _WATCH_SECONDS if pod.cluster == truth.name else REPLICATION_SECONDS
+        if truth.lingering_faults(pod.cluster):
+            latency = NOTICE_SECONDS
+        return pod.changed_at < sent_at - latency and truth.is_visibly_alive(pod)
+
+    def _probed(self, source, backend, pod, accepted):
+        if source == self._truth.name and PROFILES[pod.service].skipped:
+            self._report("harmless/skipped-port-probed", f"{pod} at {backend}")

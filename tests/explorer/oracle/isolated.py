@@ -1,0 +1,58 @@
+"""Guarantee 3: a fault in one service's pods moves no other service.
+
+The check is stricter: every change of a service's backends needs a cause that concerns it.
+"""
+
+from tests.explorer.oracle.truth import REPLICATION_SECONDS, recovered_at
+from tests.explorer.schedule import CLUSTERS, PROFILES
+
+_FAILBACK_SECONDS = 10
+_SETTLING_SECONDS = _FAILBACK_SECONDS + REPLICATION_SECONDS
+_DECISIONS = ("drain", "close", "weight")
+_HINDRANCES = ("leader", "silence", "reads", "writes", "slices")
+
+
+class Isolated:
+    def __init__(self, truth, report):
+        self._truth, self._report = truth, report
+        self._implicated = set()
+        """The services that a fault has given a reason to move."""
+
+    def tick(self):
+        truth = self._truth
+        for service in truth.world.schedule.services.keys() - self._implicated:
+            if any(self._is_implicated(service, cluster) for cluster in CLUSTERS):
+                self._implicated.add(service)
+
+    def rerouted(self, service, before, after):
+        truth = self._truth
+        if service not in self._implicated and truth.clock.now > self._settled_at(service):
+            change = f"{truth.describe(service, before)} -> {truth.describe(service, after)}"
+            self._report("isolated/moved", f"{service}: {change}")
+
+    def _is_implicated(self, service, cluster):
+        truth = self._truth
+        faults = truth.faults(cluster)
+        failed = {fault.service for fault in faults}
+        # A pod that stopped unannounced looks like a fault.
+        failed |= {one for one in truth.world.schedule.services if truth.is_outdated(cluster, one)}
+        if failed & {service, None}:
+            return True
+        if not failed or PROFILES[service].answers_probes:
+            return False
+        # Only other services can testify for one that does not answer probes.
+        timed_out = {one.target for one in faults if one.scope == "pod" and one.effect != "refuse"}
+        is_silent = any(truth.hindrances(name, "silence") for name in (cluster, truth.name))
+        return len(failed) > 1 or len(timed_out) > 1 or is_silent
+
+    def _settled_at(self, service):
+        """Return when the last operation on a service has had all its effects."""
+        world, times = self._truth.world, []
+        for name, cluster in world.clusters.items():
+            times.append(cluster.workloads[service].changed_at)
+            times += [one.ended_at for one in world.episodes_of(name, *_DECISIONS, service=service)]
+        settled_at = max(times) + _SETTLING_SECONDS
+        for episode in world.episodes:
+            if episode.kind in _HINDRANCES and episode.began_at < settled_at:
+                settled_at = max(settled_at, recovered_at(episode) + _SETTLING_SECONDS)
+        return settled_at

@@ -1,0 +1,108 @@
+"""Guarantee 5: after the faults, the agents reach the state of fresh agents and report nothing.
+
+The agents' own reports only shorten the wait. Some findings describe the final set-up, such as a
+port that admits no probes, and fresh agents report those too.
+"""
+
+from replicator.api.findings import assess
+from tests.explorer.schedule import CLUSTERS
+from tests.explorer.world.cluster import AGENT_NAMESPACE, PROXIED_NAMES
+from tests.explorer.world.kubernetes import is_written_by_kubernetes
+from tests.support.object_store import key_of
+
+RECOVERY_SECONDS = 330
+_QUIET_SECONDS = 12
+"""Longer than the failback delay."""
+_FRESH_SECONDS = 60
+
+
+class Recovered:
+    def __init__(self, world, report):
+        self._world, self._report = world, report
+        self._active_at = 0.0
+        for cluster in world.clusters.values():
+            cluster.api.on_write.append(self._written)
+
+    def _written(self, subject, sent_at):
+        if subject not in {"orders", "checkpoint"}:
+            self._active_at = sent_at
+
+    async def settle(self, observe):
+        """Call ``observe``, which lets time pass, until the agents are at rest."""
+        world, clock = self._world, self._world.clock
+        self._active_at = healed_at = clock.now
+        while clock.now < healed_at + RECOVERY_SECONDS:
+            await observe()
+            if any(map(self._unfinished, CLUSTERS)):
+                self._active_at = clock.now
+            if clock.now > self._active_at + _QUIET_SECONDS:
+                return
+        busy = {name: why for name in world.clusters if (why := self._unfinished(name))}
+        self._report("recovered/never-at-rest", busy or "the agents keep writing")
+
+    def _unfinished(self, name):
+        """Return what an agent has yet to recover from."""
+        parts = self._world.agents[name]
+        codes = [problem.code for problem in parts.views.health.problems()]
+        if "write_undone" in codes:  # Nothing in the model reverts a write.
+            self._report("recovered/blames-another-controller", name)
+        paths = [
+            path
+            for path in parts.failover.prober.paths.values()
+            if path.set_aside
+            or path.loss.percent
+            or path.loss.severe
+            or any(verdict.unreachable for verdict in path.verdicts.values())
+        ]
+        missing = set(CLUSTERS) - {
+            name,
+            *(s.cluster for s in parts.agent.replica.sessions.values()),
+        }
+        return [*codes, *paths, *sorted(missing)]
+
+    async def compare_with_fresh_agents(self):
+        endpoints, findings = self._endpoints(), self._findings()
+        await self._start_afresh()
+        for _ in range(_FRESH_SECONDS // 2):
+            await self._world.clock.sleep(2)
+            if self._endpoints() == endpoints and findings.keys() <= self._findings().keys():
+                return
+        for key, fresh in self._endpoints().items():
+            if fresh != endpoints[key]:
+                self._report("recovered/endpoints-differ", f"{key}: {endpoints[key]} != {fresh}")
+        for name, code in findings.keys() - self._findings().keys():
+            self._report(f"recovered/reports-{code}", f"{name}: {findings[name, code]}")
+
+    async def _start_afresh(self):
+        world = self._world
+        world.say("fresh agents start, without slices, checkpoints or journals")
+        await world.agents.stop()
+        for name, cluster in world.clusters.items():
+            world.agents.erase_disk(name)
+            cluster.store.remove("ConfigMap", AGENT_NAMESPACE, f"replicator-{name}-state")
+            for one in cluster.store.list("EndpointSlice"):
+                if not is_written_by_kubernetes(one):
+                    cluster.store.remove(*key_of(one))
+            await world.agents.start(name)
+
+    def _endpoints(self):
+        schedule = self._world.schedule
+        return {
+            (name, service, family): sorted(
+                (*backend, *(flag for flag, is_set in entry["conditions"].items() if is_set))
+                for backend, entry in cluster.proxy.endpoints(
+                    PROXIED_NAMES[service], family
+                ).items()
+            )
+            for name, cluster in self._world.clusters.items()
+            for service in schedule.services
+            for family in schedule.families
+        }
+
+    def _findings(self):
+        agents = self._world.agents
+        return {
+            (name, finding.code): finding.message
+            for name in filter(agents.leads, CLUSTERS)
+            for finding in assess(agents[name].views.status())
+        }

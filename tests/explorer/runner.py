@@ -1,0 +1,116 @@
+"""Plays a schedule, and returns the violated rules."""
+
+import asyncio
+import tempfile
+import traceback
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import NamedTuple
+
+import structlog
+
+from tests.explorer.oracle.clients import ClientOracle
+from tests.explorer.oracle.recovered import Recovered
+from tests.explorer.world.actions import Actions
+from tests.explorer.world.loop import SocketFreeLoop
+from tests.explorer.world.world import World
+from tests.support.virtual_loop import PROCESS
+
+_MEMORY_DISK = Path("/dev/shm")
+_FIRST_OBSERVATION = 2.37
+"""The agents have started, and no observation coincides with a step."""
+
+
+class Violation(NamedTuple):
+    at: float
+    detail: str
+
+
+class _FoundError(Exception):
+    """The wanted violation has occurred."""
+
+
+def play(schedule, *, until=None, trace=lambda _: None):
+    """Return the first violation of each rule. Stop at a rule that starts with ``until``."""
+
+    async def main(folder):
+        return await _Run(World(schedule, folder, trace), until).play()
+
+    with (
+        tempfile.TemporaryDirectory(dir=_MEMORY_DISK if _MEMORY_DISK.is_dir() else None) as folder,
+        asyncio.Runner(loop_factory=SocketFreeLoop) as runner,
+    ):
+        return runner.run(main(Path(folder)))
+
+
+class _Run:
+    def __init__(self, world, until):
+        self._world, self._until, self._violations = world, until, {}
+        self._oracles = [ClientOracle(world, name, self._report) for name in world.nodes]
+        self._recovered = Recovered(world, self._report)
+
+    def _report(self, rule, detail):
+        if rule not in self._violations:
+            self._violations[rule] = Violation(self._world.clock.now, str(detail))
+            self._world.say("!!!", rule, detail)
+
+    async def play(self):
+        loop = asyncio.get_running_loop()
+        loop.set_exception_handler(lambda _, context: self._report("exception", context))
+        with _logging_to(self._logged):
+            async with self._world.agents:
+                try:
+                    with suppress(_FoundError):
+                        await self._play()
+                except Exception:  # noqa: BLE001 - a crash is minimized like any other violation
+                    self._report("exception", traceback.format_exc())
+                return dict(self._violations)
+
+    async def _play(self):
+        world, perform = self._world, Actions(self._world)
+        for name, cluster in world.clusters.items():
+            world.say("ready:", *cluster.pods)
+            await world.agents.start(name)
+        steps = [asyncio.create_task(perform(step)) for step in world.schedule.steps]
+        node_agents = [asyncio.create_task(node.run()) for node in world.nodes.values()]
+        world.agents.tasks += steps + node_agents
+        await world.clock.sleep(_FIRST_OBSERVATION)
+        while not all(step.done() for step in steps):
+            await self._observe()
+        await self._recovered.settle(self._observe)
+        for oracle in self._oracles:
+            oracle.stop()
+        for task in node_agents:
+            task.cancel()
+        await self._recovered.compare_with_fresh_agents()
+
+    async def _observe(self):
+        """Check the guarantees, and let a second pass."""
+        agents = self._world.agents
+        for task in (*agents.tasks, *(one.task for one in agents.running.values())):
+            if task.done():
+                task.result()
+        for node in self._world.nodes.values():
+            node.connect()
+        for oracle in self._oracles:
+            oracle.tick()
+        if self._until and any(rule.startswith(self._until) for rule in self._violations):
+            raise _FoundError
+        await self._world.clock.sleep(1)
+
+    def _logged(self, _, level, event):
+        if level == "exception" or event.get("exc_info"):
+            self._report("exception", f"{event}: {traceback.format_exc()}")
+        self._world.say(PROCESS.get() or "a node agent", "logs", event.pop("event"), event)
+        raise structlog.DropEvent
+
+
+@contextmanager
+def _logging_to(processor):
+    """Loggers keep a reference to the list of processors, so it is changed in place."""
+    processors = structlog.get_config()["processors"]
+    original, processors[:] = list(processors), [processor]
+    try:
+        yield
+    finally:
+        processors[:] = original

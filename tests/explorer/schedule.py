@@ -1,0 +1,85 @@
+"""A schedule: the initial clusters, and what happens to them. Its text form is YAML."""
+
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from typing import NamedTuple
+
+import yaml
+
+CLUSTERS = ("east", "west", "north")
+HISTORIES = {path.stem: path for path in sorted(Path(__file__).parent.glob("histories/*.yaml"))}
+
+
+class Profile(NamedTuple):
+    """How a service is declared."""
+
+    kind: str
+    """``selector`` or ``backend`` for a global Service, or ``import``."""
+    port: int = 80
+    target_port: int = 8080
+    second_port: bool = False
+    skipped: bool = False
+    """The server locks out addresses that probe it."""
+    clients_only: bool = False
+    """A NetworkPolicy drops the agent's probes."""
+    publishes_unready: bool = False
+
+    @property
+    def answers_probes(self):
+        return not (self.skipped or self.clients_only)
+
+
+PROFILES = {
+    "web": Profile("selector"),
+    "pay": Profile("selector", second_port=True),
+    "api": Profile("backend"),
+    "db": Profile("import"),
+    "sql": Profile("selector", port=3306, target_port=3306, skipped=True),
+    "router": Profile("selector", port=3306, target_port=6446, skipped=True),
+    "vault": Profile("selector", clients_only=True),
+    "broker": Profile("selector", publishes_unready=True),
+}
+
+
+class Step(NamedTuple):
+    """A call of a method of ``world.actions.Actions``, written as ``20 drop west zone=a 30``."""
+
+    at: float
+    action: str
+    cluster: str
+    arguments: tuple[str, ...]
+
+    @classmethod
+    def parse(cls, text):
+        at, action, cluster, *arguments = text.split()
+        return cls(float(at), action, cluster, tuple(arguments))
+
+    def __str__(self):
+        return " ".join([f"{self.at:g}", self.action, self.cluster, *self.arguments])
+
+
+@dataclass(frozen=True)
+class Schedule:
+    services: dict[str, str]
+    """The zones of each service's pods in east, west and north, as in ``/aab/c``."""
+    steps: tuple[Step, ...] = ()
+    seed: int = 0
+    """Determines latencies, lost packets and the agents' jitter."""
+    clients: tuple[str, ...] = ("east",)
+    """The clusters that probe, close connections and are judged."""
+    node_ports: tuple[str, ...] = ()
+    families: tuple[str, ...] = ("IPv4",)
+    fallback: bool = False
+    reuse_addresses: bool = False
+
+    @classmethod
+    def parse(cls, text):
+        fields = yaml.safe_load(text)
+        fields["steps"] = [Step.parse(line) for line in fields.get("steps", ())]
+        return cls(**{k: tuple(v) if isinstance(v, list) else v for k, v in fields.items()})
+
+    def __str__(self):
+        defaults = asdict(Schedule({}))
+        fields = {name: value for name, value in asdict(self).items() if value != defaults[name]}
+        fields["steps"] = [str(step) for step in self.steps]
+        return yaml.safe_dump(fields, sort_keys=False)

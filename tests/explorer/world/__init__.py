@@ -1,0 +1,1 @@
+"""Three modelled clusters around production agents. Nothing here opens a socket."""

@@ -1,0 +1,226 @@
+"""What the steps of a schedule do. Each public method takes a cluster and the step's words.
+
+A *place* is ``all``, ``zone=a``, ``node=a1``, ``service=web`` or ``pod=web``, which is the
+service's oldest ready pod without a fault of its own.
+"""
+
+import asyncio
+from collections import defaultdict
+from contextlib import contextmanager
+from itertools import combinations
+
+from replicator.origins.decisions import Subject
+from tests.explorer.schedule import CLUSTERS, PROFILES
+from tests.explorer.world.cluster import cluster_of
+from tests.explorer.world.kubernetes import NAMESPACE
+from tests.explorer.world.network import Fault
+from tests.explorer.world.world import Episode
+
+_START_SECONDS, _PRE_STOP_SECONDS = 2, 6
+_DRAIN_OPTIONS = {
+    "plain": {},
+    "close": {"close-connections": "2s"},
+    "evacuate": {"evacuate": "evacuated"},
+}
+
+
+class Actions:
+    def __init__(self, world):
+        self._world, self._clock, self._agents = world, world.clock, world.agents
+        self._locks, self._silent = defaultdict(asyncio.Lock), []
+
+    async def __call__(self, step):
+        await self._clock.sleep(step.at - self._clock.now)
+        self._world.say(">>>", step)
+        await getattr(self, step.action)(self._world.clusters[step.cluster], *step.arguments)
+        self._world.say("<<<", step)
+
+    async def expect(self, cluster, service, *clusters):
+        """Require that a service's clients use exactly these clusters. Only histories do this."""
+        for family in self._world.schedule.families:
+            used = {cluster_of(address) for address, _ in cluster.backends(service, family)}
+            assert used == set(clusters), f"{service} uses {sorted(used)}"
+
+    # Workloads
+
+    async def rollout(self, cluster, service, strategy):
+        """Replace each pod by one in the previous zone, ``rolling`` or by ``recreate``."""
+        async with cluster.workloads[service].rollout:
+            old = cluster.ready_pods(service)
+            if strategy == "recreate":
+                self._stop_pods(cluster, old)
+                await self._clock.sleep(_PRE_STOP_SECONDS + 0.1)
+                await self._start_pods(cluster, service, _previous_zones(old))
+                return
+            for batch in filter(None, (old[start::4] for start in range(4))):
+                await self._start_pods(cluster, service, _previous_zones(batch))
+                self._stop_pods(cluster, batch)
+
+    async def scale(self, cluster, service, zones):
+        """Stop and start pods until they are in these zones, or there are ``none``."""
+        async with cluster.workloads[service].rollout:
+            missing = [] if zones == "none" else list(zones)
+            for pod in cluster.ready_pods(service):
+                if pod.zone in missing:
+                    missing.remove(pod.zone)
+                else:
+                    self._stop_pods(cluster, [pod])
+            await self._start_pods(cluster, service, missing)
+
+    async def unready(self, cluster, place, seconds):
+        """Restart the container of one pod, or those of a service."""
+        scope, service = place.split("=")
+        async with cluster.workloads[service].rollout:
+            pods = cluster.ready_pods(service)[: 1 if scope == "pod" else None]
+            cluster.set_state(pods, "unready")
+            await self._clock.sleep(float(seconds))
+            cluster.set_state(pods, "ready")
+
+    async def port(self, cluster, service, how):
+        """Change the ``frontend`` port, or the target port ``rolling`` or ``at-once``."""
+        workload = cluster.workloads[service]
+        if PROFILES[service].skipped:
+            return  # Only its number identifies such a port.
+        if how == "frontend":
+            workload.port ^= 1
+            cluster.declare(service)
+            return
+        workload.target_port ^= 1
+        if how == "rolling":
+            await self.rollout(cluster, service, how)
+            return
+        for pod in cluster.ready_pods(service):
+            pod.port = workload.target_port
+            pod.listens.add(pod.port)
+            cluster.set_state([pod], "ready")
+
+    async def recreate(self, cluster, service, seconds):
+        """Delete a Service and create it again. Its pods keep running."""
+        cluster.workloads[service].exists = False
+        cluster.declare(service)
+        await self._clock.sleep(float(seconds))
+        cluster.workloads[service].exists = True
+        cluster.declare(service)
+
+    async def annotate(self, cluster, service, assignment):
+        cluster.annotate(service, *assignment.split("="))
+
+    async def _start_pods(self, cluster, service, zones):
+        pods = [cluster.add_pod(service, zone) for zone in zones]
+        await self._clock.sleep(_START_SECONDS)
+        cluster.set_state(pods, "ready")
+        self._world.say("ready:", *pods)
+
+    def _stop_pods(self, cluster, pods):
+        cluster.set_state(pods, "terminating")
+        self._clock.call_later(_PRE_STOP_SECONDS, lambda: cluster.set_state(pods, "gone"))
+
+    # Operators and agents
+
+    async def drain(self, cluster, service, option, seconds):
+        """Drain one service or ``all``: ``plain``, with ``close``, or with ``evacuate``."""
+        settings = _DRAIN_OPTIONS[option] | {"drain": "drained"}
+        with self._episode("close" if option == "close" else "drain", cluster, service):
+            await self._decide(cluster, service, settings, seconds, {"drain": "undrained"})
+
+    async def weight(self, cluster, service, percent, seconds):
+        with self._episode("weight", cluster, service):
+            await self._decide(cluster, service, {"weight": int(percent)}, seconds, {"weight": 100})
+
+    async def _decide(self, cluster, service, settings, seconds, afterwards):
+        names = () if service == "all" else (NAMESPACE, service)
+        await self._agents.submit(Subject(cluster.name, *names), settings)
+        await self._clock.sleep(float(seconds))
+        await self._agents.submit(Subject(cluster.name, *names), afterwards)
+
+    async def leader(self, cluster, how, disk):
+        """``stop`` or ``kill`` the leader. Its successor has a ``new-disk`` or ``same-disk``."""
+        agents, name = self._agents, cluster.name
+        async with self._locks[name]:
+            with self._episode("leader", cluster):
+                await {"stop": agents.stop, "kill": agents.kill}[how](name)
+                if disk == "new-disk":
+                    agents.erase_disk(name)
+                await agents.start(name)
+                while not agents.leads(name):
+                    await self._clock.sleep(0.25)
+            await self._clock.sleep(1)
+
+    async def silence(self, cluster, seconds):
+        """Cut the links of a cluster's agent."""
+        with self._episode("silence", cluster):
+            self._silent.append(cluster.name)
+            self._rewire()
+            await self._clock.sleep(float(seconds))
+            self._silent.remove(cluster.name)
+            self._rewire()
+
+    def _rewire(self):
+        for pair in combinations(CLUSTERS, 2):
+            if set(pair).isdisjoint(self._silent):
+                self._agents.network.heal(*pair)
+            else:
+                self._agents.network.cut(*pair)
+
+    async def api(self, cluster, requests, mode, seconds):
+        """Disturb ``reads``, ``writes``, or writes of ``slices``, ``checkpoint`` or ``orders``.
+
+        They get a status code, are ``slow`` or ``flaky``, or succeed with a ``lost`` response.
+        """
+        if (requests, mode) == ("reads", "403"):
+            mode = "500"  # Webhooks do not see reads, and an agent without RBAC exits by design.
+        with self._episode(requests, cluster):
+            cluster.api.faults.append((requests, mode))
+            if requests == "reads":
+                cluster.api.end_watches()
+            await self._clock.sleep(float(seconds))
+            cluster.api.faults.remove((requests, mode))
+
+    @contextmanager
+    def _episode(self, kind, cluster, service="all"):
+        episode = Episode(kind, cluster.name, self._clock.now, service)
+        self._world.episodes.append(episode)
+        yield
+        episode.ended_at = self._clock.now
+
+    # The pod network
+
+    async def drop(self, cluster, place, seconds):
+        """Drop all packets to a place."""
+        await self._fault("drop", cluster, place, seconds)
+
+    async def refuse(self, cluster, place, seconds):
+        """Refuse new connections. Open ones keep working."""
+        await self._fault("refuse", cluster, place, seconds)
+
+    async def blind(self, cluster, place, seconds):
+        """Drop probes, but not the packets of clients."""
+        await self._fault("blind", cluster, place, seconds)
+
+    async def lose(self, cluster, place, percent, seconds):
+        """Lose a share of the round trips."""
+        await self._fault("lose", cluster, place, seconds, int(percent) / 100)
+
+    async def cut(self, cluster, seconds):
+        """Cut a cluster off in both directions, with its agent."""
+        fault = self._fault("cut", cluster, "all", seconds)
+        await asyncio.gather(fault, self.silence(cluster, seconds))
+
+    async def _fault(self, effect, cluster, place, seconds, loss=0.0):
+        network = self._world.network
+        scope, _, target = place.partition("=")
+        if scope == "pod":
+            faulty = [fault.target for fault in network.faults]
+            target = next((pod for pod in cluster.ready_pods(target) if pod not in faulty), None)
+            if target is None:
+                return
+        fault = Fault(effect, cluster.name, scope, target, loss)
+        network.faults.append(fault)
+        await self._clock.sleep(float(seconds))
+        fault.ended_at = self._clock.now
+        network.faults.remove(fault)
+        network.past_faults.append(fault)
+
+
+def _previous_zones(pods):
+    return ["cab"["abc".index(pod.zone)] for pod in pods]

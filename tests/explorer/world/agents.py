@@ -1,0 +1,138 @@
+"""The production agents of the three clusters, from the election to the Kubernetes client."""
+
+import asyncio
+import shutil
+from contextlib import nullcontext
+from dataclasses import replace
+from functools import partial
+from random import Random
+
+import orjson
+
+from clusters.errors import ClusterUnavailableError
+from clusters.kubernetes.cluster import KubernetesCluster
+from clusters.lease.steps import REFUSED, Answer
+from clusters.lease.store import Contact
+from replicator.agent.clusters import kubernetes_settings, open_node_agents
+from replicator.agent.leader_takeover import Lifecycle
+from replicator.agent.surroundings import Surroundings
+from replicator.config import parse_config
+from replicator.origins.decisions import Decision
+from replicator.protocol.identity import PeerIdentity
+from replicator.transport.tls import LiveTls
+from tests.explorer.schedule import CLUSTERS
+from tests.explorer.world.api_server import ORDERS, MemorySession
+from tests.integration.agent_harness import AgentHarness, RunningAgent, _context_of
+from tests.support.memory_lease import MemoryLease
+
+
+class _Candidate:
+    """One pod's access to the Lease, and to the leader that it succeeds."""
+
+    def __init__(self, lease, pod):
+        self.pod, self.killed, self.read = pod, False, lease.read
+        self._lease, self._predecessor = lease, lease.look()
+
+    async def write(self, claim, after):
+        if self.killed:
+            raise ClusterUnavailableError("killed", code="api_unreachable")
+        return self._lease.swap(replace(claim, contact=Contact(self.pod, self.pod)), after)
+
+    async def ask(self, _):
+        """A real standby has heard its leader before it died, which permits a fast takeover."""
+        heard, self._predecessor = self._predecessor, None
+        return Answer(heard.holder, leading=True) if heard else REFUSED
+
+
+class _NoReports:
+    """The node agents' reports are not modelled."""
+
+    async def ask(self, *_, **__):
+        return {}
+
+
+def _open_node_agents(*arguments):
+    opened = open_node_agents(*arguments)
+    return opened and (opened[0], _NoReports())
+
+
+class Agents(AgentHarness):
+    def __init__(self, folder, world):
+        super().__init__(folder, CLUSTERS)
+        self._world, self.clock = world, world.clock
+        self._leases = {name: MemoryLease() for name in CLUSTERS}
+        self._candidates, self._decisions = {}, 0
+
+    def leads(self, name):
+        return name in self.running and self.running[name].agent is not None
+
+    def config(self, name):
+        schedule = self._world.schedule
+        advertise = "nodes" if name in schedule.node_ports else "pods"
+        orders = ORDERS if name in schedule.clients else None
+        return super().config(name) | {
+            "source": {"kind": "kubernetes", "advertise": advertise},
+            "target": {"mode": "mcs", "fallback": schedule.fallback, "node_agents": orders},
+            "probes": {"enabled": name in schedule.clients},
+            "lease": {"enabled": True},
+        }
+
+    async def start(self, name):
+        config = parse_config(orjson.dumps(self.config(name)), self.folder / name / "a.yaml", {})
+        if name not in self.tls:
+            self.tls[name] = LiveTls(config.tls, PeerIdentity("prod", name), lambda: self.now)
+        candidate = _Candidate(self._leases[name], f"{name}-{next(self._seeds)}")
+        running = self.running[name] = RunningAgent()
+        self._candidates[name] = candidate
+        running.lifecycle = Lifecycle(
+            config,
+            self.clock,
+            Random(f"{self._world.schedule.seed}/{candidate.pod}"),
+            self.tls[name],
+            candidate,
+            self._label,
+            candidate.ask,
+            surroundings=Surroundings(
+                open_clusters=self._open_clusters,
+                open_node_agents=_open_node_agents,
+                dial=partial(self._world.network.probe, name),
+                serving=lambda *_: nullcontext(),
+                cpu_seconds=lambda: 0.0,
+            ),
+        )
+        listen, environ = partial(self.listener, name), {"POD_NAME": candidate.pod}
+        work = running.lifecycle.run(listen, self.dialer(name), running.stop, environ)
+        running.task = asyncio.create_task(work, context=_context_of(name))
+
+    async def _open_clusters(self, config, clock, rng, environ):
+        cluster = KubernetesCluster(
+            cluster=config.cluster,
+            connection=self._world.clusters[config.cluster].api,
+            export=config.source.export,
+            namespaces=config.source.namespaces,
+            clock=clock,
+            rng=rng,
+            settings=kubernetes_settings(config),
+            session_class=MemorySession,
+        )
+        return cluster, cluster
+
+    async def kill(self, name):
+        self._candidates[name].killed = True
+        await super().kill(name)
+
+    def erase_disk(self, name):
+        shutil.rmtree(self.folder / name / "state")
+
+    async def submit(self, subject, settings):
+        """Give every cluster the operator's signed decisions: a setting for each kind."""
+        self._decisions += 1
+        order, signed = self._decisions, []
+        for kind, setting in settings.items():
+            epoch = 0 if kind in {"drain", "weight"} else order
+            decision = Decision(kind, subject, setting, order, "kim", self.clock.wall_ns(), epoch)
+            signed.append(decision.signed(self.operator))
+        while not all(map(self.leads, CLUSTERS)):
+            await self.clock.sleep(0.25)
+        for name in CLUSTERS:
+            _context_of(name).run(self[name].agent.learn, signed)

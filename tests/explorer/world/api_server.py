@@ -1,0 +1,178 @@
+"""Serves an object store to the production Kubernetes client, with latency and faults."""
+
+import asyncio
+
+import orjson
+from multidict import CIMultiDict
+
+from clusters.kubernetes.client import ApiSession, ApiUnreachableError
+from clusters.kubernetes.connection_settings import ConnectionSettings
+from clusters.model import ChangeOp
+from tests.support.object_store import KINDS
+from tests.support.write_rules import WriteRejectedError
+
+ORDERS = "orders"
+"""The name of the node agents' ConfigMap."""
+_OPERATIONS = {"POST": ChangeOp.CREATE, "PUT": ChangeOp.UPDATE, "DELETE": ChangeOp.DELETE}
+_REASONS = {"403": "Forbidden", "429": "TooManyRequests", "500": "InternalError"}
+_SLOW_SECONDS = 3
+_WATCH_LATENCY = 0.004
+
+
+class MemorySession(ApiSession):
+    """A session whose connection is an :class:`ApiServer`."""
+
+    async def __aenter__(self):
+        return self
+
+    async def _send(self, route, request):
+        return await self._connection.handle(request)
+
+
+class _Response:
+    """The part of aiohttp's response that the client uses. A watch has no ``body``."""
+
+    def __init__(self, status, body=None):
+        self.status, self.content, self.closed = status, self, False
+        self.headers = CIMultiDict({"Retry-After": "1"} if status == 429 else {})
+        self.chunks = asyncio.Queue()
+        if body is not None:
+            self.end(orjson.dumps(body))
+
+    def end(self, chunk):
+        self.chunks.put_nowait(chunk)
+        self.chunks.put_nowait(None)
+
+    async def iter_any(self):
+        while chunk := await self.chunks.get():
+            yield chunk
+
+    def close(self):
+        self.closed = True
+
+    release = close
+
+
+class ApiServer:
+    def __init__(self, store, clock, rng):
+        self.faults = []
+        """Pairs of the requests that fail and how; see ``Actions.api``."""
+        self.on_write = []
+        """Each is called after a client's change, with the subject and the sending time."""
+        self._store, self._clock, self._rng = store, clock, rng
+        self._history, self._watches = [], {}
+        store.watchers.append(self._changed)
+
+    async def route(self):
+        return ConnectionSettings("memory")
+
+    async def handle(self, request):
+        """Answer a request. A write that was sent is applied even if its client dies."""
+        return await asyncio.shield(self._handle(request)) or _connection_reset()
+
+    async def _handle(self, request):
+        if request.path == "/apis":
+            return _Response(200, {"groups": []})
+        sent_at = self._clock.now
+        kind, namespace, name, subresource = _parse(request.path)
+        body = orjson.loads(request.data or b"{}")
+        subject = _subject(request.method, kind, name or body.get("metadata", {}).get("name"))
+        names = {subject} if subject == "reads" else {subject, "writes"}
+        modes = {mode for requests, mode in self.faults if requests in names}
+        if "flaky" in modes and self._rng.random() < 0.5:
+            modes.add("500")
+        await self._clock.sleep(_SLOW_SECONDS if "slow" in modes else self._latency())
+        if code := min(modes & _REASONS.keys(), default=None):
+            return _refusal(int(code), _REASONS[code], "a webhook denied the request")
+        if subject == "reads":
+            response = self._read(kind, namespace, name, request.query or {})
+        elif kind == "Event":
+            response = _Response(201, body)
+        else:
+            if request.method == "DELETE":
+                body = {"metadata": {"name": name, **body.get("preconditions", {})}}
+            body["kind"], body["metadata"]["namespace"] = kind, namespace
+            version = self._store.version
+            response = self._write(_OPERATIONS[request.method], body, subresource)
+            for observer in self.on_write if self._store.version != version else ():
+                observer(subject, sent_at)
+        await self._clock.sleep(self._latency())
+        return None if "lost" in modes else response
+
+    def _latency(self):
+        return self._rng.uniform(0.001, 0.009)
+
+    def _write(self, op, manifest, subresource):
+        try:
+            stored = self._store.write(op, manifest, subresource)
+        except WriteRejectedError as error:
+            return _refusal(error.code, error.reason, str(error))
+        return _Response(200, stored or {"kind": "Status", "status": "Success"})
+
+    def _read(self, kind, namespace, name, query):
+        if name:
+            found = self._store.get(kind, namespace, name)
+            return _Response(200, found) if found else _refusal(404, "NotFound", "not found")
+        if "watch" in query:
+            return self._watch(kind, int(query["resourceVersion"]), int(query["timeoutSeconds"]))
+        items = self._store.list(kind)
+        if selector := query.get("labelSelector"):
+            label = tuple(selector.split("="))
+            items = [one for one in items if label in one["metadata"].get("labels", {}).items()]
+        metadata = {"resourceVersion": str(self._store.version)}
+        return _Response(200, {"kind": "List", "metadata": metadata, "items": items})
+
+    def _watch(self, kind, since, seconds):
+        response = _Response(200)
+        self._watches[response] = kind
+        for version, changed, line in self._history:
+            if changed == kind and version > since:
+                response.chunks.put_nowait(line)
+        self._clock.call_later(seconds, lambda: self._end_watch(response))
+        return response
+
+    def end_watches(self):
+        for response in list(self._watches):
+            self._end_watch(response)
+
+    def _end_watch(self, response):
+        if kind := self._watches.pop(response, None):
+            mark = {"kind": kind, "metadata": {"resourceVersion": str(self._store.version)}}
+            self._clock.call_later(_WATCH_LATENCY, lambda: response.end(_line("BOOKMARK", mark)))
+
+    def _changed(self, event, manifest):
+        line, loop = _line(event, manifest), asyncio.get_running_loop()
+        self._history.append((self._store.version, manifest["kind"], line))
+        for response, kind in self._watches.items():
+            if kind == manifest["kind"] and not response.closed:
+                loop.call_later(_WATCH_LATENCY, response.chunks.put_nowait, line)
+
+
+def _parse(path):
+    """Return the kind, namespace, name and subresource in a URL path."""
+    parts, namespace = path.split("/")[4 if path.startswith("/apis/") else 3 :], ""
+    if parts[0] == "namespaces" and len(parts) > 2:
+        _, namespace, *parts = parts
+    plural, name, subresource, *_ = *parts, "", ""
+    return KINDS[plural], namespace, name, subresource
+
+
+def _subject(method, kind, name):
+    if method == "GET":
+        return "reads"
+    if kind == "ConfigMap":
+        return "orders" if name == ORDERS else "checkpoint"
+    return "slices" if kind == "EndpointSlice" else kind
+
+
+def _line(event, manifest):
+    return orjson.dumps({"type": event, "object": manifest}) + b"\n"
+
+
+def _refusal(code, reason, message):
+    status = {"kind": "Status", "apiVersion": "v1", "status": "Failure"}
+    return _Response(code, status | {"code": code, "reason": reason, "message": message})
+
+
+def _connection_reset():
+    raise ApiUnreachableError("connection reset")

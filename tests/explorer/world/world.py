@@ -1,0 +1,46 @@
+"""Holds the parts of the model together."""
+
+from dataclasses import dataclass
+from math import inf
+from random import Random
+
+from tests.explorer.schedule import CLUSTERS
+from tests.explorer.world.agents import Agents
+from tests.explorer.world.client_node import ClientNode
+from tests.explorer.world.cluster import Cluster
+from tests.explorer.world.loop import LoopClock
+from tests.explorer.world.network import Network
+
+
+@dataclass(eq=False)
+class Episode:
+    """A period in which a decision applies, or in which an agent is hindered."""
+
+    kind: str
+    """``drain``, ``close``, ``weight``, ``leader``, ``silence``, or the API requests that fail."""
+    cluster: str
+    began_at: float
+    service: str = "all"
+    ended_at: float = inf
+
+
+class World:
+    def __init__(self, schedule, folder, trace):
+        """``trace`` is called with each line of the trace."""
+        self.schedule, self.clock, self._trace = schedule, LoopClock(), trace
+        self.rng = Random(schedule.seed)
+        self.clusters = {name: Cluster(name, schedule, self.clock, self.rng) for name in CLUSTERS}
+        self.network = Network(self.clusters, self.clock, self.rng)
+        self.agents = Agents(folder, self)
+        self.nodes = {name: ClientNode(self, self.clusters[name]) for name in schedule.clients}
+        self.episodes = []
+
+    def say(self, *words):
+        self._trace(f"{self.clock.now:7.2f} {' '.join(map(str, words))}")
+
+    def episodes_of(self, cluster, *kinds, service="all"):
+        return [
+            one
+            for one in self.episodes
+            if one.cluster == cluster and one.kind in kinds and one.service in {"all", service}
+        ]
