@@ -11,11 +11,13 @@ from replicator.node_agent.liveness import Liveness
 _ANSWER_SECONDS = 4.0
 """A backend that answered is left alone for this long."""
 _MEMORY_SECONDS = 60.0
-_FEW = 4
+_FEW, _MANY = 4, 100
 
 
 def chances(connections: int) -> int:
     """Return the chances to answer, for a cluster to which the node has so many connections."""
+    if connections >= _MANY:
+        return 2
     return 4 if connections < _FEW else 3
 
 

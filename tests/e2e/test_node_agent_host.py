@@ -16,6 +16,7 @@ from replicator.node_agent import flows as flows_module
 from replicator.node_agent import host as host_module
 from replicator.node_agent.host import Host, HostError
 from replicator.node_agent.kube_proxy import KubeProxy
+from replicator.node_agent.liveness import Liveness
 from testbed.lone_node import (
     BACKEND_PORT,
     IPV4,
@@ -156,6 +157,21 @@ async def test_a_reset_closes_every_kind_of_client_and_spares_bystanders(
         assert await survivors(host, {name: server for name, (_, server) in pairs.items()}) == []
     assert all(works(*pair) for pair in bystanders)
     assert works(*net.connect(*ways["pod"]))
+
+
+@families
+@pytest.mark.parametrize("dark", [False, True], ids=["live", "dark"])
+async def test_idle_connections_through_a_bridge_or_a_node_port_can_be_tested(start, ips, dark):
+    net, host = start(ips, bridged=True, masquerade=True)
+    net.connect(net.pod, (ips.service, PORT))
+    for origin in (net.pod, net.outside, net.node):
+        net.connect(origin, (ips.node, NODE_PORT))
+    if dark:
+        net.darken()
+    results = await asyncio.gather(*(host.test([flow], 2) for flow in await host.flows(ours)))
+    await host.tidy()
+    expected = Liveness.SILENT if dark else Liveness.ANSWERS
+    assert [result for one in results for result in one.values()] == [expected] * 4
 
 
 @families

@@ -1,7 +1,6 @@
 """A node agent beside the real kube-proxy and API server, in namespaces without a route out."""
 
 import asyncio
-import os
 import shutil
 import socket
 import sys
@@ -25,6 +24,13 @@ CORE = "/api/v1/namespaces/shop"
 SLICES = "/apis/discovery.k8s.io/v1/namespaces/shop/endpointslices"
 USER = "system:serviceaccount:shop:default"
 SERVICES = {f"s{number}": f"10.200.0.{number}" for number in range(10, 30)}
+OUTSIDE_A_POD = """
+import asyncio, sys
+from replicator.node_agent.run import ApiConnection, run
+connect, path = ApiConnection.from_kubeconfig, sys.argv[1]
+ApiConnection.from_kubeconfig = lambda _, context, **rest: connect(path, context, **rest)
+asyncio.run(run("shop", "orders", "127.0.0.1", 7483))
+"""
 
 
 def endpoints(ready):
@@ -78,15 +84,10 @@ async def node_agent(plane, http):
         async with http.get("http://127.0.0.1:7483/metrics") as response:
             return "\nreplicator_node_covered 1" in await response.text()
 
-    command = [sys.executable, "-m", "replicator", "node-agent", "--address=127.0.0.1"]
     kubeconfig = await plane.service_account_kubeconfig("shop", "default")
-    return Program(
-        "node agent",
-        [*command, "--namespace=shop", "--config-map=orders"],
-        log=plane.folder / "logs/node-agent.log",
-        ready=is_ready,
-        environment=os.environ | {"KUBECONFIG": str(kubeconfig)},
-    )
+    command = ["setpriv", "--bounding-set=-all,+net_admin,+net_raw", sys.executable, "-c"]
+    command += [OUTSIDE_A_POD, str(kubeconfig)]
+    return Program("node agent", command, log=plane.folder / "logs/node.log", ready=is_ready)
 
 
 @pytest.fixture(params=["iptables", "nftables"])
