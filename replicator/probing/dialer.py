@@ -59,7 +59,7 @@ def _connected(sock: socket.socket) -> bool:
 
 def _kernel_rtt(sock: socket.socket) -> float:
     """Return the handshake's duration without event-loop delay, or 0 if it is unavailable."""
-    if sys.platform == "linux":
+    if sys.platform == "linux" and hasattr(socket, "TCP_INFO"):
         with suppress(OSError, struct.error):
             info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO_RTT.size)
             return float(_TCP_INFO_RTT.unpack(info)[0]) * 1e-6
