@@ -17,6 +17,7 @@ HTTP, ADMIN = {"name": "http", "port": 80}, {"name": "admin", "port": 81}
 def write(request, planes):
     """Return a function that writes an object, and returns the result or the error's status."""
     store, api = ObjectStore(), planes["a"].admin
+    store.services.families = ("IPv4",)
 
     async def fake(op, manifest):
         try:
@@ -81,3 +82,21 @@ async def test_an_updated_service_keeps_its_allocations_and_its_status(write):
 )
 async def test_a_service_with_missing_or_ambiguous_ports_is_invalid(write, ports):
     assert await write(CREATE, service("invalid", *ports)) == 422
+
+
+async def test_a_service_gets_only_the_ip_families_of_its_cluster(write):
+    assert await write(CREATE, service("six", HTTP, ipFamilies=["IPv6"])) == 422
+    assert await write(CREATE, service("both", HTTP, ipFamilyPolicy="RequireDualStack")) == 422
+    created = await write(CREATE, service("any", HTTP, ipFamilyPolicy="PreferDualStack"))
+    assert created["spec"]["ipFamilies"] == ["IPv4"]
+    await write(DELETE, created)
+
+
+async def test_a_node_port_is_free_only_after_its_service_is_deleted(write):
+    first = await write(CREATE, service("again", HTTP))
+    assert await write(CREATE, service("rival", *first["spec"]["ports"])) == 422
+    await write(DELETE, first)
+    second = await write(CREATE, service("again", *first["spec"]["ports"]))
+    assert second["spec"]["ports"] == first["spec"]["ports"]
+    assert await write(UPDATE, first) == 409
+    await write(DELETE, second)

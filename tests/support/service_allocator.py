@@ -40,6 +40,8 @@ class ServiceAllocator:
             raise _invalid("spec.ipFamilies: not configured on this cluster")
         default = "SingleStack" if len(families) == 1 else "RequireDualStack"
         policy = spec.setdefault("ipFamilyPolicy", before.get("ipFamilyPolicy", default))
+        if policy == "RequireDualStack" and len(self.families) == 1:
+            raise _invalid("spec.ipFamilyPolicy: this cluster is not configured for dual-stack")
         if policy == "SingleStack":
             families = families[:1]
         else:
