@@ -47,11 +47,11 @@ def test_traffic_leaves_an_unreachable_cluster_fails_open_and_returns_on_recover
     ]
 
 
-def ignore_probes(original, inputs, name):
+def ignore_probes(original, inputs, name, *_):
     return original(replace(inputs, conditions={}), name)
 
 
-def fail_closed(original, inputs, name):
+def fail_closed(original, inputs, name, *_):
     rank, reason = original(inputs, name)
     return (Rank.FORBIDDEN if reason is Reason.UNREACHABLE else rank), reason
 
