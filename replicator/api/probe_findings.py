@@ -26,7 +26,7 @@ _SERVICE_FAULTS: dict[str, tuple[Code, str]] = {
 def _of_zone(cluster: str, row: Json) -> Finding:
     subject = f"cluster {cluster}: zone {row['zone']} unreachable"
     message = f"{subject} since {moment(int(row['since']))}: "
-    message += "its pods failed probes that the same ports accepted in another zone"
+    message += "its pods failed probes while another zone accepted them"
     cure = f"check that zone's nodes, and the routes and firewalls to its endpoints; {_RETURNS}"
     if row.get("withheld"):
         message += f"; clients in {cluster} still use it, because the leader itself may be cut "

@@ -150,7 +150,11 @@ class Witnesses:
             # A policy would block the service in all zones, and a zone's verdict rules that out.
             lost = not first.refused and not second.refused
             two_pods = one.address != other.address and one.kind.family == other.kind.family
-            return self._zone is not None and lost and two_pods
+            elsewhere = self._catalog.publication(one.kind.service).nodes.keys() - {
+                None,
+                self._zone,
+            }
+            return self._zone is not None and bool(elsewhere) and lost and two_pods
         # Several Services can select the same pods.
         return (
             one.pod not in self._catalog.publication(other.kind.service).probed_pods

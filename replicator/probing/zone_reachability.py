@@ -3,6 +3,7 @@
 A healthy zone sends no probes of its own, because the cluster's probes rotate over the zones.
 After a failure it sends a burst, together with *controls*: probes of the same service ports in
 other zones. A NetworkPolicy that selects by label blocks the controls too, and an outage does not.
+If no service spans zones there is no control, and timeouts are compared with any other port.
 """
 
 from __future__ import annotations
@@ -50,16 +51,21 @@ class _Burst:
     inside: list[Target] | None = None
     """The targets of the sweep, once they are read."""
     controls: list[Target] = field(default_factory=list)
+    spans_zones: bool = False
+    """A service of the sweep that has accepted a probe also runs in another zone."""
     swept: int = 0
     control: Target | None = None
     """The first control that was accepted, until it fails."""
     failing: _Spans = field(default_factory=dict)
     answering: _Spans = field(default_factory=dict)
+    refused: bool = False
 
     @property
     def contrast(self) -> float:
         """The longest time for which one port failed in the zone and accepted in another."""
-        pairs = ((self.failing.get(kind), there) for kind, there in self.answering.items())
+        pairs = [(self.failing.get(kind), there) for kind, there in self.answering.items()]
+        if self.inside is not None and not self.spans_zones and not self.refused and self.answering:
+            pairs = [(_whole(self.failing), _whole(self.answering))]
         return max((min(a[1], b[1]) - max(a[0], b[0]) for a, b in pairs if a), default=0.0)
 
 
@@ -140,8 +146,7 @@ class ZoneMonitor:
         if now - burst.started > (self._latency.rtt or 0) + JITTER_SECONDS:
             timeout = self._latency.timeout
             probes += [Probe(one, now, timeout, extra=True) for one in self._comparisons()]
-        swept = burst.inside is not None and burst.swept >= len(burst.inside)
-        burst.over = (swept and not burst.controls) or now - burst.started >= _BURST_SECONDS
+        burst.over = now - burst.started >= _BURST_SECONDS
         return probes
 
     def _comparisons(self) -> list[Target]:
@@ -152,6 +157,7 @@ class ZoneMonitor:
             burst.inside, controls = self._pool.catalog.sweep(self._name, proven)
             kinds = {one.kind for one in burst.inside}
             burst.controls = [one for one in controls if one.kind in kinds]
+            burst.spans_zones = any(one.kind in self._pool.catalog.proven for one in controls)
         part = slice(burst.swept, burst.swept + SWEEP_STEP)
         burst.swept += SWEEP_STEP
         chosen = burst.inside[part]
@@ -206,6 +212,7 @@ class ZoneMonitor:
         if self._burst.over:
             self._burst.failing.clear()
         _extend(self._burst.failing, probe)
+        self._burst.refused |= result is Result.REFUSED
         if evidence.proven and not self._burst.over and self._shows_outage(now - allowance):
             evidence.condemn(wall_ns)
 
@@ -226,3 +233,7 @@ class ZoneMonitor:
 def _extend(spans: _Spans, probe: Probe) -> None:
     first, latest = spans.get(probe.target.kind, (inf, -inf))
     spans[probe.target.kind] = min(first, probe.started), max(latest, probe.started)
+
+
+def _whole(spans: _Spans) -> tuple[float, float]:
+    return min(first for first, _ in spans.values()), max(latest for _, latest in spans.values())
