@@ -31,7 +31,8 @@ class _Generator:
         self._seed, self._style = seed, STYLES[seed % len(STYLES)]
         self._rng = rng = Random(seed)
         self._zones = self._pick("ab", "abc", "abc")
-        self._services = rng.sample(["web", "pay", "api", "db"], self._pick(1, 2, 2, 3))
+        count = self._pick(1, 1, 2) if self._style == "isolated" else self._pick(1, 2, 2, 3)
+        self._services = rng.sample(["web", "pay", "api", "db"], count)
         if self._style == "isolated" or rng.random() < 0.4:
             self._services.append(self._pick("sql", "sql", "router", "vault", "vault", "broker"))
         self._favoured_service = self._services[0]
@@ -54,14 +55,16 @@ class _Generator:
         )
 
     def _placement(self):
-        count = self._rng.choices([0, 1, 2, 3, 4, 14], [3, 6, 9, 6, 4, 1])[0]
+        count = self._rng.choices([0, 1, 2, 3, 4, 14], [2, 6, 10, 8, 4, 1])[0]
         return "".join(self._rng.choices(self._zones, k=count))
 
     def _initial_pods(self):
-        return "/".join([self._pick("", self._placement()), self._placement(), self._placement()])
+        return "/".join([self._pick("", "", self._placement()), self._placement(), self._placement()])
 
     def _policies(self):
         for service in self._services:
+            if self._rng.random() < 0.3:
+                yield f"3 annotate east {service} close-connections-after=2s"
             for _ in range(self._pick(0, 1, 2)):
                 yield f"3 annotate east {service} {self._annotation()}"
 
@@ -83,14 +86,14 @@ class _Generator:
             actions += rng.sample(_FAULTS, 4)
         if self._style == "layered":
             for action in ("drop", self._pick("drop", "refuse", "lose", "cut", "blind")):
-                yield self._step(at, action, self._pick(50, 70))
-                at += self._pick(1, 8, 15)
+                yield self._step(at, action, self._pick(60, 80))
+                at += self._pick(1, 8, 20)
         for _ in range(rng.randint(8, 16)):
-            yield self._step(at, rng.choice(actions), self._pick(1, 3, 8, 8, 20, 35))
+            yield self._step(at, rng.choice(actions), self._pick(1, 4, 8, 15, 30, 40))
             at += self._pick(0.1, 0.5, 1, 2, 3, 5, 8, 12)
 
     def _step(self, at, action, seconds):
-        cluster = self._pick(*CLUSTERS, "west", "north", self._favoured_cluster)
+        cluster = self._pick(*CLUSTERS, "west", "north", *[self._favoured_cluster] * 3)
         if action in {"annotate", "leader", "api"} and self._rng.random() < 0.7:
             cluster = "east"
         arguments = " ".join(map(str, self._arguments(action, seconds)))

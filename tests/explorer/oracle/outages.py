@@ -3,7 +3,6 @@
 from collections import defaultdict
 
 from tests.explorer.oracle.timers import Timers
-from tests.explorer.schedule import PROFILES
 from tests.explorer.world.kubernetes import family_of
 
 BOUNDS = {"cluster": 7, "zone": 10, "service": 15, "endpoint": 20}
@@ -19,8 +18,8 @@ class Outages:
         """When each service port and each zone first accepted a probe."""
         self._met = set()
         """The pods that are in use, or that failed a probe in the last second."""
-        self._blocked = set()
-        """The services, by cluster, that were evidently dead and have had no live pod since."""
+        self._blocked = {}
+        """The scope of each evident outage of a service in a cluster, which new pods inherit."""
         truth.network.on_probe.append(self._probed)
 
     def scope_of(self, pod):
@@ -61,18 +60,27 @@ class Outages:
         """Update the outages among one cluster's pods."""
         truth = self._truth
         dead = [pod for pod in pods if not truth.network.accepts(truth.name, pod)]
-        self._blocked -= {(pod.cluster, pod.service) for pod in pods if pod not in dead}
+        for pod in pods:
+            key = pod.cluster, pod.service
+            is_dark = "all" in self._fault_scopes(pod)
+            if pod not in dead or (self._blocked.get(key) == "cluster" and not is_dark):
+                self._blocked.pop(key, None)
         if not dead:
             return
         proven = [pod for pod in pods if self.is_proven(pod)]
         for pod in dead:
             scope = self._detectable_scope(pod, pods, dead, proven)
+            key = pod.cluster, pod.service
             if scope and (before.get(pod) == scope or self._is_overdue(pod, scope)):
                 self._evident[pod] = scope
-                if scope == "service":
-                    self._blocked.add((pod.cluster, pod.service))
-            elif (pod.cluster, pod.service) in self._blocked:
-                self._evident[pod] = "service"
+                if scope in {"service", "cluster"} and pod in proven:
+                    self._blocked.setdefault(key, scope)
+            elif key in self._blocked:
+                self._evident[pod] = self._blocked[key]
+
+    def _fault_scopes(self, pod):
+        faults = (one for one in self._truth.network.faults if one.covers(self._truth.name, pod))
+        return {fault.scope for fault in faults if fault.effect in {"drop", "cut", "refuse"}}
 
     def _is_overdue(self, pod, scope):
         truth = self._truth
@@ -85,17 +93,16 @@ class Outages:
     def _detectable_scope(self, pod, pods, dead, proven):
         """Return the widest outage of a dead pod for which probes can find evidence."""
         truth = self._truth
-        is_local, kind = pod.cluster == truth.name, PROFILES[pod.service].kind
+        is_local = pod.cluster == truth.name
         answering = [one for one in proven if not truth.network.effects(truth.name, one)]
-        if is_local and (kind == "selector" or not self._can_judge_local_pods(answering)):
+        if is_local and not self._can_judge_local_pods(answering):
             return None
-        faults = [one for one in truth.network.faults if one.covers(truth.name, pod)]
-        scopes = {fault.scope for fault in faults if fault.effect in {"drop", "cut", "refuse"}}
+        scopes = self._fault_scopes(pod)
         if "all" in scopes and _has_witnesses(pods, proven):
             return "cluster"
         if "zone" in scopes and self._is_zone_detectable(pod, pods, proven, answering):
             return "zone"
-        if pod not in proven:
+        if pod not in proven or truth.is_listed_by_kubernetes(pod):
             return None
         siblings = [one for one in pods if one.service == pod.service]
         if all(one in dead for one in siblings):

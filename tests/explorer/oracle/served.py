@@ -39,7 +39,9 @@ class Served:
                 if not truth.is_outdated(cluster_of(backend[0]), service):
                     yield "removed-pod", backend, _WRITE_SECONDS
             elif all(map(self._outages.scope_of, pods)):
-                yield f"dead-{self._outages.scope_of(pods[0])}", backend, _WRITE_SECONDS
+                # Kubernetes keeps local pods on, so the agent can only add others.
+                if not (truth.is_listed_by_kubernetes(pods[0]) and truth.works(service, *backends)):
+                    yield f"dead-{self._outages.scope_of(pods[0])}", backend, _WRITE_SECONDS
             elif self._is_lossy(pods[0]) and self._has_capacity(service, alive):
                 yield "packet-loss", backend, _LOSS_SECONDS
 

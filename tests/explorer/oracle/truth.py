@@ -41,6 +41,9 @@ class Truth:
         """Return the ready pods that the clients may use."""
         return [pod for one in self.permitted_clusters(service) for pod in one.ready_pods(service)]
 
+    def is_listed_by_kubernetes(self, pod):
+        return pod.cluster == self.name and PROFILES[pod.service].kind == "selector"
+
     def pods_behind(self, service, *backends):
         found = (pod for backend in sorted(backends) for pod in self.network.pods_behind(backend))
         return [pod for pod in found if pod.service == service]
