@@ -63,6 +63,8 @@ class _Job:
     last_closing: tuple[str, frozenset[Flow]] | None = None
     """The same for the last scan that led to a closing."""
     closed: set[Flow] = field(default_factory=set)
+    restored: set[Socket] = field(default_factory=set)
+    """The backends that were seen ready again, while the agent could not withdraw the order."""
     silence: Silence = field(default_factory=Silence)
     keeping: Counter[str] = field(default_factory=Counter)
     """The connections that the running sweep leaves open, by reason."""
@@ -268,7 +270,8 @@ class Closer:
         families = {":" in address for address, _ in ready}
         served = [flow for flow in flows if (":" in flow.backend[0]) in families]
         job.cancelled |= not served
-        replaced = [flow for flow in served if flow.backend not in ready]
+        job.restored.update(backend for backend in ready if backend[0] in job.order.addresses)
+        replaced = [flow for flow in served if flow.backend not in job.restored]
         self._keep(job, "endpoint_in_use", len(flows) - len(replaced))
         return replaced
 
