@@ -5,6 +5,7 @@ import argparse
 import gc
 import os
 import re
+import signal
 import sys
 import time
 from dataclasses import replace
@@ -79,4 +80,5 @@ def main():
 if __name__ == "__main__":
     if "PYTHONHASHSEED" not in os.environ:  # The order of sets affects the agents' timing.
         os.execve(sys.executable, sys.orig_argv, os.environ | {"PYTHONHASHSEED": "0"})  # noqa: S606
+    signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # A trace is often piped to head.
     sys.exit(main())

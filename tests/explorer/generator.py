@@ -1,6 +1,6 @@
 """Draws a schedule from a seed.
 
-Each schedule uses only some of the actions, and favours one cluster and one service, so that its
+Each schedule uses only some of the actions, and favours west and one service, so that its
 steps interact. The seed's remainder selects a style:
 
 - ``calm`` has operations only.
@@ -16,10 +16,11 @@ from tests.explorer.schedule import CLUSTERS, Schedule, Step
 STYLES = ("calm", "isolated", "mixed", "layered", "isolated", "layered", "mixed", "layered")
 _OPERATIONS = (
     *("rollout", "scale", "unready", "port", "recreate"),
-    *("annotate", "drain", "weight", "leader", "leader"),
+    *("annotate", "drain", "weight", "leader"),
 )
 _FAULTS = ("drop", "drop", "drop", "refuse", "blind", "lose", "cut", "silence", "api", "api")
-_FIRST_STEP = 12
+_LONG_FAULTS = (*["drop"] * 5, "refuse", "refuse", "lose", "cut", "blind")
+_FIRST_STEP = 14
 
 
 def draw(seed):
@@ -36,7 +37,6 @@ class _Generator:
         if self._style == "isolated" or rng.random() < 0.4:
             self._services.append(self._pick("sql", "sql", "router", "vault", "vault", "broker"))
         self._favoured_service = self._services[0]
-        self._favoured_cluster = self._pick("west", "north")
 
     def _pick(self, *choices):
         return self._rng.choice(choices)
@@ -59,14 +59,18 @@ class _Generator:
         return "".join(self._rng.choices(self._zones, k=count))
 
     def _initial_pods(self):
-        return "/".join([self._pick("", "", self._placement()), self._placement(), self._placement()])
+        local = self._pick("", "", self._placement())
+        return f"{local}/{self._placement() or 'ab'}/{self._placement()}"
 
     def _policies(self):
         for service in self._services:
             if self._rng.random() < 0.3:
-                yield f"3 annotate east {service} close-connections-after=2s"
-            for _ in range(self._pick(0, 1, 2)):
-                yield f"3 annotate east {service} {self._annotation()}"
+                yield f"1 annotate east {service} close-connections-after=2s"
+            if self._rng.random() < 0.5:
+                policy = self._pick("affinity=none", "failover=west,*")
+                yield f"1 annotate east {service} {policy}"
+            for _ in range(self._pick(0, 0, 1, 2)):
+                yield f"1 annotate east {service} {self._annotation()}"
 
     def _annotation(self):
         first, second = self._rng.sample(CLUSTERS, 2)
@@ -82,28 +86,33 @@ class _Generator:
         actions = rng.sample(_OPERATIONS, 5)
         if self._style == "isolated":
             actions = [*actions[:3], "drop", "refuse", self._pick("drop", "lose", "blind")]
+            yield self._step(at, self._pick("drop", "refuse"), "west", 40)
+            at += 8
         elif self._style != "calm":
-            actions += rng.sample(_FAULTS, 4)
+            actions += ["drop", *rng.sample(_FAULTS, 3)]
         if self._style == "layered":
-            for action in ("drop", self._pick("drop", "refuse", "lose", "cut", "blind")):
-                yield self._step(at, action, self._pick(60, 80))
-                at += self._pick(1, 8, 20)
-        for _ in range(rng.randint(8, 16)):
-            yield self._step(at, rng.choice(actions), self._pick(1, 4, 8, 15, 30, 40))
+            yield self._step(at, rng.choice(_LONG_FAULTS), "west", 80)
+            at += self._pick(1, 8, 15)
+            yield self._step(at, rng.choice(_LONG_FAULTS), rng.choice(CLUSTERS), self._pick(20, 50))
+            at += self._pick(5, 15)
+        for action in rng.choices(actions, k=rng.randint(7, 14)):
+            yield self._step(at, action, self._cluster(action), self._pick(1, 4, 4, 8, 15, 30))
             at += self._pick(0.1, 0.5, 1, 2, 3, 5, 8, 12)
 
-    def _step(self, at, action, seconds):
-        cluster = self._pick(*CLUSTERS, "west", "north", *[self._favoured_cluster] * 3)
+    def _cluster(self, action):
         if action in {"annotate", "leader", "api"} and self._rng.random() < 0.7:
-            cluster = "east"
-        arguments = " ".join(map(str, self._arguments(action, seconds)))
+            return "east"
+        return self._rng.choices(CLUSTERS, [1, 4, 3])[0]
+
+    def _step(self, at, action, cluster, seconds):
+        arguments = " ".join(map(str, self._arguments(action, cluster, seconds)))
         return f"{at:.1f} {action} {cluster} {arguments}"
 
-    def _arguments(self, action, seconds):
+    def _arguments(self, action, cluster, seconds):
         pick, service = self._pick, self._pick(*self._services, self._favoured_service)
         if self._style == "isolated" and self._rng.random() < 0.8:
             service = self._favoured_service
-        place = self._place(service)
+        place = self._place(cluster, service)
         return {
             "rollout": [service, pick("rolling", "recreate")],
             "scale": [service, self._placement() or "none"],
@@ -127,10 +136,12 @@ class _Generator:
             ],
         }[action]
 
-    def _place(self, service):
+    def _place(self, cluster, service):
         if self._style == "isolated":
-            return f"{self._pick('service', 'pod', 'pod')}={self._favoured_service}"
+            return f"{self._pick('service', 'pod')}={self._favoured_service}"
         zone = self._rng.choice(self._zones)
         node = zone + self._pick("1", "2")
-        wide = "all", "all", f"zone={zone}", f"zone={zone}", f"node={node}"
-        return self._pick(*wide, f"service={service}", f"service={service}", f"pod={service}")
+        places = [f"zone={zone}", f"zone={zone}", f"node={node}", f"pod={service}"]
+        if cluster != "east":  # A fault at east's border does not affect its clients.
+            places += ["all", f"service={service}"] * 2
+        return self._rng.choice(places)

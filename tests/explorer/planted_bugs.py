@@ -31,9 +31,10 @@ def verdicts_never_end(monkeypatch):
 
 
 PLANTED_BUGS = {
-    "served": routing_ignores_zones_and_endpoints,
-    "harmless": old_endpoints_are_turned_off_first,
-    "isolated": one_witness_condemns_a_zone_or_cluster,
-    "connections": node_agents_trust_outage_orders,
-    "recovered": verdicts_never_end,
+    "served": (routing_ignores_zones_and_endpoints, 3),
+    "harmless": (old_endpoints_are_turned_off_first, 14),
+    "isolated": (one_witness_condemns_a_zone_or_cluster, 12),
+    "connections": (node_agents_trust_outage_orders, 1),
+    "recovered": (verdicts_never_end, 1),
 }
+"""By guarantee: the bug, and the seed to try first, which only saves time."""

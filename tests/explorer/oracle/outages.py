@@ -6,7 +6,9 @@ from tests.explorer.oracle.timers import Timers
 from tests.explorer.world.kubernetes import family_of
 
 BOUNDS = {"cluster": 7, "zone": 10, "service": 15, "endpoint": 20}
-"""Seconds to detect an outage. The last two count from when clients or probes first meet it."""
+"""Seconds to detect an outage. The last two count from when clients first use a dead pod."""
+_STANDBY_SECONDS = 30
+"""A service on standby gets one probe in this time."""
 _CHECKPOINT_SECONDS = 16
 
 
@@ -16,8 +18,7 @@ class Outages:
         self._evident = {}
         self._accepted_at = {}
         """When each service port and each zone first accepted a probe."""
-        self._met = set()
-        """The pods that are in use, or that failed a probe in the last second."""
+        self._in_use = set()
         self._blocked = {}
         """The scope of each evident outage of a service in a cluster, which new pods inherit."""
         truth.network.on_probe.append(self._probed)
@@ -33,20 +34,18 @@ class Outages:
         return bool(pods) and all(map(self.scope_of, pods))
 
     def _probed(self, source, backend, pod, accepted):
-        if source != self._truth.name:
-            return
-        if accepted:
+        if accepted and source == self._truth.name:
             for what in (pod.zone, (pod.service, family_of(backend[0]), backend[1])):
                 self._accepted_at.setdefault((pod.cluster, what), self._truth.clock.now)
-        else:
-            self._met.add(pod)
 
     def tick(self):
         truth = self._truth
         self._timers.next_round()
         self._forget_unsaved_successes()
         for service, family in truth.frontends:
-            self._met.update(truth.pods_behind(service, *truth.cluster.backends(service, family)))
+            self._in_use.update(
+                truth.pods_behind(service, *truth.cluster.backends(service, family))
+            )
         published = defaultdict(list)
         for service in truth.world.schedule.services:
             for pod in truth.permitted_pods(service):
@@ -54,7 +53,7 @@ class Outages:
         before, self._evident = self._evident, {}
         for pods in published.values():
             self._review(pods, before)
-        self._met.clear()
+        self._in_use.clear()
 
     def _review(self, pods, before):
         """Update the outages among one cluster's pods."""
@@ -86,9 +85,17 @@ class Outages:
         truth = self._truth
         if truth.hindrances(truth.name, "leader", "reads"):
             return False
-        if scope in {"cluster", "zone"} or pod in self._met or self._timers.is_running(pod, scope):
+        if (
+            scope in {"cluster", "zone"}
+            or pod in self._in_use
+            or self._timers.is_running(pod, scope)
+        ):
             return self._timers.held(pod, scope) >= BOUNDS[scope]
-        return False
+        turns = 1
+        if scope == "endpoint":
+            siblings = truth.world.clusters[pod.cluster].ready_pods(pod.service)
+            turns = len(siblings) * len(pod.addresses)
+        return self._timers.held(pod, scope, "standby") >= BOUNDS[scope] + turns * _STANDBY_SECONDS
 
     def _detectable_scope(self, pod, pods, dead, proven):
         """Return the widest outage of a dead pod for which probes can find evidence."""
