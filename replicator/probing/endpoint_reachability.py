@@ -125,6 +125,8 @@ class EndpointMonitor:
         if suspect is None or not suspect.evidence.failed(probe, now):
             return
         evidence = suspect.evidence
+        if evidence.failures == 1:
+            self._suspect_other_family(probe.target, suspect.pod)
         if evidence.unreachable and evidence.failures >= _RELAPSE_FAILURES:
             evidence.working_since = None
         contrast = now - self._accepted_at.get(probe.target.kind, -inf) <= _RECENT_SECONDS
@@ -144,6 +146,12 @@ class EndpointMonitor:
         family = {e.address for e in self._endpoints if (":" in e.address) == (":" in address)}
         aside = (one for one in self.suspects.values() if one.evidence.down and not one.withheld)
         suspect.withheld = sum(one.address in family for one in aside) >= len(family) // 2
+
+    def _suspect_other_family(self, target: Target, pod: str | None) -> None:
+        """Examine the second address of a dual-stack pod or node without waiting for its turn."""
+        for one in self._endpoints:
+            if (one.pod, one.node) == (pod, target.node) and one.family != target.kind.family:
+                self._suspect(one.address)
 
     def _suspect(self, address: str) -> Suspect | None:
         if address not in self.suspects and len(self.suspects) < _MOST_SUSPECTS:

@@ -232,32 +232,27 @@ class PathMonitor:
         """End the verdicts that have lost their witnesses, after a search for new ones."""
         heard = self._last_heard()
         if self._witnesses.review(now, heard, agent_silent=self._is_silent(now)):
-            self._narrow(None, self._evidence, self._witnesses, now, wall_ns)
+            self._hand_down(self._witnesses, self._witnesses.services, now, wall_ns)
             self._detail = ""
             self._expire_verdict(now, wall_ns)
         targets = self._witnesses.search(now)
         # While the whole cluster is down, nothing can be learned about its zones.
-        for name, zone in () if self._evidence.down else self._zones.items():
+        for zone in () if self._evidence.down else self._zones.values():
             if zone.witnesses.review(now, heard):
-                self._narrow(name, zone.evidence, zone.witnesses, now, wall_ns)
+                self._hand_down(zone.witnesses, zone.witnesses.services, now, wall_ns)
             targets += zone.witnesses.search(now)
         return [Probe(one, now, self.patience, extra=True) for one in targets]
 
-    def _narrow(
-        self,
-        zone: str | None,
-        evidence: ProbeEvidence,
-        witnesses: Witnesses,
-        now: float,
-        wall_ns: int,
+    def _hand_down(
+        self, witnesses: Witnesses, heirs: Collection[ServiceKey], now: float, wall_ns: int
     ) -> None:
-        """Replace the verdict on a zone or the cluster by verdicts on the services that failed."""
-        evidence.acquit(wall_ns)
+        """Replace the verdict on a zone or the cluster by verdicts on services that failed."""
+        witnesses.evidence.acquit(wall_ns)
         if self.services is None:
             return
-        for key in witnesses.services:
+        for key in heirs:
             endpoints = self.pool.catalog.read(key)
-            addresses = [one.address for one in endpoints if zone in {None, one.zone}]
+            addresses = [one.address for one in endpoints if witnesses.zone in {None, one.zone}]
             self.services.condemn(key, addresses, now, wall_ns)
 
     @property
@@ -387,10 +382,17 @@ class PathMonitor:
         scopes = [self._evidence, zone.evidence] if zone else [self._evidence]
         return any(one.failures and one.failing_since <= probe.started for one in scopes)
 
+    def _follow_up(self, probe: Probe, result: Result, now: float, wall_ns: int) -> None:
+        """Examine the first failure of a working target: it may be packet loss or a dead pod."""
+        if result is Result.TIMEOUT:
+            self._loss.start()
+        if self.services is not None:
+            self.services.record(probe, result, now, wall_ns)
+
     def _failed(self, probe: Probe, result: Result, now: float, wall_ns: int) -> None:
         target, evidence = probe.target, self._evidence
-        if result is Result.TIMEOUT and self._remote and target.accepted_turn and not target.failed:
-            self._loss.start()
+        if self._remote and target.accepted_turn and not target.failed:
+            self._follow_up(probe, result, now, wall_ns)
         target.failed = True
         for zone in self._zones.values():
             zone.failed(probe, result, now, wall_ns, self._loss.allowance)
@@ -418,8 +420,13 @@ class PathMonitor:
         needed = not self._answers(now) or (own is not None and own.evidence.failures > 0)
         self.pool.accepted(probe.target, adopt=needed)
         self.latency.add(rtt, now)
+        scopes = [self._witnesses, own.witnesses] if own else [self._witnesses]
+        recovering = [one for one in scopes if one.evidence.unreachable]
         for zone in self._zones.values():
             zone.accepted(probe, now, wall_ns)
         self._evidence.accepted(probe, now, wall_ns)
+        for witnesses in recovering:
+            if not witnesses.evidence.unreachable:
+                self._hand_down(witnesses, witnesses.unproven_services(), now, wall_ns)
         if not self._evidence.unreachable:
             self._detail = ""

@@ -204,7 +204,7 @@ class ServiceMonitor:
                 if port.evidence.proven:
                     port.condemn(wall_ns)
             return
-        for address in addresses:
+        for address in addresses if self.current(proven=True) else ():
             self.endpoints.condemn(address, wall_ns)
 
     def update(self, publication: Publication, endpoints: list[Endpoint], now: float) -> None:

@@ -15,7 +15,7 @@ from typing import NamedTuple
 from clusters.model import ServiceKey
 from replicator.probing.evidence import SWEEP_STEP, ProbeEvidence
 from replicator.probing.result import Result
-from replicator.probing.target_catalog import SWEEP_SIZE, Catalog, Target
+from replicator.probing.target_catalog import SWEEP_SIZE, Catalog, Target, varied
 
 _GRACE_SECONDS = 3.0
 """How long a verdict stands without witnesses, so that the pods that replace them can be probed."""
@@ -38,7 +38,7 @@ class Witnesses:
     """The witnesses against one zone, or against the cluster if ``zone`` is None."""
 
     def __init__(self, catalog: Catalog, evidence: ProbeEvidence, zone: str | None = None) -> None:
-        self._catalog, self._evidence, self._zone = catalog, evidence, zone
+        self._catalog, self.evidence, self.zone = catalog, evidence, zone
         self._failed: _Testimony = {}
         """Of the current series of failures, or of the verdict."""
         self._blamed: _Testimony = {}
@@ -51,6 +51,16 @@ class Witnesses:
     def services(self) -> Collection[ServiceKey]:
         """The services that were seen to fail."""
         return self._failed.keys()
+
+    def unproven_services(self) -> list[ServiceKey]:
+        """Return the failed services that now have only new ports, which could get no verdict."""
+        found = []
+        for key in self._failed:
+            endpoints = self._catalog.publication(key).probed
+            kinds = {one.kind for one in varied(key, endpoints, SWEEP_STEP, self._catalog.proven)}
+            if kinds and self._catalog.proven.keys().isdisjoint(kinds):
+                found.append(key)
+        return found
 
     def failed(self, target: Target, result: Result) -> None:
         """Take a failure that no later success supersedes."""
@@ -65,7 +75,7 @@ class Witnesses:
 
     def begin_series(self) -> None:
         """Forget the earlier failures, unless a verdict rests on them."""
-        if not self._evidence.unreachable:
+        if not self.evidence.unreachable:
             self._failed, self._doubted_at = {}, inf
             self._corroborated = self._narrow = False
 
@@ -77,8 +87,8 @@ class Witnesses:
         if self._are_independent(witnesses, agent_silent=agent_silent):
             return True
         # A terminating pod is not probed, and may be all that still works in its zone.
-        published = self._catalog.publications(self._zone)
-        if self._zone is not None and any(self._zone in one.terminating for one in published):
+        published = self._catalog.publications(self.zone)
+        if self.zone is not None and any(self.zone in one.terminating for one in published):
             return False
         return not self._has_bystanders()
 
@@ -87,7 +97,7 @@ class Witnesses:
 
         ``heard`` is the time of the last heartbeat: only a connected cluster can withdraw a pod.
         """
-        evidence = self._evidence
+        evidence = self.evidence
         if evidence.unreachable:
             self._blamed = self._failed
         if self._blamed and not self._current(self._blamed):
@@ -105,7 +115,7 @@ class Witnesses:
         if not recent or now - self._searched_at < _SEARCH_SECONDS:
             return []
         self._searched_at = now
-        return self._catalog.sweep(self._zone)[0][:SWEEP_STEP]
+        return self._catalog.sweep(self.zone)[0][:SWEEP_STEP]
 
     def _stands(self, *, agent_silent: bool) -> bool:
         witnesses = self._current(self._failed)
@@ -116,9 +126,9 @@ class Witnesses:
             self._corroborated = self._are_independent(witnesses, agent_silent=False)
             return True
         # An inherited verdict has no record of its witnesses, and a silent agent has returned.
-        if not self._evidence.down and not self._narrow and (witnesses or not self._failed):
+        if not self.evidence.down and not self._narrow and (witnesses or not self._failed):
             return True
-        if self._catalog.services(self._zone) and not self._has_bystanders():
+        if self._catalog.services(self.zone) and not self._has_bystanders():
             self._narrow = True
             return True
         return False
@@ -131,13 +141,13 @@ class Witnesses:
         return [one for pods in testimony.values() for one in pods.values()]
 
     def _has_bystanders(self) -> bool:
-        published = self._catalog.publications(self._zone)
+        published = self._catalog.publications(self.zone)
         return any(one.key not in self._failed or not one.fully_probed for one in published)
 
     def _are_independent(self, witnesses: list[_Witness], *, agent_silent: bool) -> bool:
         if agent_silent and not all(one.refused for one in witnesses):
             return True
-        one_node = self._catalog.has_one_node(self._zone)
+        one_node = self._catalog.has_one_node(self.zone)
         return any(
             (one_node or first.target.node != second.target.node) and self._differ(first, second)
             for first, second in combinations(witnesses, 2)
@@ -152,9 +162,9 @@ class Witnesses:
             two_pods = one.address != other.address and one.kind.family == other.kind.family
             elsewhere = self._catalog.publication(one.kind.service).nodes.keys() - {
                 None,
-                self._zone,
+                self.zone,
             }
-            return self._zone is not None and bool(elsewhere) and lost and two_pods
+            return self.zone is not None and bool(elsewhere) and lost and two_pods
         # Several Services can select the same pods.
         return (
             one.pod not in self._catalog.publication(other.kind.service).probed_pods

@@ -173,6 +173,8 @@ class _Evaluation:
                 if name != self.inputs.local and not rank & ~_FALLBACK_FAULTS
             }
             level = self._ready_level(demand, remote)
+            if level >= Rank.STALE and not self.terminating.isdisjoint(demand.groups):
+                continue  # kube-proxy would share the traffic between the fallback and those pods.
             candidates = {name for name, rank in remote.items() if rank <= level}
             selected = select(self.tiers, candidates, demand.ready, self.inputs.policy.min_ready)
             self.fallback.update(g for g in demand.groups if g.cluster in selected)
