@@ -297,7 +297,8 @@ class ServiceRotation:
             key, wanted=any(one not in self._examined or not one.unsettled for one in suspects)
         )
         down = any(port.evidence.down for port in service.ports.values())
-        self._spare.include(key, wanted=in_use and (down or (several and bool(proven))))
+        # An unreachable standby counts too: it may answer again before the preferred cluster does.
+        self._spare.include(key, wanted=probed and (down or (in_use and several and bool(proven))))
 
     def _report(self, service: ServiceMonitor, wall_ns: int) -> None:
         found = service.verdicts(wall_ns)
