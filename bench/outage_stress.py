@@ -26,7 +26,9 @@ from .outage_report import summarize
 
 _SILENCE_SECONDS = 20.0
 _STARVATION_SECONDS = 20.0
-_VERDICT = re.compile(r'"event": "(?!peer_|api_)\w+_unreachable"|"state": "unreachable"')
+_VERDICT = re.compile(
+    r'"event": "(?!peer_|api_)\w+_unreachable"|"state": "unreachable"|"packet_loss_changed"'
+)
 _BUSY_LOOP = "import time\nend = time.monotonic() + 60\nwhile time.monotonic() < end: pass"
 
 
