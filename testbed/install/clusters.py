@@ -175,7 +175,7 @@ class Cluster:
         """Import an image into these running nodes, or else into all."""
         ctr = programs.ensure().containerd / "ctr"
         for node in nodes or self.nodes:
-            kubelet = _pid("kubelet", f"--hostname-override={node.name}")
+            kubelet = _pid("kubelet", f"--node-ip={node.node}")
             enter = "nsenter", "--mount", "--pid", f"--target={kubelet}"
             self.run(*enter, str(ctr), "--namespace=k8s.io", "images", "import", str(archive))
 
@@ -192,7 +192,7 @@ class Cluster:
 def _pid(program: str, argument: str) -> int:
     for path in Path("/proc").glob("[0-9]*/cmdline"):
         with suppress(FileNotFoundError, ProcessLookupError):
-            words = path.read_bytes().split(b"\0")
+            words = path.read_bytes().replace(b",", b"\0").split(b"\0")
             if words[0].endswith(program.encode()) and argument.encode() in words:
                 return int(path.parent.name)
     raise ProcessLookupError(f"no {program} runs with {argument}")
