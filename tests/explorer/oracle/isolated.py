@@ -3,9 +3,11 @@
 The check is stricter: every change of a service's backends needs a cause that concerns it.
 """
 
-from tests.explorer.oracle.truth import REPLICATION_SECONDS, recovered_at
+from tests.explorer.oracle.truth import REPLICATION_SECONDS
 from tests.explorer.schedule import CLUSTERS, PROFILES
 
+_START_SECONDS = 4
+"""The first agents have linked and exchanged their endpoints."""
 _FAILBACK_SECONDS = 10
 _SETTLING_SECONDS = _FAILBACK_SECONDS + REPLICATION_SECONDS
 _DECISIONS = ("drain", "close", "weight")
@@ -47,12 +49,12 @@ class Isolated:
 
     def _settled_at(self, service):
         """Return when the last operation on a service has had all its effects."""
-        world, times = self._truth.world, []
+        world, times = self._truth.world, [_START_SECONDS]
         for name, cluster in world.clusters.items():
             times.append(cluster.workloads[service].changed_at)
             times += [one.ended_at for one in world.episodes_of(name, *_DECISIONS, service=service)]
         settled_at = max(times) + _SETTLING_SECONDS
         for episode in world.episodes:
             if episode.kind in _HINDRANCES and episode.began_at < settled_at:
-                settled_at = max(settled_at, recovered_at(episode) + _SETTLING_SECONDS)
+                settled_at = max(settled_at, self._truth.recovered_at(episode) + _SETTLING_SECONDS)
         return settled_at

@@ -14,6 +14,7 @@ NOTICE_SECONDS = 5
 _RECOVERY_SECONDS, _LONGEST_RECOVERY = 10, 160
 _LOSS_WINDOW = 60
 _LONGEST_BACKOFF = 60
+_WRITES = ("writes", "slices", "checkpoint", "orders")
 
 
 class Truth:
@@ -108,7 +109,7 @@ class Truth:
     def hindrances(self, cluster, *kinds):
         """Return the episodes from which an agent may not have recovered yet."""
         episodes = self.world.episodes_of(cluster, *kinds)
-        return [one for one in episodes if self.clock.now < recovered_at(one)]
+        return [one for one in episodes if self.clock.now < self.recovered_at(one)]
 
     @property
     def can_write(self):
@@ -123,19 +124,29 @@ class Truth:
             if cluster in self.world.schedule.node_ports:
                 episodes += self.world.episodes_of(cluster, "writes")
         since = now = self.clock.now
-        for one in sorted(episodes, key=recovered_at, reverse=True):
-            if recovered_at(one) > since:
+        for one in sorted(episodes, key=self.recovered_at, reverse=True):
+            if self.recovered_at(one) > since:
                 since = min(since, one.began_at)
         changed_at = self.world.clusters[cluster].workloads[service].changed_at
         return since < now and changed_at > since - REPLICATION_SECONDS
 
-
-def recovered_at(episode):
-    """Return when an agent works again. Its retries back off for as long as they fail."""
-    if episode.kind == "leader":
-        return episode.ended_at + TAKEOVER_SECONDS
-    backoff = min(episode.ended_at - episode.began_at, _LONGEST_BACKOFF)
-    return episode.ended_at + backoff + TAKEOVER_SECONDS
+    def recovered_at(self, episode):
+        """Return when an agent works again. Its retries back off for as long as they fail."""
+        if episode.kind == "leader":
+            return episode.ended_at + TAKEOVER_SECONDS
+        kinds = {episode.kind}
+        if episode.kind in _WRITES:
+            kinds = _WRITES if episode.kind == "writes" else {episode.kind, "writes"}
+        failing_since = recovered_at = -inf
+        for one in self.world.episodes_of(episode.cluster, *kinds):
+            if one.began_at > recovered_at:  # Otherwise the earlier backoff continues.
+                failing_since = one.began_at
+            backoff = min(one.ended_at - failing_since, _LONGEST_BACKOFF)
+            retried_at = one.ended_at + backoff + TAKEOVER_SECONDS
+            if one is episode:
+                break
+            recovered_at = max(recovered_at, retried_at)
+        return retried_at
 
 
 def _without_port_conflicts(clusters, service):
