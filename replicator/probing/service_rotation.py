@@ -27,6 +27,7 @@ _STANDBY_TURN = 20
 """While services in use could take the whole budget, the others get one probe in this many."""
 _IN_USE_SECONDS, _STANDBY_SECONDS, _UNDECIDED_SECONDS = 4.0, 30.0, 1.0
 _RECHECK_SECONDS = _SPARE_SECONDS = 1.0
+_LARGE_SIZE, _LARGE_SECONDS = 6, 0.2
 _EXAMINE_SECONDS = 0.45
 """Seconds between the probes of an examined port: every second tick."""
 _MOST_EXAMINED = 64
@@ -90,6 +91,8 @@ class ServiceRotation:
         self._undecided, self._rechecks = _Lane(_UNDECIDED_SECONDS), _Lane(_RECHECK_SECONDS)
         self._spare = _Lane(_SPARE_SECONDS)
         """Takes the rest of the budget, to find a dead pod or the end of an outage sooner."""
+        self._large = _Lane(_LARGE_SECONDS)
+        """The same, for the services that have many addresses to visit."""
         self._examined: dict[PortMonitor | Suspect, tuple[ServiceMonitor, float]] = {}
         """Each port or address with its service and the time of its next probe."""
         self._reviews: deque[ServiceKey] = deque()
@@ -173,7 +176,7 @@ class ServiceRotation:
             lanes = deque([self._undecided, self._standby, self._rechecks])
             lanes.rotate(self._turn // _STANDBY_TURN % len(lanes))
             lanes.insert(0 if self._turn % _STANDBY_TURN else len(lanes), self._in_use)
-            lanes.append(self._spare)
+            lanes.extend((self._spare, self._large))
             due = ((lane, key) for lane in lanes if (key := lane.take(now)) is not None)
             if (found := next(due, None)) is None:
                 return
@@ -188,7 +191,7 @@ class ServiceRotation:
             self._assign(service)
             return target
         # A port that never accepted must not delay the detection of an outage on the others.
-        if lane in {self._in_use, self._spare}:
+        if lane in {self._in_use, self._spare, self._large}:
             ports = service.current(proven=True) or service.current(proven=False)
         else:
             ports = service.current(proven=False)
@@ -296,6 +299,8 @@ class ServiceRotation:
         self._rechecks.include(
             key, wanted=any(one not in self._examined or not one.unsettled for one in suspects)
         )
+        large = service.endpoints.size > _LARGE_SIZE and any(port.reachable for port in proven)
+        self._large.include(key, wanted=in_use and large)
         down = any(port.evidence.down for port in service.ports.values())
         # An unreachable standby counts too: it may answer again before the preferred cluster does.
         self._spare.include(key, wanted=probed and (down or (in_use and several and bool(proven))))

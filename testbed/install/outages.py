@@ -136,7 +136,14 @@ def killer(cluster: Cluster, namespace: str, *pods: str) -> Callable[[], None]:
     def kill() -> None:
         for pid in pids:
             os.kill(pid, signal.SIGKILL)
-        cluster.kubectl(f"--namespace={namespace}", "delete", *pods, *FORCE, "--wait=false")
+        cluster.kubectl(
+            f"--namespace={namespace}",
+            "delete",
+            *pods,
+            *FORCE,
+            "--wait=false",
+            "--ignore-not-found",
+        )
 
     return kill
 

@@ -267,6 +267,7 @@ class RoutingReport:
     ) -> list[FailingServices]:
         """Group the services that fail in a cluster, unless the whole cluster does."""
         path, router = self.path(cluster), self.planner.router
+        answers = path.state is Reachability.REACHABLE
         groups = defaultdict[tuple[str, bool], dict[VerdictScope, ServiceKey]](dict)
         for scope, verdict in (
             () if path.state is Reachability.UNREACHABLE else path.verdicts.items()
@@ -275,7 +276,8 @@ class RoutingReport:
                 continue
             explained = scope.address and VerdictScope(service=key) in path.verdicts
             # A verdict waits for a while for a deleted service, in case it is created again.
-            if not explained and (not verdict.unreachable or router.probeable(cluster, key)):
+            current = router.probeable(cluster, key) if verdict.unreachable else answers
+            if current and not explained:
                 groups[_service_state(scope, verdict), router.in_use(cluster, key)][scope] = key
         rows: list[FailingServices] = []
         for (state, in_use), scopes in sorted(groups.items()):
