@@ -11,6 +11,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from math import inf
 
+from clusters.addresses import IPV4, IPV6
 from clusters.model import Endpoint, ServiceKey
 from replicator.probing.evidence import OUTAGE_FAILURES, Probe, ProbeEvidence
 from replicator.probing.ports import probed_numbers, skips_port
@@ -60,14 +61,24 @@ class EndpointMonitor:
         return len(self._endpoints)
 
     def update(self, endpoints: Sequence[Endpoint]) -> None:
-        """Replace the endpoints. A new pod does not inherit the verdict on its address."""
+        """Replace the endpoints. A new pod does not inherit the verdict on its address.
+
+        The verdicts of a family without endpoints stay, because its Service may be recreated.
+        """
         self._endpoints = endpoints
         pods = {one.address: one.pod for one in endpoints} if self.suspects else {}
+        families = set(map(_family, pods))
         for address, suspect in list(self.suspects.items()):
+            if not suspect.withheld and _family(address) not in families:
+                continue
             pod = pods.get(address)
             if address not in pods or (pod and suspect.pod and pod != suspect.pod):
                 del self.suspects[address]
             suspect.pod = pod or suspect.pod
+
+    def keep_families(self, families: Collection[str]) -> None:
+        """Forget the addresses of all other families."""
+        self.suspects = {at: one for at, one in self.suspects.items() if _family(at) in families}
 
     def visit(self, kind: ServicePort, dark: Collection[str]) -> Target | None:
         """Return the next address with this port that is neither a suspect nor in a dark zone."""
@@ -143,7 +154,7 @@ class EndpointMonitor:
         # A pod that refuses is alive, and may serve the port that probes skip.
         if refused and any(skips_port(e.ports) for e in self._endpoints if e.address == address):
             return
-        family = {e.address for e in self._endpoints if (":" in e.address) == (":" in address)}
+        family = {e.address for e in self._endpoints if e.family == _family(address)}
         aside = (one for one in self.suspects.values() if one.evidence.down and not one.withheld)
         suspect.withheld = sum(one.address in family for one in aside) >= len(family) // 2
 
@@ -173,3 +184,7 @@ class EndpointMonitor:
             for address, one in self.suspects.items()
             if one.evidence.unreachable
         }
+
+
+def _family(address: str) -> str:
+    return IPV6 if ":" in address else IPV4

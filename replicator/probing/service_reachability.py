@@ -149,10 +149,8 @@ class ServiceMonitor:
 
     @property
     def undecided(self) -> bool:
-        """Whether no port has accepted a probe, and too few have failed to report that."""
-        return not self.current(proven=True) and any(
-            port.misses < _MISSES for port in self.current(proven=False)
-        )
+        """Whether a port has neither accepted a probe nor failed often enough to be given up."""
+        return any(port.misses < _MISSES for port in self.current(proven=False))
 
     def current(self, *, proven: bool) -> list[PortMonitor]:
         """Return the ports with targets that have accepted a probe, or the other ones."""
@@ -212,6 +210,7 @@ class ServiceMonitor:
         self.outdated = False
         if publication.unprobeable:
             self.ports.clear()
+            self.endpoints.keep_families(())
         if endpoints:
             self.has_skipped_port = not publication.fully_probed
         self.endpoints.update(endpoints)
@@ -235,6 +234,7 @@ class ServiceMonitor:
                 limit = 0.0 if succeeded else inf
             if now - port.empty_since >= limit:
                 del self.ports[kind]
+        self.endpoints.keep_families({kind.family for kind in self.ports})
         return len(self.ports) < before
 
     def _counted(self) -> dict[ServicePort, ProbeEvidence]:

@@ -155,6 +155,7 @@ class ServiceRotation:
             if heard and service.has_empty_port and service.expire(now):
                 self._unsaved = True
                 self._report(service, wall_ns)
+                self._assign(service)
             if service.in_use != self._source.in_use(self._cluster, service.key):
                 self._assign(service)
             if not service.ports:
@@ -293,9 +294,9 @@ class ServiceRotation:
         proven, unproven = service.current(proven=True), service.current(proven=False)
         self._in_use.include(key, wanted=in_use)
         self._standby.include(key, wanted=bool(proven and unproven) if in_use else probed)
-        retried = not proven and any(port.misses for port in unproven) and service.undecided
+        retried = bool(proven or any(port.misses for port in unproven)) and service.undecided
         self._undecided.include(key, wanted=probed and retried)
-        suspects = service.endpoints.suspects.values()
+        suspects = service.endpoints.suspects.values() if service.has_targets else ()
         self._rechecks.include(
             key, wanted=any(one not in self._examined or not one.unsettled for one in suspects)
         )

@@ -59,7 +59,7 @@ def test_dead_node_of_twenty_services_is_set_aside_within_18_seconds_and_recover
 
 def test_dead_pod_outside_the_sample_of_a_large_service_is_set_aside():
     path = simulated(pods(40), 1).run(10).fail(lambda one: of_cart(one) and one.address[-1] == "7")
-    assert addresses_aside(path.run(50)) == {f"10.1.0.{n}" for n in (7, 17, 27, 37)}
+    assert addresses_aside(path.run(18)) == {f"10.1.0.{n}" for n in (7, 17, 27, 37)}
 
 
 @pytest.mark.parametrize(("result", "off"), [(Result.REFUSED, set()), (Result.TIMEOUT, {DEAD})])
@@ -85,10 +85,23 @@ def test_several_dead_pods_of_a_service_are_all_named_and_at_most_half_are_set_a
     assert len(addresses_aside(path)) == 2
 
 
-@pytest.mark.parametrize("remaining", [[], pods(1)])
-def test_finding_ends_when_the_pod_leaves(remaining):
+def test_verdict_outlasts_the_recreation_of_its_service_but_not_its_deletion():
     path = with_dead_pod()
-    path.publish(CART, remaining)
+    path.publish(CART, [])
+    path.run(20).publish(CART, pods(3))
+    assert addresses_aside(path) == addresses_aside(path.run(1)) == {DEAD}
+    path.publish(CART, [])
+    assert path.run(305).monitor.path.verdicts == {}
+
+
+def test_second_port_of_a_new_service_is_proven_within_seconds():
+    path = simulated(two_ports(), 1).run(3).fail(lambda one: one.kind.port == 9090).run(13)
+    assert {scope.port for scope in path.monitor.path.verdicts} == {9090}
+
+
+def test_finding_ends_when_the_pod_leaves():
+    path = with_dead_pod()
+    path.publish(CART, pods(1))
     before = len(path.probes)
     assert path.run(0.5).monitor.path.verdicts == {}
     assert not any(one.of_service and is_dead(one.target) for one in path.run(9).probes[before:])
