@@ -232,7 +232,7 @@ class Metrics(Registry):
         )
         self.routed_services = self._gauge(
             "routed_services",
-            "Services by worst routing outcome; fault means a stale or unreachable cluster.",
+            "Services by worst routing outcome; fault covers failed probes, loss and staleness.",
             outcome=("failover", "last_resort", "no_endpoints", "normal"),
             fault=("false", "true"),
         )

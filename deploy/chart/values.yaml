@@ -20,7 +20,7 @@ config:
 healthServices: false
 
 nodeAgent:
-  # -- Run a node agent on every node, which closes open connections that routing has moved away
+  # -- Run a node agent on each selected node, which closes open connections that routing has moved away
   # from. It runs as root on the host's network with NET_ADMIN and NET_RAW.
   enabled: false
   # -- Host port of the node agent's health and metrics listener.
@@ -29,7 +29,7 @@ nodeAgent:
   nodeSelector: {}
   # -- Affinity of the node agents. The chart adds rules against Fargate and virtual-kubelet nodes.
   affinity: {}
-  # -- Tolerations of the node agents.
+  # -- Tolerations of the node agents. The default tolerates every taint, and `[]` none.
   tolerations: [{operator: Exists}]
   # -- Resources of a node agent.
   resources:
@@ -108,7 +108,7 @@ dashboard: false
 # -- Create a NetworkPolicy that limits ingress to the peer, health, discovery and xDS ports.
 networkPolicy: false
 # -- Egress rules of that NetworkPolicy. The default permits all TCP and DNS, because reachability
-# probes connect to remote pods on any port. With `[]`, egress is left to your own policies.
+# probes connect to pods on any port. With `[]`, egress is left to your own policies.
 networkPolicyEgress:
   - ports: [{protocol: TCP}, {protocol: UDP, port: 53}, {protocol: UDP, port: 5353}]
 
