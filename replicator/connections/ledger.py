@@ -112,8 +112,8 @@ class Ledger:
         groups: dict[tuple[Target, float], set[str]] = {}
         state.timers = {}
         for backend, since in state.since.items():
-            (cluster, closing), port = closings[backend], backend.port
-            if isinstance(closing, Closing):
+            (cluster, verdict), port = closings[backend], backend.port
+            for closing in verdict.parts if isinstance(verdict, Closing) else ():
                 permitted = cluster in probed and port.name not in skipped
                 target = Target(
                     namespace=view.key.namespace,

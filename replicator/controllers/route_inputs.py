@@ -175,7 +175,7 @@ class RouteInputs:
             unreachable_addresses=frozenset() if listed else found.unreachable_addresses,
             recovering=found.recovering,
             lossy=found.lossy,
-            doubted=found.doubted or (listed and bool(found.unreachable_addresses)),
+            doubted=found.doubted,
             always_listed=listed,
         )
 

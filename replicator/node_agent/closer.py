@@ -165,18 +165,17 @@ class Closer:
             for frontend in job.order.frontends:
                 orders.setdefault((job.order.target.protocol, *frontend), []).append(job.order)
 
-        def target_of(flow: Flow) -> Target | None:
+        def targets_of(flow: Flow) -> Iterator[Target]:
             (address, port), (backend, backend_port) = flow.frontend, flow.backend
             for frontend in (address, ""):
                 for target, _, addresses in orders.get((flow.protocol, frontend, port), ()):
                     matches = target.port == backend_port and backend in addresses
                     if matches and (frontend or self._host.is_local(address)):
-                        return target
-            return None
+                        yield target
 
         found: dict[Target, list[Flow]] = {}
-        for flow in await self._host.flows(lambda one: target_of(one) is not None):
-            if target := target_of(flow):
+        for flow in await self._host.flows(lambda one: any(targets_of(one))):
+            for target in dict.fromkeys(targets_of(flow)):
                 found.setdefault(target, []).append(flow)
         return found
 

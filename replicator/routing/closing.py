@@ -65,6 +65,13 @@ class Closing(NamedTuple):
     """The backend is believed to be unreachable, which each node verifies."""
     narrow: bool = False
     """The outage is that of an endpoint or a service, not of a zone or a cluster."""
+    drain_after: float | None = None
+    """In an outage: the delay after which a drain also closes the connections that work."""
+
+    @property
+    def parts(self) -> tuple[Closing, ...]:
+        """The closings that each need an order."""
+        return (self,) if self.drain_after is None else (self, Closing(self.drain_after))
 
 
 Verdicts = dict[str, dict[Backend, Closing | Stay]]
@@ -110,12 +117,11 @@ def verdicts(inputs: Inputs, route: Route, usable: set[Backend]) -> Verdicts:
         decided = found[name] = {}
         condition = inputs.conditions.get(name, HEALTHY)
         for routed, published in zip(part.endpoints, part.published, strict=True):
-            rule = _rule(inputs, condition, part, published)
-            planned = isinstance(rule, Closing) and not rule.outage
+            rule = _rule(inputs, condition, part, published, risky=risky)
             for backend in backends_of(routed):
                 if backend.socket in in_use or condition.always_listed:
                     decided[backend] = Stay.IN_USE
-                elif backend.purpose not in served or (planned and risky):
+                elif backend.purpose not in served:
                     decided[backend] = Stay.NO_ALTERNATIVE
                 else:
                     decided[backend] = _for_protocol(rule, backend, routed)
@@ -123,7 +129,7 @@ def verdicts(inputs: Inputs, route: Route, usable: set[Backend]) -> Verdicts:
 
 
 def _rule(
-    inputs: Inputs, condition: Condition, part: ClusterRoute, published: Endpoint
+    inputs: Inputs, condition: Condition, part: ClusterRoute, published: Endpoint, *, risky: bool
 ) -> Closing | Stay:
     """Return what happens to the TCP connections of an endpoint that is turned off."""
     if inputs.policy.keeps_connections:
@@ -131,13 +137,16 @@ def _rule(
     if condition.unreachable or published.zone in condition.unreachable_zones:
         return Closing(0.0, outage=True)
     planned = _planned_rule(inputs, condition, part, published)
+    if risky and isinstance(planned, Closing):
+        planned = Stay.NO_ALTERNATIVE
     if not (condition.service_unreachable or published.address in condition.unreachable_addresses):
         return planned
     # A policy may block only the agent, and a drain must still end the connections that work.
-    if condition.drained and isinstance(planned, Closing):
-        return planned
+    drain = planned if condition.drained and isinstance(planned, Closing) else None
     # On a lossy path, chance alone can fail a few probes and silence a connection.
-    return Stay.UNCERTAIN if condition.lossy else Closing(0.0, outage=True, narrow=True)
+    if condition.lossy:
+        return drain or Stay.UNCERTAIN
+    return Closing(0.0, outage=True, narrow=True, drain_after=drain.after if drain else None)
 
 
 def _planned_rule(
@@ -162,6 +171,10 @@ def _for_protocol(rule: Closing | Stay, backend: Backend, routed: Endpoint) -> C
         return rule
     if backend.port.protocol != "UDP":
         return Stay.PROTOCOL
-    if not isinstance(routed, Fallback) or rule in {Stay.EXEMPT, Stay.UNCERTAIN}:
+    if not isinstance(routed, Fallback) or rule in {
+        Stay.EXEMPT,
+        Stay.UNCERTAIN,
+        Stay.NO_ALTERNATIVE,
+    }:
         return rule
     return Stay.NOT_READY if rule is Stay.NOT_READY else Closing(0.0)

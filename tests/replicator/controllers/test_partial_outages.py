@@ -134,7 +134,8 @@ def test_service_verdict_gives_a_narrow_outage_order_unless_the_cluster_is_dark(
     east.router.set_paths({"west": BLOCKED})
     assert set(closings(east, "west").values()) == {Closing(0, outage=True, narrow=True)}
     east.decide(("drain", Subject("west"), "drained"))
-    assert set(closings(east, "west").values()) == {Closing(0)}
+    [closing] = set(closings(east, "west").values())
+    assert [part.outage for part in closing.parts] == [True, False]
     east.router.set_paths({"west": replace(BLOCKED, state=Reachability.UNREACHABLE)})
     assert set(closings(east, "west").values()) == {Closing(0, outage=True)}
 
