@@ -6,7 +6,15 @@ from collections import defaultdict
 from dataclasses import replace
 
 from clusters.model import ServiceKey
-from replicator.routing.model import HEALTHY, NO_ANSWER, Condition, DataPath, Verdict, VerdictScope
+from replicator.routing.model import (
+    HEALTHY,
+    NO_ANSWER,
+    REFUSED,
+    Condition,
+    DataPath,
+    Verdict,
+    VerdictScope,
+)
 
 _CLUSTER = VerdictScope()
 
@@ -26,6 +34,7 @@ class ProbeResults:
             unreachable_zones=frozenset(scope.zone for scope in zones),
             recovering=frozenset({_CLUSTER, *recovering} if path.recovering else recovering),
             lossy=loss.severe and not loss.services,
+            responsive=path.detail == REFUSED or path.recovering,
             doubted=path.detail == NO_ANSWER,
         )
         """The condition of a service that has no verdict of its own."""

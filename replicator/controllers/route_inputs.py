@@ -175,6 +175,7 @@ class RouteInputs:
             unreachable_addresses=frozenset() if listed else found.unreachable_addresses,
             recovering=found.recovering,
             lossy=found.lossy,
+            responsive=found.responsive,
             doubted=found.doubted,
             always_listed=listed,
         )

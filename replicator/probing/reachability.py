@@ -31,7 +31,7 @@ from replicator.probing.target_pool import TargetPool
 from replicator.probing.witnesses import Witnesses
 from replicator.probing.zone_reachability import MAX_ZONES, ZoneMonitor
 from replicator.routing.model import NO_ANSWER as NO_ANSWER  # noqa: PLC0414 - part of this interface
-from replicator.routing.model import DataPath, Loss, Reachability, Verdict, VerdictScope
+from replicator.routing.model import REFUSED, DataPath, Loss, Reachability, Verdict, VerdictScope
 from replicator.routing.source import ProbeTargets
 
 TICK_SECONDS = 0.25
@@ -48,7 +48,7 @@ _Verdicts = Mapping[VerdictScope, Verdict]
 NO_TARGETS = "no imported service has a ready TCP endpoint that may be probed"
 _DETAILS = {
     Result.TIMEOUT: "connections to its endpoints time out",
-    Result.REFUSED: "connections to its endpoints are refused",
+    Result.REFUSED: REFUSED,
     Result.NO_ROUTE: "there is no route to its endpoints",
 }
 
@@ -412,7 +412,7 @@ class PathMonitor:
             return
         if self._witnesses.suffice(agent_silent=self._is_silent(now)):
             if not evidence.unreachable:
-                self._detail = _DETAILS[result]
+                self._detail = REFUSED if self._witnesses.refused else _DETAILS[result]
             evidence.condemn(wall_ns)
 
     def _accepted(self, probe: Probe, rtt: float, now: float, wall_ns: int) -> None:

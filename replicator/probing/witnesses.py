@@ -45,6 +45,8 @@ class Witnesses:
         """Of the latest verdict, also after its end."""
         self._corroborated = self._narrow = False
         """The verdict has had two independent witnesses, or rests on having no bystanders."""
+        self.refused = False
+        """A witness refused a probe during the current series of failures."""
         self._doubted_at, self._searched_at = inf, -inf
 
     @property
@@ -68,6 +70,7 @@ class Witnesses:
         full = key not in self._failed and len(self._failed) >= SWEEP_SIZE
         if full or target.kind not in self._catalog.proven:
             return
+        self.refused |= result is Result.REFUSED
         pods = self._failed.setdefault(key, {})
         beside = sum(one.target.node == target.node for one in pods.values())
         if target.pod in pods or (len(pods) < _PER_SERVICE and beside < _PER_NODE):
@@ -77,7 +80,7 @@ class Witnesses:
         """Forget the earlier failures, unless a verdict rests on them."""
         if not self.evidence.unreachable:
             self._failed, self._doubted_at = {}, inf
-            self._corroborated = self._narrow = False
+            self._corroborated = self._narrow = self.refused = False
 
     def suffice(self, *, agent_silent: bool = False) -> bool:
         """Whether the witnesses justify a new verdict."""

@@ -64,7 +64,7 @@ class Closing(NamedTuple):
     outage: bool = False
     """The backend is believed to be unreachable, which each node verifies."""
     narrow: bool = False
-    """The outage is that of an endpoint or a service, not of a zone or a cluster."""
+    """The evidence does not show a dark zone or cluster, so nodes test for longer."""
     drain_after: float | None = None
     """In an outage: the delay after which a drain also closes the connections that work."""
 
@@ -135,7 +135,7 @@ def _rule(
     if inputs.policy.keeps_connections:
         return Stay.EXEMPT
     if condition.unreachable or published.zone in condition.unreachable_zones:
-        return Closing(0.0, outage=True)
+        return Closing(0.0, outage=True, narrow=condition.responsive or condition.lossy)
     planned = _planned_rule(inputs, condition, part, published)
     if risky and isinstance(planned, Closing):
         planned = Stay.NO_ALTERNATIVE

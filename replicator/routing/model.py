@@ -14,6 +14,8 @@ from clusters.policy import ServicePolicy
 
 NO_ANSWER = "no current endpoint has accepted a probe; check routes, firewalls and NetworkPolicies"
 """The :attr:`DataPath.detail` of a cluster that is probed in vain."""
+REFUSED = "connections to its endpoints are refused"
+"""That of an unreachable cluster from which packets still arrive."""
 
 
 class Output(StrEnum):
@@ -222,6 +224,8 @@ class Condition:
     recovering: frozenset[VerdictScope] = frozenset()
     """The unreachable scopes that answer again."""
     lossy: bool = False
+    responsive: bool = False
+    """The cluster is unreachable, but refuses or accepts probes, so connections may work."""
     doubted: bool = False
     """Probes fail without setting anything aside, as on a port that never accepted one."""
     always_listed: bool = False

@@ -86,6 +86,8 @@ def test_lossy_cluster_is_set_aside_only_if_clean_ones_reach_min_ready(north, mi
     [
         (LOSSY, HEALTHY, Stay.UNCERTAIN),
         (PARTIAL[1], HEALTHY, Closing(0, outage=True, narrow=True)),
+        (replace(SILENT[0], responsive=True), HEALTHY, Closing(0, outage=True, narrow=True)),
+        (replace(SILENT[0], lossy=True), HEALTHY, Closing(0, outage=True, narrow=True)),
         (SILENT[0], LOSSY, Closing(0, outage=True)),
         (Condition(drained=True), LOSSY, Stay.NO_ALTERNATIVE),
         (Condition(drained=True), Condition(doubted=True), Stay.NO_ALTERNATIVE),
