@@ -58,7 +58,7 @@ class Target(NamedTuple):
     """Whether a node may connect to this port to verify an outage."""
     since_ns: int
     narrow: bool = False
-    """The outage is that of an endpoint or a service, not of a zone or a cluster."""
+    """The evidence does not show a dark zone or cluster, so the test takes longer."""
 
 
 class Order(NamedTuple):
