@@ -27,6 +27,8 @@ SAMPLE_SIZE = 12
 """The most endpoints that must fail for a verdict on the service."""
 _MISSES = 6
 """The failures on each port after which a service that never accepted a probe is reported."""
+_ANSWER_SECONDS = 4.0
+"""A port that accepted this recently inherits a verdict as recovering."""
 _FORGET_SECONDS = 300.0
 """How long a port without a target is remembered, with its verdict."""
 _ACCEPTED = Verdict(Reachability.REACHABLE)
@@ -195,12 +197,16 @@ class ServiceMonitor:
         if probe.target.kind in self.expected_ports:
             self.endpoints.failed(probe, result, now, wall_ns)
 
-    def condemn(self, addresses: Collection[str], wall_ns: int) -> None:
+    def condemn(self, addresses: Collection[str], now: float, wall_ns: int) -> None:
         """Take evidence from elsewhere that these addresses fail. They may be all or none."""
         if all(one.address in addresses for port in self.ports.values() for one in port.targets):
             for port in self.current(proven=True) or self.ports.values():
-                if port.evidence.proven:
+                evidence = port.evidence
+                answers = not evidence.failures and now - evidence.accepted_at < _ANSWER_SECONDS
+                if evidence.proven:
                     port.condemn(wall_ns)
+                if answers:
+                    evidence.worked(now, wall_ns)
             return
         for address in addresses if self.current(proven=True) else ():
             self.endpoints.condemn(address, wall_ns)

@@ -135,7 +135,7 @@ class ServiceRotation:
     ) -> None:
         """Take evidence from elsewhere that these addresses of a service fail."""
         if service := self._services.get(key):
-            self._fresh(service, now, wall_ns).condemn(addresses, wall_ns)
+            self._fresh(service, now, wall_ns).condemn(addresses, now, wall_ns)
             self._report(service, wall_ns)
             self._assign(service)
 

@@ -83,17 +83,21 @@ class Witnesses:
             self._corroborated = self._narrow = self.refused = False
 
     def suffice(self, *, agent_silent: bool = False) -> bool:
-        """Whether the witnesses justify a new verdict."""
+        """Whether the witnesses justify a new verdict, whose basis is then remembered."""
         witnesses = self._current(self._failed)
         if not witnesses:
             return False
         if self._are_independent(witnesses, agent_silent=agent_silent):
+            self._narrow = False
             return True
         # A terminating pod is not probed, and may be all that still works in its zone.
         published = self._catalog.publications(self.zone)
         if self.zone is not None and any(self.zone in one.terminating for one in published):
             return False
-        return not self._has_bystanders()
+        if self._has_bystanders():
+            return False
+        self._narrow = True
+        return True
 
     def review(self, now: float, heard: float | None, *, agent_silent: bool = False) -> bool:
         """Follow the published pods. Return True if the verdict has lost its witnesses.
