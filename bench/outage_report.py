@@ -197,6 +197,7 @@ def page(results: Mapping[str, Any]) -> str:
         for row in rows(results)
     )
     options = results["options"]
+    note = f" {results['note']}" if "note" in results else ""
     picture = f"![Client success over time]({NAME}.svg)\n\n" if plot(results) else ""
     return f"""# Failover latency
 
@@ -220,5 +221,5 @@ the three Services that use remote clusters. A failover is counted when a cluste
 {_ABSENCE} consecutive requests, or a zone none of {_ZONE_ABSENCE}.
 
 `python -m bench.outage` watches each run at least until its target time, and for {CALM_SECONDS} s
-after the last failure.
+after the last failure.{note}
 """

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import subprocess
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -164,7 +165,8 @@ class Cluster:
         """Return the process ID of the first container of ``pod/NAME``."""
         field = "--output=jsonpath={.status.containerStatuses[0].containerID}"
         container = self.kubectl(f"--namespace={namespace}", "get", pod, field).split("://")[1]
-        files = (group / "cgroup.procs" for group in CGROUPS.rglob(container))
+        groups = (Path(path) for path, _, _ in os.walk(CGROUPS))  # It skips those that vanish.
+        files = (group / "cgroup.procs" for group in groups if group.name == container)
         for file in files:
             with suppress(FileNotFoundError):
                 if pids := file.read_text().split():
