@@ -124,7 +124,7 @@ def _row(scenario: Scenario, runs: Sequence[Mapping[str, Any]]) -> Row:
             count = _total(runs, *keys)
             measured, target = f"{measured}; {what}s: {count}", f"{target}; no {what}"
             met = met and not count
-    return Row(scenario.title, measured, target, met, runs[0]["commit"], len(runs))
+    return Row(scenario.title, measured, target, met, _commits(runs), len(runs))
 
 
 def _finding_row(scenario: Scenario, runs: Sequence[Mapping[str, Any]]) -> Row:
@@ -135,7 +135,7 @@ def _finding_row(scenario: Scenario, runs: Sequence[Mapping[str, Any]]) -> Row:
         measured = f"{median(times):.0f} s median, {max(times):.0f} s worst"
         met = max(times) <= scenario.worst
     target = f"`doctor` names it within {scenario.worst} s"
-    return Row(scenario.title, measured, target, met, runs[0]["commit"], len(runs))
+    return Row(scenario.title, measured, target, met, _commits(runs), len(runs))
 
 
 def stress_row(run: Mapping[str, Any]) -> Row:
@@ -187,6 +187,10 @@ def plot(results: Mapping[str, Any]) -> str | None:
     }
     title = "Successful new connections; the fault begins at 0 s"
     return plots.percentages(title, series) if series else None
+
+
+def _commits(runs: Sequence[Mapping[str, Any]]) -> str:
+    return ", ".join(dict.fromkeys(run["commit"] for run in runs))
 
 
 def page(results: Mapping[str, Any]) -> str:

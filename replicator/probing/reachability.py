@@ -273,7 +273,7 @@ class PathMonitor:
         if self.services is None:
             return []
         self.services.review(now, wall_ns)
-        if self._evidence.down or (self._remote and not self._evidence.proven):
+        if self._evidence.down or (self._remote and not self.pool.catalog.proven):
             self.services.discard(now)
             return []
         targets = self.services.poll(now, wall_ns, self._down_zones())

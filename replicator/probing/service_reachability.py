@@ -175,12 +175,16 @@ class ServiceMonitor:
         ports = self.ports.items()
         return [kind for kind, one in ports if one.evidence.proven and not one.evidence.down]
 
-    def accepted(self, probe: Probe, now: float, wall_ns: int) -> None:
-        """Take a success. A new port of an unreachable service must recover like the old ones."""
-        port = self.ports[probe.target.kind]
-        if not port.evidence.proven and (outage := self._outage(self._counted())):
+    def prove(self, port: PortMonitor, wall_ns: int) -> None:
+        """Note a port's first success. In an unreachable service it must recover like the rest."""
+        if outage := self._outage(self._counted()):
             port.evidence.verdict = replace(outage, recovering=False)
-        port.accepted(probe, now, wall_ns)
+        else:
+            port.evidence.enter(Reachability.REACHABLE, wall_ns)
+
+    def accepted(self, probe: Probe, now: float, wall_ns: int) -> None:
+        """Take a success."""
+        self.ports[probe.target.kind].accepted(probe, now, wall_ns)
         self.endpoints.accepted(probe, now, wall_ns)
 
     def failed(

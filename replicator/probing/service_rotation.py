@@ -239,6 +239,8 @@ class ServiceRotation:
             return
         before, unsettled = port.evidence.verdict, port.unsettled
         routine = accepted and port.reachable and not service.endpoints.suspects
+        if not port.evidence.proven and probe.target.kind in self._catalog.proven:
+            service.prove(port, wall_ns)
         if accepted:
             service.accepted(probe, now, wall_ns)
         else:

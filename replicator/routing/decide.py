@@ -44,7 +44,7 @@ def route(inputs: Inputs, previous: Summary | None = None, now: float = 0.0) -> 
     """Decide where clients go. Without ``previous`` the result is the steady state."""
     evaluation = _Evaluation(inputs)
     demands, unused = demands_of(inputs, evaluation.groups)
-    evaluation.serve(demands)
+    evaluation.serve(demands, () if previous is None else previous.active)
     holds = evaluation.hold(previous, now)
     evaluation.follow(unused)
     if inputs.fallback:
@@ -102,8 +102,8 @@ class _Evaluation:
             if family in outages
         }
 
-    def serve(self, demands: list[Demand]) -> None:
-        """Turn on the groups that each demand needs."""
+    def serve(self, demands: list[Demand], in_use: tuple[str, ...]) -> None:
+        """Turn on the groups that each demand needs. ``in_use`` are the active clusters so far."""
         min_ready = self.inputs.policy.min_ready
         levels = [self._level(demand) for demand in demands]
         best: dict[str, int] = {}
@@ -116,6 +116,9 @@ class _Evaluation:
             candidates = {
                 name for name, rank in self._ranks(demand.family).items() if rank <= level
             }
+            if level & Rank.RECOVERING:
+                # Clients of one recovering cluster gain nothing from another, which may be worse.
+                candidates = candidates.intersection(in_use, demand.ready) or candidates
             selected = select(self.tiers, candidates, demand.ready, min_ready)
             serving = selected & demand.ready.keys()
             self.on.update(group for group in demand.groups if group.cluster in selected)
