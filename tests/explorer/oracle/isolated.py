@@ -9,6 +9,8 @@ from tests.explorer.schedule import CLUSTERS, PROFILES
 _START_SECONDS = 4
 """The first agents have linked and exchanged their endpoints."""
 _FAILBACK_SECONDS = 10
+_NODE_PORT_SECONDS = 1.5
+"""An agent publishes a new node port only once kube-proxy has had time to open it."""
 _SETTLING_SECONDS = _FAILBACK_SECONDS + REPLICATION_SECONDS
 _DECISIONS = ("drain", "close", "weight")
 _HINDRANCES = ("leader", "silence", "reads", "writes", "slices")
@@ -51,7 +53,8 @@ class Isolated:
         """Return when the last operation on a service has had all its effects."""
         world, times = self._truth.world, [_START_SECONDS]
         for name, cluster in world.clusters.items():
-            times.append(cluster.workloads[service].changed_at)
+            opening = _NODE_PORT_SECONDS if name in world.schedule.node_ports else 0
+            times.append(cluster.workloads[service].changed_at + opening)
             times += [one.ended_at for one in world.episodes_of(name, *_DECISIONS, service=service)]
         settled_at = max(times) + _SETTLING_SECONDS
         for episode in world.episodes:
