@@ -361,6 +361,9 @@ class PathMonitor:
     def record(self, probe: Probe, result: Result, rtt: float, now: float, wall_ns: int) -> None:
         """Take the result of a probe. ``rtt`` is used only if the connection was accepted."""
         accepted = result is Result.ACCEPTED
+        if accepted and self._may_be_another_pod(probe.target, now):
+            self._accepted(probe, rtt, now, wall_ns)
+            return
         if accepted:
             self.pool.catalog.prove(probe.target.kind)
         elif result is Result.LOCAL_ERROR or now - self._polled_at > _STALL_SECONDS:
@@ -375,6 +378,19 @@ class PathMonitor:
             self._accepted(probe, rtt, now, wall_ns)
         elif own:
             self._failed(probe, result, now, wall_ns)
+
+    def _may_be_another_pod(self, target: Target, now: float) -> bool:
+        """Whether a port's first success may come from a pod that took over the address.
+
+        The pod may just have been removed, and after an outage all endpoints are outdated until
+        the cluster's agent is heard again.
+        """
+        catalog = self.pool.catalog
+        if target.kind in catalog.proven:
+            return False
+        if self._evidence.unreachable and now - (self._last_heard() or -inf) > GAP_SECONDS:
+            return True
+        return all(one.address != target.address for one in catalog.read(target.kind.service))
 
     def _disproves_outage(self, probe: Probe) -> bool:
         """Whether the cluster or the target's zone was failing when an accepted probe began."""

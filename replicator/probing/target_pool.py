@@ -71,7 +71,7 @@ class TargetPool:
                 return
             self._select([target])
             self.changed([target.kind.service])  # The pod may have gone since it was read.
-        if target.kind in self.anchors:
+        if target.kind in self.anchors or target.kind not in self.catalog.proven:
             return
         # Anchors are checkpointed, so they change only if too few remain or none works.
         proven = [one for one in self.targets if one.kind in self.anchors]
