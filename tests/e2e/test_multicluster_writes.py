@@ -145,6 +145,8 @@ async def test_deletions_during_an_agent_outage_are_not_resurrected(
 
     for cluster in ("east", "north", "west"):
         calls = await mcs.writes_since(marks, cluster)
+        # A restarted agent repeats its warnings about the services that other tests left.
+        calls = [call for call in calls if call.resource != "events" or name in call.name]
         assert [call for call in calls if call.verb == "create"] == []
         await mcs.expect(cluster, name, {"10.3.43.2": True}, source="east")
         await mcs.expect_none(cluster, gone, seconds=20.0)
