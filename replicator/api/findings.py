@@ -56,7 +56,7 @@ _LOST = {
     "endpoint_unreachable": "each failing endpoint in {}",
     "packet_loss": "the path to {}",
 }
-"""What must recover, by the cause of a route."""
+"""The part that must recover, by the cause of a route."""
 _ADDRESS_CURES = {
     "address_overlap": "set source.advertise to nodes in {}, or use distinct pod CIDRs",
     "address_rejected": "add the pod or node CIDRs of {} to `networks`",

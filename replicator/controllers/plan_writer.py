@@ -125,7 +125,7 @@ class _Attempt:
     retries: list[Priority] = field(default_factory=list)
     preempted: bool = False
     newer: Switches | None = None
-    """What the latest plan does, if the inputs have changed since the executing plan was made."""
+    """The switches of the latest plan, if the inputs changed after the executing plan was made."""
 
 
 class PlanWriter:

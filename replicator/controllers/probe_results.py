@@ -20,7 +20,7 @@ _CLUSTER = VerdictScope()
 
 
 class ProbeResults:
-    """What routing needs to know of a :class:`DataPath`."""
+    """The routing conditions that follow from a :class:`DataPath`."""
 
     def __init__(self, path: DataPath) -> None:
         verdicts = defaultdict[ServiceKey | None, dict[VerdictScope, Verdict]](dict)

@@ -1,4 +1,4 @@
-"""What one cluster publishes for one service, and which part of it probes can test."""
+"""The endpoints that one cluster publishes for one service, and those that probes can test."""
 
 from __future__ import annotations
 

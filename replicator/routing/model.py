@@ -115,7 +115,7 @@ class Reachability(StrEnum):
 
 
 class VerdictScope(NamedTuple):
-    """What a verdict covers: a cluster, a zone, a service, or one port or address of a service."""
+    """The scope of a verdict: a cluster, a zone, a service, or one port or address of a service."""
 
     zone: str = ""
     service: ServiceKey | None = None
