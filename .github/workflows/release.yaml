@@ -37,11 +37,15 @@ jobs:
       - name: Publish the image, the chart and the wheels
         env:
           GH_TOKEN: ${{ github.token }}
+          REGISTRY: ${{ vars.REGISTRY }}
+          REGISTRY_USER: ${{ vars.REGISTRY_USER }}
+          REGISTRY_TOKEN: ${{ secrets.REGISTRY_TOKEN }}
         run: |
           version=${GITHUB_REF_NAME#v}
-          registry=ghcr.io/${GITHUB_REPOSITORY_OWNER,,}
-          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
-          helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+          registry=${REGISTRY:?set this repository variable to HOST/NAMESPACE}
+          login=("${registry%%/*}" --username "$REGISTRY_USER" --password-stdin)
+          docker login "${login[@]}" <<<"$REGISTRY_TOKEN"
+          helm registry login "${login[@]}" <<<"$REGISTRY_TOKEN"
           docker buildx build --platform linux/amd64,linux/arm64 --push \
             --tag "$registry/crdt-replicator:$version" .
           helm push "dist/crdt-replicator-$version.tgz" "oci://$registry/charts"
