@@ -42,6 +42,7 @@ static_resources:
   clusters:
     - name: replicator
       type: STRICT_DNS
+      connect_timeout: 2s  # The Service selects a lost leader until a standby has taken over.
       load_assignment:
         cluster_name: replicator
         endpoints:
@@ -54,4 +55,5 @@ static_resources:
           "@type": type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
           explicit_http_config:
             http2_protocol_options:
-              connection_keepalive: {interval: 10s, timeout: 5s}
+              # Only these pings reveal a leader that was lost with its node.
+              connection_keepalive: {interval: 2s, timeout: 3s}

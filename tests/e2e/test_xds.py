@@ -8,9 +8,11 @@ import aiohttp
 import pytest
 import yaml
 
+from bench.outage_scenarios import SCENARIOS
 from testbed.agent_programs import COMMAND
 from testbed.agents import ACCOUNT
 from testbed.envoy import envoy as install_envoy
+from testbed.install.outages import frozen
 from testbed.kube import prometheus as prometheus_package
 from testbed.kube.control_plane import ControlPlane
 from testbed.objects import SERVICES, SLICES, service
@@ -152,6 +154,45 @@ async def test_rest_eds_obeys_a_drain_and_xds_clients_keep_endpoints_across_an_a
         assert (await get(SUCCESSOR, "/v1/routed"))[0] == 503
         assert (await get(18001, "/prometheus"))[0] == 503
         await reach(clients, "west")
+
+
+async def xds_connections():
+    """Return the client address of each established connection to the xDS port."""
+    lines = await output("ss", "-Htn", "state", "established", "dport = 18000")
+    return {line.split()[2] for line in lines.splitlines()}
+
+
+@pytest.mark.slow
+@isolated
+async def test_envoy_keeps_an_idle_stream_and_leaves_a_leader_that_ignores_pings(tmp_path, envoy):
+    async with XdsTestbed(tmp_path) as env:
+        east, *_ = await asyncio.gather(
+            env.agent("east", EAST), env.agent("west", WEST), env.backends()
+        )
+        client = await env.envoy(envoy, EXAMPLES / "envoy-ads.yaml", 10000)
+        await client.reaches("east", "west")
+        [first] = await xds_connections()
+        await asyncio.sleep(15)  # gRPC closes a connection after three pings that come too soon.
+        assert await xds_connections() == {first}
+
+        async def has_left():
+            return first not in await xds_connections()
+
+        with frozen(east.pid):
+            await eventually(has_left)
+        await env.decide(EAST, "drain", "west")
+        await client.reaches("east")
+
+
+def test_the_timers_of_the_envoy_example_fit_the_target_for_a_zone_lost_with_its_leader():
+    config = yaml.safe_load((EXAMPLES / "envoy-ads.yaml").read_text())
+    [agent] = config["static_resources"]["clusters"]
+    [options] = agent["typed_extension_protocol_options"].values()
+    keepalive = options["explicit_http_config"]["http2_protocol_options"]["connection_keepalive"]
+    [stream] = config["dynamic_resources"]["ads_config"]["grpc_services"]
+    backoff = stream["envoy_grpc"]["retry_policy"]["retry_back_off"]["max_interval"]
+    waits = keepalive["interval"], keepalive["timeout"], agent["connect_timeout"], backoff
+    assert sum(float(wait.rstrip("s")) for wait in waits) < SCENARIOS["local-zone-leader"].worst
 
 
 def health_checked(directory, port, name, eds_config):
