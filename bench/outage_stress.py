@@ -41,17 +41,25 @@ def _busy_cores() -> Iterator[None]:
         yield
 
 
+def _status(pid: int, field: str) -> str:
+    text = Path(f"/proc/{pid}/status").read_text(encoding="utf-8")
+    return text.partition(f"{field}:")[2].split()[0]
+
+
 def _starve(cluster: Cluster, rng: random.Random, longest_pause: float) -> None:
     """Saturate the cores, and pause the leader as CPU throttling would."""
     cluster.wait_for_agents()
     end = time.monotonic() + _STARVATION_SECONDS
     # A starved leader may lose its Lease and exit, which ends this round.
-    with suppress(ProcessLookupError), _busy_cores():
+    with suppress(ProcessLookupError, FileNotFoundError), _busy_cores():
         pid = cluster.pod_pid(NAMESPACE, cluster.leader())
         while time.monotonic() < end:
             with outages.frozen(pid):
                 time.sleep(rng.uniform(0.1, longest_pause))
             time.sleep(rng.uniform(0.05, 1))
+            # If the leader still waits for a core, two pauses would merge into a longer one.
+            while _status(pid, "State") == "R" and time.monotonic() < end:
+                time.sleep(0.01)
 
 
 def _verdicts(cluster: Cluster) -> set[str]:
@@ -61,8 +69,7 @@ def _verdicts(cluster: Cluster) -> set[str]:
 
 
 def _mebibytes(cluster: Cluster, pod: str, field: str) -> float:
-    status = Path(f"/proc/{cluster.pod_pid(NAMESPACE, pod)}/status").read_text(encoding="utf-8")
-    return round(int(status.partition(f"{field}:")[2].split()[0]) / 1024, 1)
+    return round(int(_status(cluster.pod_pid(NAMESPACE, pod), field)) / 1024, 1)
 
 
 class _Observer:
