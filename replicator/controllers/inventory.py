@@ -79,6 +79,8 @@ class Inventory:
         self.staleness = Staleness(settings.stale, clock.monotonic(), others.heard_at())
         self.withdrawals = Withdrawals(settings.guard, self.staleness.silence)
         self._slices = slices
+        self._complete: set[str] = set()
+        """The clusters whose state was complete before the whole replica was current."""
 
     def read(self, key: ServiceKey, only: str | None = None) -> ServiceView:
         """Return the current state of a service.
@@ -181,7 +183,11 @@ class Inventory:
         }
         heard_at.update(self.others.heard_at())
         policies = self.stale_policies()
-        return self.staleness.review(heard_at, now, policies, current=self.others.current)
+        changed = self.staleness.review(heard_at, now, policies, current=self.others.current)
+        if self.others.current:
+            return changed
+        before, self._complete = self._complete, set(filter(self.others.deletable, heard_at))
+        return sorted({*changed, *(self._complete - before)})
 
     def written_clusters(self) -> dict[str, set[ServiceKey]]:
         """Return the remote clusters that have slices here, each with its services."""

@@ -125,13 +125,14 @@ class RemoteView:
         return cluster in decisions.wiped or decisions.forgotten(cluster)
 
     def deletable(self, cluster: str) -> bool:
-        """Return whether the view is current and ``cluster`` was confirmed since startup."""
+        """Return whether ``cluster`` has confirmed its state, directly or in a current view."""
         replica, remote = self._replica, self._replica.remotes.get(cluster)
         if self.dropped(cluster):
             return replica.announcements.relaying
         if remote is None or remote.fresh_at is None:  # rule heard
             return False
-        return replica.announcements.relaying and remote.known  # rule confirmed
+        current = replica.announcements.relaying or cluster in replica.caught_up
+        return current and remote.known  # rule confirmed
 
     def member(self, cluster: str) -> bool:
         """Return whether ``cluster`` may exist; always true until the view is current."""

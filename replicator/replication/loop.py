@@ -92,6 +92,7 @@ class Loop:
         if not self.may_publish:
             self.may_publish = may_publish(self._begun, answered_by(sessions), now)
         caught_up = caught_up_with(sessions, self.replica.remotes)
+        self.replica.caught_up |= caught_up
         if not announcements.relaying and is_current(self._begun, caught_up, now):
             self.perform(announcements.begin_relaying())
             self._host.current()

@@ -62,6 +62,8 @@ class Replica:
         self.verifier = verifier
         self.remotes = {remote.origin: remote for remote in remotes}
         self.sessions: dict[int, Session] = {}
+        self.caught_up: frozenset[str] = frozenset()
+        """The peers that supplied their own current state during the initial sync."""
         self.uids: dict[str, str] = {me.cluster: me.uid}
         """Each cluster's UID, pinned when its signed state was first committed."""
         self.refused_by: set[str] = set()

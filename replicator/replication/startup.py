@@ -2,10 +2,12 @@
 
 After a restart the stored state may be outdated, and after a disk loss there is none. The agent
 therefore only adds endpoints until it has caught up with min(2, configured) peers or 10 s have
-passed. With an empty state directory, the first local head also waits up to 30 s for every
-configured peer's adverts. The agent can then start above any epoch that peers hold, and its
-endpoints do not briefly disappear. A leader that inherited a Lease has its epoch from there, so it
-waits only 2 s: an unreachable peer must not delay a takeover.
+passed, except for a peer whose own state it has caught up with.
+
+With an empty state directory, the first local head also waits up to 30 s for every configured
+peer's adverts. The agent can then start above any epoch that peers hold, and its endpoints do not
+briefly disappear. A leader that inherited a Lease has its epoch from there, so it waits only 2 s:
+an unreachable peer must not delay a takeover.
 """
 
 from __future__ import annotations

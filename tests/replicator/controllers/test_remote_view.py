@@ -58,5 +58,7 @@ def test_an_unknown_cluster_counts_as_a_member_until_the_agent_has_caught_up_wit
 
     replica.announcements.relaying = False
     assert others.member("moon")
-    assert not others.deletable("mesa")
-    assert not others.deletable("mesa")
+    replica.caught_up = frozenset()
+    assert not others.deletable("mesa"), "a relay may have supplied outdated state"
+    replica.caught_up = frozenset({"mesa"})
+    assert others.deletable("mesa")
