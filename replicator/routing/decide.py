@@ -37,6 +37,7 @@ from replicator.routing.selection import Rank, rank_of, select, tiers_of
 from replicator.routing.weights import chosen
 
 FAILBACK_SECONDS = 10.0
+_DECISIONS = Rank.ZERO_WEIGHT | Rank.DRAINED
 _FALLBACK_FAULTS = Rank.LOSSY | Rank.RECOVERING | Rank.SERVICE_UNREACHABLE
 
 
@@ -113,12 +114,13 @@ class _Evaluation:
             # An endpoint is turned on for all of its ports. A port that only a dead cluster
             # offers must therefore not bring that cluster back while other ports are served.
             level = own_level if own_level < Rank.STALE else best[demand.family]
-            candidates = {
-                name for name, rank in self._ranks(demand.family).items() if rank <= level
-            }
+            ranks = self._ranks(demand.family)
+            candidates = {name for name, rank in ranks.items() if rank <= level}
             if level & Rank.RECOVERING:
                 # Clients of one recovering cluster gain nothing from another, which may be worse.
-                candidates = candidates.intersection(in_use, demand.ready) or candidates
+                used = {n: rank for n, rank in ranks.items() if n in in_use and n in demand.ready}
+                limit = min([level | _DECISIONS, *used.values()])
+                candidates = {name for name, rank in used.items() if rank <= limit} or candidates
             selected = select(self.tiers, candidates, demand.ready, min_ready)
             serving = selected & demand.ready.keys()
             self.on.update(group for group in demand.groups if group.cluster in selected)
