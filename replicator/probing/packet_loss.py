@@ -26,6 +26,8 @@ _PER_TICK = 2
 _SERVICES, _TARGETS = 4, 8
 _DEAD_RUN = 12
 """More consecutive timeouts than this are an outage of the endpoint."""
+_BLOCKED_RUN = 24
+"""The same for all endpoints of a service together."""
 _ALLOWANCE_SECONDS = 2.0
 _REVIEW_SECONDS, _IDLE_SECONDS = 1.0, 30.0
 
@@ -62,7 +64,8 @@ class LossMeter:
         self._samples: deque[_Sample] = deque(maxlen=_REPORTED.samples)
         self._timeouts: dict[tuple[str, ServicePort], int] = {}
         """The consecutive timeouts of each target, which are not samples yet."""
-        self._services: list[ServiceKey] = []
+        self._services: dict[ServiceKey, int] = {}
+        """The services that are being measured, each with its consecutive timeouts."""
         self._targets: list[Target] = []
         self._turn = 0
         self._reviewed_at = self._ignore_until = -inf
@@ -104,6 +107,7 @@ class LossMeter:
         if not self._measuring or probe.started <= self._ignore_until:
             return
         target = probe.target
+        self._note_run(target.kind.service, result)
         timeouts = self._timeouts.pop((target.address, target.kind), 0)
         if result is Result.TIMEOUT:
             self._timeouts[target.address, target.kind] = timeouts + 1
@@ -111,6 +115,15 @@ class LossMeter:
             self._sampled_at = now
             outcomes = [True] * (timeouts if timeouts <= _DEAD_RUN else 0) + [False]
             self._samples.extend(_Sample(target.kind.service, target.pod, n) for n in outcomes)
+
+    def _note_run(self, key: ServiceKey, result: Result) -> None:
+        """Count a service's timeouts, and take a long run for an outage of all its endpoints."""
+        run = self._services.get(key)
+        if run is None:
+            return
+        self._services[key] = run + 1 if result is Result.TIMEOUT else 0
+        if run > _BLOCKED_RUN:
+            self._timeouts |= {at: run for at in self._timeouts if at[1].service == key}
 
     def _choose(self, dark: Collection[str]) -> None:
         """Keep the services that are being measured, and add those that accepted last."""
@@ -123,7 +136,8 @@ class LossMeter:
                 found[key] = list({one.address: one for one in targets}.values())
             if len(found) == _SERVICES:
                 break
-        self._services, self._targets = list(found), first_of_each(found.values(), _TARGETS)
+        self._services = {key: self._services.get(key, 0) for key in found}
+        self._targets = first_of_each(found.values(), _TARGETS)
         current = {(one.address, one.kind) for one in self._targets}
         self._timeouts = {key: n for key, n in self._timeouts.items() if key in current}
 
@@ -172,7 +186,7 @@ class LossMeter:
     def _stop(self, now: float, wall_ns: int) -> None:
         self._evidence.acquit(wall_ns)
         self.loss, self._measuring = Loss(), False
-        self._services, self._targets = [], []
+        self._services, self._targets = {}, []
         self._samples.clear()
         self.discard(now)
 

@@ -1,9 +1,11 @@
 """Packet loss on a simulated path."""
 
+from dataclasses import replace
 from random import Random
 
 import pytest
 
+from clusters.model import Port
 from replicator.routing.model import Loss
 from tests.replicator.probing.test_service_reachability import (
     new_leader,
@@ -11,7 +13,7 @@ from tests.replicator.probing.test_service_reachability import (
     others,
     simulated,
 )
-from tests.support.probing import CART, pods
+from tests.support.probing import CART, VAULT, SimulatedPath, pods
 
 
 def losing(path, share, seed=0, which=lambda _: True):
@@ -60,6 +62,14 @@ def test_repeated_outages_of_a_pod_or_the_cluster_are_not_packet_loss(prefix, se
     for _ in range(5):
         path.fail(lambda one: one.address.startswith(prefix)).run(seconds).heal()
         assert {loss(path.run(1)) for _ in range(10)} == {Loss()}
+
+
+@pytest.mark.parametrize("seconds", [5, 8, 11])
+def test_a_short_outage_of_the_only_probed_service_is_not_packet_loss(seconds):
+    mysql = [replace(pod, ports=(Port("mysql", 3306),)) for pod in pods(1)]
+    path = SimulatedPath({CART: pods(8), VAULT: mysql}, probe_services=True).run(10)
+    path.fail().run(seconds).heal()
+    assert {loss(path.run(1)) for _ in range(40)} == {Loss()}
 
 
 def test_new_leader_keeps_a_lossy_cluster_aside_until_nothing_is_left_to_measure():
