@@ -338,8 +338,9 @@ class PathMonitor:
 
     def _refresh(self, now: float, wall_ns: int) -> None:
         pool = self.pool
-        bursting = self._rounds or any(one.bursting for one in self._zones.values())
-        if now - self._refreshed_at >= _REFRESH_SECONDS or bursting or not pool.targets:
+        zones = (one.bursting or one.witnesses.is_narrow for one in self._zones.values())
+        urgent = self._rounds or self._witnesses.is_narrow or any(zones)
+        if now - self._refreshed_at >= _REFRESH_SECONDS or urgent or not pool.targets:
             self._refreshed_at = now
             had_anchor = pool.has_anchor
             pool.refresh()

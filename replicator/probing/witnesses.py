@@ -114,7 +114,23 @@ class Witnesses:
             self._doubted_at = inf
             return False
         self._doubted_at = min(self._doubted_at, now)
-        return heard is not None and heard - self._doubted_at >= _GRACE_SECONDS
+        if heard is None:
+            return False
+        if self._narrow and not self._may_gain_witness():
+            return now - heard <= _GRACE_SECONDS
+        return heard - self._doubted_at >= _GRACE_SECONDS
+
+    def _may_gain_witness(self) -> bool:
+        """Whether a search could still justify a verdict that has gained bystanders."""
+        if not self._current(self._failed):
+            return True
+        untested = set(self._catalog.services(self.zone)) - self._failed.keys()
+        return self.evidence.down and any(kind.service in untested for kind in self._catalog.proven)
+
+    @property
+    def is_narrow(self) -> bool:
+        """Whether there is a verdict that a single new service would end."""
+        return self._narrow and self.evidence.unreachable
 
     def search(self, now: float) -> list[Target]:
         """Return possible witnesses to probe, while a verdict lacks them."""
