@@ -132,7 +132,7 @@ class EndpointMonitor:
 
     def failed(self, probe: Probe, result: Result, now: float, wall_ns: int) -> None:
         """Take a failure on a port that has accepted a probe."""
-        suspect = self._suspect(probe.target.address)
+        suspect = self.suspect(probe.target.address)
         if suspect is None or not suspect.evidence.failed(probe, now):
             return
         evidence = suspect.evidence
@@ -146,7 +146,7 @@ class EndpointMonitor:
 
     def condemn(self, address: str, wall_ns: int, *, refused: bool = False) -> None:
         """Give an address a verdict, which is withheld if routing must not follow it."""
-        if (suspect := self._suspect(address)) is None:
+        if (suspect := self.suspect(address)) is None:
             return
         suspect.evidence.condemn(wall_ns)
         if not suspect.withheld:
@@ -162,9 +162,10 @@ class EndpointMonitor:
         """Examine the second address of a dual-stack pod or node without waiting for its turn."""
         for one in self._endpoints:
             if (one.pod, one.node) == (pod, target.node) and one.family != target.kind.family:
-                self._suspect(one.address)
+                self.suspect(one.address)
 
-    def _suspect(self, address: str) -> Suspect | None:
+    def suspect(self, address: str) -> Suspect | None:
+        """Make an address a suspect, unless it is unknown or there are too many."""
         if address not in self.suspects and len(self.suspects) < _MOST_SUSPECTS:
             for one in self._endpoints:
                 if one.address == address:

@@ -112,8 +112,12 @@ class ServiceRotation:
         for key in keys:
             if service := self._services.get(key):
                 service.outdated = True
-            if service is None or key in self._reported or not service.has_targets:
+            if service is None or key in self._reported or not self._can_probe(service):
                 self._unread[key] = None
+
+    def _can_probe(self, service: ServiceMonitor) -> bool:
+        """Locally only the verdicts on endpoints count, and those need a second endpoint."""
+        return service.has_targets and (not self._local or service.endpoints.size > 1)
 
     def discard(self, until: float) -> None:
         """Forget the failures up to a time, because the agent stalled or the cluster failed."""
@@ -241,6 +245,8 @@ class ServiceRotation:
         routine = accepted and port.reachable and not service.endpoints.suspects
         if not port.evidence.proven and probe.target.kind in self._catalog.proven:
             service.prove(port, wall_ns)
+        if accepted and port.evidence.down:
+            self._examine_addresses(service, port)
         if accepted:
             service.accepted(probe, now, wall_ns)
         else:
@@ -255,6 +261,12 @@ class ServiceRotation:
             self._examined.setdefault(suspect, (service, -inf))
         self._report(service, wall_ns)
         self._assign(service)
+
+    def _examine_addresses(self, service: ServiceMonitor, port: PortMonitor) -> None:
+        """Find the pods that stay dead while a port recovers, before clients return to them."""
+        for target in port.targets:
+            if suspect := service.endpoints.suspect(target.address):
+                self._examined.setdefault(suspect, (service, -inf))
 
     def _follow(self, service: ServiceMonitor, port: PortMonitor, *, was_unsettled: bool) -> None:
         """Examine all ports of a service when one becomes unsettled, each until it is settled."""
@@ -287,11 +299,10 @@ class ServiceRotation:
 
     def _assign(self, service: ServiceMonitor) -> None:
         """Put a service into the lanes that its use and its evidence call for."""
-        key, probed = service.key, service.has_targets
+        key = service.key
         service.in_use = self._source.in_use(self._cluster, key)
         several = service.endpoints.size > 1
-        if self._local:  # Only the verdicts on endpoints count here.
-            probed = probed and service.in_use and several
+        probed = self._can_probe(service) and (service.in_use or not self._local)
         in_use = probed and service.in_use
         proven, unproven = service.current(proven=True), service.current(proven=False)
         self._in_use.include(key, wanted=in_use)

@@ -57,6 +57,13 @@ def test_dead_node_of_twenty_services_is_set_aside_within_18_seconds_and_recover
     assert path.run(8).monitor.path.verdicts == {}
 
 
+@pytest.mark.parametrize("size", [2, 3, 6])
+def test_pod_that_stays_dead_is_set_aside_before_its_service_returns(size):
+    path = simulated(pods(size), 2).run(10).fail(of_cart).run(30).heal().fail(is_dead)
+    assert all(addresses_aside(path.run(0.5)) for _ in range(60))
+    assert addresses_aside(path) == {DEAD}
+
+
 def test_dead_pod_outside_the_sample_of_a_large_service_is_set_aside():
     path = simulated(pods(40), 1).run(10).fail(lambda one: of_cart(one) and one.address[-1] == "7")
     assert addresses_aside(path.run(18)) == {f"10.1.0.{n}" for n in (7, 17, 27, 37)}
