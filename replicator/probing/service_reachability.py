@@ -230,9 +230,19 @@ class ServiceMonitor:
             if one.kind not in self.ports:
                 self.ports[one.kind] = PortMonitor()
             by_port.setdefault(one.kind, []).append(one)
+        self._pass_on_outage([self.ports[kind] for kind in by_port])
         for kind, port in self.ports.items():
             port.replace_targets(by_port.get(kind, []), now)
         self.has_empty_port = not all(port.targets for port in self.ports.values())
+
+    def _pass_on_outage(self, ports: list[PortMonitor]) -> None:
+        """Give the service's verdict to a former port that returns, as after a rollback."""
+        counted = self._counted()
+        if outage := self._outage(counted):
+            counted_until = min(self.ports[kind].empty_since for kind in counted)
+            for port in ports:
+                if port.reachable and port.empty_since < counted_until:
+                    port.evidence = ProbeEvidence(replace(outage, recovering=False))
 
     def expire(self, now: float) -> bool:
         """Forget the ports that the service has given up. Return whether there were any."""
