@@ -67,6 +67,7 @@ class Prober:
         self.monitors: dict[str, PathMonitor] = {}
         self.paths: dict[str, DataPath] = {}
         self._skipped: dict[str, DataPath] = {}
+        self._awaited_until = -inf
 
     def changed(self, keys: Collection[ServiceKey]) -> None:
         """Note services whose endpoints may have changed."""
@@ -75,7 +76,9 @@ class Prober:
 
     @property
     def unconfirmed(self) -> bool:
-        """Whether a restored ``reachable`` verdict still awaits its first probe result."""
+        """Whether a restored verdict that matters still awaits its first probe result."""
+        if self._clock.monotonic() < self._awaited_until:
+            return True
         return any(monitor.unconfirmed for monitor in self.monitors.values())
 
     def states(self) -> dict[str, PathState]:
@@ -146,7 +149,7 @@ class Prober:
             return
         sample = sorted(addresses)[:SAMPLE_SIZE]
         targets = services.targets(key, sample, clock.monotonic(), clock.wall_ns())
-        probed = len(targets)
+        probed, began = len(targets), clock.monotonic()
         for _ in range(_VERIFY_ATTEMPTS):
             dials = (self._dial(one.address, one.kind.port, monitor.patience) for one in targets)
             cleared = set()
@@ -155,6 +158,10 @@ class Prober:
                 if result in {Result.ACCEPTED, Result.LOCAL_ERROR}:
                     cleared.add(target.address)
             targets = [one for one in targets if one.address not in cleared]
+        last_resort = any(scope.service in {None, key} for scope in monitor.path.set_aside)
+        if last_resort and (targets or not probed):
+            # The checkpoint does not say which other last resort was answering again.
+            self._awaited_until = max(self._awaited_until, began + monitor.patience)
         if targets and monitor.path.state is not Reachability.UNREACHABLE:
             failed = addresses if len(targets) == probed else {one.address for one in targets}
             services.condemn(key, sorted(failed), clock.monotonic(), clock.wall_ns())
