@@ -2,6 +2,7 @@
 
 import asyncio
 import shutil
+from bisect import bisect
 from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
@@ -18,10 +19,12 @@ from replicator.agent.leader_takeover import Lifecycle
 from replicator.agent.surroundings import Surroundings
 from replicator.config import parse_config
 from replicator.origins.decisions import Decision
+from replicator.probing.latency import BAND_EDGES
 from replicator.protocol.identity import PeerIdentity
 from replicator.transport.tls import LiveTls
 from tests.explorer.schedule import CLUSTERS
 from tests.explorer.world.api_server import ORDERS, MemorySession
+from tests.explorer.world.network import round_trip
 from tests.integration.agent_harness import AgentHarness, RunningAgent, _context_of
 from tests.support.memory_lease import MemoryLease
 
@@ -103,6 +106,14 @@ class Agents(AgentHarness):
         listen, environ = partial(self.listener, name), {"POD_NAME": candidate.pod}
         work = running.lifecycle.run(listen, self.dialer(name), running.stop, environ)
         running.task = asyncio.create_task(work, context=_context_of(name))
+
+    def listener(self, name, *arguments):
+        """Links in memory have no delay, so give a new leader what its heartbeats would measure."""
+        if parts := self.running[name].lifecycle.parts:
+            peers = (peer for peer in CLUSTERS if peer != name)
+            bands = {peer: bisect(BAND_EDGES, round_trip(name, peer)) for peer in peers}
+            parts.local.imports.router.set_link_bands(bands)
+        return super().listener(name, *arguments)
 
     async def _open_clusters(self, config, clock, rng, environ):
         cluster = KubernetesCluster(

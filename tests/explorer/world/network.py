@@ -10,6 +10,12 @@ from tests.explorer.world.cluster import cluster_of
 _RETRANSMISSION_SECONDS = 1.0
 
 
+def round_trip(source, cluster):
+    if source == cluster:
+        return 0.001
+    return 0.06 if "north" in (source, cluster) else 0.02
+
+
 @dataclass(eq=False)
 class Fault:
     effect: str
@@ -70,7 +76,7 @@ class Network:
         pods = self.pods_behind((address, port))
         pod = self._rng.choice(pods) if pods else None
         result = self._result(source, pod)
-        delay = 0.001 if source == cluster else 0.06 if "north" in (source, cluster) else 0.02
+        delay = round_trip(source, cluster)
         while pod and delay < seconds and self._rng.random() < self.loss(source, pod):
             delay += _RETRANSMISSION_SECONDS
         if result is Result.TIMEOUT or delay >= seconds:
