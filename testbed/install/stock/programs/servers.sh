@@ -2,13 +2,14 @@
 # As process 1 this shell ignores SIGTERM, so the servers run throughout the grace period.
 set -eu
 
-# By default nginx closes a connection after 1000 requests, which a long run would count.
+# By default nginx closes a connection after 1000 requests or an hour, which a long run would count.
 cat > /tmp/nginx.conf <<CONF
 daemon off;
 events {}
 http {
   access_log off;
   keepalive_requests 1000000;
+  keepalive_time 2d;
   server {
     listen [::]:8080 ipv6only=off;
     listen [::]:8081 ipv6only=off http2;
