@@ -276,7 +276,9 @@ class PathMonitor:
         if self._evidence.down or (self._remote and not self.pool.catalog.proven):
             self.services.discard(now)
             return []
-        targets = self.services.poll(now, wall_ns, self._down_zones())
+        # A blocked service needs a verdict of its own, which also covers new pods in other zones.
+        dark = [n for n in self._down_zones() if not self._zones[n].witnesses.may_be_a_policy]
+        targets = self.services.poll(now, wall_ns, dark)
         return [Probe(one, now, self.patience, extra=True, of_service=True) for one in targets]
 
     def _next_targets(self, now: float) -> list[Target]:

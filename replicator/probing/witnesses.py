@@ -132,6 +132,12 @@ class Witnesses:
         """Whether there is a verdict that a single new service would end."""
         return self._narrow and self.evidence.unreachable
 
+    @property
+    def may_be_a_policy(self) -> bool:
+        """Whether a zone's verdict rests on one witness, whose service runs nowhere else."""
+        places = (self._catalog.publication(key).nodes.keys() for key in self._failed)
+        return self.is_narrow and all(zones <= {None, self.zone} for zones in places)
+
     def search(self, now: float) -> list[Target]:
         """Return possible witnesses to probe, while a verdict lacks them."""
         recent = 0 <= now - self._doubted_at <= _GRACE_SECONDS
