@@ -120,6 +120,7 @@ class Inventory:
             unconfirmed=unconfirmed,
             pods=self.source.pods(),
             unheard=unheard,
+            current=self.others.current,
         )
         if self.target is None or not settings.namespaces.admits_service(key):
             return view
@@ -155,7 +156,7 @@ class Inventory:
         if (
             merged is not None
             and manifest
-            and is_held(observed, view.deletable, self.others.member)
+            and is_held(observed, view.may_change_import, self.others.member)
         ):
             effective = as_written(merged, manifest, observed.slices)
         return ImportView(manifest, merged, effective, view.unconfirmed.isdisjoint(published))

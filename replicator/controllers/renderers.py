@@ -122,7 +122,7 @@ class ObjectRenderer:
         view, merged = routed.view, imported.merged
         observed, now = observed_of(routed.key, owned), instant(self._wall_ns())
         given = Circumstances(
-            deletable=view.deletable,
+            deletable=view.may_change_import,
             now=now,
             member=self._member,
             refusal=routed.refusal,

@@ -74,6 +74,15 @@ class ServiceView:
     imported: ImportView | None = None
     overlaps: dict[str, tuple[str, str]] = field(default_factory=dict)
     """Addresses dropped by :meth:`endpoints`, with their remote cluster and the local pod."""
+    current: bool = True
+    """Whether the initial sync is complete."""
+
+    def may_change_import(self, exporter: str) -> bool:
+        """Whether an exporter's state may change or delete the ServiceImport.
+
+        During the initial sync, a peer that is not heard yet may have taken over the export.
+        """
+        return self.deletable(exporter) and (self.current or exporter == self.cluster)
 
     def slices_of(self, output: Output) -> Sequence[OwnSlice]:
         """Return the slices that hold the last known state for an output."""

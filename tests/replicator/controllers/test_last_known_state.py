@@ -242,6 +242,20 @@ def test_a_corrupt_policy_record_allows_no_remote_cluster(record):
     assert east.active_clusters(proxied="cart") == set()
 
 
+def test_an_import_outlasts_its_exporters_until_a_new_leader_has_heard_the_other_peers():
+    east = RoutingHarness()
+    east.exports = {"west": export(1)}
+    east.settle()
+    east.others.current = False
+    east.replace_agent()
+    east.publish(west=0)
+    assert east.active_clusters() == set()
+    assert {"ServiceImport", "Service"} <= {one["kind"] for one in east.catalog.owned(CART)}
+    east.others.current = True
+    east.settle()
+    assert not east.catalog.owned(CART)
+
+
 def test_a_drain_is_pending_until_written_even_if_the_cluster_serves_another_ip_family():
     east = RoutingHarness()
     east.service()
