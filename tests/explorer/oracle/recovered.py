@@ -13,6 +13,8 @@ from tests.support.object_store import key_of
 RECOVERY_SECONDS = 330
 _QUIET_SECONDS = 12
 """Longer than the failback delay."""
+_STANDBY_SECONDS = 30
+"""A service on standby is probed this often, and is reported as unverified until then."""
 _FRESH_SECONDS = 60
 
 
@@ -33,12 +35,17 @@ class Recovered:
         self._active_at = healed_at = clock.now
         while clock.now < healed_at + RECOVERY_SECONDS:
             await observe()
-            if any(map(self._unfinished, CLUSTERS)):
+            awaits_probe = clock.now < healed_at + _STANDBY_SECONDS and self._has_verdicts()
+            if awaits_probe or any(map(self._unfinished, CLUSTERS)):
                 self._active_at = clock.now
             if clock.now > self._active_at + _QUIET_SECONDS:
                 return
         busy = {name: why for name in world.clusters if (why := self._unfinished(name))}
         self._report("recovered/never-at-rest", busy or "the agents keep writing")
+
+    def _has_verdicts(self):
+        probers = (self._world.agents[name].failover.prober for name in CLUSTERS)
+        return any(path.verdicts for prober in probers for path in prober.paths.values())
 
     def _unfinished(self, name):
         """Return what an agent has yet to recover from."""
