@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from testbed.install import node_agents, outages, workload
-from testbed.install.clusters import AGENTS, NAMESPACE, Cluster
+from testbed.install.clusters import AGENTS, NAMESPACE, Cluster, Leadership
 from testbed.install.load import FAILED
 from testbed.install.stock import servers
 from testbed.install.stock.scenarios import Site
@@ -72,23 +72,37 @@ def _mebibytes(cluster: Cluster, pod: str, field: str) -> float:
     return round(int(_status(cluster.pod_pid(NAMESPACE, pod), field)) / 1024, 1)
 
 
+class LeaderChanges:
+    """Counts one cluster's unplanned leader changes.
+
+    A takeover and the restart of the deposed agent are one change, even if they are seen apart.
+    """
+
+    def __init__(self, first: Leadership) -> None:
+        self._baseline = first
+        self.count = self._before_baseline = 0
+
+    def observe(self, current: Leadership, *, planned: bool) -> None:
+        """Take a reading. If ``planned``, the changes since the previous one do not count."""
+        if planned:
+            self._baseline, self._before_baseline = current, self.count
+        self.count = self._before_baseline + current.changes_since(self._baseline)
+
+
 class _Observer:
     """Collects what the agents did and used, before a restart discards it."""
 
     def __init__(self, clusters: Mapping[str, Cluster], lasting: Cluster) -> None:
         self._clusters, self._lasting = clusters, lasting
-        self._leaders = {name: one.leadership() for name, one in clusters.items()}
+        self._leaders = {name: LeaderChanges(one.leadership()) for name, one in clusters.items()}
         self._earlier = set[str]().union(*map(_verdicts, clusters.values()))
         self._verdicts: set[str] = set()
-        self._leader_changes = 0
         self._memory: dict[str, dict[str, Any]] = {}
 
     def observe(self, restarted: Cluster | None = None) -> None:
         """Read all clusters. A new leader in ``restarted`` is expected."""
         for name, cluster in self._clusters.items():
-            before, self._leaders[name] = self._leaders[name], cluster.leadership()
-            if cluster is not restarted:
-                self._leader_changes += self._leaders[name].changes_since(before)
+            self._leaders[name].observe(cluster.leadership(), planned=cluster is restarted)
             self._verdicts |= _verdicts(cluster) - self._earlier
             self._weigh("leader", cluster, cluster.leader().split())
             self._weigh("node agent", cluster, node_agents.pods(cluster))
@@ -104,7 +118,7 @@ class _Observer:
     def figures(self) -> dict[str, Any]:
         """Return the totals so far."""
         return {
-            "leader_changes": self._leader_changes,
+            "leader_changes": sum(one.count for one in self._leaders.values()),
             "verdicts": len(self._verdicts),
             "verdict_log": sorted(self._verdicts),
             "memory": self._memory,

@@ -1,0 +1,20 @@
+"""The counts of the outage benchmark's stress run."""
+
+from bench.outage_stress import LeaderChanges
+from testbed.install.clusters import Leadership
+
+
+def test_a_takeover_and_the_later_restart_of_the_deposed_agent_count_once():
+    changes = LeaderChanges(Leadership("a", transitions=1, restarts=0))
+    changes.observe(Leadership("b", transitions=2, restarts=0), planned=False)
+    changes.observe(Leadership("b", transitions=2, restarts=1), planned=False)
+    assert changes.count == 1
+
+
+def test_a_planned_restart_adds_no_change_and_keeps_the_earlier_ones():
+    changes = LeaderChanges(Leadership("a", transitions=1, restarts=0))
+    changes.observe(Leadership("b", transitions=2, restarts=1), planned=False)
+    changes.observe(Leadership("c", transitions=4, restarts=0), planned=True)
+    assert changes.count == 1
+    changes.observe(Leadership("d", transitions=5, restarts=1), planned=False)
+    assert changes.count == 2
