@@ -95,6 +95,7 @@ class Failover:
             settings.scope,
             seed=int.from_bytes(me.instance.encode()[:8]),
             count=lambda cluster, result: metrics.probes.labels(cluster, result.value).inc(),
+            linked=lambda: {session.cluster for session in self._sessions.values()},
         )
         router.subscribe(self.prober.changed)
         self._state = AgentState(

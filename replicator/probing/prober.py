@@ -56,14 +56,20 @@ class Prober:
         scope: Callable[[], Scope],
         seed: int = 0,
         count: Callable[[str, Result], None] = lambda *_: None,
+        *,
+        linked: Callable[[], Collection[str]] = frozenset,
     ) -> None:
-        """``scope`` is called every second, and ``count`` after every probe."""
+        """``scope`` is called every second, and ``count`` after every probe.
+
+        ``linked`` returns the clusters to which this agent has a direct link.
+        """
         self._source = source
         self._clock = clock
         self._dial = dial
         self._scope = scope
         self._seed = seed
         self._count = count
+        self._linked = linked
         self.monitors: dict[str, PathMonitor] = {}
         self.paths: dict[str, DataPath] = {}
         self._skipped: dict[str, DataPath] = {}
@@ -115,11 +121,12 @@ class Prober:
                 if clock.monotonic() >= review_at:
                     review_at = clock.monotonic() + _REVIEW_SECONDS
                     self._review()
-                step_began = clock.monotonic()
+                step_began, linked = clock.monotonic(), self._linked()
                 for name, monitor in list(self.monitors.items()):
                     if clock.monotonic() - step_began > _STEP_SECONDS:
                         await clock.sleep(0)
                         step_began = clock.monotonic()
+                    monitor.silence.note_link(clock.monotonic(), linked=name in linked)
                     for probe in monitor.poll(clock.monotonic(), clock.wall_ns()):
                         group.create_task(self._probe(name, monitor, probe))
                 self._publish()

@@ -110,7 +110,7 @@ class PathMonitor:
             Verdict(saved.path.state, saved.path.since_ns, saved.outages)
         )
         self._witnesses = Witnesses(catalog, self._evidence)
-        self._silence = Silence()
+        self.silence = Silence()
         self._loss = LossMeter(catalog, saved.path.loss)
         self._remote = cluster != source.local_cluster
         self._detail = saved.path.detail
@@ -225,8 +225,8 @@ class PathMonitor:
         return probes + self._poll_services(now, wall_ns)
 
     def _is_silent(self, now: float) -> bool:
-        self._silence.note(self._last_heard(), now)
-        return self._silence.confirms(self._evidence.failing_since, now)
+        self.silence.note(self._last_heard(), now)
+        return self.silence.confirms(self._evidence.failing_since, now)
 
     def _review_witnesses(self, now: float, wall_ns: int) -> list[Probe]:
         """End the verdicts that have lost their witnesses, after a search for new ones."""

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from collections import deque
+from math import inf
 
 _DIRECT_SECONDS, _LONGEST_SECONDS = 2.0, 25.0
 """The interval of a direct peer's heartbeats, and a bound on relayed ones and on a takeover."""
 _MARGIN_SECONDS = 0.5
+_SUCCESSOR_SECONDS = 8.0
+"""The time from the last heartbeat of an agent that exits to the first one of its standby."""
 
 
 class Silence:
@@ -15,6 +18,13 @@ class Silence:
     def __init__(self) -> None:
         self._heard: float | None = None
         self._intervals: deque[float] = deque(maxlen=3)
+        self._linked, self._closed_at = False, -inf
+
+    def note_link(self, now: float, *, linked: bool) -> None:
+        """Take the state of the direct link. An exit closes it at once; a lost network does not."""
+        if self._linked and not linked:
+            self._closed_at = now
+        self._linked = linked
 
     def note(self, heard: float | None, now: float) -> None:
         """Take the time of the last heartbeat. Without any, the silence begins now."""
@@ -27,10 +37,12 @@ class Silence:
     def confirms(self, failing_since: float, now: float) -> bool:
         """Whether a heartbeat is overdue, and either none came during the failures or it is long.
 
-        A short silence that begins later is more likely a restart of the agent.
+        A short silence that begins later, or with a closed link, is more likely a restart.
         """
         if self._heard is None:
             return False
         age, usual = now - self._heard, max((_DIRECT_SECONDS, *self._intervals))
+        if self._closed_at >= self._heard and age < _SUCCESSOR_SECONDS:
+            return False
         coincides = self._heard <= failing_since + _MARGIN_SECONDS
         return age >= _LONGEST_SECONDS or (coincides and age >= usual + _MARGIN_SECONDS)

@@ -62,6 +62,7 @@ class SimulatedPath:
         self.answer = lambda _: Result.ACCEPTED
         self.rtt = rtt
         self.silent = False
+        self.linked = True
         self.now = self._tick_at = 1000.0
         self.probes = []
         self.transitions = []
@@ -119,6 +120,7 @@ class SimulatedPath:
     def _tick(self):
         self._tick_at = self.now + TICK_SECONDS
         self.source.heard = self.source.heard if self.silent else self.now
+        self.monitor.silence.note_link(self.now, linked=self.linked)
         probes = self.monitor.poll(self.now, int(self.now * 1e9))
         assert sum(not probe.extra for probe in probes) <= 5
         self.probes += probes

@@ -85,6 +85,27 @@ def test_restart_of_the_agent_does_not_widen_the_verdict_on_a_service():
     assert stayed_narrow(path.run(15))
 
 
+def test_agent_that_exits_as_a_service_fails_is_no_witness_while_its_standby_takes_over():
+    path = running({CART: pods(1), DB: MYSQL}).fail()
+    path.silent, path.linked = True, False
+    path.run(7)
+    path.silent, path.linked = False, True
+    assert (kinds(path.run(20)), stayed_narrow(path)) == ({"service"}, True)
+
+
+def test_agent_that_exits_without_a_successor_becomes_the_second_witness():
+    path = running({CART: pods(1), DB: MYSQL}).fail()
+    path.silent, path.linked = True, False
+    assert "cluster" in kinds(path.run(9))
+
+
+def test_link_that_closed_before_the_last_heartbeat_does_not_delay_a_verdict():
+    path = running({CART: pods(1), DB: MYSQL})
+    path.linked = False
+    path.run(1).fail().silent = True
+    assert kinds(path.run(3)) == {"cluster"}
+
+
 def test_ready_pod_that_does_not_serve_is_no_evidence():
     path = running({CART: spread(size=1)})
     path.publish(CART, [replace(one, serving=one.zone != "a") for one in spread(size=1)])
