@@ -253,7 +253,9 @@ class PathMonitor:
         for key in heirs:
             endpoints = self.pool.catalog.read(key)
             addresses = [one.address for one in endpoints if witnesses.zone in {None, one.zone}]
-            self.services.condemn(key, addresses, now, wall_ns)
+            # A service without ready pods keeps the verdict only if it ran nowhere else.
+            if addresses or key not in witnesses.spanning:
+                self.services.condemn(key, addresses, now, wall_ns)
 
     @property
     def patience(self) -> float:

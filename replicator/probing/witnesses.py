@@ -43,6 +43,8 @@ class Witnesses:
         """Of the current series of failures, or of the verdict."""
         self._blamed: _Testimony = {}
         """Of the latest verdict, also after its end."""
+        self.spanning: set[ServiceKey] = set()
+        """The failed services that also ran in another zone during the verdict."""
         self._corroborated = self._narrow = False
         """The verdict has had two independent witnesses, or rests on having no bystanders."""
         self.refused = False
@@ -79,7 +81,7 @@ class Witnesses:
     def begin_series(self) -> None:
         """Forget the earlier failures, unless a verdict rests on them."""
         if not self.evidence.unreachable:
-            self._failed, self._doubted_at = {}, inf
+            self._failed, self.spanning, self._doubted_at = {}, set(), inf
             self._corroborated = self._narrow = self.refused = False
 
     def suffice(self, *, agent_silent: bool = False) -> bool:
@@ -107,6 +109,7 @@ class Witnesses:
         evidence = self.evidence
         if evidence.unreachable:
             self._blamed = self._failed
+            self.spanning.update(filter(self._runs_elsewhere, self._failed))
         if self._blamed and not self._current(self._blamed):
             self._blamed = {}
             evidence.forgive()
@@ -135,8 +138,13 @@ class Witnesses:
     @property
     def may_be_a_policy(self) -> bool:
         """Whether a zone's verdict rests on one witness, whose service runs nowhere else."""
-        places = (self._catalog.publication(key).nodes.keys() for key in self._failed)
-        return self.is_narrow and all(zones <= {None, self.zone} for zones in places)
+        return self.is_narrow and not any(map(self._runs_elsewhere, self._failed))
+
+    def _runs_elsewhere(self, key: ServiceKey) -> bool:
+        """Whether this scope is a zone, and the service has pods in another one."""
+        if self.zone is None:
+            return False
+        return bool(self._catalog.publication(key).nodes.keys() - {None, self.zone})
 
     def search(self, now: float) -> list[Target]:
         """Return possible witnesses to probe, while a verdict lacks them."""
@@ -189,11 +197,7 @@ class Witnesses:
             # A policy would block the service in all zones, and a zone's verdict rules that out.
             lost = not first.refused and not second.refused
             two_pods = one.address != other.address and one.kind.family == other.kind.family
-            elsewhere = self._catalog.publication(one.kind.service).nodes.keys() - {
-                None,
-                self.zone,
-            }
-            return self.zone is not None and bool(elsewhere) and lost and two_pods
+            return lost and two_pods and self._runs_elsewhere(one.kind.service)
         # Several Services can select the same pods.
         return (
             one.pod not in self._catalog.publication(other.kind.service).probed_pods
