@@ -2,7 +2,8 @@
 
 As in client-go, a key is never handed out twice at once, a key added during its processing is
 handed out again afterwards, and duplicates collapse. A failed key returns after an exponential
-backoff; adding it directly skips the backoff.
+backoff; adding it directly skips the backoff. The backoff never outgrows the time for which the key
+has failed, so many changes during a short fault do not delay the recovery.
 
 Keys leave in :class:`~clusters.model.Priority` order. Within a priority, the clusters that caused
 the work take turns, and so do the namespaces of each cluster. A priority that has had a
@@ -137,7 +138,8 @@ class WorkQueue(Generic[K]):
         """The keys that were added during their processing, other than by :meth:`notice`."""
         self._in_flow: dict[Flow, int] = {}
         """The number of keys being processed in each flow."""
-        self._failures: dict[K, int] = {}
+        self._failures: dict[K, tuple[int, float]] = {}
+        """The number of each key's failures in a row, and the time of the first."""
         self._due: dict[K, float] = {}
         """The due time of each delayed key. This is authoritative; the heap is only an index."""
         self._heap: list[tuple[float, int, K, str, Priority]] = []
@@ -240,14 +242,16 @@ class WorkQueue(Generic[K]):
 
     def retry(self, key: K, cluster: str = "", priority: Priority = Priority.LIVE) -> None:
         """Queue a failed ``key`` after its backoff, or now if it was added in the meantime."""
-        failures = self._failures.get(key, 0)
-        self._failures[key] = failures + 1
+        now = self._clock.monotonic()
+        failures, since = self._failures.get(key, (0, now))
+        self._failures[key] = failures + 1, since
         if failures >= _URGENT_RETRIES:
             priority = Priority.BULK
         if key in self._dirty:
             self.add(key, cluster, priority)
         elif key not in self._due:
-            self._due[key] = due = self._clock.monotonic() + self._back_off.delay(failures)
+            delay = min(self._back_off.delay(failures), now - since + self._back_off.first)
+            self._due[key] = due = now + delay
             self._entries += 1
             heapq.heappush(self._heap, (due, self._entries, key, cluster, priority))
             self._wake()

@@ -233,6 +233,21 @@ def test_the_back_off_doubles_from_five_milliseconds_to_its_cap(
     assert BackOff().delay(failures) == delay
 
 
+async def test_a_key_that_changes_and_fails_often_waits_no_longer_than_it_has_failed():
+    clock = FakeClock()
+    queue = WorkQueue(clock)
+    for _ in range(20):
+        clock.advance(0.1)
+        queue.add("a")
+        queue.retry(await queue.get())
+        queue.done("a")
+    getter = asyncio.ensure_future(queue.get())
+    await clock.run_for(1.8)
+    assert not getter.done()
+    await clock.run_for(0.2)
+    assert getter.done()
+
+
 async def test_a_key_is_not_handed_out_before_its_back_off_is_over() -> None:
     clock = FakeClock()
     queue: WorkQueue[str] = WorkQueue(clock, BackOff(first=1.0))
