@@ -41,6 +41,8 @@ _REDIRECTS = range(300, 400)
 _REPEATABLE = frozenset({408, 421, 425})
 """Request Timeout, Misdirected Request and Too Early."""
 _TERMINATING = "NamespaceTerminating"
+_CRD_TERMINATING = "custom resource definition is terminating"
+"""Its status code differs between Kubernetes versions."""
 _COMPACTED = re.compile("revision has been compacted|^too old resource version")
 """Matches etcd compaction errors, which some API servers return as HTTP 500."""
 _DENIED = re.compile("denied (the )?request|exceeded quota|violates ")
@@ -228,7 +230,7 @@ def write_error_of(change: SliceChange, status: ApiStatus) -> ClusterError:
     if status.not_found or (status.code == _FORBIDDEN and terminating):
         code: Code = "no_namespace" if status.not_found else "namespace_terminating"
         return NamespaceUnavailableError(description, code=code)
-    if status.denied or status.forbidden:
+    if status.denied or status.forbidden or _CRD_TERMINATING in status.message:
         return _not_allowed(change, status, description)
     if change.kind == "Service" and _NODE_PORT.search(status.message):
         cure = "free some node ports, or widen the API server's --service-node-port-range"
@@ -249,6 +251,9 @@ def write_error_of(change: SliceChange, status: ApiStatus) -> ClusterError:
 
 
 def _not_allowed(change: SliceChange, status: ApiStatus, description: str) -> WriteError:
+    if _CRD_TERMINATING in status.message:
+        cure = f"reinstall the {change.kind} CRD after its deletion; the agent will retry"
+        return WriteError(description, cure=cure, retryable=True)
     if status.denied:
         cure = "change the admission policy or quota, or exempt the agent's service account"
         return WriteError(description, cure=cure, code="write_denied", retryable=True)

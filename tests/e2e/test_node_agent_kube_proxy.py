@@ -13,6 +13,7 @@ import pytest
 
 from replicator.node_agent import orders
 from replicator.node_agent.kube_proxy import KubeProxy
+from testbed.kube.build import selected_version
 from testbed.kube.control_plane import COLLECTIONS, ControlPlane
 from testbed.kube.processes import Program
 from testbed.lone_node import BACKEND_PORT, IPV4, PORT, LoneNode, missing
@@ -20,6 +21,9 @@ from testbed.nodes.programs import kubernetes
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(300)]
 
+VERSION = tuple(map(int, selected_version().split(".")))
+KEEPS_UDP_FLOWS = VERSION < (1, 30, 6) or (1, 31) <= VERSION < (1, 31, 2)
+"""These releases lack the fix kubernetes/kubernetes#127780."""
 CORE = "/api/v1/namespaces/shop"
 SLICES = "/apis/discovery.k8s.io/v1/namespaces/shop/endpointslices"
 USER = "system:serviceaccount:shop:default"
@@ -76,6 +80,8 @@ def kube_proxy(plane, http, mode):
         "--iptables-min-sync-period=10s",
         "--conntrack-max-per-core=0",  # kube-proxy would set the limit for the whole machine.
     ]
+    if VERSION < (1, 31):
+        command.append("--feature-gates=NFTablesProxyMode=true")
     return Program("kube-proxy", command, log=plane.folder / "logs/proxy.log", ready=is_ready)
 
 
@@ -158,4 +164,5 @@ async def test_a_slow_kube_proxy_costs_one_reset_per_client_and_one_read_per_ser
     assert len(reads) == len(SERVICES)
     assert (await without_metrics.sync()).mark != before.mark
     # An outage order relies on kube-proxy to end UDP flows.
-    assert IPV4.backend not in net.node.run("conntrack", "--dump", "--proto=udp")
+    flows = net.node.run("conntrack", "--dump", "--proto=udp")
+    assert (IPV4.backend in flows) == KEEPS_UDP_FLOWS

@@ -229,6 +229,21 @@ async def test_a_slow_webhook_neither_fails_nor_serializes_failover_writes(delay
         assert server.writer.tally[1] == 0
 
 
+@pytest.mark.parametrize("status", [403, 405])
+@in_virtual_time
+async def test_a_write_that_a_terminating_crd_rejects_is_retried_promptly(status):
+    message = "create not allowed while custom resource definition is terminating"
+    async with serving() as server:
+        server.statuses["s0"] = ApiStatus(status, message=message)
+        server.backlog(1, Priority.LIVE)
+        await server.clock.sleep(1)
+        [error] = server.writer.failing.values()
+        assert "reinstall" in error
+        server.statuses.clear()
+        await server.clock.sleep(1.1)
+        assert "s0" in server.objects
+
+
 @pytest.mark.parametrize("status", [307, 408, 421, 425])
 @in_virtual_time
 async def test_a_proxy_error_delays_a_failover_write_only_briefly(status):
