@@ -8,8 +8,7 @@ from dataclasses import replace
 from clusters.model import ServiceKey
 from replicator.routing.model import (
     HEALTHY,
-    NO_ANSWER,
-    REFUSED,
+    Cause,
     Condition,
     DataPath,
     Verdict,
@@ -34,8 +33,8 @@ class ProbeResults:
             unreachable_zones=frozenset(scope.zone for scope in zones),
             recovering=frozenset({_CLUSTER, *recovering} if path.recovering else recovering),
             lossy=loss.severe and not loss.services,
-            responsive=path.detail == REFUSED or path.recovering,
-            doubted=path.detail == NO_ANSWER,
+            responsive=path.cause is Cause.REFUSED or path.recovering,
+            doubted=path.cause is Cause.NO_ANSWER,
         )
         """The condition of a service that has no verdict of its own."""
         self.services = {

@@ -12,11 +12,6 @@ from clusters.immutable import immutable
 from clusters.model import Endpoints, Port, ServiceKey
 from clusters.policy import ServicePolicy
 
-NO_ANSWER = "no current endpoint has accepted a probe; check routes, firewalls and NetworkPolicies"
-"""The :attr:`DataPath.detail` of a cluster that is probed in vain."""
-REFUSED = "connections to its endpoints are refused"
-"""That of an unreachable cluster from which packets still arrive."""
-
 
 class Output(StrEnum):
     """The way clients reach a service. It determines whether local clients can be moved."""
@@ -114,18 +109,49 @@ class Reachability(StrEnum):
     UNREACHABLE = "unreachable"
 
 
+class Cause(StrEnum):
+    """Why a cluster is unreachable or unverified."""
+
+    NONE = "none"
+    TIMEOUT = "timeout"
+    REFUSED = "refused"
+    """The cluster is unreachable, but packets from it still arrive."""
+    NO_ROUTE = "no_route"
+    NO_ANSWER = "no_answer"
+    """The cluster is unverified because it is probed in vain."""
+    NO_TARGETS = "no_targets"
+    """The cluster is unverified because it has nothing to probe."""
+
+
+DETAILS: Mapping[Cause, str] = {
+    Cause.NONE: "",
+    Cause.TIMEOUT: "connections to its endpoints time out",
+    Cause.REFUSED: "connections to its endpoints are refused",
+    Cause.NO_ROUTE: "there is no route to its endpoints",
+    Cause.NO_ANSWER: (
+        "no current endpoint has accepted a probe; check routes, firewalls and NetworkPolicies"
+    ),
+    Cause.NO_TARGETS: "no imported service has a ready TCP endpoint that may be probed",
+}
+"""The :attr:`DataPath.detail` for each cause. Checkpoints up to 1.4 store only this text."""
+
+
 class VerdictScope(NamedTuple):
-    """The scope of a verdict: a cluster, a zone, a service, or one port or address of a service."""
+    """What a verdict covers: a cluster, zone, node or service, or a service's port or address."""
 
     zone: str = ""
     service: ServiceKey | None = None
     port: int = 0
     family: str = ""
     address: str = ""
+    node: str = ""
+    """The value of :attr:`~clusters.model.Endpoint.node`."""
 
     @property
     def kind(self) -> str:
-        """``cluster``, ``zone``, ``service``, ``port`` or ``endpoint``."""
+        """``cluster``, ``zone``, ``node``, ``service``, ``port`` or ``endpoint``."""
+        if self.node:
+            return "node"
         if self.service is None:
             return "zone" if self.zone else "cluster"
         if self.address:
@@ -163,12 +189,12 @@ class Loss:
     severe: bool = False
     """Routing avoids the cluster."""
     services: tuple[ServiceKey, ...] = ()
-    """The only services that it applies to, if no other pods could be measured."""
+    """The only services that show the loss; they share pods. Empty if it applies to all."""
 
 
 @immutable
 class DataPath:
-    """Probe results for one cluster. The local cluster has verdicts on zones and endpoints."""
+    """Probe results for one cluster. The local cluster has verdicts only on its parts."""
 
     state: Reachability = Reachability.UNVERIFIED
     since_ns: int = 0
@@ -176,12 +202,13 @@ class DataPath:
     band: int | None = None
     """Coarse round-trip time class; lower is nearer, None is not measured."""
     detail: str = ""
-    """Why the path is unverified or unreachable, as a sentence fragment for operators."""
+    """Why the path is unverified or unreachable, as a sentence fragment, only for display."""
     recovering: bool = False
     """The cluster is unreachable but accepts probes again, and the recovery delay is running."""
     verdicts: Mapping[VerdictScope, Verdict] = field(default_factory=dict)
     """The parts of the cluster that fail probes while other parts accept them."""
     loss: Loss = Loss()
+    cause: Cause = Cause.NONE
 
     @property
     def set_aside(self) -> frozenset[VerdictScope]:

@@ -23,12 +23,11 @@ from replicator.controllers.service_view import ServiceView
 from replicator.errors import UnreachableError
 from replicator.origins import decisions
 from replicator.origins.decisions import FULL_WEIGHT, subject_of
-from replicator.probing.reachability import NO_ANSWER
 from replicator.replication.decisions import Decisions
 from replicator.routing.applicability import moves_local_clients
 from replicator.routing.decide import route
 from replicator.routing.impact import Effect, effect_of, effect_of_weight, without
-from replicator.routing.model import Inputs, Output, Reachability
+from replicator.routing.model import Cause, Inputs, Output, Reachability
 
 PAGE = 100
 """Services evaluated per request, which bounds the event-loop step and the response size."""
@@ -155,7 +154,8 @@ class DrainViews:
         path = self.imports.router.paths.get(cluster)
         if path is None:
             return False
-        return path.detail == NO_ANSWER or any(scope.service == key for scope in path.verdicts)
+        blocked = path.cause is Cause.NO_ANSWER
+        return blocked or any(scope.service == key for scope in path.verdicts)
 
     def _inputs(self, what: WhatIf, view: ServiceView, output: Output) -> tuple[Inputs, Inputs]:
         """Return the routing inputs before and after the change."""

@@ -13,6 +13,7 @@ from clusters.policy import GLOBAL_DEFAULT, Affinity, read_policy
 from replicator.api.schema.routing import (
     FailingServices,
     LocalEndpoints,
+    LocalNodes,
     LocalZone,
     PacketLoss,
     PathRow,
@@ -21,15 +22,16 @@ from replicator.api.schema.routing import (
     RoutingStatus,
     ServiceSample,
     ServiceWarning,
+    UnreachableNodes,
 )
 from replicator.controllers.service_planner import ServicePlanner
 from replicator.origins.decisions import DRAIN, EVACUATE, WEIGHT, Decision, Subject
-from replicator.probing.reachability import NO_ANSWER
 from replicator.replication.decisions import Decisions
 from replicator.routing.applicability import allows_fallback
 from replicator.routing.describe import describe
 from replicator.routing.model import (
     UNREACHABLE_REASONS,
+    Cause,
     DataPath,
     Output,
     Reachability,
@@ -90,6 +92,7 @@ class RoutingReport:
             "affected_omitted": len(omitted),
             "paths": [self._path_row(cluster, groups) for cluster in clusters],
             "local_zones": self._local_zones(),
+            "local_nodes": self._local_nodes(),
             "local_endpoints": self._local_endpoints(),
             "warnings": list(self._warnings()),
             "restrictions": [self._restriction(one) for one in restrictions[:MAX_GROUPS]],
@@ -215,20 +218,22 @@ class RoutingReport:
         for group in groups:
             if _serves(group.summary, cluster):
                 serves |= group.keys
-                if all(self.path(name).detail == NO_ANSWER for name in group.summary.active):
+                if all(self.path(name).cause is Cause.NO_ANSWER for name in group.summary.active):
                     at_risk |= group.keys
         return {
             "cluster": cluster,
             "state": path.state.value,
             "since": str(path.since_ns) if path.since_ns else None,
             "detail": path.detail,
-            "blocked": path.detail == NO_ANSWER,
+            "cause": path.cause.value,
+            "blocked": path.cause is Cause.NO_ANSWER,
             "recovering": path.recovering,
             "serves": _sample(serves),
             "at_risk": _sample(at_risk),
             "unreachable_zones": [
                 {"zone": scope.zone, "since": str(path.since(scope))} for scope in _zones(path)
             ],
+            "unreachable_nodes": self._nodes(cluster, [s for s in path.verdicts if s.node]),
             "failing_services": self.failing_services(cluster),
             "packet_loss": self.packet_loss(cluster),
         }
@@ -261,6 +266,34 @@ class RoutingReport:
             }
             for scope in _zones(path)
         ]
+
+    def _local_nodes(self) -> list[LocalNodes]:
+        cluster = self.planner.router.local_cluster
+        verdicts = self.path(cluster).verdicts
+        rows: list[LocalNodes] = []
+        for withheld in (False, True):
+            scopes = [s for s, one in verdicts.items() if s.node and one.withheld is withheld]
+            if nodes := self._nodes(cluster, scopes):
+                rows.append({"cluster": cluster, "withheld": withheld, **nodes})
+        return rows
+
+    def _nodes(self, cluster: str, scopes: list[VerdictScope]) -> UnreachableNodes | None:
+        """Describe unreachable nodes, unless their whole cluster is unreachable."""
+        path, router = self.path(cluster), self.planner.router
+        if not scopes or path.state is Reachability.UNREACHABLE:
+            return None
+        names = {scope.node for scope in scopes}
+        keys = [
+            key
+            for key in router.services_of(cluster)
+            if any(one.node in names for one in router.imported(cluster, key))
+        ]
+        return {
+            "count": len(names),
+            "names": nsmallest(MAX_NAMES, names),
+            "since": str(min(map(path.since, scopes))),
+            "services": _sample(keys),
+        }
 
     def failing_services(
         self, cluster: str, only: ServiceKey | None = None

@@ -52,6 +52,26 @@ class LocalZone(UnreachableZone):
     withheld: bool
 
 
+class UnreachableNodes(TypedDict):
+    """The nodes of a cluster that fail probes while other nodes accept them.
+
+    ``names`` are the first few. ``since`` is the time of the earliest verdict. ``services`` are
+    those that have endpoints on these nodes.
+    """
+
+    count: int
+    names: list[str]
+    since: str
+    services: ServiceSample
+
+
+class LocalNodes(UnreachableNodes):
+    """Unreachable nodes of the agent's own cluster. If ``withheld``, routing still uses them."""
+
+    cluster: str
+    withheld: bool
+
+
 class FailingServices(TypedDict):
     """Services that fail probes in a remote cluster that accepts others.
 
@@ -93,17 +113,22 @@ class PathRow(TypedDict):
     cluster, other than as a last resort.
 
     ``at_risk`` are the services whose clients go to this cluster and only to blocked ones.
+
+    ``cause`` is timeout, refused or no_route for an unreachable cluster, no_answer or no_targets
+    for an unverified one, or none. ``detail`` is for display.
     """
 
     cluster: str
     state: str
     since: str | None
     detail: str
+    cause: NotRequired[str]
     blocked: bool
     recovering: bool
     serves: ServiceSample
     at_risk: ServiceSample
     unreachable_zones: list[UnreachableZone]
+    unreachable_nodes: NotRequired[UnreachableNodes | None]
     failing_services: NotRequired[list[FailingServices]]
     packet_loss: NotRequired[PacketLoss | None]
 
@@ -143,6 +168,7 @@ class RoutingStatus(TypedDict):
     affected_omitted: int
     paths: list[PathRow]
     local_zones: NotRequired[list[LocalZone]]
+    local_nodes: NotRequired[list[LocalNodes]]
     local_endpoints: NotRequired[list[LocalEndpoints]]
     warnings: list[ServiceWarning]
     restrictions: list[Restriction]

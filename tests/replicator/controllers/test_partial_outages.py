@@ -10,10 +10,17 @@ from replicator.agent.views.explain_routes import ServiceRoutes
 from replicator.agent.views.routing_report import RoutingReport
 from replicator.api.findings import assess
 from replicator.origins.decisions import Subject
-from replicator.probing.reachability import NO_ANSWER
 from replicator.routing.closing import Closing, Stay, usable_backends, verdicts
 from replicator.routing.decide import route
-from replicator.routing.model import DataPath, Output, Reachability, Verdict, VerdictScope
+from replicator.routing.model import (
+    DETAILS,
+    Cause,
+    DataPath,
+    Output,
+    Reachability,
+    Verdict,
+    VerdictScope,
+)
 from replicator.units import moment
 from tests.clusters.makers import CART, entry, object_of, slice_of
 from tests.support.routing_harness import CONTROLLER, WEB, RoutingHarness, unreachable_in
@@ -210,8 +217,8 @@ def test_time_of_a_zone_outage_is_not_taken_from_an_earlier_failover(east):
 
 
 def test_refused_and_unanswered_probes_name_the_node_port_addresses(east):
-    refused = DataPath(Reachability.UNREACHABLE, detail="connections to its endpoints are refused")
-    east.router.set_paths({"west": refused, "north": DataPath(detail=NO_ANSWER)})
+    refused = DataPath(Reachability.UNREACHABLE, detail=DETAILS[Cause.REFUSED], cause=Cause.REFUSED)
+    east.router.set_paths({"west": refused, "north": DataPath(cause=Cause.NO_ANSWER)})
     found = findings(east)
     assert "nodePortAddresses" in found["cluster_unreachable"].cure
     assert "nodePortAddresses" in found["path_unverified"].cure

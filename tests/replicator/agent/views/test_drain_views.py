@@ -8,8 +8,7 @@ from clusters.names import derived_name
 from replicator.agent.views.drains import DrainViews
 from replicator.api.schema.impact import WhatIf
 from replicator.origins.decisions import Subject
-from replicator.probing.reachability import NO_ANSWER, NO_TARGETS
-from replicator.routing.model import DataPath
+from replicator.routing.model import Cause, DataPath
 from tests.clusters.makers import CART, entry, object_of, slice_of
 from tests.clusters.multicluster.import_store import export
 from tests.support.routing_harness import RoutingHarness
@@ -151,9 +150,11 @@ def test_a_weight_reports_whether_it_moves_traffic(east, percent, north, expecte
     assert predict(east, "west", "weight") == expected
 
 
-@pytest.mark.parametrize(("detail", "failing"), [(NO_ANSWER, ["north"]), (NO_TARGETS, None)])
-def test_a_prediction_names_a_destination_that_never_accepted_a_probe(east, detail, failing):
+@pytest.mark.parametrize(
+    ("cause", "failing"), [(Cause.NO_ANSWER, ["north"]), (Cause.NO_TARGETS, None)]
+)
+def test_a_prediction_names_a_destination_that_never_accepted_a_probe(east, cause, failing):
     east.service(affinity="none")
-    east.router.set_paths({"north": DataPath(detail=detail)})
+    east.router.set_paths({"north": DataPath(cause=cause)})
     [row] = predicted_rows(east, "west", "outage")
     assert row.get("failing_probes") == failing
