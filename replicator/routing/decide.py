@@ -60,7 +60,8 @@ def route(inputs: Inputs, previous: Summary | None = None, now: float = 0.0) -> 
     state = outcome, active, causes, zones
     if previous and (previous.outcome, previous.active, previous.causes, previous.zones) == state:
         now = previous.since
-    summary = Summary(outcome, active, causes, short, now, holds, zones, listed)
+    standby = tuple(name for name in clusters if clusters[name].reason is Reason.NOT_NEEDED)
+    summary = Summary(outcome, active, causes, short, now, holds, zones, listed, standby=standby)
     return Route(inputs.key, inputs.local, inputs.policy, clusters, summary)
 
 

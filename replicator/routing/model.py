@@ -310,6 +310,8 @@ class Summary:
     """The sorted zones of each cluster whose cause is :attr:`Reason.ZONE_UNREACHABLE`."""
     still_listed: bool = False
     """Kubernetes still sends clients to the pods of an unreachable local zone."""
+    standby: tuple[str, ...] = field(default=(), compare=False)
+    """The usable clusters with ready endpoints that the policy does not need, sorted."""
 
     @property
     def review_at(self) -> float:

@@ -10,6 +10,7 @@ from heapq import nsmallest
 from clusters.clock import Clock
 from clusters.model import ServiceKey
 from clusters.policy import GLOBAL_DEFAULT, Affinity, read_policy
+from replicator.agent.views.dependence import unprobed_on_suspect, without_alternative
 from replicator.api.schema.routing import (
     FailingServices,
     LocalEndpoints,
@@ -79,6 +80,7 @@ class RoutingReport:
         omitted = {key for one in rest for key in one.keys}.difference(*(g.keys for g in shown))
         clusters = self.planner.router.remote_clusters()
         restrictions = self._restrictions()
+        sole = without_alternative(self.planner.router)
         return {
             "outcomes": {one.value: counts[one, True] + counts[one, False] for one in RouteOutcome},
             "affected": [
@@ -90,7 +92,7 @@ class RoutingReport:
                 for one in shown
             ],
             "affected_omitted": len(omitted),
-            "paths": [self._path_row(cluster, groups) for cluster in clusters],
+            "paths": [self._path_row(name, groups, sole.get(name, ())) for name in clusters],
             "local_zones": self._local_zones(),
             "local_nodes": self._local_nodes(),
             "local_endpoints": self._local_endpoints(),
@@ -213,7 +215,9 @@ class RoutingReport:
                     group.summary = summary
         return sorted(groups.values(), key=_worst_first)
 
-    def _path_row(self, cluster: str, groups: list[_Group]) -> PathRow:
+    def _path_row(
+        self, cluster: str, groups: list[_Group], sole: Collection[ServiceKey]
+    ) -> PathRow:
         path, serves, at_risk = self.path(cluster), set[ServiceKey](), set[ServiceKey]()
         for group in groups:
             if _serves(group.summary, cluster):
@@ -230,6 +234,8 @@ class RoutingReport:
             "recovering": path.recovering,
             "serves": _sample(serves),
             "at_risk": _sample(at_risk),
+            "without_alternative": _sample(sole),
+            "unprobed": _sample(unprobed_on_suspect(self.planner.router, cluster, serves)),
             "unreachable_zones": [
                 {"zone": scope.zone, "since": str(path.since(scope))} for scope in _zones(path)
             ],
@@ -318,6 +324,12 @@ class RoutingReport:
             details = list(scopes) if len(keys) == 1 else []
             since = max(map(path.since, details), default=0)
             failing = {scope.address for scope in scopes if scope.address}
+            places = [
+                one
+                for key in keys
+                for one in router.probeable(cluster, key)
+                if one.ready and (not failing or one.address in failing)
+            ]
             rows.append(
                 {
                     "state": state,
@@ -325,7 +337,9 @@ class RoutingReport:
                     "set_aside": path.set_aside >= scopes.keys(),
                     "since": str(since) if since and state != "unverified" else None,
                     "ports": sorted(f"{one.port} over {one.family}" for one in details if one.port),
-                    "endpoints": {"count": len(failing), "names": nsmallest(MAX_NAMES, failing)},
+                    "endpoints": _sample(failing),
+                    "zones": _sample({one.zone or "" for one in places}),
+                    "nodes": _sample({one.node or "" for one in places}),
                     "services": _sample(keys),
                 }
             )
@@ -386,5 +400,5 @@ def _count(groups: list[_Group]) -> Counter[tuple[RouteOutcome, bool]]:
     return counts
 
 
-def _sample(keys: Collection[ServiceKey]) -> ServiceSample:
+def _sample(keys: Collection[ServiceKey] | Collection[str]) -> ServiceSample:
     return {"count": len(keys), "names": [str(key) for key in nsmallest(MAX_NAMES, keys)]}

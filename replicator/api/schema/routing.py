@@ -79,6 +79,7 @@ class FailingServices(TypedDict):
     ever accepted. ``set_aside`` means that routing avoids all that is listed. ``in_use`` is false
     if the cluster is on standby for these services. ``since`` and ``ports`` are given for a single
     service. ``endpoints`` are the addresses that fail while others of their service accept.
+    ``zones`` and ``nodes`` are where the failing endpoints are; an unknown place is an empty name.
     """
 
     state: str
@@ -87,6 +88,8 @@ class FailingServices(TypedDict):
     since: str | None
     ports: list[str]
     endpoints: NotRequired[ServiceSample]
+    zones: NotRequired[ServiceSample]
+    nodes: NotRequired[ServiceSample]
     services: ServiceSample
 
 
@@ -113,6 +116,8 @@ class PathRow(TypedDict):
     cluster, other than as a last resort.
 
     ``at_risk`` are the services whose clients go to this cluster and only to blocked ones.
+    ``without_alternative`` are those that use it and could use no other cluster that works.
+    ``unprobed`` are those that use it and cannot be probed, if all that can be probed there fail.
 
     ``cause`` is timeout, refused or no_route for an unreachable cluster, no_answer or no_targets
     for an unverified one, or none. ``detail`` is for display.
@@ -127,6 +132,8 @@ class PathRow(TypedDict):
     recovering: bool
     serves: ServiceSample
     at_risk: ServiceSample
+    without_alternative: NotRequired[ServiceSample]
+    unprobed: NotRequired[ServiceSample]
     unreachable_zones: list[UnreachableZone]
     unreachable_nodes: NotRequired[UnreachableNodes | None]
     failing_services: NotRequired[list[FailingServices]]

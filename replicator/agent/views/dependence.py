@@ -1,0 +1,83 @@
+"""Finds the services whose clients depend on one cluster, for the status document."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection
+
+from clusters.model import Endpoint, ServiceKey
+from replicator.controllers.router import Router
+from replicator.probing.ports import probed_numbers
+from replicator.routing.model import Cause, Reachability, VerdictScope
+
+
+def without_alternative(router: Router) -> dict[str, set[ServiceKey]]:
+    """Return, by cluster, the services that use it and could use no other that works."""
+    paths = router.paths
+    poor = {name for name, one in paths.items() if one.cause is Cause.NO_ANSWER or one.loss.percent}
+    failing = {
+        (name, scope.service)
+        for name, path in paths.items()
+        for scope in path.verdicts
+        if scope.service and not scope.address
+    }
+    found = defaultdict[str, set[ServiceKey]](set)
+    for key, summaries in router.summaries.items():
+        for summary in summaries.values():
+            working = [
+                name
+                for name in (*summary.active, *summary.standby)
+                if name not in summary.causes and name not in poor and (name, key) not in failing
+            ]
+            for name in summary.active:
+                if working in ([], [name]):
+                    found[name].add(key)
+    return found
+
+
+def unprobed_on_suspect(
+    router: Router, cluster: str, served: Collection[ServiceKey]
+) -> list[ServiceKey]:
+    """Return the ``served`` services that probes cannot judge, if all others fail in the cluster.
+
+    Such a cluster may be down, although too few witnesses fail for a verdict on it.
+    """
+    path = router.paths.get(cluster)
+    if path is None or path.state is Reachability.UNREACHABLE:
+        return []
+    failing = {scope for scope, one in path.verdicts.items() if one.unreachable}
+    if not failing:
+        return []
+    unprobed, failed = list[ServiceKey](), False
+    for key in router.services_of(cluster):
+        whole = VerdictScope(service=key)
+        targets = [e for e in router.probeable(cluster, key) if e.ready and probed_numbers(e.ports)]
+        if not targets or (whole in path.verdicts and whole not in failing):
+            unprobed.append(key)
+        elif all(_is_covered(key, one, failing) for one in targets):
+            failed = True
+        elif all(_fails_on_each_probed_port(key, one, failing) for one in targets):
+            failed = True
+            unprobed.append(key)  # Its other ports keep it there.
+        else:
+            return []
+    return [key for key in unprobed if key in served] if failed else []
+
+
+def _is_covered(key: ServiceKey, endpoint: Endpoint, failing: set[VerdictScope]) -> bool:
+    scopes = (
+        VerdictScope(service=key),
+        VerdictScope(service=key, address=endpoint.address),
+        VerdictScope(node=endpoint.node or ""),
+        VerdictScope(zone=endpoint.zone or ""),
+    )
+    return not failing.isdisjoint(scopes)
+
+
+def _fails_on_each_probed_port(
+    key: ServiceKey, endpoint: Endpoint, failing: set[VerdictScope]
+) -> bool:
+    return all(
+        VerdictScope(service=key, port=port, family=endpoint.family) in failing
+        for port in probed_numbers(endpoint.ports)
+    )
