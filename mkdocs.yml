@@ -100,6 +100,7 @@ nav:
       - development/decisions.md
   - Results:
       - results/failover.md
+      - results/fleet.md
       - results/takeover.md
       - results/benchmarks.md
       - results/benchmarks-kubernetes.md

@@ -36,13 +36,25 @@ def _field(path: str, name: str) -> str | None:
     return None
 
 
-def _git(*words: str) -> str | None:
-    command = ["git", "-C", str(_ROOT), *words]
+def _git(*words: str, checkout: Path = _ROOT) -> str | None:
+    command = ["git", "-C", str(checkout), *words]
     try:
         answer = subprocess.run(command, check=True, capture_output=True, text=True)  # noqa: S603
     except (OSError, subprocess.CalledProcessError):
         return None
     return answer.stdout.strip()
+
+
+def resolve(revision: str) -> str | None:
+    """Return the abbreviated commit that a revision names, if there is one."""
+    return _git("rev-parse", "--verify", "--short=8", "--end-of-options", f"{revision}^{{commit}}")
+
+
+def commit(checkout: Path = _ROOT) -> str:
+    """Return a checkout's commit, marked if the product's code differs from it."""
+    head = _git("rev-parse", "--short=8", "HEAD", checkout=checkout) or "unknown"
+    changed = _git("status", "--porcelain", "--", *_CODE, checkout=checkout)
+    return f"{head}-dirty" if changed else head
 
 
 def _ticks() -> tuple[int, int]:

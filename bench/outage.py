@@ -1,8 +1,9 @@
 """Measure what a client sees during outages, on three real clusters with the values of ``init``.
 
 ``python -m bench.outage`` has the requirements of ``make install-test``.  It adds each run to
-``failover.{json,md,svg}``, where it replaces the scenario's runs at other commits, and exits with 1
-if a target is missed.
+``failover.{json,md,svg}``, where it replaces the scenario's runs at other commits, except those
+that missed their target. It saves the agents' logs of each miss, and exits with 1 if a selected row
+has one.
 """
 
 from __future__ import annotations
@@ -20,19 +21,20 @@ from pathlib import Path
 from typing import Any
 
 from testbed.install import additions, workload, xds
-from testbed.install.clusters import Cluster, in_parallel
+from testbed.install.clusters import Cluster, agent_logs, in_parallel
 from testbed.install.scenarios import restore, restore_all_zones
 from testbed.install.setups import SETUPS, installed_commit, kept_or_installed
 from testbed.install.traffic import Traffic, sending
 from testbed.kube import build
 from testbed.nodes.files import PROXY_SYNC_MS
 
-from . import outage_report, outage_stress
+from . import outage_fleet, outage_report, outage_stress
 from .outage_report import CALM_SECONDS, STRESS, summarize
-from .outage_results import Results
-from .outage_scenarios import SCENARIOS, Scenario, Stage
+from .outage_scenarios import FLEET_SCENARIOS, SCENARIOS, Scenario, Stage
+from .results import Results
 
-_SETUP_OF = {name: scenario.setup for name, scenario in SCENARIOS.items()} | {STRESS: "routed"}
+_SETUP_OF = {name: scenario.setup for name, scenario in SCENARIOS.items()}
+_SETUP_OF |= dict.fromkeys((*FLEET_SCENARIOS, STRESS), "routed")
 _BEFORE_SECONDS = 3.0
 _AFTER_SECONDS = 10.0
 """The end of a fault must not cause a change of leader either."""
@@ -80,23 +82,50 @@ def _run(clusters: Mapping[str, Cluster], scenario: Scenario, seconds: float) ->
     return run | {"success": outage_report.success(requests, start)}
 
 
+def _now() -> str:
+    return datetime.now(UTC).isoformat(timespec="seconds")
+
+
+def _stress(
+    clusters: Mapping[str, Cluster],
+    options: argparse.Namespace,
+    results: Results,
+    about: Mapping[str, str],
+) -> None:
+    """Keep the logs of each round that adds to the miss, because the next round replaces pods."""
+    about = {**about, "date": _now()}
+    logs, since, before = list[str](), _now(), None
+    for so_far in outage_stress.rounds(clusters, options.stress_minutes, options.longest_pause):
+        row = outage_report.stress_row(so_far | about)
+        if not row.met and row.measured != before:
+            logs.append(agent_logs(clusters.values(), since))
+        since, before = _now(), row.measured
+        results.add(STRESS, so_far | about, lambda: "".join(logs))
+        sys.stderr.write(f"{row}\n")
+
+
 def _measure(
     clusters: Mapping[str, Cluster], options: argparse.Namespace, results: Results
 ) -> None:
     in_parallel(workload.deploy, clusters.values())
-    commit = installed_commit(clusters["east"])
+    east, logs = clusters["east"], partial(agent_logs, clusters.values())
+    about = {"commit": installed_commit(east), "kubernetes": east.version()}
     chosen = [name for name in SCENARIOS if name in options.scenario]
     for added, names in itertools.groupby(chosen, lambda name: SCENARIOS[name].additions):
         with added(clusters.values()):
             for name, _ in itertools.product(names, range(options.repetitions)):
                 run = partial(_run, clusters, SCENARIOS[name], options.seconds)
                 with results.attempting(name):
-                    results.measure(name, commit, run)
+                    results.measure(name, about, run, logs)
+    if chosen := [name for name in FLEET_SCENARIOS if name in options.scenario]:
+        restore_all_zones(east, clusters.values())
+        with outage_fleet.deployed(clusters):
+            for turn, name in itertools.product(range(options.repetitions), chosen):
+                run = partial(outage_fleet.run, clusters, FLEET_SCENARIOS[name], turn)
+                with results.attempting(name):
+                    results.measure(name, about, run, logs)
     if STRESS in options.scenario and options.stress_minutes:
-        about = {"commit": commit, "date": datetime.now(UTC).isoformat(timespec="seconds")}
-        for so_far in outage_stress.rounds(clusters, options.stress_minutes, options.longest_pause):
-            results.add(STRESS, so_far | about)
-            sys.stderr.write(f"{outage_report.stress_row(so_far | about)}\n")
+        _stress(clusters, options, results, about)
 
 
 async def _on_clusters(options: argparse.Namespace, results: Results) -> None:
@@ -110,9 +139,7 @@ def _options() -> argparse.Namespace:
         description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter
     )
     add = parser.add_argument
-    add(
-        "--scenario", action="append", choices=_SETUP_OF, help="repeatable; else all on routed pods"
-    )
+    add("--scenario", action="extend", nargs="+", choices=_SETUP_OF, help="else all on routed pods")
     add("--repetitions", type=int, default=5, help="runs of each fault")
     add("--seconds", type=float, default=0, help="minimum duration of each fault")
     add("--stress-minutes", type=float, default=60, help="0 skips the stress run")
@@ -132,16 +159,16 @@ def main() -> int:
     """Run the benchmark and write its report."""
     options = _options()
     try:
-        setup = {"kubernetes": build.ensure().version, "proxy_sync_ms": PROXY_SYNC_MS}
-        results = Results(options.out / outage_report.NAME, setup, outage_report.files)
+        setup = {"proxy_sync_ms": PROXY_SYNC_MS}
+        results = Results(options.out / outage_report.NAME, setup, outage_report)
         asyncio.run(_on_clusters(options, results))
     except build.BuildError as error:
         sys.stderr.write(f"{error}\n")
         return 2
     sys.stdout.write(outage_report.page(results.data))
-    return int(
-        bool(results.aborted) or not all(row.met for row in outage_report.rows(results.data))
-    )
+    selected = {name: results.data["runs"].get(name, []) for name in options.scenario}
+    met = all(row.met for row in outage_report.rows({"runs": selected}))
+    return int(bool(results.aborted) or not met)
 
 
 if __name__ == "__main__":

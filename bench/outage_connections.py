@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Any
 
 from testbed.install import node_agents, outages, scenarios, workload
-from testbed.install.clusters import Cluster, in_parallel
+from testbed.install.clusters import Cluster, agent_logs, in_parallel
 from testbed.install.scenarios import timed
 from testbed.install.setups import SETUPS, installed_commit, kept_or_installed
 from testbed.install.stock import outages as stock_outages
@@ -31,7 +31,7 @@ from testbed.nodes import faults
 
 from . import outage_connections_report as report
 from .outage_connections_report import DELAY, FALSE_ALARMS, FAULTS
-from .outage_results import Results
+from .results import Results
 
 _AFTER_SECONDS = 3.0
 """How long the clients are watched after they have moved, for a second closing."""
@@ -92,12 +92,12 @@ def _measure(
     clusters: Mapping[str, Cluster], options: argparse.Namespace, results: Results
 ) -> None:
     site, everywhere = Site(clusters, options.client, options.ip_version), clusters.values()
-    commit = installed_commit(site.local)
+    about, logs = {"commit": installed_commit(site.local)}, partial(agent_logs, everywhere)
     in_parallel(workload.deploy, everywhere)
     with servers.deployed(everywhere), node_agents.switched(everywhere, on=options.node_agents):
         for _, name in itertools.product(range(options.repetitions), options.scenario):
             with results.attempting(name):
-                results.measure(name, commit, partial(_run, site, name, options))
+                results.measure(name, about, partial(_run, site, name, options), logs)
 
 
 async def _on_clusters(options: argparse.Namespace, results: Results) -> None:
@@ -143,7 +143,7 @@ def main() -> int:
     options = _options()
     conditions = {key: vars(options)[key] for key in _CONDITIONS}
     try:
-        results = Results(options.out / "connections", conditions, report.files)
+        results = Results(options.out / report.NAME, conditions, report)
         asyncio.run(_on_clusters(options, results))
     except build.BuildError as error:
         sys.stderr.write(f"{error}\n")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from statistics import median
 from typing import Any, NamedTuple
 
 from replicator.routing.decide import FAILBACK_SECONDS
@@ -11,6 +10,10 @@ from testbed.install.load import FAILED
 from testbed.install.stock import outages
 from testbed.install.stock.results import Result, arrival, closings
 
+from . import misses
+from .misses import Run
+
+NAME = "connections"
 DELAY = 2
 """The closing delay of a drain or a failback, in seconds."""
 
@@ -72,7 +75,7 @@ def _row(fault: Fault, client: str, runs: Sequence[Mapping[str, Any]], *, judged
     if stayed := len(runs) - len(times):
         measured = f"did not move in {stayed} of {len(runs)} runs"
     else:
-        measured = f"{median(times):.1f} s median, {max(times):.1f} s worst"
+        measured = misses.times(times, 1)
     measured += f"; failures in a run: up to {failed}"
     if not judged:
         return Row(fault.title, client, measured)
@@ -99,11 +102,25 @@ def _rows_of(name: str, runs: Sequence[Mapping[str, Any]], *, judged: bool) -> I
             yield _survival_row(FALSE_ALARMS[name][0], kind, [run[kind] for run in runs])
 
 
+def _label(row: Row) -> str:
+    return f"{row.fault} ({row.client})"
+
+
+def missed(options: Mapping[str, Any], name: str, run: Run) -> dict[str, str]:
+    """Return what a run measured in each row whose target it missed."""
+    own = _rows_of(name, [run], judged=options["node_agents"])
+    return {_label(row): row.measured for row in own if row.met is False}
+
+
 def rows(results: Mapping[str, Any]) -> Iterator[Row]:
     """Compare the results with the targets."""
     for name, runs in results["runs"].items():
-        for row in _rows_of(name, runs, judged=results["options"]["node_agents"]):
-            yield row._replace(runs=len(runs), commit=runs[0]["commit"])
+        latest = misses.latest(runs)
+        for row in _rows_of(name, latest, judged=results["options"]["node_agents"]):
+            measured, met = misses.with_kept(_label(row), runs, row.measured, met=row.met)
+            yield row._replace(
+                measured=measured, met=met, runs=len(latest), commit=runs[-1]["commit"]
+            )
 
 
 def files(results: Mapping[str, Any]) -> dict[str, str]:
@@ -139,4 +156,5 @@ Each move is watched for up to {options["seconds"]:g} s.
 Three clusters share {results["machine"]["cores"]} cores, with no added latency.
 
 Measured with `python -m bench.outage_connections`.
-"""
+
+{misses.section(results)}"""

@@ -6,14 +6,16 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 from math import floor
-from statistics import fmean, median
+from statistics import fmean
 from typing import Any, NamedTuple
 
+from testbed.install import fleet, fleet_load
 from testbed.install.load import FAILED, INTERVAL, TIMEOUT
 from testbed.install.traffic import Request, Routes
 
-from . import plots
-from .outage_scenarios import SCENARIOS, Scenario
+from . import misses, plots
+from .misses import Run
+from .outage_scenarios import FLEET_SCENARIOS, FLEET_SIZES, SCENARIOS, FleetScenario, Scenario
 
 NAME = "failover"
 STRESS = "stress"
@@ -108,7 +110,7 @@ def _row(scenario: Scenario, runs: Sequence[Mapping[str, Any]]) -> Row:
         failed, target = _total(runs, "failed"), "no failure"
         measured, met = f"{failed} of {_total(runs, 'requests'):,} connections failed", not failed
     else:
-        measured = f"{median(last):.2f} s median, {max(last):.2f} s worst"
+        measured = misses.times(last, 2)
         target = "traffic recovers" if scenario.worst is None else f"{scenario.worst} s worst"
         met = scenario.worst is None or max(last) <= scenario.worst
         if any(run["last_failure"] > run["seconds"] - 2 for run in runs):
@@ -124,7 +126,7 @@ def _row(scenario: Scenario, runs: Sequence[Mapping[str, Any]]) -> Row:
             count = _total(runs, *keys)
             measured, target = f"{measured}; {what}s: {count}", f"{target}; no {what}"
             met = met and not count
-    return Row(scenario.title, measured, target, met, _commits(runs), len(runs))
+    return Row(scenario.title, measured, target, met, runs[-1]["commit"], len(runs))
 
 
 def _finding_row(scenario: Scenario, runs: Sequence[Mapping[str, Any]]) -> Row:
@@ -132,10 +134,22 @@ def _finding_row(scenario: Scenario, runs: Sequence[Mapping[str, Any]]) -> Row:
     if None in times:
         measured, met = "not named when a run ended", False
     else:
-        measured = f"{median(times):.0f} s median, {max(times):.0f} s worst"
+        measured = misses.times(times, 0)
         met = max(times) <= scenario.worst
     target = f"`doctor` names it within {scenario.worst} s"
-    return Row(scenario.title, measured, target, met, _commits(runs), len(runs))
+    return Row(scenario.title, measured, target, met, runs[-1]["commit"], len(runs))
+
+
+def _fleet_row(scenario: FleetScenario, runs: Sequence[Run]) -> Row:
+    last = [max(run["last_failure"], run["unlisted"]) for run in runs]
+    measured, met = misses.times(last, 2), max(last) <= scenario.worst
+    if (worst := max(runs, key=lambda run: run["left"]))["left"]:
+        measured = f"{worst['left']} of {worst['dead']} still used after {worst['seconds']:g} s"
+        met = False
+    elif not all(run["failed"] for run in runs):
+        measured, met = "a run's fault did not affect the client", False
+    target = f"{scenario.worst} s worst"
+    return Row(scenario.title, measured, target, met, runs[-1]["commit"], len(runs))
 
 
 def stress_row(run: Mapping[str, Any]) -> Row:
@@ -146,15 +160,35 @@ def stress_row(run: Mapping[str, Any]) -> Row:
     )
     counts = {what: run[key] for key, what in _STRESS_COUNTS.items() if key in run}
     measured = "; ".join(f"{what}: {count}" for what, count in counts.items())
-    return Row(fault, measured, "all 0", not any(counts.values()), run["commit"])
+    met = not any(counts.values()) and "missed" not in run
+    return Row(fault, measured, "all 0", met, run["commit"])
+
+
+def _judge(name: str, runs: Sequence[Run]) -> Row:
+    if name == STRESS:
+        return stress_row(*runs)
+    if name in FLEET_SCENARIOS:
+        return _fleet_row(FLEET_SCENARIOS[name], runs)
+    return (_finding_row if SCENARIOS[name].finding else _row)(SCENARIOS[name], runs)
+
+
+def missed(_: Mapping[str, Any], name: str, run: Run) -> dict[str, str]:
+    """Return what a run measured, by its row's title, if it missed the target."""
+    row = _judge(name, [run])
+    return {} if row.met else {row.fault: row.measured}
 
 
 def rows(results: Mapping[str, Any]) -> Iterator[Row]:
-    """Compare the unrounded results with the targets."""
-    for name, scenario in SCENARIOS.items():
+    """Compare the unrounded results with the targets. Each stress run has a row of its own."""
+    for name in (*SCENARIOS, *FLEET_SCENARIOS):
         if runs := results["runs"].get(name):
-            yield (_finding_row if scenario.finding else _row)(scenario, runs)
-    yield from map(stress_row, results["runs"].get(STRESS, []))
+            row = _judge(name, misses.latest(runs))
+            measured, met = misses.with_kept(row.fault, runs, row.measured, met=row.met)
+            yield row._replace(measured=measured, met=met)
+    runs = results["runs"].get(STRESS, [])
+    for run in runs:
+        if "explained" not in run or run["commit"] == runs[-1]["commit"]:
+            yield stress_row(run)
 
 
 def _memory(results: Mapping[str, Any]) -> str:
@@ -166,8 +200,8 @@ def _memory(results: Mapping[str, Any]) -> str:
         for own in [used["lasting"]]
     )
     return table and (
-        "In the last row, six stock clients hold connections, with node agents. One cluster's\n"
-        "agents never restart. Their resident memory, in MiB:\n\n"
+        "In the latest stress run, six stock clients hold connections, with node agents. One\n"
+        "cluster's agents never restart. Their resident memory, in MiB:\n\n"
         f"| Agent | Start | Halfway | End | Peak in any cluster |\n|---|--:|--:|--:|--:|\n{table}\n"
     )
 
@@ -181,16 +215,14 @@ def files(results: Mapping[str, Any]) -> dict[str, str]:
 def plot(results: Mapping[str, Any]) -> str | None:
     """Draw the success rate during faults of a remote region, if any ran, averaged over runs."""
     series = {
-        SCENARIOS[name].title: _means(point for run in runs for point in run["success"])
+        SCENARIOS[name].title: _means(
+            point for run in misses.latest(runs) for point in run["success"]
+        )
         for name in _PLOTTED
         if (runs := results["runs"].get(name))
     }
     title = "Successful new connections; the fault begins at 0 s"
     return plots.percentages(title, series) if series else None
-
-
-def _commits(runs: Sequence[Mapping[str, Any]]) -> str:
-    return ", ".join(dict.fromkeys(run["commit"] for run in runs))
 
 
 def page(results: Mapping[str, Any]) -> str:
@@ -201,7 +233,10 @@ def page(results: Mapping[str, Any]) -> str:
         for row in rows(results)
     )
     options = results["options"]
-    note = f" {results['note']}" if "note" in results else ""
+    shown = [run for runs in results["runs"].values() for run in misses.latest(runs)]
+    versions = " or ".join(sorted({run["kubernetes"] for run in shown}))
+    loads = [load for run in shown for load in run.get("load", ())]
+    load = f" The load average was {min(loads):g} to {max(loads):g}." if loads else ""
     picture = f"![Client success over time]({NAME}.svg)\n\n" if plot(results) else ""
     return f"""# Failover latency
 
@@ -211,9 +246,12 @@ Times run from the start of the fault to the last failed new connection.
 |---|---|---|---|---|---|
 {table}
 
-{_memory(results)}{picture}Three Kubernetes {options["kubernetes"]} clusters share
-{results["machine"]["cores"]} cores, with no added latency. The client's cluster and the failing
-region have two nodes in two zones; the cluster in iptables mode has one.
+{_memory(results)}{picture}## Method
+
+Three Kubernetes {versions} clusters share {results["machine"]["cores"]} cores, with no added
+latency.{load}
+The client's cluster and the failing region
+have two nodes in two zones; the cluster in iptables mode has one.
 The chart has the values that `init` writes, a NodePort for peers and an xDS listener. kube-proxy
 has its default `minSyncPeriod` of {options["proxy_sync_ms"]} ms, and uses nftables unless noted.
 When a local zone goes dark, Kubernetes takes about 50 s to mark its pods unready, and
@@ -224,6 +262,14 @@ timeout of {TIMEOUT:g} s and no retries. A connection counts at the time it bega
 the three Services that use remote clusters. A failover is counted when a cluster answers none of
 {_ABSENCE} consecutive requests, or a zone none of {_ZONE_ABSENCE}.
 
+At 200 services, both remote clusters publish {sum(FLEET_SIZES):,} endpoints on {fleet.NODES}
+invented nodes in three zones, all in use. Their EndpointSlices are written by hand, so dead
+endpoints stay Ready, and one listener per cluster answers for all addresses. The client opens
+{fleet_load.RATE} connections a second to the affected Services in turn. These rows end with the
+last failed connection or with the last slice that lists a dead endpoint as ready, whichever is
+later.
+
 `python -m bench.outage` watches each run at least until its target time, and for {CALM_SECONDS} s
-after the last failure.{note}
-"""
+after the last failure.
+
+{misses.section(results)}"""

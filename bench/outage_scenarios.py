@@ -7,10 +7,12 @@ from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from typing import NamedTuple
 
-from testbed.install import additions, outages, partial_outages, scenarios, workload, xds
+from testbed.install import additions, fleet, outages, partial_outages, scenarios, workload, xds
 from testbed.install.clusters import Cluster
 from testbed.install.scenarios import timed
 from testbed.install.traffic import Traffic
+
+from .fleet.layout import FLEETS
 
 
 class Stage(NamedTuple):
@@ -48,6 +50,32 @@ class Scenario(NamedTuple):
     """The clusters that it needs, from ``SETUPS``."""
     additions: Callable[[Collection[Cluster]], AbstractContextManager[object]] = nullcontext
     """Deploys what it needs beyond the shared workload."""
+
+
+class FleetScenario(NamedTuple):
+    """A fault of some invented nodes in a large cluster, and the target."""
+
+    title: str
+    worst: float
+    """Seconds until no dead endpoint is used."""
+    nodes: Sequence[int]
+    shift: int = 1
+    """Each repetition adds this to the numbers of the nodes."""
+
+
+FLEET_SIZES = FLEETS["200-full"].sizes()
+FLEET_LIMIT = 60
+"""How long the client is observed after the fault begins, at most."""
+FLEET_SCENARIOS = {
+    "fleet-node": FleetScenario("At 200 services, one node is unreachable", 10, [59], shift=-1),
+    "fleet-nodes": FleetScenario(
+        "At 200 services, 15 nodes in all zones are unreachable", 15, range(0, fleet.NODES, 4)
+    ),
+    "fleet-zone": FleetScenario(
+        "At 200 services, a zone is unreachable", 8, range(0, fleet.NODES, fleet.ZONES)
+    ),
+    "fleet-region": FleetScenario("At 200 services, a region goes dark", 6, range(fleet.NODES)),
+}
 
 
 def _webhook(delay: int) -> Scenario:

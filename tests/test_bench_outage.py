@@ -1,9 +1,14 @@
 """The outage benchmark's verdicts, from synthetic requests."""
 
+import gzip
+import json
+from pathlib import Path
+
 import pytest
 
-from bench.outage_report import files, page, rows, strays, success, summarize
-from bench.outage_results import Results
+from bench import explain_miss, machine, outage_report
+from bench.outage_report import page, rows, strays, success, summarize
+from bench.results import Results
 from testbed.install.traffic import Request
 from testbed.kube.build import BuildError
 
@@ -37,6 +42,7 @@ def test_outage_targets_are_met_or_missed_according_to_failed_requests_and_moved
 def result(**changes):
     run = summarize(list(requests(1, 0)), 100) | {"commit": "old", "date": "Monday"}
     run |= {"leader_changes": 0, "longest_pause": 3, "verdicts": 0, "success": [(0, 50)]}
+    run |= {"kubernetes": "1.34"}
     return run | changes
 
 
@@ -54,6 +60,11 @@ def result(**changes):
         ("loss-20", {"named": 120}, True),
         ("loss-20", {"named": 121}, False),
         ("loss-20", {"named": None}, False),
+        ("fleet-node", {"dead": 33, "left": 0, "unlisted": 10}, True),
+        ("fleet-node", {"dead": 33, "left": 0, "unlisted": 10.1}, False),
+        ("fleet-node", {"dead": 33, "left": 0, "unlisted": 5, "last_failure": 10.1}, False),
+        ("fleet-node", {"dead": 33, "left": 1, "unlisted": 5}, False),
+        ("fleet-node", {"dead": 33, "left": 0, "unlisted": 5, "failed": 0}, False),
         ("terminating", {}, False),
         ("terminating", {"failed": 0}, True),
         ("own-zone", {"last_failure": 60, "seconds": 80}, True),
@@ -84,8 +95,8 @@ def test_only_replies_from_outside_the_route_count_as_moved_connections():
     assert strays(requests(15, 15), {"spread": {"east"}}) == 100
 
 
-def opened(directory, kubernetes="1.34"):
-    return Results(directory / "failover", {"kubernetes": kubernetes, "proxy_sync_ms": 1000}, files)
+def opened(directory, proxy_sync_ms=1000):
+    return Results(directory / "failover", {"proxy_sync_ms": proxy_sync_ms}, outage_report)
 
 
 def test_separate_runs_add_up_at_one_commit_and_replace_those_of_another(tmp_path):
@@ -100,6 +111,73 @@ def test_separate_runs_add_up_at_one_commit_and_replace_those_of_another(tmp_pat
     assert "| yes | `new` |" in (tmp_path / "failover.md").read_text()
 
 
+def missed_and_measured_again(directory):
+    opened(directory).add("dark", result(last_failure=6), lambda: "the leader's log")
+    opened(directory).add("dark", result(date="Tuesday"), lambda: "a log that is not needed")
+    opened(directory).add("dark", result(commit="new", date="Friday"))
+    return directory / "failover.json"
+
+
+def test_a_miss_stays_in_its_row_with_its_logs_after_runs_at_a_later_commit(tmp_path):
+    missed_and_measured_again(tmp_path)
+    [row] = rows(opened(tmp_path).data)
+    assert (row.measured, row.met, row.runs) == ("0.85 s; missed at `old`: 6.00 s", False, 1)
+    [log] = (tmp_path / "misses").iterdir()
+    assert gzip.decompress(log.read_bytes()) == b"the leader's log"
+    assert f"(misses/{log.name})" in (tmp_path / "failover.md").read_text()
+
+
+def test_a_miss_stays_in_its_row_after_its_target_is_raised(tmp_path, monkeypatch):
+    opened(tmp_path).add("dark", result(last_failure=6))
+    scenarios = outage_report.SCENARIOS
+    monkeypatch.setitem(scenarios, "dark", scenarios["dark"]._replace(worst=7))
+    assert [row.met for row in rows(opened(tmp_path).data)] == [False]
+
+
+def test_an_explained_miss_leaves_its_row_but_stays_on_the_page(tmp_path, monkeypatch, capsys):
+    monkeypatch.setattr(machine, "resolve", {"HEAD": "abc"}.get)
+    file = str(missed_and_measured_again(tmp_path))
+    explain_miss.main([file])
+    name = capsys.readouterr().out.split()[0]
+    explain_miss.main([file, name, "--change", "HEAD", "--reason", "A | timer."])
+    opened(tmp_path).add("dark", result(commit="newer"))
+    assert [row.met for row in rows(opened(tmp_path).data)] == [True]
+    assert r"| `abc`: A \| timer. |" in (tmp_path / "failover.md").read_text()
+
+
+@pytest.mark.parametrize(
+    ("words", "error"),
+    [
+        ("dark-Monday --reason noise", "needs a run, --change and --reason"),
+        ("dark-Monday --change none --reason noise", "is not a commit"),
+        ("dark-Monday --change old --reason noise", "name a later change"),
+        ("dark-Friday --change HEAD --reason noise", "is not a miss"),
+    ],
+)
+def test_an_explanation_without_a_miss_and_a_later_commit_is_rejected(
+    words, error, tmp_path, monkeypatch, capsys
+):
+    monkeypatch.setattr(machine, "resolve", {"HEAD": "abc", "old": "old"}.get)
+    with pytest.raises(SystemExit):
+        explain_miss.main([str(missed_and_measured_again(tmp_path)), *words.split()])
+    assert error in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("times", "measured"),
+    [([2, 1], "1.00 s and 2.00 s"), ([2, 1, 4], "2.00 s median, 4.00 s worst")],
+)
+def test_a_row_gives_a_median_only_from_three_runs(times, measured):
+    [row] = rows({"runs": {"dark": [result(last_failure=one) for one in times]}})
+    assert row.measured == measured
+
+
+def test_the_published_failover_page_matches_its_raw_results():
+    path = Path(__file__).parents[1] / "docs" / "results" / "failover.json"
+    for suffix, text in outage_report.files(json.loads(path.read_bytes())).items():
+        assert path.with_suffix(suffix).read_text("utf-8") == text
+
+
 def test_each_round_of_a_stress_run_replaces_the_one_before_and_reports_memory(tmp_path):
     for samples in ([50], [50, 51, 52]):
         memory = {"node agent": {"lasting": samples, "peak": 60}}
@@ -111,7 +189,7 @@ def test_each_round_of_a_stress_run_replaces_the_one_before_and_reports_memory(t
 def test_results_from_other_conditions_are_not_merged(tmp_path):
     opened(tmp_path).add("dark", result())
     with pytest.raises(BuildError, match="choose another --out"):
-        opened(tmp_path, "1.36")
+        opened(tmp_path, 500)
 
 
 def test_an_aborted_scenario_is_reported_without_ending_the_benchmark(tmp_path, capsys):

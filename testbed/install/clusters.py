@@ -152,6 +152,10 @@ class Cluster:
             *options,
         )
 
+    def version(self) -> str:
+        """Return the API server's version, such as 1.34.3."""
+        return json.loads(self.kubectl("get", "--raw", "/version"))["gitVersion"].lstrip("v")
+
     def api_server_pid(self) -> int:
         """Return the process ID of this cluster's API server."""
         return _pid("kube-apiserver", f"--advertise-address={self.addresses.node}")
@@ -204,6 +208,23 @@ def in_parallel(action: Callable[[Cluster], object], clusters: Iterable[Cluster]
     """Run an action on all these clusters at once."""
     with ThreadPoolExecutor() as pool:
         list(pool.map(action, clusters))
+
+
+def agent_logs(clusters: Iterable[Cluster], since: str) -> str:
+    """Return the logs of all agents and node agents since an RFC 3339 time.
+
+    They include the previous container of each pod, but no deleted pod.
+    """
+    parts = []
+    for cluster in clusters:
+        for pod in cluster.agents("get", "pods", "--output=name").split():
+            for which in ("--previous=true", "--previous=false"):
+                words = f"--namespace={NAMESPACE}", "logs", pod, which, f"--since-time={since}"
+                done = subprocess.run(
+                    cluster.command(*words), capture_output=True, text=True, check=False
+                )
+                parts.append(f"# {cluster.name} {pod} {which}\n{done.stdout}{done.stderr}")
+    return "".join(parts)
 
 
 def build_image(source: Path, name: str) -> None:

@@ -1,0 +1,183 @@
+"""Measures an idle leader's CPU time with real processes and real probes.
+
+Three agents read directories, and one listener answers for all their endpoints. Agents export no
+loopback address, so everything runs in a network namespace of its own, where 10.0.0.0/8 is local.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import ctypes
+import json
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from collections import Counter
+from collections.abc import AsyncIterator, Iterator, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, suppress
+from datetime import UTC, datetime
+from ipaddress import IPv4Address
+from itertools import count
+from pathlib import Path
+from statistics import fmean
+from typing import Any
+
+from bench import machine
+from bench.worlds import no_delay
+from clusters.clock import SystemClock
+from replicator.lab.harness.processes import Churn, World
+
+from .layout import FLEETS, Fleet
+from .meters import CLIENTS
+
+WINDOWS, WINDOW_SECONDS = 3, 10
+_SETTLE_SECONDS = 30
+_READY_SECONDS = 120
+_ROOT = Path(__file__).parents[2]
+_NETWORK = 'ip link set lo up && ip route add local 10.0.0.0/8 dev lo && exec "$@"'
+_ISOLATED = "unshare", "--net", "--map-root-user", "sh", "-c", _NETWORK, "sh"
+
+
+@contextmanager
+def _listening() -> Iterator[tuple[int, Counter[str]]]:
+    """Accept connections to any local address. Yield the port, and the count by address."""
+    accepted = Counter[str]()
+    with socket.socket() as test:
+        test.bind(("10.255.255.254", 0))  # Outside the namespace, fail before any probe is sent.
+    with socket.socket() as server:
+        server.bind(("", 0))
+        server.listen(4096)
+
+        def serve() -> None:
+            with suppress(OSError):  # The socket was shut down.
+                while True:
+                    with server.accept()[0] as connection:
+                        accepted[connection.getsockname()[0]] += 1
+
+        thread = threading.Thread(target=serve)
+        thread.start()
+        try:
+            yield server.getsockname()[1], accepted
+        finally:
+            server.shutdown(socket.SHUT_RDWR)
+            thread.join()
+
+
+def _slices(fleet: Fleet, number: int, port: int) -> Iterator[dict[str, Any]]:
+    hosts = count(1)
+    for shape in fleet.shapes():
+        labels = {"kubernetes.io/service-name": shape.name}
+        yield {
+            "apiVersion": "discovery.k8s.io/v1",
+            "kind": "EndpointSlice",
+            "metadata": {"name": shape.name, "namespace": shape.namespace, "labels": labels},
+            "addressType": "IPv4",
+            "ports": [{"name": "main", "port": port, "protocol": "TCP"}],
+            "endpoints": [
+                {
+                    "addresses": [str(IPv4Address(f"10.{number}.0.0") + host)],
+                    "nodeName": f"worker-{number}-{host % fleet.nodes}",
+                    "zone": "abc"[host % 3],
+                }
+                for _, host in zip(range(shape.size), hosts, strict=False)
+            ],
+        }
+
+
+class _Agents(World):
+    """The agents of one checkout. Only the measured one probes, and it has no pods itself."""
+
+    def __init__(self, folder: Path, fleet: Fleet, port: int, checkout: Path) -> None:
+        program = "env", f"PYTHONPATH={checkout}", sys.executable, "-P", "-m", "replicator", "agent"
+        names, still = (CLIENTS, *fleet.remotes), Churn(0, 0, 0.0, 0, 0.0)
+        super().__init__(folder, names, still, no_delay, SystemClock(), program)
+        for number, name in enumerate(names):
+            source = self.home(name) / "source"
+            source.mkdir(parents=True)
+            for one in _slices(fleet, number, port) if number else ():
+                path = source / f"{one['metadata']['name']}.json"
+                path.write_text(json.dumps(one), encoding="utf-8")
+
+    def config(self, region: str, ports: dict[tuple[str, str], int]) -> dict[str, Any]:
+        source = {"kind": "directory", "path": str(self.home(region) / "source"), "export": "all"}
+        config = super().config(region, ports) | {"source": source}
+        if region == CLIENTS:
+            target = {"mode": "directory", "path": str(self.home(region) / "target")}
+            config |= {"target": target, "probes": {"enabled": True}}
+        return config
+
+    async def services_in_use(self) -> int:
+        """Count the pairs of a service and a remote cluster that answers probes and serves it."""
+        self.check_alive()
+        status = (await self.statuses()).get(CLIENTS, {})
+        paths = (status.get("routing") or {}).get("paths", ())
+        return sum(path["serves"]["count"] for path in paths if path["state"] == "reachable")
+
+    def cpu_seconds(self) -> float:
+        """Read the leader's CPU clock; the ticks in /proc are too coarse for an idle agent."""
+        clock = ctypes.c_int()
+        if ctypes.CDLL(None).clock_getcpuclockid(self._processes[CLIENTS].pid, ctypes.byref(clock)):
+            raise ProcessLookupError("the measured agent has exited")
+        return time.clock_gettime(clock.value)
+
+
+@asynccontextmanager
+async def _running(fleet: Fleet, checkout: Path) -> AsyncIterator[tuple[_Agents, Counter[str]]]:
+    with tempfile.TemporaryDirectory() as folder, _listening() as (port, accepted):
+        agents = _Agents(Path(folder), fleet, port, checkout)
+        try:
+            await agents.start(datetime.now(UTC))
+            deadline = time.monotonic() + _READY_SECONDS
+            while await agents.services_in_use() < fleet.services * len(fleet.remotes):
+                if time.monotonic() > deadline:
+                    raise TimeoutError(f"not all services are in use: {agents.tail(CLIENTS)}")
+                await asyncio.sleep(1)
+            yield agents, accepted
+        finally:
+            await agents.stop()
+
+
+async def _measure(size: str, other: str = "") -> tuple[dict[str, Any], str]:
+    fleet, against = FLEETS[size], other and Path(other)
+    checkouts: Sequence[Path] = [_ROOT, against] if against else [_ROOT]
+    async with AsyncExitStack() as stack:
+        sets = [await stack.enter_async_context(_running(fleet, one)) for one in checkouts]
+        await asyncio.sleep(_SETTLE_SECONDS)
+        windows = []
+        for _, accepted in sets:
+            accepted.clear()
+        for _ in range(WINDOWS):
+            before, began = [agents.cpu_seconds() for agents, _ in sets], time.monotonic()
+            await asyncio.sleep(WINDOW_SECONDS)
+            spent = (one.cpu_seconds() - was for (one, _), was in zip(sets, before, strict=True))
+            windows.append([round(100 * one / (time.monotonic() - began), 3) for one in spent])
+        rates = [round(accepted.total() / WINDOWS / WINDOW_SECONDS, 1) for _, accepted in sets]
+        log = (sets[0][0].home(CLIENTS) / "agent.log").read_text(encoding="utf-8")
+    ours, *others = zip(*windows, strict=True)
+    figures = {"percent": round(fmean(ours), 2), "windows": ours, "probes_per_second": rates[0]}
+    if against:
+        figures |= {
+            "against": machine.commit(against),
+            "against_percent": round(fmean(others[0]), 2),
+            "against_windows": others[0],
+            "against_probes_per_second": rates[1],
+            "excess": round(max(0, min(ours) - max(others[0])), 3),
+        }
+    return figures, log
+
+
+def measure(size: str, against: Path | None) -> tuple[dict[str, Any], str]:
+    """Return the figures and the leader's log. The agents of ``against`` run at the same time."""
+    command = [*_ISOLATED, sys.executable, "-m", __name__, size, str(against or "")]
+    done = subprocess.run(command, cwd=_ROOT, stdout=subprocess.PIPE, check=False)  # noqa: S603 - a fixed script
+    if done.returncode:
+        raise OSError("see the error above; this scenario needs iproute2 and user namespaces")
+    figures, log = json.loads(done.stdout)
+    return figures, log
+
+
+if __name__ == "__main__":
+    print(json.dumps(asyncio.run(_measure(*sys.argv[1:]))))

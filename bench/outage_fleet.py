@@ -1,0 +1,123 @@
+"""The outage benchmark's runs at production size.
+
+Connections hit a single endpoint of a large Service too rarely to show when it was last used, so a
+run also watches the EndpointSlices of the client's cluster.
+"""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import threading
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from typing import Any
+
+from testbed.install import fleet, outages
+from testbed.install.clusters import RECOVERY, Cluster
+from testbed.install.load import FAILED
+from testbed.install.scenarios import timed
+from testbed.install.traffic import Traffic
+from testbed.waiting import wait_for
+
+from .outage_report import CALM_SECONDS
+from .outage_scenarios import FLEET_LIMIT, FLEET_SIZES, FleetScenario
+from .usage import Usage
+
+_WATCH = f"/apis/discovery.k8s.io/v1/namespaces/{fleet.NAMESPACE}/endpointslices?watch=true"
+_RECOVERY_SECONDS = 45
+"""After this wait for an earlier outage's recovery delay, restarting the agents is quicker."""
+_PROBE_LEAD = 30
+"""Seconds in which a leader that is new to the endpoints probes them all."""
+
+
+@contextmanager
+def _watching(local: Cluster) -> Iterator[Usage]:
+    usage = Usage(time.monotonic)
+    with subprocess.Popen(local.command("get", "--raw", _WATCH), stdout=subprocess.PIPE) as watch:  # noqa: S603 - no shell
+
+        def follow() -> None:
+            for line in watch.stdout:
+                if line.endswith(b"\n"):
+                    event = json.loads(line)
+                    usage.note(event["type"], event["object"])
+
+        reader = threading.Thread(target=follow)
+        reader.start()
+        try:
+            yield usage
+            if not reader.is_alive():
+                raise ConnectionError("the watch of the EndpointSlices ended during the run")
+        finally:
+            watch.kill()
+            reader.join()
+
+
+def _wait_until_used(clusters: Mapping[str, Cluster], usage: Usage, seconds: float) -> None:
+    remotes = clusters["west"], clusters["north"]
+    wanted = [one.address for remote in remotes for one in fleet.endpoints(remote, FLEET_SIZES)]
+    wait_for(lambda: usage.count(wanted) == len(wanted), "all endpoints to be in use", seconds)
+
+
+@contextmanager
+def deployed(clusters: Mapping[str, Cluster]) -> Iterator[None]:
+    """Publish the fleet, and wait until the client's cluster uses and probes all of it."""
+    with fleet.deployed(clusters.values(), FLEET_SIZES):
+        with _watching(clusters["east"]) as usage:
+            _wait_until_used(clusters, usage, RECOVERY)
+        time.sleep(_PROBE_LEAD)
+        yield
+
+
+def _restore(clusters: Mapping[str, Cluster], usage: Usage) -> None:
+    with suppress(TimeoutError):
+        _wait_until_used(clusters, usage, _RECOVERY_SECONDS)
+        return
+    outages.forget_probe_results(clusters["east"])
+    _wait_until_used(clusters, usage, RECOVERY)
+    time.sleep(_PROBE_LEAD)
+
+
+def _observe(
+    traffic: Traffic, usage: Usage, dead: Sequence[str], start: float, target: float
+) -> dict[str, Any]:
+    """Watch until the target time has passed and the dead endpoints are no longer used."""
+    now = start + target
+    while True:
+        requests = traffic.between(start, now)
+        failed = [one.began - start for one in requests if one.reply == FAILED]
+        left, unlisted = usage.count(dead), usage.last_change(dead, start)
+        calm = not left and now - start >= max([unlisted, *failed]) + CALM_SECONDS
+        if calm or now - start >= FLEET_LIMIT:
+            return {
+                "seconds": round(now - start, 1),
+                "requests": len(requests),
+                "failed": len(failed),
+                "last_failure": max(failed, default=0),
+                "dead": len(dead),
+                "left": left,
+                "unlisted": unlisted,
+            }
+        now += 1
+
+
+def run(clusters: Mapping[str, Cluster], scenario: FleetScenario, turn: int) -> dict[str, Any]:
+    """Apply a fault in north. Each ``turn`` takes other nodes, which have no recovery delay yet."""
+    east, north = clusters["east"], clusters["north"]
+    nodes = {(node + turn * scenario.shift) % fleet.NODES for node in scenario.nodes}
+    dead = [one for one in fleet.endpoints(north, FLEET_SIZES) if one.node in nodes]
+    fault = outages.dark(north) if len(nodes) == fleet.NODES else fleet.nodes_dark(north, nodes)
+    with _watching(east) as usage:
+        _restore(clusters, usage)
+        with fleet.sending(east, sorted({one.service for one in dead})) as traffic:
+
+            def is_healthy() -> bool:
+                now = time.monotonic()
+                replies = {one.reply for one in traffic.between(now, now + 3)}
+                return replies == {"west", "north"}
+
+            wait_for(is_healthy, "three seconds without a failed connection", RECOVERY)
+            with timed(fault) as start:
+                addresses = [one.address for one in dead]
+                return _observe(traffic, usage, addresses, start, scenario.worst)

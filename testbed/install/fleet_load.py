@@ -1,0 +1,39 @@
+"""Traffic generator for many Services: ``python -m testbed.install.fleet_load NAME=ADDRESS ...``.
+
+It connects to the addresses in turn, and prints the same lines as ``load.py``. It ends when its
+output is closed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+import time
+from collections import deque
+from itertools import cycle
+
+from .load import SLOTS, request, source_port
+
+RATE = 200
+"""Connections a second. A source port then repeats only after 276 s, even across runs."""
+_BATCH_SECONDS = 0.02
+
+
+async def main(*targets: str) -> None:
+    """Send requests."""
+    pending: deque[asyncio.Task[str]] = deque()
+    turns, sent = cycle(targets), int(time.monotonic() * RATE)
+    while True:
+        await asyncio.sleep(_BATCH_SECONDS)
+        due = int(time.monotonic() * RATE)
+        for number in range(max(sent, due - RATE), due):
+            port = source_port(*divmod(number, SLOTS))
+            pending.append(asyncio.create_task(request(next(turns), port)))
+        sent = due
+        while pending and pending[0].done():
+            sys.stdout.write(pending.popleft().result())
+        sys.stdout.flush()
+
+
+if __name__ == "__main__":
+    asyncio.run(main(*sys.argv[1:]))
