@@ -282,6 +282,11 @@ class Metrics(Registry):
             cluster=(),
             zone=(),
         )
+        self.unreachable_nodes = self._gauge(
+            "unreachable_nodes",
+            "Nodes of a local or remote cluster that fail probes while other nodes accept them.",
+            cluster=(),
+        )
         self.checkpoint_failing = self._gauge(
             "checkpoint_failing", "1 if the checkpoint ConfigMap cannot be read or written."
         )

@@ -12,6 +12,7 @@ from clusters.problem import Problem
 from replicator.checkpoint.keeper import Keeper, Store
 from replicator.checkpoint.state import AgentState
 from replicator.config import Config
+from replicator.controllers.probe_source import ProbeSource
 from replicator.controllers.router import Router
 from replicator.errors import ConfigError
 from replicator.metrics import Metrics
@@ -86,10 +87,10 @@ class Failover:
     ) -> None:
         """This object sets ``restored``, on which the router depends."""
         self._router, self._clock, self._metrics = router, clock, metrics
-        self.settings = settings
+        self.settings, self._source = settings, ProbeSource(router)
         me, self._sessions = agent.replica.me, agent.replica.sessions
         self.prober = Prober(
-            router,
+            self._source,
             clock,
             dial,
             settings.scope,
@@ -148,7 +149,7 @@ class Failover:
             for key in keys:
                 if self._clock.monotonic() >= end:
                     return
-                found = self._router.would_turn_on(key).items()
+                found = self._source.would_turn_on(key).items()
                 await asyncio.gather(*(self.prober.verify(name, key, off) for name, off in found))
                 await give_way()
 
@@ -188,7 +189,9 @@ class Failover:
         metrics.checkpoint_failing.set(bool(self._keeper and self._keeper.failing))
         metrics.data_path_state.clear()
         local = self._router.local_cluster
+        metrics.unreachable_nodes.clear()
         for name, path in self.prober.paths.items():
+            metrics.unreachable_nodes.labels(name).set(sum(bool(s.node) for s in path.verdicts))
             for state in () if name == local else Reachability:
                 metrics.data_path_state.labels(name, state.value).set(path.state is state)
         metrics.probe_rtt_seconds.clear()

@@ -107,8 +107,9 @@ class HealthServices:
                 and one.weight
                 and not (one.drained or one.unreachable)
             ):
-                zones = one.unreachable_zones
-                if ready := sum(_passes(e) and e.zone not in zones for e in inputs.endpoints[name]):
+                zones, nodes = one.unreachable_zones, one.unreachable_nodes
+                passing = filter(_passes, inputs.endpoints[name])
+                if ready := sum(e.zone not in zones and e.node not in nodes for e in passing):
                     others[name] = ready
         failing = bool(others) or (traffic.drained and traffic.last)
         return Switch(set_aside=True, failing=failing, others=others)

@@ -9,6 +9,7 @@ from clusters.model import Frontend, ServiceKey
 from replicator.connections import reweighting
 from replicator.connections.backends import Decided, decide, proxied
 from replicator.connections.reweighting import Weight
+from replicator.controllers.probe_source import ProbeSource
 from replicator.controllers.router import Preview, Router
 from replicator.controllers.service_view import ServiceView
 from replicator.node_agent.orders import Order, Target
@@ -54,7 +55,7 @@ class Ledger:
 
     def __init__(self, router: Router, restored: Timers, weights: Weights | None) -> None:
         """Continue from the previous leader's :meth:`timers` and :attr:`weights` (None if lost)."""
-        self._router = router
+        self._router, self._probes = router, ProbeSource(router)
         self._restored = restored
         self._restored_weights = weights or {}
         self._weights_lost = set(router.services() if weights is None else ())
@@ -107,8 +108,8 @@ class Ledger:
         wall_ns: int,
     ) -> None:
         clusters = {cluster for cluster, _ in closings.values()}
-        probed = {name for name in clusters if not self._router.opts_out_of_probes(view, name)}
-        skipped = self._router.skipped_ports(view)
+        probed = {name for name in clusters if not self._probes.opts_out(view, name)}
+        skipped = self._probes.skipped_ports(view)
         groups: dict[tuple[Target, float], set[str]] = {}
         state.timers = {}
         for backend, since in state.since.items():

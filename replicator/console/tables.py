@@ -288,8 +288,10 @@ def _decided(row: Row) -> str:
 
 def _path_state(path: Row) -> str:
     zones = [row["zone"] for row in path.get("unreachable_zones") or []]
-    if zones and path["state"] == "reachable":
-        return f"reachable except {', '.join(zones)}"
+    nodes = path.get("unreachable_nodes")
+    parts = [*zones, units.plural(nodes["count"], "node")] if nodes else zones
+    if parts and path["state"] == "reachable":
+        return f"reachable except {', '.join(parts)}"
     if loss := path.get("packet_loss"):
         return f"{loss['percent']}% loss"
     return str(path["state"])

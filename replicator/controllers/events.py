@@ -6,7 +6,7 @@ change that has to wait is reported later if it still holds.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from math import inf
 
@@ -44,7 +44,7 @@ class ServiceReport:
 @dataclass(slots=True)
 class _Reported:
     warnings: set[tuple[str, str]] = field(default_factory=set)
-    route: tuple[RouteOutcome, tuple[str, ...], Mapping[str, tuple[str, ...]]] | None = None
+    route: tuple[object, ...] | None = None
     """None until the service has had endpoints: a new, empty service is not an outage."""
     full_at: float = -inf
     """When the object's token bucket is full again."""
@@ -89,7 +89,9 @@ class Events:
         self, key: ServiceKey, reported: _Reported, summary: Summary, *, moved: bool
     ) -> Iterator[Remark]:
         outcome, now = summary.outcome, self._clock.monotonic()
-        state = outcome, () if outcome is RouteOutcome.NORMAL else summary.active, summary.zones
+        active = () if outcome is RouteOutcome.NORMAL else summary.active
+        # Nodes often fail one after another, and an Event for each would use up the rate limit.
+        state = outcome, active, summary.zones, tuple(summary.nodes)
         if reported.route is None and (not moved or not summary.causes):
             reported.route = None if outcome is RouteOutcome.NO_ENDPOINTS else state
             return

@@ -199,11 +199,20 @@ class Inventory:
         member, dropped = self.others.member, self.others.dropped
         return sorted(n for n in self.written_clusters() if not member(n) and not dropped(n))
 
+    def remote_clusters(self) -> list[str]:
+        """Return the remote clusters, including those known only from our own slices."""
+        others = self.others
+        written = (name for name in self.written_clusters() if not others.dropped(name))
+        return sorted({*others.expected(), *others.heard_at(), *written})
+
     def services_of(self, cluster: str) -> set[ServiceKey]:
-        """Return the services that a remote cluster publishes or has slices for."""
+        """Return the services that a cluster exports, or that have slices from a remote one."""
+        if cluster == self.settings.cluster:
+            source = self.source
+            return {key for key in source.services() if source.local(key).export is not None}
         return self.others.services_of(cluster).union(self._slices.services.get(cluster, ()))
 
     def services(self) -> set[ServiceKey]:
         """Return all services that any cluster exports or that have slices here."""
-        local = (key for key in self.source.services() if self.source.local(key).export is not None)
+        local = self.services_of(self.settings.cluster)
         return self.others.services().union(local, *self._slices.services.values())

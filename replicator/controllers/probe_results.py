@@ -6,14 +6,7 @@ from collections import defaultdict
 from dataclasses import replace
 
 from clusters.model import ServiceKey
-from replicator.routing.model import (
-    HEALTHY,
-    Cause,
-    Condition,
-    DataPath,
-    Verdict,
-    VerdictScope,
-)
+from replicator.routing.model import HEALTHY, Cause, Condition, DataPath, Verdict, VerdictScope
 
 _CLUSTER = VerdictScope()
 
@@ -22,60 +15,76 @@ class ProbeResults:
     """The routing conditions that follow from a :class:`DataPath`."""
 
     def __init__(self, path: DataPath) -> None:
-        verdicts = defaultdict[ServiceKey | None, dict[VerdictScope, Verdict]](dict)
+        self.path, self._aside, loss = path, path.set_aside, path.loss
+        self._verdicts = defaultdict[ServiceKey | None, dict[VerdictScope, Verdict]](dict)
         for scope, verdict in path.verdicts.items():
-            verdicts[scope.service][scope] = verdict
-        aside, loss = path.set_aside, path.loss
-        zones = {scope: one for scope, one in verdicts[None].items() if scope in aside}
-        recovering = {scope for scope, one in zones.items() if one.recovering}
+            self._verdicts[scope.service][scope] = verdict
+        self._overloaded = frozenset(loss.services if loss.severe else ())
+        places = {s: one for s, one in self._verdicts.pop(None, {}).items() if s in self._aside}
+        recovering = {scope for scope, one in places.items() if one.recovering}
         self.common = Condition(
-            unreachable=_CLUSTER in aside,
-            unreachable_zones=frozenset(scope.zone for scope in zones),
+            unreachable=_CLUSTER in self._aside,
+            unreachable_zones=frozenset(scope.zone for scope in places if scope.kind == "zone"),
+            unreachable_nodes=frozenset(scope.node for scope in places if scope.node),
             recovering=frozenset({_CLUSTER, *recovering} if path.recovering else recovering),
             lossy=loss.severe and not loss.services,
             responsive=path.cause is Cause.REFUSED or path.recovering,
             doubted=path.cause is Cause.NO_ANSWER,
         )
         """The condition of a service that has no verdict of its own."""
-        self.services = {
-            key: self._of_service(found, aside) for key, found in verdicts.items() if key
-        }
-        for key in loss.services if loss.severe else ():
-            self.services[key] = replace(self.of(key), lossy=True)
-
-    def _of_service(
-        self, verdicts: dict[VerdictScope, Verdict], aside: frozenset[VerdictScope]
-    ) -> Condition:
-        acting = aside.intersection(verdicts)
-        recovering = {scope for scope in acting if verdicts[scope].recovering}
-        return replace(
-            self.common,
-            service_unreachable=any(not scope.address for scope in acting),
-            unreachable_addresses=frozenset(scope.address for scope in acting if scope.address),
-            recovering=self.common.recovering | recovering,
-            doubted=self.common.doubted or len(acting) < len(verdicts),
-        )
 
     @property
     def healthy(self) -> bool:
         """Whether no route is affected."""
-        return self.common == HEALTHY and not self.services
-
-    def of(self, key: ServiceKey) -> Condition:
-        """Return a service's condition as far as probes determine it."""
-        return self.services.get(key, self.common)
+        return self.common == HEALTHY and not self._verdicts and not self._overloaded
 
     @property
     def acts(self) -> bool:
         """Whether anything is set aside, and not merely doubted."""
-        conditions = (self.common, *self.services.values())
-        return any(replace(one, doubted=False) != HEALTHY for one in conditions)
+        return bool(self._aside) or self.path.loss.severe
+
+    def of(self, key: ServiceKey) -> Condition:
+        """Return a service's condition as far as probes determine it."""
+        common, verdicts = self.common, self._verdicts.get(key, {})
+        overloaded = key in self._overloaded
+        if not verdicts and not overloaded:
+            return common
+        acting = self._aside.intersection(verdicts)
+        return replace(
+            common,
+            service_unreachable=any(not scope.address for scope in acting),
+            unreachable_addresses=frozenset(scope.address for scope in acting if scope.address),
+            recovering=common.recovering | {s for s in acting if verdicts[s].recovering},
+            lossy=common.lossy or overloaded,
+            may_be_overloaded=overloaded,
+            doubted=common.doubted or len(acting) < len(verdicts),
+        )
+
+    def differing_nodes(self, other: ProbeResults) -> set[str]:
+        """Return the nodes that the other results treat differently."""
+        ours, theirs = self.common, other.common
+        recovering = {scope.node for scope in ours.recovering ^ theirs.recovering if scope.node}
+        return recovering | (ours.unreachable_nodes ^ theirs.unreachable_nodes)
 
     def differing(self, other: ProbeResults) -> set[ServiceKey] | None:
-        """Return the services that the other results treat differently; None for all."""
-        if self.common != other.common:
+        """Return the services that the other results treat differently; None for all.
+
+        Verdicts on nodes do not count; see :meth:`differing_nodes`.
+        """
+        if _without_nodes(self.common) != _without_nodes(other.common):
             return None
-        return {key for key in (*self.services, *other.services) if self.of(key) != other.of(key)}
+        ours, theirs = self._verdicts, other._verdicts
+        changed = {key for key in (*ours, *theirs) if key and ours.get(key) != theirs.get(key)}
+        return {
+            key
+            for key in changed | (self._overloaded ^ other._overloaded)
+            if _without_nodes(self.of(key)) != _without_nodes(other.of(key))
+        }
+
+
+def _without_nodes(condition: Condition) -> Condition:
+    recovering = frozenset(scope for scope in condition.recovering if not scope.node)
+    return replace(condition, unreachable_nodes=frozenset(), recovering=recovering)
 
 
 NO_RESULTS = ProbeResults(DataPath())

@@ -16,9 +16,10 @@ from clusters.policy import (
     recorded_policy,
 )
 from replicator.controllers.inventory import Inventory
+from replicator.controllers.own_slices import serving_addresses
 from replicator.controllers.probe_results import ProbeResults
 from replicator.controllers.service_view import ServiceView
-from replicator.origins.decisions import Traffic
+from replicator.origins.decisions import FULL_WEIGHT, Traffic
 from replicator.routing.applicability import (
     allows_fallback,
     applicable_policy,
@@ -54,8 +55,14 @@ class RouteInputs:
     def set_paths(self, paths: Mapping[str, DataPath]) -> None:
         """Replace all probe results."""
         self.paths = dict(paths)
-        results = {name: ProbeResults(path) for name, path in paths.items()}
+        same = {name: one for name, one in self.results.items() if one.path == paths.get(name)}
+        results = {name: same.get(name) or ProbeResults(path) for name, path in paths.items()}
         self.results = {name: one for name, one in results.items() if not one.healthy}
+
+    def permits(self, view: ServiceView, output: Output, cluster: str) -> bool:
+        """Whether the failover list of an output's policy allows a remote cluster."""
+        policy, _ = self._policy(view, is_global=view.global_service(output) is not None)
+        return policy.failover.permits(cluster)
 
     def of(
         self, view: ServiceView, output: Output, assumed: Mapping[str, Traffic] | None = None
@@ -64,7 +71,7 @@ class RouteInputs:
 
         ``assumed`` replaces the decisions about some clusters, to predict their effect.
         """
-        service = None if output in {Output.IMPORT, Output.SLICES} else view.local.joined
+        service = view.global_service(output)
         imported = None if service is not None else view.imported
         policy, warnings = self._policy(view, is_global=service is not None)
         headless = imported is not None and imported.headless
@@ -82,20 +89,17 @@ class RouteInputs:
         if follows_probes(output, headless=headless):
             for name in self.results.keys() & conditions.keys():
                 conditions[name] = self._probed(view, output, name, conditions[name])
-        families: tuple[str, ...] = ()
         ports, expects_local = frozenset[tuple[str, str]](), view.local.export is not None
         if service is not None:
-            families, expects_local = service.families, service.selects or bool(service.backend)
+            expects_local = service.selects or bool(service.backend)
             ports = frozenset((port.name, port.protocol) for port in service.ports)
-        elif imported is not None and not imported.headless:
-            families = tuple(imported.spec.get("ipFamilies") or ())
         inputs = Inputs(
             key=view.key,
             local=view.cluster,
             policy=policy,
             endpoints=endpoints,
             conditions=conditions,
-            families=families,
+            families=view.families(output),
             ports=ports,
             expects_local=expects_local,
             true_weights=output is Output.XDS,
@@ -167,14 +171,19 @@ class RouteInputs:
         """Add the verdicts that cover a service's endpoints in one cluster."""
         found = self.results[name].of(view.key)
         listed = name == view.cluster and not moves_local_clients(view.local, output)
+        addresses = found.unreachable_addresses
+        if found.unreachable_nodes and base.weight == FULL_WEIGHT:
+            addresses |= _off_on_unknown_nodes(view, output, name)
         return replace(
             base,
             unreachable=found.unreachable,
             unreachable_zones=found.unreachable_zones,
-            service_unreachable=found.service_unreachable,
-            unreachable_addresses=frozenset() if listed else found.unreachable_addresses,
+            unreachable_nodes=found.unreachable_nodes,
+            service_unreachable=found.service_unreachable and not listed,
+            unreachable_addresses=frozenset() if listed else addresses,
             recovering=found.recovering,
             lossy=found.lossy,
+            may_be_overloaded=found.may_be_overloaded,
             responsive=found.responsive,
             doubted=found.doubted,
             always_listed=listed,
@@ -207,3 +216,16 @@ class RouteInputs:
             band=self.link_bands.get(name) if path.band is None else path.band,
             close_after=traffic.close_after,
         )
+
+
+def _off_on_unknown_nodes(view: ServiceView, output: Output, cluster: str) -> set[str]:
+    """Return the addresses that a node's verdict may have turned off under a previous leader.
+
+    Slices do not record nodes. Until the cluster is heard, these addresses therefore stay off.
+    """
+    slices = [one for one in view.slices_of(output) if one.cluster == cluster]
+    if not view.incomplete(slices):
+        return set()
+    nodeless = {one.address for one in view.endpoints(output).get(cluster, ()) if not one.node}
+    written = nodeless.intersection(one.address for s in slices for one in s.published if one.ready)
+    return written.difference(*(serving_addresses(one.manifest) for one in slices))

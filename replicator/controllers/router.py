@@ -5,7 +5,7 @@ Routes are computed on demand. Only their summaries are stored, for hysteresis a
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
 from math import inf
 from typing import NamedTuple
@@ -13,19 +13,12 @@ from typing import NamedTuple
 import structlog
 
 from clusters.clock import Clock
-from clusters.model import Endpoint, Endpoints, Fallback, Priority, Remark, ServiceKey
-from clusters.names import texts
-from clusters.policy import allows_probes
-from clusters.reading.exports import PROBE_PROPERTY
-from clusters.skipped_ports import skipping
-from clusters.slices.published import ANNOTATION_PUBLISHED
+from clusters.model import Priority, Remark, ServiceKey
 from replicator.controllers.inventory import Inventory
-from replicator.controllers.own_slices import serving_addresses
-from replicator.controllers.probe_results import NO_RESULTS
+from replicator.controllers.node_index import NodeIndex
+from replicator.controllers.probe_results import NO_RESULTS, ProbeResults
 from replicator.controllers.route_inputs import RouteInputs
 from replicator.controllers.service_view import ServiceView
-from replicator.controllers.skipped_ports import declared_as_skipped
-from replicator.routing.applicability import moves_local_clients
 from replicator.routing.decide import route
 from replicator.routing.model import DataPath, Inputs, Output, Route, Summary
 
@@ -49,7 +42,7 @@ class Preview(NamedTuple):
 
 
 class Router:
-    """Implements the interfaces in :mod:`replicator.routing.source`."""
+    """Implements :class:`~replicator.routing.source.RouteSource`."""
 
     def __init__(
         self, inventory: Inventory, clock: Clock, reroute: Reroute, *, restored: Callable[[], bool]
@@ -64,6 +57,7 @@ class Router:
         self._restored = restored
         self.summaries: dict[ServiceKey, dict[Output, Summary]] = {}
         """The latest route of every output that is written or was requested."""
+        self.nodes = NodeIndex()
         self._subscribers: list[Callable[[Collection[ServiceKey]], None]] = []
         self._due: dict[ServiceKey, float] = {}
         self._outdated: set[ServiceKey] = set()
@@ -93,6 +87,10 @@ class Router:
         kept = {o: summaries[o] for o in (*view.outputs, *_PULLED) if exists and o in summaries}
         if kept:
             self.summaries[key] = kept
+        if exists:
+            self.nodes.update(view)
+        else:
+            self.nodes.discard(key)
         return view
 
     def preview(self, view: ServiceView, output: Output) -> Preview:
@@ -191,11 +189,20 @@ class Router:
         self.inventory.unreachable = frozenset(n for n in results if results[n].common.unreachable)
         for cluster in sorted({*before, *paths}):
             old, new = former.get(cluster, NO_RESULTS), results.get(cluster, NO_RESULTS)
-            services = old.differing(new)
-            if affected := self.services_of(cluster) if services is None else services:
+            if old is not new and (affected := self._affected(cluster, old, new)):
                 self._reroute(affected, cluster, Priority.RESTORE if old.acts or new.acts else None)
             if before.get(cluster, DataPath()).band != paths.get(cluster, DataPath()).band:
                 self._reroute(self.inputs.by_distance(), cluster, None)
+
+    def _affected(self, cluster: str, old: ProbeResults, new: ProbeResults) -> set[ServiceKey]:
+        """Return the services whose routes may change with a cluster's probe results."""
+        services = old.differing(new)
+        if services is None:
+            services = self.inventory.services_of(cluster)
+        if nodes := old.differing_nodes(new):
+            services |= self.nodes.services_on(cluster, nodes)
+            services |= self.nodes.services_on_unknown_nodes(cluster)
+        return services
 
     def set_link_bands(self, bands: Mapping[str, int]) -> None:
         """Replace the distances that are used where probes have measured none."""
@@ -203,88 +210,10 @@ class Router:
             self.inputs.link_bands = bands
             self._reroute(self.inputs.by_distance(), "", None)
 
-    def remote_clusters(self) -> Collection[str]:
-        """Return the remote clusters, including those known only from our own slices."""
-        others = self.inventory.others
-        written = (name for name in self.inventory.written_clusters() if not others.dropped(name))
-        return sorted({*others.expected(), *others.heard_at(), *written})
-
-    def services_of(self, cluster: str) -> Collection[ServiceKey]:
-        """Return the services of a cluster."""
-        if cluster != self.local_cluster:
-            return self.inventory.services_of(cluster)
-        source = self.inventory.source
-        return [key for key in source.services() if source.local(key).export is not None]
-
     @property
     def local_cluster(self) -> str:
         """The name of the agent's own cluster."""
         return self.inventory.settings.cluster
-
-    def in_use(self, cluster: str, key: ServiceKey) -> bool:
-        """Whether clients of a service go to a cluster, or would if it had no fault."""
-        summaries = self.summaries.get(key, {}).items()
-        used = [out for out, one in summaries if cluster in one.active or cluster in one.causes]
-        if used and cluster == self.local_cluster:
-            return any(moves_local_clients(self.inventory.source.local(key), out) for out in used)
-        return bool(used)
-
-    def would_turn_on(self, key: ServiceKey) -> dict[str, set[str]]:
-        """Return the addresses, by cluster, that slices have turned off but the route uses."""
-        view, found = self.inventory.read(key), dict[str, set[str]]()
-        for output in view.outputs:
-            slices = view.slices_of(output)
-            turned_off = (
-                s for s in slices if ANNOTATION_PUBLISHED in texts(s.manifest, "annotations")
-            )
-            off = {one.address for s in turned_off for one in s.published if one.ready}
-            if off := off and off.difference(*(serving_addresses(s.manifest) for s in slices)):
-                for name, part in self.preview(view, output).route.clusters.items():
-                    used = (e.address for e in part.endpoints if e.ready or isinstance(e, Fallback))
-                    if addresses := off.intersection(used):
-                        found.setdefault(name, set()).update(addresses)
-        return found
-
-    def last_heard(self, cluster: str) -> float | None:
-        """Return the monotonic time of a cluster's last heartbeat; None if there was none."""
-        return self.inventory.others.heard_at().get(cluster)
-
-    def probeable(self, cluster: str, key: ServiceKey) -> Sequence[Endpoint]:
-        """Return the endpoints of one cluster and service that probes may connect to."""
-        view = self.inventory.read(key, only=cluster)
-        return () if self.opts_out_of_probes(view, cluster) else self._imported(view, cluster)
-
-    def imported(self, cluster: str, key: ServiceKey) -> Sequence[Endpoint]:
-        """Return the endpoints of one cluster and service that a verdict could move."""
-        return self._imported(self.inventory.read(key, only=cluster), cluster)
-
-    def _imported(self, view: ServiceView, cluster: str) -> Sequence[Endpoint]:
-        outputs = view.outputs or tuple(self.summaries.get(view.key, ()))
-        for output in outputs if self.inventory.target is not None else (Output.DISCOVERY,):
-            inputs, _ = self.inputs.of(view, output)
-            found, families = inputs.endpoints.get(cluster), inputs.families
-            local = cluster == view.cluster
-            if found and (local or inputs.policy.failover.permits(cluster)):
-                # A local pod might answer in place of a remote one.
-                if not local and (inside := self.inventory.in_pod_cidr):
-                    found = Endpoints(one for one in found if not inside(one.address))
-                if families and any(family not in families for _, family, _ in found.census):
-                    found = Endpoints(one for one in found if one.family in families)
-                return skipping(self.skipped_ports(view), found)
-        return ()
-
-    def skipped_ports(self, view: ServiceView) -> frozenset[str]:
-        """Return the names of the ports that a Service in any cluster declares as SSH or MySQL."""
-        return declared_as_skipped(view, self.inventory.others.exports(view.key).values())
-
-    def opts_out_of_probes(self, view: ServiceView, cluster: str) -> bool:
-        """Whether an annotation forbids probes of one cluster's endpoints of a service."""
-        # Only the endpoints' owner and this cluster can opt out. A third cluster has no say.
-        exports = self.inventory.others.exports(view.key).get(cluster), view.local.export
-        if any(one and (PROBE_PROPERTY, False) in one.properties for one in exports):
-            return True
-        manifest = view.imported.manifest if view.imported else None
-        return manifest is not None and not allows_probes(texts(manifest, "annotations"))
 
     def stale_since(self) -> dict[str, int]:
         """Return when each stale cluster was last heard, in Unix nanoseconds."""

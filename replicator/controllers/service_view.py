@@ -105,8 +105,7 @@ class ServiceView:
             merged = None if self.imported is None else self.imported.effective
             found = {} if merged is None else carried_by_all(merged, found)
         found = self._under_service_ports(output, found)
-        incomplete = {cluster for cluster in sources if not self.deletable(cluster)}
-        incomplete |= self.unheard & sources
+        incomplete = self.incomplete(slices)
         last_known: dict[str, list[Endpoint]] = {}
         for one in slices if incomplete else ():
             if one.cluster in incomplete:
@@ -114,6 +113,23 @@ class ServiceView:
         for cluster, kept in self._under_service_ports(output, last_known).items():
             found[cluster] = _completed(found.get(cluster, ()), kept)
         return {name: self._without_local_pods(name, found[name]) for name in found}
+
+    def incomplete(self, slices: Sequence[OwnSlice]) -> set[str]:
+        """Return the clusters for which these slices may list endpoints that the replica lacks."""
+        sources = {one.cluster for one in slices}
+        return {name for name in sources if name in self.unheard or not self.deletable(name)}
+
+    def global_service(self, output: Output) -> GlobalService | None:
+        """Return the global Service that an output follows; None if it follows the import."""
+        return None if output in {Output.IMPORT, Output.SLICES} else self.local.joined
+
+    def families(self, output: Output) -> tuple[str, ...]:
+        """Return the address families that the clients of an output use; empty for all."""
+        if (service := self.global_service(output)) is not None:
+            return service.families
+        if self.imported is None or self.imported.headless:
+            return ()
+        return tuple(self.imported.spec.get("ipFamilies") or ())
 
     def _counts_local(self, output: Output) -> bool:
         service = self.local.joined

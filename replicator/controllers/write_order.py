@@ -25,7 +25,7 @@ class _Effect(Enum):
 
     TURNS_ON = auto()
     MOVES_OFF = auto()
-    """Takes endpoints that are in use away from a cluster or zone that is set aside."""
+    """Takes endpoints that are in use away from a cluster or a part of it that is set aside."""
     ADDS_FALLBACK = auto()
     OTHER = auto()
 
@@ -95,8 +95,7 @@ def _is_set_aside(route: Route, cluster: str) -> bool:
     part = route.clusters.get(cluster)
     if part is None:
         return False
-    partly = part.unreachable_zones or part.unreachable_addresses
-    return part.state is State.EXCLUDED or part.reason in _LAST_RESORT or bool(partly)
+    return part.state is State.EXCLUDED or part.reason in _LAST_RESORT or part.partly_unreachable
 
 
 def _is_served(route: Route, slices: Sequence[OwnSlice], *, writes_local: bool) -> bool:

@@ -91,7 +91,7 @@ def usable_backends(inputs: Inputs, route: Route) -> set[Backend]:
         if rank_of(inputs, name)[0] <= Rank.LOSSY
         for one in part.endpoints
         if one.ready and not one.terminating and one.zone not in part.unreachable_zones
-        if one.address not in part.unreachable_addresses
+        if one.node not in part.unreachable_nodes and one.address not in part.unreachable_addresses
         for backend in backends_of(one)
     }
 
@@ -139,7 +139,11 @@ def _rule(
     planned = _planned_rule(inputs, condition, part, published)
     if risky and isinstance(planned, Closing):
         planned = Stay.NO_ALTERNATIVE
-    if not (condition.service_unreachable or published.address in condition.unreachable_addresses):
+    if not (
+        condition.service_unreachable
+        or published.node in condition.unreachable_nodes
+        or published.address in condition.unreachable_addresses
+    ):
         return planned
     # A policy may block only the agent, and a drain must still end the connections that work.
     drain = planned if condition.drained and isinstance(planned, Closing) else None

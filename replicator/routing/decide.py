@@ -3,6 +3,7 @@
 For each port and address family:
 
 1. Set aside whatever is unreachable, and lossy, stale, drained and zero-weight clusters.
+   Loss that may be overload counts only if the clusters that would take over are as large.
 2. Choose among the rest by the service's policy.
 3. If no ready endpoint is left, fail open: choose among the best-ranked clusters set aside.
    Terminating endpoints that still serve come before those that are stale or do not answer.
@@ -25,6 +26,7 @@ from replicator.routing.demands import Demand, Group, demands_of, groups_of
 from replicator.routing.model import (
     HEALTHY,
     ClusterRoute,
+    Condition,
     Inputs,
     Reason,
     Route,
@@ -45,6 +47,8 @@ def route(inputs: Inputs, previous: Summary | None = None, now: float = 0.0) -> 
     """Decide where clients go. Without ``previous`` the result is the steady state."""
     evaluation = _Evaluation(inputs)
     demands, unused = demands_of(inputs, evaluation.groups)
+    if kept := evaluation.too_large_to_move(demands):
+        return route(replace(inputs, conditions={**inputs.conditions, **kept}), previous, now)
     evaluation.serve(demands, () if previous is None else previous.active)
     holds = evaluation.hold(previous, now)
     evaluation.follow(unused)
@@ -54,14 +58,15 @@ def route(inputs: Inputs, previous: Summary | None = None, now: float = 0.0) -> 
     outcome, causes = evaluation.outcome()
     active = tuple(sorted(evaluation.active))
     short = evaluation.below_min_ready or not active
-    dark = evaluation.outages.zones
-    zones = {name: dark[name] for name in causes if causes[name] is Reason.ZONE_UNREACHABLE}
-    listed = inputs.local in dark and inputs.conditions[inputs.local].always_listed
+    outages = evaluation.outages
+    zones = {n: outages.zones[n] for n in causes if causes[n] is Reason.ZONE_UNREACHABLE}
+    nodes = {n: outages.nodes[n] for n in causes if causes[n] is Reason.NODE_UNREACHABLE}
+    listed = inputs.local in outages.remaining and inputs.conditions[inputs.local].always_listed
     state = outcome, active, causes, zones
     if previous and (previous.outcome, previous.active, previous.causes, previous.zones) == state:
         now = previous.since
     standby = tuple(name for name in clusters if clusters[name].reason is Reason.NOT_NEEDED)
-    summary = Summary(outcome, active, causes, short, now, holds, zones, listed, standby=standby)
+    summary = Summary(outcome, active, causes, short, now, holds, zones, listed, nodes, standby)
     return Route(inputs.key, inputs.local, inputs.policy, clusters, summary)
 
 
@@ -103,6 +108,30 @@ class _Evaluation:
             for name, outages in self.outages.remaining.items()
             if family in outages
         }
+
+    def too_large_to_move(self, demands: list[Demand]) -> dict[str, Condition]:
+        """Return the conditions, without loss, of clusters whose load would overwhelm the others.
+
+        Where the others cannot even reach ``min-ready``, a lossy cluster stays as a last resort.
+        """
+        conditions, min_ready = self.inputs.conditions, self.inputs.policy.min_ready
+        suspects = {name for name, one in conditions.items() if one.may_be_overloaded}
+        kept: set[str] = set()
+        for demand in demands if suspects else ():
+            ranks, ready = self._ranks(demand.family), demand.ready
+            lossy = {name for name in suspects & ready.keys() if ranks[name] == Rank.LOSSY}
+            takers = select(self.tiers, self._clean(demand, ranks), ready, min_ready)
+            if min_ready <= sum(ready[n] for n in takers) < sum(ready[n] for n in lossy):
+                kept |= lossy
+        return {
+            name: replace(conditions[name], lossy=False, may_be_overloaded=False, doubted=True)
+            for name in kept
+        }
+
+    def _clean(self, demand: Demand, ranks: dict[str, int]) -> list[str]:
+        """Return the usable clusters that have ready endpoints and no failing probes."""
+        usable = (name for name in demand.ready if ranks.get(name) == Rank.USABLE)
+        return [name for name in usable if not self.inputs.conditions.get(name, HEALTHY).doubted]
 
     def serve(self, demands: list[Demand], in_use: tuple[str, ...]) -> None:
         """Turn on the groups that each demand needs. ``in_use`` are the active clusters so far."""
@@ -152,8 +181,7 @@ class _Evaluation:
         """
         offered = {name: ranks[name] for name in demand.ready if name in ranks}
         if Rank.LOSSY in offered.values():
-            usable = (name for name in offered if offered[name] == Rank.USABLE)
-            clean = (n for n in usable if not self.inputs.conditions.get(n, HEALTHY).doubted)
+            clean = self._clean(demand, ranks)
             if sum(demand.ready[name] for name in clean) < self.inputs.policy.min_ready:
                 return Rank.LOSSY
         return min(offered.values(), default=Rank.FORBIDDEN)
@@ -222,6 +250,7 @@ class _Evaluation:
             fallback=sum(self.groups[group] for group in self.fallback if group.cluster == name),
             unreachable_zones=self.outages.zones.get(name, ()),
             unreachable_addresses=self.outages.addresses.get(name, ()),
+            unreachable_nodes=self.outages.nodes.get(name, ()),
         )
 
     def _state(self, name: str) -> tuple[State, Reason]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from clusters.model import Fallback
+from clusters.model import Endpoint, Fallback
 from replicator.routing.model import ClusterRoute, Reason, RouteOutcome, State, Summary
 
 _FAULTS = {
@@ -23,15 +23,24 @@ _FAULTS = {
     Reason.ADDRESS_REJECTED: "has no ready endpoint in the ranges that `networks` allows",
     Reason.TERMINATING: "has only terminating endpoints",
 }
-_MOST_ZONES = 3
+_MOST_NAMES = 3
 
 
 def unreachable_zones(cluster: str, zones: Sequence[str]) -> str:
     """Say that these zones of a cluster are unreachable."""
-    if len(zones) == 1:
-        return f"zone {zones[0]} of {cluster} is unreachable"
-    more = f" and {len(zones) - _MOST_ZONES} more" if len(zones) > _MOST_ZONES else ""
-    return f"zones {', '.join(zones[:_MOST_ZONES])}{more} of {cluster} are unreachable"
+    return _unreachable("zone", cluster, zones)
+
+
+def unreachable_nodes(cluster: str, nodes: Sequence[str]) -> str:
+    """Say that these nodes of a cluster are unreachable."""
+    return _unreachable("node", cluster, nodes)
+
+
+def _unreachable(noun: str, cluster: str, names: Sequence[str]) -> str:
+    if len(names) == 1:
+        return f"{noun} {names[0]} of {cluster} is unreachable"
+    more = f" and {len(names) - _MOST_NAMES} more" if len(names) > _MOST_NAMES else ""
+    return f"{noun}s {', '.join(names[:_MOST_NAMES])}{more} of {cluster} are unreachable"
 
 
 def zone_states(part: ClusterRoute) -> dict[str, str]:
@@ -46,16 +55,22 @@ def zone_states(part: ClusterRoute) -> dict[str, str]:
             states[one.zone] = State.ACTIVE.value
         elif isinstance(one, Fallback):
             states[one.zone] = "fallback"
-        elif part.state is State.EXCLUDED or one.zone in part.unreachable_zones:
+        elif part.state is State.EXCLUDED or _is_unreachable(part, one):
             states.setdefault(one.zone, State.EXCLUDED.value)
-        else:
-            states.setdefault(one.zone, State.STANDBY.value)
+        elif states.get(one.zone) != "fallback":
+            states[one.zone] = State.STANDBY.value
     return dict(sorted(states.items()))
+
+
+def _is_unreachable(part: ClusterRoute, endpoint: Endpoint) -> bool:
+    return endpoint.zone in part.unreachable_zones or endpoint.node in part.unreachable_nodes
 
 
 def _cause(summary: Summary, cluster: str) -> str:
     if cluster in summary.zones:
         return unreachable_zones(cluster, summary.zones[cluster])
+    if cluster in summary.nodes:
+        return unreachable_nodes(cluster, summary.nodes[cluster])
     return f"{cluster} {_FAULTS[summary.causes[cluster]]}"
 
 
@@ -65,7 +80,9 @@ def describe(summary: Summary, since: Mapping[str, str] | None = None) -> str:
     causes = " and ".join(_cause(summary, name) + times.get(name, "") for name in summary.causes)
     text = _destination(summary, causes)
     if summary.still_listed:
-        text += " Kubernetes still lists the local pods in that zone, so their connections fail."
+        in_zone = summary.zones and not summary.nodes
+        pods = "local pods in that zone" if in_zone else "unreachable local pods"
+        text += f" Kubernetes still lists the {pods}, so their connections fail."
     return text
 
 

@@ -64,6 +64,8 @@ class Reason(StrEnum):
     UNREACHABLE = "unreachable"
     ZONE_UNREACHABLE = "zone_unreachable"
     """All ready endpoints are in unreachable zones. As a cause: at least one endpoint is."""
+    NODE_UNREACHABLE = "node_unreachable"
+    """All ready endpoints are on unreachable nodes. As a cause: at least one endpoint is."""
     SERVICE_UNREACHABLE = "service_unreachable"
     """The service fails probes in a cluster that accepts others."""
     ENDPOINT_UNREACHABLE = "endpoint_unreachable"
@@ -81,6 +83,7 @@ UNREACHABLE_REASONS = frozenset(
     {
         Reason.UNREACHABLE,
         Reason.ZONE_UNREACHABLE,
+        Reason.NODE_UNREACHABLE,
         Reason.SERVICE_UNREACHABLE,
         Reason.ENDPOINT_UNREACHABLE,
     }
@@ -255,6 +258,9 @@ class Condition:
     """The cluster is unreachable, but refuses or accepts probes, so connections may work."""
     doubted: bool = False
     """Probes fail without setting anything aside, as on a port that never accepted one."""
+    unreachable_nodes: frozenset[str] = frozenset()
+    may_be_overloaded: bool = False
+    """The cluster is lossy only at this service's pods, which may just have too many clients."""
     always_listed: bool = False
     """Kubernetes lists these local endpoints itself, so clients use them whatever the route is."""
 
@@ -309,7 +315,9 @@ class Summary:
     zones: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """The sorted zones of each cluster whose cause is :attr:`Reason.ZONE_UNREACHABLE`."""
     still_listed: bool = False
-    """Kubernetes still sends clients to the pods of an unreachable local zone."""
+    """Kubernetes still sends clients to the pods of an unreachable local zone or node."""
+    nodes: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """The sorted nodes of each cluster whose cause is :attr:`Reason.NODE_UNREACHABLE`."""
     standby: tuple[str, ...] = field(default=(), compare=False)
     """The usable clusters with ready endpoints that the policy does not need, sorted."""
 
@@ -337,6 +345,13 @@ class ClusterRoute:
     """The unreachable zones in which the cluster has ready or serving endpoints, sorted."""
     unreachable_addresses: tuple[str, ...] = ()
     """The ready or serving addresses that have a verdict of their own, sorted."""
+    unreachable_nodes: tuple[str, ...] = ()
+    """The unreachable nodes on which the cluster has ready or serving endpoints, sorted."""
+
+    @property
+    def partly_unreachable(self) -> bool:
+        """Whether a verdict on a zone, node or address covers any of its endpoints."""
+        return bool(self.unreachable_zones or self.unreachable_nodes or self.unreachable_addresses)
 
 
 @immutable

@@ -14,33 +14,39 @@ from replicator.routing.selection import NO_OUTAGE, Outage, Rank, outage_of
 
 
 class Outages:
-    """The effect of the verdicts on zones and endpoints on one service."""
+    """The effect of the verdicts on zones, nodes and endpoints on one service."""
 
     def __init__(self, inputs: Inputs) -> None:
         self.inputs = inputs
         """The inputs, with those endpoints turned off that have a better one beside them."""
         self.zones: dict[str, tuple[str, ...]] = {}
+        self.nodes: dict[str, tuple[str, ...]] = {}
         self.addresses: dict[str, tuple[str, ...]] = {}
-        """The unreachable zones and addresses that matter to this service, by cluster."""
+        """The unreachable zones, nodes and addresses that matter to this service, by cluster."""
         self.remaining: dict[str, dict[str, Outage]] = {}
         """For those clusters, by family: the outage that covers the best endpoints."""
         for name, condition in inputs.conditions.items():
-            partial = condition.unreachable_zones or condition.unreachable_addresses
+            places = condition.unreachable_zones or condition.unreachable_nodes
+            partial = places or condition.unreachable_addresses
             if partial and outage_of(inputs.key, condition).rank < Rank.UNREACHABLE:
                 self._apply(name, condition)
 
     def cause(self, cluster: str) -> Reason:
         """Return the widest kind of verdict on a cluster in :attr:`remaining`."""
-        return Reason.ZONE_UNREACHABLE if cluster in self.zones else Reason.ENDPOINT_UNREACHABLE
+        if cluster in self.zones:
+            return Reason.ZONE_UNREACHABLE
+        return Reason.NODE_UNREACHABLE if cluster in self.nodes else Reason.ENDPOINT_UNREACHABLE
 
     def _apply(self, name: str, condition: Condition) -> None:
         inputs = self.inputs
         live = [one for one in inputs.endpoints.get(name, ()) if one.ready or one.serving]
         if zones := condition.unreachable_zones.intersection(one.zone for one in live):
             self.zones[name] = tuple(sorted(zones))
+        if nodes := condition.unreachable_nodes.intersection(one.node for one in live):
+            self.nodes[name] = tuple(sorted(nodes))
         if addresses := condition.unreachable_addresses.intersection(one.address for one in live):
             self.addresses[name] = tuple(sorted(addresses))
-        if not zones and not addresses:
+        if not zones and not nodes and not addresses:
             return
         whole = outage_of(inputs.key, condition)
         outages = {one.address: self._outage(one, condition, whole) for one in live}
@@ -57,13 +63,15 @@ class Outages:
         self.inputs = replace(inputs, endpoints={**inputs.endpoints, name: endpoints})
 
     def _outage(self, endpoint: Endpoint, condition: Condition, whole: Outage) -> Outage:
-        zone = address = NO_OUTAGE
+        zone = node = address = NO_OUTAGE
         if endpoint.zone in condition.unreachable_zones:
             zone = Outage.of(VerdictScope(zone=endpoint.zone), condition)
+        if endpoint.node in condition.unreachable_nodes:
+            node = Outage.of(VerdictScope(node=endpoint.node), condition)
         if endpoint.address in condition.unreachable_addresses:
             scope = VerdictScope(service=self.inputs.key, address=endpoint.address)
             address = Outage.of(scope, condition)
-        return max(whole, zone, address, key=lambda one: one.rank)
+        return max(whole, zone, node, address, key=lambda one: one.rank)
 
 
 def _preference(endpoint: Endpoint, outage: Outage) -> tuple[bool, bool, int]:

@@ -51,6 +51,7 @@ NO_OUTAGE = Outage(Rank.USABLE, Reason.BALANCED)
 _OUTAGES = {
     "cluster": Outage(Rank.UNREACHABLE, Reason.UNREACHABLE),
     "zone": Outage(Rank.UNREACHABLE, Reason.ZONE_UNREACHABLE),
+    "node": Outage(Rank.UNREACHABLE, Reason.NODE_UNREACHABLE),
     "service": Outage(Rank.SERVICE_UNREACHABLE, Reason.SERVICE_UNREACHABLE),
     "endpoint": Outage(Rank.UNREACHABLE, Reason.ENDPOINT_UNREACHABLE),
 }

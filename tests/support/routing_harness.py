@@ -7,6 +7,7 @@ from clusters.model import Endpoint, Port
 from clusters.names import LABEL_PROXIED, source_cluster_of
 from clusters.reading.catalog import ServiceCatalog
 from clusters.settings import ExportMode, NamespaceFilter
+from replicator.controllers.probe_source import ProbeSource
 from replicator.origins.decisions import Rules, counting
 from replicator.routing.model import DataPath, Reachability, Verdict, VerdictScope
 from tests.clusters.makers import CART, entry, object_of, slice_of
@@ -24,9 +25,9 @@ def annotations(values):
     return {f"replicator.dev/{name.replace('_', '-')}": text for name, text in values.items()}
 
 
-def unreachable_in(*zones, service=None, since_ns=1):
-    """Return the path to a cluster that is reachable, except in these zones or for a service."""
-    scopes = [VerdictScope(zone=zone) for zone in zones]
+def unreachable_in(*zones, nodes=(), service=None, since_ns=1):
+    """Return the path to a cluster that is reachable, except in these places or for a service."""
+    scopes = [VerdictScope(zone=zone) for zone in zones] + [VerdictScope(node=n) for n in nodes]
     scopes += [VerdictScope(service=service)] if service else []
     verdict = Verdict(Reachability.UNREACHABLE, since_ns)
     return DataPath(Reachability.REACHABLE, verdicts=dict.fromkeys(scopes, verdict))
@@ -72,6 +73,7 @@ class RoutingHarness:
         )
         self.planner.inventory.imports_served = True
         self.router = self.planner.router
+        self.probe_source = ProbeSource(self.router)
 
     def replace_agent(self):
         """Start an agent that reaches no peer and has only the checkpoint and the slices."""
@@ -100,7 +102,15 @@ class RoutingHarness:
         self.store.put(object_of("Service", "cart", metadata=metadata, spec=spec))
 
     def pods(
-        self, count, service="cart", network="10.1.0", namespace="shop", conditions=None, zones=""
+        self,
+        count,
+        service="cart",
+        network="10.1.0",
+        namespace="shop",
+        conditions=None,
+        zones="",
+        *,
+        nodes="",
     ):
         entries = [
             {**entry(f"{network}.{n + 1}"), "targetRef": {"kind": "Pod", "name": f"{service}-{n}"}}
@@ -109,6 +119,8 @@ class RoutingHarness:
         entries = [one | {"conditions": conditions} if conditions else one for one in entries]
         for one, zone in zip(entries, zones, strict=False):
             one["zone"] = zone
+        for one, node in zip(entries, nodes, strict=False):
+            one["nodeName"] = node
         manifest = slice_of(f"{service}-abc", *entries, service=service)
         manifest["metadata"]["labels"] |= CONTROLLER
         manifest["metadata"]["namespace"] = namespace
@@ -135,6 +147,13 @@ class RoutingHarness:
         self.remote[name] = [
             Endpoint(f"10.{NETWORKS[name]}.0.{n}", WEB, zone=zone)
             for n, zone in enumerate(zones, 1)
+        ]
+
+    def publish_nodes(self, name, *nodes):
+        """Publish one endpoint on each of these nodes."""
+        self.remote[name] = [
+            Endpoint(f"10.{NETWORKS[name]}.0.{n}", WEB, node=node)
+            for n, node in enumerate(nodes, 1)
         ]
 
     def set_unreachable_zones(self, **zones):

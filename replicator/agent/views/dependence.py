@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Collection
 
 from clusters.model import Endpoint, ServiceKey
+from replicator.controllers.probe_source import ProbeSource
 from replicator.controllers.router import Router
 from replicator.probing.ports import probed_numbers
 from replicator.routing.model import Cause, Reachability, VerdictScope
@@ -49,9 +50,10 @@ def unprobed_on_suspect(
     if not failing:
         return []
     unprobed, failed = list[ServiceKey](), False
-    for key in router.services_of(cluster):
+    source = ProbeSource(router)
+    for key in source.services_of(cluster):
         whole = VerdictScope(service=key)
-        targets = [e for e in router.probeable(cluster, key) if e.ready and probed_numbers(e.ports)]
+        targets = [e for e in source.probeable(cluster, key) if e.ready and probed_numbers(e.ports)]
         if not targets or (whole in path.verdicts and whole not in failing):
             unprobed.append(key)
         elif all(_is_covered(key, one, failing) for one in targets):

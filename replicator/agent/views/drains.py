@@ -27,7 +27,7 @@ from replicator.replication.decisions import Decisions
 from replicator.routing.applicability import moves_local_clients
 from replicator.routing.decide import route
 from replicator.routing.impact import Effect, effect_of, effect_of_weight, without
-from replicator.routing.model import Cause, Inputs, Output, Reachability
+from replicator.routing.model import Cause, Inputs, Output, Reachability, Route
 
 PAGE = 100
 """Services evaluated per request, which bounds the event-loop step and the response size."""
@@ -47,7 +47,7 @@ class DrainViews:
         """Return the affected services among the next :data:`PAGE` that sort after ``after``."""
         router = self.imports.router
         subject = subject_of(decisions.DRAIN, what.cluster, what.service or None)
-        if what.cluster not in router.remote_clusters():
+        if what.cluster not in router.inventory.remote_clusters():
             self.decisions.check_known(what.cluster)
         if not router.current:
             message = "the agent is still loading the state of other clusters"
@@ -146,16 +146,17 @@ class DrainViews:
             row["ready"] = sum(part.endpoints.ready for part in before.clusters.values())
             row["cause"] = cause or _SELECTOR
         # A service that is lost has no cluster afterwards, but its last resort explains the loss.
-        if failing := [name for name in after.active if self._fails_probes(name, view.key)]:
+        if failing := [name for name in after.active if self._fails_probes(name, after)]:
             row["failing_probes"] = failing
         return row
 
-    def _fails_probes(self, cluster: str, key: ServiceKey) -> bool:
+    def _fails_probes(self, cluster: str, after: Route) -> bool:
         path = self.imports.router.paths.get(cluster)
         if path is None:
             return False
-        blocked = path.cause is Cause.NO_ANSWER
-        return blocked or any(scope.service == key for scope in path.verdicts)
+        if path.cause is Cause.NO_ANSWER or after.clusters[cluster].unreachable_nodes:
+            return True
+        return any(scope.service == after.key for scope in path.verdicts)
 
     def _inputs(self, what: WhatIf, view: ServiceView, output: Output) -> tuple[Inputs, Inputs]:
         """Return the routing inputs before and after the change."""

@@ -301,7 +301,7 @@ class Explanations:
         if not written:
             return next(self._unwritten(one, routes, element))
         if endpoint.ready and not all(place.ready for place in written):
-            reason = routes.turned_off(one.origin, endpoint.zone, endpoint.address)
+            reason = routes.turned_off(one.origin, endpoint)
             return reason or self._pending(one.origin, routes.key)
         return None
 

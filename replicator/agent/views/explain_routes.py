@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import takewhile
 
-from clusters.model import ServiceKey
+from clusters.model import Endpoint, ServiceKey
 from replicator.agent.views.routing_report import DECISION_KINDS, RoutingReport
 from replicator.api.probe_findings import of_packet_loss, of_services
 from replicator.api.schema.explain import ExplainedRoute, RoutedCluster
 from replicator.origins.decisions import FULL_WEIGHT, WEIGHT
 from replicator.replication.session import LAGGING_RELAYED_SECONDS
-from replicator.routing.describe import unreachable_zones, zone_states
+from replicator.routing.describe import unreachable_nodes, unreachable_zones, zone_states
 from replicator.routing.model import ClusterRoute, Output, Reachability, Reason, Route, State
 from replicator.routing.selection import tiers_of
 from replicator.units import moment, spoken
@@ -38,6 +38,7 @@ _REASONS = {
     Reason.WITHDRAWN: "is stale, and the stale policy is withdraw",
     Reason.UNREACHABLE: "is unreachable",
     Reason.ZONE_UNREACHABLE: "has ready endpoints only in unreachable zones",
+    Reason.NODE_UNREACHABLE: "has ready endpoints only on unreachable nodes",
     Reason.SERVICE_UNREACHABLE: "fails the probes of this service",
     Reason.ENDPOINT_UNREACHABLE: "has only ready endpoints that fail probes",
     Reason.PACKET_LOSS: "has heavy packet loss",
@@ -114,19 +115,16 @@ class ServiceRoutes:
             return ""
         return f"has been silent for {spoken(age)}, so its endpoints may be outdated"
 
-    def turned_off(self, cluster: str, zone: str | None = None, address: str = "") -> str | None:
+    def turned_off(self, cluster: str, endpoint: Endpoint | None = None) -> str | None:
         """Say why routing turns off ready endpoints in a cluster's slices, if it does."""
         for _, part in self._written(cluster):
-            if zone is not None and zone in part.unreachable_zones:
-                return unreachable_zones(cluster, [zone])
-            if address in part.unreachable_addresses:
-                return f"{address} fails probes that other endpoints of the service accept"
+            if endpoint is not None and (verdict := _verdict_on(endpoint, cluster, part)):
+                return verdict
             if part.state is not State.ACTIVE:
                 return self._reason(cluster, part.reason)
             if part.weight < FULL_WEIGHT:
                 return self._weight(cluster, part.weight)
-            partly = part.unreachable_zones or part.unreachable_addresses
-            if part.endpoints.ready < part.published.ready and not partly:
+            if part.endpoints.ready < part.published.ready and not part.partly_unreachable:
                 return f"{cluster} is needed only for other ports or address families"
         return None
 
@@ -185,6 +183,8 @@ class ServiceRoutes:
             message += f"; {self._weight(name, part.weight)}"
         if part.unreachable_zones:
             message += f"; {unreachable_zones(name, part.unreachable_zones)}"
+        if part.unreachable_nodes:
+            message += f"; {unreachable_nodes(name, part.unreachable_nodes)}"
         if part.unreachable_addresses:
             message += f"; probes fail at {len(part.unreachable_addresses)} of its endpoints"
         if part.fallback:
@@ -202,6 +202,7 @@ class ServiceRoutes:
             "in_use": part.endpoints.ready,
             "fallback": part.fallback,
             "unreachable_zones": list(part.unreachable_zones),
+            "unreachable_nodes": list(part.unreachable_nodes),
             "zones": [{"zone": zone, "state": state} for zone, state in zone_states(part).items()],
             "weight": part.weight,
             "message": message,
@@ -224,3 +225,14 @@ class ServiceRoutes:
         reason = f" ({decision.reason})" if decision.reason else ""
         until = f" until {moment(decision.until)}" if decision.until else ""
         return f"{verb} by {decision.by} since {moment(decision.at)}{until}{reason}"
+
+
+def _verdict_on(endpoint: Endpoint, cluster: str, part: ClusterRoute) -> str | None:
+    """Describe the widest verdict that covers an endpoint but not its whole cluster."""
+    if endpoint.zone in part.unreachable_zones:
+        return unreachable_zones(cluster, [endpoint.zone])
+    if endpoint.node in part.unreachable_nodes:
+        return unreachable_nodes(cluster, [endpoint.node])
+    if endpoint.address in part.unreachable_addresses:
+        return f"{endpoint.address} fails probes"
+    return None

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from heapq import nsmallest
 
 from clusters.clock import Clock
@@ -25,6 +25,7 @@ from replicator.api.schema.routing import (
     ServiceWarning,
     UnreachableNodes,
 )
+from replicator.controllers.probe_source import ProbeSource
 from replicator.controllers.service_planner import ServicePlanner
 from replicator.origins.decisions import DRAIN, EVACUATE, WEIGHT, Decision, Subject
 from replicator.replication.decisions import Decisions
@@ -48,6 +49,7 @@ MAX_NAMES = 5
 MAX_GROUPS = 10
 DECISION_KINDS = {Reason.DRAINED: DRAIN, Reason.ZERO_WEIGHT: WEIGHT}
 _FAULTS = UNREACHABLE_REASONS | {Reason.PACKET_LOSS, Reason.STALE, Reason.WITHDRAWN}
+_PARTIAL = {Reason.ZONE_UNREACHABLE, Reason.NODE_UNREACHABLE, Reason.ENDPOINT_UNREACHABLE}
 _UNUSABLE = frozenset({Reason.ADDRESS_OVERLAP, Reason.ADDRESS_REJECTED})
 _SEVERITY = {outcome: rank for rank, outcome in enumerate(RouteOutcome)}
 _NOT_PROBED = DataPath(detail="it has not been probed yet")
@@ -61,6 +63,22 @@ class _Group:
     """The oldest of their summaries."""
     keys: set[ServiceKey] = field(default_factory=set)
     outputs: set[Output] = field(default_factory=set)
+    nodes: dict[str, set[str]] = field(default_factory=dict)
+    """The unreachable nodes of them all. Each service has its own, so these do not form groups."""
+
+    def add(self, key: ServiceKey, output: Output, summary: Summary) -> None:
+        self.keys.add(key)
+        self.outputs.add(output)
+        for cluster, names in summary.nodes.items():
+            self.nodes.setdefault(cluster, set()).update(names)
+        if summary.since < self.summary.since:
+            self.summary = summary
+
+    @property
+    def merged(self) -> Summary:
+        """The summary with the nodes of all services."""
+        nodes = {cluster: tuple(sorted(names)) for cluster, names in self.nodes.items()}
+        return replace(self.summary, nodes=nodes)
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,14 +96,14 @@ class RoutingReport:
         abnormal = [one for one in groups if one.summary.outcome is not RouteOutcome.NORMAL]
         shown, rest = abnormal[:MAX_GROUPS], abnormal[MAX_GROUPS:]
         omitted = {key for one in rest for key in one.keys}.difference(*(g.keys for g in shown))
-        clusters = self.planner.router.remote_clusters()
+        clusters = self.planner.inventory.remote_clusters()
         restrictions = self._restrictions()
         sole = without_alternative(self.planner.router)
         return {
             "outcomes": {one.value: counts[one, True] + counts[one, False] for one in RouteOutcome},
             "affected": [
                 {
-                    **self.summary(min(one.keys), one.summary),
+                    **self.summary(min(one.keys), one.merged),
                     "outputs": sorted(output.value for output in one.outputs),
                     "services": _sample(one.keys),
                 }
@@ -209,10 +227,7 @@ class RoutingReport:
                 causes = *summary.causes.items(), *summary.zones.items(), summary.still_listed
                 shape = summary.outcome, summary.active, *causes
                 group = groups.get(shape) or groups.setdefault(shape, _Group(summary))
-                group.keys.add(key)
-                group.outputs.add(output)
-                if summary.since < group.summary.since:
-                    group.summary = summary
+                group.add(key, output, summary)
         return sorted(groups.values(), key=_worst_first)
 
     def _path_row(
@@ -289,11 +304,7 @@ class RoutingReport:
         if not scopes or path.state is Reachability.UNREACHABLE:
             return None
         names = {scope.node for scope in scopes}
-        keys = [
-            key
-            for key in router.services_of(cluster)
-            if any(one.node in names for one in router.imported(cluster, key))
-        ]
+        keys = router.nodes.services_on(cluster, names) & router.summaries.keys()
         return {
             "count": len(names),
             "names": nsmallest(MAX_NAMES, names),
@@ -305,7 +316,7 @@ class RoutingReport:
         self, cluster: str, only: ServiceKey | None = None
     ) -> list[FailingServices]:
         """Group the services that fail in a cluster, unless the whole cluster does."""
-        path, router = self.path(cluster), self.planner.router
+        path, source = self.path(cluster), ProbeSource(self.planner.router)
         answers = path.state is Reachability.REACHABLE
         groups = defaultdict[tuple[str, bool], dict[VerdictScope, ServiceKey]](dict)
         for scope, verdict in (
@@ -315,9 +326,9 @@ class RoutingReport:
                 continue
             explained = scope.address and VerdictScope(service=key) in path.verdicts
             # A verdict waits for a while for a deleted service, in case it is created again.
-            current = router.probeable(cluster, key) if verdict.unreachable else answers
+            current = source.probeable(cluster, key) if verdict.unreachable else answers
             if current and not explained:
-                groups[_service_state(scope, verdict), router.in_use(cluster, key)][scope] = key
+                groups[_service_state(scope, verdict), source.in_use(cluster, key)][scope] = key
         rows: list[FailingServices] = []
         for (state, in_use), scopes in sorted(groups.items()):
             keys = set(scopes.values())
@@ -327,7 +338,7 @@ class RoutingReport:
             places = [
                 one
                 for key in keys
-                for one in router.probeable(cluster, key)
+                for one in source.probeable(cluster, key)
                 if one.ready and (not failing or one.address in failing)
             ]
             rows.append(
@@ -366,20 +377,23 @@ def _service_state(scope: VerdictScope, verdict: Verdict) -> str:
 
 
 def _zones(path: DataPath) -> list[VerdictScope]:
-    return sorted(scope for scope in path.verdicts if scope.zone)
+    return sorted(scope for scope in path.verdicts if scope.kind == "zone")
 
 
 def _scopes(key: ServiceKey, summary: Summary, cluster: str) -> list[VerdictScope]:
     """Return the scopes whose verdicts make a cluster the cause of a route."""
     if summary.causes[cluster] is Reason.SERVICE_UNREACHABLE:
         return [VerdictScope(service=key)]
+    if cluster in summary.nodes:
+        return [VerdictScope(node=node) for node in summary.nodes[cluster]]
     return [VerdictScope(zone=zone) for zone in summary.zones.get(cluster, ())] or [VerdictScope()]
 
 
 def _serves(summary: Summary, cluster: str) -> bool:
     """Whether clients go to a cluster, or to its reachable part, other than as a last resort."""
-    partial = cluster in summary.zones or summary.causes.get(cluster) is Reason.ENDPOINT_UNREACHABLE
-    partly = partial and summary.outcome is not RouteOutcome.LAST_RESORT
+    partly = (
+        summary.causes.get(cluster) in _PARTIAL and summary.outcome is not RouteOutcome.LAST_RESORT
+    )
     return cluster in summary.active and (partly or cluster not in summary.causes)
 
 

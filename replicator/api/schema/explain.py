@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import NotRequired
+
 from typing_extensions import TypedDict
 
 from replicator.api.schema.routing import RouteSummary
@@ -30,6 +32,7 @@ class RoutedCluster(TypedDict):
     in_use: int
     fallback: int
     unreachable_zones: list[str]
+    unreachable_nodes: NotRequired[list[str]]
     zones: list[RoutedZone]
     weight: int
     message: str

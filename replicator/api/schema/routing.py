@@ -18,7 +18,8 @@ class RouteSummary(TypedDict):
     """Where traffic goes and why. ``fault``: a cluster is stale, unreachable or unusable.
 
     ``since`` is the time of the latest cause. ``dated_message`` has each known time beside its
-    cause. ``still_listed`` means that Kubernetes lists the pods of an unreachable local zone.
+    cause. ``still_listed`` means that Kubernetes lists the pods of an unreachable local zone or
+    node.
     """
 
     outcome: str

@@ -129,7 +129,7 @@ class RoutingChecker:
         targets = {n: one.published for n, one in route.clusters.items() if n != route.local}
         if targets != self._targets:
             self._targets = targets
-            agent.router.targets.clear()
+            agent.source.targets.clear()
             for monitor in agent.monitors.values():
                 monitor.pool.changed((route.key,))
         for change in changes:

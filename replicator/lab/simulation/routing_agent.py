@@ -19,6 +19,7 @@ from clusters.names import source_cluster_of
 from clusters.simulated import SimulatedCluster
 from replicator.controllers.assembly import build_planner
 from replicator.controllers.inventory import InventorySettings
+from replicator.controllers.probe_source import ProbeSource
 from replicator.controllers.remote_view import RemoteView
 from replicator.controllers.renderers import RoutedService
 from replicator.controllers.router import Router
@@ -68,7 +69,7 @@ class ApiServer(SimulatedCluster):
         return remote | {self._site.name} if local else remote
 
 
-class _OneService(Router):
+class _OneService(ProbeSource):
     """Offers only the imported service for probing, and caches its targets for speed."""
 
     key: ServiceKey
@@ -98,10 +99,11 @@ class RoutingAgent:
         settings = InventorySettings(process.cluster, mcs=True)
         planner = build_planner(settings, (api, api), self.remote, api.clock)
         inventory, self._renderer = planner.inventory, planner.renderer
-        self.router = _OneService(inventory, api.clock, lambda *_: None, restored=lambda: True)
-        self.router.key, self.router.targets = api.key, {}
+        self.router = Router(inventory, api.clock, lambda *_: None, restored=lambda: True)
+        self.source = _OneService(self.router)
+        self.source.key, self.source.targets = api.key, {}
         self.monitors = {
-            name: PathMonitor(name, self.router, saved=saved.get(name))
+            name: PathMonitor(name, self.source, saved=saved.get(name))
             for name in sorted(process.peers)
         }
 

@@ -6,6 +6,7 @@ import pytest
 
 from clusters.model import Port
 from replicator.api.schema.impact import WhatIf
+from replicator.controllers.probe_source import ProbeSource
 from replicator.origins import decisions
 from replicator.routing.model import Output
 from tests.support.companion_harness import COMPANION, CONDITIONS, node, running_clusters
@@ -22,7 +23,7 @@ async def test_probes_xds_impact_and_drains_use_the_node_endpoints():
             site.api.service(affinity="none")
         await harness.run(5)
         router, ports = west.imports.router, (Port("http", east.api.node_ports()["http"]),)
-        [target] = router.probeable("east", CART)
+        [target] = ProbeSource(router).probeable("east", CART)
         assert (target.address, target.ports, target.zone) == ("172.18.1.1", ports, "a")
         route = router.route(CART, Output.XDS)
         found = {

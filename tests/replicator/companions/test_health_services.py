@@ -14,6 +14,7 @@ from replicator.origins import decisions
 from replicator.routing.model import DataPath, Reachability
 from tests.support.companion_harness import node, running_clusters
 from tests.support.replica_mesh import CART
+from tests.support.routing_harness import unreachable_in
 
 pytestmark = pytest.mark.asyncio
 CHECK = "cart-health"
@@ -90,6 +91,9 @@ OBSTACLES = {
     "not permitted": lambda east, _: east.api.service(health_service=CHECK, failover="north"),
     "unreachable": lambda east, _: east.imports.router.set_paths(
         {"west": DataPath(Reachability.UNREACHABLE)}
+    ),
+    "dead node": lambda east, _: east.imports.router.set_paths(
+        {"west": unreachable_in(nodes=["n1"])}
     ),
     "silent": lambda east, _: east.harness.mesh.cut("west"),
 }

@@ -3,6 +3,7 @@
 import pytest
 
 from clusters.model import ExportedService
+from replicator.controllers.probe_source import ProbeSource
 from replicator.probing.ports import probed_numbers, skips_port
 from tests.clusters.multicluster.import_store import export
 from tests.support.companion_harness import HTTP, running_clusters
@@ -14,7 +15,7 @@ CLUSTERS = "client", "server", "third"
 
 
 def probed_names(router, cluster):
-    (ports,) = {one.ports for one in router.probeable(cluster, CART)}
+    (ports,) = {one.ports for one in ProbeSource(router).probeable(cluster, CART)}
     names = {one.name for one in ports if one.port in probed_numbers(ports)}
     assert skips_port(ports) == (len(names) < len(ports))
     return names

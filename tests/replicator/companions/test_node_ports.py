@@ -10,6 +10,7 @@ from clusters.companion_marks import companion_of, node_companion_name
 from clusters.errors import ClusterError, WriteError
 from clusters.model import ServiceKey
 from replicator.config import parse_config
+from replicator.controllers.probe_source import ProbeSource
 from replicator.errors import ConfigError
 from tests.support.companion_harness import COMPANION, HTTP, node, running_clusters
 from tests.support.object_store import content_of
@@ -393,7 +394,7 @@ async def test_a_remote_address_in_a_local_pod_cidr_is_used_but_not_probed(
     east.api.put_node(node("n2", N2, cidr="10.2.0.0/24"))
     await harness.run()
     router = east.imports.router
-    assert [one.address for one in router.probeable("west", CART)] == ["10.9.0.1"]
+    assert [one.address for one in ProbeSource(router).probeable("west", CART)] == ["10.9.0.1"]
     assert len(router.route(CART, router.read(CART).outputs[0]).clusters["west"].endpoints) == 2
     assert "RemoteAddressesInPodCIDR" in east.api.events
 

@@ -77,7 +77,7 @@ def test_a_new_agent_without_peers_fails_over_drains_and_forgets_using_existing_
     )
     east.decide(DRAIN_WEST)
     assert east.active_clusters() == {"north"}
-    assert [one.ready for one in east.router.probeable("west", CART)] == [True, True]
+    assert [one.ready for one in east.probe_source.probeable("west", CART)] == [True, True]
     east.set_unreachable("north")
     assert east.active_clusters() == {"west"}
     east.router.subscribe((touched := []).extend)
@@ -117,7 +117,7 @@ def test_networks_and_accept_also_filter_endpoints_recovered_from_slices(allowed
     east.settings["allowed"] = allowed
     east.replace_agent()
     assert east.active_clusters() == {"north"}
-    assert not east.router.probeable("west", CART)
+    assert not east.probe_source.probeable("west", CART)
 
 
 def test_a_cluster_stays_stale_across_a_pause_and_a_new_leader():

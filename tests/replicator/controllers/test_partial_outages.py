@@ -156,8 +156,8 @@ def test_blocked_service_is_no_alternative_for_closed_connections(east):
 def test_backend_service_leaves_a_dark_local_zone_and_closes_its_connections(east):
     with_backend(east, "ab")
     assert proxied(east) == {"10.1.0.1", "10.1.0.2"}
-    assert len(east.router.probeable("east", CART)) == 2
-    assert CART in east.router.services_of("east")
+    assert len(east.probe_source.probeable("east", CART)) == 2
+    assert CART in east.probe_source.services_of("east")
     east.set_unreachable_zones(east="b")
     assert proxied(east) == {"10.1.0.1"}
     assert closings(east, "east") == {"10.1.0.1": Stay.IN_USE, "10.1.0.2": Closing(0, outage=True)}
@@ -199,7 +199,7 @@ def test_withheld_local_verdict_moves_nothing_and_is_a_fault(east):
 def test_local_pods_of_a_service_that_opted_out_are_not_probed(east):
     east.service(probe="false")
     east.pods(2, zones="ab")
-    assert not east.router.probeable("east", CART)
+    assert not east.probe_source.probeable("east", CART)
 
 
 def test_time_of_a_zone_outage_is_not_taken_from_an_earlier_failover(east):

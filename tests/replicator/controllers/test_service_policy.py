@@ -147,7 +147,7 @@ def test_a_remote_address_is_dropped_while_a_local_pod_has_it(east, namespace):
     assert (
         f"10.2.0.1 of west is pod {namespace}/ledger-0" in dict(east.events)["OverlappingAddresses"]
     )
-    assert not east.router.probeable("west", CART)
+    assert not east.probe_source.probeable("west", CART)
     east.pods(0, "ledger", namespace=namespace)
     east.router.subscribe((touched := []).extend)
     assert (east.active_clusters(), set(touched)) == (BOTH, {CART})
@@ -232,7 +232,7 @@ def test_each_ip_family_of_a_service_fails_over_separately(east, families, on):
     east.pods(1)
     east.remote["west"].append(Endpoint("fd00::1", WEB))
     assert east.active_clusters() == on
-    assert {one.family for one in east.router.probeable("west", CART)} == set(families)
+    assert {one.family for one in east.probe_source.probeable("west", CART)} == set(families)
     assert east.router.route(CART, Output.GLOBAL).clusters["west"].endpoints.ready == len(on)
 
 
@@ -245,12 +245,12 @@ def test_a_port_without_local_endpoints_fails_over_alone(east):
 
 
 def test_the_owner_and_the_importer_can_each_opt_out_of_probes(east):
-    assert not east.router.probeable("west", CART), "it is not imported"
+    assert not east.probe_source.probeable("west", CART), "it is not imported"
     east.service(probe="false")
-    assert not east.router.probeable("west", CART)
+    assert not east.probe_source.probeable("west", CART)
     east.exports["north"] = east.catalog.local(CART).export
     east.service()
-    assert [len(east.router.probeable(name, CART)) for name in ("west", "north")] == [2, 0]
+    assert [len(east.probe_source.probeable(name, CART)) for name in ("west", "north")] == [2, 0]
 
 
 def test_failover_nearest_uses_peer_link_latency_until_probes_have_measured_it(east):

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from clusters.model import Endpoint, Port, ServiceKey
+from replicator.controllers.probe_source import ProbeSource
 from replicator.origins.decisions import Subject
 from replicator.routing.staleness import Policy
 from tests.support.writer_harness import CART, WriterHarness, running_writer
@@ -333,7 +334,7 @@ async def test_a_mass_withdrawal_after_staleness_waits_for_steady_heartbeats(
 async def test_probing_another_cluster_does_not_change_a_deferred_withdrawal(harness):
     await return_from_stale(harness, "10.20.1.1")
     (held,) = harness.planner.withdrawals.held
-    harness.planner.router.probeable("tundra", CART)
+    ProbeSource(harness.planner.router).probeable("tundra", CART)
     assert harness.planner.withdrawals.held == [held]
 
 

@@ -83,7 +83,7 @@ def test_a_new_leader_keeps_an_unreachable_zone_of_a_silent_cluster_turned_off(e
     east.settle()
     east.replace_agent()
     assert east.settle() == []
-    assert {one.zone for one in east.router.probeable("west", CART)} == {"a", "b"}
+    assert {one.zone for one in east.probe_source.probeable("west", CART)} == {"a", "b"}
     east.set_unreachable_zones(west=["a"])
     assert proxied(east) == ZONE_B
 

@@ -9,7 +9,7 @@ from clusters.model import Endpoint, Endpoints, Fallback, Port, ServiceKey
 from clusters.policy import Affinity, FailoverOrder, ServicePolicy
 from replicator.routing.decide import FAILBACK_SECONDS, route
 from replicator.routing.describe import describe
-from replicator.routing.model import Condition, Inputs, RouteOutcome, State
+from replicator.routing.model import Condition, Inputs, RouteOutcome, State, VerdictScope
 from replicator.routing.selection import rank_of
 
 NAMES = ("east", "north", "south", "west")
@@ -148,6 +148,25 @@ def test_an_unreachable_zone_is_used_only_if_nothing_reachable_is_ready(case, do
         if any(is_reachable(n, one) and has_ready([one], family) for n, one in published):
             routed = [(n, one) for n, part in result.clusters.items() for one in part.endpoints]
             assert all(is_reachable(n, one) for n, one in routed if has_ready([one], family))
+
+
+@given(inputs(), st.sets(st.sampled_from(NAMES)), st.booleans())
+def test_a_dead_node_moves_the_same_endpoints_as_a_dead_zone(case, down, recovering):
+    def in_use(attribute):
+        endpoints = {
+            name: Endpoints(replace(e, **{attribute: "ab"[n % 2]}) for n, e in enumerate(found))
+            for name, found in case.endpoints.items()
+        }
+        fault = {
+            f"unreachable_{attribute}s": frozenset("b"),
+            "recovering": frozenset([VerdictScope(**{attribute: "b"})] * recovering),
+        }
+        conditions = case.conditions | {n: replace(case.conditions[n], **fault) for n in down}
+        result = route(replace(case, endpoints=endpoints, conditions=conditions))
+        routed = (one for part in result.clusters.values() for one in part.endpoints)
+        return result.summary.outcome, {one.address for one in routed if one.ready}
+
+    assert in_use("node") == in_use("zone")
 
 
 @given(inputs())

@@ -11,7 +11,7 @@ from replicator.origins.decisions import Subject
 from replicator.routing.model import Cause, DataPath
 from tests.clusters.makers import CART, entry, object_of, slice_of
 from tests.clusters.multicluster.import_store import export
-from tests.support.routing_harness import RoutingHarness
+from tests.support.routing_harness import RoutingHarness, unreachable_in
 
 
 @pytest.fixture
@@ -158,3 +158,15 @@ def test_a_prediction_names_a_destination_that_never_accepted_a_probe(east, caus
     east.router.set_paths({"north": DataPath(cause=cause)})
     [row] = predicted_rows(east, "west", "outage")
     assert row.get("failing_probes") == failing
+
+
+@pytest.mark.parametrize(
+    ("nodes", "expected"),
+    [("c", ("moved", 2, None)), ("a", ("moved", 1, ["north"])), ("ab", ("lost", 0, ["north"]))],
+)
+def test_a_prediction_does_not_count_on_dead_nodes(east, nodes, expected):
+    east.publish_nodes("north", "a", "b")
+    east.service(affinity="none")
+    east.router.set_paths({"north": unreachable_in(nodes=nodes)})
+    [row] = predicted_rows(east, "west", "outage")
+    assert (row["effect"], row["ready"], row.get("failing_probes")) == expected

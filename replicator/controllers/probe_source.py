@@ -1,0 +1,109 @@
+"""Tells the prober which endpoints it may connect to, and passes its results to the router."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+
+from clusters.model import Endpoint, Endpoints, Fallback, ServiceKey
+from clusters.names import texts
+from clusters.policy import allows_probes
+from clusters.reading.exports import PROBE_PROPERTY
+from clusters.skipped_ports import skipping
+from clusters.slices.published import ANNOTATION_PUBLISHED
+from replicator.controllers.own_slices import serving_addresses
+from replicator.controllers.router import Router
+from replicator.controllers.service_view import ServiceView
+from replicator.controllers.skipped_ports import declared_as_skipped
+from replicator.routing.applicability import moves_local_clients
+from replicator.routing.model import DataPath, Output
+
+
+class ProbeSource:
+    """Implements :class:`~replicator.routing.source.ProbeTargets`. It keeps no state of its own."""
+
+    def __init__(self, router: Router) -> None:
+        self._router, self._inventory = router, router.inventory
+
+    @property
+    def local_cluster(self) -> str:
+        """The name of the agent's own cluster."""
+        return self._router.local_cluster
+
+    def remote_clusters(self) -> Collection[str]:
+        """Return the remote clusters, including those known only from our own slices."""
+        return self._inventory.remote_clusters()
+
+    def services_of(self, cluster: str) -> Collection[ServiceKey]:
+        """Return the services of a cluster."""
+        return self._inventory.services_of(cluster)
+
+    def last_heard(self, cluster: str) -> float | None:
+        """Return the monotonic time of a cluster's last heartbeat; None if there was none."""
+        return self._inventory.others.heard_at().get(cluster)
+
+    def in_use(self, cluster: str, key: ServiceKey) -> bool:
+        """Whether clients of a service go to a cluster, or would if it had no fault."""
+        inventory = self._inventory
+        remote = cluster != inventory.settings.cluster
+        for output, summary in self._router.summaries.get(key, {}).items():
+            used = cluster in summary.active or cluster in summary.causes
+            if used and (remote or moves_local_clients(inventory.source.local(key), output)):
+                return True
+        return False
+
+    def probeable(self, cluster: str, key: ServiceKey) -> Sequence[Endpoint]:
+        """Return the endpoints of one cluster and service that probes may connect to."""
+        view = self._inventory.read(key, only=cluster)
+        return () if self.opts_out(view, cluster) else self._imported(view, cluster)
+
+    def imported(self, cluster: str, key: ServiceKey) -> Sequence[Endpoint]:
+        """Return the endpoints of one cluster and service that a verdict could move."""
+        return self._imported(self._inventory.read(key, only=cluster), cluster)
+
+    def _imported(self, view: ServiceView, cluster: str) -> Sequence[Endpoint]:
+        outputs = view.outputs or tuple(self._router.summaries.get(view.key, ()))
+        local = cluster == view.cluster
+        for output in outputs if self._inventory.target is not None else (Output.DISCOVERY,):
+            found = view.endpoints(output).get(cluster)
+            if found and (local or self._router.inputs.permits(view, output, cluster)):
+                # A local pod might answer in place of a remote one.
+                if not local and (inside := self._inventory.in_pod_cidr):
+                    found = Endpoints(one for one in found if not inside(one.address))
+                families = view.families(output)
+                if families and any(family not in families for _, family, _ in found.census):
+                    found = Endpoints(one for one in found if one.family in families)
+                return skipping(self.skipped_ports(view), found)
+        return ()
+
+    def skipped_ports(self, view: ServiceView) -> frozenset[str]:
+        """Return the names of the ports that a Service in any cluster declares as SSH or MySQL."""
+        return declared_as_skipped(view, self._inventory.others.exports(view.key).values())
+
+    def opts_out(self, view: ServiceView, cluster: str) -> bool:
+        """Whether an annotation forbids probes of one cluster's endpoints of a service."""
+        # Only the endpoints' owner and this cluster can opt out. A third cluster has no say.
+        exports = self._inventory.others.exports(view.key).get(cluster), view.local.export
+        if any(one and (PROBE_PROPERTY, False) in one.properties for one in exports):
+            return True
+        manifest = view.imported.manifest if view.imported else None
+        return manifest is not None and not allows_probes(texts(manifest, "annotations"))
+
+    def would_turn_on(self, key: ServiceKey) -> dict[str, set[str]]:
+        """Return the addresses, by cluster, that slices have turned off but the route uses."""
+        view, found = self._inventory.read(key), dict[str, set[str]]()
+        for output in view.outputs:
+            slices = view.slices_of(output)
+            turned_off = (
+                s for s in slices if ANNOTATION_PUBLISHED in texts(s.manifest, "annotations")
+            )
+            off = {one.address for s in turned_off for one in s.published if one.ready}
+            if off := off and off.difference(*(serving_addresses(s.manifest) for s in slices)):
+                for name, part in self._router.preview(view, output).route.clusters.items():
+                    used = (e.address for e in part.endpoints if e.ready or isinstance(e, Fallback))
+                    if addresses := off.intersection(used):
+                        found.setdefault(name, set()).update(addresses)
+        return found
+
+    def set_paths(self, paths: Mapping[str, DataPath]) -> None:
+        """Replace all probe results."""
+        self._router.set_paths(paths)
