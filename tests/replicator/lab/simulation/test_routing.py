@@ -9,6 +9,7 @@ import pytest
 from clusters.model import ChangeOp, SliceChange
 from replicator.checkpoint import document
 from replicator.controllers import renderers
+from replicator.controllers.probe_source import ProbeSource
 from replicator.controllers.remote_view import RemoteView
 from replicator.controllers.route_inputs import RouteInputs
 from replicator.controllers.router import Router
@@ -99,7 +100,7 @@ def probe_another_cluster(original, self, _cluster, key):
         ("R4", RemoteView, "deletable", trust_empty_state),
         ("R5", renderers.ObjectRenderer, "render", always_rewrite),
         ("R5", evidence, "RECOVERY_SECONDS", 0.0),
-        ("R6", Router, "probeable", probe_another_cluster),
+        ("R6", ProbeSource, "probeable", probe_another_cluster),
     ],
 )
 def test_simulator_reports_the_violated_property_for_each_injected_routing_bug(
