@@ -14,7 +14,7 @@ writes      initial sync, drain and mass failover, compared with a bare client
 nodeports   publishing through node ports, compared with a bare client
 slices      memory of an agent that writes the EndpointSlices of ten clusters
 
-Serf, probes, and byte and packet counts need root. Everything runs on two cores.
+Serf and the byte and packet counts need root. Everything runs on two cores.
 The run fails if a measurement fails or ``delay`` loses a change, but not for a missed target.
 """
 
@@ -68,7 +68,6 @@ _ROWS: dict[str, Callable[[Run], dict[str, Any]]] = {
     "delay": _delay,
     "sustained": lambda _: asyncio.run(sustained.measure(20.0, _SEED)),
     "regions": lambda _: asyncio.run(regions.measure((2, 5, 10, 20), 30.0)),
-    "probes": lambda _: asyncio.run(regions.measure_probes(30.0)),
     "scale": lambda run: scale.measure(SCALE_SIZES[: 2 if run.quick else None]),
     "xds": lambda _: asyncio.run(xds.measure(200, 200)),
     "shedding": lambda _: shedding.measure(),
@@ -93,15 +92,22 @@ def measured(rows: Sequence[str], run: Run) -> dict[str, Any]:
     return results
 
 
-def _keep(results: dict[str, Any], name: str) -> dict[str, Any]:
-    """Merge the measured parts into the stored results, leaving the other parts unchanged."""
-    path = _DOCS / f"{name}.json"
-    kept = json.loads(path.read_text(encoding="utf-8")) if path.exists() else {}
-    for part in ("rows", "taken"):
-        results[part] = kept.get(part, {}) | results[part]
+def _merged(results: dict[str, Any], path: Path) -> dict[str, Any]:
+    """Replace the measured parts in the stored results. ``runs`` keeps those that missed."""
+    kept = {"rows": {}, "taken": {}, "runs": {}}
+    if path.exists():
+        kept |= json.loads(path.read_text(encoding="utf-8"))
+    for part, run in report.missed_runs(results):
+        kept["runs"].setdefault(part, []).append(run)
+    return kept | {key: kept[key] | results[key] for key in ("rows", "taken")}
+
+
+def save(path: Path, results: dict[str, Any]) -> None:
+    """Store results, and regenerate their pages beside them."""
     text = json.dumps(results, indent=1, sort_keys=True) + "\n"
     path.write_text(text, encoding="utf-8")
-    return dict(json.loads(text))
+    for file, page in pages(path.stem, json.loads(text)).items():
+        path.with_name(file).write_text(page, encoding="utf-8")
 
 
 def pages(name: str, results: dict[str, Any]) -> dict[str, str]:
@@ -122,8 +128,8 @@ def _write(results: dict[str, Any]) -> None:
             for part in ("rows", "taken")
         }
         if chosen["rows"]:
-            for file, text in pages(name, _keep(chosen, name)).items():
-                (_DOCS / file).write_text(text, encoding="utf-8")
+            path = _DOCS / f"{name}.json"
+            save(path, _merged(chosen, path))
 
 
 def main(argv: Sequence[str] | None = None) -> int:

@@ -6,14 +6,27 @@ With only a file, this command lists the unexplained misses and regenerates the 
 from __future__ import annotations
 
 import argparse
-from collections.abc import Sequence
+import json
+from collections.abc import Callable, Sequence
 from pathlib import Path
+from typing import Any
 
+from . import __main__ as parts
 from . import machine, misses, outage_connections_report, outage_report
 from .fleet import report as fleet_report
 from .results import Results
 
 _REPORTS = {one.NAME: one for one in (outage_report, outage_connections_report, fleet_report)}
+_NAMES = (*_REPORTS, "benchmarks", "benchmarks-kubernetes")
+
+
+def _open(file: Path) -> tuple[dict[str, Any], Callable[[], None]]:
+    """Return a file's results, and a function that saves them with their pages."""
+    if file.stem in _REPORTS:
+        results = Results(file, None, _REPORTS[file.stem])
+        return results.data, results.save
+    data = json.loads(file.read_text(encoding="utf-8"))
+    return data, lambda: parts.save(file, data)
 
 
 def main(arguments: Sequence[str] | None = None) -> None:
@@ -24,10 +37,10 @@ def main(arguments: Sequence[str] | None = None) -> None:
     parser.add_argument("--change", help="the commit that removed the cause")
     parser.add_argument("--reason", default="", help="the cause, in one sentence")
     options = parser.parse_args(arguments)
-    if options.file.stem not in _REPORTS or not options.file.is_file():
-        parser.error(f"name an existing {' or '.join(f'{name}.json' for name in _REPORTS)}")
-    results = Results(options.file, None, _REPORTS[options.file.stem])
-    missed = dict(misses.missed_runs(results.data))
+    if options.file.stem not in _NAMES or not options.file.is_file():
+        parser.error(f"name an existing {' or '.join(f'{name}.json' for name in _NAMES)}")
+    results, save = _open(options.file)
+    missed = dict(misses.missed_runs(results))
     if options.runs or options.change or options.reason:
         if not (options.runs and options.change and options.reason.strip()):
             parser.error("an explanation needs a run, --change and --reason")
@@ -39,7 +52,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
             if missed[name]["commit"] == change:
                 parser.error(f"{name} missed its target at {change}; name a later change")
             missed[name]["explained"] = {"change": change, "reason": options.reason}
-    results.save()
+    save()
     for name, run in missed.items():
         if "explained" not in run:
             print(f"{name} at {run['commit']}: {run['missed']}")

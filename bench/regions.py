@@ -2,19 +2,14 @@
 
 from __future__ import annotations
 
-import asyncio
-import signal
-import sys
 import tempfile
 import time
 from collections.abc import Awaitable, Sequence
-from contextlib import AsyncExitStack
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from bench.agents import Agents, running
-from bench.network import Namespaces, namespaces
+from bench.agents import Agents
 from bench.worlds import no_delay
 from clusters.clock import SystemClock
 from replicator.lab.harness import summary
@@ -23,22 +18,9 @@ _CHANGES_PER_SECOND = 5
 """The total over all regions."""
 _READY_SECONDS = 600.0
 _SETTLE_SECONDS = 15.0
-_SCAN_SECONDS = 90.0
-"""After startup, the prober reads every Service once."""
 _POLL_SECONDS = 1.0
 _SATURATED = 180
 """Percent of a core, out of the two cores that a benchmark uses."""
-_POD = """
-import signal, socket, subprocess
-subprocess.run("ip route add local 10.8.0.0/16 dev lo".split(), check=True)
-server, accepted = socket.create_server(("", 8080)), 0
-signal.signal(signal.SIGUSR1, lambda *_: print(accepted, flush=True))
-print(accepted, flush=True)
-while True:
-    server.accept()[0].close()
-    accepted += 1
-"""
-"""Stands in for all pods inside a network namespace; prints its connection count on SIGUSR1."""
 
 
 class _Near(Agents):
@@ -87,47 +69,6 @@ async def _among(count: int, seconds: float) -> dict[str, float]:
     }
 
 
-class _Probing(Agents):
-    """Agents with reachability probes on, and enough Services to use the whole probe budget."""
-
-    services = 300
-
-    def config(self, region: str, ports: dict[tuple[str, str], int]) -> dict[str, Any]:
-        return super().config(region, ports) | {"probes": {"enabled": True}}
-
-
-async def _read_count(pod: asyncio.subprocess.Process) -> int:
-    assert pod.stdout is not None  # noqa: S101
-    return int(await pod.stdout.readline())
-
-
-async def _accepted(pods: Sequence[asyncio.subprocess.Process]) -> int:
-    for pod in pods:
-        pod.send_signal(signal.SIGUSR1)
-    return sum([await _read_count(pod) for pod in pods])
-
-
-async def _probing(network: Namespaces, seconds: float) -> dict[str, float]:
-    """Measure five idle agents whose probes stay inside their own network namespaces."""
-    clock, pods = SystemClock(), []
-    async with AsyncExitStack() as stack:
-        folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="replicator-bench-"))
-        agents = _Probing(Path(folder), network, clock)
-        for region in agents.regions:
-            command = network.inside(region, [sys.executable, "-c", _POD])
-            pod = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE)
-            stack.push_async_callback(pod.wait)
-            stack.callback(pod.kill)
-            await _read_count(pod)
-            pods.append(pod)
-        await stack.enter_async_context(running(agents, clock))
-        await clock.sleep(_SCAN_SECONDS)
-        before = await _accepted(pods)
-        quiet = await _spent(agents, clock.sleep(seconds))
-        rate = (await _accepted(pods) - before) / seconds / len(pods)
-    return {"quiet_percent": 100 * quiet, "probes_per_second": round(rate, 1)}
-
-
 async def _spent(agents: Agents, work: Awaitable[None]) -> float:
     """Return the mean fraction of a core that an agent uses during ``work``."""
     began, used = time.monotonic(), agents.cpu_seconds()
@@ -144,12 +85,3 @@ async def measure(sizes: Sequence[int], seconds: float) -> dict[str, Any]:
     """Return idle CPU percent and CPU milliseconds per change, by number of regions."""
     among = {str(size): await _among(size, seconds) for size in sizes}
     return {"among": unsaturated(among)}
-
-
-async def measure_probes(seconds: float) -> dict[str, Any]:
-    """Return the idle CPU percent and the probe rate of an agent with four peers."""
-    with namespaces() as network:
-        if network is None:
-            print("probes are not measured: they need root and iproute2", file=sys.stderr)
-            return {}
-        return await _probing(network, seconds)

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import permutations
 from typing import Any
 
-from bench import plots
+from bench import misses, plots
 from bench.sightings import spread
 from bench.targets import FIGURES, look_up
 from replicator.lab.harness.relay import REGIONS, one_way_ms
@@ -28,8 +28,9 @@ These benchmarks measure replication without Kubernetes; see also the
 journals on disk. *Added latency* is the latency to one region minus the one-way network delay.
 
 The page is generated from [the raw results](benchmarks.json). `make bench` runs every part in about
-23 minutes, and `make bench ARGS=--quick` runs a short selection. The comparisons need etcd. Serf,
-probes, and byte and packet counts need root and iproute2; Serf also needs Go.
+22 minutes, and `make bench ARGS=--quick` runs a short selection. The comparisons need etcd. Serf
+and the byte and packet counts need root and iproute2; Serf also needs Go.
+[Failover at production size](fleet.md) gives the cost of probes.
 """
 _UNSEEN = """A change is *unseen* if some region's watch never reported it. Replicator transfers
 state: at 20 changes/s each service is overwritten every 250 ms, so a longer stall delivers only the
@@ -56,11 +57,6 @@ PARTS = {
         """The CPU use of an agent is measured in clustersets of 2 to 20 clusters. Idle cost grows
         with the clusterset, because each cluster signs and distributes a new head every 10 s. A
         size is left out if its idle agents saturate both cores.""",
-    ),
-    "probes": (
-        "Probes",
-        """Each of five idle agents has 300 Services, which use the whole probe budget of its
-        peers. The CPU use is their mean over 30 s.""",
     ),
     "scale": (
         "Joining a clusterset",
@@ -99,7 +95,21 @@ def figures(results: Results, part: str) -> Iterator[list[str]]:
         if figure.part == part and (value, figure.target) != (None, None):
             result = "-" if value is None else f"{number(value)} {figure.unit}".strip()
             target = "" if figure.target is None else f"<= {number(figure.target)} {figure.unit}"
-            yield [figure.label, result, target, figure.verdict(value)]
+            runs = [*results.get("runs", {}).get(part, ()), {"commit": _commit(results, part)}]
+            result, clean = misses.with_kept(figure.label, runs, result, met=True)
+            yield [figure.label, result, target, figure.verdict(value) if clean else "missed"]
+
+
+def _commit(results: Results, part: str) -> str:
+    return (results["taken"].get(part, {}).get("commit") or "unknown")[:8]
+
+
+def missed_runs(results: Results) -> Iterator[tuple[str, misses.Run]]:
+    """Yield the parts of one measurement that missed a target, each with its record."""
+    for part, run in results["taken"].items():
+        rows = figures(results, part)
+        if missed := {label: result for label, result, _, status in rows if status == "missed"}:
+            yield part, {"commit": _commit(results, part), "date": run["date"], "missed": missed}
 
 
 def table(headings: Sequence[str], rows: Rows) -> Iterator[str]:
@@ -155,7 +165,8 @@ def _machines(results: Results) -> Iterator[str]:
 
 
 def conditions(results: Results) -> Iterator[str]:
-    """Render the section about the machines on which the parts ran."""
+    """Render the sections about the misses, and the machines on which the parts ran."""
+    yield misses.section(results)
     yield "## Hardware\n"
     yield "All processes of a benchmark, including the one that measures, share two cores."
     yield "The raw results also record library versions and the machine's load during each part.\n"

@@ -71,13 +71,6 @@ FIGURES = (
     Figure("sustained.times_etcd", "Throughput relative to etcd", "x"),
     Figure("sustained.replicator.cpu_us_per_change_and_member", "CPU per change and agent", "µs"),
     Figure("sustained.replicator.others_times_calm", "Slowdown of another cluster, p50", "x"),
-    Figure(
-        "probes.quiet_percent",
-        "Idle agent, 4 peers, probing 1,200 services",
-        "% of a core",
-        3,
-    ),
-    Figure("probes.probes_per_second", "Probes to its four peers", "per second", 48),
     Figure("regions.among.5.quiet_percent", "Idle agent, 4 peers, no probes", "% of a core"),
     Figure("regions.among.20.quiet_percent", "Idle agent, 19 peers, no probes", "% of a core"),
     Figure("scale.plain.1000000.cpu_seconds", "Startup and join", "s of CPU"),

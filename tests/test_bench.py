@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from bench import __main__ as command
-from bench import kubernetes_report, report
+from bench import explain_miss, kubernetes_report, report
 from bench.__main__ import pages
 from bench.delay import Way, figures, ratios
 from bench.sightings import Sightings, spread
@@ -34,30 +34,51 @@ def test_every_benchmark_has_figures_and_a_report_section():
     assert set(command._ROWS) == {figure.part for figure in FIGURES} == sections
 
 
-@pytest.mark.parametrize(
-    ("name", "part", "result"),
-    [
-        ("benchmarks", "probes", {"quiet_percent": 123.4}),
-        ("benchmarks-kubernetes", "writes", {"1000": {"ratio": _RATIOS, "ratios": [_RATIOS]}}),
-    ],
-)
-def test_rerunning_one_benchmark_updates_only_its_own_results(
-    name, part, result, tmp_path, monkeypatch
-):
-    shutil.copy(DOCS / f"{name}.json", tmp_path)
+@pytest.fixture
+def rerun(tmp_path, monkeypatch):
+    """Return a function that stores a result of ``writes`` in a copy of the results."""
+    shutil.copy(DOCS / "benchmarks-kubernetes.json", tmp_path)
     monkeypatch.setattr(command, "_DOCS", tmp_path)
     monkeypatch.setattr(command.machine, "two_cores", list)
-    monkeypatch.setitem(command._ROWS, part, lambda _: result)
-    assert command.main([part, "--docs"]) == 0
-    before, after = (json.loads((at / f"{name}.json").read_bytes()) for at in (DOCS, tmp_path))
-    run = after["taken"][part]
+
+    def run(drain, commit):
+        ratios = _RATIOS | {"drain": drain}
+        result = {"1000": {"ratio": ratios, "ratios": [ratios]}}
+        monkeypatch.setitem(command._ROWS, "writes", lambda _: result)
+        monkeypatch.setattr(command.machine, "_git", lambda *_, **__: commit)
+        assert command.main(["writes", "--docs"]) == 0
+        return result
+
+    return run
+
+
+def drain_row(directory):
+    lines = (directory / "benchmarks-kubernetes.md").read_text("utf-8").splitlines()
+    return next(line for line in lines if "1,000 services: drain relative" in line)
+
+
+def test_rerunning_one_benchmark_updates_only_its_own_results(rerun, tmp_path):
+    result = rerun(123.4, "old")
+    before, after = (
+        json.loads((at / "benchmarks-kubernetes.json").read_bytes()) for at in (DOCS, tmp_path)
+    )
+    run = after["taken"]["writes"]
     assert run["version"] == __version__
-    assert after == {
-        "rows": before["rows"] | {part: result},
-        "taken": before["taken"] | {part: run},
-    }
-    lines = (tmp_path / f"{name}.md").read_text("utf-8").splitlines()
-    assert any("123.4" in line and "missed" in line for line in lines)
+    assert after["rows"] == before["rows"] | {"writes": result}
+    assert after["taken"] == before["taken"] | {"writes": run}
+    assert drain_row(tmp_path).endswith("| missed |")
+
+
+def test_a_miss_stays_in_its_row_after_a_rerun_until_a_change_explains_it(rerun, tmp_path, capsys):
+    rerun(123.4, "old")
+    rerun(1.0, "new")
+    assert "| 1 x; missed at `old`: 123.4 x | <= 1.8 x | missed |" in drain_row(tmp_path)
+    file = str(tmp_path / "benchmarks-kubernetes.json")
+    capsys.readouterr()
+    explain_miss.main([file])
+    names = [line.split()[0] for line in capsys.readouterr().out.splitlines()]
+    explain_miss.main([file, *names, "--change", "new", "--reason", "A timer."])
+    assert "| 1 x | <= 1.8 x | met |" in drain_row(tmp_path)
 
 
 @pytest.mark.parametrize(
