@@ -139,6 +139,7 @@ Code = Literal[
     "closing_orders_failing",  # The agent cannot tell node agents which connections to close. Check RBAC and the ConfigMap that the message names.
     "connections_kept",  # Node agents keep connections that they were told to close; the message says why.
     "node_not_covered",  # Warning: a node agent cannot close connections on its node. See [Move open connections](../guides/open-connections.md#limits).
+    "node_without_route",  # A node cannot reach a cluster that other nodes reach. See the [runbook](../operations/runbooks.md#a-node-cannot-reach-a-cluster).
     "checkpoint_failing",  # The checkpoint ConfigMap cannot be read or written. Check RBAC and the API server.
     "checkpoint_corrupt", "checkpoint_foreign",  # The checkpoint is damaged or belongs to another cluster. The agent does not overwrite it, but recreates it if you delete it.
     "checkpoint_too_large",  # The checkpoint exceeds its size limit. Use fewer operator certificates.

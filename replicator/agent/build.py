@@ -28,6 +28,7 @@ from replicator.api.queries import Queries
 from replicator.api.watch import Feed
 from replicator.checkpoint.keeper import Store
 from replicator.config import Config
+from replicator.connections.survey import Probes
 from replicator.controllers.own_slices import OwnSlices
 from replicator.controllers.remote_view import RemoteView
 from replicator.late import Late
@@ -131,7 +132,12 @@ async def build(  # noqa: PLR0913 - injected dependencies
     if (node_agents := surroundings.open_node_agents(config, source, clock)) is not None:
         orders, nodes = node_agents
         orders = orders if leadership is None else FencedStore(orders, leadership)
-        connections = OpenConnections(local.imports.router, orders, nodes, clock, metrics)
+        probes = Probes(
+            local.imports.router,
+            permits=lambda cluster: not failover.settings.scope().why_not(cluster),
+            paths=lambda: failover.prober.paths,
+        )
+        connections = OpenConnections(local.imports.router, orders, nodes, clock, metrics, probes)
     views = build_views(
         config,
         agent,

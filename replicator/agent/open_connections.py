@@ -11,18 +11,26 @@ from replicator.checkpoint.keeper import Store
 from replicator.connections.census import Census, Nodes
 from replicator.connections.coverage import Coverage
 from replicator.connections.dispatcher import Dispatcher
+from replicator.connections.survey import Probes, Survey
 from replicator.controllers.router import Router
 from replicator.metrics import Metrics
 
 
 class OpenConnections:
-    """Has the node agents close and count the connections of local clients."""
+    """Has the node agents close and count the connections of local clients, and test routes."""
 
     def __init__(
-        self, router: Router, store: Store, nodes: Nodes, clock: Clock, metrics: Metrics
+        self,
+        router: Router,
+        store: Store,
+        nodes: Nodes,
+        clock: Clock,
+        metrics: Metrics,
+        probes: Probes,
     ) -> None:
         self._dispatcher, self._coverage = Dispatcher(router, store, clock), Coverage()
         self.census = Census(router, self._dispatcher, nodes, self._coverage, clock)
+        self._survey = Survey(probes, self._dispatcher, nodes, clock)
         metrics.nodes_not_covered.set_function(lambda: len(self._coverage.uncovered))
 
     async def run(self, restored: Callable[[], Awaitable[None]]) -> None:
@@ -31,7 +39,8 @@ class OpenConnections:
         async with asyncio.TaskGroup() as group:
             group.create_task(self._dispatcher.run())
             group.create_task(self.census.run())
+            group.create_task(self._survey.run())
 
     def problems(self) -> list[Problem]:
-        """Report the orders that are not written or not carried out."""
-        return [*self._dispatcher.problems(), *self._coverage.problems()]
+        """Report the orders that are not written or not carried out, and nodes without a route."""
+        return [*self._dispatcher.problems(), *self._coverage.problems(), *self._survey.problems()]

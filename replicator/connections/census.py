@@ -18,7 +18,9 @@ from replicator.connections.dispatcher import Dispatcher
 from replicator.connections.nodes import EXCLUDED, NO_TOKEN
 from replicator.connections.tally import Tally
 from replicator.controllers.router import Router
+from replicator.node_agent.flows import Socket
 from replicator.node_agent.report import Report
+from replicator.probing.result import Result
 
 _PAUSE_SECONDS = 1.0
 """The shortest time between two rounds, however many clients ask for counts."""
@@ -36,6 +38,8 @@ class Nodes(Protocol):
     async def ask(
         self, token: bytes, take: Callable[[str, Report], None], *, count: bool
     ) -> dict[str, str]: ...
+
+    async def connect(self, token: bytes, endpoint: Socket) -> dict[str, Result | None]: ...
 
 
 @dataclass(slots=True)

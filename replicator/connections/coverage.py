@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import NamedTuple
 
 from clusters.problem import Problem
@@ -92,15 +92,18 @@ class Coverage:
             yield Problem("node_not_covered", self._failure, cure)
         for reason in sorted(set(self.uncovered.values())):
             nodes = [node for node in self.uncovered if self.uncovered[node] == reason]
-            message = f"open connections are not closed on {_named(nodes)}: {reason}"
+            message = f"open connections are not closed on {named_nodes(nodes)}: {reason}"
             yield Problem("node_not_covered", message, _COVER)
         for (cluster, reason), by_node in sorted(self._kept.items()):
             why, cure = _FAULTS[reason]
             count = plural(by_node.total(), "connection")
-            message = f"node agents keep {count} to {cluster} open on {_named([*by_node])}: {why}"
+            message = (
+                f"node agents keep {count} to {cluster} open on {named_nodes([*by_node])}: {why}"
+            )
             yield Problem("connections_kept", message, cure)
 
 
-def _named(nodes: list[str]) -> str:
+def named_nodes(nodes: Collection[str]) -> str:
+    """List the first few nodes."""
     more = f" and {len(nodes) - _NAMES} more" if len(nodes) > _NAMES else ""
     return f"node{'s' if len(nodes) > 1 else ''} {', '.join(sorted(nodes)[:_NAMES])}{more}"

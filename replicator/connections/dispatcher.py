@@ -20,7 +20,8 @@ from replicator.checkpoint.keeper import Store
 from replicator.connections.ledger import ORDER_NS, Ledger, Timers, Weights
 from replicator.connections.reweighting import Weight
 from replicator.controllers.router import Router
-from replicator.node_agent import orders
+from replicator.node_agent import connects, orders
+from replicator.node_agent.flows import Socket
 from replicator.node_agent.orders import Document, Order
 from replicator.node_agent.report import TOKEN_KEY
 
@@ -31,7 +32,7 @@ WEIGHTS_KEY = "weights-1.json.gz"
 _POLL_SECONDS, _RETRY_SECONDS = 0.1, 1.0
 _RENEW_SECONDS = orders.VALID_SECONDS / 3
 _BATCH = 32
-_MAX_TIMER_BYTES, _MAX_WEIGHT_BYTES = 256 << 10, 64 << 10
+_MAX_TIMER_BYTES, _MAX_WEIGHT_BYTES = 240 << 10, 64 << 10
 _log = structlog.get_logger()
 
 
@@ -45,6 +46,7 @@ class Dispatcher:
         self._written_at = -inf
         self._failing: ClusterError | None = None
         self._left_out = 0
+        self._permitted = self._permitted_written = b""
         self._ledger: Ledger | None = None
         self.token = secrets.token_hex(16).encode()
         """The secret that node agents require for their reports. The first leader's is kept."""
@@ -62,6 +64,11 @@ class Dispatcher:
     def rewrite(self) -> None:
         """Write the ConfigMap again, because something may have replaced it."""
         self._written = None
+
+    def permit(self, endpoints: Collection[Socket]) -> bool:
+        """List the endpoints that node agents may connect to; return whether a write is due."""
+        self._permitted = connects.encode(endpoints)
+        return self._permitted != self._permitted_written
 
     def why_open(self, key: ServiceKey, address: str) -> str:
         """See :meth:`Ledger.why_open`."""
@@ -105,17 +112,21 @@ class Dispatcher:
         now, wall_ns = self._clock.monotonic(), self._clock.wall_ns()
         due, timers, weights = ledger.due(wall_ns), ledger.timers(wall_ns), dict(ledger.weights)
         expiring = due and now - self._written_at >= _RENEW_SECONDS
-        if (due, timers, weights) == self._written and not expiring:
+        permitted = self._permitted
+        unchanged = (due, timers, weights) == self._written and permitted == self._permitted_written
+        if unchanged and not expiring:
             return
         entries, self._left_out = orders.encode_fitting(Document(wall_ns, tuple(due), self.nodes))
         entries |= {
             TIMERS_KEY: _packed(timers, _MAX_TIMER_BYTES),
             WEIGHTS_KEY: _packed(weights, _MAX_WEIGHT_BYTES),
             TOKEN_KEY: self.token,
+            connects.KEY: permitted,
         }
         self._written = None
         if await self._store.write(entries):
             self._written, self._written_at = (due, timers, weights), now
+            self._permitted_written = permitted
         else:
             await self._store.read()
 

@@ -1,10 +1,12 @@
-"""Finds the node agents of a cluster and fetches their reports."""
+"""Finds the node agents of a cluster and sends them requests."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Mapping
+from contextlib import suppress
 from http import HTTPStatus
+from itertools import starmap
 from math import inf
 from typing import Protocol
 
@@ -16,9 +18,11 @@ from clusters.errors import ClusterError
 from clusters.model import Manifest
 from replicator.api.address import TcpAddress
 from replicator.connections import placement
-from replicator.node_agent import report
+from replicator.node_agent import connects, report
+from replicator.node_agent.flows import Socket
 from replicator.node_agent.orders import VALID_SECONDS
 from replicator.node_agent.report import Report
+from replicator.probing.result import Result
 from replicator.units import spoken
 
 LABEL = "replicator.dev/orders"
@@ -33,9 +37,11 @@ _LIST_SECONDS = 10.0
 """The lists of nodes and pods are reused for this long, through the rounds of one wait."""
 _TIMEOUT_SECONDS = 5.0
 _CONCURRENCY = 64
+_CONNECTS_PER_SECOND = 20
+"""The rate at which the nodes together connect to one pod."""
 _MAX_SKEW_SECONDS = VALID_SECONDS * 2 / 3
 """A larger difference between clocks makes orders expire before their renewal."""
-_MAX_REPORT_BYTES = 8 << 20
+_MAX_REPORT_BYTES, _MAX_RESULT_BYTES = 8 << 20, 64
 
 
 class Lister(Protocol):
@@ -81,10 +87,33 @@ class NodeAgents:
             else:
                 take(node, found)
 
-        headers = {"Authorization": f"Bearer {token.decode()}"}
-        async with aiohttp.ClientSession(headers=headers) as http:
+        async with _session(token) as http:
             await asyncio.gather(*(ask_one(*one) for one in self._addresses.items()))
         return silent
+
+    async def connect(self, token: bytes, endpoint: Socket) -> dict[str, Result | None]:
+        """Have the nodes of the last :meth:`ask` connect to an endpoint.
+
+        The result is None for a node that did not try.
+        """
+        agents = {n: one for n, one in self._addresses.items() if isinstance(one, TcpAddress)}
+        results: dict[str, Result | None] = dict.fromkeys(self._addresses)
+
+        async def ask_one(turn: int, node: str) -> None:
+            await self._clock.sleep(turn / _CONNECTS_PER_SECOND)
+            url, query = f"http://{agents[node]}{connects.PATH}", {"to": connects.name(endpoint)}
+            # The census reports a node agent that fails. One of release 1.4 responds with 404.
+            with suppress(aiohttp.ClientError, OSError, ValueError):
+                async with (
+                    Deadline(self._clock, self._clock.monotonic() + _TIMEOUT_SECONDS),
+                    http.post(url, params=query, allow_redirects=False) as response,
+                ):
+                    if response.ok and (response.content_length or inf) < _MAX_RESULT_BYTES:
+                        results[node] = Result(await response.text())
+
+        async with _session(token) as http:
+            await asyncio.gather(*starmap(ask_one, enumerate(agents)))
+        return results
 
     async def _list(self) -> dict[str, TcpAddress | str]:
         """Return the address of each node's node agent, or why it has none."""
@@ -141,6 +170,10 @@ class NodeAgents:
         if seconds <= _MAX_SKEW_SECONDS:
             return ""
         return f"its clock differs from the agent's by {spoken(seconds)}"
+
+
+def _session(token: bytes) -> aiohttp.ClientSession:
+    return aiohttp.ClientSession(headers={"Authorization": f"Bearer {token.decode()}"})
 
 
 def _address_of(pod: Mapping[str, Manifest]) -> TcpAddress | None:

@@ -20,7 +20,9 @@ from clusters.kubernetes.reflector import Reflector
 from clusters.kubernetes.watch_decoder import ObjectEvent, Op
 from clusters.model import Manifest
 from clusters.names import LABEL_PROXIED
+from replicator.node_agent import connects
 from replicator.node_agent.closer import ReadyEndpoints
+from replicator.node_agent.flows import Socket
 from replicator.node_agent.orders import Document, decode
 from replicator.node_agent.report import TOKEN_KEY
 
@@ -56,6 +58,8 @@ class OrderWatch:
         self._unreadable = ""
         self.token = b""
         """The secret with which the agent asks for reports; empty until it is known."""
+        self.permitted: dict[str, Socket] = {}
+        """The endpoints to which the agent may ask this node to connect, by their names."""
 
     @property
     def obstacle(self) -> str:
@@ -100,6 +104,11 @@ class OrderWatch:
             self._unreadable = f"its node agent cannot read its orders: {error}"
             _log.warning("orders_unreadable", why=str(error))
         self._update(document)
+        try:
+            self.permitted = connects.decode(b64decode(entries.get(connects.KEY) or ""))
+        except ValueError as error:
+            self.permitted = {}
+            _log.warning("connects_unreadable", why=str(error)[:200])
 
 
 async def ready_endpoints(session: ApiSession, namespace: str, service: str) -> ReadyEndpoints:

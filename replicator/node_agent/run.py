@@ -17,11 +17,13 @@ from clusters.kubernetes.client import ApiSession, WarningLog
 from clusters.kubernetes.connection import ApiConnection
 from replicator.node_agent.api import OrderWatch, ready_endpoints
 from replicator.node_agent.closer import Closer
+from replicator.node_agent.connects import Connects
 from replicator.node_agent.host import Host, HostError
 from replicator.node_agent.kube_proxy import KubeProxy
 from replicator.node_agent.metrics import NodeMetrics
 from replicator.node_agent.report import Report, count_open
 from replicator.node_agent.server import application, serving
+from replicator.probing.dialer import dial_tcp
 
 _RECHECK_SECONDS = 15.0
 _log = structlog.get_logger()
@@ -79,7 +81,8 @@ async def run(namespace: str, config_map: str, address: str, port: int) -> None:
         closer = Closer(host, ready, clock, Random(), metrics)  # noqa: S311 - spreading
         watch = OrderWatch(namespace, config_map, closer.update, clock)
         agent = NodeAgent(host, closer, watch, clock, metrics)
-        app = application(metrics, lambda: watch.token, agent.report)
+        connects = Connects(lambda: watch.permitted, dial_tcp, clock)
+        app = application(metrics, lambda: watch.token, agent.report, connects.connect)
         await stack.enter_async_context(serving(app, address, port))
         tasks = [asyncio.create_task(watch.run(session)), asyncio.create_task(agent.run())]
         await race(stop.wait(), *tasks)

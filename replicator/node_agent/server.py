@@ -1,4 +1,4 @@
-"""The node agent's HTTP server: health, metrics and the report for the agent."""
+"""The node agent's HTTP server: health, metrics and the requests of the agent."""
 
 from __future__ import annotations
 
@@ -13,8 +13,9 @@ from aiohttp.typedefs import Handler
 
 from replicator.errors import ConfigError
 from replicator.metrics import CONTENT_TYPE
-from replicator.node_agent import report
+from replicator.node_agent import connects, report
 from replicator.node_agent.metrics import NodeMetrics
+from replicator.probing.result import Result
 from replicator.transport.overload.connection_limiter import (
     UNHEARD,
     Caller,
@@ -30,8 +31,12 @@ def application(
     metrics: NodeMetrics,
     token: Callable[[], bytes],
     reporting: Callable[[bool], Awaitable[report.Report]],
+    connecting: Callable[[str], Awaitable[Result]],
 ) -> web.Application:
-    """Create the routes. ``reporting`` takes whether to count the open connections."""
+    """Create the routes.
+
+    ``reporting`` takes whether to count connections, and ``connecting`` an endpoint's name.
+    """
     one_scan = asyncio.Lock()
 
     async def healthz(_: web.Request) -> web.Response:
@@ -40,19 +45,30 @@ def application(
     async def exposition(_: web.Request) -> web.Response:
         return web.Response(body=metrics.exposition(), headers={"Content-Type": CONTENT_TYPE})
 
-    async def answer(request: web.Request) -> web.Response:
+    def authenticate(request: web.Request) -> None:
         given = request.headers.get("Authorization", "").encode(errors="replace")
         if not token() or not hmac.compare_digest(given, b"Bearer " + token()):
             raise web.HTTPUnauthorized
+
+    async def answer(request: web.Request) -> web.Response:
+        authenticate(request)
         async with one_scan:
             found = await reporting("count" in request.query)
         body = orjson.dumps(found._asdict(), default=list)
         return web.Response(body=body, content_type="application/json")
 
+    async def connect(request: web.Request) -> web.Response:
+        authenticate(request)
+        try:
+            return web.Response(text=await connecting(request.query.get("to", "")))
+        except connects.RefusedError as error:
+            raise web.HTTPForbidden(text=f"{error}\n") from error
+
     app = web.Application(middlewares=[_one_request])
     app.router.add_get("/healthz", healthz)
     app.router.add_get("/metrics", exposition)
     app.router.add_get(report.PATH, answer)
+    app.router.add_post(connects.PATH, connect)
     return app
 
 

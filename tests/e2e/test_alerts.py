@@ -102,7 +102,7 @@ async def missing_node_agent(agents: AgentHarness) -> None:
 
     parts, nodes = agents["fjord-a"], SimpleNamespace(ask=ask)
     router, metrics = parts.local.imports.router, parts.views.metrics.__self__.metrics
-    census = OpenConnections(router, None, nodes, agents.clock, metrics).census
+    census = OpenConnections(router, None, nodes, agents.clock, metrics, None).census
     await census.step()
     await agents.clock.sleep(10)
     await census.step()

@@ -38,7 +38,9 @@ class Node:
             wall_ns=lambda: region.clock.wall_ns() + self.skew * 10**9, sleep=region.clock.sleep
         )
         self.agent = NodeAgent(self, self, self, clock, NodeMetrics())
-        self.server = Server(application(NodeMetrics(), lambda: self.token, self.agent.report))
+        self.server = Server(
+            application(NodeMetrics(), lambda: self.token, self.agent.report, None)
+        )
 
     async def check(self):
         if self.error:

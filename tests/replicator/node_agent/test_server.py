@@ -13,7 +13,7 @@ from replicator.node_agent.metrics import NodeMetrics
 
 
 def serving(port=0):
-    return server.serving(server.application(NodeMetrics(), bytes, None), "127.0.0.1", port)
+    return server.serving(server.application(NodeMetrics(), bytes, None, None), "127.0.0.1", port)
 
 
 @pytest.mark.parametrize("sent", [b"", b"GET /hea", b"GET /healthz HTTP/1.1\r\nHost: a\r\n\r\n"])
