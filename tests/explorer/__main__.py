@@ -8,11 +8,17 @@ import re
 import signal
 import sys
 import time
+from collections import Counter
 from dataclasses import replace
 from pathlib import Path
 
+from pytest import MonkeyPatch  # noqa: PT013 - this is no test
+
 from tests.explorer.generator import draw
 from tests.explorer.minimizer import minimize
+from tests.explorer.oracle.excuses import Excuse
+from tests.explorer.oracle.served import UNEXCUSED
+from tests.explorer.planted_bugs import PLANTED_BUGS
 from tests.explorer.runner import play
 from tests.explorer.schedule import HISTORIES, Schedule
 
@@ -20,14 +26,20 @@ _COMMAND = "python -m tests.explorer"
 _OUTPUT = Path("build/explorer")
 
 
+def _seeds(word):
+    match = re.fullmatch(r"(\d+)(?:-(\d+))?", word)
+    if match and (seeds := range(int(match[1]), int(match[2] or match[1]) + 1)):
+        return seeds
+    raise argparse.ArgumentTypeError(f"{word} is no seed or ascending range of seeds")
+
+
 def _schedules(word):
     """Return the schedules that an argument names, by label."""
-    if match := re.fullmatch(r"(\d+)(?:-(\d+))?", word):
-        if seeds := range(int(match[1]), int(match[2] or match[1]) + 1):
-            return {str(seed): draw(seed) for seed in seeds}
-    elif word == "histories":
+    if re.fullmatch(r"[\d-]+", word):
+        return {str(seed): draw(seed) for seed in _seeds(word)}
+    if word == "histories":
         return {name: Schedule.parse(path.read_text()) for name, path in HISTORIES.items()}
-    elif (path := HISTORIES.get(word, Path(word))).is_file():
+    if (path := HISTORIES.get(word, Path(word))).is_file():
         return {word: Schedule.parse(path.read_text())}
     raise argparse.ArgumentTypeError(f"{word} is no seed, range of seeds, history or file")
 
@@ -40,16 +52,37 @@ def _options():
         type=_schedules,
         help="a seed, a range such as 0-99, a schedule's file, a history's name, or 'histories'",
     )
+    parser.add_argument(
+        "--seeds",
+        type=_seeds,
+        help="play each history or file with these seeds, such as 1-10, instead of its own",
+    )
+    parser.add_argument("--bug", choices=PLANTED_BUGS, help="plant a bug in the agents first")
     parser.add_argument("--trace", action="store_true", help="print steps, routes and logs")
     parser.add_argument("--minimize", action="store_true", help=f"shrink failures into {_OUTPUT}")
     return parser.parse_args()
+
+
+def _reseeded(schedules, seeds):
+    """Yield each schedule with the arguments that replay it."""
+    for label, schedule in schedules.items():
+        if label.isdigit() or not seeds:
+            yield label, schedule
+        else:
+            yield from ((f"{label} --seeds {one}", replace(schedule, seed=one)) for one in seeds)
+
+
+def _print_excuses(excused):
+    print(f"Connections failed in {excused.total()} service-seconds with a live, permitted pod:")
+    for excuse in sorted((*Excuse, UNEXCUSED), key=lambda one: -excused[one]):
+        print(f"  {excused[excuse] / (excused.total() or 1):6.1%}  {excuse}")
 
 
 def _save_minimized(label, schedule, violations):
     rule, first = next(iter(violations.items()))
     schedule = replace(schedule, steps=tuple(one for one in schedule.steps if one.at <= first.at))
     schedule = minimize(schedule, lambda candidate: rule in play(candidate, until=rule))
-    path = _OUTPUT / f"{Path(label).stem}.yaml"
+    path = _OUTPUT / f"{Path(label.split()[0]).stem}.yaml"
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text(f"# Violates {rule}.\n{schedule}")
     print(f"{schedule}  replay: {_COMMAND} {path} --trace", flush=True)
@@ -58,11 +91,16 @@ def _save_minimized(label, schedule, violations):
 def main():
     options = _options()
     schedules = {label: one for some in options.schedules for label, one in some.items()}
+    schedules = dict(_reseeded(schedules, options.seeds))
+    if options.bug:
+        PLANTED_BUGS[options.bug].plant(MonkeyPatch())
+    bug = f" --bug {options.bug}" if options.bug else ""
+    trace, excused = print if options.trace else lambda _: None, Counter()
     gc.freeze()
     gc.set_threshold(100_000)
     failed, began = 0, time.process_time()
     for label, schedule in schedules.items():
-        violations = play(schedule, trace=print) if options.trace else play(schedule)
+        violations = play(schedule, trace=trace, excused=excused)
         if not violations:
             continue
         failed += 1
@@ -71,8 +109,9 @@ def main():
         if options.minimize:
             _save_minimized(label, schedule, violations)
         else:
-            print(f"  replay: {_COMMAND} {label} --trace, or --minimize", flush=True)
+            print(f"  replay: {_COMMAND} {label}{bug} --trace, or --minimize", flush=True)
     seconds = (time.process_time() - began) / len(schedules)
+    _print_excuses(excused)
     print(f"{failed} of {len(schedules)} schedules failed; {seconds:.2f} CPU seconds each")
     return int(failed > 0)
 

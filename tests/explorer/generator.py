@@ -7,20 +7,31 @@ steps interact. The seed's remainder selects a style:
 - ``isolated`` adds faults in the pods of one service.
 - ``mixed`` has all kinds of faults.
 - ``layered`` starts two long faults, on top of which everything else happens.
+- Each of the ``stories`` holds one obligation for longer than its bound. The first round of seeds
+  plays it alone, and later rounds add operations and faults.
 """
 
 from random import Random
 
 from tests.explorer.schedule import CLUSTERS, Schedule, Step
+from tests.explorer.stories import STORIES, Stories
 
-STYLES = ("calm", "isolated", "mixed", "layered", "isolated", "layered", "mixed", "layered")
+STYLES = (*STORIES, "calm", *["isolated", "mixed", "layered"] * 3, "layered", "layered")
 _OPERATIONS = (
     *("rollout", "scale", "unready", "port", "recreate"),
     *("annotate", "drain", "weight", "leader"),
 )
-_FAULTS = ("drop", "drop", "drop", "refuse", "blind", "lose", "cut", "silence", "api", "api")
-_LONG_FAULTS = (*["drop"] * 5, "refuse", "refuse", "lose", "cut", "blind")
+_FAULTS = (
+    *("drop", "drop", "drop", "refuse", "blind", "lose", "slow", "cut"),
+    *("silence", "api", "api", "reject"),
+)
+_LONG_FAULTS = (*["drop"] * 5, "refuse", "refuse", "lose", "slow", "cut", "blind")
+_OUTAGES = ("drop", "refuse", "lose", "cut")
 _FIRST_STEP = 14
+
+
+def style_of(seed):
+    return STYLES[seed % len(STYLES)]
 
 
 def draw(seed):
@@ -29,7 +40,7 @@ def draw(seed):
 
 class _Generator:
     def __init__(self, seed):
-        self._seed, self._style = seed, STYLES[seed % len(STYLES)]
+        self._seed, self._style = seed, style_of(seed)
         self._rng = rng = Random(seed)
         self._zones = self._pick("ab", "abc", "abc")
         count = self._pick(1, 1, 2) if self._style == "isolated" else self._pick(1, 2, 2, 3)
@@ -43,9 +54,14 @@ class _Generator:
 
     def schedule(self):
         rng = self._rng
+        if self._style in STORIES:
+            services, lines = self._story()
+        else:
+            services = {name: self._initial_pods() for name in self._services}
+            lines = *self._policies(), *self._steps()
         return Schedule(
-            services={name: self._initial_pods() for name in self._services},
-            steps=tuple(Step.parse(line) for line in (*self._policies(), *self._steps())),
+            services=services,
+            steps=tuple(sorted(map(Step.parse, lines), key=lambda step: step.at)),
             seed=self._seed,
             clients=CLUSTERS if rng.random() < 0.05 else ("east",),
             node_ports=tuple(name for name in CLUSTERS if rng.random() < 0.2),
@@ -53,6 +69,17 @@ class _Generator:
             fallback=rng.random() < 0.6,
             reuse_addresses=rng.random() < 0.5,
         )
+
+    def _story(self):
+        rng = self._rng
+        services, lines = getattr(Stories(rng), self._style)()
+        self._services, self._favoured_service = list(services), next(iter(services))
+        if self._seed >= len(STYLES):
+            lines += self._policies()
+            for action in rng.choices((*_OPERATIONS, "leader", *_FAULTS), k=rng.randint(1, 4)):
+                at, seconds = rng.uniform(_FIRST_STEP, 60), self._pick(1, 4, 8, 15)
+                lines.append(self._step(at, action, self._cluster(action), seconds))
+        return services, lines
 
     def _placement(self):
         count = self._rng.choices([0, 1, 2, 3, 4, 14], [2, 6, 10, 8, 4, 1])[0]
@@ -96,10 +123,13 @@ class _Generator:
             yield self._step(at, rng.choice(_LONG_FAULTS), rng.choice(CLUSTERS), self._pick(20, 50))
             at += self._pick(5, 15)
         for action in rng.choices(actions, k=rng.randint(7, 14)):
-            yield self._step(at, action, self._cluster(action), self._pick(1, 4, 4, 8, 15, 30))
+            durations = (1, 4, 8, 28, 28, 35, 45) if action in _OUTAGES else (1, 4, 4, 8, 15, 30)
+            yield self._step(at, action, self._cluster(action), self._pick(*durations))
             at += self._pick(0.1, 0.5, 1, 2, 3, 5, 8, 12)
 
     def _cluster(self, action):
+        if action == "reject":
+            return "east"
         if action in {"annotate", "leader", "api"} and self._rng.random() < 0.7:
             return "east"
         return self._rng.choices(CLUSTERS, [1, 4, 3])[0]
@@ -113,6 +143,7 @@ class _Generator:
         if self._style == "isolated" and self._rng.random() < 0.8:
             service = self._favoured_service
         place = self._place(cluster, service)
+        lossy = place if self._style == "isolated" else pick("all", "all", place)
         return {
             "rollout": [service, pick("rolling", "recreate")],
             "scale": [service, self._placement() or "none"],
@@ -126,7 +157,9 @@ class _Generator:
             "drop": [place, seconds],
             "refuse": [place, seconds],
             "blind": [place, seconds],
-            "lose": [place if self._style == "isolated" else "all", pick(5, 20, 50, 60), seconds],
+            "lose": [lossy, pick(5, 20, 50, 60), seconds],
+            "slow": [pick(0.3, 1, 2), seconds],
+            "reject": [service, pick("west", "north"), pick("403", "403", "422"), seconds],
             "cut": [seconds],
             "silence": [seconds],
             "api": [
@@ -142,6 +175,7 @@ class _Generator:
         zone = self._rng.choice(self._zones)
         node = zone + self._pick("1", "2")
         places = [f"zone={zone}", f"zone={zone}", f"node={node}", f"pod={service}"]
+        places.append(f"pool={node[1]}")
         if cluster != "east":  # A fault at east's border does not affect its clients.
             places += ["all", f"service={service}"] * 2
         return self._rng.choice(places)

@@ -3,6 +3,7 @@
 import asyncio
 import tempfile
 import traceback
+from collections import Counter
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -30,11 +31,15 @@ class _FoundError(Exception):
     """The wanted violation has occurred."""
 
 
-def play(schedule, *, until=None, trace=lambda _: None):
-    """Return the first violation of each rule. Stop at a rule that starts with ``until``."""
+def play(schedule, *, until=None, trace=lambda _: None, excused=None):
+    """Return the first violation of each rule. Stop at a rule that starts with ``until``.
+
+    ``excused`` is a ``Counter``, to which each failing service-second adds its excuse.
+    """
+    excused = Counter() if excused is None else excused
 
     async def main(folder):
-        return await _Run(World(schedule, folder, trace), until).play()
+        return await _Run(World(schedule, folder, trace), until, excused).play()
 
     with (
         tempfile.TemporaryDirectory(dir=_MEMORY_DISK if _MEMORY_DISK.is_dir() else None) as folder,
@@ -44,9 +49,9 @@ def play(schedule, *, until=None, trace=lambda _: None):
 
 
 class _Run:
-    def __init__(self, world, until):
+    def __init__(self, world, until, excused):
         self._world, self._until, self._violations = world, until, {}
-        self._oracles = [ClientOracle(world, name, self._report) for name in world.nodes]
+        self._oracles = [ClientOracle(world, name, self._report, excused) for name in world.nodes]
         self._recovered = Recovered(world, self._report)
 
     def _report(self, rule, detail):

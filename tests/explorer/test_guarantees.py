@@ -1,30 +1,49 @@
 """The failover guarantees hold, and the explorer notices when one does not."""
 
-import pytest
+from dataclasses import replace
+from pathlib import Path
 
-from tests.explorer.generator import draw
+import pytest
+import yaml
+
+from tests.explorer.generator import STYLES, draw, style_of
 from tests.explorer.planted_bugs import PLANTED_BUGS
 from tests.explorer.runner import play
 from tests.explorer.schedule import HISTORIES, Schedule
 
-SEEDS = range(16)
+SEEDS = range(len(STYLES))
+KNOWN = yaml.safe_load(Path(__file__).with_name("known_violations.yaml").read_text()) or {}
 
 
+def _assert_only_known_violations(schedule, name, options=""):
+    violations, known = play(schedule), set(KNOWN.get(name, ()))
+    replay = f"replay: python -m tests.explorer {name}{options} --trace"
+    assert {rule: one for rule, one in violations.items() if rule not in known} == {}, replay
+    assert known <= violations.keys(), "remove what no longer occurs from known_violations.yaml"
+
+
+@pytest.mark.parametrize("offset", [0, 1], ids=["own-seed", "next-seed"])
 @pytest.mark.parametrize("name", HISTORIES)
-def test_a_history_that_once_failed_violates_no_guarantee(name):
+def test_a_history_that_once_failed_violates_no_guarantee(name, offset):
     schedule = Schedule.parse(HISTORIES[name].read_text())
-    assert play(schedule) == {}, f"replay: python -m tests.explorer {name} --trace"
+    seed = schedule.seed + offset
+    _assert_only_known_violations(replace(schedule, seed=seed), name, f" --seeds {seed}")
 
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_random_schedule_violates_no_guarantee(seed):
-    assert play(draw(seed)) == {}, f"replay: python -m tests.explorer {seed} --trace"
+    _assert_only_known_violations(draw(seed), seed)
 
 
-@pytest.mark.parametrize("guarantee", PLANTED_BUGS)
-def test_a_planted_bug_violates_its_guarantee_in_a_random_schedule(guarantee, monkeypatch):
-    plant, likely_seed = PLANTED_BUGS[guarantee]
-    plant(monkeypatch)
-    seeds = sorted(SEEDS, key=lambda seed: seed != likely_seed)
-    violated = (rule for seed in seeds for rule in play(draw(seed), until=guarantee))
-    assert any(rule.startswith(guarantee) for rule in violated)
+def test_each_known_violation_belongs_to_a_schedule_that_is_played():
+    assert KNOWN.keys() <= {*HISTORIES, *SEEDS}
+
+
+@pytest.mark.parametrize("name", PLANTED_BUGS)
+def test_a_planted_bug_violates_its_rule_in_a_random_schedule(name, monkeypatch):
+    bug = PLANTED_BUGS[name]
+    bug.plant(monkeypatch)
+    seeds = [seed for seed in SEEDS if seed not in KNOWN]
+    seeds.sort(key=lambda seed: style_of(seed) != bug.style)
+    violated = (rule for seed in seeds for rule in play(draw(seed), until=bug.rule))
+    assert any(rule.startswith(bug.rule) for rule in violated)

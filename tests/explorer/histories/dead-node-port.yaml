@@ -2,4 +2,4 @@
 services: {web: /aab/a}
 node_ports: [west]
 steps:
-- 10 drop west node=a1 38
+- 14 drop west node=a1 38

@@ -1,5 +1,5 @@
 # A terminating pod that has closed its listener keeps its connections.
 services: {web: /abbc/}
 steps:
-- 10 scale west web abc
-- 10 refuse west zone=b 7
+- 14 scale west web abc
+- 14 refuse west zone=b 7

@@ -4,5 +4,5 @@ node_ports: [west]
 steps:
 - 0 annotate east web failover=west,*
 - 0 annotate east web close-connections-after=2s
-- 10 drop west service=web 50
-- 30 recreate west web 1
+- 14 drop west service=web 50
+- 34 recreate west web 1

@@ -2,6 +2,6 @@
 services: {web: /ab/ab}
 steps:
 - 0 annotate east web failover=west,*
-- 10 drop west all 35
-- 25 drop north all 4
-- 33 expect east web north
+- 14 drop west all 35
+- 29 drop north all 4
+- 37 expect east web north

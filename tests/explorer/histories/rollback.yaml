@@ -2,9 +2,9 @@
 services: {web: a/a/, pay: /ab/}
 steps:
 - 0 annotate east web affinity=none
-- 10 refuse west pod=web 13
-- 38 refuse west pod=web 13
-- 76 refuse west pod=web 22
-- 89 expect east web east
-- 90 rollout west web rolling
-- 110 expect east web east west
+- 14 refuse west pod=web 13
+- 42 refuse west pod=web 13
+- 80 refuse west pod=web 22
+- 93 expect east web east
+- 94 rollout west web rolling
+- 114 expect east web east west

@@ -1,5 +1,5 @@
 # A terminating pod that still serves beats a pod in a dark zone.
 services: {web: /ab/, pay: /ab/}
 steps:
-- 10 drop west zone=a 30
-- 30 scale west web a
+- 14 drop west zone=a 30
+- 34 scale west web a

@@ -1,27 +1,37 @@
-"""Applies the first four guarantees to the clients of one cluster."""
+"""Applies all guarantees but the last to the clients of one cluster."""
 
 from tests.explorer.oracle.connections import Connections
 from tests.explorer.oracle.harmless import Harmless
 from tests.explorer.oracle.isolated import Isolated
 from tests.explorer.oracle.outages import Outages
+from tests.explorer.oracle.policy import Policy
+from tests.explorer.oracle.proofs import Proofs
 from tests.explorer.oracle.served import Served
+from tests.explorer.oracle.suspicions import Suspicions
 from tests.explorer.oracle.truth import Truth
 
 
 class ClientOracle:
-    def __init__(self, world, name, report):
+    def __init__(self, world, name, report, excused):
+        """``excused`` counts the failing service-seconds by their excuse."""
+
         def report_here(rule, detail):
             report(rule, f"in {name}, {detail}")
 
         self._truth = truth = Truth(world, name)
-        outages = Outages(truth)
+        proofs, suspicions = Proofs(truth), Suspicions(truth)
+        outages = Outages(truth, proofs)
         self._harmless = Harmless(truth, outages, report_here)
-        self._isolated = Isolated(truth, report_here)
+        self._isolated = Isolated(truth, suspicions, report_here)
+        self._connections = Connections(truth, outages, suspicions, report_here)
         self._periodic = (
+            proofs,
+            suspicions,
             outages,
-            Served(truth, outages, report_here),
+            Served(truth, outages, proofs, report_here, excused),
             self._isolated,
-            Connections(truth, outages, report_here),
+            self._connections,
+            Policy(truth, outages, suspicions, report_here),
         )
         self._before = self._after = self._backends()
         truth.cluster.store.watchers.append(self._stored)
@@ -41,6 +51,8 @@ class ClientOracle:
     def _stored(self, event, manifest):
         if manifest["kind"] == "EndpointSlice":
             self._before, self._after = self._after, self._backends()
+            for (service, family), after in self._after.items():
+                self._connections.turned_off(service, self._before[service, family] - after)
 
     def _written(self, subject, sent_at):
         """Judge the last change of a slice, which was the agent's."""

@@ -1,4 +1,6 @@
-"""Guarantee 4: no working connection is closed unless an operator asked. Dead ones are closed."""
+"""Guarantee 4: dead connections are closed, and working ones only as an operator asked."""
+
+from math import inf
 
 from tests.explorer.oracle.timers import Timers
 from tests.explorer.oracle.truth import REPLICATION_SECONDS
@@ -12,17 +14,28 @@ _SWEEP_SECONDS = 20
 """A connection that has passed a test must stay silent for up to this much longer."""
 _ORDER_SECONDS = 45
 """An order that the agent cannot withdraw expires after this time."""
+_DRAIN_DELAY = "2s"
+"""The closing delay of the action ``drain``."""
 
 
 class Connections:
-    def __init__(self, truth, outages, report):
+    def __init__(self, truth, outages, suspicions, report):
         self._truth, self._outages, self._report = truth, outages, report
+        self._suspicions = suspicions
         self._node, self._timers = truth.world.nodes[truth.name], Timers(truth.clock)
         self._node.on_reset.append(self._reset)
         self._requested_at = {}
         """When an operator's request last applied to each connection."""
+        self._due_at = {}
+        """When the delay of such a request was last seen to be over, or about to be."""
+        self._off_since = {}
+        """When each service last stopped using each backend."""
         self._outlived_route = set()
         """The connections that worked while their backend was off."""
+
+    def turned_off(self, service, backends):
+        for backend in backends:
+            self._off_since[service, backend] = self._truth.clock.now
 
     def tick(self):
         truth = self._truth
@@ -32,13 +45,37 @@ class Connections:
             if connection.flow.backend in backends:
                 continue
             if self._is_requested(connection, backends):
-                self._requested_at[connection] = truth.clock.now
+                self._follow_request(connection, backends)
             if truth.network.carries(truth.name, pod):
                 self._outlived_route.add(connection)
             elif self._must_move(connection, backends):
                 bound = _CLOSING_SECONDS + _SWEEP_SECONDS * (connection in self._outlived_route)
                 if self._timers.held(connection) > bound:
                     self._report("connections/dead-kept", f"{pod} at {connection.flow.backend}")
+
+    def _follow_request(self, connection, backends):
+        truth, pod, backend = self._truth, connection.pod, connection.flow.backend
+        now, delay = (
+            truth.clock.now,
+            truth.cluster.annotation(pod.service, "close-connections-after"),
+        )
+        seconds = float((delay or _DRAIN_DELAY).removesuffix("s"))
+        self._requested_at[connection] = now
+        if now + 1 >= self._off_since[pod.service, backend] + seconds:
+            self._due_at[connection] = now
+        if self._is_drained_in_peace(connection) and self._has_alternative(connection, backends):
+            changed_at = truth.changed_at(pod.service)
+            if self._timers.held(connection, changed_at) > seconds + _CLOSING_SECONDS:
+                self._report("connections/drained-kept", f"{pod} at {backend}")
+
+    def _is_drained_in_peace(self, connection):
+        """Whether a drain, and no fault, is the reason why a connection's pod is off."""
+        truth, pod = self._truth, connection.pod
+        return (
+            truth.is_healthy(pod, despite_decisions=True)
+            and truth.share(pod.cluster, pod.service) == 0
+            and not any(self._suspicions.about(name, pod.service) for name in truth.world.clusters)
+        )
 
     def _backends(self, connection):
         family = family_of(connection.flow.backend[0])
@@ -50,15 +87,22 @@ class Connections:
         return (
             self._outages.is_evident(service, connection.flow.backend)
             and not any(truth.network.carries(truth.name, pod) for pod in neighbours)
-            and self._node.is_current(connection)
             and truth.cluster.annotation(service, "close-connections-after") != "never"
-            and any(map(truth.is_healthy, truth.pods_behind(service, *backends)))
-            and self._can_order
+            and self._has_alternative(connection, backends)
         )
 
-    @property
-    def _can_order(self):
-        return self._truth.can_write and not self._truth.hindrances(self._truth.name, "orders")
+    def _has_alternative(self, connection, backends):
+        """Whether the agent can send a connection's client to a healthy pod."""
+        truth, service = self._truth, connection.pod.service
+        return (
+            self._node.is_current(connection)
+            and any(map(truth.is_healthy, truth.pods_behind(service, *backends)))
+            and self._can_order(service)
+        )
+
+    def _can_order(self, service):
+        truth = self._truth
+        return truth.can_write(service) and not truth.hindrances(truth.name, "orders")
 
     def _is_requested(self, connection, backends):
         """Whether an operator asked to close the connections of a backend that is off."""
@@ -80,9 +124,10 @@ class Connections:
                 return
         backends = self._backends(connection)
         detail = f"{pod}, while {pod.service} uses {truth.describe(pod.service, backends)}"
-        validity = REPLICATION_SECONDS if self._can_order else _ORDER_SECONDS
-        requested_at = self._requested_at.get(connection)
-        if requested_at is None or truth.clock.now - requested_at > validity:
+        validity = REPLICATION_SECONDS if self._can_order(pod.service) else _ORDER_SECONDS
+        if truth.clock.now - self._requested_at.get(connection, -inf) > validity:
             self._report("connections/working-closed", detail)
+        elif truth.clock.now - self._due_at.get(connection, -inf) > validity:
+            self._report("connections/closed-early", detail)
         elif all(self._outages.is_evident(pod.service, backend) for backend in backends):
             self._report("connections/closed-without-alternative", detail)

@@ -4,6 +4,8 @@ from tests.explorer.oracle.truth import NOTICE_SECONDS, REPLICATION_SECONDS
 from tests.explorer.schedule import PROFILES
 
 _WATCH_SECONDS = 0.2
+_GRACE_SECONDS = 30
+"""A service keeps its last endpoints for this long while their replacement cannot be written."""
 
 
 class Harmless:
@@ -20,10 +22,17 @@ class Harmless:
             return
         dead = {backend for backend in after if self._outages.is_evident(service, backend)}
         change = f"{service}: {truth.describe(service, before)} -> {truth.describe(service, after)}"
+        if not after and self._is_past_grace(service):
+            return
         if dead == after:
             self._report("harmless/live-turned-off", change)
         elif dead - before:
             self._report("harmless/dead-turned-on", change)
+
+    def _is_past_grace(self, service):
+        truth = self._truth
+        failures = truth.world.episodes_of(truth.name, "writes", "slices", service=service)
+        return truth.clock.now - truth.hindered_since(failures, service) >= _GRACE_SECONDS
 
     def _was_known_to_work(self, pod, sent_at):
         truth = self._truth

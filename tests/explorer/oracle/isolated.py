@@ -3,43 +3,42 @@
 The check is stricter: every change of a service's backends needs a cause that concerns it.
 """
 
-from tests.explorer.oracle.truth import REPLICATION_SECONDS
+from tests.explorer.oracle.truth import (
+    DECISIONS,
+    FAILBACK_SECONDS,
+    NODE_PORT_SECONDS,
+    REPLICATION_SECONDS,
+)
 from tests.explorer.schedule import CLUSTERS, PROFILES
 
 _START_SECONDS = 4
 """The first agents have linked and exchanged their endpoints."""
-_FAILBACK_SECONDS = 10
-_NODE_PORT_SECONDS = 1.5
-"""An agent publishes a new node port only once kube-proxy has had time to open it."""
-_SETTLING_SECONDS = _FAILBACK_SECONDS + REPLICATION_SECONDS
-_DECISIONS = ("drain", "close", "weight")
+_SETTLING_SECONDS = FAILBACK_SECONDS + REPLICATION_SECONDS
 _HINDRANCES = ("leader", "silence", "reads", "writes", "slices")
 
 
 class Isolated:
-    def __init__(self, truth, report):
-        self._truth, self._report = truth, report
-        self._implicated = set()
-        """The services that a fault has given a reason to move."""
+    def __init__(self, truth, suspicions, report):
+        self._truth, self._suspicions, self._report = truth, suspicions, report
+        self._implicated_at = {}
+        """When a fault last gave each service a reason to move."""
 
     def tick(self):
         truth = self._truth
-        for service in truth.world.schedule.services.keys() - self._implicated:
+        for service in truth.world.schedule.services:
             if any(self._is_implicated(service, cluster) for cluster in CLUSTERS):
-                self._implicated.add(service)
+                self._implicated_at[service] = truth.clock.now
 
     def rerouted(self, service, before, after):
         truth = self._truth
-        if service not in self._implicated and truth.clock.now > self._settled_at(service):
+        if truth.clock.now > self._settled_at(service):
             change = f"{truth.describe(service, before)} -> {truth.describe(service, after)}"
             self._report("isolated/moved", f"{service}: {change}")
 
     def _is_implicated(self, service, cluster):
         truth = self._truth
-        faults = truth.faults(cluster)
+        faults = self._suspicions.about(cluster, service)
         failed = {fault.service for fault in faults}
-        # A pod that stopped unannounced looks like a fault.
-        failed |= {one for one in truth.world.schedule.services if truth.is_outdated(cluster, one)}
         if failed & {service, None}:
             return True
         if not failed or PROFILES[service].answers_probes:
@@ -50,14 +49,16 @@ class Isolated:
         return len(failed) > 1 or len(timed_out) > 1 or is_silent
 
     def _settled_at(self, service):
-        """Return when the last operation on a service has had all its effects."""
-        world, times = self._truth.world, [_START_SECONDS]
+        """Return when the last operation or fault of a service has had all its effects."""
+        world, times = self._truth.world, [self._implicated_at.get(service, _START_SECONDS)]
         for name, cluster in world.clusters.items():
-            opening = _NODE_PORT_SECONDS if name in world.schedule.node_ports else 0
+            opening = NODE_PORT_SECONDS if name in world.schedule.node_ports else 0
             times.append(cluster.workloads[service].changed_at + opening)
-            times += [one.ended_at for one in world.episodes_of(name, *_DECISIONS, service=service)]
+            times += [one.ended_at for one in world.episodes_of(name, *DECISIONS, service=service)]
         settled_at = max(times) + _SETTLING_SECONDS
         for episode in world.episodes:
-            if episode.kind in _HINDRANCES and episode.began_at < settled_at:
-                settled_at = max(settled_at, self._truth.recovered_at(episode) + _SETTLING_SECONDS)
+            hinders = episode.kind in _HINDRANCES and episode.service in {"all", service}
+            if hinders and episode.began_at < settled_at:
+                recovered_at = self._truth.recovered_at(episode, service)
+                settled_at = max(settled_at, recovered_at + _SETTLING_SECONDS)
         return settled_at

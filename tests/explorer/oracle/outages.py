@@ -1,27 +1,42 @@
-"""Decides which dead pods an agent must know about by now, by the bounds in the manual."""
+"""Decides which dead pods an agent must know about by now, by the bounds in the manual.
+
+Only the modelled world counts. What the agent chose to probe changes no obligation.
+"""
 
 from collections import defaultdict
+from typing import NamedTuple
 
+from tests.explorer.oracle.excuses import Excuse
+from tests.explorer.oracle.proofs import STANDBY_SECONDS
 from tests.explorer.oracle.timers import Timers
-from tests.explorer.world.kubernetes import family_of
+from tests.explorer.oracle.truth import LEARNING_SECONDS, WRITE_SECONDS
+from tests.explorer.schedule import PROFILES
 
-BOUNDS = {"cluster": 7, "zone": 10, "service": 15, "endpoint": 20}
-"""Seconds to detect an outage. The last two count from when clients first use a dead pod."""
-_STANDBY_SECONDS = 30
-"""A service on standby gets one probe in this time."""
-_CHECKPOINT_SECONDS = 16
+BOUNDS = {"cluster": 10, "zone": 13, "node": 15, "service": 18, "endpoint": 23}
+"""Seconds from an outage until clients have left it."""
+_SLOWER_ON_STANDBY = {"node", "endpoint"}
+
+
+class _Survey(NamedTuple):
+    """The ready, permitted pods of one cluster."""
+
+    pods: list
+    dead: list
+    proven: list
+    answering: list
+    """The proven pods that would accept a probe."""
 
 
 class Outages:
-    def __init__(self, truth):
-        self._truth, self._timers = truth, Timers(truth.clock)
+    def __init__(self, truth, proofs):
+        self._truth, self._proofs, self._timers = truth, proofs, Timers(truth.clock)
         self._evident = {}
-        self._accepted_at = {}
-        """When each service port and each zone first accepted a probe."""
+        """The scope of the outage of each pod that the agent must know to be dead."""
+        self._excuses = {}
+        """Why it need not know that of the other dead pods."""
         self._in_use = set()
         self._blocked = {}
         """The scope of each evident outage of a service in a cluster, which new pods inherit."""
-        truth.network.on_probe.append(self._probed)
 
     def scope_of(self, pod):
         """Return the scope of a pod's outage if it is evident, or None."""
@@ -33,27 +48,25 @@ class Outages:
         pods = self._truth.pods_behind(service, backend)
         return bool(pods) and all(map(self.scope_of, pods))
 
-    def _probed(self, source, backend, pod, accepted):
-        if accepted and source == self._truth.name:
-            for what in (pod.zone, (pod.service, family_of(backend[0]), backend[1])):
-                self._accepted_at.setdefault((pod.cluster, what), self._truth.clock.now)
+    def excuse(self, pod):
+        """Return why the agent need not know that a ready, permitted pod is dead, or None."""
+        return self._excuses.get(pod)
 
     def tick(self):
         truth = self._truth
         self._timers.next_round()
-        self._forget_unsaved_successes()
-        for service, family in truth.frontends:
-            self._in_use.update(
-                truth.pods_behind(service, *truth.cluster.backends(service, family))
-            )
+        self._in_use = {
+            pod
+            for service, family in truth.frontends
+            for pod in truth.pods_behind(service, *truth.cluster.backends(service, family))
+        }
         published = defaultdict(list)
         for service in truth.world.schedule.services:
             for pod in truth.permitted_pods(service):
                 published[pod.cluster].append(pod)
-        before, self._evident = self._evident, {}
+        before, self._evident, self._excuses = self._evident, {}, {}
         for pods in published.values():
             self._review(pods, before)
-        self._in_use.clear()
 
     def _review(self, pods, before):
         """Update the outages among one cluster's pods."""
@@ -66,110 +79,111 @@ class Outages:
                 self._blocked.pop(key, None)
         if not dead:
             return
-        proven = [pod for pod in pods if self.is_proven(pod)]
+        proven = list(filter(self._proofs.has_port, pods))
+        survey = _Survey(pods, dead, proven, list(filter(truth.answers, proven)))
         for pod in dead:
-            scope = self._detectable_scope(pod, pods, dead, proven)
-            key = pod.cluster, pod.service
-            if scope and (before.get(pod) == scope or self._is_overdue(pod, scope)):
-                self._evident[pod] = scope
-                if scope in {"service", "cluster"} and pod in proven:
-                    self._blocked.setdefault(key, scope)
+            key, scopes = (pod.cluster, pod.service), list(self._detectable_scopes(pod, survey))
+            excuses = {scope: self._time_left(pod, scope) for scope in scopes}
+            overdue = [scope for scope in scopes if not excuses[scope]]
+            if overdue or (scopes and pod in before):  # It stays off if the outage narrows.
+                self._evident[pod] = (overdue or scopes)[0]
             elif key in self._blocked:
                 self._evident[pod] = self._blocked[key]
+            else:
+                self._excuses[pod] = excuses[scopes[0]] if scopes else self._why_hidden(pod, survey)
+            if overdue and overdue[0] in {"service", "cluster"} and pod in proven:
+                self._blocked.setdefault(key, overdue[0])
 
     def _fault_scopes(self, pod):
         faults = (one for one in self._truth.network.faults if one.covers(self._truth.name, pod))
         return {fault.scope for fault in faults if fault.effect in {"drop", "cut", "refuse"}}
 
-    def _is_overdue(self, pod, scope):
-        truth = self._truth
-        if truth.hindrances(truth.name, "leader", "reads"):
-            return False
-        if (
-            scope in {"cluster", "zone"}
-            or pod in self._in_use
-            or self._timers.is_running(pod, scope)
-        ):
-            return self._timers.held(pod, scope) >= BOUNDS[scope]
-        turns = 1
-        if scope == "endpoint":
-            siblings = truth.world.clusters[pod.cluster].ready_pods(pod.service)
-            turns = len(siblings) * len(pod.addresses)
-        return self._timers.held(pod, scope, "standby") >= BOUNDS[scope] + turns * _STANDBY_SECONDS
+    def _time_left(self, pod, scope):
+        """Return why the agent still has time to detect an outage, or None."""
+        truth, timers, bound = self._truth, self._timers, BOUNDS[scope] - WRITE_SECONDS
+        if hindrances := truth.hindrances(truth.name, "leader", "reads"):
+            return Excuse.LEADER_CHANGE if hindrances[0].kind == "leader" else Excuse.API_FAULT
+        elapsed = counted = timers.held(pod, scope)
+        if scope in _SLOWER_ON_STANDBY:
+            counted -= STANDBY_SECONDS
+            if pod in self._in_use or timers.is_running(pod, scope, "used"):
+                counted = max(counted, timers.held(pod, scope, "used"))
+        if counted < bound:
+            return Excuse.WITHIN_BOUND if elapsed < bound else Excuse.STANDBY
+        recent = truth.faults(pod.cluster, within=counted + LEARNING_SECONDS)
+        if counted < bound + LEARNING_SECONDS and any(fault.latency for fault in recent):
+            return Excuse.SLOW_PATH
+        return None
 
-    def _detectable_scope(self, pod, pods, dead, proven):
-        """Return the widest outage of a dead pod for which probes can find evidence."""
-        truth = self._truth
+    def _detectable_scopes(self, pod, survey):
+        """Yield the outages of a dead pod for which probes can find evidence, the widest first."""
+        truth, faults = self._truth, self._fault_scopes(pod)
         is_local = pod.cluster == truth.name
-        answering = [one for one in proven if not truth.network.effects(truth.name, one)]
-        if is_local and not self._can_judge_local_pods(answering):
-            return None
-        scopes = self._fault_scopes(pod)
-        if "all" in scopes and _has_witnesses(pods, proven):
-            return "cluster"
-        if "zone" in scopes and self._is_zone_detectable(pod, pods, proven, answering):
-            return "zone"
-        if pod not in proven or truth.is_listed_by_kubernetes(pod):
-            return None
-        siblings = [one for one in pods if one.service == pod.service]
-        if all(one in dead for one in siblings):
-            return None if is_local else "service"
-        return "endpoint" if self._is_endpoint_detectable(pod, siblings, dead, answering) else None
-
-    def _is_endpoint_detectable(self, pod, siblings, dead, answering):
-        failing = {self._endpoint(one) for one in siblings if one not in answering}
-        return (
-            2 * len(failing) <= len({self._endpoint(one) for one in siblings})
-            and all(one in dead for one in siblings if self._endpoint(one) == self._endpoint(pod))
-            and any(self._port(one) == self._port(pod) for one in answering)
+        # A leader that reaches two local zones is not the one that is cut off.
+        judges_places = not is_local or len({one.zone for one in survey.answering}) >= 2
+        if "all" in faults and _has_witnesses(survey.pods, survey.proven):
+            yield "cluster"
+        if judges_places and "zone" in faults and self._is_zone_detectable(pod, survey):
+            yield "zone"
+        if truth.is_listed_by_kubernetes(pod):
+            return
+        if (
+            judges_places
+            and faults & {"zone", "pool", "node"}
+            and self._is_node_detectable(pod, survey)
+        ):
+            yield "node"
+        if pod not in survey.proven or self._shares_node_port(pod, survey):
+            return
+        is_whole_service = all(
+            one in survey.dead for one in survey.pods if one.service == pod.service
         )
+        if is_whole_service and not is_local:
+            yield "service"
+        # The bound of a pod does not start again when its siblings die or return.
+        if self._has_contrast([pod], survey) or (
+            is_whole_service and (survey.answering or not is_local)
+        ):
+            yield "endpoint"
 
-    def _can_judge_local_pods(self, answering):
-        """A leader that reaches two local zones is not the one that is cut off."""
-        return len({pod.zone for pod in answering}) >= 2
-
-    def _is_zone_detectable(self, pod, pods, proven, answering):
-        inside = [one for one in pods if one.zone == pod.zone]
-        return (
-            (pod.cluster, pod.zone) in self._accepted_at
-            and _has_witnesses(inside, proven)
-            and not set(map(self._port, inside)).isdisjoint(map(self._port, answering))
-        )
-
-    def is_proven(self, pod):
-        """Whether the agent knows a pod, and knows that its port has accepted a probe."""
-        service, port = self._port(pod)
-        return not self._truth.is_outdated(pod.cluster, service) and all(
-            (pod.cluster, (service, family, port)) in self._accepted_at for family in pod.addresses
-        )
-
-    def _forget_unsaved_successes(self):
+    def _why_hidden(self, pod, survey):
+        """Return why no outage of a dead pod is detectable."""
         truth = self._truth
-        for takeover in truth.hindrances(truth.name, "leader"):
-            failures = truth.hindrances(truth.name, "checkpoint", "writes", "reads")
-            saved_until = min(one.began_at for one in (takeover, *failures)) - _CHECKPOINT_SECONDS
-            self._accepted_at = {
-                what: at
-                for what, at in self._accepted_at.items()
-                if not saved_until < at <= takeover.began_at
-            }
+        if truth.is_listed_by_kubernetes(pod):
+            return Excuse.LISTED_BY_KUBERNETES
+        if not PROFILES[pod.service].answers_probes:
+            return Excuse.UNPROBEABLE
+        if truth.is_outdated(pod.cluster, pod.service):
+            return Excuse.UNPUBLISHED
+        if pod not in survey.proven:
+            return Excuse.UNPROVEN
+        return (
+            Excuse.SHARED_NODE_PORT if self._shares_node_port(pod, survey) else Excuse.NO_CONTRAST
+        )
 
-    def _is_behind_node_port(self, pod):
-        truth = self._truth
-        return pod.cluster != truth.name and pod.cluster in truth.world.schedule.node_ports
+    def _shares_node_port(self, pod, survey):
+        endpoint = self._truth.endpoint
+        siblings = (one for one in survey.pods if one.service == pod.service)
+        return any(endpoint(one) == endpoint(pod) and one not in survey.dead for one in siblings)
 
-    def _endpoint(self, pod):
-        return pod.node if self._is_behind_node_port(pod) else pod
+    def _has_contrast(self, pods, survey):
+        """Whether the port of one of these dead pods answers elsewhere in their cluster."""
+        port = self._truth.port
+        return not set(map(port, pods)).isdisjoint(map(port, survey.answering))
 
-    def _port(self, pod):
-        """Return a pod's service, and the port number at which the clients reach it."""
-        if not self._is_behind_node_port(pod):
-            return pod.service, pod.port
-        for service in self._truth.world.clusters[pod.cluster].store.list("Service"):
-            spec = service["spec"]
-            if spec["type"] == "NodePort" and spec.get("selector") == {"app": pod.service}:
-                return pod.service, {one["name"]: one["nodePort"] for one in spec["ports"]}["main"]
-        return pod.service, None
+    def _is_node_detectable(self, pod, survey):
+        witnesses = [one for one in survey.proven if one.node == pod.node]
+        return len({one.service for one in witnesses}) >= 2 and self._has_contrast(
+            witnesses, survey
+        )
+
+    def _is_zone_detectable(self, pod, survey):
+        inside = [one for one in survey.pods if one.zone == pod.zone]
+        return (
+            self._proofs.has_zone(pod)
+            and _has_witnesses(inside, survey.proven)
+            and self._has_contrast(inside, survey)
+        )
 
 
 def _has_witnesses(pods, proven):

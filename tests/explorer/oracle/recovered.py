@@ -1,8 +1,10 @@
-"""Guarantee 5: after the faults, the agents reach the state of fresh agents and report nothing.
+"""Guarantee 6: after the faults, the agents reach the state of fresh agents and report nothing.
 
 The agents' own reports only shorten the wait. Some findings describe the final set-up, such as a
 port that admits no probes, and fresh agents report those too.
 """
+
+from math import inf
 
 from replicator.api.findings import assess
 from tests.explorer.schedule import CLUSTERS
@@ -16,6 +18,8 @@ _QUIET_SECONDS = 12
 _STANDBY_SECONDS = 30
 """A service on standby is probed this often, and is reported as unverified until then."""
 _FRESH_SECONDS = 60
+_BAND_SECONDS = 60
+"""``nearest`` follows a change of latency within this time."""
 
 
 class Recovered:
@@ -36,12 +40,23 @@ class Recovered:
         while clock.now < healed_at + RECOVERY_SECONDS:
             await observe()
             awaits_probe = clock.now < healed_at + _STANDBY_SECONDS and self._has_verdicts()
-            if awaits_probe or any(map(self._unfinished, CLUSTERS)):
+            if awaits_probe or self._awaits_band() or any(map(self._unfinished, CLUSTERS)):
                 self._active_at = clock.now
             if clock.now > self._active_at + _QUIET_SECONDS:
                 return
         busy = {name: why for name in world.clusters if (why := self._unfinished(name))}
         self._report("recovered/never-at-rest", busy or "the agents keep writing")
+
+    def _awaits_band(self):
+        world = self._world
+        slow_until = max(
+            (one.ended_at for one in world.network.past_faults if one.latency), default=-inf
+        )
+        return world.clock.now < slow_until + _BAND_SECONDS and any(
+            cluster.annotation(service, "failover") == "nearest"
+            for cluster in world.clusters.values()
+            for service in world.schedule.services
+        )
 
     def _has_verdicts(self):
         probers = (self._world.agents[name].failover.prober for name in CLUSTERS)

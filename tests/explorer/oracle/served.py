@@ -1,55 +1,124 @@
-"""Guarantee 1: a service with a live, permitted endpoint is served."""
+"""Guarantee 1: a service with a live, permitted endpoint is served, unless an excuse applies."""
 
+from tests.explorer.oracle.excuses import Excuse, first
 from tests.explorer.oracle.timers import Timers
-from tests.explorer.oracle.truth import REPLICATION_SECONDS
+from tests.explorer.oracle.truth import WRITE_SECONDS
 from tests.explorer.world.cluster import cluster_of
 
-_HEAVY_LOSS, _LOSS_SECONDS = 0.5, 30
-_WRITE_SECONDS = REPLICATION_SECONDS + 1
+UNEXCUSED = "(violation)"
+"""Counts the failing service-seconds that no excuse covers."""
+LOSS_SECONDS = 30
+_HEAVY_LOSS = 0.5
 
 
 class Served:
-    def __init__(self, truth, outages, report):
-        self._truth, self._outages, self._report = truth, outages, report
-        self._timers = Timers(truth.clock)
+    def __init__(self, truth, outages, proofs, report, excused):
+        self._truth, self._outages, self._proofs = truth, outages, proofs
+        self._report, self._excused, self._timers = report, excused, Timers(truth.clock)
 
     def tick(self):
         truth = self._truth
         self._timers.next_round()
-        if not truth.can_write:
-            return
-        for service, family in truth.frontends:
-            alive = list(filter(truth.is_visibly_alive, truth.permitted_pods(service)))
-            if not alive:
+        for service in truth.world.schedule.services:
+            pods = truth.permitted_pods(service)
+            if not any(truth.network.accepts(truth.name, pod) for pod in pods):
                 continue
-            backends = truth.cluster.backends(service, family)
-            for rule, backend, bound in self._defects(service, backends, alive):
-                if self._timers.held(rule, service, family, backend) >= bound:
-                    used = truth.describe(service, backends)
-                    self._report(f"served/{rule}", f"{service} uses {used}; alive: {alive}")
+            alive = list(filter(truth.is_visibly_alive, pods))
+            excuses = []
+            for family in truth.world.schedule.families:
+                backends = truth.cluster.backends(service, family)
+                excuses += self._judge_failures(service, family, backends, alive)
+                self._judge_loss(service, backends, alive)
+            if excuses:
+                self._excused[UNEXCUSED if None in excuses else first(excuses)] += 1
 
-    def _defects(self, service, backends, alive):
-        """Yield what is wrong, with which backend, and for how many seconds it may be so."""
+    def _violated(self, rule, service, backends, alive):
+        used = self._truth.describe(service, backends)
+        self._report(f"served/{rule}", f"{service} uses {used}; alive: {alive}")
+
+    def _judge_failures(self, service, family, backends, alive):
+        """Yield the excuse for each way in which connections fail, or None for a violation."""
+        for rule, backend, excuse in self._failures(service, backends):
+            if excuse in {None, Excuse.WITHIN_BOUND} and (why := self._hindrance(service, alive)):
+                yield why
+            elif excuse:
+                yield excuse
+            elif self._timers.held(service, family, backend) < WRITE_SECONDS:
+                yield Excuse.WITHIN_BOUND
+            else:
+                self._violated(rule, service, backends, alive)
+                yield None
+
+    def _failures(self, service, backends):
+        """Yield what fails, at which backend, and why the agent need not know or cannot help."""
         truth = self._truth
         if not backends:
-            yield "no-endpoint", None, _WRITE_SECONDS
+            yield "no-endpoint", None, None
         for backend in sorted(backends):
             pods = truth.pods_behind(service, backend)
+            dead = [pod for pod in pods if not truth.network.accepts(truth.name, pod)]
             if not pods:
-                if not truth.is_outdated(cluster_of(backend[0]), service):
-                    yield "removed-pod", backend, _WRITE_SECONDS
-            elif all(map(self._outages.scope_of, pods)):
-                # Kubernetes keeps local pods on, so the agent can only add others.
-                if not (truth.is_listed_by_kubernetes(pods[0]) and truth.works(service, *backends)):
-                    yield f"dead-{self._outages.scope_of(pods[0])}", backend, _WRITE_SECONDS
-            elif self._is_lossy(pods[0]) and self._has_capacity(service, alive):
-                yield "packet-loss", backend, _LOSS_SECONDS
+                is_outdated = truth.is_outdated(cluster_of(backend[0]), service)
+                yield "removed-pod", backend, Excuse.UNPUBLISHED if is_outdated else None
+            elif dead:
+                rule = f"dead-{self._outages.scope_of(dead[0]) or 'endpoint'}"
+                yield rule, backend, self._excuse(pods, dead, backends)
+
+    def _excuse(self, pods, dead, backends):
+        """Return why a backend may lead to dead pods, or None."""
+        truth, pod = self._truth, dead[0]
+        # Kubernetes keeps local pods on, so the agent can only add others.
+        if truth.is_listed_by_kubernetes(pod) and truth.works(pod.service, *backends):
+            return Excuse.LISTED_BY_KUBERNETES
+        if dead != pods:
+            return Excuse.SHARED_NODE_PORT
+        if any(one.state != "ready" for one in dead):
+            return Excuse.NOT_READY
+        if excuses := list(filter(None, map(self._outages.excuse, dead))):
+            return first(excuses)
+        is_news = not self._outages.scope_of(pod) and truth.is_outdated(pod.cluster, pod.service)
+        return Excuse.UNPUBLISHED if is_news else None
+
+    def _hindrance(self, service, alive):
+        """Return why the agent cannot move a service's clients, or None."""
+        truth = self._truth
+        if truth.hindrances(truth.name, "leader"):
+            return Excuse.LEADER_CHANGE
+        if not truth.can_write(service):
+            return Excuse.API_FAULT
+        if alive:
+            return None
+        clusters = truth.permitted_clusters(service)
+        is_outdated = any(truth.is_outdated(one.name, service) for one in clusters)
+        return Excuse.UNPUBLISHED if is_outdated else Excuse.UNSEEN_ALTERNATIVE
+
+    def _judge_loss(self, service, backends, alive):
+        for backend in sorted(backends) if self._truth.can_write(service) else ():
+            pods = self._truth.pods_behind(service, backend)
+            must_leave = pods and self._is_lossy(pods[0]) and self._has_capacity(pods[0], alive)
+            if must_leave and self._timers.held("loss", service, backend) >= LOSS_SECONDS:
+                self._violated("packet-loss", service, backends, alive)
 
     def _is_lossy(self, pod):
+        """Whether a pod's cluster has heavy loss, and no other fault, on several nodes."""
         faults = self._truth.faults(pod.cluster, within=0)
-        is_heavy = any(fault.scope == "all" and fault.loss >= _HEAVY_LOSS for fault in faults)
-        return is_heavy and all(fault.loss for fault in faults) and self._outages.is_proven(pod)
+        return (
+            any(fault.scope == "all" and fault.loss >= _HEAVY_LOSS for fault in faults)
+            and all(fault.loss for fault in faults)
+            and self._proofs.has_port(pod)
+            and len({one.node for one in self._witnesses(pod.cluster)}) >= 2
+        )
 
-    def _has_capacity(self, service, alive):
-        nodes = {(pod.cluster, pod.node) for pod in alive if self._truth.is_healthy(pod)}
-        return len(nodes) >= int(self._truth.cluster.annotation(service, "min-ready") or 1)
+    def _witnesses(self, cluster):
+        services = self._truth.world.schedule.services
+        pods = (pod for service in services for pod in self._truth.permitted_pods(service))
+        return [pod for pod in pods if pod.cluster == cluster and self._proofs.has_port(pod)]
+
+    def _has_capacity(self, pod, alive):
+        """Loss that only one service shows may be overload, which fewer pods would make worse."""
+        truth, witnesses = self._truth, self._witnesses(pod.cluster)
+        needed = int(truth.cluster.annotation(pod.service, "min-ready") or 1)
+        if {one.service for one in witnesses} == {pod.service}:
+            pods = truth.world.clusters[pod.cluster].ready_pods(pod.service)
+            needed = max(needed, len(set(map(truth.endpoint, pods))))
+        return len({truth.endpoint(one) for one in alive if truth.is_healthy(one)}) >= needed

@@ -1,7 +1,7 @@
 """What the steps of a schedule do. Each public method takes a cluster and the step's words.
 
-A *place* is ``all``, ``zone=a``, ``node=a1``, ``service=web`` or ``pod=web``, which is the
-service's oldest ready pod without a fault of its own.
+A *place* is ``all``, ``zone=a``, ``pool=1``, ``node=a1``, ``service=web`` or ``pod=web``, which is
+the service's oldest ready pod without a fault of its own.
 """
 
 import asyncio
@@ -11,7 +11,7 @@ from itertools import combinations
 
 from replicator.origins.decisions import Subject
 from tests.explorer.schedule import CLUSTERS, PROFILES
-from tests.explorer.world.cluster import cluster_of
+from tests.explorer.world.cluster import PROXIED_NAMES, cluster_of
 from tests.explorer.world.kubernetes import NAMESPACE
 from tests.explorer.world.network import Fault
 from tests.explorer.world.world import Episode
@@ -124,7 +124,7 @@ class Actions:
             await self._decide(cluster, service, settings, seconds, {"drain": "undrained"})
 
     async def weight(self, cluster, service, percent, seconds):
-        with self._episode("weight", cluster, service):
+        with self._episode("weight", cluster, service, percent):
             await self._decide(cluster, service, {"weight": int(percent)}, seconds, {"weight": 100})
 
     async def _decide(self, cluster, service, settings, seconds, afterwards):
@@ -176,9 +176,23 @@ class Actions:
             await self._clock.sleep(float(seconds))
             cluster.api.faults.remove((requests, mode))
 
+    async def reject(self, cluster, service, source, code, seconds):
+        """Reject the slices with a service's endpoints from one source cluster.
+
+        A policy answers ``403``. ``422`` tells the agent that the same request will never succeed.
+        """
+        labels = {
+            "kubernetes.io/service-name": PROXIED_NAMES[service],
+            "multicluster.kubernetes.io/source-cluster": source,
+        }
+        with self._episode("slices", cluster, service, code):
+            cluster.api.rejections.append((labels, code))
+            await self._clock.sleep(float(seconds))
+            cluster.api.rejections.remove((labels, code))
+
     @contextmanager
-    def _episode(self, kind, cluster, service="all"):
-        episode = Episode(kind, cluster.name, self._clock.now, service)
+    def _episode(self, kind, cluster, service="all", setting=""):
+        episode = Episode(kind, cluster.name, self._clock.now, service, setting=setting)
         self._world.episodes.append(episode)
         yield
         episode.ended_at = self._clock.now
@@ -199,14 +213,18 @@ class Actions:
 
     async def lose(self, cluster, place, percent, seconds):
         """Lose a share of the round trips."""
-        await self._fault("lose", cluster, place, seconds, int(percent) / 100)
+        await self._fault("lose", cluster, place, seconds, loss=int(percent) / 100)
+
+    async def slow(self, cluster, latency, seconds):
+        """Add seconds to each round trip to a cluster's pods."""
+        await self._fault("slow", cluster, "all", seconds, latency=float(latency))
 
     async def cut(self, cluster, seconds):
         """Cut a cluster off in both directions, with its agent."""
         fault = self._fault("cut", cluster, "all", seconds)
         await asyncio.gather(fault, self.silence(cluster, seconds))
 
-    async def _fault(self, effect, cluster, place, seconds, loss=0.0):
+    async def _fault(self, effect, cluster, place, seconds, **degree):
         network = self._world.network
         scope, _, target = place.partition("=")
         if scope == "pod":
@@ -214,7 +232,7 @@ class Actions:
             target = next((pod for pod in cluster.ready_pods(target) if pod not in faulty), None)
             if target is None:
                 return
-        fault = Fault(effect, cluster.name, scope, target, loss)
+        fault = Fault(effect, cluster.name, scope, target, began_at=self._clock.now, **degree)
         network.faults.append(fault)
         await self._clock.sleep(float(seconds))
         fault.ended_at = self._clock.now

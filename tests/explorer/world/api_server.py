@@ -14,7 +14,7 @@ from tests.support.write_rules import WriteRejectedError
 ORDERS = "orders"
 """The name of the node agents' ConfigMap."""
 _OPERATIONS = {"POST": ChangeOp.CREATE, "PUT": ChangeOp.UPDATE, "DELETE": ChangeOp.DELETE}
-_REASONS = {"403": "Forbidden", "429": "TooManyRequests", "500": "InternalError"}
+_REASONS = {"403": "Forbidden", "422": "Invalid", "429": "TooManyRequests", "500": "InternalError"}
 _SLOW_SECONDS = 3
 _WATCH_LATENCY = 0.004
 
@@ -57,6 +57,8 @@ class ApiServer:
     def __init__(self, store, clock, rng):
         self.faults = []
         """Pairs of the requests that fail and how; see ``Actions.api``."""
+        self.rejections = []
+        """Pairs of the labels of objects that cannot be stored, and the status code."""
         self.on_write = []
         """Each is called after a client's change, with the subject and the sending time."""
         self._store, self._clock, self._rng = store, clock, rng
@@ -79,6 +81,8 @@ class ApiServer:
         subject = _subject(request.method, kind, name or body.get("metadata", {}).get("name"))
         names = {subject} if subject == "reads" else {subject, "writes"}
         modes = {mode for requests, mode in self.faults if requests in names}
+        labels = body.get("metadata", {}).get("labels", {}).items()
+        modes |= {code for wanted, code in self.rejections if wanted.items() <= labels}
         if "flaky" in modes and self._rng.random() < 0.5:
             modes.add("500")
         await self._clock.sleep(_SLOW_SECONDS if "slow" in modes else self._latency())

@@ -45,6 +45,11 @@ class Pod:
     def zone(self):
         return self.node[0]
 
+    @property
+    def pool(self):
+        """Each node pool has one node in each zone."""
+        return self.node[1]
+
     def __repr__(self):
         return f"{self.cluster}/{self.name}@{self.node}"
 

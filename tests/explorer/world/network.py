@@ -19,13 +19,15 @@ def round_trip(source, cluster):
 @dataclass(eq=False)
 class Fault:
     effect: str
-    """``drop``, ``refuse``, ``blind``, ``lose`` or ``cut``; see ``Actions``."""
+    """``drop``, ``refuse``, ``blind``, ``lose``, ``slow`` or ``cut``; see ``Actions``."""
     cluster: str
     scope: str = "all"
-    """Or ``zone``, ``node``, ``service`` or ``pod``."""
+    """Or ``zone``, ``pool``, ``node``, ``service`` or ``pod``."""
     target: object = None
     loss: float = 0.0
     ended_at: float = inf
+    began_at: float = 0.0
+    latency: float = 0.0
 
     @property
     def service(self):
@@ -43,7 +45,8 @@ class Fault:
     def covers(self, source, pod):
         if not self.separates(source, pod.cluster):
             return False
-        return self.scope == "all" or self.target in (pod, pod.service, pod.node, pod.zone)
+        places = pod, pod.service, pod.node, pod.pool, pod.zone
+        return self.scope == "all" or self.target in places
 
 
 class Network:
@@ -62,13 +65,17 @@ class Network:
     def loss(self, source, pod):
         return max((fault.loss for fault in self.faults if fault.covers(source, pod)), default=0)
 
+    def latency(self, source, pod):
+        """Return the seconds that faults add to a round trip."""
+        return max((one.latency for one in self.faults if one.covers(source, pod)), default=0)
+
     def carries(self, source, pod):
         """Whether an open connection to a pod works."""
-        return self.effects(source, pod) <= {"refuse", "blind", "lose"}
+        return self.effects(source, pod) <= {"refuse", "blind", "lose", "slow"}
 
     def accepts(self, source, pod):
         """Whether a client can open a connection to a pod."""
-        return pod.state != "unready" and self.effects(source, pod) <= {"blind", "lose"}
+        return pod.state != "unready" and self.effects(source, pod) <= {"blind", "lose", "slow"}
 
     async def probe(self, source, address, port, seconds):
         """Connect as the leader of ``source`` does."""
@@ -76,7 +83,7 @@ class Network:
         pods = self.pods_behind((address, port))
         pod = self._rng.choice(pods) if pods else None
         result = self._result(source, pod)
-        delay = round_trip(source, cluster)
+        delay = round_trip(source, cluster) + (self.latency(source, pod) if pod else 0)
         while pod and delay < seconds and self._rng.random() < self.loss(source, pod):
             delay += _RETRANSMISSION_SECONDS
         if result is Result.TIMEOUT or delay >= seconds:

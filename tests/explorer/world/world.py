@@ -22,6 +22,8 @@ class Episode:
     began_at: float
     service: str = "all"
     ended_at: float = inf
+    setting: str = ""
+    """A weight's percentage, or the status code with which one object is rejected."""
 
 
 class World:

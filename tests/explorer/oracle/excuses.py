@@ -1,0 +1,25 @@
+"""The only reasons for which connections may fail while a live, permitted pod exists."""
+
+from enum import StrEnum
+
+
+class Excuse(StrEnum):
+    """The manual lists each one. If several apply, the first in this order is counted."""
+
+    LISTED_BY_KUBERNETES = "listed-by-kubernetes"
+    UNPROBEABLE = "unprobeable"
+    UNPROVEN = "unproven"
+    SHARED_NODE_PORT = "shared-node-port"
+    NO_CONTRAST = "no-contrast"
+    NOT_READY = "not-ready"
+    UNPUBLISHED = "unpublished"
+    LEADER_CHANGE = "leader-change"
+    API_FAULT = "api-fault"
+    UNSEEN_ALTERNATIVE = "unseen-alternative"
+    SLOW_PATH = "slow-path"
+    STANDBY = "standby"
+    WITHIN_BOUND = "within-bound"
+
+
+def first(excuses):
+    return min(excuses, key=list(Excuse).index)
