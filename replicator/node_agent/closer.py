@@ -65,6 +65,8 @@ class _Job:
     closed: set[Flow] = field(default_factory=set)
     restored: set[Socket] = field(default_factory=set)
     """The backends that were seen ready again, while the agent could not withdraw the order."""
+    outdated: Order | None = None
+    """An order that names a ready backend. Its others may have been on too, between two reads."""
     silence: Silence = field(default_factory=Silence)
     keeping: Counter[str] = field(default_factory=Counter)
     """The connections that the running sweep leaves open, by reason."""
@@ -270,7 +272,10 @@ class Closer:
         served = [flow for flow in flows if (":" in flow.backend[0]) in families]
         job.cancelled |= not served
         job.restored.update(backend for backend in ready if backend[0] in job.order.addresses)
-        replaced = [flow for flow in served if flow.backend not in job.restored]
+        if any((address, job.order.target.port) in ready for address in job.order.addresses):
+            job.outdated = job.order
+        is_outdated = job.order == job.outdated
+        replaced = [] if is_outdated else [one for one in served if one.backend not in job.restored]
         self._keep(job, "endpoint_in_use", len(flows) - len(replaced))
         return replaced
 

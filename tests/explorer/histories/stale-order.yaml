@@ -7,4 +7,4 @@ steps:
 - 18.5 drain north all close 4
 - 23.5 api east orders 403 15
 - 24.5 port north web rolling
-seed: 182
+seed: 1
