@@ -98,11 +98,12 @@ class Stories:
         ]
 
     def rejected_slice(self):
-        """The slice that must replace a drained cluster is rejected as invalid until a repair."""
-        return {self._first: self._pods(), self._second: self._pods()}, [
-            *self._prefer_west(self._first),
-            f"6 reject east {self._first} north 422 {self._pick(8, 15)}",
-            f"8 drain west all plain {self._pick(70, 80)}",
+        """The slice that must replace west's is rejected as invalid, until a repair."""
+        service = self._pick("api", "db")  # They have no fallback endpoints.
+        return {service: self._pods(), "web": self._pods()}, [
+            *self._prefer_west(service),
+            f"{_START} reject east {service} north 422 {self._pick(2, 4)}",
+            f"{_START + 1} annotate east {service} failover=north,*",
         ]
 
 

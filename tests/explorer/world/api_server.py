@@ -87,7 +87,8 @@ class ApiServer:
             modes.add("500")
         await self._clock.sleep(_SLOW_SECONDS if "slow" in modes else self._latency())
         if code := min(modes & _REASONS.keys(), default=None):
-            return _refusal(int(code), _REASONS[code], "a webhook denied the request")
+            message = "a value is invalid" if code == "422" else "a webhook denied the request"
+            return _refusal(int(code), _REASONS[code], message)
         if subject == "reads":
             response = self._read(kind, namespace, name, request.query or {})
         elif kind == "Event":
