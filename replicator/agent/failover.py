@@ -67,7 +67,12 @@ class ProbeSettings:
             return Scope("probes.enabled is false")
         if self.current.enabled == "auto" and not self._in_pod:
             return Scope("probes.enabled is auto and the agent is not in a pod of its cluster")
-        return Scope(exclude=self.current.exclude, services=self.current.services)
+        return Scope(
+            exclude=self.current.exclude,
+            services=self.current.services,
+            interval=self.current.interval,
+            max_rate=self.current.max_rate,
+        )
 
 
 class Failover:

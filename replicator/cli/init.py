@@ -294,6 +294,12 @@ def values_yaml(
     if advertise is not None:
         config["source"] = {"advertise": advertise.value}
     text = yaml.safe_dump({"config": config}, sort_keys=False)
+    if advertise is Advertise.NODES_EXTERNAL:
+        text += (
+            "  probes:\n"
+            "    # Each probe through a NAT gateway holds one of its ports for minutes.\n"
+            "    interval: 4s\n"
+        )
     return (
         f"# Helm values. See deploy/chart/values.yaml for all options.\n{text}"
         "  target:\n"

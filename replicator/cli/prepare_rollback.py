@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from typing import Annotated
 
 import typer
+import yaml
 
 from clusters.model import MANAGED_BY, Manifest
 from clusters.names import LABEL_MANAGED_BY, MULTICLUSTER_GROUP, reference, texts
@@ -23,6 +24,7 @@ _CONSEQUENCES = {
     MIN_READY: "version 1.0 will fail over only when no local endpoint is ready",
     AFFINITY: "version 1.0 will use the default affinity",
 }
+_NEWER_PROBE_SETTINGS = ("interval", "max_rate")
 
 
 def _list(context: str | None, *arguments: str) -> list[Manifest]:
@@ -41,6 +43,22 @@ def newer_annotations(manifest: Manifest) -> Iterator[str]:
     for name, value in sorted(texts(manifest, "annotations").items()):
         if name in _CONSEQUENCES and (name != AFFINITY or value not in understood):
             yield f"{reference(manifest)} uses {name}: {_CONSEQUENCES[name]}."
+
+
+def newer_settings(config_map: Manifest) -> Iterator[str]:
+    """Describe the settings in an agent's ConfigMap that versions up to 1.4 reject."""
+    try:
+        config = yaml.safe_load((config_map.get("data") or {}).get("agent.yaml", ""))
+    except yaml.YAMLError:
+        yield f"{reference(config_map)} has an invalid agent.yaml, which was not checked."
+        return
+    probes = config.get("probes") if isinstance(config, dict) else None
+    for name in _NEWER_PROBE_SETTINGS:
+        if isinstance(probes, dict) and name in probes:
+            yield (
+                f"{reference(config_map)} sets probes.{name}: versions up to 1.4 will not start "
+                "with it, so remove it unless you use `helm rollback`."
+            )
 
 
 def _require_stopped(context: str | None, namespace: str) -> None:
@@ -63,14 +81,20 @@ def prepare_rollback(
 ) -> None:
     """Convert a cluster's EndpointSlices for a rollback to version 1.0.
 
-    Also lists the Services and ServiceImports whose annotations version 1.0 ignores. Stop the
-    cluster's agents first. Traffic continues, because each slice is replaced before it is deleted.
-    The command uses kubectl and can be repeated.
+    Also lists the annotations that version 1.0 ignores, and the probe settings that versions up to
+    1.4 reject. Stop the cluster's agents first. Traffic continues, because each slice is replaced
+    before it is deleted. For a rollback to a later version than 1.0, use only --dry-run. The
+    command uses kubectl and can be repeated.
     """
     options = ctx.find_root().params
-    context = options.get("context")
+    context, namespace = options.get("context"), options.get("namespace") or NAMESPACE
     if not dry_run:
-        _require_stopped(context, options.get("namespace") or NAMESPACE)
+        _require_stopped(context, namespace)
+    for manifest in _list(
+        context, "configmaps", f"--namespace={namespace}", f"--selector={AGENTS}"
+    ):
+        for line in newer_settings(manifest):
+            say(line)
     has_imports = kubectl(context, "get", "crd", _IMPORTS, "--ignore-not-found", "--output=name")
     kinds = f"services,{_IMPORTS}" if has_imports else "services"
     for manifest in _list(context, kinds, "--all-namespaces"):

@@ -257,6 +257,12 @@ def _auto_or_bool(value: object) -> object:
     return choices[str(value).lower()]
 
 
+def _not_bool(value: object) -> object:
+    if isinstance(value, bool):
+        raise ValueError("must be a number, such as 200")  # noqa: TRY004 - pydantic requires ValueError
+    return value
+
+
 class Probes(Section):
     """Reachability probes, which move traffic away from clusters whose pods cannot be reached."""
 
@@ -269,6 +275,12 @@ class Probes(Section):
     services: bool = True
     """Probe each imported service, and avoid the services and single endpoints that fail.
     `false` leaves only the verdicts on clusters and zones. Reloads without a restart."""
+    interval: Annotated[float, seconds("250ms", "1m")] = 1.0
+    """The shortest time between routine probes of one address and port. Raise it if a NAT between
+    the clusters runs out of ports. Reloads without a restart."""
+    max_rate: Annotated[int, Field(ge=1, le=10_000), BeforeValidator(_not_bool)] = 200
+    """The most routine probes that the leader sends per second, to all clusters together. Suspected
+    failures may add as many again. Reloads without a restart."""
 
 
 class XdsTls(Section):

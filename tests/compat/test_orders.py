@@ -1,4 +1,4 @@
-"""Closing orders between this version and the code of release 1.3, in both directions."""
+"""Closing orders between this version and the code of releases 1.3 and 1.4."""
 
 import runpy
 from base64 import b64encode
@@ -10,7 +10,9 @@ from clusters.clock import SystemClock
 from clusters.kubernetes.watch_decoder import Op
 from replicator.node_agent.api import OrderWatch
 from replicator.node_agent.orders import Document, encode
+from tests.replicator.connections.test_dispatcher import Region
 from tests.replicator.node_agent.test_orders import ALL, NOW, OUTAGE, WITHOUT_NARROW
+from tests.support.routing_harness import unreachable_in
 
 
 @pytest.fixture(scope="module")
@@ -57,3 +59,16 @@ def test_a_node_agent_ignores_the_entry_that_a_rollback_leaves_behind(old, order
     upgraded = ALL._replace(issued_ns=NOW + 10**10)
     writes = encode(ALL), written_by(old, rolled_back), encode(upgraded)
     assert received(*writes) == [ALL, rolled_back, upgraded]
+
+
+async def test_a_1_4_node_agent_reads_the_orders_for_a_dead_node_as_a_narrow_outage(source_of):
+    decode = runpy.run_path(str(source_of("b0fcd177") / "replicator/node_agent/orders.py"))[
+        "decode"
+    ]
+    east = Region()
+    east.publish_nodes("west", "a", "b", "a")
+    east.router.set_paths({"west": unreachable_in(nodes="a")})
+    await east.closed()
+    [order] = decode(east.config_map.entries).orders
+    assert order.addresses == {"10.2.0.1", "10.2.0.3"}
+    assert (order.target.cluster, order.target.outage, order.target.narrow) == ("west", True, True)

@@ -37,3 +37,4 @@ fbdcfeb: &not_a_code
 9a7b799: *not_a_code
 c92441f4: *not_a_code
 fd328b95: {}
+b0fcd177: {}

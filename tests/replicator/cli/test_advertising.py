@@ -86,6 +86,17 @@ def test_init_keeps_an_existing_clusters_advertise_mode_and_says_how_to_switch(i
     assert not (tmp_path / "north").exists()
 
 
+@pytest.mark.parametrize(
+    ("mode", "probes"), [("nodes", None), ("nodes-external", {"interval": "4s"})]
+)
+def test_init_slows_the_probes_only_for_external_addresses(init, tmp_path, mode, probes):
+    init("east", f"--advertise={mode}")
+    init("west")
+    for name in ("east", "west"):
+        config = yaml.safe_load((tmp_path / name / "values.yaml").read_text())["config"]
+        assert (config.get("probes"), config["target"]) == (probes, {"fallback": "auto"})
+
+
 def test_init_rejects_an_unknown_mode_before_writing(init, tmp_path):
     done = init("east", "--advertise=node")
     assert (done.status, "nodes-external" in done.err, list(tmp_path.iterdir())) == (2, True, [])

@@ -18,6 +18,7 @@ def cluster(monkeypatch):
     marks = {"annotations": annotations({"failover": "west", "affinity": "none"})}
     service = object_of("Service", "cart", metadata=marks)
     state = {"pods": [], "services": [service], "endpointslices": east.slices(), "sent": []}
+    state["configmaps"] = [object_of("ConfigMap", "replicator-east-checkpoint")]
 
     def kubectl(context, verb, kind, *_, given=None):
         assert context == "east"
@@ -44,3 +45,20 @@ def test_only_a_dry_run_is_allowed_while_agents_run(cluster, capsys):
     assert "--replicas=0" in run(capsys, "--context", "east", "prepare-rollback").error
     assert run(capsys, "--context", "east", "prepare-rollback", "--dry-run").status == 0
     assert cluster["sent"] == []
+
+
+@pytest.mark.parametrize(
+    ("text", "named"),
+    [
+        ("probes: {interval: 4s, max_rate: 50}", ["sets probes.interval", "sets probes.max_rate"]),
+        ("probes: {services: false}", []),
+        ("probes: [interval]", []),
+        ("probes: {", ["has an invalid agent.yaml"]),
+    ],
+)
+def test_a_dry_run_names_the_settings_that_1_4_rejects(cluster, capsys, text, named):
+    cluster["configmaps"].append(object_of("ConfigMap", "replicator", data={"agent.yaml": text}))
+    done = run(capsys, "--context", "east", "prepare-rollback", "--dry-run")
+    lines = [line for line in done.out.splitlines() if line.startswith("ConfigMap/")]
+    assert len(lines) == len(named)
+    assert all(part in line for part, line in zip(named, lines, strict=True))
