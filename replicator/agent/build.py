@@ -30,6 +30,7 @@ from replicator.checkpoint.keeper import Store
 from replicator.config import Config
 from replicator.connections.survey import Probes
 from replicator.controllers.own_slices import OwnSlices
+from replicator.controllers.probe_source import ProbeSource
 from replicator.controllers.remote_view import RemoteView
 from replicator.late import Late
 from replicator.metrics import Metrics
@@ -133,7 +134,7 @@ async def build(  # noqa: PLR0913 - injected dependencies
         orders, nodes = node_agents
         orders = orders if leadership is None else FencedStore(orders, leadership)
         probes = Probes(
-            local.imports.router,
+            ProbeSource(local.imports.router),
             permits=lambda cluster: not failover.settings.scope().why_not(cluster),
             paths=lambda: failover.prober.paths,
         )

@@ -31,7 +31,7 @@ class Fleet:
         self.nodes = {f"n{number}": self._node(f"n{number}") for number in range(nodes)}
         self.region.dispatcher.nodes = nodes
         probes = Probes(
-            self.region.router, lambda name: name not in self.excluded, lambda: self.paths
+            self.region.probe_source, lambda name: name not in self.excluded, lambda: self.paths
         )
         self.survey = Survey(probes, self.region.dispatcher, self, self.clock)
         self._tasks = []
