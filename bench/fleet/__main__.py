@@ -30,7 +30,7 @@ from .targets import GROWTH, SOCKETS, TENFOLD
 
 _ROOT = Path(__file__).parents[2]
 _SCENARIOS = (IDLE, *FAULTS, SOCKETS)
-_USUAL = {"4": (IDLE, SOCKETS)} | dict.fromkeys(TENFOLD, (IDLE, "region", "node"))
+_USUAL = {"4": (IDLE, SOCKETS)} | dict.fromkeys(TENFOLD, (IDLE, "node"))
 """The default scenarios of the fleets that do not run all."""
 
 
