@@ -20,6 +20,8 @@ Code = Literal[
     "service_endpoint_unreachable",  # The same for some endpoints of a service, while others accept. Up to half are set aside. Check those pods and their nodes.
     "service_unverified",  # The same for a service that has never accepted a probe there. No traffic moves.
     "packet_loss",  # At least 15% of the probes to a cluster time out. Traffic moves from 30%. Check the links.
+    "path_mtu",  # Full-size packets to or from a cluster's pods are dropped silently, so large requests hang. No traffic moves. See the [runbook](../operations/runbooks.md#large-requests-hang).
+    "path_mtu_unknown",  # Notice: the agent cannot test one or both directions of a path for `path_mtu`, usually because ICMP is blocked.
     "clients_without_endpoints",  # One address family or port of a service has no ready endpoint, while another has.
     "traffic_to_silent_cluster",  # Traffic still goes to a cluster whose agent is silent. Drain it if it is down.
     "path_unverified",  # Warning: no probe has reached a cluster. Either clients cannot reach it (see `source.advertise`), or only the agent is blocked and cannot detect an outage.
@@ -46,6 +48,7 @@ Code = Literal[
 
     # ## Peers and replication
     "never_connected", "unreachable", "dial_failed", "link_closed",  # A peer connection could not be opened or was lost. Check the URL, DNS and the firewall.
+    "link_mtu",  # Full-size packets between two agents are dropped silently. Replication continues. See the [runbook](../operations/runbooks.md#large-requests-hang).
     "silent",  # A peer stopped sending heartbeats or did not respond to a query.
     "nothing_received",  # No state has arrived from a cluster. Check its agent.
     "late",  # Changes are taking too long to reach a peer. Check the connection and both agents' load.

@@ -18,6 +18,7 @@ from replicator.agent.journal import Journal
 from replicator.agent.leader_election import Leadership
 from replicator.agent.leader_fence import FencedStore
 from replicator.agent.local_cluster import LocalCluster
+from replicator.agent.mtu_tests import MtuTests
 from replicator.agent.open_connections import OpenConnections
 from replicator.agent.publisher import Publisher
 from replicator.agent.restore import restore
@@ -150,6 +151,14 @@ async def build(  # noqa: PLR0913 - injected dependencies
         failover=failover,
         connections=connections,
         xds=xds,
+        mtu=MtuTests(
+            agent.links,
+            local.imports.router,
+            failover.settings.scope,
+            surroundings.packets,
+            clock,
+            instance,
+        ),
     )
     queries.bind(Queries(views))
     return Parts(

@@ -9,6 +9,7 @@ from replicator.agent.agent import Agent
 from replicator.agent.failover import Failover
 from replicator.agent.ignored_inputs import IgnoredInputs
 from replicator.agent.local_cluster import LocalCluster
+from replicator.agent.mtu_tests import MtuTests
 from replicator.agent.open_connections import OpenConnections
 from replicator.agent.views.clusters import ClusterViews
 from replicator.agent.views.decisions import Operations
@@ -40,6 +41,7 @@ def build_views(  # noqa: PLR0913 - one argument per collaborator
     failover: Failover,
     connections: OpenConnections | None,
     xds: XdsServer | None,
+    mtu: MtuTests,
 ) -> Views:
     """Create the views that back the operator API and health checks."""
     replica, links, publisher = agent.replica, agent.links, agent.publisher
@@ -72,7 +74,9 @@ def build_views(  # noqa: PLR0913 - one argument per collaborator
         health=health,
         state=clusters,
         connections=PeerViews(replica, links, agent.remote_queries, agent.agreement, others, clock),
-        explanations=Explanations(config, replica, local, clock, agent.feed, failover.settings),
+        explanations=Explanations(
+            config, replica, local, clock, agent.feed, failover.settings, mtu.packets
+        ),
         drains=DrainViews(imports, replica.decisions),
         census=NoCensus() if connections is None else connections.census,
         operations=Operations(
@@ -89,4 +93,5 @@ def build_views(  # noqa: PLR0913 - one argument per collaborator
         feed=agent.feed,
         metrics=gauges.exposition,
         xds=xds,
+        mtu=mtu,
     )

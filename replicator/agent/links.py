@@ -135,6 +135,11 @@ class Links:
         sessions = self._replica.sessions.values()
         return any(s.cluster == cluster and s.peer is not None for s in sessions)
 
+    def round_trips(self) -> dict[str, float]:
+        """Return the round-trip time in seconds of each cluster whose link has measured one."""
+        sessions = self._replica.sessions.values()
+        return {one.cluster: one.rtt_ns * 1e-9 for one in sessions if one.rtt_ns}
+
     def admit(self, peer: PeerIdentity) -> Refusal | None:
         """Return the reason to reject an inbound peer before the WebSocket upgrade, if any."""
         decisions = self._replica.decisions
@@ -213,7 +218,7 @@ class Links:
             rejected, status = session.rejected is not None, self.peers.get(cluster)
             if status is not None and session.beat_heard_at is not None:
                 status.connected_once = True
-                status.redial.linked(session.heard_at, rejected=rejected)
+                status.redial.linked(session.heard_at, session.rtt_ns * 1e-9, rejected=rejected)
                 status.state, status.error = "connecting", None
             if status is not None and session.rejected is not None:
                 status.state, status.error = "refused", session.rejected
@@ -304,7 +309,7 @@ class Links:
     async def _dial(self, status: PeerStatus, dialer: Dialer) -> Link | None:
         peer, now = status.peer, self._clock.monotonic()
         try:
-            link = await dialer.dial(peer.url, peer.cluster, status.redial.timeout(now))
+            link = await dialer.dial(peer.url, peer.cluster, status.redial.timeout)
         except RefusedError as error:
             if error.code == STANDING_BY.code:
                 self._failed(status, error, None)
@@ -318,6 +323,7 @@ class Links:
                 _log.exception("dial_failed", peer=peer.cluster)
                 error = TransportError(f"the dial failed: {error!r:.200}", code="dial_failed")
             self._failed(status, error, None)
+            status.redial.failed(self._clock.monotonic() - now)
             self._back_off(status, status.redial.unanswered(self._rng.random()))
         else:
             status.error = None

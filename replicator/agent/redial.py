@@ -1,10 +1,11 @@
 """Backoff and timeouts for dialling peers.
 
-An unanswered dial is retried after 0.5 to 1.5 seconds. A rejection backs off exponentially up to a
-minute and honours Retry-After. A standby's response is retried quickly, because the same address
-may reach the leader next time. All delays have jitter, so agents do not retry in lockstep.
+An unanswered dial is retried after 0.5 to 1.5 seconds, with twice the timeout. A rejection backs
+off exponentially up to a minute and honours Retry-After. A standby's response is retried quickly,
+because the same address may reach the leader next time. All delays have jitter, so agents do not
+retry in lockstep.
 
-``now`` is monotonic seconds and ``share`` is a random number in [0, 1). There is no I/O.
+Times are monotonic seconds and ``share`` is a random number in [0, 1). There is no I/O.
 """
 
 from __future__ import annotations
@@ -15,7 +16,6 @@ REDIAL_SECONDS = 1.0
 _FIRST_SECONDS = 0.25
 """Maximum delay before redialling a lost link."""
 _TIMEOUT_SECONDS, _LONGEST_TIMEOUT_SECONDS = 1.0, 5.0
-_TIMEOUT_RAMP_SECONDS = 600.0
 _REFUSED_CAP_SECONDS = 60.0
 _MAX_REFUSALS = 6
 RETRY_AFTER_CAP_SECONDS = 300.0
@@ -30,16 +30,22 @@ class Redial:
     """When the peer was last seen on a link, or first dialled."""
     refusals: int = 0
     """Number of consecutive rejections."""
+    timeout: float = _TIMEOUT_SECONDS
+    """The time that the next dial has for its TCP handshake."""
 
-    def linked(self, heard_at: float, *, rejected: bool = False) -> None:
+    def linked(self, heard_at: float, rtt: float = 0.0, *, rejected: bool = False) -> None:
         """Record a link that completed its handshake, and whether it ended in a rejection."""
+        self.timeout = min(_TIMEOUT_SECONDS + rtt, _LONGEST_TIMEOUT_SECONDS)
         self.since = heard_at
         self.refusals = self.refusals if rejected else 0
 
-    def timeout(self, now: float) -> float:
-        """Return the connect timeout, which grows from 1 to 5 s over ten minutes of failure."""
-        grown = min(1.0, max(0.0, now - self.since) / _TIMEOUT_RAMP_SECONDS)
-        return _TIMEOUT_SECONDS + (_LONGEST_TIMEOUT_SECONDS - _TIMEOUT_SECONDS) * grown
+    def failed(self, seconds: float) -> None:
+        """Record a dial that failed after ``seconds``. If it timed out, double the timeout.
+
+        The kernel repeats the SYN meanwhile, so a longer timeout does not delay a nearby peer.
+        """
+        if seconds >= self.timeout:
+            self.timeout = min(2 * self.timeout, _LONGEST_TIMEOUT_SECONDS)
 
     @staticmethod
     def lost(share: float) -> float:

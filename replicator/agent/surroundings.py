@@ -15,6 +15,7 @@ from replicator.api.views import AgentViews
 from replicator.checkpoint.keeper import Store
 from replicator.config import Config
 from replicator.connections.census import Nodes
+from replicator.mtu.echo import SOCKETS, Packets
 from replicator.probing.dialer import Dial, dial_tcp
 
 OpenClusters = Callable[
@@ -26,15 +27,17 @@ Serving = Callable[[AgentViews, Config, HealthServer | None], AbstractAsyncConte
 
 @dataclass(frozen=True, slots=True)
 class Surroundings:
-    """The defaults are those of production. Tests and the lab replace what they simulate."""
+    """Tests and the lab replace what they simulate. Only ``packets`` differs in production."""
 
     open_clusters: OpenClusters = clusters.open_clusters
     open_checkpoint: Callable[[Config, Cluster], Store | None] = clusters.open_checkpoint
     open_node_agents: OpenNodeAgents = clusters.open_node_agents
     dial: Dial = dial_tcp
     """Sends a reachability probe."""
+    packets: Packets | None = None
+    """Tests the MTU of paths to pods. It is off by default, because simulated pods have none."""
     serving: Serving = servers.serving
     cpu_seconds: Callable[[], float] = process_seconds
 
 
-PRODUCTION = Surroundings()
+PRODUCTION = Surroundings(packets=SOCKETS)

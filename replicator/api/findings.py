@@ -14,6 +14,7 @@ from typing import Any
 from clusters.problem import Code, ForeignCode, Problem
 from replicator.api.finding import CHECK_FAILED, named
 from replicator.api.finding import Finding as Finding  # noqa: PLC0414 - part of this interface
+from replicator.api.mtu_findings import of_mtu, untested_mtu
 from replicator.api.probe_findings import of_local_cluster, of_path
 from replicator.formats import Json
 from replicator.units import moment, spoken
@@ -45,7 +46,9 @@ RESTRICTIONS: frozenset[Code] = frozenset(
     {"cluster_excluded", "cluster_weighted", "restrictions_omitted"}
 )
 """Codes of the notices about drains, evacuations and weights in force."""
-SUGGESTIONS: frozenset[Code] = frozenset({"fallback_unset", "open_connections_stay"})
+SUGGESTIONS: frozenset[Code] = frozenset(
+    {"fallback_unset", "open_connections_stay", "path_mtu_unknown"}
+)
 """Codes of the notices that only suggest a setting."""
 _LOST = {
     "unreachable": "{}",
@@ -272,6 +275,7 @@ def _of_routing(status: Json, others: list[Finding]) -> Iterator[Finding]:
     silent = {one.about for one in others if one.exit_status}.difference(_still_heard(status))
     yield from _of_routes(routing, fault=True)
     yield from _of_paths(routing, silent)
+    yield from of_mtu(status)
     for one in routing.get("warnings") or []:
         message = f"{named(one['services'])}: {one['message'].removesuffix('.')}"
         if one["reason"] in _OVERLAP_WARNINGS:
@@ -329,6 +333,7 @@ def notices_of(status: Json) -> list[Finding]:
         message = f"affected services that are not listed: {omitted}"
         found.append(Finding("services_affected", message, "see `replicator explain`", 0))
     found += _of_restrictions(routing)
+    found += untested_mtu(status)
     moved = routing.get("affected") or any(one.code == "cluster_excluded" for one in found)
     if moved and status.get("node_agents") is False:
         message = "only new connections move, and open ones stay: no node agents run here"

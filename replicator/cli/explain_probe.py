@@ -7,6 +7,7 @@ from itertools import groupby
 from operator import itemgetter
 
 from replicator.api.address import TcpAddress
+from replicator.api.mtu_findings import black_hole, mtu_cure
 from replicator.api.probe_findings import NODE_PORT_HINT
 from replicator.console import tables as c
 from replicator.console.output import Format, say, show_rows
@@ -51,8 +52,21 @@ def _zone_rows(results: list[Json]) -> list[Json]:
     return rows
 
 
+def _mtu_line(test: Json) -> str:
+    start, size = f"MTU to {test['cluster']}:", test["size"]
+    if test["result"] == "black_hole":
+        node = f" on node {test['node']}" if test["node"] else ""
+        return f"{start} black hole at {test['address']}{node}: {black_hole(test)}."
+    if test["result"] == "ok":
+        return f"{start} full-size packets ({size} bytes) pass in both directions."
+    if test["result"] == "outbound_ok":
+        arrive = f"full-size packets ({size} bytes) arrive"
+        return f"{start} {arrive}; cannot tell whether they return: {test['detail']}."
+    return f"{start} cannot tell whether full-size packets pass: {test['detail']}."
+
+
 def show_probes(report: Json, output: Format) -> None:
-    """Print the results by zone, each failure, and what was skipped."""
+    """Print the results by zone, each failure, the MTU tests, and what was skipped."""
     say("")
     if report["results"]:
         say("TCP connections from the agent:")
@@ -62,12 +76,14 @@ def show_probes(report: Json, output: Format) -> None:
             target = TcpAddress(one["address"], one["port"])
             node = f" on node {one['node']}" if one["node"] else ""
             say(f"Failed in {one['cluster']}: {target}{node}: {_cause(one)}.")
+    for line in dict.fromkeys(map(_mtu_line, report.get("mtu") or [])):
+        say(line)
     for one in report["skipped"]:
         say(f"Skipped in {one['cluster']}: {one['message']}.")
 
 
 def check_probes(report: Json, subject: str) -> None:
-    """Raise :class:`CheckFailedError` if a connection failed or none was attempted."""
+    """Raise :class:`CheckFailedError` for a failed connection, a black hole or no attempt."""
     results = report["results"]
     if not results:
         cure = "see the skipped endpoints in the output"
@@ -85,3 +101,8 @@ def check_probes(report: Json, subject: str) -> None:
             f"{NODE_PORT_HINT}"
         )
         raise CheckFailedError(message, cure=cure, code="probe_failed")
+    if holes := [one for one in report.get("mtu") or [] if one["result"] == "black_hole"]:
+        clusters = ", ".join(sorted({one["cluster"] for one in holes}))
+        cure = mtu_cure(min(one["passes"] or 0 for one in holes))
+        message = f"the path to {clusters} has an MTU black hole, so large requests hang"
+        raise CheckFailedError(message, cure=cure, code="path_mtu")

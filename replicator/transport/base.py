@@ -131,8 +131,8 @@ class Dialer(Protocol):
     async def dial(self, url: str, cluster: str, timeout: float) -> Link:  # noqa: ASYNC109 - per phase
         """Connect to the HTTPS ``url`` and verify that the peer is ``cluster``.
 
-        ``timeout`` limits the TCP and TLS handshakes, in seconds. DNS resolution and the peer's
-        response get another :data:`ANSWER_SECONDS`.
+        ``timeout`` limits the TCP handshake, in seconds. TLS may take a few round trips longer. DNS
+        resolution and the peer's response each get :data:`ANSWER_SECONDS`.
 
         Raises :class:`~replicator.errors.RefusedError` if either side rejects the other (TLS,
         identity or HTTP), and :class:`~replicator.errors.TransportError` if there is no response.

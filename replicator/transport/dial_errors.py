@@ -48,6 +48,10 @@ _ALERTS = {
 _PROTOCOL = ("WRONG_VERSION_NUMBER", "UNSUPPORTED_PROTOCOL", "PROTOCOL_VERSION", "HTTP_REQUEST")
 _CURE_ADDRESS = "check the peer's URL, its agent and any firewalls between the clusters"
 _CURE_START = "correct the peer's URL, or start its agent; if the agent exits, check its log"
+_CURE_STALL = (
+    "check that its agent is running and has CPU time, and the packet loss and MTU behind any load "
+    "balancer"
+)
 _EXPIRED, _NOT_YET = 10, 9
 _NO_ISSUER = frozenset({2, 18, 19, 20, 21, 27})
 
@@ -62,6 +66,8 @@ class Attempt:
     """The timeout that applied to the attempt."""
     shaken: bool
     """Whether the client side of the TLS handshake completed."""
+    connected: bool = False
+    """Whether the attempt timed out after the TCP handshake."""
 
     @property
     def peer(self) -> str:
@@ -81,14 +87,21 @@ def explain(
             if found is not None:
                 return found
     if isinstance(error, TimeoutError):
-        message = f"{attempt.peer} did not answer within {attempt.seconds:.2g} s"
-        return TransportError(message, cure=_CURE_ADDRESS)
+        return _timed_out(attempt)
     if isinstance(error, aiohttp.InvalidURL | aiohttp.NonHttpUrlClientError):
         message = f"{attempt.url!r} is not a valid agent URL"
         return RefusedError(message, cure="use https://HOST:PORT", code="bad_url")
     if attempt.shaken:
         return _closed_after_handshake(attempt, own, now)
     return _not_reached(getattr(error, "os_error", error), attempt)
+
+
+def _timed_out(attempt: Attempt) -> TransportError:
+    silence = f"did not answer within {attempt.seconds:.2g} s"
+    if attempt.connected:
+        message = f"{attempt.peer} accepted the connection, but {silence}"
+        return TransportError(message, cure=_CURE_STALL)
+    return TransportError(f"{attempt.peer} {silence}", cure=_CURE_ADDRESS)
 
 
 def _not_reached(cause: BaseException, attempt: Attempt) -> TransportError:

@@ -1,7 +1,8 @@
 """Connect to peers: TLS 1.3 handshake, identity check and WebSocket upgrade.
 
 Every attempt resolves the host name again and uses the current TLS state. The dialer does not
-follow redirects, store cookies or use a proxy.
+follow redirects, store cookies or use a proxy. :mod:`replicator.transport.segments` explains why
+links use small packets.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import ssl
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
 
@@ -26,6 +28,14 @@ from replicator.transport.base import (
     Link,
 )
 from replicator.transport.dial_errors import Attempt, explain
+from replicator.transport.segments import (
+    LINK_SEGMENT,
+    SMALLEST_SEGMENT,
+    Exchange,
+    Sockets,
+    exchange_padding,
+    round_trip,
+)
 from replicator.transport.tls import LiveTls
 from replicator.transport.websocket import (
     CLOSE_SECONDS,
@@ -43,6 +53,8 @@ _RESPONSE_LIMIT = 256 << 10
 """Maximum bytes received before the response is parsed, which may include the first frames."""
 _POLL_SECONDS = 0.02
 _SWITCHING = 101
+_ROUND_TRIPS = 3
+"""Allowed for TLS and again for the response. Each needs one, or more after a lost packet."""
 _PROPAGATED = (ReplicatorError, asyncio.CancelledError, KeyboardInterrupt, SystemExit)
 """Exceptions that propagate unchanged. All others are translated by :func:`explain`."""
 
@@ -84,6 +96,10 @@ class _DialState:
     """The peer's name and URL, for error messages."""
     context: ssl.SSLContext
     """The TLS context that verifies the peer."""
+    sockets: Sockets
+    seconds: float = ANSWER_SECONDS
+    """The time limit of the current phase."""
+    connected: bool = False
     shaken: bool = False
     transport: asyncio.Transport | None = None
     peer: Peer | None = None
@@ -105,10 +121,17 @@ class TlsDialer:
         self._max_frame = max_frame
         self._dials: dict[aiohttp.ClientSession, _DialState] = {}
         self._trace = _trace(self._dials)
+        self.narrow: set[str] = set()
+        """The clusters to dial with the smallest segments, because larger ones may be dropped."""
+
+    async def exchange_padding(self, url: str, rtt: float, segment: int | None) -> Exchange:
+        """Exchange padding with the agent at ``url``, in full-size segments for None."""
+        return await exchange_padding(url, self._tls.state.client, rtt, segment)
 
     async def dial(self, url: str, cluster: str, timeout: float) -> Link:  # noqa: ASYNC109 - see base
         state = self._tls.state
-        answer = _DialState(f"{cluster} at {url}", state.client)
+        sockets = Sockets(SMALLEST_SEGMENT if cluster in self.narrow else LINK_SEGMENT)
+        answer = _DialState(f"{cluster} at {url}", state.client, sockets)
         expected = PeerIdentity(self._tls.identity.trust_domain, cluster)
 
         async def check(response: aiohttp.ClientResponse) -> None:
@@ -116,28 +139,37 @@ class TlsDialer:
 
         session = aiohttp.ClientSession(
             connector=aiohttp.TCPConnector(
-                ssl=state.client, use_dns_cache=False, force_close=True, limit=1
+                ssl=state.client,
+                use_dns_cache=False,
+                force_close=True,
+                limit=1,
+                socket_factory=sockets,
             ),
             cookie_jar=aiohttp.DummyCookieJar(),
             trace_configs=[self._trace],
             raise_for_status=check,
             response_class=_Bounded,
-            timeout=aiohttp.ClientTimeout(total=None, sock_connect=timeout),
+            timeout=aiohttp.ClientTimeout(total=None),
             trust_env=False,
             auto_decompress=False,
         )
         self._dials[session] = answer
         try:
-            async with asyncio.timeout(timeout + ANSWER_SECONDS):
-                websocket = await self._upgrade(session, url)
+            async with asyncio.timeout(None) as limit:
+                timer = asyncio.create_task(_expire(limit, answer, timeout))
+                try:
+                    websocket = await self._upgrade(session, url)
+                finally:
+                    timer.cancel()
             return self._link(session, websocket, answer)
         except BaseException as error:
             await session.close()
             clear_tracebacks(error)
             if isinstance(error, _PROPAGATED):
                 raise
-            seconds = timeout + ANSWER_SECONDS if answer.shaken else timeout
-            attempt = Attempt(url, cluster, seconds, answer.shaken)
+            if answer.connected and isinstance(error, TimeoutError):
+                self.narrow ^= {cluster}  # Stalled attempts alternate between the two sizes.
+            attempt = Attempt(url, cluster, answer.seconds, answer.shaken, answer.connected)
             raise explain(error, attempt, state.credentials, self._now()) from error
         finally:
             del self._dials[session]
@@ -175,6 +207,28 @@ class TlsDialer:
             max_frame=self._max_frame,
             release=session.close,
         )
+
+
+async def _expire(limit: asyncio.Timeout, dial: _DialState, seconds: float) -> None:
+    """Expire ``limit`` when a phase of an attempt is overdue.
+
+    The later phases get time in proportion to the round trip. A slow path can thus complete them,
+    while a frozen agent nearby, whose kernel still accepts connections, is given up quickly.
+    """
+    with suppress(TimeoutError):
+        async with asyncio.timeout(ANSWER_SECONDS):
+            await dial.sockets.started.wait()
+        dial.seconds = seconds
+        await asyncio.sleep(seconds)
+        if (connection := dial.sockets.connected()) is not None:
+            dial.connected = True
+            allowance = _ROUND_TRIPS * (round_trip(connection) or seconds)
+            dial.seconds += allowance
+            await asyncio.sleep(allowance)
+            if dial.shaken:
+                dial.seconds += ANSWER_SECONDS + allowance
+                await asyncio.sleep(ANSWER_SECONDS + allowance)
+    limit.reschedule(0)
 
 
 def _trace(dials: Mapping[aiohttp.ClientSession, _DialState]) -> aiohttp.TraceConfig:

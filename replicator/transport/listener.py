@@ -2,8 +2,8 @@
 
 This module accepts sockets and passes them to aiohttp after the handshake, so a reloaded
 certificate or bundle applies to the next connection without rebinding. A connection that has not
-upgraded within twice ``HANDSHAKE_SECONDS`` is closed. The only route is ``GET /v1/session``, and
-requests must not have a body.
+upgraded within twice ``HANDSHAKE_SECONDS`` is closed. ``GET /v1/session`` opens a link, and
+``GET /v1/padding`` serves a peer's MTU test. Requests must not have a body.
 """
 
 from __future__ import annotations
@@ -54,6 +54,7 @@ from replicator.transport.overload.connection_limiter import (
 from replicator.transport.overload.handshake_limiter import HandshakeBudget
 from replicator.transport.overload.link_limiter import Bounds, LinkLimiter
 from replicator.transport.overload.load import Load
+from replicator.transport.segments import PADDING_PATH, padding_response
 from replicator.transport.tls import LiveTls
 from replicator.transport.websocket import (
     CLOSE_SECONDS,
@@ -255,6 +256,8 @@ class TlsListener:
     # ---- requests ------------------------------------------------------------------------------
 
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
+        if request.raw_path == PADDING_PATH and _check_request(request) is None:
+            return padding_response(request)
         if request.raw_path.partition("?")[0] != SESSION_PATH:
             return self._response(404, b"", {"Connection": "close"})
         transport = request.transport

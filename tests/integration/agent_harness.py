@@ -30,7 +30,7 @@ from clusters.lease.store import Contact
 from replicator.agent.build import Parts, build
 from replicator.agent.leader_takeover import Lifecycle
 from replicator.agent.run import run
-from replicator.agent.surroundings import PRODUCTION
+from replicator.agent.surroundings import Surroundings
 from replicator.api.address import parse_address
 from replicator.api.client import AgentClient
 from replicator.config import parse_config
@@ -168,7 +168,7 @@ class AgentHarness:
         self.lease = MemoryLease()
         self.settings: dict[str, Any] = {}
         """Additional settings for the agents that start next."""
-        self.surroundings = PRODUCTION
+        self.surroundings = Surroundings()
         self.running: dict[str, RunningAgent] = {}
         self.tls: dict[str, LiveTls] = {}
         self.tasks: list[asyncio.Task[None]] = []

@@ -1,14 +1,21 @@
 """``explain --probe`` against whole agents. The dialer opens no connection."""
 
+from contextlib import nullcontext
+
 import aiohttp
 import pytest
 
+from clusters.model import ServiceKey
+from replicator.agent.surroundings import Surroundings
+from replicator.cli.explain_probe import check_probes, show_probes
+from replicator.console.output import Format
 from replicator.errors import CheckFailedError
 from replicator.probing.prober import Scope
 from replicator.probing.reachability import Result
 from tests.integration.test_client_impact import two_clusters
 from tests.integration.test_diagnostic_commands import run_cli
 from tests.replicator.api.test_client import answering, response
+from tests.support.fake_packets import FakePackets
 from tests.support.virtual_loop import in_virtual_time
 
 PROBE = "explain", "shop/cart", "--probe"
@@ -104,3 +111,31 @@ def test_explain_probe_reports_an_agent_without_the_probe_api_as_outdated():
     ):
         client.probe("shop", "cart", None)
     assert caught.value.code == "agent_outdated"
+
+
+@pytest.mark.parametrize(
+    ("path", "status", "text"),
+    [
+        ({}, 0, "full-size packets (1500 bytes) pass in both directions"),
+        ({"limits": {"10.40.1.1": 1400}}, 1, "black hole at 10.40.1.1: packets of 1500 bytes"),
+        ({"ping_limit": 1052}, 0, "full-size packets (1500 bytes) arrive; cannot tell whether"),
+        ({"loss": 1.0}, 0, "cannot tell whether full-size packets pass: pings get no answer"),
+    ],
+)
+@pytest.mark.usefixtures("dialed")
+@in_virtual_time
+async def test_explain_probe_shows_the_mtu_test_and_fails_only_for_a_black_hole(
+    tmp_path, capsys, monkeypatch, path, status, text
+):
+    packets = FakePackets()
+    vars(packets).update(path)
+    surroundings = Surroundings(packets=packets)
+    monkeypatch.setattr("tests.integration.agent_harness.Surroundings", lambda: surroundings)
+    async with two_clusters(tmp_path) as agents:
+        allow_probes(agents)
+        report = await agents["fjord-a"].views.explanations.probe(ServiceKey("shop", "cart"), None)
+    show_probes(report, Format.TABLE)
+    assert f"MTU to mesa: {text}" in capsys.readouterr().out
+    assert report["ok"] is not bool(status)
+    with pytest.raises(CheckFailedError, match="MTU") if status else nullcontext():
+        check_probes(report, "shop/cart")

@@ -29,6 +29,7 @@ from replicator.api.watch import Feed, Removed
 from replicator.config import Config
 from replicator.controllers.shadow import OURS, ShadowDifference
 from replicator.formats.items import item_of
+from replicator.mtu.echo import Packets
 from replicator.origins.elements import (
     address_of,
     elements_at,
@@ -73,6 +74,7 @@ class Explanations:
     clock: Clock
     feed: Feed
     probes: ProbeSettings
+    packets: Packets | None
 
     @property
     def routing(self) -> RoutingReport:
@@ -126,7 +128,9 @@ class Explanations:
     async def probe(self, key: ServiceKey, address: str | None) -> ProbeReport:
         """Connect once to a sample of a service's imported endpoints, without affecting routes."""
         router = self.local.imports.router
-        return await probe_service(router, self.probes.scope(), dial_tcp, key, address)
+        return await probe_service(
+            router, self.probes.scope(), dial_tcp, key, address, self.packets
+        )
 
     def shadow(self) -> Iterator[Difference]:
         """Yield the differences between planned and existing slices, service by service."""

@@ -11,6 +11,7 @@ from clusters.base import Cluster
 from replicator import __version__
 from replicator.agent.leader_election import Leadership
 from replicator.agent.local_cluster import LocalCluster
+from replicator.agent.mtu_tests import MtuTests
 from replicator.agent.views.clusters import ClusterViews
 from replicator.agent.views.decisions import Operations
 from replicator.agent.views.drains import DrainViews
@@ -56,6 +57,7 @@ class Views:
     feed: Feed
     metrics: Callable[[], bytes]
     xds: XdsServer | None
+    mtu: MtuTests
 
     def status(self) -> Status:
         """Return the status. States are compared at equal versions, so churn is not divergence."""
@@ -79,6 +81,7 @@ class Views:
             "target": target,
             "shadow": self._shadow(),
             "routing": self.explanations.routing.status(),
+            "mtu": self.mtu.rows(),
             "problems": cast("list[ErrorText]", [one.to_json() for one in self.health.problems()]),
             "node_agents": self.census.has_node_agents,
         }

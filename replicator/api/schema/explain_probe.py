@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing_extensions import TypedDict
 
+from replicator.api.schema.mtu import MtuResult
+
 
 class ProbeRequest(TypedDict):
     """The service to probe. A non-null ``address`` selects one of its imported endpoints."""
@@ -34,8 +36,9 @@ class ProbeSkip(TypedDict):
 
 
 class ProbeReport(TypedDict):
-    """``ok`` means that at least one connection was attempted and all were accepted."""
+    """``ok`` means that connections were made, all were accepted and no black hole was found."""
 
     ok: bool
     results: list[ProbeResult]
     skipped: list[ProbeSkip]
+    mtu: list[MtuResult]

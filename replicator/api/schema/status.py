@@ -11,6 +11,7 @@ from replicator.api.schema.common import ErrorText
 from replicator.api.schema.decisions import (
     Withdrawn,
 )
+from replicator.api.schema.mtu import MtuRow
 from replicator.api.schema.routing import RoutingStatus
 
 
@@ -151,6 +152,7 @@ class Status(TypedDict):
     target: SideRow
     shadow: ShadowRow | None
     routing: RoutingStatus | None
+    mtu: NotRequired[list[MtuRow]]
     node_agents: NotRequired[bool]
     problems: list[ErrorText]
 

@@ -13,21 +13,28 @@ AGENTS = 50
 
 
 @pytest.mark.covers("EC54")
-@pytest.mark.parametrize(
-    ("seconds", "timeout"), [(0, 1.0), (300, 3.0), (600, 5.0), (86400, 5.0), (-5, 1.0)]
-)
-def test_the_dial_timeout_grows_with_the_length_of_the_outage(
-    seconds: float, timeout: float
-) -> None:
-    assert Redial(100.0).timeout(100.0 + seconds) == timeout
+def test_the_dial_timeout_doubles_after_each_timeout_up_to_five_seconds() -> None:
+    redial, timeouts = Redial(0.0), []
+    for _ in range(5):
+        redial.failed(0.01)  # A refused connection says nothing about the distance.
+        timeouts.append(redial.timeout)
+        redial.failed(redial.timeout)
+    assert timeouts == [1.0, 2.0, 4.0, 5.0, 5.0]
+
+
+def test_the_first_dial_after_a_slow_link_allows_for_its_round_trip() -> None:
+    redial = Redial(0.0)
+    redial.linked(900.0, rtt=2.0)
+    assert redial.timeout == 3.0
 
 
 def test_a_successful_link_resets_the_timeout_and_the_backoff() -> None:
     redial = Redial(0.0)
     for _ in range(3):
         redial.refused(0.5, None)
+        redial.failed(5.0)
     redial.linked(900.0)
-    assert redial.timeout(900.0) == 1.0
+    assert redial.timeout == 1.0
     assert redial.refused(0.999, None) < 2.0
 
 

@@ -1,0 +1,55 @@
+"""Connects the MTU tests to an agent."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable
+from random import Random
+
+from clusters.clock import Clock
+from replicator.agent.links import Links
+from replicator.api.schema.mtu import MtuRow
+from replicator.config import Peer
+from replicator.controllers.probe_source import ProbeSource
+from replicator.controllers.router import Router
+from replicator.mtu.echo import Packets
+from replicator.mtu.peer_paths import PeerPaths
+from replicator.mtu.pod_paths import PodPaths
+from replicator.probing.prober import Scope
+from replicator.transport.base import Dialer
+from replicator.transport.dialer import TlsDialer
+
+
+class MtuTests:
+    """The tests of the paths to peers and, with ``packets``, to their pods."""
+
+    def __init__(
+        self,
+        links: Links,
+        router: Router,
+        scope: Callable[[], Scope],
+        packets: Packets | None,
+        clock: Clock,
+        instance: str,
+    ) -> None:
+        def current() -> Scope:
+            # Opt-outs are unknown until the local Services are listed.
+            return scope() if router.inventory.listed else Scope("the agent is starting")
+
+        self.packets = packets
+        self._peers = PeerPaths(links.round_trips, clock)
+        rng = Random(instance)  # noqa: S311 - it only chooses endpoints
+        targets = ProbeSource(router)
+        self._pods = None if packets is None else PodPaths(targets, current, packets, clock, rng)
+
+    def rows(self) -> list[MtuRow]:
+        """Return the results for the status document."""
+        return [*(self._pods.rows() if self._pods else ()), *self._peers.rows()]
+
+    async def run(self, peers: Iterable[Peer], dialer: Dialer) -> None:
+        """Test until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            if self._pods is not None:
+                group.create_task(self._pods.run())
+            if isinstance(dialer, TlsDialer):  # Links in memory have no packets.
+                group.create_task(self._peers.run(peers, dialer))

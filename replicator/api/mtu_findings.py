@@ -1,0 +1,56 @@
+"""Derives findings from the MTU tests in a status document."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from replicator.api.finding import Finding
+from replicator.formats import Json
+from replicator.units import moment
+
+
+def black_hole(row: Json) -> str:
+    """Describe the sizes in the result of a test that found a black hole."""
+    passes = f"those of {row['passes']} bytes" if row["passes"] else "small ones"
+    return f"packets of {row['size']} bytes are dropped silently, while {passes} pass"
+
+
+def mtu_cure(passes: int | None) -> str:
+    """Return the next step for a black hole through which packets of ``passes`` bytes get."""
+    mtu = f"an MTU of {passes}" if passes else "its MTU"
+    return f"clamp the TCP MSS on the tunnel to fit {mtu}, or let its ICMP too-big messages through"
+
+
+def of_mtu(status: Json) -> Iterator[Finding]:
+    """Report the black holes on the way to other clusters."""
+    for row in status.get("mtu") or []:
+        if row["result"] != "black_hole":
+            continue
+        name, since = row["cluster"], moment(int(row["since"]))
+        cure = mtu_cure(row["passes"])
+        if row["path"] == "link":
+            message = f"peer {name}: MTU black hole since {since}: full-size packets between the "
+            message += "agents are dropped silently; replication continues with small packets, "
+            message += "but large requests on that path hang"
+            yield Finding("link_mtu", message, cure, about=name)
+        else:
+            node = f" on node {row['node']}" if row["node"] else ""
+            message = f"cluster {name}: MTU black hole since {since}: {black_hole(row)} "
+            message += f"(tested at {row['address']}{node}), so large requests to its pods hang"
+            yield Finding("path_mtu", message, cure, about=name)
+
+
+def untested_mtu(status: Json) -> Iterator[Finding]:
+    """Yield a notice for each reason for which a black hole could go unnoticed."""
+    rows = status.get("mtu") or []
+    reported = {row["cluster"] for row in rows if row["result"] == "black_hole"}
+    clusters: dict[tuple[str, str], list[str]] = {}
+    for row in rows:
+        if row["result"] in {"unknown", "outbound_ok"} and row["cluster"] not in reported:
+            clusters.setdefault((row["result"], row["detail"]), []).append(row["cluster"])
+    for (result, detail), names in clusters.items():
+        everywhere = len(names) == len(status.get("clusters") or []) - 1
+        where = "other clusters" if everywhere else ", ".join(names)
+        way = "reach" if result == "unknown" else "return from"
+        message = f"cannot tell whether full-size packets {way} the pods of {where}: {detail}"
+        yield Finding("path_mtu_unknown", message, exit_status=0)

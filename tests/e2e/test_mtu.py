@@ -1,0 +1,254 @@
+"""MTU black holes and slow paths, with real packets in network namespaces that each test makes."""
+
+import json
+import socket
+import subprocess
+import sys
+from contextlib import ExitStack
+from datetime import UTC, datetime
+
+import pytest
+
+from replicator.mtu.echo import SOCKETS
+from replicator.mtu.path_test import Outcome, measure
+from replicator.transport.certificate_authority import create_ca, issue, save_pair
+from testbed.lone_node import IPV4, IPV6, missing
+from testbed.tunnel import Tunnel
+from testbed.waiting import wait_for
+
+pytestmark = pytest.mark.e2e
+
+families = pytest.mark.parametrize("ips", [IPV4, IPV6], ids=["ipv4", "ipv6"])
+PORT = 8080
+NO_PINGS = "forward", "meta l4proto { icmp, icmpv6 } drop"
+NO_TOO_BIG = ("icmp type destination-unreachable drop", "icmpv6 type packet-too-big drop")
+WITHOUT_CAPABILITIES = "setpriv", "--bounding-set=-all", "--inh-caps=-all", "--no-new-privs"
+
+
+@pytest.fixture
+def stack():
+    if reason := missing():
+        pytest.skip(reason)
+    with ExitStack() as made:
+        yield made
+
+
+def serve(net):
+    listener = net.far.socket(net.far_address)
+    listener.bind(("", PORT))
+    listener.listen(4096)
+    return listener
+
+
+def above(limit, directions=(True, False)):
+    return lambda size, outbound: size > limit and outbound in directions
+
+
+async def measured(net):
+    """Test the path, and check that the server received a connection without data."""
+    listener = serve(net)
+    with net.near.entered():
+        found = await measure(SOCKETS, net.far_address, PORT)
+    with listener.accept()[0] as connection:
+        assert connection.recv(1) == b""
+    return found.outcome, found.size, found.passes
+
+
+@families
+@pytest.mark.parametrize(
+    ("mtu", "limit", "directions", "pings"),
+    [
+        (1500, 1280, [True], True),
+        (1500, 1380, [False], True),
+        (9000, 1500, [True, False], True),
+        (1500, 1400, [True, False], False),
+    ],
+    ids=["outbound", "inbound", "jumbo", "no-ping-socket"],
+)
+async def test_a_black_hole_is_found_with_its_size(stack, ips, mtu, limit, directions, pings):
+    net = Tunnel(stack, ips, mtu)
+    net.drops = above(limit, directions)
+    if pings:
+        net.allow_pings()
+    assert await measured(net) == (Outcome.BLACK_HOLE, mtu, limit)
+
+
+@families
+@pytest.mark.parametrize("pings", [True, False], ids=["ping", "udp"])
+@pytest.mark.parametrize("cure", ["discovery", "clamping", "none"])
+async def test_a_narrow_tunnel_is_a_black_hole_only_without_discovery_and_clamping(
+    stack, ips, cure, pings
+):
+    net = Tunnel(stack, ips)
+    if pings:
+        net.allow_pings()
+    for gateway in net.gateways:
+        gateway.ip("link set wan mtu 1380")
+    for rule in NO_TOO_BIG if cure != "discovery" else ():
+        net.filter("output", rule)
+    if cure == "clamping":
+        net.filter("forward", "tcp flags syn / syn,rst tcp option maxseg size set rt mtu")
+    passed = Outcome.OK if pings else Outcome.OUTBOUND_OK, 1380, None
+    assert await measured(net) == ((Outcome.BLACK_HOLE, 1500, 1380) if cure == "none" else passed)
+
+
+@families
+@pytest.mark.parametrize("verdict", ["drop", "reject"])
+async def test_a_firewall_that_admits_only_tcp_leaves_the_result_unknown(stack, ips, verdict):
+    net = Tunnel(stack, ips)
+    net.allow_pings()
+    net.filter("forward", f"meta l4proto != tcp {verdict}")
+    assert await measured(net) == (Outcome.UNKNOWN, 1500, None)
+
+
+async def test_a_firewall_that_drops_long_pings_is_no_black_hole(stack):
+    net = Tunnel(stack, IPV4)
+    net.allow_pings()
+    net.filter("forward", "icmp type echo-request meta length > 1052 drop")
+    assert await measured(net) == (Outcome.OUTBOUND_OK, 1500, None)
+
+
+async def test_a_fragmented_echo_does_not_vouch_for_the_way_back(stack):
+    net = Tunnel(stack, IPV4)
+    net.allow_pings()
+    net.gateways[1].ip("link set wan mtu 1380")
+    assert await measured(net) == (Outcome.OUTBOUND_OK, 1500, None)
+
+
+async def test_a_server_on_the_discard_port_receives_no_payload(stack):
+    net = Tunnel(stack, IPV4)
+    server = net.far.socket(net.far_address, socket.SOCK_DGRAM)
+    server.bind(("", 9))
+    assert await measured(net) == (Outcome.UNKNOWN, 1500, None)
+    server.settimeout(0)
+    assert [server.recv(1) for _ in range(3)] == [b""] * 3
+    with pytest.raises(BlockingIOError):
+        server.recv(1)
+
+
+class Clusterset:
+    """Agents without capabilities: fjord at the near end, and mesa with a pod at the far end."""
+
+    def __init__(self, stack, net, folder):
+        self.net, self.folder = net, folder
+        serve(net)
+        now = datetime.now(UTC)
+        authority = create_ca("prod", now)
+        for name, host, peer, address in (
+            ("fjord", net.near, "mesa", net.far_address),
+            ("mesa", net.far, "fjord", net.near_address),
+        ):
+            (folder / name / "source").mkdir(parents=True)
+            save_pair(issue(authority, name, [], now), authority, folder / name)
+            url = f"https://[{address}]:7443" if ":" in address else f"https://{address}:7443"
+            config = {
+                "clusterset": "prod",
+                "cluster": name,
+                "listen": "[::]:7443",
+                "health": None,
+                "state": "state",
+                "peers": [{"cluster": peer, "url": url}],
+                "tls": {"certificate": "tls.crt", "key": "tls.key", "trust_bundle": "ca.crt"},
+                "source": {"kind": "directory", "path": "source", "export": "all"},
+                "target": {"mode": "directory", "path": "target"},
+                "probes": {"enabled": True},
+            }
+            path = folder / name / "agent.yaml"
+            path.write_text(json.dumps(config))
+            command = *WITHOUT_CAPABILITIES, sys.executable, "-m", "replicator", "agent"
+            with host.entered(), (folder / f"{name}.log").open("w") as log:
+                agent = subprocess.Popen([*command, "--config", path], stdout=log, stderr=log)
+            stack.enter_context(agent)
+            stack.callback(agent.kill)
+
+    def publish(self, *services):
+        """Export services from mesa, and wait until fjord has written the last."""
+        for service in services:
+            document = {
+                "apiVersion": "discovery.k8s.io/v1",
+                "kind": "EndpointSlice",
+                "metadata": {
+                    "name": service,
+                    "namespace": "shop",
+                    "labels": {"kubernetes.io/service-name": service},
+                },
+                "addressType": "IPv6" if ":" in self.net.far_address else "IPv4",
+                "ports": [{"name": "http", "port": PORT, "protocol": "TCP"}],
+                "endpoints": [{"addresses": [self.net.far_address]}],
+            }
+            (self.folder / "new").write_text(json.dumps(document))
+            (self.folder / "new").replace(self.folder / "mesa" / "source" / f"{service}.yaml")
+        target = self.folder / "fjord" / "target"
+        wait_for(lambda: any(target.rglob(f"*{services[-1]}*")), "the service in fjord", 90)
+
+    def run(self, *arguments):
+        with self.net.near.entered():
+            command = sys.executable, "-m", "replicator", *arguments
+            return subprocess.run(command, capture_output=True, text=True, check=False)
+
+    def wait_for_doctor(self, findings, notices=()):
+        """Wait until ``doctor`` reports exactly these codes, and return its run for people."""
+
+        def reported():
+            document = json.loads(self.run("doctor", "-o", "json").stdout)
+            codes = [{one["code"] for one in document[key]} for key in ("items", "notices")]
+            return codes == [set(findings), {"failover_off", *notices}]  # fjord has no pods.
+
+        wait_for(reported, f"the findings {findings}", 50)
+        return self.run("doctor")
+
+
+def test_a_black_hole_on_an_established_link_is_survived_and_named_until_repaired(stack, tmp_path):
+    net = Tunnel(stack, IPV4)
+    net.allow_pings()
+    clusters = Clusterset(stack, net, tmp_path)
+    clusters.publish("cart")
+    net.drops = above(1400)
+    clusters.publish(*(f"service{number}" for number in range(150)))
+    doctor = clusters.wait_for_doctor({"path_mtu", "link_mtu"})
+    assert doctor.returncode == 1
+    assert "MTU" in doctor.stdout.splitlines()[0]
+    assert "URL" not in doctor.stdout
+    explain = clusters.run("explain", "shop/cart", "--probe")
+    assert (explain.returncode, "those of 1400 bytes pass" in explain.stdout) == (1, True)
+    assert "link_closed" not in (tmp_path / "fjord.log").read_text()
+    net.drops = above(1500)
+    assert clusters.wait_for_doctor(()).returncode == 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("ips", "mtu", "drops"),
+    [(IPV6, 1500, above(1280, [False])), (IPV4, 9000, above(8000)), (IPV4, 1500, above(600))],
+    ids=["ipv6-inbound", "jumbo", "below-the-link-segment"],
+)
+def test_without_icmp_the_link_starts_in_a_black_hole_and_names_it(
+    stack, tmp_path, ips, mtu, drops
+):
+    net = Tunnel(stack, ips, mtu)
+    net.filter(*NO_PINGS)
+    net.drops = drops
+    clusters = Clusterset(stack, net, tmp_path)
+    clusters.publish("cart")
+    doctor = clusters.wait_for_doctor({"link_mtu"})
+    assert (doctor.returncode, "MTU" in doctor.stdout.splitlines()[0]) == (1, True)
+    net.drops = above(mtu)
+    doctor = clusters.wait_for_doctor((), {"path_mtu_unknown"})
+    assert (doctor.returncode, "cannot tell" in doctor.stdout) == (0, True)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("round_trip", [0.7, 2.0, 3.0])
+def test_a_link_over_a_slow_path_opens_and_returns_after_an_outage(stack, tmp_path, round_trip):
+    net = Tunnel(stack, IPV4)
+    net.round_trip = round_trip
+    clusters = Clusterset(stack, net, tmp_path)
+    clusters.publish("cart")
+    net.drops = above(0)
+    log = tmp_path / "fjord.log"
+    before = len(log.read_text())
+    wait_for(lambda: "peer_unreachable" in log.read_text()[before:], "a failed dial", 60)
+    net.drops = above(1500)
+
+    clusters.publish("other")
+    assert "link_mtu" not in log.read_text()

@@ -1,0 +1,65 @@
+"""The repeated tests of the paths to peers, and their findings."""
+
+import asyncio
+from contextlib import asynccontextmanager
+from random import Random
+
+import pytest
+
+from replicator.api.findings import assess
+from replicator.config import Peer
+from replicator.mtu.peer_paths import PeerPaths
+from replicator.transport.segments import Exchange
+from tests.support.virtual_loop import VirtualClock, in_virtual_time
+
+
+class Mesa:
+    """A linked peer. ``outcome`` takes whether an exchange has full-size segments."""
+
+    def __init__(self):
+        self.narrow, self.links = set(), {"mesa": 0.04}
+        self.outcome = lambda _: Exchange.COMPLETED
+        self.paths = PeerPaths(lambda: self.links, VirtualClock())
+
+    async def exchange_padding(self, _url, _rtt, segment):
+        outcome = self.outcome(segment is None)
+        await asyncio.sleep(3.3 if outcome is Exchange.STALLED else 0.1)
+        return outcome
+
+    async def after(self, seconds):
+        await asyncio.sleep(seconds)
+        return [(one.code, one.about) for one in assess({"mtu": list(self.paths.rows())})]
+
+
+@asynccontextmanager
+async def running():
+    mesa = Mesa()
+    task = asyncio.create_task(mesa.paths.run([Peer("mesa", "https://mesa")], mesa))
+    yield mesa
+    assert not task.done()
+    task.cancel()
+
+
+@in_virtual_time
+async def test_a_black_hole_is_reported_while_the_link_is_up_and_until_it_is_repaired():
+    async with running() as mesa:
+        assert await mesa.after(6) == []
+        mesa.outcome = lambda full: Exchange.STALLED if full else Exchange.COMPLETED
+        assert (await mesa.after(30), mesa.narrow) == ([("link_mtu", "mesa")], {"mesa"})
+        mesa.links = {}
+        assert await mesa.after(10) == []
+        mesa.links, mesa.outcome = {"mesa": 0.04}, lambda _: Exchange.COMPLETED
+        assert (await mesa.after(10), mesa.narrow) == ([], set())
+
+
+@pytest.mark.parametrize(
+    "outcomes",
+    [[Exchange.STALLED], [Exchange.FAILED], [Exchange.STALLED] + [Exchange.COMPLETED] * 4],
+    ids=["frozen", "one-way", "lossy"],
+)
+@in_virtual_time
+async def test_failures_that_do_not_depend_on_size_are_no_black_hole(outcomes):
+    async with running() as mesa:
+        rng = Random(0)
+        mesa.outcome = lambda _: rng.choice(outcomes)
+        assert not any([await mesa.after(4) for _ in range(300)])

@@ -1,0 +1,100 @@
+"""The repeated tests of the paths to pods, and their findings."""
+
+import asyncio
+from contextlib import asynccontextmanager
+from random import Random
+
+from clusters.model import Endpoint, Port, ServiceKey
+from replicator.api.findings import assess, notices_of
+from replicator.mtu.echo import Method, Reply
+from replicator.mtu.pod_paths import INTERVAL_SECONDS, PodPaths
+from replicator.probing.prober import Scope
+from tests.support.fake_packets import FakePackets
+from tests.support.virtual_loop import VirtualClock, in_virtual_time
+
+WEB = (Port(name="http", port=8080, protocol="TCP"),)
+PODS = [Endpoint(f"10.2.0.{n}", WEB, node=f"node{n}") for n in range(1, 7)]
+
+
+class Mesa:
+    """One remote cluster with one service, and the tests of its paths."""
+
+    def __init__(self, endpoints):
+        self.endpoints, self.packets, self.scope = endpoints, FakePackets(), Scope()
+        self.paths = PodPaths(self, lambda: self.scope, self.packets, VirtualClock(), Random(0))
+
+    def remote_clusters(self):
+        return ["mesa"]
+
+    def services_of(self, _cluster):
+        return [ServiceKey("shop", "cart")]
+
+    def probeable(self, _cluster, _key):
+        return self.endpoints
+
+    async def after(self, rounds):
+        """Return the findings and notices after some rounds."""
+        await asyncio.sleep(rounds * INTERVAL_SECONDS)
+        status = {"mtu": list(self.paths.rows())}
+        return assess(status) + notices_of(status)
+
+
+@asynccontextmanager
+async def running(endpoints):
+    mesa = Mesa(endpoints)
+    task = asyncio.create_task(mesa.paths.run())
+    yield mesa
+    assert not task.done()
+    task.cancel()
+
+
+@in_virtual_time
+async def test_a_black_hole_at_one_node_is_reported_steadily_until_it_is_repaired():
+    async with running(PODS) as mesa:
+        assert await mesa.after(2) == []
+        assert len(mesa.packets.connected) == 6
+        mesa.packets.limits["10.2.0.5"] = 1400
+        (found,) = await mesa.after(30)
+        assert (found.code, found.about, found.exit_status) == ("path_mtu", "mesa", 1)
+        assert "10.2.0.5 on node node5" in found.message
+        assert "MTU of 1400" in found.cure
+        assert [await mesa.after(1) for _ in range(10)] == [[found]] * 10
+        mesa.packets.limits.clear()
+        assert await mesa.after(1) == []
+
+
+@in_virtual_time
+async def test_a_black_hole_ends_with_its_endpoint_or_when_probes_are_turned_off():
+    async with running(PODS[:1]) as mesa:
+        mesa.packets.limits = {one.address: 1400 for one in PODS}
+        assert await mesa.after(1)
+        mesa.endpoints = []
+        assert await mesa.after(1) == []
+        mesa.endpoints = PODS
+        assert await mesa.after(1)
+        mesa.scope, mesa.packets.connected = Scope(exclude=["mesa"]), []
+        assert (await mesa.after(2), mesa.packets.connected) == ([], [])
+
+
+@in_virtual_time
+async def test_endpoints_that_may_not_be_probed_are_not_touched():
+    endpoints = [
+        Endpoint("10.2.0.1", WEB, ready=False),
+        Endpoint("10.2.0.2", WEB, terminating=True),
+        Endpoint("10.2.0.3", (Port(name="ssh", port=22, protocol="TCP"),)),
+        Endpoint("10.2.0.4", (Port(name="dns", port=53, protocol="UDP"),)),
+    ]
+    async with running([*endpoints, PODS[-1]]) as mesa:
+        await mesa.after(3)
+        assert set(mesa.packets.connected) == {PODS[-1].address}
+
+
+@in_virtual_time
+async def test_blocked_icmp_is_a_notice_once_no_test_has_passed_for_minutes():
+    async with running(PODS) as mesa:
+        await mesa.after(1)
+        mesa.packets.replies = dict.fromkeys(Method, Reply.LOST)
+        assert await mesa.after(4) == []
+        (notice,) = await mesa.after(20)
+        assert (notice.code, notice.exit_status) == ("path_mtu_unknown", 0)
+        assert notice.message.endswith("reach the pods of mesa: pings get no answer")

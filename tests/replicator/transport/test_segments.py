@@ -1,0 +1,63 @@
+"""Segment sizes, padding and the phases of a dial, on loopback."""
+
+import asyncio
+import socket
+import sys
+
+import pytest
+
+from replicator.errors import TransportError
+from replicator.transport import segments
+from replicator.transport.dialer import TlsDialer
+from replicator.transport.segments import Exchange
+from tests.integration.test_mutual_tls import (
+    harness,  # noqa: F401 - a fixture
+    now,
+    url_of,
+)
+
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux's socket options")
+
+
+@pytest.fixture
+def dialer(harness):  # noqa: F811 - the fixture
+    return TlsDialer(harness.live("fjord"), now)
+
+
+@pytest.fixture
+def frozen():
+    """A socket whose kernel accepts connections that nothing serves, and its URL."""
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        yield server, f"https://127.0.0.1:{server.getsockname()[1]}"
+
+
+async def test_stalled_dials_alternate_between_small_segments_and_do_not_blame_the_url(
+    dialer, frozen
+):
+    server, url = frozen
+    for most, least in ((1140, 1000), (516, 400), (1140, 1000)):
+        with pytest.raises(TransportError, match="accepted the connection, but") as caught:
+            await dialer.dial(url, "mesa", 0.2)
+        assert "URL" not in caught.value.cure
+        with server.accept()[0] as connection:
+            assert least < connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG) <= most
+
+
+async def test_an_agent_returns_padding_without_opening_a_link(harness, dialer, monkeypatch):  # noqa: F811 - the fixture
+    url, sizes, read = url_of(await harness.listen()), [], asyncio.StreamReader.readexactly
+    monkeypatch.setattr(
+        asyncio.StreamReader, "readexactly", lambda self, n: sizes.append(n) or read(self, n)
+    )
+    assert await dialer.exchange_padding(url, 1.0, None) is Exchange.COMPLETED
+    assert (sizes, harness.links) == ([9216], [])
+
+
+async def test_padding_stalls_at_a_frozen_peer_and_fails_at_a_closed_port(
+    dialer, frozen, monkeypatch
+):
+    monkeypatch.setattr(segments, "_STALL_SECONDS", 0.3)
+    server, url = frozen
+    assert await dialer.exchange_padding(url, 0.0, None) is Exchange.STALLED
+    server.shutdown(socket.SHUT_RDWR)
+    assert await dialer.exchange_padding(url, 0.0, None) is Exchange.FAILED
+    assert await dialer.exchange_padding("https://[", 0.0, None) is Exchange.FAILED

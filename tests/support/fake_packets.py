@@ -1,0 +1,41 @@
+"""Paths for MTU tests, without sockets. ``tests/e2e/test_mtu.py`` has the same cases for real."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+
+from replicator.mtu.echo import Method, Negotiated, Reply
+
+
+class FakePackets:
+    """Paths with an MTU of 1,500 bytes, which drop packets above their entry in ``limits``."""
+
+    def __init__(self) -> None:
+        self.limits: dict[str, int] = {}
+        self.replies: dict[Method, Reply] = {}
+        """The fate of every packet of a method, whatever its size."""
+        self.ping_limit = 65535
+        self.discovers = False
+        self.loss, self.rng = 0.0, random.Random(0)
+        self.closed: set[str] = set()
+        self.connected: list[str] = []
+        self._discovered: dict[str, int] = {}
+
+    async def negotiate(self, address, _port, _seconds):
+        self.connected.append(address)
+        return None if address in self.closed else Negotiated(1500, 0.04)
+
+    def known_mtu(self, address):
+        return self._discovered.get(address, 1500)
+
+    async def send(self, method, address, size, seconds):
+        limit = self.limits.get(address, 1500)
+        if self.discovers and size > limit:
+            self._discovered[address] = limit
+            return Reply.TOO_BIG
+        filtered = method is Method.PING and size > self.ping_limit
+        if size > limit or filtered or self.rng.random() < self.loss:
+            await asyncio.sleep(seconds)
+            return Reply.LOST
+        return self.replies.get(method, Reply.ANSWERED)
