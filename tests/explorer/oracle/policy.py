@@ -111,7 +111,9 @@ class Policy:
         if affinity == "none":
             return 0, 0
         if name == truth.name:
-            return (-inf, -inf) if affinity == "local" else (inf, inf)
+            # Kubernetes lists the pods of a Service with a selector, so `remote` does not apply.
+            is_first = affinity == "local" or PROFILES[service].kind == "selector"
+            return (-inf, -inf) if is_first else (inf, inf)
         if order != ["nearest"]:
             tier = order.index(name) if name in order else len(order)
             return tier, tier
