@@ -228,6 +228,10 @@ class WorkQueue(Generic[K]):
             return any(queue.lanes for queue in self._classes[:priority])
         return self._dirty.get(key, priority) < priority
 
+    def is_urgent(self, key: K) -> bool:
+        """Whether ``key`` is queued to restore or reroute traffic."""
+        return self._dirty.get(key, Priority.LIVE) < Priority.LIVE
+
     def waits(self) -> dict[str, tuple[int, float]]:
         """Return each remote cluster's number of queued keys and longest wait in seconds."""
         now, found = self._clock.monotonic(), dict[str, tuple[int, float]]()

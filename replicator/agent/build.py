@@ -139,7 +139,7 @@ async def build(  # noqa: PLR0913 - injected dependencies
             permits=lambda cluster: not failover.settings.scope().why_not(cluster),
             paths=lambda: failover.prober.paths,
         )
-        connections = OpenConnections(local.imports.router, orders, nodes, clock, metrics, probes)
+        connections = OpenConnections(local.imports, orders, nodes, clock, metrics, probes)
     views = build_views(
         config,
         agent,

@@ -7,12 +7,12 @@ from collections.abc import Awaitable, Callable
 
 from clusters.clock import Clock
 from clusters.problem import Problem
+from replicator.agent.import_pipeline import ImportPipeline
 from replicator.checkpoint.keeper import Store
 from replicator.connections.census import Census, Nodes
 from replicator.connections.coverage import Coverage
 from replicator.connections.dispatcher import Dispatcher
 from replicator.connections.survey import Probes, Survey
-from replicator.controllers.router import Router
 from replicator.metrics import Metrics
 
 
@@ -21,14 +21,16 @@ class OpenConnections:
 
     def __init__(
         self,
-        router: Router,
+        imports: ImportPipeline,
         store: Store,
         nodes: Nodes,
         clock: Clock,
         metrics: Metrics,
         probes: Probes,
     ) -> None:
-        self._dispatcher, self._coverage = Dispatcher(router, store, clock), Coverage()
+        router = imports.router
+        self._dispatcher = Dispatcher(router, store, clock, imports.queue.is_urgent)
+        self._coverage = Coverage()
         self.census = Census(router, self._dispatcher, nodes, self._coverage, clock)
         self._survey = Survey(probes, self._dispatcher, nodes, clock)
         metrics.nodes_not_covered.set_function(lambda: len(self._coverage.uncovered))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import gzip
 import secrets
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from math import inf
 
@@ -39,8 +39,16 @@ _log = structlog.get_logger()
 class Dispatcher:
     """Writes the orders of the leading agent."""
 
-    def __init__(self, router: Router, store: Store, clock: Clock) -> None:
+    def __init__(
+        self,
+        router: Router,
+        store: Store,
+        clock: Clock,
+        failing_over: Callable[[ServiceKey], bool] = lambda _: False,
+    ) -> None:
+        """``failing_over(key)`` says whether a service waits for writes that move its traffic."""
         self._router, self._store, self._clock = router, store, clock
+        self._failing_over = failing_over
         self._changed: set[ServiceKey] = set()
         self._written: tuple[list[Order], Timers, Weights] | None = None
         self._written_at = -inf
@@ -95,7 +103,7 @@ class Dispatcher:
                     self.nodes = self.nodes or orders.decode(entries).nodes
                 self._ledger = Ledger(self._router, _timers_of(entries), _weights_of(entries))
                 self._note(self._router.services())
-            changed, self._changed = self._changed, set()
+            changed = self._take_changed(self._ledger)
             for number, key in enumerate(sorted(changed), 1):
                 self._ledger.review(key, self._clock.wall_ns())
                 if number % _BATCH == 0:
@@ -107,6 +115,15 @@ class Dispatcher:
             self._failing, self._written = error, None
         else:
             self._failing = None
+
+    def _take_changed(self, ledger: Ledger) -> set[ServiceKey]:
+        """Return the services to review now.
+
+        New closings need the written failover, and reviews before it would only delay that write.
+        """
+        due = {key for key in self._changed if key in ledger or not self._failing_over(key)}
+        self._changed -= due
+        return due
 
     async def _write(self, ledger: Ledger) -> None:
         now, wall_ns = self._clock.monotonic(), self._clock.wall_ns()

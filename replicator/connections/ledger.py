@@ -63,6 +63,10 @@ class Ledger:
         self.weights: Weights = {}
         """The partial weights of the Services with a closing delay, for the next leader."""
 
+    def __contains__(self, key: ServiceKey) -> bool:
+        """Whether a service has backends to close."""
+        return key in self._states
+
     def review(self, key: ServiceKey, wall_ns: int) -> None:
         """Decide again for one service, from its route and its written slices."""
         view, before = self._router.read(key), self._states.pop(key, {})

@@ -101,8 +101,8 @@ async def missing_node_agent(agents: AgentHarness) -> None:
         return {"node-1": "no node agent runs on it"}
 
     parts, nodes = agents["fjord-a"], SimpleNamespace(ask=ask)
-    router, metrics = parts.local.imports.router, parts.views.metrics.__self__.metrics
-    census = OpenConnections(router, None, nodes, agents.clock, metrics, None).census
+    imports, metrics = parts.local.imports, parts.views.metrics.__self__.metrics
+    census = OpenConnections(imports, None, nodes, agents.clock, metrics, None).census
     await census.step()
     await agents.clock.sleep(10)
     await census.step()

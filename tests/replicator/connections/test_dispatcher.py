@@ -3,8 +3,9 @@
 import pytest
 
 from clusters.errors import ClusterError
-from clusters.model import Frontend
+from clusters.model import Frontend, Priority
 from clusters.reading.frontends import frontends_of
+from clusters.work_queue import WorkQueue
 from replicator.connections.dispatcher import TIMERS_KEY, Dispatcher
 from replicator.node_agent import orders
 from replicator.origins.decisions import Subject
@@ -169,3 +170,18 @@ def test_external_ips_are_no_frontends_because_a_tenant_chooses_them():
         Frontend("http", "TCP", "", 30080),
     )
     assert frontends_of({"spec": {"clusterIP": "None", "ports": [{"port": 80}]}}) == ()
+
+
+async def test_a_queued_failover_defers_new_orders_but_not_the_end_of_old_ones():
+    east = Region()
+    queue = WorkQueue(east.clock)
+    east.dispatcher = Dispatcher(east.router, east.config_map.client(), east.clock, queue.is_urgent)
+    east.set_unreachable("west")
+    queue.add(CART, priority=Priority.RESTORE)
+    assert await east.closed() == set()
+    queue.done(await queue.get())
+    await east.dispatcher.step()
+    assert orders.decode(east.config_map.entries).orders
+    east.set_unreachable()
+    queue.add(CART, priority=Priority.RESTORE)
+    assert await east.closed(settle=False) == set()
