@@ -54,7 +54,7 @@ def code_positions(nodes):
     found = {"ForeignCode": 0}
     for _, node in nodes:
         match node:
-            case ast.ClassDef(bases=[ast.Name("Problem")]):
+            case ast.ClassDef(bases=[ast.Name("Problem" | "Finding")]):
                 found[node.name] = 0
                 continue
             case ast.ClassDef(decorator_list=[_, *_]):

@@ -1,8 +1,11 @@
-"""One result of assessing a status document."""
+"""One result of assessing a status document, and the facts by which results are grouped."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Iterable
+from dataclasses import dataclass, field, fields
+from enum import IntEnum
+from typing import NamedTuple
 
 from clusters.problem import Problem
 from replicator.formats import Json
@@ -21,7 +24,84 @@ class Finding(Problem):
     """Equal across agents that report the same fault, so that it is displayed once."""
 
 
+class Harm(IntEnum):
+    """What a fault does to the clients of a service, from least to most."""
+
+    NONE = 0
+    SERVED = 1
+    """They have moved to endpoints that work."""
+    OUTDATED = 2
+    """They use endpoints that answer but are no longer updated."""
+    AT_RISK = 3
+    FAILING = 4
+
+
+class Sample(NamedTuple):
+    """A number of services, addresses or places, and some of their names."""
+
+    size: int = 0
+    names: tuple[str, ...] = ()
+    exact: bool = True
+    """False if ``size`` is a lower bound."""
+
+    @classmethod
+    def of(cls, row: Json | None) -> Sample:
+        """Parse a sample of a status document. An older agent may have sent none."""
+        return cls(int(row["count"]), tuple(map(str, row["names"]))) if row else cls()
+
+    @classmethod
+    def union(cls, samples: Iterable[Sample]) -> Sample:
+        """Combine samples that may overlap. Equal samples are assumed to be of the same set."""
+        distinct = {one for one in samples if one.size}
+        names = tuple(sorted({name for one in distinct for name in one.names}))
+        complete = len(distinct) == 1 or all(one.size == len(one.names) for one in distinct)
+        size = max([len(names), *(one.size for one in distinct)])
+        return cls(size, names, complete and all(one.exact for one in distinct))
+
+    def within(self, other: Sample) -> bool:
+        """Whether all members are known to be members of ``other``."""
+        return 0 < self.size == len(self.names) and set(self.names) <= set(other.names)
+
+    def listed(self, most: int = 5) -> str:
+        """List the first names, and count the rest."""
+        names = self.names[:most]
+        return ", ".join(names) + (f" and {more} more" if (more := self.size - len(names)) else "")
+
+
+class Facts(NamedTuple):
+    """What a finding says, in a form that can be compared across agents."""
+
+    cluster: str = ""
+    """Where the fault appears; for a verdict on local pods, the agent's own cluster."""
+    since_ns: int = 0
+    seconds: float = 0.0
+    """How long it has lasted, if the agent gives no time."""
+    detail: str = ""
+    harm: Harm = Harm.NONE
+    services: Sample = Sample()
+    """The services that suffer ``harm``."""
+    zones: Sample = Sample()
+    nodes: Sample = Sample()
+    parts: Sample = Sample()
+    """The failing addresses or ports, or the only services that show a loss."""
+    percent: int = 0
+    recovering: bool = False
+    reasons: tuple[tuple[str, str], ...] = ()
+    """For a route: the clusters that make it abnormal, each with its reason."""
+    outputs: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Symptom(Finding):
+    """A finding with its facts. These are not sent: each reader derives them from the status."""
+
+    facts: Facts = field(default_factory=Facts)
+
+    def to_json(self) -> Json:
+        """Return the fields of the finding."""
+        return {one.name: getattr(self, one.name) for one in fields(Finding)}
+
+
 def named(services: Json) -> str:
     """List a sample of services."""
-    more = services["count"] - len(services["names"])
-    return ", ".join(services["names"]) + (f" and {more} more" if more else "")
+    return Sample.of(services).listed(len(services["names"]))

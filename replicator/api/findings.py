@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import Any
 
 from clusters.problem import Code, ForeignCode, Problem
-from replicator.api.finding import CHECK_FAILED, named
+from replicator.api.finding import CHECK_FAILED, Facts, Harm, Sample, Symptom, named
 from replicator.api.finding import Finding as Finding  # noqa: PLC0414 - part of this interface
 from replicator.api.mtu_findings import of_mtu, untested_mtu
 from replicator.api.probe_findings import of_local_cluster, of_path
@@ -25,7 +25,7 @@ SILENT_SECONDS = 2.4
 """Peers send a heartbeat every two seconds; a longer silence is a warning."""
 LATE_SECONDS = 5.0
 """A longer silence is a fault."""
-_GONE: frozenset[Code] = frozenset(
+GONE: frozenset[Code] = frozenset(
     {"never_connected", "unreachable", "silent", "stale", "nothing_received"}
 )
 """Codes that different agents may report for the same lost cluster."""
@@ -34,12 +34,13 @@ CLIENT_IMPACT: frozenset[Code] = frozenset(
         "services_affected",
         "clients_without_endpoints",
         "traffic_to_silent_cluster",
+        "traffic_to_suspect_cluster",
         "traffic_to_unverified_cluster",
     }
 )
 """Codes that are displayed first."""
 ROUTING_WARNINGS: frozenset[Code] = frozenset(
-    {"path_unverified", "service_warning", "traffic_to_unverified_cluster"}
+    {"path_unverified", "service_unverified", "service_warning", "traffic_to_unverified_cluster"}
 )
 """Codes that can persist while replication is healthy."""
 RESTRICTIONS: frozenset[Code] = frozenset(
@@ -55,6 +56,7 @@ _LOST = {
     "stale": "{}",
     "withdrawn": "{}",
     "zone_unreachable": "each unreachable zone of {}",
+    "node_unreachable": "each unreachable node of {}",
     "service_unreachable": "the service in {}",
     "endpoint_unreachable": "each failing endpoint in {}",
     "packet_loss": "the path to {}",
@@ -125,23 +127,29 @@ def _of_link(peer: Json) -> Iterator[Finding]:
     error = _parse(peer.get("last_error") or {})
     message, cure = error.message, error.cure
     detail = f": {message}" if message else ""
+    facts = Facts(str(name), seconds=float(gone or silent), detail=message)
     if state == "never_connected":
         url = peer.get("url") or ""
         where = "" if url in message else f" ({url})"
         cure = cure or "check its address, the firewall, and that its agent is running"
-        yield Finding("never_connected", f"peer {name}: never connected{where}{detail}", cure)
+        text = f"peer {name}: never connected{where}{detail}"
+        yield Symptom("never_connected", text, cure, facts=facts)
     elif state in {"unreachable", "connecting"} and gone > SILENT_SECONDS:
         since = spoken(gone)
         cure = cure or "check the network to it, and that its agent is running"
-        yield Finding("unreachable", f"peer {name}: not reachable for {since}{detail}", cure)
+        text = f"peer {name}: not reachable for {since}{detail}"
+        yield Symptom("unreachable", text, cure, facts=facts)
     elif state == "refused":
         # A peer's rejection message already includes the remediation.
         cure = cure or ("" if message else "check both certificates and trust bundles")
-        yield Finding(error.code or "refused", f"peer {name}: refused{detail}", cure, REFUSED)
+        text = f"peer {name}: refused{detail}"
+        yield Symptom(error.code or "refused", text, cure, REFUSED, facts=facts)
     elif silent > SILENT_SECONDS:
         cure = "if this lasts, check the network to it, and that its agent is running"
         status = CHECK_FAILED if silent > LATE_SECONDS else 0
-        yield Finding("silent", f"peer {name}: silent for {spoken(silent)}", cure, status)
+        yield Symptom(
+            "silent", f"peer {name}: silent for {spoken(silent)}", cure, status, facts=facts
+        )
 
 
 def _of_peer(peer: Json) -> Iterator[Finding]:
@@ -167,7 +175,8 @@ def _of_cluster(cluster: Json, explained: set[object]) -> Iterator[Finding]:
         cure = "check its agent and the network to it"
         if effect := _STALE_EFFECTS.get(cluster.get("policy", "")):
             cure += f"; stale.policy is {cluster['policy']}, so by default {effect}"
-        yield Finding("stale", f"cluster {name}: stale{since}", cure)
+        facts = Facts(str(name), seconds=float(age or 0))
+        yield Symptom("stale", f"cluster {name}: stale{since}", cure, facts=facts)
     elif state == "unknown" and name not in explained:
         cure = "check its agent and the network to it"
         yield Finding("nothing_received", f"cluster {name}: nothing received yet", cure)
@@ -215,6 +224,24 @@ def _address_cure(causes: Mapping[str, str]) -> str:
     return "; ".join(cures)
 
 
+def _route_facts(group: Json, *, complete: bool) -> Facts:
+    reasons = tuple((str(name), str(reason)) for name, reason in group["causes"].items())
+    harm = Harm.SERVED
+    if group["outcome"] == "no_endpoints" or group.get("still_listed"):
+        harm = Harm.FAILING
+    elif group["outcome"] == "last_resort":
+        used = [group["causes"].get(name, "") for name in group["active"]]
+        harm = Harm.FAILING if any(one.endswith("unreachable") for one in used) else Harm.AT_RISK
+    return Facts(
+        since_ns=int(group["since"]),
+        detail="Kubernetes still lists the local pods there" if group.get("still_listed") else "",
+        harm=harm,
+        services=Sample.of(group["services"])._replace(exact=complete),
+        reasons=reasons,
+        outputs=tuple(map(str, group["outputs"])),
+    )
+
+
 def _of_routes(routing: Json, *, fault: bool) -> Iterator[Finding]:
     """Report the abnormal routes that a fault causes, or the other ones."""
     groups = routing.get("affected") or []
@@ -242,7 +269,8 @@ def _of_routes(routing: Json, *, fault: bool) -> Iterator[Finding]:
         message = f"{subject} (since {moment(int(group['since']))})"
         if dated := group.get("dated_message"):
             message = f"{names}: {dated[:1].lower()}{dated[1:].removesuffix('.')}"
-        yield Finding("services_affected", message, cure, int(fault), about, subject)
+        facts = _route_facts(group, complete=not routing.get("affected_omitted"))
+        yield Symptom("services_affected", message, cure, int(fault), about, subject, facts)
 
 
 def _of_paths(routing: Json, silent: set[str | None]) -> Iterator[Finding]:
@@ -250,11 +278,14 @@ def _of_paths(routing: Json, silent: set[str | None]) -> Iterator[Finding]:
         name, state = path["cluster"], path["state"]
         if name in silent and path["serves"]["count"]:
             message = f"{named(path['serves'])}: clients are still sent to silent cluster {name}"
-            cure = f"if {name} is down, run `replicator drain {name}`"
+            cure = f"if {name} is down, `replicator impact {name}` shows what a drain would move"
+            facts = Facts(name, harm=Harm.AT_RISK, services=Sample.of(path["serves"]))
             if state == "reachable":
                 cure = "probes still reach its pods, but its endpoints are no longer updated; "
-                cure += f"restore its agent, or run `replicator drain {name}`"
-            yield Finding("traffic_to_silent_cluster", message, cure, about=name, key=message)
+                cure += "restore its agent"
+                facts = facts._replace(harm=Harm.OUTDATED)
+            code: Code = "traffic_to_silent_cluster"
+            yield Symptom(code, message, cure, about=name, key=message, facts=facts)
         yield from of_path(path)
     yield from of_local_cluster(routing)
 
@@ -278,16 +309,17 @@ def _of_routing(status: Json, others: list[Finding]) -> Iterator[Finding]:
     yield from of_mtu(status)
     for one in routing.get("warnings") or []:
         message = f"{named(one['services'])}: {one['message'].removesuffix('.')}"
+        facts = Facts(harm=Harm.FAILING, services=Sample.of(one["services"]))
         if one["reason"] in _OVERLAP_WARNINGS:
-            yield Finding("addresses_overlap", message)
+            yield Symptom("addresses_overlap", message, facts=facts._replace(harm=Harm.AT_RISK))
         elif one["reason"] == "SomeClientsHaveNoEndpoints":
-            yield Finding("clients_without_endpoints", message)
+            yield Symptom("clients_without_endpoints", message, facts=facts)
         else:
             yield Finding("service_warning", message, exit_status=0)
 
 
 def _keyed(finding: Finding) -> Finding:
-    kind = "gone" if finding.code in _GONE else finding.code
+    kind = "gone" if finding.code in GONE else finding.code
     return replace(finding, key=f"{kind} {finding.key or finding.about or finding.message}")
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from clusters.problem import Code
-from replicator.api.finding import CHECK_FAILED, Finding, named
+from replicator.api.finding import CHECK_FAILED, Facts, Finding, Harm, Sample, Symptom, named
 from replicator.formats import Json
 from replicator.units import moment
 
@@ -33,11 +33,41 @@ def _of_zone(cluster: str, row: Json) -> Finding:
         message += "off, or because another local zone is already set aside"
         cure = "check that zone's nodes, and the network of the leader's node"
         subject += " and in use"
-    return Finding("zone_unreachable", message, cure, about=cluster, key=subject)
+    harm = Harm.AT_RISK if row.get("withheld") else Harm.NONE
+    facts = Facts(cluster, int(row["since"]), harm=harm, zones=Sample(1, (str(row["zone"]),)))
+    return Symptom("zone_unreachable", message, cure, about=cluster, key=subject, facts=facts)
+
+
+def _of_nodes(cluster: str, row: Json) -> Finding:
+    nodes = Sample.of(row)
+    noun, its = ("node", "its") if nodes.size == 1 else ("nodes", "their")
+    subject = f"cluster {cluster}: {noun} {nodes.listed()} unreachable"
+    message = f"{subject} since {moment(int(row['since']))}: "
+    message += f"{its} pods fail probes while other nodes accept them"
+    if row["services"]["count"]:
+        message += f" ({named(row['services'])})"
+    cure = f"check the {noun}, and the routes and firewalls to {its} pods; {_RETURNS}"
+    if row.get("withheld"):
+        message += f"; clients in {cluster} still use those pods, because the leader itself may "
+        message += "be cut off"
+        cure = f"check the {noun}, and the network of the leader's node"
+        subject += " and in use"
+    facts = Facts(
+        cluster,
+        int(row["since"]),
+        harm=Harm.AT_RISK if row.get("withheld") else Harm.NONE,
+        services=Sample.of(row["services"]),
+        zones=Sample.of(row.get("zones")),
+        nodes=nodes,
+    )
+    return Symptom("node_unreachable", message, cure, about=cluster, key=subject, facts=facts)
 
 
 def of_services(cluster: str, row: Json) -> Finding:
-    """Report services that fail probes in a cluster. It is a fault if clients need them there."""
+    """Report services that fail probes in a cluster.
+
+    It is a fault if they accepted probes before and clients need them there.
+    """
     code, fault = _SERVICE_FAULTS.get(row["state"], _SERVICE_FAULTS["unreachable"])
     subject = f"{named(row['services'])}: {fault.format(cluster)}"
     endpoints = named(row["endpoints"]) if "endpoints" in row else ""
@@ -48,22 +78,36 @@ def of_services(cluster: str, row: Json) -> Finding:
         "other endpoints accept them" if endpoints else "that cluster is not known to be down"
     )
     message = f"{subject}{where}{since}, although {contrast}"
+    harm = Harm.NONE
     if not row["in_use"]:
         message += f"; a failover to {cluster} may fail"
+    elif code == "service_unverified":
+        message += "; it has no automatic failover of its own"
     elif not row.get("set_aside", row["state"] == "unreachable"):
         message += "; clients are still sent there, so requests may be failing"
+        harm = Harm.AT_RISK
     pods = "the pods at those addresses" if endpoints else f"its pods in {cluster}"
     cure = (
         f"check that {pods} listen, and the firewalls and NetworkPolicies on the "
         "way; if a policy blocks only the agent, allow the agent, annotate the Service with "
         'replicator.dev/probe: "false", or set probes.services to false'
     )
-    status = CHECK_FAILED if row["in_use"] else 0
-    return Finding(code, message, cure, status, key=f"{subject} {status}")
+    status = CHECK_FAILED if row["in_use"] and code != "service_unverified" else 0
+    ports = Sample(len(row["ports"]), tuple(map(str, row["ports"])))
+    facts = Facts(
+        cluster,
+        int(row["since"] or 0),
+        harm=harm,
+        services=Sample.of(row["services"]),
+        zones=Sample.of(row.get("zones")),
+        nodes=Sample.of(row.get("nodes")),
+        parts=Sample.of(row["endpoints"]) if endpoints else ports,
+    )
+    return Symptom(code, message, cure, status, key=f"{subject} {status}", facts=facts)
 
 
-def of_packet_loss(cluster: str, loss: Json) -> Finding:
-    """Report a cluster whose endpoints answer only some probes."""
+def of_packet_loss(cluster: str, loss: Json, serves: Json | None = None) -> Finding:
+    """Report a cluster whose endpoints answer only some probes. ``serves`` still use it."""
     subject = f"cluster {cluster}: packet loss"
     whose = f"of {named(loss['only'])} " if loss["only"]["count"] else ""
     message = f"{subject} since {moment(int(loss['since']))}: about {loss['percent']}% of the "
@@ -74,8 +118,12 @@ def of_packet_loss(cluster: str, loss: Json) -> Finding:
         cure += _RETURNS
     else:
         message += "traffic moves only from 30%"
-        cure += f"to move traffic now, run `replicator drain {cluster}`"
-    return Finding("packet_loss", message, cure, key=subject)
+        cure += "the loss may be at either end of the path"
+    only = Sample.of(loss["only"])
+    facts = Facts(cluster, int(loss["since"]), parts=only, percent=int(loss["percent"]))
+    if not loss["set_aside"] and (served := Sample.of(serves)).size:
+        facts = facts._replace(harm=Harm.AT_RISK, services=only if only.size else served)
+    return Symptom("packet_loss", message, cure, key=subject, facts=facts)
 
 
 def _of_blocked_path(path: Json) -> Finding:
@@ -93,10 +141,11 @@ def _of_blocked_path(path: Json) -> Finding:
     if at_risk and at_risk["count"]:
         message = f"{named(at_risk)}: clients depend on {name}, but none of its endpoints has "
         message += "accepted a probe, so requests may be failing"
-        return Finding("traffic_to_unverified_cluster", message, cure, key=message)
+        facts = Facts(name, harm=Harm.AT_RISK, services=Sample.of(at_risk))
+        return Symptom("traffic_to_unverified_cluster", message, cure, key=message, facts=facts)
     message = f"automatic failover is off for {name}: {path['detail']}"
-    cure += f"; until a probe succeeds, an outage there needs `replicator drain {name}`"
-    return Finding("path_unverified", message, cure, 0)
+    cure += "; until a probe succeeds, an outage there moves no traffic"
+    return Symptom("path_unverified", message, cure, 0, facts=Facts(name))
 
 
 def _of_unreachable_path(path: Json) -> Finding:
@@ -106,9 +155,19 @@ def _of_unreachable_path(path: Json) -> Finding:
     cure = f"check the nodes of {name}, and the routes and firewalls to its endpoints"
     if path.get("recovering"):
         cure = "no action is needed; repeated outages lengthen this delay"
-    elif "refused" in path["detail"]:
+    elif path.get("cause") == "refused":
         cure += f"; {NODE_PORT_HINT}"
-    return Finding("cluster_unreachable", message, cure, about=name)
+    facts = Facts(name, int(path["since"] or 0), detail=str(path["detail"]))
+    facts = facts._replace(recovering=bool(path.get("recovering")))
+    return Symptom("cluster_unreachable", message, cure, about=name, facts=facts)
+
+
+def _of_unprobed(cluster: str, services: Sample) -> Finding:
+    message = f"{services.listed()}: clients stay on {cluster}, where they cannot be probed "
+    message += "and everything that can be probed fails, so requests may be failing"
+    cure = f"check whether {cluster} is down; `replicator impact {cluster}` shows the alternatives"
+    facts = Facts(cluster, harm=Harm.AT_RISK, services=services)
+    return Symptom("traffic_to_suspect_cluster", message, cure, key=message, facts=facts)
 
 
 def of_path(path: Json) -> Iterator[Finding]:
@@ -118,12 +177,17 @@ def of_path(path: Json) -> Iterator[Finding]:
     elif path["blocked"]:
         yield _of_blocked_path(path)
     if loss := path.get("packet_loss"):
-        yield of_packet_loss(path["cluster"], loss)
+        yield of_packet_loss(path["cluster"], loss, path.get("serves"))
+    if (unprobed := Sample.of(path.get("unprobed"))).size:
+        yield _of_unprobed(path["cluster"], unprobed)
+    if nodes := path.get("unreachable_nodes"):
+        yield _of_nodes(path["cluster"], nodes)
     yield from (_of_zone(path["cluster"], row) for row in path.get("unreachable_zones") or [])
     yield from (of_services(path["cluster"], row) for row in path.get("failing_services") or [])
 
 
 def of_local_cluster(routing: Json) -> Iterator[Finding]:
-    """Report the unreachable zones and endpoints of the agent's own cluster."""
+    """Report the unreachable zones, nodes and endpoints of the agent's own cluster."""
     yield from (_of_zone(row["cluster"], row) for row in routing.get("local_zones") or [])
+    yield from (_of_nodes(row["cluster"], row) for row in routing.get("local_nodes") or [])
     yield from (of_services(row["cluster"], row) for row in routing.get("local_endpoints") or [])

@@ -25,6 +25,8 @@ from crdt.stamp import is_label
 from replicator.api import compat
 from replicator.api.address import Address, TcpAddress, host_header_is_loopback, is_loopback
 from replicator.api.assets import add_page
+from replicator.api.causes import causes
+from replicator.api.diagnosis.entries import Entry
 from replicator.api.listeners import Site
 from replicator.api.openapi import JSON, Operation, describe, of_query
 from replicator.api.probe_limiter import ProbeLimiter
@@ -40,6 +42,7 @@ from replicator.api.queries import (
     refused,
 )
 from replicator.api.rows import Rows
+from replicator.api.schema import common
 from replicator.api.schema.decisions import Released, ReleaseOrder, SignedDecision, TakenDecision
 from replicator.api.schema.endpoints import ChangeEvent
 from replicator.api.schema.explain_probe import ProbeReport, ProbeRequest
@@ -268,6 +271,7 @@ class OperatorServer(Site):
         summary = "Connect once to up to 16 imported endpoints of a service in each remote cluster."
         probe = probe_handler(self._views)
         yield Operation("/v1/probe", probe, summary, ProbeReport, body=ProbeRequest)
+        yield Operation("/v1/causes", self._causes, str(causes.__doc__), common.Rows[Entry])
         yield Operation("/openapi.json", self._openapi, "Get the OpenAPI document.", Json)
 
     def _route(self, app: web.Application) -> None:
@@ -301,6 +305,10 @@ class OperatorServer(Site):
         if name == "snapshot":
             return _json_response(200, await asyncio.to_thread(encoded, document))
         return _json_response(200, encoded(document))
+
+    async def _causes(self, request: web.Request) -> web.Response:
+        read((), request.query.items())
+        return _json_response(200, encoded(await causes(self._views)))
 
     async def _forward(self, request: web.Request) -> web.Response:
         """Forward a query to another cluster's agent."""

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import asdict
 
 import typer
 
 from clusters.problem import Problem
-from replicator.api.findings import CLIENT_IMPACT, Finding, exit_status, findings_of, notices_of
+from replicator.api.diagnosis.entries import Entry, entries_of
+from replicator.api.diagnosis.reports import Diagnosis, answered, diagnosis_of, examine, merge
+from replicator.api.diagnosis.wording import names_of
+from replicator.api.findings import CLIENT_IMPACT, RESTRICTIONS, Finding, exit_status
 from replicator.api.views import Selection
 from replicator.cli.all_agents import query_all
 from replicator.console.cluster_checks import check_addresses, check_cluster
@@ -25,23 +29,12 @@ from replicator.console.output import (
 )
 from replicator.errors import ReplicatorError
 from replicator.formats import Json
+from replicator.units import plural
 
-_MAX_NAMES = 3
-"""Longer lists of clusters are abbreviated."""
-
-
-@dataclass(frozen=True, slots=True)
-class Diagnosis:
-    """The diagnosis of one cluster's agent."""
-
-    version: str
-    findings: list[Finding]
-    notices: list[Finding]
-
-
-def diagnosis_of(status: Json) -> Diagnosis:
-    """Extract the diagnosis from a status document."""
-    return Diagnosis(str(status["agent"]["version"]), findings_of(status), notices_of(status))
+_DURING_FAULTS = RESTRICTIONS | {"failover_off", "open_connections_stay"}
+"""Codes of the notices that help with a fault. Others would distract from it."""
+_MAX_BESIDE_FAULTS = 3
+"""The number of warnings and notices that are shown while there is a fault."""
 
 
 def _diagnose_all(agent: str) -> dict[str, Diagnosis | ReplicatorError]:
@@ -55,44 +48,6 @@ def _diagnose_all(agent: str) -> dict[str, Diagnosis | ReplicatorError]:
     return statuses
 
 
-def _merge(reported: Mapping[str, list[Finding]]) -> dict[Finding, list[str]]:
-    """Merge findings with equal keys, keeping the highest exit status."""
-    merged: dict[str, tuple[Finding, list[str]]] = {}
-    for cluster, findings in reported.items():
-        for finding in findings:
-            first, seen = merged.get(finding.key, (finding, []))
-            worst = max(first.exit_status, finding.exit_status)
-            merged[finding.key] = (replace(first, exit_status=worst), [*seen, cluster])
-    return {finding: list(dict.fromkeys(seen)) for finding, seen in merged.values()}
-
-
-def examine(statuses: Mapping[str, Diagnosis | ReplicatorError]) -> dict[Finding, list[str]]:
-    """Return each distinct finding with the clusters that report it.
-
-    A failed query is a finding only if no other finding is about that cluster.
-    """
-    reports = {name: one for name, one in statuses.items() if isinstance(one, Diagnosis)}
-    versions: dict[str, list[str]] = {}
-    for cluster, one in reports.items():
-        versions.setdefault(one.version, []).append(cluster)
-    found = _merge({name: one.findings for name, one in reports.items()})
-    explained = {finding.about for finding in found}
-    for cluster, result in statuses.items():
-        if isinstance(result, ReplicatorError) and cluster not in explained:
-            found[Finding(result.code, f"no answer: {result.message}", result.cure)] = [cluster]
-    if len(versions) > 1:
-        listed = "; ".join(f"{one} in {', '.join(versions[one])}" for one in sorted(versions))
-        cure = "finish the upgrade: agents one minor protocol version apart work together"
-        found[Finding("versions_differ", f"versions differ: {listed}", cure, 0)] = ["all"]
-    return found
-
-
-def _names(clusters: list[str]) -> str:
-    if len(clusters) <= _MAX_NAMES:
-        return ", ".join(clusters)
-    return f"{clusters[0]} and {len(clusters) - 1} others"
-
-
 def _rows(found: Mapping[Finding, list[str]]) -> list[Json]:
     return [
         {"cluster": seen[0], "seen_in": seen, "exit_status": one.exit_status}
@@ -101,20 +56,55 @@ def _rows(found: Mapping[Finding, list[str]]) -> list[Json]:
     ]
 
 
-def _show(found: dict[Finding, list[str]], notices: dict[Finding, list[str]]) -> None:
-    """Print client impact first, then faults, warnings and notices."""
-    both = found | notices
-    for one in sorted(both, key=lambda one: (one.code not in CLIENT_IMPACT, -one.exit_status)):
-        label = "" if one.exit_status else "note: " if one in notices else "warning: "
-        say(f"{_names(both[one])}: {label}{one.message}")
+def _show_findings(found: Mapping[Finding, list[str]], label: str, indent: str = "") -> None:
+    for one, seen in found.items():
+        say(f"{indent}{names_of(seen)}: {'' if one.exit_status else label}{one.message}")
         if one.cure:
-            say(f"    {one.cure}")
+            say(f"{indent}    {one.cure}")
+
+
+def _show_in_full(
+    entries: list[Entry],
+    found: Mapping[Finding, list[str]],
+    notices: Mapping[Finding, list[str]],
+    *,
+    wide: bool,
+) -> None:
+    items = list(found.items())
+    for entry in entries:
+        for line in entry.lines():
+            say(line)
+        if wide:
+            say("    findings:")
+            _show_findings(dict(items[number] for number in entry.items), "warning: ", " " * 6)
+    ordered = sorted(notices, key=lambda one: one.code not in CLIENT_IMPACT)
+    _show_findings({one: notices[one] for one in ordered}, "note: ")
+
+
+def _show_faults(entries: list[Entry], notices: Mapping[Finding, list[str]]) -> None:
+    """Print the faults, and only the first line of a few warnings and notices."""
+    faults = [one for one in entries if one.exit_status]
+    for line in (line for entry in faults for line in entry.lines()):
+        say(line)
+    notes = {one: f"{names_of(seen)}: note: {one.message}" for one, seen in notices.items()}
+    others = [
+        *(notes[one] for one in notes if one.code in _DURING_FAULTS),
+        *(one.lines()[0] for one in entries if not one.exit_status),
+    ][:_MAX_BESIDE_FAULTS]
+    for line in others:
+        say(line)
+    hidden = len(entries) + len(notes) - len(faults) - len(others)
+    more = f" and {plural(hidden, 'more warning or note', 'more warnings or notes')}"
+    say(f"Add -o wide for each agent's findings{more if hidden else ''}.")
 
 
 def doctor(
     ctx: typer.Context, agent: AgentOption = DEFAULT_ADDRESS, output: FormatOption = Format.TABLE
 ) -> None:
-    """Check all clusters: affected services first, then each fault and how to fix it.
+    """Check all clusters, and show one entry per cause, the most harmful to clients first.
+
+    An entry says what is wrong, how services are affected and what to do next. With -o wide, it
+    also lists each agent's findings.
 
     Drains, evacuations and weights in force are notes, which do not change the exit status.
 
@@ -130,15 +120,17 @@ def doctor(
             endpoints = connect(agent).endpoints(Selection())
             conflicts = check_addresses(ctx.meta["kube_context"], local[0], endpoints)
             found |= dict.fromkeys(conflicts, local)
-    notices = _merge(
-        {name: one.notices for name, one in statuses.items() if isinstance(one, Diagnosis)}
-    )
+    notices = merge({name: one.notices for name, one in answered(statuses).items()})
+    entries = entries_of(statuses, found, time.time_ns())
     if output not in PEOPLE:
-        show_document({"items": _rows(found), "notices": _rows(notices)}, output)
+        causes = [asdict(one) for one in entries]
+        show_document({"causes": causes, "items": _rows(found), "notices": _rows(notices)}, output)
     elif not found and not notices:
         say(f"Nothing is wrong in {', '.join(statuses)}.")
+    elif exit_status([*found]) and output is not Format.WIDE:
+        _show_faults(entries, notices)
     else:
-        _show(found, notices)
+        _show_in_full(entries, found, notices, wide=output is Format.WIDE)
         if not found:
             say(f"Replication is healthy in {', '.join(statuses)}.")
     failed = any(isinstance(status, ReplicatorError) for status in statuses.values())

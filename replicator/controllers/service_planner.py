@@ -143,7 +143,8 @@ class ServicePlanner:
             found.append(Problem("unknown_cluster_slices", message, cure))
         for cluster in sorted(inventory.staleness.doubtful.difference(unknown)):
             message = f"no update from {cluster} since startup; using its last known endpoints"
-            cure = f"restore the connection to {cluster}, or run `replicator drain {cluster}`"
+            cure = f"restore the connection to {cluster}; if it is down, "
+            cure += f"`replicator impact {cluster}` shows what a drain would move"
             found.append(Problem("view_unconfirmed", message, cure))
         for key, cluster, removed, written in self.withdrawals.held:
             message = f"{cluster} was stale and then removed {removed} of {written} of {key}'s "

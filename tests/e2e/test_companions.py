@@ -415,7 +415,9 @@ async def test_switching_between_pod_and_node_addresses_always_leaves_a_ready_en
         await edge.imports(name, {N1: "rs"}, node_ports(await hub.companion(name)))
         await edge.agent.stop()
         await hub.restart(advertise="pods", export="all")
-        await eventually(lambda: hub._cli("doctor"), lambda result: "stay open" in result[1])
+        await eventually(
+            lambda: hub._cli("doctor", "-o", "wide"), lambda result: "stay open" in result[1]
+        )
         await hub.companion(name)
         await edge.agent.start()
         await edge.imports(name, {"10.244.1.1": "rs"})

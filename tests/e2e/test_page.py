@@ -71,10 +71,11 @@ async def test_the_status_page_shows_changes_and_a_partition_without_a_reload(
 
         five_regions.relays.cut(REGIONS[-1])
         assert await tab.until(CUT, 3.0) < 3.0
-        assert REGIONS[-1] in await tab.value("document.getElementById('sentence').textContent")
+        blamed = f"Cluster {REGIONS[-1]}: its agents are down or disconnected."
+        await tab.until(f"document.getElementById('sentence').textContent == '{blamed}'")
         await tab.until("document.querySelectorAll('#map line.bad').length == 4")
         await tab.until(
-            "document.getElementById('sentence').textContent.includes('still sent')", 60
+            "document.getElementById('cure').textContent.includes('for clients in')", 60
         )
         await tab.until("document.getElementById('rows').textContent.includes('silent')")
         five_regions.relays.heal(REGIONS[-1])

@@ -6,8 +6,8 @@ from testbed.waiting import wait_for
 
 
 def diagnosed(cluster, *causes):
-    """Assert that ``doctor`` exits with 1 and names every cause."""
-    diagnosis = cluster.replicator("doctor", statuses=(1,))
+    """Assert that ``doctor`` exits with 1 and that its findings name every cause."""
+    diagnosis = cluster.replicator("doctor", "--output=wide", statuses=(1,))
     assert [cause for cause in causes if cause not in diagnosis] == [], diagnosis
 
 
@@ -15,7 +15,7 @@ def eventually_diagnosed(cluster, *causes, within=60):
     """The same, for a fault whose detection moves no traffic that a test could wait for."""
 
     def named():
-        diagnosis = cluster.replicator("doctor", statuses=(0, 1))
+        diagnosis = cluster.replicator("doctor", "--output=wide", statuses=(0, 1))
         return all(cause in diagnosis for cause in causes)
 
     with suppress(TimeoutError):  # The assertion shows the output.

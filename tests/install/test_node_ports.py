@@ -173,7 +173,7 @@ def test_doctor_reports_advertised_pod_addresses_and_advertising_nodes_restores_
     try:
         in_parallel(lambda one: one.install("--set=config.source.advertise=pods"), clusters)
         wait_for(lambda: not any(map(node_ports, clusters)), "the companions to go", RECOVERY)
-        diagnosis = east.replicator("doctor", statuses=(1,))
+        diagnosis = east.replicator("doctor", "--output=wide", statuses=(1,))
     finally:
         for cluster in clusters:
             cluster.install()

@@ -60,7 +60,7 @@ def test_an_invalid_closing_delay_closes_no_connection_in_a_drain(site):
     with site.connected(close_after="soon") as clients, site.drained():
         site.wait_for_route(site.spare)
         stay_in_north(clients)
-        assert "soon" in site.local.replicator("doctor", statuses=(0, 1))
+        assert "soon" in site.local.replicator("doctor", "-o", "wide", statuses=(0, 1))
         assert "soon" in site.local.kubectl(servers.SCOPE, "get", "events")
 
 
@@ -175,7 +175,11 @@ def test_nodes_whose_pod_security_level_forbids_node_agents_are_named_and_not_co
         try:
             east.kubectl(*label, RESTRICTED)
             east.agents("delete", "pods", node_agents.PODS)
-            wait_for(lambda: uncovered in east.replicator("doctor", statuses=(0, 1)), "doctor", 120)
+            wait_for(
+                lambda: uncovered in east.replicator("doctor", "-o", "wide", statuses=(0, 1)),
+                "doctor",
+                120,
+            )
             shown = site.explained()
             assert "are unknown: no node agent runs" in shown
             assert "Open connections: none" not in shown

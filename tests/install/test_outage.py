@@ -122,7 +122,7 @@ def test_probes_that_are_blocked_from_the_start_move_no_traffic(traffic, east, n
             outages.delete_checkpoint(east)
             stack.enter_context(faults.dropped(probes))
         traffic.holds(HEALTHY, QUIET)
-        assert "has accepted a probe" in east.replicator("doctor", statuses=(0, 1))
+        assert "has accepted a probe" in east.replicator("doctor", "-o", "wide", statuses=(0, 1))
 
 
 def test_traffic_does_not_return_to_a_cluster_while_its_path_flaps(traffic, east, north):

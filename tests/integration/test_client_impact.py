@@ -40,8 +40,15 @@ async def test_unreachable_cluster_is_reported_until_it_recovers(tmp_path, capsy
         doctor = await run_cli(agents, capsys, "doctor")
         moved = "shop/cart: new connections go to fjord because mesa is unreachable (since "
         assert doctor.status == 1
-        assert doctor.out.startswith("fjord: shop/mail: clients have no ready endpoint")
-        assert doctor.out.index(moved) < doctor.out.index("cluster mesa: pods unreachable since")
+        cause, impact, *_ = doctor.out.splitlines()
+        assert cause.startswith("path from fjord to mesa: pods unreachable since ")
+        assert impact == (
+            "    2 services failing for clients in fjord (shop/mail, shop/pay); "
+            "1 service served by other endpoints for clients in fjord (shop/cart)"
+        )
+        wide = await run_cli(agents, capsys, "doctor", "-o", "wide")
+        assert wide.out.startswith(cause)
+        assert moved in wide.out
         status = await run_cli(agents, capsys, "status")
         assert status.status == 1
         assert status.out.startswith("ROUTES     1 failover, 1 last resort, 1 no endpoints\n")
@@ -69,8 +76,7 @@ async def test_doctor_and_status_report_an_unreachable_zone_until_it_recovers(tm
         doctor = await run_cli(agents, capsys, "doctor")
         status = await run_cli(agents, capsys, "status")
         assert (doctor.status, status.status) == (1, 1)
-        assert "zone mesa-1a of mesa is unreachable" in doctor.out.splitlines()[0]
-        assert "cluster mesa: zone mesa-1a unreachable since" in doctor.out
+        assert doctor.out.startswith("cluster mesa: zone mesa-1a unreachable since")
         assert "check that zone's nodes" in doctor.out
         assert "reachable except mesa-1a" in status.out
         routing = views.status()["routing"]
@@ -96,7 +102,7 @@ async def test_doctor_warns_but_exits_0_when_probes_are_off_or_have_never_succee
         faults.probes_return(agents, Result.TIMEOUT)
         await agents.clock.sleep(10)
         blocked = await run_cli(agents, capsys, "doctor")
-        assert "warning: automatic failover is off for mesa: no current endpoint" in blocked.out
+        assert blocked.out.startswith("path from fjord to mesa: warning: no probe has been accept")
         assert (disabled.status, blocked.status) == (0, 0)
         assert "Nothing is wrong" not in disabled.out + blocked.out
 
@@ -116,10 +122,10 @@ async def test_traffic_to_a_silent_cluster_is_reported_even_after_state_loss(tmp
         await agents.start_all("fjord-a")
         await agents.clock.sleep(5)
         for doctor in (before, await run_cli(agents, capsys, "doctor")):
-            assert doctor.out.splitlines()[:2] == [
-                "fjord: shop/cart: clients are still sent to silent cluster mesa",
-                "    if mesa is down, run `replicator drain mesa`",
-            ]
+            cause, impact, _, cure, *_ = doctor.out.splitlines()
+            assert cause.startswith("path between fjord and mesa: the agents are not connected")
+            assert impact == "    1 service possibly failing for clients in fjord (shop/cart)"
+            assert cure.endswith("if mesa is down, run `replicator drain mesa`")
         explain = await run_cli(agents, capsys, "explain", "shop/cart/10.40.1.1")
         assert explain.status == 0
         assert "mesa is known only from EndpointSlices" in explain.out

@@ -52,7 +52,7 @@ async def test_blocked_service_is_turned_off_and_named_until_the_setting_ends_it
         assert before - ready(agents) == {PAY["mesa"]}
         doctor = await run_cli(agents, capsys, "doctor")
         assert doctor.status == 1
-        assert "shop/pay: the service no longer accepts probes in mesa" in doctor.out
+        assert doctor.out.startswith("cluster mesa: shop/pay no longer accepts probes since ")
         probe(agents, PAY["mesa"], services=False)
         await asyncio.sleep(3)
         assert ready(agents) == before
@@ -70,7 +70,8 @@ async def test_dead_pod_is_turned_off_and_named_until_it_answers(tmp_path, capsy
         assert ready(agents) == before - {"10.41.0.2"}
         cause = "shop/pay: some endpoints fail probes in mesa (10.41.0.2)"
         doctor = await run_cli(agents, capsys, "doctor")
-        assert (doctor.status, cause in doctor.out) == (1, True), doctor.out
+        assert doctor.status == 1
+        assert "cluster mesa: some endpoints of shop/pay fail probes (10.41.0.2)" in doctor.out
         assert cause in (await run_cli(agents, capsys, "explain", "shop/pay")).out
         probe(agents)
         await asyncio.sleep(13)
@@ -88,8 +89,8 @@ async def test_impact_names_a_service_that_never_accepted_a_probe_where_it_would
         await asyncio.sleep(20)
         assert PAY["mesa"] in ready(agents)
         doctor = await run_cli(agents, capsys, "doctor")
-        assert "shop/pay: the service has never accepted a probe in mesa" in doctor.out
-        assert "if a policy blocks only the agent" in doctor.out
+        assert doctor.status == 0
+        assert doctor.out.startswith("cluster mesa: warning: 1 service never accepted a probe")
         assert "replicator.dev/probe" in doctor.out
         # A drain moves only the local clients that use discovery.
         agents["fjord-a"].views.drains.imports.router.route(
@@ -114,8 +115,10 @@ async def test_heavy_packet_loss_moves_traffic_and_is_named_until_it_ends(tmp_pa
         await asyncio.sleep(25)
         assert PAY["mesa"] not in ready(agents)
         assert b'probe_loss_ratio{cluster="mesa"} 0.0' not in agents["fjord-a"].views.metrics()
-        for command in (["doctor"], ["explain", "shop/pay"]):
-            assert "cluster mesa: packet loss" in (await run_cli(agents, capsys, *command)).out
+        doctor = await run_cli(agents, capsys, "doctor")
+        assert doctor.out.startswith("path from fjord to mesa: packet loss since ")
+        explain = await run_cli(agents, capsys, "explain", "shop/pay")
+        assert "cluster mesa: packet loss" in explain.out
         probe(agents)
         await asyncio.sleep(20)
         assert PAY["mesa"] in ready(agents)

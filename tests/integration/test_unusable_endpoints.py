@@ -100,7 +100,8 @@ async def test_a_cluster_that_never_accepted_a_probe_is_a_fault_once_clients_dep
         agents.export("mesa", "10.40.1.2")
         await agents.clock.sleep(5)
         alone = await run_cli(agents, capsys, "doctor")
-        assert alone.out.startswith("fjord: shop/cart: clients depend on mesa, but none of its")
+        assert alone.out.startswith("path from fjord to mesa: no probe has been accepted")
+        assert "1 service possibly failing for clients in fjord (shop/cart)" in alone.out
         assert (shared.status, alone.status) == (0, 1)
         for setting in ("source.advertise", "probes.exclude"):
             assert setting in shared.out

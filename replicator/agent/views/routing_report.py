@@ -305,11 +305,13 @@ class RoutingReport:
             return None
         names = {scope.node for scope in scopes}
         keys = router.nodes.services_on(cluster, names) & router.summaries.keys()
+        endpoints = (one for key in keys for one in ProbeSource(router).imported(cluster, key))
         return {
             "count": len(names),
             "names": nsmallest(MAX_NAMES, names),
             "since": str(min(map(path.since, scopes))),
             "services": _sample(keys),
+            "zones": _sample({one.zone or "" for one in endpoints if one.node in names}),
         }
 
     def failing_services(
@@ -333,7 +335,7 @@ class RoutingReport:
         for (state, in_use), scopes in sorted(groups.items()):
             keys = set(scopes.values())
             details = list(scopes) if len(keys) == 1 else []
-            since = max(map(path.since, details), default=0)
+            since = max(map(path.since, details)) if details else min(map(path.since, scopes))
             failing = {scope.address for scope in scopes if scope.address}
             places = [
                 one

@@ -1,8 +1,9 @@
-// The status page. It only renders the agents' findings; API text becomes text nodes, never markup.
+// The status page. It only renders the agent's diagnosis; API text becomes text nodes, never markup.
 "use strict";
 
 const LOCAL_POLL_MS = 200; // poll interval for this agent
 const REMOTE_POLL_MS = 300; // poll interval for remote agents, two at a time
+const CAUSES_POLL_MS = 1000; // for the diagnosis, which asks every peer
 const MAX_AGE_MS = 20000; // a remote status expires after this long
 const MAX_PAUSE_MS = 10000; // between polls, so that one slow response does not freeze the page
 const ROW = 32; // height of a service row in pixels
@@ -23,12 +24,14 @@ const known = {
   status: null, // of this agent
   failed: null, // when it stopped responding
   others: new Map(), // cluster -> { status, at }
+  causes: null, // of all clusters' findings, the most harmful first
+  diagnosing: false, // a request for them is under way
   decisions: [],
   search: "", // the filter that produced rows
   total: 0,
   rows: new Map(), // index -> service, for the pages fetched so far
   chosen: 0,
-  problems: null, // key -> finding, as of the last poll
+  problems: null, // key -> cause, as of the last poll
   events: [],
   pace: new Map(), // step -> changes
 };
@@ -91,23 +94,39 @@ const isExclusion = (one) => one.code === "cluster_excluded";
 const pathOf = (cluster) => known.status.routing?.paths.find((one) => one.cluster === cluster);
 const faultOf = (status, cluster) => status.findings.find((one) => one.about === cluster && !isImpact(one));
 
-/** Merges the findings or notices of all agents: client impact first, then by severity. */
-function findings(kind = "findings") {
+/** Merges the notices of all agents. */
+function notices() {
   const found = new Map();
   for (const status of statuses()) {
-    for (const one of status[kind] ?? []) {
-      if (!found.has(one.key)) found.set(one.key, { ...one, by: new Set() });
-      found.get(one.key).by.add(status.agent.cluster);
+    for (const one of status.notices ?? []) {
+      if (!found.has(one.key)) found.set(one.key, { ...one, by: status.agent.cluster });
     }
   }
-  return [...found.values()].sort((a, b) => isImpact(b) - isImpact(a) || b.exit_status - a.exit_status || b.by.size - a.by.size);
+  return [...found.values()];
 }
 
-function describe(one) {
-  const startsWithName = isImpact(one) || isExclusion(one) || ["service_warning", "cluster_weighted"].includes(one.code);
-  const me = known.status.agent.cluster;
-  return one.by.has(me) ? (startsWithName ? one.message : sentence(one.message)) : `In ${[...one.by][0]}: ${one.message}`;
+/** Returns a notice as a headline with the sentences that follow it. */
+function describeNotice(one) {
+  const startsWithName = isImpact(one) || isExclusion(one) || one.code === "cluster_weighted";
+  const local = startsWithName ? one.message : sentence(one.message);
+  const headline = one.by === known.status.agent.cluster ? local : `In ${one.by}: ${one.message}`;
+  return { key: one.key, headline, rest: [sentence(one.cure)] };
 }
+
+/** The same for a cause. */
+function describeCause(one) {
+  const subject = /^(cluster|path)s? /.test(one.subject) ? sentence(one.subject) : `In ${one.subject}`;
+  const began = one.since ? nanotime(one.since) : null;
+  const since = began ? `Since ${new Date(began).toLocaleString([], { hour12: false })}` : "";
+  return {
+    key: [one.scope, one.clusters, one.scope === "agent" ? one.code : ""].join(),
+    began,
+    headline: `${subject}: ${one.message}`,
+    rest: [since, sentence(one.impact), ...one.details, sentence(one.cure)],
+  };
+}
+
+const sentences = (texts) => texts.filter(Boolean).map((text) => `${text}.`).join(" ");
 
 const isStandby = () => known.status?.agent.role === "standby";
 
@@ -119,27 +138,28 @@ function healthyHeadline({ agent, clusters, converged }) {
 
 function showVerdict() {
   const status = known.status;
-  const problems = status ? findings() : [];
-  const notices = status ? findings("notices") : [];
-  const [faults, warnings] = [true, false].map((fault) => problems.filter((one) => Boolean(one.exit_status) === fault));
-  const ranked = [...faults, ...notices.filter(isImpact), ...notices.filter(isExclusion), ...warnings];
+  const causes = (status && known.causes) ?? [];
+  const noted = status ? notices() : [];
+  const [faults, warnings] = [true, false].map((fault) => causes.filter((one) => Boolean(one.exit_status) === fault).map(describeCause));
+  const moving = [...noted.filter(isImpact), ...noted.filter(isExclusion)];
+  const ranked = [...faults, ...moving.map(describeNotice), ...warnings];
   let [headline, cure, state] = ["Loading …", "", "waiting"];
   if (known.failed) {
     const since = age((Date.now() - known.failed) / 1000);
     [headline, state] = [`This agent has not responded for ${since}.`, "bad"];
     cure = "Check that it is running and read its log. The data below is outdated.";
   } else if (ranked.length) {
-    [headline, cure] = [`${describe(ranked[0])}.`, ranked[0].cure && `${sentence(ranked[0].cure)}.`];
+    [headline, cure] = [`${ranked[0].headline}.`, sentences(ranked[0].rest)];
     state = faults.length ? "bad" : "warning";
-  } else if (status) {
+  } else if (status && known.causes) {
     [headline, cure, state] = [...healthyHeadline(status), "good"];
   }
   put($("sentence"), headline);
   put($("cure"), cure);
   $("verdict").className = state;
   document.querySelector("main").classList.toggle("old", Boolean(known.failed));
-  const rest = [...ranked.slice(1), ...notices.filter((one) => !ranked.includes(one))];
-  const more = known.failed ? [] : rest.map((one) => `${describe(one)}${one.cure ? `; ${one.cure}` : ""}.`);
+  const rest = [...ranked.slice(1), ...noted.filter((one) => !moving.includes(one)).map(describeNotice)];
+  const more = known.failed ? [] : rest.map((one) => sentences([one.headline, ...one.rest]));
   list($("others"), more);
   put($("more").firstChild, plural(more.length, "more finding"));
   $("more").hidden = !more.length;
@@ -154,7 +174,7 @@ function showVerdict() {
     .map(([outcome, count]) => `${count} ${outcome.replace("_", " ")}`).join(", ");
   put($("whose"), `Cluster ${cluster} · clusterset ${clusterset}${routes && ` · routes: ${routes}`}`);
   document.title = `${state === "good" ? "✓" : state === "warning" ? "!" : "✗"} ${cluster} – Replicator`;
-  if (!known.failed) recordChanges(problems);
+  if (!known.failed && known.causes) recordChanges([...faults, ...warnings]);
 }
 
 function list(parent, texts) {
@@ -256,19 +276,9 @@ function addEvent(at, text, kind) {
   known.events.sort((a, b) => b.at - a.at).splice(EVENTS);
 }
 
-/** Returns when the outage of a cluster began, or null if this agent does not know. */
-function outageStart(cluster) {
-  const path = pathOf(cluster);
-  if (path?.state === "unreachable" && path.since) return nanotime(path.since);
-  const row = known.status.clusters.find((one) => one.cluster === cluster);
-  const peer = known.status.peers.find((one) => one.cluster === cluster);
-  const seconds = peer?.unreachable_seconds ?? (row?.state === "fresh" ? null : row?.staleness_seconds);
-  return seconds ? Date.now() - seconds * 1000 : null;
-}
-
-/** Records the findings that appeared or were resolved since the last poll. */
+/** Records the causes that appeared or were resolved since the last poll. */
 function recordChanges(problems) {
-  const now = new Map(problems.map((one) => [one.about ?? one.key, one]));
+  const now = new Map(problems.map((one) => [one.key, one]));
   if (known.problems === null) {
     for (const peer of known.status.peers.filter((one) => one.connected_seconds !== null)) {
       addEvent(Date.now() - peer.connected_seconds * 1000, `${peer.cluster}: connected`, "");
@@ -276,12 +286,11 @@ function recordChanges(problems) {
   }
   for (const [key, one] of now) {
     if (known.problems?.has(key)) continue;
-    const began = outageStart(one.about);
-    const earlier = began === null && known.problems === null ? " (began before this page was opened)" : "";
-    addEvent(began ?? Date.now(), `${describe(one)}${earlier}.`, "bad");
+    const earlier = one.began === null && known.problems === null ? " (began before this page was opened)" : "";
+    addEvent(one.began ?? Date.now(), `${one.headline}${earlier}.`, "bad");
   }
   for (const [key, one] of known.problems ?? []) {
-    if (!now.has(key)) addEvent(Date.now(), `${one.about ?? sentence(one.message)}: resolved`, "");
+    if (!now.has(key)) addEvent(Date.now(), `No longer reported: ${one.headline}.`, "");
   }
   known.problems = now;
 }
@@ -336,10 +345,20 @@ async function repeat(ms, poll, rest = 9) {
   }
 }
 
+async function pollCauses() {
+  if (known.diagnosing) return;
+  known.diagnosing = true;
+  known.causes = await request("causes").then((data) => data.items, () => null);
+  known.diagnosing = false;
+}
+
 async function pollLocal() {
+  const keys = () => known.status?.findings.map((one) => [one.code, one.about]).join();
   try {
+    const before = keys();
     known.status = await request("status");
     known.failed = null;
+    if (keys() !== before) pollCauses();
   } catch {
     known.failed ??= Date.now();
   }
@@ -400,6 +419,7 @@ watch();
 repeat(LOCAL_POLL_MS, pollLocal, 3);
 repeat(REMOTE_POLL_MS, pollRemote, 0);
 repeat(REMOTE_POLL_MS, pollRemote, 0);
+repeat(CAUSES_POLL_MS, pollCauses, 3);
 repeat(2000, pollServices);
 repeat(1000, pollTraffic);
 repeat(3000, pollDecisions);

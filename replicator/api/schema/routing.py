@@ -57,13 +57,14 @@ class UnreachableNodes(TypedDict):
     """The nodes of a cluster that fail probes while other nodes accept them.
 
     ``names`` are the first few. ``since`` is the time of the earliest verdict. ``services`` are
-    those that have endpoints on these nodes.
+    those that have endpoints on these nodes, and ``zones`` are the nodes' zones.
     """
 
     count: int
     names: list[str]
     since: str
     services: ServiceSample
+    zones: NotRequired[ServiceSample]
 
 
 class LocalNodes(UnreachableNodes):
@@ -78,8 +79,9 @@ class FailingServices(TypedDict):
 
     ``state`` is unreachable, port_unreachable, endpoint_unreachable, or unverified if no probe was
     ever accepted. ``set_aside`` means that routing avoids all that is listed. ``in_use`` is false
-    if the cluster is on standby for these services. ``since`` and ``ports`` are given for a single
-    service. ``endpoints`` are the addresses that fail while others of their service accept.
+    if the cluster is on standby for these services. ``ports`` are given for a single service.
+    ``since`` is the time of its latest verdict, or of the earliest among several services.
+    ``endpoints`` are the addresses that fail while others of their service accept.
     ``zones`` and ``nodes`` are where the failing endpoints are; an unknown place is an empty name.
     """
 

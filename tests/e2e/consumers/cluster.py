@@ -80,7 +80,7 @@ class Cluster:
             text = " ".join(result[1].split())
             return all(w in text for w in words) and not any(w in text for w in without)
 
-        await eventually(lambda: self._cli("doctor"), accept)
+        await eventually(lambda: self._cli("doctor", "--output=wide"), accept)
 
     async def decide(self, *arguments):
         status, text = await self._cli(*arguments, f"--operator={self._operator}")

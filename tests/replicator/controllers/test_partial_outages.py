@@ -132,6 +132,7 @@ def test_verdicts_that_move_nothing_are_named(east, affinity, status, scope, ver
     before = proxied(east)
     east.router.set_paths({"west": replace(BLOCKED, verdicts={scope: verdict})})
     assert proxied(east) == before
+    status = status if verdict.unreachable else 0
     assert {code: one.exit_status for code, one in findings(east).items()} == {code: status}
     assert list(ServiceRoutes(report_of(east), CART).warnings()) == [f"{findings(east)[code]}."]
 

@@ -1,0 +1,45 @@
+"""Serves ``GET /v1/causes``: asks the connected peers for their status, and groups the findings."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+
+import orjson
+
+from replicator.api.diagnosis.entries import Entry, entries_of
+from replicator.api.diagnosis.reports import Diagnosis, diagnosis_of, examine
+from replicator.api.findings import GONE, with_findings
+from replicator.api.schema.common import Rows
+from replicator.api.views import AgentViews
+from replicator.errors import ReplicatorError, UnreachableError
+
+_TIMEOUT_SECONDS = 2.0
+"""The status page waits for the response, so one slow peer must not delay it for long."""
+
+
+async def causes(views: AgentViews) -> Rows[Entry]:
+    """List the causes of the findings of this agent and its connected peers, worst first."""
+    status = views.status()
+    own = diagnosis_of(with_findings(status))
+    names = sorted(own.linked - {one.about for one in own.findings if one.code in GONE})
+    remote = await asyncio.gather(*(_ask(views, name) for name in names))
+    reports = {status["agent"]["cluster"]: own, **dict(zip(names, remote, strict=True))}
+    # Unlike `doctor`, the page does not count a missing view as a fault.
+    found = examine({name: one for name, one in reports.items() if isinstance(one, Diagnosis)})
+    unasked = UnreachableError("there is no link", cure="", code="no_link")
+    reports |= {
+        row["cluster"]: unasked for row in status["clusters"] if row["cluster"] not in reports
+    }
+    return {"items": entries_of(reports, found, time.time_ns())}
+
+
+async def _ask(views: AgentViews, cluster: str) -> Diagnosis | ReplicatorError:
+    try:
+        async with asyncio.timeout(_TIMEOUT_SECONDS):
+            _, body = await views.connections.ask(cluster, "status?")
+        return diagnosis_of(orjson.loads(body))
+    except ReplicatorError as error:
+        return error
+    except (TimeoutError, LookupError, TypeError, ValueError, AttributeError, ArithmeticError):
+        return UnreachableError(f"{cluster} sent no valid status", cure="", code="no_sense")

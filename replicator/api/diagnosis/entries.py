@@ -1,0 +1,172 @@
+"""Builds one entry per cause, ordered by harm to clients."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from replicator.api.diagnosis.grouping import Group, Kind, group
+from replicator.api.diagnosis.impact import Impact, impact_of, stranded_by_drain, unable_to_write
+from replicator.api.diagnosis.reports import Diagnosis, Reports
+from replicator.api.diagnosis.wording import MAX_NAMES, names_of, words_of
+from replicator.api.finding import Finding, Harm, Sample
+from replicator.units import moment, plural
+
+_BETWEEN_CLUSTERS = (Kind.REJECTED, Kind.DARK, Kind.MTU, Kind.LOSS, Kind.LINK, Kind.BLOCKED)
+_PARTS = {Kind.ZONE: "zones", Kind.NODE: "nodes", Kind.SERVICE: "services"}
+"""The facts that name the failing parts of a cluster."""
+_HARMS = {
+    Harm.FAILING: "failing",
+    Harm.AT_RISK: "possibly failing",
+    Harm.OUTDATED: "served from endpoints that are no longer updated",
+    Harm.SERVED: "served by other endpoints",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """One cause of findings.
+
+    ``scope`` is cluster, path, zone, node, service, or agent for a problem that an agent reports
+    about itself. ``clusters`` are where the fault is; for a path, its ends. ``parts`` are the
+    first few failing zones, nodes or services. ``code`` is that of the finding that shows the
+    cause. ``since`` is in Unix nanoseconds, or null if no agent knows.
+    ``services`` counts each affected service once, as failing, at_risk, outdated or served.
+    ``items`` are the positions of the findings in the list of all findings.
+    """
+
+    code: str
+    scope: str
+    clusters: list[str]
+    parts: list[str]
+    subject: str
+    message: str
+    since: str | None
+    details: list[str]
+    impact: str
+    services: dict[str, int]
+    cure: str
+    exit_status: int
+    seen_in: list[str]
+    items: list[int]
+
+    def lines(self) -> list[str]:
+        """Return what is wrong, the effect on clients, the evidence and the next step."""
+        label = "" if self.exit_status else "warning: "
+        since = f" since {moment(int(self.since))}" if self.since else ""
+        rest = filter(None, (self.impact, *self.details, self.cure))
+        return [f"{self.subject}: {label}{self.message}{since}", *(f"    {one}" for one in rest)]
+
+
+def entries_of(reports: Reports, found: Mapping[Finding, list[str]], now_ns: int) -> list[Entry]:
+    """Return the causes of the ``found`` findings: faults before warnings, then by harm."""
+    groups = group(reports, found)
+    unwritten = unable_to_write(groups)
+    positions = {one.key or one: number for number, one in enumerate(found)}
+    ranked = []
+    for one in groups:
+        impact, words = impact_of(one, unwritten), words_of(one)
+        findings = [seen.finding for seen in one.members]
+        status = max(finding.exit_status for finding in findings)
+        scope, clusters = _place(one)
+        entry = Entry(
+            code=one.evidence[0].code,
+            scope=scope,
+            clusters=clusters,
+            parts=_parts(one),
+            subject=words.subject,
+            message=words.message,
+            since=_since(one, now_ns),
+            details=list(words.details),
+            impact=_impact_text(one, impact) if status else "",
+            services={
+                h.name.lower(): impact[h].services.size if h in impact else 0 for h in _HARMS
+            },
+            cure=_drain_advice(one, groups, reports, words.cure),
+            exit_status=status,
+            seen_in=list(dict.fromkeys(seen.observer for seen in one.members)),
+            items=sorted({positions[finding.key or finding] for finding in findings}),
+        )
+        ranked.append((_rank(one, impact, status), entry))
+    return [entry for _, entry in sorted(ranked, key=lambda pair: pair[0], reverse=True)]
+
+
+def _rank(cause: Group, impact: Impact, status: int) -> tuple[int, ...]:
+    """An agent without its API server cannot fail over, although it names no service."""
+    unnamed = Harm.OUTDATED if cause.kind is Kind.API_SERVER else Harm.NONE
+    harm = max(unnamed, *impact, *(one.facts.harm for one in cause.members))
+    size = impact[harm].services.size if harm in impact else 0
+    return bool(status), harm, size, status
+
+
+def _place(cause: Group) -> tuple[str, list[str]]:
+    blamed = cause.suspect.blamed
+    if cause.kind in _BETWEEN_CLUSTERS:
+        return ("cluster", [blamed]) if blamed else ("path", cause.suspect.clusters)
+    if cause.kind in _PARTS:
+        return cause.kind.value, [blamed]
+    if cause.kind is Kind.UNVERIFIED:
+        return "service", sorted({one.facts.cluster for one in cause.evidence})
+    scope = "node" if cause.evidence[0].code == "node_without_route" else "agent"
+    return scope, sorted({one.observer for one in cause.evidence})
+
+
+def _parts(cause: Group) -> list[str]:
+    samples = (getattr(one.facts, _PARTS[cause.kind]) for one in cause.evidence)
+    return list(Sample.union(samples).names) if cause.kind in _PARTS else []
+
+
+def _since(cause: Group, now_ns: int) -> str | None:
+    """Return the earliest time in the evidence. A quoted finding has its own."""
+    if cause.kind is Kind.OTHER:
+        return None
+    facts = [one.facts for one in cause.evidence]
+    times = [one.since_ns for one in facts if one.since_ns]
+    times += [now_ns - int(one.seconds * 1e9) for one in facts if one.seconds]
+    return str(min(times)) if times else None
+
+
+def _impact_text(cause: Group, impact: Impact) -> str:
+    if not impact:
+        known = cause.kind in _BETWEEN_CLUSTERS or cause.kind in _PARTS
+        if not known or any(one.facts.harm for one in cause.members):
+            return ""
+        return "no route has changed in the clusters that answered"
+    return "; ".join(
+        f"{'' if services.exact else 'at least '}{plural(services.size, 'service')} "
+        f"{_HARMS[harm]} for clients in {names_of(clients)}"
+        + (f" ({services.listed(MAX_NAMES)})" if services.names else "")
+        for harm, (services, clients) in impact.items()
+    )
+
+
+def _drain_candidate(cause: Group, reports: Reports) -> tuple[str, str] | None:
+    """Return a cluster that keeps traffic which it may not serve, and when to drain it."""
+    blamed = cause.suspect.blamed
+    for one in cause.members:
+        cluster = one.facts.cluster
+        if one.facts.harm is not Harm.AT_RISK:
+            continue
+        if one.code == "traffic_to_suspect_cluster":
+            return cluster, f"if {cluster} is down"
+        if one.code in {"packet_loss", "path_mtu"} and cluster == blamed:
+            return cluster, "to move traffic meanwhile"
+        unheard = not blamed and not isinstance(reports.get(cluster), Diagnosis)
+        if one.code == "traffic_to_silent_cluster" and (cluster == blamed or unheard):
+            return cluster, f"if {cluster} is down"
+    return None
+
+
+def _drain_advice(cause: Group, groups: list[Group], reports: Reports, cure: str) -> str:
+    """Add a drain to the next step if every service is known to have another cluster."""
+    if (candidate := _drain_candidate(cause, reports)) is None:
+        return cure
+    cluster, when = candidate
+    stranded = stranded_by_drain(cluster, reports)
+    if stranded is not None and stranded.size:
+        return f"{cure}; only {cluster} can serve {stranded.listed(MAX_NAMES)}"
+    # The alternatives may be in a cluster that has a fault of its own.
+    others = (one for one in groups if one is not cause and one.kind in _BETWEEN_CLUSTERS)
+    if stranded is None or any(m.finding.exit_status for one in others for m in one.members):
+        return f"{cure}; `replicator impact {cluster}` shows where its traffic could go"
+    return f"{cure}; {when}, run `replicator drain {cluster}`"

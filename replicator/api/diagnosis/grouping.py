@@ -1,0 +1,400 @@
+"""Gives each finding to the cause that explains it.
+
+Causes are found from the widest to the narrowest: faults between clusters, zones, nodes, services,
+and each agent's own problems. A finding that a wider cause explains starts no cause of its own.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from enum import StrEnum
+from typing import NamedTuple
+
+from replicator.api.diagnosis.attribution import Path, Suspect, attribute
+from replicator.api.diagnosis.reports import Diagnosis, Reports, answered
+from replicator.api.finding import Facts, Finding, Harm, Sample, Symptom
+from replicator.api.findings import REFUSED
+
+
+class Kind(StrEnum):
+    """The kind of a cause. Of two kinds on the same paths, the earlier explains the later."""
+
+    REJECTED = "rejected"
+    DARK = "dark"
+    MTU = "mtu"
+    LOSS = "loss"
+    LINK = "link"
+    BLOCKED = "blocked"
+    ZONE = "zone"
+    NODE = "node"
+    SERVICE = "service"
+    UNVERIFIED = "unverified"
+    API_SERVER = "api_server"
+    OTHER = "other"
+
+
+_PATH_KINDS = {
+    "cluster_unreachable": Kind.DARK,
+    "path_mtu": Kind.MTU,
+    "link_mtu": Kind.MTU,
+    "packet_loss": Kind.LOSS,
+    "never_connected": Kind.LINK,
+    "unreachable": Kind.LINK,
+    "silent": Kind.LINK,
+    "path_unverified": Kind.BLOCKED,
+    "traffic_to_unverified_cluster": Kind.BLOCKED,
+}
+_BREAK_LINKS = (Kind.REJECTED, Kind.DARK, Kind.MTU, Kind.LOSS, Kind.LINK)
+_LINKS = (Kind.REJECTED, Kind.LINK)
+_PART_KINDS = {"zone_unreachable": Kind.ZONE, "node_unreachable": Kind.NODE}
+_EXPLAINED_BY = {
+    Kind.REJECTED: (),
+    Kind.DARK: (),
+    Kind.MTU: (Kind.DARK,),
+    Kind.LOSS: (Kind.DARK,),
+    Kind.LINK: (Kind.REJECTED, Kind.DARK, Kind.MTU, Kind.LOSS),
+    Kind.BLOCKED: (Kind.DARK,),
+}
+_SERVICE_CODES = ("service_unreachable", "service_port_unreachable", "service_endpoint_unreachable")
+_SILENCE = ("stale", "nothing_received")
+_LINK_EFFECTS = (*_SILENCE, "traffic_to_silent_cluster", "late", "digests_differ")
+_NAME_A_CLUSTER = ("view_unconfirmed", "companions_retained", "node_without_route")
+"""Problems that name the cluster concerned only in their message."""
+_API_FAULTS = ("leader_cut_off", "view_outdated", "api_", "lease_", "watch_")
+"""Prefixes of the codes that show trouble with the API server, the most telling first."""
+_API_EFFECTS = (
+    *("source_error", "target_error", "not_synced", "not_ready", "written_late", "timeout"),
+    *("checkpoint_failing", "closing_orders_failing", "node_ports_not_saved", "fallback_undecided"),
+    "cluster_unavailable",
+)
+_CLOCKS = ("own_clock_off", "clock_off")
+_ROUTE_CODES = {
+    "unreachable": ("cluster_unreachable",),
+    "zone_unreachable": ("zone_unreachable",),
+    "node_unreachable": ("node_unreachable",),
+    "service_unreachable": ("service_unreachable",),
+    "endpoint_unreachable": ("service_endpoint_unreachable", "node_unreachable"),
+    "packet_loss": ("packet_loss",),
+    "stale": _SILENCE,
+    "withdrawn": _SILENCE,
+    "address_overlap": ("addresses_overlap",),
+    "address_rejected": ("addresses_not_imported",),
+}
+"""The findings that explain a route, by the route's reason."""
+_MOVE_NOTHING = ("path_mtu", "link_mtu", "node_without_route")
+"""Faults that move no traffic, so they affect every service that uses the cluster."""
+_HEAVY_LOSS = 30
+"""From this percentage, loss can make single services and endpoints fail their probes."""
+
+
+class Seen(NamedTuple):
+    """A finding of one cluster's agent."""
+
+    observer: str
+    finding: Finding
+    facts: Facts
+
+    @property
+    def code(self) -> str:
+        """The code of the finding."""
+        return self.finding.code
+
+    @property
+    def path(self) -> Path:
+        """The path concerned. That of a rejection leads to the cluster that is rejected."""
+        if self.code == "certificate_refused":
+            return self.facts.cluster, self.observer
+        return self.observer, self.facts.cluster
+
+
+@dataclass(slots=True, eq=False)
+class Group:
+    """The findings that have one cause."""
+
+    kind: Kind
+    suspect: Suspect
+    evidence: list[Seen] = field(default_factory=list)
+    """The findings that show the cause."""
+    effects: list[Seen] = field(default_factory=list)
+    """The findings that follow from it."""
+
+    @property
+    def members(self) -> list[Seen]:
+        """All findings of the group."""
+        return [*self.evidence, *self.effects]
+
+
+def group(reports: Reports, found: Mapping[Finding, list[str]]) -> list[Group]:
+    """Group the agents' findings, and the others in ``found``. Each is in at least one group."""
+    views = answered(reports)
+    seen = [_seen(name, one, reports) for name in views for one in views[name].findings]
+    known = {one.finding.key for one in seen}
+    seen += [_seen(found[one][0], one, reports) for one in found if one.key not in known]
+    grouper = _Grouper(views, seen)
+    grouper.expired_certificates()
+    for kind in _EXPLAINED_BY:
+        grouper.paths(kind)
+    grouper.api_servers()
+    grouper.link_effects()
+    grouper.parts()
+    grouper.client_nodes()
+    grouper.rest()
+    return grouper.groups
+
+
+def _seen(observer: str, finding: Finding, reports: Reports) -> Seen:
+    facts = finding.facts if isinstance(finding, Symptom) else Facts(finding.about or "")
+    if not facts.cluster and finding.code in _NAME_A_CLUSTER:
+        named = (word for word in _words(finding) if word in reports and word != observer)
+        facts = facts._replace(cluster=next(named, ""))
+    view = reports.get(observer)
+    if finding.code in _MOVE_NOTHING and finding.exit_status and isinstance(view, Diagnosis):
+        services = view.serves.get(facts.cluster, Sample())
+        facts = facts._replace(harm=Harm.AT_RISK, services=services)
+    return Seen(observer, finding, facts)
+
+
+def _words(finding: Finding) -> list[str]:
+    return re.findall(r"[\w./-]+", finding.message)
+
+
+def _path_kind(one: Seen) -> Kind | None:
+    if not one.facts.cluster:
+        return None
+    return Kind.REJECTED if one.finding.exit_status == REFUSED else _PATH_KINDS.get(one.code)
+
+
+def has_expired(one: Seen) -> bool:
+    """Whether a finding reports an expired certificate. The codes also cover other faults."""
+    return re.search(r"certificate (has )?expired|expired at", one.finding.message) is not None
+
+
+def _at(cluster: str) -> Suspect:
+    return Suspect(frozenset(), cluster)
+
+
+class _Grouper:
+    """Moves findings from ``_left`` into ``groups``, one level at a time."""
+
+    def __init__(self, views: Mapping[str, Diagnosis], seen: list[Seen]) -> None:
+        self._views, self._left = views, seen
+        self._named: dict[object, Group] = {}
+        self._faulty_links = {one.path for one in seen if _path_kind(one) in _LINKS}
+        self.groups: list[Group] = []
+
+    def _take(self, chosen: Iterable[Seen]) -> list[Seen]:
+        taken = list(chosen)
+        gone = set(taken)
+        self._left = [one for one in self._left if one not in gone]
+        return taken
+
+    def _coded(self, *codes: str) -> list[Seen]:
+        """Take the findings with these codes, in the order of the codes."""
+        return self._take(one for code in codes for one in self._left if one.code == code)
+
+    def _start(self, name: object, kind: Kind, suspect: Suspect) -> Group:
+        if name not in self._named:
+            self._named[name] = Group(kind, suspect)
+            self.groups.append(self._named[name])
+        return self._named[name]
+
+    def _of_kind(self, kinds: Collection[Kind]) -> list[Group]:
+        return [one for one in self.groups if one.kind in kinds]
+
+    def _covering(self, path: Path, kinds: Collection[Kind]) -> Group | None:
+        """Return the cause at the far end of a path, on the path, or at its near end."""
+        groups, (source, target) = self._of_kind(kinds), path
+        matches = (
+            *(one for one in groups if one.suspect.blamed == target),
+            *(one for one in groups if one.suspect.joins(source, target)),
+            *(one for one in groups if one.suspect.blamed == source),
+        )
+        return matches[0] if matches else None
+
+    # ---- faults between clusters ---------------------------------------------------------------
+
+    def expired_certificates(self) -> None:
+        """Blame the clusters that know that their own certificate has expired."""
+        own = (one for one in self._left if one.code == "certificate_ends" and has_expired(one))
+        for one in self._take(own):
+            cause = self._start((Kind.REJECTED, one.observer), Kind.REJECTED, _at(one.observer))
+            cause.evidence.append(one)
+            rejected = (other for other in self._left if _path_kind(other) is Kind.REJECTED)
+            cause.evidence += self._take(other for other in rejected if one.observer in other.path)
+
+    def _working(self, kind: Kind, seen: list[Seen]) -> set[Path]:
+        """Return the paths on which a fault of this kind would have been noticed."""
+        views = self._views
+        if kind in _LINKS or all(one.code == "link_mtu" for one in seen):
+            links = {(name, peer) for name in views for peer in views[name].linked}
+            faulty = {*self._faulty_links, *(one.path for one in seen)}
+            links = {path for path in links if path not in faulty and path[::-1] not in faulty}
+            return links | {(target, source) for source, target in links}
+        return {(name, other) for name in views for other in views[name].reached}
+
+    def paths(self, kind: Kind) -> None:
+        """Attribute the faulty paths of one kind."""
+        seen = self._take(one for one in self._left if _path_kind(one) is kind)
+        for suspect in attribute({one.path for one in seen}, self._working(kind, seen)):
+            members = [one for one in seen if one.path in suspect.paths]
+            wider = self._of_kind(_EXPLAINED_BY[kind])
+            if cause := next((one for one in wider if self._absorbs(one, suspect, kind)), None):
+                cause.effects += members
+            else:
+                self._start((kind, suspect), kind, suspect).evidence += members
+
+    def _absorbs(self, cause: Group, suspect: Suspect, kind: Kind) -> bool:
+        """Whether a cause explains other faulty paths. Lost links can show which end it is at."""
+        known, blamed = cause.suspect, suspect.blamed
+        if known.blamed:
+            shared = all(known.blamed in path for path in suspect.paths)
+            return blamed == known.blamed or (not blamed and shared)
+        if not blamed:
+            return all(known.joins(*path) for path in suspect.paths)
+        if kind is not Kind.LINK or not all(blamed in path for path in known.paths):
+            return False
+        working = self._working(cause.kind, cause.evidence) - known.paths
+        if any(target == blamed for _, target in working):
+            return False
+        cause.suspect = known._replace(blamed=blamed)
+        return True
+
+    def api_servers(self) -> None:
+        """Collect each agent's trouble with its API server."""
+        for prefix in _API_FAULTS:
+            chosen = (one for one in self._left if one.code.startswith(prefix))
+            for one in self._take(one for one in chosen if one.observer in self._views):
+                name = Kind.API_SERVER, one.observer
+                self._start(name, Kind.API_SERVER, _at(one.observer)).evidence.append(one)
+        for cause in self._of_kind([Kind.API_SERVER]):
+            own = (one for one in self._left if one.observer == cause.suspect.blamed)
+            cause.effects += self._take(one for one in own if one.code in _API_EFFECTS)
+
+    def link_effects(self) -> None:
+        """Explain stale clusters, late changes and failed queries."""
+        for code in (*_LINK_EFFECTS, "view_unconfirmed", "companions_retained"):
+            for one in [one for one in self._left if one.code == code and one.facts.cluster]:
+                if cause := self._silencing(one):
+                    cause.effects += self._take([one])
+                elif code in _SILENCE:
+                    name = Kind.LINK, one.facts.cluster
+                    cause = self._start(name, Kind.LINK, _at(one.facts.cluster))
+                    cause.evidence += self._take([one])
+        for one in [one for one in self._left if one.observer not in self._views]:
+            if cause := self._covering((one.observer, one.observer), _BREAK_LINKS):
+                cause.effects += self._take([one])
+
+    def _silencing(self, one: Seen) -> Group | None:
+        """Return why an agent does not hear from a cluster, whose state may come by a relay."""
+        cause = self._covering(one.path, _BREAK_LINKS)
+        cause = cause or self._named.get((Kind.API_SERVER, one.facts.cluster))
+        if cause or one.code not in {*_SILENCE, "traffic_to_silent_cluster"}:
+            return cause
+        for other in self._of_kind(_BREAK_LINKS):
+            lost = {m.path for m in other.members if _path_kind(m) in _LINKS}
+            if any(one.observer in path or one.facts.cluster in path for path in lost):
+                return other
+        return None
+
+    # ---- faults within a cluster ---------------------------------------------------------------
+
+    def parts(self) -> None:
+        """Group the verdicts on zones, nodes and services by cluster."""
+        for one in self._coded("zone_unreachable", "node_unreachable", *_SERVICE_CODES):
+            if cause := self._containing(one):
+                cause.effects.append(one)
+                continue
+            kind = _PART_KINDS.get(one.code, Kind.SERVICE)
+            name = one.code, one.facts.cluster
+            self._start(name, kind, _at(one.facts.cluster)).evidence.append(one)
+        for one in self._coded("service_unverified"):
+            self._start(Kind.UNVERIFIED, Kind.UNVERIFIED, _at("")).evidence.append(one)
+
+    def _containing(self, one: Seen) -> Group | None:
+        """Return the wider cause that makes a part of a cluster fail its probes."""
+        facts = one.facts
+        if cause := self._covering(one.path, [Kind.DARK]):
+            return cause
+        for code, place in (
+            ("zone_unreachable", "zones"),
+            ("node_unreachable", "nodes"),
+            ("service_unreachable", "services"),
+        ):
+            if code == one.code:
+                break
+            if cause := self._named.get((code, facts.cluster)):
+                failing = Sample.union(getattr(other.facts, place) for other in cause.evidence)
+                if getattr(facts, place).within(failing):
+                    return cause
+        if one.code not in _SERVICE_CODES or one.observer == facts.cluster:
+            return None
+        cause = self._covering(one.path, [Kind.LOSS])
+        if cause and any(other.facts.percent >= _HEAVY_LOSS for other in cause.evidence):
+            return cause
+        # The pods of a silent cluster come and go, while its endpoints stay as they were.
+        for cause in self.groups:
+            silent = (
+                m for m in cause.members if m.code in {*_SILENCE, "traffic_to_silent_cluster"}
+            )
+            is_gone = cause.kind in _LINKS and cause.suspect.blamed == facts.cluster
+            if is_gone or any(other.path == one.path for other in silent):
+                return cause
+        return None
+
+    def client_nodes(self) -> None:
+        """Group the nodes that cannot reach a cluster which other nodes reach."""
+        for one in self._coded("node_without_route"):
+            dead = self._named.get(("node_unreachable", one.observer))
+            nodes = {name for m in dead.evidence for name in m.facts.nodes.names} if dead else set()
+            if dead and not nodes.isdisjoint(_words(one.finding)):
+                dead.effects.append(one)
+                continue
+            cause = self._start((one.code, one.observer), Kind.OTHER, _at(""))
+            cause.evidence.append(one)
+            # Other nodes get through, so a leader that alone does not is on such a node.
+            dark = self._covering(one.path, [Kind.DARK])
+            if dark and {other.observer for other in dark.evidence} == {one.observer}:
+                cause.effects += dark.members
+                self.groups.remove(dark)
+
+    def rest(self) -> None:
+        """Group the other problems by code, and give each affected route to its causes."""
+        routes = self._coded("services_affected", "traffic_to_suspect_cluster")
+        for one in self._coded(*_CLOCKS):
+            self._start(_CLOCKS, Kind.OTHER, _at("")).evidence.append(one)
+        first: dict[str, str] = {}
+        for one in self._take(self._left):
+            where = one.facts.cluster or first.setdefault(one.finding.key, one.observer)
+            name = one.code, where if one.finding.exit_status else ""
+            self._start(name, Kind.OTHER, _at("")).evidence.append(one)
+        for one in routes:
+            causes = list(dict.fromkeys(self._rerouting(one)))
+            for cause in causes:
+                cause.effects.append(one)
+            if not causes:
+                self._start((one.code, one.observer), Kind.OTHER, _at("")).evidence.append(one)
+
+    def _rerouting(self, route: Seen) -> Iterator[Group]:
+        """Yield the cause of each fault that a route names."""
+        wanted = [(name, _ROUTE_CODES.get(reason, ())) for name, reason in route.facts.reasons]
+        if route.code == "traffic_to_suspect_cluster":
+            wanted = [(route.facts.cluster, (*_PART_KINDS, *_SERVICE_CODES))]
+        for cluster, codes in wanted:
+            matches = [
+                (not _shares_services(route, one), codes.index(one.code), number)
+                for number, cause in enumerate(self.groups)
+                for one in cause.members
+                if one.code in codes
+                and one.observer == route.observer
+                and one.facts.cluster in {cluster, ""}
+            ]
+            if matches:
+                yield self.groups[min(matches)[-1]]
+            elif codes and (cause := self._covering((route.observer, cluster), _BREAK_LINKS)):
+                yield cause
+
+
+def _shares_services(one: Seen, other: Seen) -> bool:
+    return not set(one.facts.services.names).isdisjoint(other.facts.services.names)

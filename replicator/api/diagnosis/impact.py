@@ -1,0 +1,79 @@
+"""Sums up what one cause does to clients, and whether a drain would be safe."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterator
+from typing import NamedTuple
+
+from replicator.api.diagnosis.grouping import Group, Seen
+from replicator.api.diagnosis.reports import Diagnosis, Reports
+from replicator.api.finding import Harm, Sample
+
+
+class Affected(NamedTuple):
+    """Services, and the clusters in which their clients suffer one kind of harm."""
+
+    services: Sample
+    clients: list[str]
+
+
+Impact = dict[Harm, Affected]
+"""The affected services by their worst harm in any cluster, worst first."""
+_BLOCK_WRITES = ("leader_cut_off", "target_error", "write_", "api_")
+"""Prefixes of the codes which mean that an agent's routes may not have reached its clients."""
+
+
+def unable_to_write(groups: Collection[Group]) -> set[str]:
+    """Return the clusters whose agents report failing writes."""
+    members = (one for group in groups for one in group.members)
+    return {one.observer for one in members if one.code.startswith(_BLOCK_WRITES)}
+
+
+def impact_of(group: Group, unwritten: Collection[str]) -> Impact:
+    """Count each service once. Clients in the ``unwritten`` clusters may not have moved."""
+    levels = defaultdict[Harm, list[Seen]](list)
+    for one in group.members:
+        harm = one.facts.harm
+        if harm and one.facts.services.size:
+            stuck = harm is Harm.SERVED and one.observer in unwritten
+            levels[Harm.AT_RISK if stuck else harm].append(one)
+    impact: Impact = {}
+    worse = Sample()
+    for harm in sorted(levels, reverse=True):
+        # Services that this level shares with worse ones cancel out in the difference.
+        members = [one for level in levels if level >= harm for one in levels[level]]
+        total = Sample.union(_services(members))
+        if total.size > worse.size:
+            names = tuple(name for name in total.names if name not in worse.names)
+            size = total.size - worse.size
+            clients = sorted({one.observer for one in levels[harm]})
+            impact[harm] = Affected(Sample(size, names[:size], total.exact), clients)
+        worse = total
+    return impact
+
+
+def _services(members: list[Seen]) -> Iterator[Sample]:
+    """Yield sets of services. An agent's groups of routes of one output do not overlap."""
+    routes = defaultdict[tuple[str, str], list[Sample]](list)
+    for one in members:
+        for output in one.facts.outputs:
+            routes[one.observer, output].append(one.facts.services)
+        if not one.facts.outputs:
+            yield one.facts.services
+    for samples in routes.values():
+        names = tuple(sorted({name for one in samples for name in one.names}))
+        yield Sample(sum(one.size for one in samples), names, all(one.exact for one in samples))
+
+
+def stranded_by_drain(cluster: str, reports: Reports) -> Sample | None:
+    """Return the services that a drain would leave no other cluster; None if that is unknown."""
+    samples = []
+    for name, view in reports.items():
+        if name == cluster:
+            continue
+        known = view.without_alternative.get(cluster) if isinstance(view, Diagnosis) else None
+        if known is None:
+            return None
+        samples.append(known)
+    return Sample.union(samples)

@@ -1,0 +1,94 @@
+"""Reads what each cluster's agent reports, and merges equal findings."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+
+from replicator.api.finding import Finding, Sample
+from replicator.api.findings import assess, findings_of, notices_of
+from replicator.errors import ReplicatorError
+from replicator.formats import Json
+
+
+@dataclass(frozen=True, slots=True)
+class Diagnosis:
+    """The view of one cluster's agent."""
+
+    version: str
+    findings: list[Finding]
+    notices: list[Finding]
+    linked: frozenset[str] = frozenset()
+    """The peers that it is connected to."""
+    reached: frozenset[str] = frozenset()
+    """The clusters whose pods accept its probes."""
+    serves: Mapping[str, Sample] = field(default_factory=dict)
+    """The services whose clients go to each remote cluster."""
+    without_alternative: Mapping[str, Sample | None] = field(default_factory=dict)
+    """Those that could go nowhere else; None if the agent is too old to say."""
+
+
+Reports = Mapping[str, Diagnosis | ReplicatorError]
+"""Each cluster's view, or why it is missing."""
+
+
+def diagnosis_of(status: Json) -> Diagnosis:
+    """Read a status document. A malformed one raises here, and not while views are compared.
+
+    The document is assessed again, because the agent's own findings lack their facts. Those with
+    other codes, which a newer agent may report, are kept.
+    """
+    version, reported, found = str(status["agent"]["version"]), findings_of(status), assess(status)
+    codes = {one.code for one in found}
+    paths = {str(row["cluster"]): row for row in (status.get("routing") or {}).get("paths") or []}
+    peers = status.get("peers") or []
+    return Diagnosis(
+        version,
+        [*found, *(one for one in reported if one.code not in codes)],
+        notices_of(status),
+        frozenset(str(row.get("cluster")) for row in peers if row.get("state") == "connected"),
+        frozenset(name for name, row in paths.items() if row["state"] == "reachable"),
+        {name: Sample.of(row.get("serves")) for name, row in paths.items()},
+        {
+            name: Sample.of(row["without_alternative"]) if "without_alternative" in row else None
+            for name, row in paths.items()
+        },
+    )
+
+
+def answered(reports: Reports) -> dict[str, Diagnosis]:
+    """Return the views that are not missing."""
+    return {name: one for name, one in reports.items() if isinstance(one, Diagnosis)}
+
+
+def merge(reported: Mapping[str, list[Finding]]) -> dict[Finding, list[str]]:
+    """Merge findings with equal keys, keeping the highest exit status."""
+    merged: dict[str, tuple[Finding, list[str]]] = {}
+    for cluster, findings in reported.items():
+        for finding in findings:
+            first, seen = merged.get(finding.key, (finding, []))
+            worst = max(first.exit_status, finding.exit_status)
+            merged[finding.key] = (replace(first, exit_status=worst), [*seen, cluster])
+    return {finding: list(dict.fromkeys(seen)) for finding, seen in merged.values()}
+
+
+def examine(reports: Reports) -> dict[Finding, list[str]]:
+    """Return each distinct finding with the clusters that report it.
+
+    A failed query is a finding only if no other finding is about that cluster.
+    """
+    views = answered(reports)
+    versions: dict[str, list[str]] = {}
+    for cluster, one in views.items():
+        versions.setdefault(one.version, []).append(cluster)
+    found = merge({name: one.findings for name, one in views.items()})
+    explained = {finding.about for finding in found}
+    for cluster, result in reports.items():
+        if isinstance(result, ReplicatorError) and cluster not in explained:
+            message = f"no answer: {result.message}"
+            found[Finding(result.code, message, result.cure, key=f"query {cluster}")] = [cluster]
+    if len(versions) > 1:
+        listed = "; ".join(f"{one} in {', '.join(versions[one])}" for one in sorted(versions))
+        cure = "finish the upgrade: agents one minor protocol version apart work together"
+        found[Finding("versions_differ", f"versions differ: {listed}", cure, 0)] = ["all"]
+    return found

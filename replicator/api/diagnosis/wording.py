@@ -1,0 +1,275 @@
+"""Says what is wrong, and what to do next, for each kind of cause."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from typing import NamedTuple
+
+from replicator.api.diagnosis.attribution import Suspect
+from replicator.api.diagnosis.grouping import Group, Kind, Seen, has_expired
+from replicator.api.finding import Sample
+from replicator.api.findings import GONE
+from replicator.api.probe_findings import NODE_PORT_HINT
+from replicator.units import plural
+
+MAX_NAMES = 3
+"""Longer lists are abbreviated."""
+_MAX_QUOTED = 2
+_COMPARE = "`replicator doctor` in another cluster shows the other side"
+
+
+class Words(NamedTuple):
+    """The text of an entry, apart from its time and its effect on clients."""
+
+    subject: str
+    message: str
+    cure: str
+    details: tuple[str, ...] = ()
+
+
+def names_of(names: Iterable[str]) -> str:
+    """List a few names, and count the rest."""
+    distinct = tuple(dict.fromkeys(names))
+    return Sample(len(distinct), distinct).listed(MAX_NAMES)
+
+
+def _union(seen: Iterable[Seen], field: str) -> Sample:
+    return Sample.union(getattr(one.facts, field) for one in seen)
+
+
+def _subject(suspect: Suspect) -> str:
+    """Name the cluster at fault, or else the paths."""
+    if suspect.blamed:
+        return f"cluster {suspect.blamed}"
+    sources, targets = (sorted({path[end] for path in suspect.paths}) for end in (0, 1))
+    noun = "path" if len({frozenset(path) for path in suspect.paths}) == 1 else "paths"
+    if set(sources).isdisjoint(targets):
+        return f"{noun} from {names_of(sources)} to {names_of(targets)}"
+    for name in suspect.clusters:
+        if all(name in path for path in suspect.paths):
+            others = (other for other in suspect.clusters if other != name)
+            return f"{noun} between {name} and {names_of(others)}"
+    return f"paths between {names_of(suspect.clusters)}"
+
+
+def _others(group: Group) -> str:
+    """Name the clusters at the other ends of a blamed cluster's faulty paths."""
+    ends = {name for one in group.evidence for name in one.path}
+    return names_of(sorted(ends - {group.suspect.blamed, ""}))
+
+
+def _is_self_reported(group: Group) -> bool:
+    """Whether only the blamed cluster sees the fault, so that all others may have failed."""
+    return {one.observer for one in group.evidence} == {group.suspect.blamed}
+
+
+def _lost_links(group: Group) -> bool:
+    return any(one.code in GONE and one.finding.exit_status for one in group.effects)
+
+
+def _rejected(group: Group) -> Words:
+    lead = next((one for one in group.evidence if has_expired(one)), group.evidence[0])
+    holder = lead.observer if lead.code == "certificate_ends" else lead.path[1]
+    quoted = (f"{lead.observer}: {lead.finding.message}",)
+    if has_expired(lead) and group.suspect.blamed in {holder, ""}:
+        message = "its agent's certificate has expired, so peers reject it"
+        cure = f"issue {holder} a new certificate, which its agent reloads without a restart; "
+        cure += "if it should still be valid, check the clocks"
+        return Words(f"cluster {holder}", message, cure, quoted)
+    message = "the agents reject each other"
+    if group.suspect.blamed:
+        rejects = all(one.path[0] == group.suspect.blamed for one in group.evidence)
+        message = f"its agent's links to {_others(group)} are rejected"
+        if rejects and lead.code in {"untrusted_peer", "certificate_refused"}:
+            cure = f"check the trust bundle and the clock of {group.suspect.blamed}"
+            message = f"its agent rejects the certificates of {_others(group)}"
+            return Words(_subject(group.suspect), message, cure, quoted)
+    return Words(_subject(group.suspect), message, lead.finding.cure, quoted)
+
+
+def _dark(group: Group) -> Words:
+    blamed = group.suspect.blamed
+    lead = next((one for one in group.evidence if one.facts.cluster == blamed), group.evidence[0])
+    message, links = "pods unreachable", "the agents' link is down too"
+    cure = "check the nodes at both ends, and the routes and firewalls between them"
+    if blamed and _is_self_reported(group):
+        message = f"cannot reach the pods of any other cluster ({_others(group)})"
+        cure = f"check the uplink of {blamed} and its leader's node; {_COMPARE}"
+        links = "its agent has lost its links too"
+    elif blamed:
+        links = "its agent is silent too, so it is down or cut off"
+        cure = f"check the nodes of {blamed}, and the routes and firewalls to its endpoints"
+    if NODE_PORT_HINT in lead.finding.cure:
+        cure += f"; {NODE_PORT_HINT}"
+    if all(one.facts.recovering for one in group.evidence):
+        cure = lead.finding.cure
+    details = [lead.facts.detail, *([links] if _lost_links(group) else [])]
+    return Words(_subject(group.suspect), message, cure, ("; ".join(filter(None, details)),))
+
+
+def _mtu(group: Group) -> Words:
+    lead = max(group.evidence, key=lambda one: (one.finding.exit_status, one.code == "path_mtu"))
+    where = f" on its paths to {_others(group)}" if group.suspect.blamed else ""
+    message = f"full-size packets are dropped{where} (MTU black hole)"
+    if _lost_links(group):
+        message += ", and the agents' link is down"
+    cure = lead.finding.cure
+    if blamed := group.suspect.blamed:
+        cure = f"lower the MTU or clamp the TCP MSS on the tunnel or gateway of {blamed}"
+    quoted = (f"{lead.observer}: {lead.finding.message}",)
+    return Words(_subject(group.suspect), message, cure, quoted)
+
+
+def _loss(group: Group) -> Words:
+    blamed = group.suspect.blamed
+    message = f"packet loss on its paths to {_others(group)}" if blamed else "packet loss"
+    percent = max(one.facts.percent for one in group.evidence)
+    detail = f"up to {percent}% of the probes time out"
+    cure = "check the links between them, and the load and conntrack tables of the nodes"
+    if blamed:
+        cure = f"check the uplink of {blamed}, and the load and conntrack tables of its nodes"
+    if all(one.facts.parts.size for one in group.evidence):
+        detail += f", measured only at {_union(group.evidence, 'parts').listed(MAX_NAMES)}"
+        cure += ", and whether those pods are overloaded"
+    if _lost_links(group):
+        detail += "; the agents' link is down too"
+    return Words(_subject(group.suspect), message, cure, (detail,))
+
+
+def _link(group: Group) -> Words:
+    blamed = group.suspect.blamed
+    lead = max(group.evidence, key=lambda one: (bool(one.facts.detail), one.finding.exit_status))
+    message, cure = "the agents are not connected", lead.finding.cure
+    if not any(one.finding.exit_status for one in group.evidence):
+        message = "heartbeats are late"
+    elif blamed and _is_self_reported(group):
+        message = f"its agent has no link to any other cluster ({_others(group)})"
+        cure = f"check the network of the agent in {blamed}; {_COMPARE}"
+    elif blamed:
+        message = "its agents are down or disconnected"
+        cure = f"check the agent pods in {blamed}, and the network to their peer port"
+    both_ways = group.suspect.paths | {(target, source) for source, target in group.suspect.paths}
+    quoted = (f"{lead.observer}: {lead.finding.message}",)
+    return Words(_subject(group.suspect._replace(paths=both_ways)), message, cure, quoted)
+
+
+def _blocked(group: Group) -> Words:
+    blamed = group.suspect.blamed
+    message, cure = "no probe has been accepted", group.evidence[0].finding.cure
+    if blamed and _is_self_reported(group):
+        message = f"no other cluster has accepted its probes ({_others(group)})"
+    elif blamed:
+        cure = next((o.finding.cure for o in group.evidence if o.facts.cluster == blamed), cure)
+    return Words(_subject(group.suspect), f"{message}, so automatic failover is off", cure)
+
+
+def _counted(noun: str, sample: Sample) -> str:
+    """Name zones or nodes, as in ``nodes a, b``. Return nothing if one of them is unknown."""
+    if not sample.size or "" in sample.names:
+        return ""
+    return f"{noun if sample.size == 1 else noun + 's'} {sample.listed()}"
+
+
+def _zone(group: Group) -> Words:
+    zones = _counted("zone", _union(group.evidence, "zones"))
+    nodes = _union((one for one in group.effects if one.code == "node_unreachable"), "nodes")
+    details = (f"{_counted('node', nodes)} there",) if nodes.size else ()
+    cure = "check that zone's nodes, and the routes and firewalls to its endpoints"
+    if all(one.facts.harm for one in group.evidence):  # withheld
+        cure = group.evidence[0].finding.cure
+    return Words(_subject(group.suspect), f"{zones} unreachable", cure, details)
+
+
+def _node(group: Group) -> Words:
+    nodes, zones = _union(group.evidence, "nodes"), _union(group.evidence, "zones")
+    message = f"{_counted('node', nodes)} unreachable"
+    if zones.size == 1 and (zone := _counted("zone", zones)):
+        message = f"{_counted('node', nodes)} in {zone} unreachable"
+    cure = "check that node, and the routes and firewalls to its pod CIDR"
+    if nodes.size > 1:
+        cure = "check those nodes, and the routes and firewalls to their pod CIDRs"
+    return Words(_subject(group.suspect), message, cure)
+
+
+def _service(group: Group) -> Words:
+    evidence = group.evidence
+    services, parts = _union(evidence, "services"), _union(evidence, "parts")
+    names = services.listed(MAX_NAMES)
+    which = f" ({parts.listed(MAX_NAMES)})" if parts.size else ""
+    message = f"{names} no longer {'accepts' if services.size == 1 else 'accept'} probes"
+    cure = "check that the pods listen, and the firewalls and NetworkPolicies on the way"
+    if evidence[0].code == "service_port_unreachable":
+        message = f"a port of {names} no longer accepts probes{which}"
+    elif evidence[0].code == "service_endpoint_unreachable":
+        message = f"some endpoints of {names} fail probes{which}"
+    nodes = _union(evidence, "nodes")
+    if nodes.size == 1 and (node := _counted("node", nodes)):
+        message += f" on {node}"
+        cure = f"check that the pods listen, the route to {node}, and NetworkPolicies"
+    return Words(_subject(group.suspect), message, cure)
+
+
+def _unverified(group: Group) -> Words:
+    services = _union(group.evidence, "services")
+    clusters = sorted({one.facts.cluster for one in group.evidence})
+    count = f"{'' if services.exact else 'at least '}{plural(services.size, 'service')}"
+    message = f"{count} never accepted a probe there and cannot fail over alone: "
+    message += services.listed(MAX_NAMES)
+    cure = "if clients can connect, let NetworkPolicies admit the agent, or annotate the Service "
+    cure += 'with replicator.dev/probe: "false"'
+    return Words(f"cluster{'s' * (len(clusters) > 1)} {names_of(clusters)}", message, cure)
+
+
+def _other(group: Group) -> Words:
+    """Quote the first findings, which need no comparison of views."""
+    lead = group.evidence[0].finding
+    texts: dict[str, list[str]] = {}
+    for one in group.evidence:
+        texts.setdefault(one.finding.message, []).append(one.observer)
+    first, *rest = ((names_of(observers), text) for text, observers in texts.items())
+    details = [text if who == first[0] else f"{who}: {text}" for who, text in rest[:_MAX_QUOTED]]
+    if more := len(rest[_MAX_QUOTED:]):
+        details[-1] += f" (and {more} more)"
+    return Words(*first, lead.cure, tuple(details))
+
+
+_WORDS: dict[Kind, Callable[[Group], Words]] = {
+    Kind.REJECTED: _rejected,
+    Kind.DARK: _dark,
+    Kind.MTU: _mtu,
+    Kind.LOSS: _loss,
+    Kind.LINK: _link,
+    Kind.BLOCKED: _blocked,
+    Kind.ZONE: _zone,
+    Kind.NODE: _node,
+    Kind.SERVICE: _service,
+    Kind.UNVERIFIED: _unverified,
+    Kind.API_SERVER: _other,
+    Kind.OTHER: _other,
+}
+
+
+def _consequences(group: Group) -> Iterator[str]:
+    """Mention the effects that an operator would not expect from the cause alone."""
+    effects = group.effects
+    if group.kind not in {Kind.DARK, Kind.ZONE, Kind.NODE, Kind.SERVICE}:
+        failing = [one for one in effects if one.code.startswith("service_")]
+        if failing:
+            parts = _union(failing, "parts")
+            which = f" ({parts.listed(MAX_NAMES)})" if parts.size else ""
+            yield f"probes also fail at {_union(failing, 'services').listed(MAX_NAMES)}{which}"
+    if unprobed := [one for one in effects if one.code == "traffic_to_suspect_cluster"]:
+        cluster, services = unprobed[0].facts.cluster, _union(unprobed, "services")
+        yield (
+            f"nothing else in {cluster} answers probes, so all of it may be unreachable; "
+            f"clients stay there for what cannot be probed: {services.listed()}"
+        )
+    routes = (one for one in effects if one.code == "services_affected")
+    if listed := next((one for one in routes if one.facts.detail), None):
+        yield f"{listed.facts.detail}; to move clients sooner, use replicator.dev/backend"
+
+
+def words_of(group: Group) -> Words:
+    """Describe a cause."""
+    words = _WORDS[group.kind](group)
+    return words._replace(details=tuple(filter(None, (*words.details, *_consequences(group)))))

@@ -1,0 +1,107 @@
+"""Whole agents in any number of clusters that all probe each other, with faults by path."""
+
+import asyncio
+import contextlib
+from dataclasses import replace
+from random import Random
+from typing import NamedTuple
+
+import orjson
+from structlog.testing import capture_logs
+
+from replicator.probing.result import Result
+from tests.integration.agent_harness import AgentHarness
+from tests.replicator.cli.command import run
+from tests.support.virtual_loop import PROCESS
+
+NODES = ("a1", "a2", "b1", "b2")
+"""A node's zone is its letter."""
+SETTLING_SECONDS = 15
+
+
+class Pod(NamedTuple):
+    cluster: str
+    service: str
+    node: str
+    address: str
+
+
+class ProbedClusterset(AgentHarness):
+    def __init__(self, folder, names, capsys):
+        super().__init__(folder, names)
+        self.settings = {"probes": {"enabled": True}}
+        self.surroundings = replace(self.surroundings, dial=self._dial)
+        self.pods, self._faults, self._rng, self._capsys = {}, [], Random(0), capsys
+
+    def run_service(self, cluster, service, nodes=NODES, port=8080):
+        """Publish a service with one pod on each node."""
+        endpoints = []
+        for node in nodes:
+            subnet, host = divmod(len(self.pods), 250)
+            address = f"10.{self.names.index(cluster) + 1}.{subnet}.{host + 1}"
+            self.pods[address] = Pod(cluster, service, node, address)
+            endpoints.append({"addresses": [address], "zone": node[0], "nodeName": node})
+        labels = {"kubernetes.io/service-name": service}
+        document = {
+            "apiVersion": "discovery.k8s.io/v1",
+            "kind": "EndpointSlice",
+            "metadata": {"name": service, "namespace": "shop", "labels": labels},
+            "addressType": "IPv4",
+            "ports": [{"name": "main", "port": port, "protocol": "TCP"}],
+            "endpoints": endpoints,
+        }
+        (self.folder / cluster / "source" / f"{service}.yaml").write_bytes(orjson.dumps(document))
+
+    def run_everywhere(self, *services):
+        for cluster in self.names:
+            for service in services:
+                self.run_service(cluster, service)
+
+    async def settle(self):
+        await self.start_all()
+        await self.clock.sleep(SETTLING_SECONDS)
+
+    def drop(self, covers, share=1.0):
+        """Let a share of the probes time out for which ``covers(source, pod)`` holds."""
+        self._faults.append((covers, share))
+
+    def drop_pods(self, **place):
+        """Drop the probes of the pods that have these attributes."""
+        self.drop(lambda _, pod: all(getattr(pod, key) in place[key].split() for key in place))
+
+    def drop_uplink(self, cluster, share=1.0):
+        self.drop(lambda source, pod: (source == cluster) != (pod.cluster == cluster), share)
+
+    def cut_links(self, cluster):
+        for other in set(self.names) - {cluster}:
+            self.network.cut(cluster, other)
+
+    async def _dial(self, address, _port, seconds):
+        source, pod = PROCESS.get(), self.pods[address]
+        lost = any(
+            self._rng.random() < share for covers, share in self._faults if covers(source, pod)
+        )
+        delay = seconds if lost else 0.01
+        await asyncio.sleep(delay)
+        return Result.TIMEOUT if lost else Result.ACCEPTED, delay
+
+    async def doctor(self, at, *words):
+        command = "doctor", "--agent", self.address(at), *words
+        with capture_logs():  # The agents would log to the command's standard output.
+            return await self.run_client(run, self._capsys, *command)
+
+    async def causes(self, at):
+        """Return the JSON entries, after checking that they cover each finding."""
+        document = (await self.doctor(at, "-o", "json")).document
+        covered = {number for one in document["causes"] for number in one["items"]}
+        assert covered == set(range(len(document["items"])))
+        return document["causes"]
+
+
+@contextlib.asynccontextmanager
+async def probed_clusterset(folder, capsys, names, *services):
+    """Yield healthy clusters that each run the services."""
+    async with ProbedClusterset(folder, names, capsys) as agents:
+        agents.run_everywhere(*services)
+        await agents.settle()
+        yield agents

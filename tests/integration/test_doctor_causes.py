@@ -1,0 +1,239 @@
+"""The first entry of ``doctor`` names the cause of a fault that is injected into whole agents."""
+
+import asyncio
+import re
+
+import pytest
+from structlog.testing import capture_logs
+
+from replicator.transport.certificate_authority import issue
+from testbed.waiting import eventually
+from tests.integration.probed_clusterset import ProbedClusterset, probed_clusterset
+from tests.integration.test_agent_certificate_rotation import TlsClusterset
+from tests.replicator.cli.command import run
+from tests.support.certificates import now
+from tests.support.virtual_loop import in_virtual_time
+
+TWO, THREE = ("oslo", "lima"), ("c1", "c2", "c3")
+FOUR = ("zeta", "alpha", "mid", "beta")
+MAX_LINES = 10
+
+
+@pytest.fixture
+def folder(tmp_path_factory):
+    """A directory whose path is short enough for Unix sockets."""
+    return tmp_path_factory.mktemp("w")
+
+
+def blamed(causes):
+    return [(one["code"], one["scope"], *one["clusters"]) for one in causes]
+
+
+async def short_output(agents, at):
+    done = await agents.doctor(at)
+    assert (done.status, len(done.out.splitlines()) <= MAX_LINES) == (1, True), done.out
+    return done.out
+
+
+async def until_reported(agents, *observers, code):
+    """Wait until each of these agents has a finding with the code."""
+    for _ in range(60):
+        findings = [(await agents.query(name, "status"))["findings"] for name in observers]
+        if all(any(one["code"] == code for one in found) for found in findings):
+            return
+        await agents.clock.sleep(4)
+    pytest.fail(f"not all of {observers} report {code}")
+
+
+@pytest.mark.parametrize(
+    ("names", "dark"), [(THREE, "c3"), pytest.param(FOUR, "alpha", marks=pytest.mark.slow)]
+)
+@in_virtual_time
+async def test_a_dark_region_is_one_entry_from_inside_and_outside(folder, capsys, names, dark):
+    async with probed_clusterset(folder, capsys, names, "web", "pay") as agents:
+        agents.run_service(dark, "solo")
+        await agents.clock.sleep(5)
+        agents.drop_uplink(dark)
+        for its_view_is_missing in (False, True):
+            if its_view_is_missing:
+                agents.cut_links(dark)
+            await agents.clock.sleep(12)
+            for at in (names[0], dark):
+                assert blamed(await agents.causes(at)) == [("cluster_unreachable", "cluster", dark)]
+                assert (await short_output(agents, at)).startswith(f"cluster {dark}: ")
+        (cause,) = await agents.causes(names[0])
+        assert cause["services"] == {"failing": 1, "at_risk": 0, "outdated": 0, "served": 2}
+        assert int(cause["since"]) > agents.clock.began_ns
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("names", "lossy"), [(THREE, "c3"), (FOUR, "mid")])
+@in_virtual_time
+async def test_a_lossy_uplink_is_blamed_and_drained_only_if_that_strands_no_service(
+    folder, capsys, names, lossy
+):
+    async with probed_clusterset(folder, capsys, names, "web", "pay") as agents:
+        agents.drop_uplink(lossy, 0.2)
+        await until_reported(agents, *names, code="packet_loss")
+        assert blamed(await agents.causes(names[0])) == [("packet_loss", "cluster", lossy)]
+        await short_output(agents, lossy)
+        for form in ("table", "wide", "json"):
+            out = (await agents.doctor(names[0], "-o", form)).out
+            assert [name for name in names if f"drain {name}" in out] == [lossy]
+        agents.run_service(lossy, "solo")
+        await agents.clock.sleep(3)
+        out = (await agents.doctor(names[0], "-o", "wide")).out
+        assert "replicator drain" not in out
+        assert f"only {lossy} can serve shop/solo" in out
+
+
+@in_virtual_time
+async def test_loss_between_two_clusters_names_the_path_and_advises_no_drain(folder, capsys):
+    async with probed_clusterset(folder, capsys, TWO, "web", "pay") as agents:
+        agents.drop_uplink("lima", 0.5)
+        await until_reported(agents, *TWO, code="packet_loss")
+        out = await short_output(agents, "oslo")
+        assert out.startswith("path between lima and oslo: packet loss since ")
+        assert "drain" not in out
+
+
+@in_virtual_time
+async def test_a_fault_between_two_of_three_clusters_names_the_path(folder, capsys):
+    async with probed_clusterset(folder, capsys, THREE, "web", "pay") as agents:
+        agents.drop(lambda source, pod: {source, pod.cluster} == {"c1", "c3"})
+        agents.network.cut("c1", "c3")
+        await agents.clock.sleep(12)
+        for at in THREE:
+            assert blamed(await agents.causes(at)) == [("cluster_unreachable", "path", "c1", "c3")]
+
+
+@in_virtual_time
+async def test_agents_that_are_down_explain_a_pod_that_is_gone(folder, capsys):
+    async with probed_clusterset(folder, capsys, THREE, "web", "pay") as agents:
+        await agents.kill("c3")
+        agents.drop_pods(cluster="c3", service="web", node="b1")
+        await until_reported(agents, "c1", "c2", code="service_endpoint_unreachable")
+        assert blamed(await agents.causes("c1")) == [("unreachable", "cluster", "c3")]
+        out = await short_output(agents, "c1")
+        assert out.startswith("cluster c3: its agents are down or disconnected since ")
+        (gone,) = (pod for pod in agents.pods.values() if pod[:3] == ("c3", "web", "b1"))
+        assert out.count(gone.address) == 1
+
+
+@pytest.mark.parametrize(("nodes", "named"), [("a1 a2", "zone a unreachable"), ("b2", "node b2")])
+@in_virtual_time
+async def test_a_dark_zone_or_node_is_one_entry_that_names_it(folder, capsys, nodes, named):
+    async with probed_clusterset(folder, capsys, TWO, "web", "pay") as agents:
+        agents.drop_pods(cluster="lima", node=nodes)
+        await agents.clock.sleep(25)
+        assert [one["clusters"] for one in await agents.causes("oslo")] == [["lima"]]
+        assert named in (await short_output(agents, "oslo")).splitlines()[0]
+
+
+@pytest.mark.parametrize("solo_in", ["c2", pytest.param("c3", marks=pytest.mark.slow)])
+@in_virtual_time
+async def test_two_faults_are_two_entries_ordered_by_harm(folder, capsys, solo_in):
+    async with ProbedClusterset(folder, THREE, capsys) as agents:
+        agents.run_everywhere("web", "pay")
+        agents.run_service(solo_in, "solo")
+        await agents.settle()
+        agents.drop_uplink("c3")
+        agents.cut_links("c3")
+        agents.drop(lambda at, pod: at != "c2" and pod.cluster == "c2" and pod.service != "pay")
+        await agents.clock.sleep(25)
+        region = ("cluster_unreachable", "cluster", "c3")
+        service = ("service_unreachable", "service", "c2")
+        expected = [region, service] if solo_in == "c3" else [service, region]
+        assert blamed(await agents.causes("c1")) == expected
+
+
+@pytest.mark.slow
+@in_virtual_time
+async def test_two_dark_regions_of_four_are_two_entries(folder, capsys):
+    async with probed_clusterset(folder, capsys, FOUR, "web", "pay") as agents:
+        for name in ("alpha", "mid"):
+            agents.drop_uplink(name)
+            agents.cut_links(name)
+        await agents.clock.sleep(12)
+        expected = [("cluster_unreachable", "cluster", name) for name in ("alpha", "mid")]
+        assert sorted(blamed(await agents.causes("zeta"))) == expected
+
+
+@in_virtual_time
+async def test_services_that_block_probes_are_one_warning_and_exit_with_0(folder, capsys):
+    async with ProbedClusterset(folder, TWO, capsys) as agents:
+        agents.run_everywhere("web", "vault", "ledger")
+        agents.drop_pods(service="vault ledger")
+        await agents.settle()
+        await until_reported(agents, *TWO, code="service_unverified")
+        await agents.clock.sleep(10)
+        done = await agents.doctor("oslo")
+        assert (done.status, done.out.count("warning:")) == (0, 1)
+        assert done.out.startswith("clusters lima, oslo: warning: 2 services never accepted")
+
+
+@in_virtual_time
+async def test_a_service_that_cannot_be_probed_is_named_only_on_a_suspect_cluster(folder, capsys):
+    async with ProbedClusterset(folder, TWO, capsys) as agents:
+        agents.run_everywhere("web")
+        agents.run_service("lima", "pay")
+        agents.run_service("lima", "sql", port=3306)
+        await agents.settle()
+        agents.drop(lambda source, pod: source == "oslo" and pod[:2] == ("lima", "web"))
+        await until_reported(agents, "oslo", code="service_unreachable")
+        assert "shop/sql" not in await short_output(agents, "oslo"), "pay still answers there"
+        (folder / "lima" / "source" / "pay.yaml").unlink()
+        await agents.clock.sleep(5)
+        out = await short_output(agents, "oslo")
+        assert "clients stay there for what cannot be probed: shop/sql" in out
+        assert "only lima can serve shop/sql" in out
+        agents.run_service("oslo", "sql", port=3306)
+        await agents.clock.sleep(3)
+        assert "if lima is down, run `replicator drain lima`" in await short_output(agents, "oslo")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("nodes", ["a1 a2 b1 b2", "a1 a2", "a1"])
+@in_virtual_time
+async def test_one_fault_takes_at_most_ten_lines_with_200_services(folder, capsys, nodes):
+    async with ProbedClusterset(folder, TWO, capsys) as agents:
+        for number in range(200):
+            agents.run_service("lima", f"app-{number}")
+        await agents.settle()
+        agents.drop(lambda source, pod: source == "oslo" and pod.node in nodes.split())
+        await agents.clock.sleep(30)
+        assert "200 services" in await short_output(agents, "oslo")
+        assert len(await agents.causes("oslo")) == 1
+
+
+@pytest.mark.slow
+async def test_an_expired_certificate_is_one_entry_in_every_cluster(folder, capsys):
+    """OpenSSL reads the real clock, so this test runs in real time."""
+    async with TlsClusterset(folder) as agents:
+
+        def install(name, days):
+            agents._save(issue(agents.authority, name, [agents.host], now(), days), name)
+
+        for name in agents.names:
+            install(name, days=1)
+        await agents.start_all()
+        # Peers order keys by the second in which they were issued.
+        issued = now()
+        await agents.until(lambda: now() > issued)
+        install("mesa", days=5 / 86400)
+        assert agents["mesa"].tls.check()
+        for name in ("fjord", "tundra"):  # Open links would keep the former certificate.
+            await agents.stop(name)
+            await agents.start(name)
+
+        async def doctor(at):
+            agents.now = now()
+            with capture_logs():  # The agents would log to the command's standard output.
+                return await asyncio.to_thread(run, capsys, "doctor", "--agent", agents.address(at))
+
+        for at in ("fjord", "mesa"):
+            done = await eventually(lambda at=at: doctor(at), lambda one: one.status == 4)
+            assert done.out.startswith("cluster mesa: its agent's certificate has expired")
+            assert len(done.out.splitlines()) <= MAX_LINES
+            assert re.findall("^(?:cluster|path)", done.out, re.MULTILINE) == ["cluster"]
+        await agents.stop()
