@@ -53,15 +53,23 @@ def _holds(requirement: Manifest, labels: Mapping[str, str]) -> bool:
             return value is not None
         case "DoesNotExist":
             return value is None
+    return _compares(value or "", requirement["operator"], values[0] if values else "")
+
+
+def _compares(value: str, operator: str, bound: str) -> bool:
+    """Apply ``Gt`` or ``Lt``, which hold only between integers."""
     try:
-        difference = int(value or "") - int(values[0])
-    except (ValueError, IndexError):
+        difference = int(value) - int(bound)
+    except ValueError:
         return False
-    return difference > 0 if requirement["operator"] == "Gt" else difference < 0
+    return difference > 0 if operator == "Gt" else difference < 0
 
 
 def _tolerates(toleration: Manifest, taint: Manifest) -> bool:
     if any(toleration.get(part) not in {None, "", taint[part]} for part in ("key", "effect")):
         return False
-    same_value: bool = toleration.get("value", "") == taint.get("value", "")
-    return same_value or toleration.get("operator") == "Exists"
+    operator = toleration.get("operator")
+    value, bound = (str(one.get("value", "")) for one in (taint, toleration))
+    if operator in {"Gt", "Lt"}:
+        return _compares(value, operator, bound)
+    return value == bound or operator == "Exists"
