@@ -29,7 +29,7 @@ from replicator.node_agent.report import Kept
 from replicator.node_agent.silence import Silence, chances
 
 _PROXY_SECONDS = 1.1
-"""Allows kube-proxy to receive a change, and to end a sync that began without it."""
+"""Allows kube-proxy to receive a change."""
 _PATIENCE_SECONDS = 15.0
 """A kube-proxy that has not applied a change after this long is reported."""
 _HANDSHAKE_SECONDS = 1.3

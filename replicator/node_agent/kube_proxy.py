@@ -18,6 +18,8 @@ import orjson
 HEALTH_URL, METRICS_URL = "http://127.0.0.1:10256/livez", "http://127.0.0.1:10249/metrics"
 _ASSUMED_LAG = 11.0
 """Without metrics, allow for a minimum sync period of 10 s, as on GKE."""
+_MARGIN = 0.1
+"""A sync's duration includes some work after its recorded end."""
 
 
 class Sync(NamedTuple):
@@ -29,6 +31,37 @@ class Sync(NamedTuple):
     """The rules may lack the changes of this many past seconds."""
 
 
+class _Totals(NamedTuple):
+    """When the last sync ended, and the duration and the number of all syncs if they are known."""
+
+    ended: float
+    seconds: float = 0.0
+    syncs: float = 0.0
+
+
+class _Family(NamedTuple):
+    """The totals of one IP family after its last sync, and after an earlier one."""
+
+    earlier: _Totals
+    last: _Totals
+
+    @property
+    def _is_timed(self) -> bool:
+        return self.last.syncs > self.earlier.syncs
+
+    @property
+    def began(self) -> float:
+        """When the last sync began. It applied only the changes up to then."""
+        earlier, last = self
+        if not self._is_timed:
+            return earlier.ended
+        return last.ended - (last.seconds - earlier.seconds) / (last.syncs - earlier.syncs)
+
+    def ran_at(self, moment: float) -> bool:
+        """Whether the last sync is known to have been running at a moment."""
+        return self._is_timed and self.began + _MARGIN < moment <= self.last.ended
+
+
 class KubeProxy:
     """Reads the health endpoint and the metrics."""
 
@@ -38,6 +71,7 @@ class KubeProxy:
         self._http, self.health_url, self._metrics_url = http, health, metrics
         self._pending_at = ""
         """The last mark at which changes were pending. Their count drops when a sync begins."""
+        self._families: dict[str, _Family] = {}
 
     async def sync(self) -> Sync | None:
         """Return the state of the rules, or None if kube-proxy is unhealthy."""
@@ -47,7 +81,7 @@ class KubeProxy:
         if health is None:
             return None
         try:
-            return self._from_metrics(metrics or "") or _from_health(health)
+            return self._from_metrics(metrics or "") or self._from_health(health)
         except (ValueError, LookupError, TypeError, AttributeError):
             return None
 
@@ -63,24 +97,39 @@ class KubeProxy:
         queued = _gauge(text, "last_queued_timestamp_seconds")
         if not written:
             return None
-        mark = str(max(written.values()))
-        if any(_gauge(text, "endpoint_changes_pending").values()):
+        seconds, syncs = (_gauge(text, f"duration_seconds_{part}") for part in ("sum", "count"))
+        latest = max(written, key=written.__getitem__)
+        was_pending = any(self._pending_at == str(f.last.ended) for f in self._families.values())
+        for name, at in written.items():
+            self._follow(name, _Totals(at, seconds.get(name, 0.0), syncs.get(name, 0.0)))
+        mark, family = str(written[latest]), self._families[latest]
+        # The next sync may have taken the changes that the last one missed, and still be running.
+        missed = was_pending and family.ran_at(queued.get(latest, 0.0))
+        if missed or any(_gauge(text, "endpoint_changes_pending").values()):
             self._pending_at = mark
-        behind = [at for family, at in written.items() if queued.get(family, 0.0) > at]
+        behind = {name for name, at in written.items() if queued.get(name, 0.0) > at}
         if mark == self._pending_at:  # A change that came during a sync is older than its end.
-            behind.append(max(written.values()))
-        return Sync(mark, time.time() - min(behind) if behind else 0.0)
+            behind.add(latest)
+        began = [self._families[name].began for name in behind]
+        return Sync(mark, time.time() - min(began) if began else 0.0)
+
+    def _from_health(self, text: str) -> Sync:
+        status = orjson.loads(text).get("status", {})
+        if not status:  # Older versions give no time.
+            return Sync(str(time.time() // _ASSUMED_LAG), _ASSUMED_LAG)
+        for name, one in status.items():
+            self._follow(name, _Totals(datetime.fromisoformat(one["lastUpdated"]).timestamp()))
+        families = [self._families[name] for name in status]
+        lag = time.time() - min(one.began for one in families)
+        return Sync(str(max(one.last.ended for one in families)), min(lag, _ASSUMED_LAG))
+
+    def _follow(self, name: str, totals: _Totals) -> None:
+        known = self._families.get(name) or _Family(_Totals(totals.ended), totals)
+        earlier = known.earlier if known.last.ended == totals.ended else known.last
+        self._families[name] = _Family(earlier, totals)
 
 
 def _gauge(text: str, name: str) -> dict[str, float]:
     """Return the values by their labels, which name the IP family in newer versions."""
     pattern = rf"\nkubeproxy_sync_proxy_rules_{name}(\{{.*\}})? (\S+)"
     return {labels: float(value) for labels, value in re.findall(pattern, text)}
-
-
-def _from_health(text: str) -> Sync:
-    families = orjson.loads(text).get("status", {}).values()
-    written = [datetime.fromisoformat(one["lastUpdated"]).timestamp() for one in families]
-    if not written:  # Older versions give no time.
-        return Sync(str(time.time() // _ASSUMED_LAG), _ASSUMED_LAG)
-    return Sync(str(max(written)), min(time.time() - min(written), _ASSUMED_LAG))

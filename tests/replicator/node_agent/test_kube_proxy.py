@@ -34,8 +34,11 @@ async def ask(monkeypatch):
         yield read
 
 
-def gauges(families, pending=0):
+def gauges(families, pending=0, durations=()):
     lines = [f"endpoint_changes_pending {pending}"]
+    if durations:
+        lines.append(f"duration_seconds_sum{V4} {sum(durations)}")
+        lines.append(f"duration_seconds_count{V4} {len(durations)}")
     for labels, (queued, written) in families.items():
         lines.append(f"last_queued_timestamp_seconds{labels} {queued:e}")
         lines.append(f"last_timestamp_seconds{labels} {written:e}")
@@ -59,6 +62,33 @@ async def test_a_change_that_came_during_a_sync_lags_until_the_next_sync_ends(as
     assert (await ask(gauges({V4: (39, 40)}, pending=1))).lag == 10
     assert (await ask(gauges({V4: (39, 40)}))).lag == 10
     assert (await ask(gauges({V4: (39, 49)}))).lag == 0
+
+
+async def test_with_changes_always_pending_only_the_sync_before_the_last_bounds_the_lag(ask):
+    lags = [(await ask(gauges({V4: (25, end)}, pending=1))).lag for end in (20, 30, 30, 40)]
+    assert lags == [30, 30, 30, 20]
+
+
+@pytest.mark.parametrize("pending", [0, 1], ids=["next sync runs", "next sync waits"])
+async def test_a_slow_sync_does_not_apply_a_change_that_came_after_its_start(ask, pending):
+    await ask(gauges({V4: (42, 20)}, 1, [1]))
+    for _ in range(2):
+        assert (await ask(gauges({V4: (42, 45)}, pending, [1, 5]))).lag == 10
+    assert (await ask(gauges({V4: (42, 49)}, 0, [1, 5, 4]))).lag == 0
+
+
+@pytest.mark.parametrize(("queued", "pending", "lag"), [(42, 0, 0), (49, 1, 3)])
+async def test_a_sync_applies_the_changes_that_were_held_back_until_its_start(
+    ask, queued, pending, lag
+):
+    await ask(gauges({V4: (42, 38)}, 1, [1]))
+    assert (await ask(gauges({V4: (queued, 48)}, pending, [1, 1]))).lag == lag
+
+
+async def test_without_metrics_the_end_of_a_sync_is_not_taken_for_its_start(ask):
+    for second in (42, 47):
+        status = {"IPv4": {"lastUpdated": f"1970-01-01T00:00:{second}Z"}}
+        assert (await ask(livez=json.dumps({"status": status}))).lag == 8
 
 
 @pytest.mark.parametrize(("seconds", "lag"), [([], 11), ([47], 3), ([47, 10], 11)])
