@@ -188,6 +188,18 @@ class LoneNode:
               chain forward {{ type filter hook forward priority 0; ct state invalid drop; }}
             }}""")
 
+    def firewall_like_gke(self) -> None:
+        """Give the node an OUTPUT chain that refuses untracked packets, as GKE's does."""
+        self.node.nft("""
+            table inet host {
+              chain out {
+                type filter hook output priority 0; policy drop
+                ct state new,related,established accept
+                oif lo accept
+                meta l4proto ipv6-icmp accept
+              }
+            }""")
+
     def darken(self) -> None:
         """Drop every packet from and to the first backend."""
         ip, backend = self.ips.nft, self.ips.backend

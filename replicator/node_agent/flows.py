@@ -10,6 +10,15 @@ from typing import NamedTuple
 TABLE = "inet replicator"
 RULE_SECONDS = 5
 """The kernel removes a connection from the rules after this long."""
+PRIORITY = 0x74830000
+"""The socket priority by which the rules recognize our packets. A mark could change their route."""
+UNTRACKED, TRACKED = f"{PRIORITY >> 16:x}:0", f"{PRIORITY >> 16:x}:1"
+"""In nft's notation: that priority, and the next one, of packets that conntrack must translate."""
+TRACKED_RULES = f"""
+add rule {{0}} meta priority {TRACKED} ct state established accept
+add rule {{0}} meta priority {TRACKED} drop
+"""
+"""For the start of a chain. Without its entry, such a packet would go to the wrong address."""
 _TUPLE = r"src=(\S+) dst=(\S+) sport=(\d+) dport=(\d+)"
 _ENTRY = re.compile(rf"(tcp|udp) +\d+ +(?:\d+ +)?(?:([A-Z_2]+) )?{_TUPLE}.*? {_TUPLE}")
 """An entry that is offloaded to a flowtable can lack its timeout and its state."""
@@ -33,6 +42,7 @@ flush table {TABLE}
 add rule {TABLE} closing tcp flags & (syn|rst) == 0 {_KEY.format("ip")} @v4 reject with tcp reset
 add rule {TABLE} closing tcp flags & (syn|rst) == 0 {_KEY.format("ip6")} @v6 reject with tcp reset
 add rule {TABLE} pre jump closing
+{TRACKED_RULES.format(f"{TABLE} out")}
 add rule {TABLE} out jump closing
 add rule {TABLE} prompt tcp flags == syn tcp window 0 tcp sequence 1 notrack
 """

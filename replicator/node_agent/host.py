@@ -9,11 +9,11 @@ from collections.abc import AsyncIterator, Callable, Container, Sequence
 from contextlib import closing, suppress
 from itertools import takewhile
 
-from replicator.node_agent import netlink, system
+from replicator.node_agent import firewall, netlink, system
 from replicator.node_agent.flows import REMOVE_RULES, RULE_SECONDS, Flow, parse, rules, zone
 from replicator.node_agent.kube_proxy import KubeProxy, Sync
 from replicator.node_agent.liveness import Liveness
-from replicator.node_agent.packets import client_prompt, server_prompt
+from replicator.node_agent.packets import blind_acks, client_prompt, server_prompt
 from replicator.node_agent.system import CURE, HostError, Sender, nft
 from replicator.node_agent.tap import Tap
 
@@ -80,6 +80,11 @@ class Host:
             await self._tap.test((), 1)
         finally:
             await self._tap.tidy()
+        await self.check_firewall()
+
+    async def check_firewall(self) -> None:
+        """Repeat the last step of :meth:`check`, which is possible during a closing."""
+        await firewall.check()
 
     async def proxy_sync(self) -> Sync | None:
         """Return the state of kube-proxy's rules, or None if it is unhealthy."""
@@ -172,7 +177,8 @@ async def _prompt(flows: Sequence[Flow]) -> None:
     with closing(Sender()) as sender:
         async for flow in _paced(flows):
             sender.send(client_prompt(flow))
-            sender.send(server_prompt(flow))
+            if not sender.send(server_prompt(flow)):
+                any(sender.send_tracked(flow, one) for one in blind_acks(flow))
 
 
 async def _paced(flows: Sequence[Flow]) -> AsyncIterator[Flow]:

@@ -39,6 +39,7 @@ class Liveness(Enum):
     ANSWERS = auto()
     """The backend answered on this connection or on another."""
     SILENT = auto()
+    """The backend did not answer, or the client no longer has the connection."""
     UNKNOWN = auto()
     """The test was incomplete."""
 
@@ -54,6 +55,8 @@ class _Connection:
     """The client's latest packet."""
     received: int = 0
     """The acknowledgement in its first packet."""
+    forgotten: bool = False
+    """The client answered a prompt with a reset, as it does after its own timeout."""
 
 
 class LivenessTest:
@@ -81,11 +84,18 @@ class LivenessTest:
         """Whether no connection has a step left."""
         return not self._open
 
+    def flow_to_server(self, segment: Segment) -> Flow | None:
+        """Return the connection of a keepalive, or None for a prompt."""
+        one = self._servers.get((segment.receiver, segment.sender))
+        return one.flow if one else None
+
     def observe(self, segment: Segment) -> None:
         """Take a packet as it entered the node, before any translation."""
+        ends = segment.sender, segment.receiver
+        if segment.flags == RST and (one := self._clients.get(ends)):
+            one.forgotten = True
         if segment.flags & (SYN | RST | ACK) != ACK:
             return
-        ends = segment.sender, segment.receiver
         if one := self._clients.get(ends):
             if one.client is None:
                 one.received = segment.ack
@@ -116,6 +126,8 @@ class LivenessTest:
             one.prompts += 1
             if one.prompts <= _PROMPTS:
                 send(packets.client_prompt(one.flow))  # A busy client also sends by itself.
+            elif one.forgotten:
+                self._silent.add(one.flow)
             return one.prompts <= _PROMPTS
         if one.sent == one.rounds:
             self._silent.add(one.flow)

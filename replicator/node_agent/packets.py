@@ -42,6 +42,15 @@ def server_prompt(flow: Flow) -> Segment:
     return Segment(flow.source, flow.backend, SYN)
 
 
+def blind_acks(flow: Flow) -> list[Segment]:
+    """Return prompts for the server that cannot replace a conntrack entry, as a SYN can.
+
+    In one of them both numbers lie before the connection's, so conntrack passes it as late.
+    """
+    halves = 1, 1 + SEQUENCES // 2
+    return [Segment(flow.source, flow.backend, ACK, seq, ack) for seq in halves for ack in halves]
+
+
 def keepalives(flow: Flow, client: Segment, offsets: Iterable[int]) -> list[Segment]:
     """Return ACKs that lie before a packet of the client, which the server answers as old."""
     ack = (client.ack - _STALE) % SEQUENCES

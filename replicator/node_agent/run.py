@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
+from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack, suppress
 from functools import partial
 from random import Random
@@ -18,6 +19,7 @@ from clusters.kubernetes.connection import ApiConnection
 from replicator.node_agent.api import OrderWatch, ready_endpoints
 from replicator.node_agent.closer import Closer
 from replicator.node_agent.connects import Connects
+from replicator.node_agent.firewall import FirewallError
 from replicator.node_agent.host import Host, HostError
 from replicator.node_agent.kube_proxy import KubeProxy
 from replicator.node_agent.metrics import NodeMetrics
@@ -41,18 +43,28 @@ class NodeAgent:
 
     async def run(self) -> None:
         """Run until cancelled."""
-        while self._obstacle:
-            try:
-                await self._host.check()
-                self._obstacle = ""
-            except HostError as error:
-                if error.message != self._obstacle:
-                    _log.warning(error.code, why=error.message, cure=error.cure)
-                self._obstacle = error.message
-                await self._clock.sleep(_RECHECK_SECONDS)
-        self._metrics.covered.set(1)
+        while not isinstance(await self._check(self._host.check), FirewallError | None):
+            await self._clock.sleep(_RECHECK_SECONDS)
         _log.info("node_agent_started")
-        await self._closer.run()
+        # Behind a firewall that refuses some packets, the closer still does what it can.
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._closer.run())
+            while self._obstacle:
+                await self._clock.sleep(_RECHECK_SECONDS)
+                await self._check(self._host.check_firewall)
+
+    async def _check(self, check: Callable[[], Awaitable[None]]) -> HostError | None:
+        """Record and return the obstacle that a check finds."""
+        try:
+            await check()
+        except HostError as error:
+            if error.message != self._obstacle:
+                _log.warning(error.code, why=error.message, cure=error.cure)
+            self._obstacle = error.message
+            return error
+        self._obstacle = ""
+        self._metrics.covered.set(1)
+        return None
 
     async def report(self, count: bool) -> Report:  # noqa: FBT001 - a callback
         """Describe the node agent, and scan the conntrack table only if ``count`` is set."""

@@ -8,9 +8,9 @@ from collections.abc import Sequence
 from contextlib import closing
 
 from replicator.node_agent import netlink, packets
-from replicator.node_agent.flows import Flow
+from replicator.node_agent.flows import TRACKED_RULES, UNTRACKED, Flow
 from replicator.node_agent.liveness import Liveness, LivenessTest
-from replicator.node_agent.system import CURE, PRIORITY, HostError, Sender, nft
+from replicator.node_agent.system import CURE, HostError, Sender, nft
 
 _TABLE = "inet replicator-test"
 _REMOVE = f"add table {_TABLE}\ndelete table {_TABLE}\n"
@@ -30,9 +30,10 @@ def _rules() -> str:
         f"add chain {_TABLE} out {{ type filter hook output priority -151; }}",
         f"add chain {_TABLE} own {{ type filter hook output priority raw; }}",
         f"flush table {_TABLE}",
+        TRACKED_RULES.format(f"{_TABLE} out"),
         f"add rule {_TABLE} pre tcp flags & (syn|rst) == 0 jump watch",
         f"add rule {_TABLE} out tcp flags & (syn|rst) == 0 jump watch",
-        f"add rule {_TABLE} own meta priority {PRIORITY >> 16:x}:0 tcp flags == ack notrack",
+        f"add rule {_TABLE} own meta priority {UNTRACKED} tcp flags == ack notrack",
     ]
     for ip, address in _FAMILIES.items():
         end, ends = f"{address} . inet_service", f"{ip} saddr . tcp sport . {ip} daddr . tcp dport"
@@ -44,6 +45,9 @@ def _rules() -> str:
             f"add set {_TABLE} rates_{ip} {{ {rates} }}",
             f"add rule {_TABLE} watch {ip} saddr . tcp sport @backends_{ip} {copy}",
             f"add rule {_TABLE} watch meta l4proto tcp {to_backend} @backends_{ip} {copy}",
+            # The reset that answers a prompt has the sequence number 0, so conntrack may reject it.
+            f"add rule {_TABLE} pre tcp flags == rst tcp sequence 0 {copy}",
+            f"add rule {_TABLE} out tcp flags == rst tcp sequence 0 {copy}",
         ]
     return "\n".join(lines) + "\n"
 
@@ -78,10 +82,15 @@ class Tap:
         now = asyncio.get_running_loop().time
         began = now()
         with closing(Sender()) as sender:
+
+            def send(segment: packets.Segment) -> bool:
+                flow = test.flow_to_server(segment)
+                return sender.send(segment) or bool(flow and sender.send_tracked(flow, segment))
+
             while not test.done:
                 elapsed = now() - began
                 self._read()
-                more = test.advance(elapsed, sender.send)
+                more = test.advance(elapsed, send)
                 if now() > deadline:
                     test.abandon()
                 await asyncio.sleep(0 if more or test.done else _POLL_SECONDS)

@@ -6,7 +6,7 @@ import select
 import shutil
 import socket
 import sys
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, nullcontext, suppress
 
 import aiohttp
 import pytest
@@ -31,6 +31,7 @@ from testbed.lone_node import (
 pytestmark = pytest.mark.e2e
 
 families = pytest.mark.parametrize("ips", [IPV4, IPV6], ids=["ipv4", "ipv6"])
+firewalls = pytest.mark.parametrize("gke", [False, True], ids=["open", "gke"])
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -40,13 +41,21 @@ def _namespaces():
 
 
 @pytest.fixture
-async def start():
+def gke():
+    """Whether the node has GKE's firewall; see ``firewalls``."""
+    return False
+
+
+@pytest.fixture
+async def start(gke):
     """Return a function that makes a node, moves the test into it and returns it with its Host."""
     async with aiohttp.ClientSession() as http:
         with ExitStack() as stack:
 
             def make(ips=IPV4, **options):
                 net = LoneNode(stack, ips, **options)
+                if gke:
+                    net.firewall_like_gke()
                 stack.enter_context(net.node.entered())
                 return net, Host(KubeProxy(http))
 
@@ -118,6 +127,7 @@ async def listed(host, count):
 
 
 @families
+@firewalls
 @pytest.mark.parametrize("bridged", [False, True], ids=["routed", "bridged"])
 @pytest.mark.parametrize("masquerade", [False, True], ids=["plain", "masquerade"])
 @pytest.mark.parametrize("dark", [False, True], ids=["live", "dark"])
@@ -160,6 +170,7 @@ async def test_a_reset_closes_every_kind_of_client_and_spares_bystanders(
 
 
 @families
+@firewalls
 @pytest.mark.parametrize("dark", [False, True], ids=["live", "dark"])
 async def test_idle_connections_through_a_bridge_or_a_node_port_can_be_tested(start, ips, dark):
     net, host = start(ips, bridged=True, masquerade=True)
@@ -175,6 +186,39 @@ async def test_idle_connections_through_a_bridge_or_a_node_port_can_be_tested(st
 
 
 @families
+@firewalls
+@pytest.mark.parametrize("origin", ["pod", "node"])
+async def test_the_entry_of_a_client_that_timed_out_is_silent(start, ips, origin):
+    net, host = start(ips, masquerade=True)
+    clients = [net.connect(getattr(net, origin), (ips.service, PORT))[0] for _ in range(8)]
+    net.darken()
+    for client in clients:
+        client.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 100)
+        client.send(b"?")
+    for client in clients:
+        with pytest.raises(TimeoutError, match="Connection timed out"):
+            client.recv(1)
+    results = await host.test(await host.flows(ours), 2)
+    await host.tidy()
+    assert list(results.values()) == [Liveness.SILENT] * 8
+
+
+@families
+@pytest.mark.parametrize("gke", [True])
+async def test_tracked_packets_need_no_route_to_the_service_and_create_no_entry(start, ips):
+    net, host = start(ips)
+    ends = net.connect(net.pod, (ips.service, PORT))
+    net.node.ip(f"route delete {ips.service}")
+    [flow] = await host.flows(ours)
+    assert await host.test([flow], 2) == {flow: Liveness.ANSWERS}
+    ended = flow._replace(client=(flow.client[0], 1), source=(flow.client[0], 1))
+    await host.reset([ended, flow])
+    assert await survivors(host, dict(enumerate(ends))) == []
+    assert "sport=1 " not in net.node.run("conntrack", "--dump")
+
+
+@families
+@firewalls
 @pytest.mark.parametrize("lossy", ["pod", "backends"])
 async def test_an_end_that_misses_its_prompt_is_prompted_again(start, ips, lossy):
     net, host = start(ips, masquerade=True)
@@ -296,9 +340,9 @@ async def test_every_address_of_the_node_is_local_and_no_other(start, ips):
 
 
 @pytest.fixture
-async def covered(start):
+async def covered(start, request):
     """A node whose kube-proxy is healthy, and its Host."""
-    net, host = start()
+    net, host = start(getattr(request, "param", IPV4))
 
     async def livez(_):
         return web.json_response({})
@@ -334,6 +378,38 @@ async def test_check_names_another_proxy_beside_a_healthy_kube_proxy(covered, in
     net.node.ip(f"link add {interface} type bridge")
     with pytest.raises(HostError, match=f"{interface} belongs to .*{owner}"):
         await host.check()
+
+
+STATEFUL = "ct state new,related,established accept"
+OUTPUT_CHAINS = {
+    "open": ("accept", True),
+    "GKE": (STATEFUL, True),
+    "only replies": ("ct state established accept", True),
+    "only loopback": ("", False),
+    "only its own addresses": ("ip saddr 10.0.0.0/8 accept; ip6 saddr fd00::/8 accept", False),
+    # Conntrack before Linux 6.1 takes packets far outside the window as invalid.
+    "GKE on an old kernel": (f"tcp window 0 drop; {STATEFUL}", False),
+}
+
+
+@pytest.mark.parametrize("covered", [IPV4, IPV6], ids=["ipv4", "ipv6"], indirect=True)
+@pytest.mark.parametrize(("rules", "passes"), OUTPUT_CHAINS.values(), ids=OUTPUT_CHAINS)
+async def test_check_names_a_firewall_that_refuses_its_packets_and_sends_none(
+    covered, rules, passes
+):
+    net, host = covered
+    net.node.nft(f"""
+        table inet host {{
+          chain out {{ type filter hook output priority 0; policy drop; oif lo accept; {rules}
+          }}
+          chain left {{
+            type filter hook postrouting priority 500; oif != lo meta l4proto tcp counter
+          }}
+        }}""")
+    with nullcontext() if passes else pytest.raises(HostError, match="its firewall refuses"):
+        await host.check()
+    assert "replicator" not in net.node.run("nft", "list", "tables")
+    assert "packets 0 " in net.node.run("nft", "list chain inet host left")
 
 
 async def test_check_names_a_missing_kube_proxy(start):

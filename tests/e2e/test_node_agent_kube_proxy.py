@@ -12,7 +12,7 @@ import aiohttp
 import pytest
 
 from replicator.node_agent import orders
-from replicator.node_agent.kube_proxy import KubeProxy
+from replicator.node_agent.kube_proxy import METRICS_URL, KubeProxy, _gauge
 from testbed.kube.build import selected_version
 from testbed.kube.control_plane import COLLECTIONS, ControlPlane
 from testbed.kube.processes import Program
@@ -104,6 +104,7 @@ async def node(request, programs, tmp_path):
     async with AsyncExitStack() as stack:
         net = LoneNode(stack, IPV4)
         net.node.nft("delete table ip proxy")
+        net.firewall_like_gke()
         stack.enter_context(net.node.entered())
         http = await stack.enter_async_context(aiohttp.ClientSession())
         plane = await stack.enter_async_context(ControlPlane("lone", 0, programs, tmp_path))
@@ -163,6 +164,10 @@ async def test_a_slow_kube_proxy_costs_one_reset_per_client_and_one_read_per_ser
     reads = [call for call in await plane.calls_since(mark, USER) if SLICES in call.path]
     assert len(reads) == len(SERVICES)
     assert (await without_metrics.sync()).mark != before.mark
+    async with http.get(METRICS_URL) as response:
+        text = await response.text()
+    families = _gauge(text, "last_timestamp_seconds").keys()
+    assert set() < families <= _gauge(text, "duration_seconds_count").keys()
     # An outage order relies on kube-proxy to end UDP flows.
     flows = net.node.run("conntrack", "--dump", "--proto=udp")
     assert (IPV4.backend in flows) == KEEPS_UDP_FLOWS

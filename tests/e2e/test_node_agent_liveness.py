@@ -9,9 +9,9 @@ from random import Random
 import pytest
 
 from replicator.node_agent import netlink, tap
+from replicator.node_agent.flows import UNTRACKED
 from replicator.node_agent.host import Host, HostError
 from replicator.node_agent.liveness import Liveness
-from replicator.node_agent.system import PRIORITY
 from replicator.probing.dialer import dial_tcp
 from replicator.probing.result import Result
 from testbed.distant_node import DistantNode
@@ -25,8 +25,8 @@ DEAF, MUTE = "tcp dport {} drop", "tcp sport {} drop"
 families = pytest.mark.parametrize("ips", [IPV4, IPV6], ids=["ipv4", "ipv6"])
 
 
-@pytest.fixture
-async def start():
+@pytest.fixture(params=["open", pytest.param("gke", marks=pytest.mark.slow)])
+async def start(request):
     """Return a function that makes a node, moves the test into it and returns it with its Host."""
     if reason := missing():
         pytest.skip(reason)
@@ -35,6 +35,8 @@ async def start():
 
         def make(ips=IPV4, **options):
             net = DistantNode(stack, ips, **options)
+            if request.param == "gke":
+                net.firewall_like_gke()
             stack.enter_context(net.node.entered())
             return net, host
 
@@ -82,7 +84,7 @@ async def by_port(host, chances=4):
 
 def count_own_packets(net):
     """Return a function that tells how many packets the node agent has sent."""
-    rule = f"type filter hook output priority 0; meta priority {PRIORITY >> 16:x}:0 counter"
+    rule = f"type filter hook output priority 0; meta priority {UNTRACKED} counter"
     net.node.nft(f"table inet count {{ chain out {{ {rule}\n}}\n}}")
     return lambda: int(net.node.run("nft", "list table inet count").split("packets")[1].split()[0])
 

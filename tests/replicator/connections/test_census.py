@@ -12,6 +12,7 @@ from replicator.connections.census import Census
 from replicator.connections.coverage import Coverage
 from replicator.connections.nodes import NodeAgents
 from replicator.node_agent import report
+from replicator.node_agent.firewall import FirewallError
 from replicator.node_agent.flows import Flow
 from replicator.node_agent.host import HostError
 from replicator.node_agent.metrics import NodeMetrics
@@ -213,6 +214,25 @@ async def test_a_node_that_fails_the_prerequisites_reports_which(east):
     east.region.clock.advance(15)
     await task
     assert not (await agent.report(count=True)).obstacle
+
+
+async def test_a_node_whose_firewall_refuses_is_reported_until_it_admits_and_still_closes(east):
+    node, closing = east.nodes["a"], asyncio.Event()
+    node.error, node.check_firewall = FirewallError("its firewall refuses"), node.check
+
+    async def run():
+        closing.set()
+
+    agent = NodeAgent(
+        node, SimpleNamespace(run=run, kept=tuple), node, east.region.clock, NodeMetrics()
+    )
+    task = asyncio.create_task(agent.run())
+    await closing.wait()
+    assert (await agent.report(count=False)).obstacle == "its firewall refuses"
+    node.error = None
+    east.region.clock.advance(15)
+    await task
+    assert not (await agent.report(count=False)).obstacle
 
 
 async def test_a_node_without_a_pod_is_a_problem_only_once_that_lasts(east):

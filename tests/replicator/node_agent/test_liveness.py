@@ -11,7 +11,7 @@ ANSWERS, SILENT, UNKNOWN = Liveness
 FRONTEND, BACKEND, RECEIVED = ("10.96.0.5", 80), ("10.2.0.1", 8080), SEQUENCES - 1
 
 
-def run(count, reply=None, *, prompted=True, sendable=True):
+def run(count, reply=None, *, prompted=True, sendable=True, resets=False):
     """Test connections whose servers give this reply. Return the test and its packets."""
     clients = [("10.1.0.9", port) for port in range(count)]
     flows = [Flow("TCP", one, FRONTEND, BACKEND, one, established=True) for one in clients]
@@ -19,6 +19,8 @@ def run(count, reply=None, *, prompted=True, sendable=True):
 
     def send(segment):
         sent.append(decode(encode(segment)))
+        if segment.flags & SYN and resets:
+            test.observe(Segment(segment.receiver, FRONTEND, RST, 0))
         if segment.flags & SYN and prompted:
             test.observe(Segment(segment.receiver, FRONTEND, ACK, 0, RECEIVED, 500))
         elif reply:
@@ -53,6 +55,12 @@ def test_connections_beyond_the_sample_are_tested_only_if_it_is_silent(reply, te
 @pytest.mark.parametrize("fault", ["prompted", "sendable"])
 def test_a_connection_without_sent_keepalives_is_unknown(fault):
     assert set(run(2, **{fault: False})[0].results().values()) == {UNKNOWN}
+
+
+@pytest.mark.parametrize(("prompted", "result"), [(False, SILENT), (True, ANSWERS)])
+def test_a_reset_from_the_client_ends_a_connection_unless_it_also_sends(prompted, result):
+    test, _ = run(2, (ACK, RECEIVED), prompted=prompted, resets=True)
+    assert set(test.results().values()) == {result}
 
 
 def test_connections_beyond_the_limit_and_those_of_an_abandoned_test_are_unknown(monkeypatch):
