@@ -113,12 +113,13 @@ class Survey:
             return sample
         candidates, verdicts = await self._candidates(path), self._found(path).verdicts
         zones = {scope.zone for scope in verdicts if scope.kind == "zone"}
+        nodes = {scope.node for scope in verdicts if scope.kind == "node"}
         parts = {(scope.service, scope.address) for scope in verdicts}
 
         def drawbacks(one: Sampled) -> tuple[bool, ...]:
-            fails = {(one.service, ""), (one.service, one.socket[0])} & parts or one.zone in zones
+            fails = {(one.service, ""), (one.service, one.socket[0])} & parts
             return (
-                bool(fails),
+                bool(fails) or one.zone in zones or one.node in nodes,
                 any(one.service == other.service for other in sample),
                 any(one.zone == other.zone for other in sample),
                 any(one.node == other.node for other in sample),

@@ -169,8 +169,10 @@ async def test_a_node_is_named_although_most_pods_admit_no_node():
 @in_virtual_time
 async def test_endpoints_that_fail_the_leaders_probes_are_sampled_last():
     east = Fleet()
-    east.region.publish_zones("west", *"aaaabbbbbb")
+    east.region.publish_zones("west", *"aaabbbbbbb")
+    east.region.remote["west"][3] = replace(east.region.remote["west"][3], node="w1")
     scopes = VerdictScope(zone="a"), VerdictScope(service=CART, address="10.2.0.5")
+    scopes += (VerdictScope(node="w1"),)
     east.paths = {"west": DataPath(verdicts=dict.fromkeys(scopes, Verdict()))}
     await east.findings(120)
     dialed = {address for _, address, _ in east.dials if address.startswith(WEST)}
