@@ -6,6 +6,7 @@ import subprocess
 import sys
 from contextlib import ExitStack
 from datetime import UTC, datetime
+from random import Random
 
 import pytest
 
@@ -162,7 +163,8 @@ class Clusterset:
             stack.callback(agent.kill)
 
     def publish(self, *services):
-        """Export services from mesa, and wait until fjord has written the last."""
+        """Export services from mesa in one change, and wait until fjord has written the last."""
+        documents = []
         for service in services:
             document = {
                 "apiVersion": "discovery.k8s.io/v1",
@@ -176,10 +178,11 @@ class Clusterset:
                 "ports": [{"name": "http", "port": PORT, "protocol": "TCP"}],
                 "endpoints": [{"addresses": [self.net.far_address]}],
             }
-            (self.folder / "new").write_text(json.dumps(document))
-            (self.folder / "new").replace(self.folder / "mesa" / "source" / f"{service}.yaml")
+            documents.append(json.dumps(document))
+        (self.folder / "new").write_text("\n---\n".join(documents))
+        (self.folder / "new").replace(self.folder / "mesa" / "source" / f"{services[0]}.yaml")
         target = self.folder / "fjord" / "target"
-        wait_for(lambda: any(target.rglob(f"*{services[-1]}*")), "the service in fjord", 90)
+        wait_for(lambda: any(target.rglob(f"*{services[-1][:16]}*")), "the service in fjord", 90)
 
     def run(self, *arguments):
         with self.net.near.entered():
@@ -204,7 +207,8 @@ def test_a_black_hole_on_an_established_link_is_survived_and_named_until_repaire
     clusters = Clusterset(stack, net, tmp_path)
     clusters.publish("cart")
     net.drops = above(1400)
-    clusters.publish(*(f"service{number}" for number in range(150)))
+    names = Random(0)  # Random names do not compress, so the change fills several segments.
+    clusters.publish(*(f"s{names.randbytes(20).hex()}" for _ in range(150)))
     doctor = clusters.wait_for_doctor({"path_mtu", "link_mtu"})
     assert doctor.returncode == 1
     assert "MTU" in doctor.stdout.splitlines()[0]
