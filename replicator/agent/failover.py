@@ -26,7 +26,7 @@ from replicator.routing.model import Reachability, VerdictScope
 
 _CONFIRM_SECONDS = 5.0
 """The longest that a new leader delays its writes to confirm the checkpointed probe results."""
-_VERIFY_SECONDS, _VERIFIED_AT_ONCE = 1.0, 16
+_VERIFY_SECONDS = 1.0
 """No further service is verified after this time, because a mass failover may be waiting."""
 _POLL_SECONDS = 0.05
 
@@ -146,19 +146,15 @@ class Failover:
         self._restored.set()
 
     async def _verify_services(self) -> None:
-        """Probe the endpoints that the first writes would turn on, a few services at a time."""
-        keys = iter(sorted(self._router.services()))
+        """Probe the endpoints that the first writes would turn on."""
         end = self._clock.monotonic() + _VERIFY_SECONDS
 
-        async def work() -> None:
-            for key in keys:
-                if self._clock.monotonic() >= end:
-                    return
-                found = self._source.would_turn_on(key).items()
-                await asyncio.gather(*(self.prober.verify(name, key, off) for name, off in found))
-                await give_way()
-
-        await asyncio.gather(*(work() for _ in range(_VERIFIED_AT_ONCE)))
+        for key in sorted(self._router.services()):
+            if self._clock.monotonic() >= end:
+                return
+            for name, turned_off in self._source.would_turn_on(key).items():
+                self.prober.verify(name, key, turned_off)
+            await give_way()
 
     async def _measure_links(self) -> None:
         """Estimate distances from heartbeats, so that ``nearest`` works without probes."""

@@ -15,7 +15,7 @@ from replicator.controllers.router import Router
 from replicator.controllers.service_view import ServiceView
 from replicator.controllers.skipped_ports import declared_as_skipped
 from replicator.routing.applicability import moves_local_clients
-from replicator.routing.model import DataPath, Output
+from replicator.routing.model import DataPath, Output, RouteOutcome
 
 
 class ProbeSource:
@@ -50,6 +50,12 @@ class ProbeSource:
             if used and (remote or moves_local_clients(inventory.source.local(key), output)):
                 return True
         return False
+
+    def last_resorts(self, key: ServiceKey) -> int:
+        """Return how many clusters are a service's last resorts; 0 if it has anything better."""
+        summaries = self._router.summaries.get(key, {}).values()
+        failed_open = (one for one in summaries if one.outcome is RouteOutcome.LAST_RESORT)
+        return max((len(one.causes) for one in failed_open), default=0)
 
     def probeable(self, cluster: str, key: ServiceKey) -> Sequence[Endpoint]:
         """Return the endpoints of one cluster and service that probes may connect to."""

@@ -9,6 +9,7 @@ import struct
 import sys
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from functools import partial
 
 from replicator.probing.result import Result
 
@@ -28,9 +29,18 @@ _RESULTS: dict[int | None, Result] = {
 }
 _TCP_INFO_RTT = struct.Struct("68xI")
 """``tcpi_rtt`` of Linux's ``struct tcp_info``, in microseconds."""
+_FIN_WAIT_1 = 4
+_POLL_SECONDS = 0.05
 
 
-async def dial_tcp(address: str, port: int, seconds: float) -> tuple[Result, float]:
+def thorough(dial: Dial) -> Dial:
+    """Return a dialer that a SYN proxy cannot satisfy. A simulated one stays as it is."""
+    return partial(dial_tcp, thoroughly=True) if dial is dial_tcp else dial
+
+
+async def dial_tcp(
+    address: str, port: int, seconds: float, *, thoroughly: bool = False
+) -> tuple[Result, float]:
     """Implement :data:`Dial` with a real socket."""
     loop = asyncio.get_running_loop()
     started = loop.time()
@@ -44,9 +54,24 @@ async def dial_tcp(address: str, port: int, seconds: float) -> tuple[Result, flo
                 # The kernel completes the handshake even while this process gets no CPU.
                 if not _connected(sock):
                     return Result.TIMEOUT, seconds
-            return Result.ACCEPTED, _kernel_rtt(sock) or loop.time() - started
+            rtt = _kernel_rtt(sock) or loop.time() - started
+            if thoroughly and not await _acknowledges_close(sock, loop.time() + 2 * seconds):
+                return Result.TIMEOUT, seconds
+            return Result.ACCEPTED, rtt
     except OSError as error:
         return _RESULTS.get(error.errno, Result.LOCAL_ERROR), loop.time() - started
+
+
+async def _acknowledges_close(sock: socket.socket, deadline: float) -> bool:
+    """Whether a FIN is acknowledged. A SYN proxy leaves that to the pod behind it."""
+    if sys.platform == "linux":
+        with suppress(OSError):  # The peer has reset the connection.
+            sock.shutdown(socket.SHUT_WR)
+            while sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1)[0] == _FIN_WAIT_1:
+                if asyncio.get_running_loop().time() >= deadline:
+                    return False
+                await asyncio.sleep(_POLL_SECONDS)
+    return True
 
 
 def _connected(sock: socket.socket) -> bool:

@@ -12,6 +12,12 @@ _MARGIN = 1.2
 _SETTLE_SECONDS = 30.0
 _WINDOW = 20
 _FIRST_SAMPLES = 3
+LONGEST_TIMEOUT = 4.0
+
+
+def answer_seconds(rtt: float) -> float:
+    """Return the time after which a connect over a path with this round trip is overdue."""
+    return min(0.2 + 2 * rtt, LONGEST_TIMEOUT)
 
 
 class Latency:
@@ -38,7 +44,11 @@ class Latency:
     def timeout(self) -> float:
         """Seconds after which a connect is overdue."""
         rtt = self.expected
-        return 0.75 if rtt is None else min(0.2 + 2 * rtt, 2.0)
+        return 0.75 if rtt is None else answer_seconds(rtt)
+
+    def forget(self) -> None:
+        """Drop the samples after an outage, because the path may be another one now."""
+        self._samples.clear()
 
     def add(self, seconds: float, now: float) -> None:
         """Record a sample. The band changes only after a clear and lasting difference."""

@@ -34,6 +34,11 @@ class Silence:
             self._intervals.append(heard - self._heard)
             self._heard = heard
 
+    def is_overdue(self, now: float) -> bool:
+        """Whether a heartbeat has been missed."""
+        usual = max((_DIRECT_SECONDS, *self._intervals))
+        return self._heard is not None and now - self._heard >= usual + _MARGIN_SECONDS
+
     def confirms(self, failing_since: float, now: float) -> bool:
         """Whether a heartbeat is overdue, and either none came during the failures or it is long.
 
@@ -41,8 +46,8 @@ class Silence:
         """
         if self._heard is None:
             return False
-        age, usual = now - self._heard, max((_DIRECT_SECONDS, *self._intervals))
+        age = now - self._heard
         if self._closed_at >= self._heard and age < _SUCCESSOR_SECONDS:
             return False
         coincides = self._heard <= failing_since + _MARGIN_SECONDS
-        return age >= _LONGEST_SECONDS or (coincides and age >= usual + _MARGIN_SECONDS)
+        return age >= _LONGEST_SECONDS or (coincides and self.is_overdue(now))

@@ -53,6 +53,10 @@ class ProbeTargets(Protocol):
         """
         ...
 
+    def last_resorts(self, key: ServiceKey) -> int:
+        """Return how many clusters are a service's last resorts; 0 if it has anything better."""
+        ...
+
     def remote_clusters(self) -> Collection[str]:
         """Return the remote clusters, including those known only from our own slices."""
         ...

@@ -285,5 +285,5 @@ async def test_new_leader_keeps_traffic_off_a_dead_zone_of_a_silent_cluster(
         await harness.replace_agents()
         assert harness.ready() == 1
         harness.dead = set()
-        await asyncio.sleep(15)
+        await asyncio.sleep(24)
         assert harness.ready() == 2

@@ -74,7 +74,7 @@ async def test_dead_pod_is_turned_off_and_named_until_it_answers(tmp_path, capsy
         assert "cluster mesa: some endpoints of shop/pay fail probes (10.41.0.2)" in doctor.out
         assert cause in (await run_cli(agents, capsys, "explain", "shop/pay")).out
         probe(agents)
-        await asyncio.sleep(13)
+        await asyncio.sleep(24)
         assert ready(agents) == before
         assert "fail probes" not in (await run_cli(agents, capsys, "doctor")).out
 

@@ -131,7 +131,7 @@ class RoutingChecker:
             self._targets = targets
             agent.source.targets.clear()
             for monitor in agent.monitors.values():
-                monitor.pool.changed((route.key,))
+                monitor.changed((route.key,))
         for change in changes:
             self._api.write(change)
         unreachable = {name for name, path in self._paths.items() if path.unreachable}

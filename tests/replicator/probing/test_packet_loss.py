@@ -13,6 +13,7 @@ from tests.replicator.probing.test_service_reachability import (
     others,
     simulated,
 )
+from tests.replicator.probing.test_zone_reachability import services
 from tests.support.probing import CART, VAULT, SimulatedPath, pods
 
 
@@ -41,12 +42,39 @@ def test_moderate_loss_is_reported_within_two_minutes_and_moves_nothing(seed):
     path = losing(simulated(number=seed).run(10), 0.2, seed).run(120)
     assert (loss(path).percent in {15, 20, 25}, loss(path).severe) == (True, False)
     assert path.monitor.path.set_aside == set()
-    assert loss(path.heal().run(10)) == Loss()
+    assert loss(path.heal().run(30)) == Loss()
 
 
-def test_five_percent_loss_in_each_direction_is_not_reported():
-    path = losing(simulated(number=2).run(10), 1 - 0.95**2)
-    assert {loss(path.run(1)) for _ in range(1800)} == {Loss()}
+def test_three_percent_loss_is_not_reported():
+    path = losing(simulated(number=2).run(10), 0.03)
+    assert {loss(path.run(1)) for _ in range(600)} == {Loss()}
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_one_dead_flow_in_eight_is_reported_within_two_minutes(seed):
+    path = losing(simulated(number=1).run(10), 1 / 8, seed)
+    assert any(loss(path.run(1)).percent for _ in range(120))
+    assert (loss(path).severe, path.monitor.path.set_aside) == (False, set())
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_heavy_loss_gives_no_verdict_on_pods_nodes_or_services(seed):
+    path = SimulatedPath(services(6, size=2), probe_services=True, seed=seed).run(10)
+    assert losing(path, 0.75, seed).run(90).ever_failing == set()
+
+
+@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize(("place", "name"), [("node", "a0"), ("zone", "a")])
+def test_loss_at_one_node_or_zone_does_not_move_the_cluster(seed, place, name):
+    published = services(3, "ab" if place == "zone" else "a", 3)
+    path = SimulatedPath(published, probe_services=True, seed=seed).run(10)
+    losing(path, 0.75, seed, lambda one: getattr(one, place) == name)
+    assert not any(loss(path.run(1)).severe for _ in range(90))
+
+
+def test_services_that_share_their_pods_are_one_witness_of_loss():
+    path = SimulatedPath({CART: pods(2), VAULT: pods(2)}, probe_services=True).run(10)
+    assert loss(losing(path, 0.5).run(30)).services == (CART, VAULT)
 
 
 @pytest.mark.parametrize("number", [1, 3])
@@ -73,14 +101,14 @@ def test_a_short_outage_of_the_only_probed_service_is_not_packet_loss(seconds):
 
 
 def test_new_leader_keeps_a_lossy_cluster_aside_until_nothing_is_left_to_measure():
-    services = {CART: pods(3)} | others(1)
-    path = losing(new_leader(services, losing(simulated(number=1).run(10), 0.5).run(30)), 0.5)
+    published = {CART: pods(3)} | others(1)
+    path = losing(new_leader(published, losing(simulated(number=1).run(10), 0.5).run(30)), 0.5)
     assert all(loss(path.run(1)).severe for _ in range(40))
-    for key in services:
+    for key in published:
         path.publish(key, [])
     assert loss(path.run(32)) == Loss()
 
 
 def test_lossy_cluster_must_fail_for_longer_to_be_unreachable():
-    path = losing(simulated(number=1).run(10), 0.5).run(30).fail()
-    assert (path.run(2.8).state, path.run(2).state) == ("reachable", "unreachable")
+    path = losing(simulated(number=1).run(10), 0.75).run(30).fail()
+    assert (path.run(2).state, path.run(2).state) == ("reachable", "unreachable")

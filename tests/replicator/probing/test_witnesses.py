@@ -8,7 +8,7 @@ from clusters.model import ServiceKey
 from replicator.probing.result import Result
 from tests.replicator.probing.test_service_reachability import FAILURES, WHOLE, new_leader
 from tests.replicator.probing.test_zone_reachability import in_zones, spread
-from tests.support.probing import CART, VAULT, SimulatedPath, pods
+from tests.support.probing import CART, RETURN_SECONDS, VAULT, SimulatedPath, pods
 
 DB = ServiceKey("shop", "db")
 MYSQL = pods(1, "10.9.0.", 3306, zone="a", node="a0")
@@ -43,7 +43,7 @@ def test_only_probed_service_of_a_connected_cluster_is_set_aside_alone(size, res
     assert path.monitor.path.set_aside == {WHOLE}
     before = len(path.run(30).probes)
     assert len(path.run(50).probes) - before < 300
-    assert (kinds(path.heal().run(13)), stayed_narrow(path)) == (set(), True)
+    assert (kinds(path.heal().run(RETURN_SECONDS)), stayed_narrow(path)) == (set(), True)
 
 
 @pytest.mark.parametrize(
@@ -53,7 +53,7 @@ def test_two_pods_of_one_service_condemn_their_zone_unless_they_refuse(result, k
     assert kinds(running({CART: spread(), DB: MYSQL}).fail(in_zones("a"), result).run(20)) == {kind}
 
 
-@pytest.mark.parametrize(("node", "kind"), [("a0", "zone"), ("a1", "endpoint")])
+@pytest.mark.parametrize(("node", "kind"), [("a0", "zone"), ("a1", "node")])
 def test_two_services_on_one_node_condemn_only_a_zone_that_has_no_other_node(node, kind):
     db = [replace(MYSQL[0], node=node)]
     path = running({CART: spread(size=1), VAULT: spread(size=1, net=2), DB: db})

@@ -16,7 +16,7 @@ from replicator.controllers.router import Router
 from replicator.errors import InputError
 from replicator.lab.simulation.plan import READY_BIT, Outage, Plan, Routing, Step, load, make_plan
 from replicator.lab.simulation.run import run
-from replicator.probing import evidence
+from replicator.probing import outage, recovery
 from replicator.probing import reachability as monitor
 from replicator.routing import decide
 from replicator.routing.model import Output, Reason
@@ -50,6 +50,10 @@ def test_traffic_leaves_an_unreachable_cluster_fails_open_and_returns_on_recover
 
 def ignore_probes(original, inputs, name, *_):
     return original(replace(inputs, conditions={}), name)
+
+
+def ignore_failures(*_):
+    return False
 
 
 def fail_closed(original, inputs, name, *_):
@@ -90,8 +94,8 @@ def probe_another_cluster(original, self, _cluster, key):
     ("rule", "owner", "name", "fault"),
     [
         ("R1", decide, "rank_of", ignore_probes),
-        ("R1", monitor, "OUTAGE_SECONDS", 6.0),
-        ("R1", evidence, "RECOVERY_SECONDS", inf),
+        ("R1", outage, "shows_outage", ignore_failures),
+        ("R1", recovery, "RECOVERY_SECONDS", inf),
         ("R2", decide, "rank_of", fail_closed),
         ("R3", RouteInputs, "of", xds_ignores_probes),
         ("R3", renderers, "_rendered", render_one_cluster),
@@ -99,7 +103,7 @@ def probe_another_cluster(original, self, _cluster, key):
         ("R4", document, "_parse", forget_decisions),
         ("R4", RemoteView, "deletable", trust_empty_state),
         ("R5", renderers.ObjectRenderer, "render", always_rewrite),
-        ("R5", evidence, "RECOVERY_SECONDS", 0.0),
+        ("R5", recovery, "RECOVERY_SECONDS", 0.0),
         ("R6", ProbeSource, "probeable", probe_another_cluster),
     ],
 )

@@ -1,4 +1,4 @@
-"""Verdicts on the zones of the agent's own cluster."""
+"""Verdicts on the parts of the agent's own cluster."""
 
 import asyncio
 from math import inf
@@ -6,12 +6,21 @@ from random import Random
 
 import pytest
 
-from replicator.probing.local_zones import LocalMonitor
+from replicator.probing.local_cluster import LocalMonitor
 from replicator.probing.prober import Prober, Scope
 from replicator.probing.reachability import Result
+from replicator.routing.model import VerdictScope
 from tests.replicator.probing.test_service_reachability import FAILURES, disturb
 from tests.replicator.probing.test_zone_reachability import in_zones, services, spread
-from tests.support.probing import CART, VAULT, FakeProbeTargets, SimulatedPath, pods, zones_of
+from tests.support.probing import (
+    CART,
+    RETURN_SECONDS,
+    VAULT,
+    FakeProbeTargets,
+    SimulatedPath,
+    pods,
+    zones_of,
+)
 from tests.support.virtual_loop import VirtualClock, in_virtual_time
 
 DETECTION_SECONDS = 5
@@ -40,7 +49,7 @@ def withheld(path):
 def test_dark_local_zone_is_set_aside_and_recovers(seed, zones, size, result):
     path = local(services(1 + seed, zones, size), seed).run(10 + seed / 2)
     assert path.fail(in_zones("a"), result).run(DETECTION_SECONDS + 0.5).dead_zones == {"a"}
-    assert path.run(20).heal().run(12).zone_history == [{"a"}, set()]
+    assert path.run(20).heal().run(RETURN_SECONDS).zone_history == [{"a"}, set()]
 
 
 def test_cluster_with_one_zone_is_not_probed():
@@ -138,7 +147,7 @@ def test_dead_local_pod_beside_a_database_is_set_aside_alone(zones, result):
     path.monitor.probe_services(enabled=True)
     path.run(10).fail(lambda one: one.address == cart[0].address, result).run(15)
     assert [scope.address for scope in path.monitor.path.set_aside] == [cart[0].address]
-    assert path.heal().run(13).monitor.path.verdicts == {}
+    assert path.heal().run(RETURN_SECONDS).monitor.path.verdicts == {}
 
 
 @pytest.mark.parametrize("zones", ["a", "abc"])
@@ -147,3 +156,41 @@ def test_leader_on_an_isolated_node_sets_no_local_pod_aside(zones):
     path.monitor.probe_services(enabled=True)
     isolate(path.run(10), lambda one: one.node != "a0")
     assert not any(path.run(1).monitor.path.set_aside for _ in range(40))
+
+
+def with_services(published):
+    path = local(published)
+    path.monitor.probe_services(enabled=True)
+    return path.run(10)
+
+
+def kinds(path):
+    return {scope.kind for scope in path.monitor.path.set_aside}
+
+
+@pytest.mark.parametrize("zones", ["a", "abc"])
+def test_dead_local_node_is_set_aside(zones):
+    path = with_services(services(3, zones, 3)).fail(lambda one: one.node == "a1")
+    assert path.run(7).monitor.path.set_aside == {VerdictScope(node="a1")}
+
+
+@pytest.mark.parametrize("result", FAILURES)
+def test_local_service_whose_pods_are_all_dead_is_set_aside_while_other_pods_answer(result):
+    path = with_services({CART: spread("a"), VAULT: spread(net=2)})
+    path.fail(lambda one: one.kind.service == CART, result)
+    assert path.run(10).monitor.path.set_aside == {VerdictScope(service=CART)}
+
+
+def test_local_pods_that_routing_cannot_turn_off_get_no_verdict():
+    path = local({CART: spread(), VAULT: spread(net=2)})
+    path.source.standby = {CART}
+    path.monitor.probe_services(enabled=True)
+    assert path.run(10).fail(lambda one: one.kind.service == CART).run(30).ever_failing == set()
+
+
+@pytest.mark.parametrize(
+    "unreachable", [in_zones("bc"), lambda one: one.node != "a0"], ids=["own zone", "own node"]
+)
+def test_leader_that_reaches_other_clusters_but_little_of_its_own_sets_nothing_aside(unreachable):
+    path = with_services(services(3, "abc", 3)).fail(unreachable)
+    assert not any(kinds(path.run(1)) for _ in range(40))

@@ -1,0 +1,80 @@
+"""Chooses the target through which a group is probed."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from itertools import chain, islice
+
+from replicator.probing.groups import Group, Target
+from replicator.probing.levels import ENDPOINT, REST_SECONDS, TICK_SECONDS
+from replicator.probing.series import Series
+
+_CANDIDATES = 16
+SEARCH_SIZE = 96
+EARLY_SECONDS = 0.002
+"""Ticks are not exact."""
+
+
+def last_call(seen: Series) -> float:
+    """Return the time of the last probe before a verdict on a service or an endpoint."""
+    return seen.failing_since + ENDPOINT.outage - TICK_SECONDS - EARLY_SECONDS
+
+
+def is_backed_off(target: Target, now: float, required_failures: int) -> bool:
+    """Whether a target has had all the unanswered probes that it may get for now.
+
+    It gets those that a verdict needs, one more just before its endpoint's verdict, and from then
+    on one every :data:`REST_SECONDS`.
+    """
+    seen = target.seen
+    if seen.unanswered < required_failures:
+        return False
+    if seen.asked_at < last_call(seen):
+        return now < last_call(seen)
+    return now - seen.asked_at < REST_SECONDS - EARLY_SECONDS
+
+
+def most_useful(group: Group, allowed: Callable[[Target], bool]) -> Target | None:
+    """Return a target that is likely to accept, because one success disproves an outage.
+
+    The targets of a group that is down simply take turns.
+    """
+    if group.status.down or len(group.failing) == len(group.targets):
+        return next(filter(allowed, group.targets.turns(_CANDIDATES)), None)
+    best, lowest = None, (True, 0, 0)
+    for target in chain(group.targets.turns(_CANDIDATES), [group.last] if group.last else []):
+        # A dead pod tells nothing about a group that is not in doubt.
+        if (group.seen.unanswered or not target.seen.failures) and allowed(target):
+            suspicion = _suspicion(target, group)
+            if not any(suspicion):
+                return target
+            if best is None or suspicion < lowest:
+                best, lowest = target, suspicion
+    return best
+
+
+def _suspicion(target: Target, asking: Group) -> tuple[bool, int, int]:
+    """Counting the groups that await an answer spreads probes over zones, nodes and services."""
+    waiting = sum(group.seen.unanswered > 0 for group in target.groups[1:] if group is not asking)
+    return target.is_dark(), target.seen.failures, waiting + target.seen.unanswered
+
+
+def search(place: Group) -> Iterator[Target]:
+    """Return the targets to try before a verdict on a zone or cluster.
+
+    One target of each zone comes first, then one of each node and port, and then any others.
+    """
+    untried = [one for one in place.targets if not one.seen.unanswered]
+    by_zone = {one.zone: one for one in untried}
+    by_host = {one.host: one for one in untried}
+    by_port = {one.port: one for one in untried}
+    varied = dict.fromkeys(
+        chain(
+            [place.last] if place.last else [],
+            by_zone.values(),
+            islice(by_host.values(), SEARCH_SIZE // 2),
+            by_port.values(),
+            untried,
+        )
+    )
+    return iter(list(varied)[:SEARCH_SIZE])

@@ -1,0 +1,237 @@
+"""Targets, which are probed, and groups of targets that can fail together."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from itertools import chain
+from math import inf
+from random import Random
+from typing import NamedTuple, TypeAlias
+
+from clusters.model import ServiceKey
+from replicator.probing.levels import ENDPOINT, PLACES, Level
+from replicator.probing.recovery import Phase, Status
+from replicator.probing.result import Result
+from replicator.probing.series import Series
+from replicator.routing.model import VerdictScope
+
+_NODE_PORTS = range(30000, 32768)
+_TRIAL_SECONDS = 2.0
+"""How long a distrusted group is probed if it keeps failing."""
+
+Lane: TypeAlias = "OrderedDict[Target | Group, float]"
+"""Whatever is probed at the same interval, with the time of its last turn; stalest first."""
+
+
+class ServicePort(NamedTuple):
+    """Targets that a firewall is expected to treat alike."""
+
+    service: ServiceKey
+    port: int
+    family: str
+
+    @property
+    def scope(self) -> VerdictScope:
+        """The scope of a verdict on this port."""
+        return VerdictScope("", *self)
+
+
+@dataclass(slots=True, eq=False)
+class Target:
+    """One port of one endpoint of a service. A new pod at the same address is a new target."""
+
+    address: str
+    kind: ServicePort
+    zone: str | None
+    node: str | None
+    pod_name: str | None
+    port: Group = field(repr=False)
+    groups: tuple[Group, ...] = field(repr=False)
+    """Widest first. An endpoint has a group only once it has failed."""
+    other_ports: tuple[Target, ...] = field(default=(), repr=False)
+    seen: Series = field(default_factory=Series)
+    result: Result | None = None
+    published: bool = True
+    lane: Lane | None = field(default=None, repr=False)
+
+    @property
+    def proven(self) -> bool:
+        """Whether its service port has ever accepted. Any other may be closed or blocked."""
+        return self.port.proven
+
+    @property
+    def host(self) -> str:
+        """The node, or the address if the endpoint names no node."""
+        return self.node or self.address
+
+    @property
+    def pod(self) -> str:
+        """Identify what listens here, across Services and address families if possible."""
+        if self.pod_name:
+            return f"{self.kind.service.namespace}/{self.pod_name}"
+        # One node's address leads to different pods for each service.
+        return (
+            f"{self.kind.service} {self.address}" if self.kind.port in _NODE_PORTS else self.address
+        )
+
+    @property
+    def rtt(self) -> float:
+        """The longest round trip last seen here or in a part of the cluster that it belongs to."""
+        return max(self.seen.rtt, *(group.seen.rtt for group in self.groups[1:]))
+
+    @property
+    def endpoint(self) -> Group | None:
+        """The group of its endpoint."""
+        return self.groups[-1] if self.groups[-1].level is ENDPOINT else None
+
+    def is_dark(self, above: Group | None = None) -> bool:
+        """Whether it lies in a group that is set aside; with ``above``, in a wider one."""
+        for group in self.groups:
+            if group is above:
+                break
+            if group.status.phase is Phase.SET_ASIDE:
+                return True
+        return False
+
+
+class Ring:
+    """Targets in a random order, in which they take turns.
+
+    A set would need several times the memory, and each target is in up to six rings.
+    """
+
+    __slots__ = ("_size", "_targets", "_turn")
+
+    def __init__(self) -> None:
+        self._targets: list[Target] = []
+        self._size = self._turn = 0
+
+    def __len__(self) -> int:
+        return self._size
+
+    def __iter__(self) -> Iterator[Target]:
+        return (one for one in self._targets if one.published)
+
+    def add(self, target: Target, random: Random) -> None:
+        """Add a target at a random place."""
+        targets = self._targets
+        targets.append(target)
+        place = random.randrange(len(targets))
+        targets[place], targets[-1] = target, targets[place]
+        self._size += 1
+
+    def note_withdrawal(self) -> None:
+        """Count a target that has ceased to be published. Such targets are dropped in batches."""
+        self._size -= 1
+        if len(self._targets) > 2 * self._size:
+            self._targets = list(self)
+
+    def turns(self, most: int) -> Iterator[Target]:
+        """Yield up to ``most`` different targets. The next call continues after the last one."""
+        targets = self._targets
+        for _ in range(min(most, len(targets))):
+            self._turn = (self._turn + 1) % len(targets)
+            if targets[self._turn].published:
+                yield targets[self._turn]
+
+
+@dataclass(slots=True, eq=False)
+class Group:
+    """A cluster, zone, node, service, port or endpoint, and what probes have found there."""
+
+    level: Level
+    scope: VerdictScope
+    targets: Ring = field(default_factory=Ring)
+    """A target on a port that has never accepted is a member of that port's group alone."""
+    size: int = 0
+    """The number of its targets, members or not."""
+    failing: dict[Target, None] = field(default_factory=dict)
+    """The members whose last probe failed."""
+    last: Target | None = None
+    """The member that accepted last."""
+    seen: Series = field(default_factory=Series)
+    proven: bool = False
+    """It has accepted a probe, from this leader or an earlier one."""
+    overdue: bool = False
+    """A probe is late, and no other has been accepted since."""
+    distrusted_at: float = -inf
+    """When it last had to prove itself; see :attr:`distrusted`."""
+    status: Status = field(default_factory=Status)
+    blamed: dict[Target, None] = field(default_factory=dict)
+    """The witnesses of its latest outage that are still published."""
+    lane: Lane | None = field(default=None, repr=False)
+
+    @property
+    def covered(self) -> bool:
+        """Whether all of it lies in wider groups that are set aside."""
+        first = next(self.published, None)
+        if first is None or not first.is_dark(above=self):
+            return False
+        return self.level in PLACES or all(one.is_dark(above=self) for one in self.published)
+
+    @property
+    def distrusted(self) -> bool:
+        """Whether probes have yet to find out if it works, so that few failures show an outage.
+
+        That is so after a wider outage, and if a previous leader has turned it off.
+        """
+        seen = self.seen
+        settled = seen.accepted_at >= self.distrusted_at or (
+            seen.interrupted and seen.failed_at >= self.distrusted_at + _TRIAL_SECONDS
+        )
+        return not settled and bool(self.targets)
+
+    @property
+    def published(self) -> Iterator[Target]:
+        """Its members, and for a service or an endpoint also its other targets."""
+        return iter(self.targets)
+
+
+@dataclass(slots=True, eq=False)
+class Service(Group):
+    """A service, which owns the groups of its ports and endpoints."""
+
+    ports: dict[ServicePort, Group] = field(default_factory=dict)
+    endpoints: dict[str, Endpoint] = field(default_factory=dict)
+    in_use: bool = False
+
+    @property
+    def published(self) -> Iterator[Target]:
+        """The targets of all its ports."""
+        return chain.from_iterable(port.targets for port in self.ports.values())
+
+
+@dataclass(slots=True, eq=False)
+class Endpoint(Group):
+    """An address of a service that fails, or has done so lately."""
+
+    pod_name: str | None = None
+    all_ports: tuple[Target, ...] = ()
+
+    @property
+    def published(self) -> Iterator[Target]:
+        """The targets of all its ports."""
+        return (one for one in self.all_ports if one.published)
+
+
+@dataclass(slots=True, eq=False)
+class Place(Group):
+    """A cluster, zone or node. Its verdict needs witnesses, and ends with them."""
+
+    corroborated: bool = False
+    """Its latest outage has had two independent witnesses."""
+    unsupported_since: float = inf
+
+
+class Probe(NamedTuple):
+    """One connect to attempt."""
+
+    target: Target
+    started: float
+    timeout: float
+    twins: tuple[Target, ...] = ()
+    """All targets with this address and port, because several Services can select one pod."""
+    routine: bool = True
+    """No failure has caused it."""

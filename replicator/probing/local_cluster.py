@@ -1,0 +1,137 @@
+"""The verdicts on the parts of the agent's own cluster.
+
+The leader may be the one that is cut off. From there, the healthy parts look like the ones that
+fail, so a verdict is *withheld* from routing until the leader has shown that it reaches others.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from itertools import islice
+from math import inf
+
+from replicator.probing import report
+from replicator.probing.groups import Group, Probe
+from replicator.probing.levels import CLUSTER, NODE, PORT, ZONE
+from replicator.probing.reachability import PathMonitor, PathState
+from replicator.probing.recovery import Phase
+from replicator.probing.result import Result
+from replicator.probing.series import Series
+from replicator.routing.model import Cause, DataPath, Reachability
+from replicator.routing.source import ProbeTargets
+
+_RECENT_SECONDS = 2.5
+"""The greatest age of an answer that counts. Heartbeats arrive every two seconds."""
+
+
+class LocalMonitor(PathMonitor):
+    """Sets at most one local zone aside, and never the cluster."""
+
+    def __init__(
+        self,
+        source: ProbeTargets,
+        contact: Callable[[], float],
+        seed: int,
+        saved: PathState | None = None,
+        *,
+        services: bool = False,
+    ) -> None:
+        """``contact`` returns when another cluster last answered; infinite if there is none."""
+        super().__init__(source.local_cluster, source, seed, saved, services=services)
+        self._contact = contact
+        self._other_clusters = Series()
+        self._comparable = False, False
+        """Whether there are several zones, and several nodes."""
+
+    def poll(self, now: float, wall_ns: int) -> list[Probe]:
+        """Update the verdicts, and return the probes to start now."""
+        contact = min(self._contact(), now)
+        if now - contact <= _RECENT_SECONDS + self.schedule.limits.interval - 1:
+            self._other_clusters.accepted(contact, 0.0)
+        else:
+            self._other_clusters = Series()
+        return super().poll(now, wall_ns)
+
+    @property
+    def unconfirmed(self) -> bool:
+        """Zones are not awaited, because a leader that was lost with one must be replaced soon."""
+        return self._awaits_distrusted()
+
+    def judges(self, group: Group) -> bool:
+        """Services and endpoints get verdicts only where routing can turn local pods off."""
+        if group.level is CLUSTER or group.level is PORT or not super().judges(group):
+            return False
+        inherited = group.distrusted_at > -inf and group.seen.accepted_at == -inf
+        return self._is_movable(group) or group.status.avoided or inherited
+
+    def visits(self, group: Group) -> bool:
+        """Places are probed only if there are others to compare them with."""
+        zones, nodes = self._comparable
+        if group.scope.service is None:
+            return zones if group.level is ZONE else nodes and group.level is NODE
+        unproven = group.level is PORT and not group.proven
+        return (self._services and self._is_movable(group)) or (unproven and (zones or nodes))
+
+    def _remit_inputs(self) -> object:
+        zones, nodes = self.table.zones.values(), self.table.nodes.values()
+        self._comparable = _are_several(zones), self._services and _are_several(nodes)
+        return super()._remit_inputs(), self._comparable
+
+    def _is_movable(self, group: Group) -> bool:
+        key = group.scope.service
+        return key is None or (key in self.table.services and self.table.services[key].in_use)
+
+    def permits(self, group: Group) -> bool:
+        """Whether a group fails while the leader reaches what lies beyond its own node or zone."""
+        zones = self.table.zones.values()
+        if group.level is ZONE and any(one.status.avoided for one in zones):
+            return False
+        if not group.seen.fails_beside(self.table.cluster.seen):
+            return False
+        refuses = group.scope.service and all(t.result is Result.REFUSED for t in group.failing)
+        return bool(refuses) or _answering(group, zones) > 1 or self._one_zone_suffices(group)
+
+    def _one_zone_suffices(self, group: Group) -> bool:
+        """The only zone that answers may be the leader's, so another cluster breaks the tie."""
+        zones, nodes = self.table.zones.values(), self.table.nodes.values()
+        answering = _answering(group, nodes)
+        connected = group.seen.fails_beside(self._other_clusters)
+        connected = connected and answering >= _count(_others(group, nodes))
+        if group.level is ZONE:
+            return connected and _count(_others(group, zones)) == _answering(group, zones) == 1
+        # The parts of a zone whose verdict is withheld would add up to that verdict.
+        if any(one.status.phase is Phase.DOWN for one in zones):
+            return False
+        return connected or (not _are_several(zones) and answering > 1)
+
+    def _heard(self) -> float:
+        return self._polled_at
+
+    def _note_loss(self, probe: Probe, *, lost: bool) -> None:
+        """Traffic has nowhere better to go than its own cluster, so loss is not measured."""
+
+    def _update_path(self, state: Reachability, since_ns: int, cause: Cause) -> None:  # noqa: ARG002 - the cluster has no verdict
+        if self.table.outdated:
+            self.table.outdated = False
+            path = DataPath(verdicts=report.for_routing(self.table, unverified=False))
+            if path != self.path:
+                self.path, self._saved_at = path, -inf
+
+
+def _count(places: Iterable[Group]) -> int:
+    """Count up to two, which is all that the rules distinguish."""
+    return len(list(islice(places, 2)))
+
+
+def _are_several(places: Iterable[Group]) -> bool:
+    return _count(one for one in places if one.size) > 1
+
+
+def _answering(group: Group, places: Iterable[Group]) -> int:
+    """Count the zones or nodes that have accepted probes while a group failed."""
+    return _count(one for one in places if group.seen.fails_beside(one.seen))
+
+
+def _others(group: Group, places: Iterable[Group]) -> Iterable[Group]:
+    """Yield the zones or nodes that have accepted a probe and have targets outside a group."""
+    return (p for p in places if p.proven and any(group not in one.groups for one in p.targets))

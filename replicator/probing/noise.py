@@ -1,0 +1,43 @@
+"""Decides how many consecutive failures an outage needs on a path that loses packets.
+
+Ten probes in a row are rarely lost on a clean path, but often when three in four are. This estimate
+must be ready within the few seconds that a verdict takes, so it is rougher than ``packet_loss``.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from math import ceil, log
+
+from replicator.probing.levels import OUTAGE_FAILURES
+
+MOST_FAILURES = 40
+_CHANCE = 1e-5
+"""The probability with which packet loss alone may give the required run of failures."""
+_WINDOW_SECONDS, _WINDOW_ANSWERS = 5.0, 64
+_LEAST_RETRIES = 3
+
+
+class Noise:
+    """Counts the probes that went unanswered at targets that then accepted one.
+
+    Dead targets never do so, and therefore do not delay the verdicts on each other.
+    """
+
+    def __init__(self) -> None:
+        self._answers: deque[tuple[float, int]] = deque(maxlen=_WINDOW_ANSWERS)
+
+    def answered(self, now: float, missed: int) -> None:
+        """Take a success, and the number of probes that its target had missed before it."""
+        self._answers.append((now, missed if missed < OUTAGE_FAILURES else 0))
+
+    def required_failures(self, now: float, known_share: float) -> int:
+        """Return the length of a run that is no accident. ``known_share`` is a measured loss."""
+        answers = self._answers
+        while answers and answers[0][0] < now - _WINDOW_SECONDS:
+            answers.popleft()
+        runs = [missed for _, missed in answers if missed > 0]
+        share = sum(runs) / (sum(runs) + len(answers)) if len(runs) >= _LEAST_RETRIES else 0.0
+        if not 0 < (share := max(share, known_share)) < 1:
+            return MOST_FAILURES if share else OUTAGE_FAILURES
+        return max(OUTAGE_FAILURES, min(ceil(log(_CHANCE) / log(share)), MOST_FAILURES))

@@ -1,0 +1,176 @@
+"""Keeps a table's targets equal to what its cluster publishes, and expires what has left."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Collection
+
+from clusters.addresses import IPV4, IPV6
+from clusters.model import ServiceKey
+from replicator.probing.groups import Group, Service, ServicePort, Target
+from replicator.probing.levels import CLUSTER, ENDPOINT, PORT, ZONE
+from replicator.probing.publication import Listener, Publication, listeners_of
+from replicator.probing.recovery import FLAP_SECONDS, Phase
+from replicator.probing.table import Table
+from replicator.routing.model import VerdictScope
+from replicator.routing.source import ProbeTargets
+
+_READ_COST, _FIRST_READ_COST = 500, 4000
+"""The most work of one tick, in endpoints. A new leader must find its targets quickly."""
+_SERVICE_COST = 10
+MOST_TARGETS = 200_000
+"""A service that would exceed this number is not probed."""
+MOST_ZONES = 16
+"""The endpoints of further zones count as having none."""
+
+
+class Reader:
+    """Reads changed services, a bounded number per tick."""
+
+    def __init__(self, cluster: str, source: ProbeTargets, table: Table) -> None:
+        self._name, self._source, self._table = cluster, source, table
+        self._unread = OrderedDict.fromkeys(sorted(source.services_of(cluster)))
+        self.loaded = False
+        """Every service has been read once."""
+        self._idle_since: OrderedDict[Group, float] = OrderedDict()
+
+    def changed(self, keys: Collection[ServiceKey]) -> None:
+        """Note services whose endpoints may have changed."""
+        self._unread.update(dict.fromkeys(keys))
+
+    def refresh(self) -> None:
+        """Read some of the changed services."""
+        budget = _READ_COST if self.loaded else _FIRST_READ_COST
+        while self._unread and budget > 0:
+            budget -= _SERVICE_COST + self.read(next(iter(self._unread)))
+        self.loaded = self.loaded or not self._unread
+
+    def is_current(self, target: Target) -> bool:
+        """Whether a target is still published and may be probed, whatever is left to read."""
+        self.read(target.kind.service)
+        return target.published
+
+    def read(self, key: ServiceKey) -> int:
+        """Bring one service up to date, if it has changed. Return its number of endpoints."""
+        if key not in self._unread:
+            return 0
+        del self._unread[key]
+        table, source = self._table, self._source
+        allowed = source.probeable(self._name, key)
+        endpoints = allowed or source.imported(self._name, key)
+        listeners = listeners_of(allowed)
+        others = table.cluster.size - (table.services[key].size if key in table.services else 0)
+        if others + sum(len(one.ports) for one in listeners.values()) > MOST_TARGETS:
+            allowed, listeners = (), {}
+        table.publications.pop(key, None)
+        if endpoints:
+            table.publications[key] = Publication.of(endpoints, opted_out=not allowed)
+        if listeners or key in table.services:
+            self._update(key, table.service(key), listeners)
+        return len(endpoints)
+
+    def _update(self, key: ServiceKey, service: Service, listeners: dict[str, Listener]) -> None:
+        table, new = self._table, dict(listeners)
+        for address, first in {one.address: one for one in service.published}.items():
+            targets = (first, *first.other_ports)
+            ports = frozenset(one.kind.port for one in targets)
+            if new.get(address) == (address, first.zone, first.node, first.pod_name, ports):
+                del new[address]
+            else:
+                for target in targets:
+                    table.remove(target)
+                table.changed[service] = None
+        self._drop_obsolete(key, service, listeners)
+        for listener in new.values():
+            self._add(key, service, listener)
+            table.changed[service] = None
+
+    def _drop_obsolete(
+        self, key: ServiceKey, service: Service, listeners: dict[str, Listener]
+    ) -> None:
+        """End the verdicts of a service that has opted out, and those of pods that have left.
+
+        A family without endpoints keeps its verdicts, because its Service may be recreated.
+        """
+        publication = self._table.publications.get(key)
+        if publication is not None and publication.unprobeable:
+            for group in (*service.endpoints.values(), *service.ports.values(), service):
+                self._forget(group)
+            return
+        families = set(map(_family_of, listeners)) if service.endpoints else ()
+        for address, endpoint in list(service.endpoints.items()):
+            if (listener := listeners.get(address)) is None:
+                is_gone = _family_of(address) in families or not endpoint.status.avoided
+            else:
+                is_gone = len({listener.pod, endpoint.pod_name} - {None}) > 1
+            if is_gone:
+                self._forget(endpoint)
+
+    def _add(self, key: ServiceKey, service: Service, listener: Listener) -> None:
+        table = self._table
+        address, zone, node, pod, numbers = listener
+        places = [table.cluster]
+        if zone and self._has_room_for(zone):
+            places.append(table.place(VerdictScope(zone=zone)))
+        if node:
+            places.append(table.place(VerdictScope(node=node)))
+        kinds = {kind: kind for kind in service.ports}
+        targets = []
+        for number in sorted(numbers):
+            kind = ServicePort(key, number, _family_of(address))
+            port, kind = table.group(kind.scope), kinds.get(kind, kind)
+            targets.append(Target(address, kind, zone, node, pod, port, (*places, service, port)))
+        for target in targets:
+            target.other_ports = tuple(one for one in targets if one is not target)
+            table.add(target)
+        if address in service.endpoints:
+            table.suspect(targets[0])
+
+    def _has_room_for(self, zone: str) -> bool:
+        """Whether a zone can have a group, if necessary in place of one that has no targets."""
+        zones = self._table.zones
+        if zone not in zones and len(zones) >= MOST_ZONES:
+            unused = (one for one in zones.values() if not one.size and not one.status.avoided)
+            if (oldest := next(unused, None)) is not None:
+                self._forget(oldest)
+        return zone in zones or len(zones) < MOST_ZONES
+
+    def note(self, group: Group, now: float) -> None:
+        """Start or stop the time after which a group is forgotten.
+
+        A group without targets is remembered for a while, with its verdict. So is an endpoint that
+        has recovered, in case it flaps. A zone is remembered until another needs its place.
+        """
+        works = group.status.phase is Phase.UP and not group.seen.failures and not group.distrusted
+        is_empty = not group.size and group.level not in {CLUSTER, ZONE}
+        if group.level is ENDPOINT and works and not group.status.outages:
+            self._forget(group)
+        elif is_empty or (group.level is ENDPOINT and works):
+            self._idle_since.setdefault(group, now)
+        else:
+            self._idle_since.pop(group, None)
+
+    def expire(self, now: float) -> None:
+        """Forget the groups that have been idle for long enough."""
+        idle = self._idle_since
+        while idle and now - idle[group := next(iter(idle))] >= FLAP_SECONDS:
+            del idle[group]
+            if self._holds_verdict(group):
+                idle[group] = now
+            elif group.level is ENDPOINT or not group.size:
+                self._forget(group)
+
+    def _holds_verdict(self, group: Group) -> bool:
+        """Whether this is a former port of a service that has not accepted on its new ones."""
+        service = self._table.services.get(group.scope.service) if group.scope.service else None
+        return (
+            group.level is PORT and service is not None and service.size > 0 and service.status.down
+        )
+
+    def _forget(self, group: Group) -> None:
+        self._idle_since.pop(group, None)
+        self._table.forget(group)
+
+
+def _family_of(address: str) -> str:
+    return IPV6 if ":" in address else IPV4

@@ -1,0 +1,152 @@
+"""Schedules the routine probes: each group and endpoint waits in the lane of its interval."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Iterator
+from math import inf
+
+from replicator.probing.choice import EARLY_SECONDS
+from replicator.probing.groups import Group, Lane, Service, Target
+from replicator.probing.levels import (
+    CLUSTER,
+    ENDPOINT,
+    PORT,
+    REST_SECONDS,
+    SERVICE,
+    ZONE,
+    Level,
+)
+from replicator.probing.recovery import Phase
+from replicator.probing.table import Table
+from replicator.probing.verdicts import MISSES, Remit
+
+_SLOWDOWN = 1.5
+"""At the rate limit, each interval grows by the same multiple of this power of itself."""
+_COVERED = SERVICE, SERVICE.in_doubt
+"""The lane of the services that fail under a wider verdict, until they are down themselves."""
+_COVERED_PER_TICK = 2
+"""These probes are not urgent, and must not compete with the writes of a failover."""
+
+
+class Routine:
+    """The lanes of one cluster."""
+
+    def __init__(self, table: Table, remit: Remit) -> None:
+        self._table, self._remit = table, remit
+        self._lanes: dict[tuple[Level, float], Lane] = {}
+        self.in_use = False
+        """Whether clients use any service of the cluster."""
+
+    @property
+    def demand(self) -> float:
+        """The probes a second that would serve all lanes if no probe counted for two groups."""
+        return sum(len(lane) / interval for (_, interval), lane in self._lanes.items())
+
+    def visit_seconds(self, now: float, rate: float) -> float:
+        """Return the time in which every endpoint in use is probed; 0 if there is none."""
+        lane = self._lanes.get((ENDPOINT, ENDPOINT.in_use))
+        if not lane:
+            return 0.0
+        return max(ENDPOINT.in_use, len(lane) / rate, now - next(iter(lane.values())))
+
+    def place(self, group: Group, now: float) -> None:
+        """Put a group into the lane that its state calls for."""
+        self._move(group, group.level, self._interval(group), now)
+
+    def place_service(self, service: Service, now: float) -> None:
+        """Put the ports and endpoints of a service into their lanes."""
+        interval = inf
+        if self._remit.visits(service):
+            interval = ENDPOINT.in_use if service.in_use else ENDPOINT.standby
+        for port in service.ports.values():
+            self.place(port, now)
+        for target in service.targets:
+            # One of its ports stands for an endpoint.
+            if all(other.lane is None for other in target.other_ports):
+                self._move(target, ENDPOINT, interval, now)
+
+    def _interval(self, group: Group) -> float:
+        level, key = group.level, group.scope.service
+        if not group.targets:
+            return inf
+        is_closed = level is PORT and not group.proven
+        if not is_closed and (group.seen.failures or group.status.phase is not Phase.UP):
+            return self._recheck_interval(group)
+        if level is ENDPOINT or not self._remit.visits(group):
+            return inf
+        if is_closed:
+            return level.in_use if group.seen.failures < MISSES else REST_SECONDS
+        in_use = self._table.services[key].in_use if key else self.in_use
+        return level.in_use if in_use else level.standby
+
+    def _recheck_interval(self, group: Group) -> float:
+        level, phase = group.level, group.status.phase
+        if phase is Phase.RECOVERING:
+            return level.recovering
+        if level is not ENDPOINT and not self._remit.judges(group):
+            return inf
+        if level is SERVICE and phase is Phase.UP and group.covered:
+            return level.in_doubt
+        return level.failing
+
+    def _move(self, item: Target | Group, level: Level, interval: float, now: float) -> None:
+        lane = self._lanes.setdefault((level, interval), OrderedDict()) if interval < inf else None
+        if lane is item.lane:
+            return
+        if item.lane is not None:
+            del item.lane[item]
+        item.lane = lane
+        if lane is not None:
+            lane[item] = now
+            if now - item.seen.asked_at >= interval:
+                _to_front(lane, item, now - interval)
+
+    def hasten(self, wide: Group, now: float) -> None:
+        """Give the next turns to the ports and endpoints of a group that has begun to recover."""
+        intervals = {id(lane): interval for (_, interval), lane in self._lanes.items()}
+        services = self._table.services.values() if wide is self._table.cluster else ()
+        ports = (port for service in services for port in service.ports.values())
+        for item in (*wide.targets, *ports):
+            if item.lane is not None and item.seen.accepted_at < wide.seen.working_since:
+                _to_front(item.lane, item, now - intervals[id(item.lane)])
+
+    def refresh(self, target: Target, now: float) -> None:
+        """Count a probe as the turn of all that it can tell something about."""
+        items: tuple[Target | Group, ...] = (target, *target.groups)
+        for item in items:
+            # A dead pod must not use up the turns in which its groups would find a live one.
+            useful = item.seen.failures or not target.seen.failures
+            if item.lane is not None and item.seen.asked_at == now and useful:
+                item.lane[item] = now
+                item.lane.move_to_end(item)
+
+    def due(self, now: float) -> Iterator[Target | Group]:
+        """Yield what is due, the most overdue first. Each gets its next turn an interval later."""
+        lanes = [(key, lane) for key, lane in self._lanes.items() if lane]
+        covered = 0
+        while lanes := [one for one in lanes if _lateness(*one, now) >= 0]:
+            key, lane = first = max(lanes, key=lambda one: _lateness(one[0], one[1], now))
+            item, _ = lane.popitem(last=False)
+            if not (item.published if isinstance(item, Target) else item.targets):
+                item.lane = None
+                continue
+            lane[item] = now
+            covered += key == _COVERED
+            if key == _COVERED and covered == _COVERED_PER_TICK:
+                lanes = [one for one in lanes if one is not first]
+            yield item
+
+
+def _lateness(key: tuple[Level, float], lane: Lane, now: float) -> float:
+    """Return the priority of a lane's first item; negative if it is not due."""
+    level, interval = key
+    late = now + EARLY_SECONDS - next(iter(lane.values()), inf) - interval
+    if late >= 0 and level in {CLUSTER, ZONE}:
+        return inf
+    return float(late / interval**_SLOWDOWN)
+
+
+def _to_front(lane: Lane, item: Target | Group, latest: float) -> None:
+    lane[item] = min(latest, next(iter(lane.values())))
+    lane.move_to_end(item, last=False)

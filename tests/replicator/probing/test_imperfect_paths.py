@@ -1,0 +1,112 @@
+"""NATs, small routers, tunnels that pause, and slow relays between the clusters."""
+
+from collections import Counter
+from random import Random
+
+import pytest
+
+from replicator.probing.result import Result
+from tests.replicator.probing.test_node_reachability import fleet, on
+from tests.replicator.probing.test_zone_reachability import in_zones, spread
+from tests.support.probing import CART, VAULT, SimulatedPath, pods
+
+SMALL = {
+    "no topology": {CART: pods(3), VAULT: pods(1, "10.2.0.")},
+    "a zone for each pod": {CART: spread(size=1), VAULT: spread("b", 1, net=2)},
+    "shared pods": {CART: spread(size=1), VAULT: spread(size=1)},
+}
+
+
+def started(published, interval=1.0):
+    path = SimulatedPath(dict(published), probe_services=True)
+    path.monitor.schedule.limits.interval = interval
+    return path
+
+
+def most_within(probes, seconds):
+    """Return the most probes that one address and port got in any such period."""
+    return max(
+        Counter(
+            (one.target.address, one.target.kind.port)
+            for one in probes
+            if first <= one.started < first + seconds
+        ).most_common(1)[0][1]
+        for first in {one.started for one in probes}
+    )
+
+
+@pytest.mark.parametrize("interval", [1, 4])
+@pytest.mark.parametrize("published", SMALL.values(), ids=SMALL)
+def test_healthy_address_is_probed_at_most_once_per_interval(published, interval):
+    assert most_within(started(published, interval).run(60).probes, interval) == 1
+
+
+def test_occasional_lost_packet_leaves_most_ports_of_a_nat_to_clients():
+    rng = Random(0)
+    path = started(SMALL["no topology"], 4).fail(lambda _: rng.random() < 0.01).run(360)
+    assert most_within(path.probes, 120) <= 40
+    assert path.states == ["reachable"]
+
+
+def test_missed_heartbeat_shortens_the_detection_with_a_long_interval():
+    path = started({CART: pods(1)}, 30).run(5).fail()
+    path.silent = True
+    assert path.run(5).state == "unreachable"
+
+
+@pytest.mark.parametrize("result", [Result.TIMEOUT, Result.NO_ROUTE])
+@pytest.mark.parametrize("standby", [{CART}, set()], ids=["standby", "in use"])
+@pytest.mark.parametrize("published", SMALL.values(), ids=SMALL)
+def test_dead_pod_gets_fewer_than_sixteen_probes_a_minute_and_then_five(published, standby, result):
+    dead = published[CART][0].address
+    path = started(published)
+    path.source.standby = standby
+    before = len(path.run(10).probes)
+    path.fail(lambda one: one.address == dead, result).run(150)
+    unanswered = [one for one in path.probes[before:] if one.target.address == dead]
+    assert path.monitor.path.set_aside
+    assert most_within(unanswered, 60) < 16
+    assert most_within(unanswered[11:], 60) == 5
+
+
+def test_rechecks_of_a_dead_pod_cause_no_extra_probes_of_healthy_ones():
+    path = started(SMALL["no topology"]).run(10).fail(lambda one: one.address == "10.1.0.1").run(20)
+    before = len(path.probes)
+    assert most_within(path.run(60).probes[before:], 1) == 1
+
+
+@pytest.mark.parametrize(("pause", "period"), [(4, 35), (3, 20), (5, 30), (4, 120)])
+def test_cluster_is_used_between_repeated_pauses(pause, period):
+    path = started(SMALL["no topology"]).run(10)
+    for _ in range(7):
+        path.fail().run(pause).heal().run(14)
+        assert path.monitor.path.set_aside == set()
+        path.run(period - pause - 14)
+    assert "unreachable" in path.states
+
+
+@pytest.mark.parametrize("rtt", [1.1, 1.5, 3])
+@pytest.mark.parametrize("published", [*SMALL.values(), fleet(10)], ids=[*SMALL, "fleet"])
+def test_cluster_behind_a_slow_relay_returns_and_stays(published, rtt):
+    path = started(published).run(10)
+    path.rtt = rtt
+    path.run(30)
+    assert not any(path.run(1).monitor.path.set_aside for _ in range(60))
+    assert path.fail().run(6 + 3 * rtt).state == "unreachable"
+
+
+@pytest.mark.parametrize(
+    "is_slow",
+    [
+        in_zones("a"),
+        on({"a0"}),
+        lambda one: one.kind.service.name == "s1",
+        lambda one: one.address == "10.0.1.1",
+    ],
+    ids=["zone", "node", "service", "pod"],
+)
+def test_slow_part_of_a_cluster_returns_and_stays(is_slow):
+    path = started(fleet(10)).run(10)
+    path.slow = lambda target: 1.5 * is_slow(target)
+    path.run(45)
+    assert not any(path.run(1).monitor.path.set_aside for _ in range(60))
