@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from itertools import chain
 from math import inf
 from random import Random
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple, TypeAlias, cast
 
 from clusters.model import ServiceKey
 from replicator.probing.levels import ENDPOINT, PLACES, Level
@@ -75,11 +75,6 @@ class Target:
         return (
             f"{self.kind.service} {self.address}" if self.kind.port in _NODE_PORTS else self.address
         )
-
-    @property
-    def rtt(self) -> float:
-        """The longest round trip last seen here or in a part of the cluster that it belongs to."""
-        return max(self.seen.rtt, *(group.seen.rtt for group in self.groups[1:]))
 
     @property
     def endpoint(self) -> Group | None:
@@ -198,6 +193,19 @@ class Service(Group):
     in_use: bool = False
 
     @property
+    def is_accounted_for(self) -> bool:
+        """Whether all its pods lie in zones or on nodes that are known to be at fault."""
+        return all(
+            any(isinstance(g, Place) and g.contrasted and g.status.down for g in one.groups)
+            for one in self.published
+        )
+
+    @property
+    def key(self) -> ServiceKey:
+        """The service's namespace and name."""
+        return cast("ServiceKey", self.scope.service)
+
+    @property
     def published(self) -> Iterator[Target]:
         """The targets of all its ports."""
         return chain.from_iterable(port.targets for port in self.ports.values())
@@ -222,6 +230,8 @@ class Place(Group):
 
     corroborated: bool = False
     """Its latest outage has had two independent witnesses."""
+    contrasted: bool = False
+    """In that outage, a port that failed here worked elsewhere, so no policy explains it."""
     unsupported_since: float = inf
 
 
@@ -230,8 +240,10 @@ class Probe(NamedTuple):
 
     target: Target
     started: float
+    due: float
+    """When the answer is late."""
     timeout: float
-    twins: tuple[Target, ...] = ()
+    twins: tuple[Target, ...]
     """All targets with this address and port, because several Services can select one pod."""
-    routine: bool = True
+    routine: bool
     """No failure has caused it."""

@@ -27,11 +27,8 @@ class Latency:
         self.band = band
         self._samples: deque[float] = deque(maxlen=_WINDOW)
         self._outside_since: float | None = None
-
-    @property
-    def rtt(self) -> float | None:
+        self.rtt: float | None = None
         """The lowest recent sample, because queueing and retransmissions only add time."""
-        return min(self._samples, default=None)
 
     @property
     def expected(self) -> float | None:
@@ -49,11 +46,12 @@ class Latency:
     def forget(self) -> None:
         """Drop the samples after an outage, because the path may be another one now."""
         self._samples.clear()
+        self.rtt = None
 
     def add(self, seconds: float, now: float) -> None:
         """Record a sample. The band changes only after a clear and lasting difference."""
         self._samples.append(seconds)
-        rtt = min(self._samples)
+        self.rtt = rtt = min(self._samples)
         if self.band is None:
             if len(self._samples) >= _FIRST_SAMPLES:
                 self.band = bisect(BAND_EDGES, rtt)

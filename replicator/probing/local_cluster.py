@@ -1,4 +1,4 @@
-"""The verdicts on the parts of the agent's own cluster.
+"""What the leader may probe and conclude in its own cluster.
 
 The leader may be the one that is cut off. From there, the healthy parts look like the ones that
 fail, so a verdict is *withheld* from routing until the leader has shown that it reaches others.
@@ -10,52 +10,45 @@ from collections.abc import Callable, Iterable
 from itertools import islice
 from math import inf
 
-from replicator.probing import report
-from replicator.probing.groups import Group, Probe
+from replicator.probing.groups import Group
 from replicator.probing.levels import CLUSTER, NODE, PORT, ZONE
-from replicator.probing.reachability import PathMonitor, PathState
 from replicator.probing.recovery import Phase
+from replicator.probing.remit import Remit
 from replicator.probing.result import Result
 from replicator.probing.series import Series
-from replicator.routing.model import Cause, DataPath, Reachability
+from replicator.probing.table import Table
 from replicator.routing.source import ProbeTargets
 
-_RECENT_SECONDS = 2.5
-"""The greatest age of an answer that counts. Heartbeats arrive every two seconds."""
+_RECENT_SECONDS = 1.5
+"""An answer counts for this much longer than ``probes.interval``. Heartbeats take two seconds."""
 
 
-class LocalMonitor(PathMonitor):
+class LocalRemit(Remit):
     """Sets at most one local zone aside, and never the cluster."""
 
     def __init__(
-        self,
-        source: ProbeTargets,
-        contact: Callable[[], float],
-        seed: int,
-        saved: PathState | None = None,
-        *,
-        services: bool = False,
+        self, source: ProbeTargets, table: Table, contact: Callable[[], float], *, services: bool
     ) -> None:
         """``contact`` returns when another cluster last answered; infinite if there is none."""
-        super().__init__(source.local_cluster, source, seed, saved, services=services)
-        self._contact = contact
-        self._other_clusters = Series()
-        self._comparable = False, False
-        """Whether there are several zones, and several nodes."""
+        super().__init__(source.local_cluster, source, services=services)
+        self._table, self._contact = table, contact
+        self._other_clusters, self._now = Series(), -inf
+        self._several_zones = self._several_nodes = False
 
-    def poll(self, now: float, wall_ns: int) -> list[Probe]:
-        """Update the verdicts, and return the probes to start now."""
-        contact = min(self._contact(), now)
-        if now - contact <= _RECENT_SECONDS + self.schedule.limits.interval - 1:
+    def update(self, now: float, interval: float) -> object:
+        """Begin a tick. The result changes whenever :meth:`judges` or :meth:`visits` may."""
+        self._now, contact = now, min(self._contact(), now)
+        if now - contact <= _RECENT_SECONDS + max(interval, 1):
             self._other_clusters.accepted(contact, 0.0)
         else:
             self._other_clusters = Series()
-        return super().poll(now, wall_ns)
+        self._several_zones = _are_several(self._table.zones.values())
+        self._several_nodes = self.services and _are_several(self._table.nodes.values())
+        return self.services, self._several_zones, self._several_nodes
 
-    @property
-    def unconfirmed(self) -> bool:
-        """Zones are not awaited, because a leader that was lost with one must be replaced soon."""
-        return self._awaits_distrusted()
+    def heard(self) -> float:
+        """The agent always knows its own cluster's endpoints."""
+        return self._now
 
     def judges(self, group: Group) -> bool:
         """Services and endpoints get verdicts only where routing can turn local pods off."""
@@ -66,34 +59,29 @@ class LocalMonitor(PathMonitor):
 
     def visits(self, group: Group) -> bool:
         """Places are probed only if there are others to compare them with."""
-        zones, nodes = self._comparable
+        zones, nodes = self._several_zones, self._several_nodes
         if group.scope.service is None:
             return zones if group.level is ZONE else nodes and group.level is NODE
         unproven = group.level is PORT and not group.proven
-        return (self._services and self._is_movable(group)) or (unproven and (zones or nodes))
-
-    def _remit_inputs(self) -> object:
-        zones, nodes = self.table.zones.values(), self.table.nodes.values()
-        self._comparable = _are_several(zones), self._services and _are_several(nodes)
-        return super()._remit_inputs(), self._comparable
+        return (self.services and self._is_movable(group)) or (unproven and (zones or nodes))
 
     def _is_movable(self, group: Group) -> bool:
         key = group.scope.service
-        return key is None or (key in self.table.services and self.table.services[key].in_use)
+        return key is None or (key in self._table.services and self._table.services[key].in_use)
 
     def permits(self, group: Group) -> bool:
         """Whether a group fails while the leader reaches what lies beyond its own node or zone."""
-        zones = self.table.zones.values()
+        zones = self._table.zones.values()
         if group.level is ZONE and any(one.status.avoided for one in zones):
             return False
-        if not group.seen.fails_beside(self.table.cluster.seen):
+        if not group.seen.fails_beside(self._table.cluster.seen):
             return False
         refuses = group.scope.service and all(t.result is Result.REFUSED for t in group.failing)
         return bool(refuses) or _answering(group, zones) > 1 or self._one_zone_suffices(group)
 
     def _one_zone_suffices(self, group: Group) -> bool:
         """The only zone that answers may be the leader's, so another cluster breaks the tie."""
-        zones, nodes = self.table.zones.values(), self.table.nodes.values()
+        zones, nodes = self._table.zones.values(), self._table.nodes.values()
         answering = _answering(group, nodes)
         connected = group.seen.fails_beside(self._other_clusters)
         connected = connected and answering >= _count(_others(group, nodes))
@@ -102,20 +90,7 @@ class LocalMonitor(PathMonitor):
         # The parts of a zone whose verdict is withheld would add up to that verdict.
         if any(one.status.phase is Phase.DOWN for one in zones):
             return False
-        return connected or (not _are_several(zones) and answering > 1)
-
-    def _heard(self) -> float:
-        return self._polled_at
-
-    def _note_loss(self, probe: Probe, *, lost: bool) -> None:
-        """Traffic has nowhere better to go than its own cluster, so loss is not measured."""
-
-    def _update_path(self, state: Reachability, since_ns: int, cause: Cause) -> None:  # noqa: ARG002 - the cluster has no verdict
-        if self.table.outdated:
-            self.table.outdated = False
-            path = DataPath(verdicts=report.for_routing(self.table, unverified=False))
-            if path != self.path:
-                self.path, self._saved_at = path, -inf
+        return connected or (not self._several_zones and answering > 1)
 
 
 def _count(places: Iterable[Group]) -> int:

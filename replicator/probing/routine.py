@@ -18,8 +18,9 @@ from replicator.probing.levels import (
     Level,
 )
 from replicator.probing.recovery import Phase
+from replicator.probing.remit import Remit
 from replicator.probing.table import Table
-from replicator.probing.verdicts import MISSES, Remit
+from replicator.probing.verdicts import MISSES
 
 _SLOWDOWN = 1.5
 """At the rate limit, each interval grows by the same multiple of this power of itself."""
@@ -86,8 +87,8 @@ class Routine:
             return level.recovering
         if level is not ENDPOINT and not self._remit.judges(group):
             return inf
-        if level is SERVICE and phase is Phase.UP and group.covered:
-            return level.in_doubt
+        if isinstance(group, Service) and phase is Phase.UP and group.covered:
+            return inf if group.is_accounted_for else level.in_doubt
         return level.failing
 
     def _move(self, item: Target | Group, level: Level, interval: float, now: float) -> None:

@@ -6,9 +6,8 @@ from random import Random
 
 import pytest
 
-from replicator.probing.local_cluster import LocalMonitor
 from replicator.probing.prober import Prober, Scope
-from replicator.probing.reachability import Result
+from replicator.probing.reachability import PathMonitor, Result
 from replicator.routing.model import VerdictScope
 from tests.replicator.probing.test_service_reachability import FAILURES, disturb
 from tests.replicator.probing.test_zone_reachability import in_zones, services, spread
@@ -30,7 +29,9 @@ def local(published, seed=0, saved=None):
     """Return a path to the local cluster. Other clusters answer until ``path.cut_at``."""
     path = SimulatedPath(published, rtt=0.001)
     path.source.local_cluster, path.cut_at = "west", inf
-    path.monitor = LocalMonitor(path.source, lambda: min(path.now, path.cut_at), seed, saved)
+    path.monitor = PathMonitor(
+        "west", path.source, seed, saved, contact=lambda: min(path.now, path.cut_at)
+    )
     return path
 
 
@@ -144,7 +145,7 @@ async def test_prober_lets_another_cluster_break_the_tie_between_two_zones(
 def test_dead_local_pod_beside_a_database_is_set_aside_alone(zones, result):
     cart = spread(zones, 3 // len(zones))
     path = local({CART: cart, VAULT: pods(1, "10.9.0.", 3306, zone="a")})
-    path.monitor.probe_services(enabled=True)
+    path.monitor.remit.services = True
     path.run(10).fail(lambda one: one.address == cart[0].address, result).run(15)
     assert [scope.address for scope in path.monitor.path.set_aside] == [cart[0].address]
     assert path.heal().run(RETURN_SECONDS).monitor.path.verdicts == {}
@@ -153,14 +154,14 @@ def test_dead_local_pod_beside_a_database_is_set_aside_alone(zones, result):
 @pytest.mark.parametrize("zones", ["a", "abc"])
 def test_leader_on_an_isolated_node_sets_no_local_pod_aside(zones):
     path = local({CART: spread(zones, 3)})
-    path.monitor.probe_services(enabled=True)
+    path.monitor.remit.services = True
     isolate(path.run(10), lambda one: one.node != "a0")
     assert not any(path.run(1).monitor.path.set_aside for _ in range(40))
 
 
 def with_services(published):
     path = local(published)
-    path.monitor.probe_services(enabled=True)
+    path.monitor.remit.services = True
     return path.run(10)
 
 
@@ -184,7 +185,7 @@ def test_local_service_whose_pods_are_all_dead_is_set_aside_while_other_pods_ans
 def test_local_pods_that_routing_cannot_turn_off_get_no_verdict():
     path = local({CART: spread(), VAULT: spread(net=2)})
     path.source.standby = {CART}
-    path.monitor.probe_services(enabled=True)
+    path.monitor.remit.services = True
     assert path.run(10).fail(lambda one: one.kind.service == CART).run(30).ever_failing == set()
 
 

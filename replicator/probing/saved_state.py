@@ -1,0 +1,97 @@
+"""The part of a table that the checkpoint passes to the next leader."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from itertools import islice
+
+from replicator.probing.groups import Group, Place, Service, ServicePort
+from replicator.probing.levels import NODE, PORT
+from replicator.probing.recovery import Status
+from replicator.probing.remit import Remit
+from replicator.probing.table import Table
+from replicator.routing.model import DataPath, Reachability, Verdict, VerdictScope
+
+ACCEPTED = Verdict(Reachability.REACHABLE)
+"""The saved verdict of a scope that has accepted a probe and has had no outage."""
+SAVED_ENTRIES = 4000
+"""The most ports, services and endpoints of a cluster in the checkpoint. Faults come first."""
+_ANCHORS = 8
+
+
+@dataclass(frozen=True, slots=True)
+class PathState:
+    """The state that a new leader needs to continue a monitor."""
+
+    path: DataPath = field(default_factory=DataPath)
+    """The verdict on the cluster, without those on its parts."""
+    anchors: tuple[ServicePort, ...] = ()
+    """A few ports that have accepted a probe. Releases up to 1.4 judge the cluster by these."""
+    outages: int = 0
+    """The length of the latest series of closely spaced outages."""
+    verdicts: Mapping[VerdictScope, Verdict] = field(default_factory=dict)
+    """The zones and ports that have accepted a probe, and the parts that are set aside."""
+
+    @property
+    def zones(self) -> dict[str, Verdict]:
+        """The verdicts on zones, by name."""
+        return {scope.zone: one for scope, one in self.verdicts.items() if scope.zone}
+
+
+def capture(table: Table, path: DataPath) -> PathState:
+    """Return what to checkpoint. A withheld verdict says nothing to a leader on another node."""
+    nodes = (one for one in table.nodes.values() if one.status.avoided)
+    places = (*(one for one in table.zones.values() if one.proven), *nodes)
+    verdicts = {one.scope: _saved(one) for one in places}
+    room = SAVED_ENTRIES
+    services = [dict(_entries(one)) for one in table.services.values()]
+    for entries in sorted(services, key=lambda one: all(v is ACCEPTED for v in one.values())):
+        if len(entries) <= room:
+            room -= len(entries)
+            verdicts |= entries
+    ports = (
+        kind
+        for service in table.services.values()
+        for kind, port in service.ports.items()
+        if port.proven and port.targets
+    )
+    return PathState(path, tuple(islice(ports, _ANCHORS)), table.cluster.status.outages, verdicts)
+
+
+def _entries(service: Service) -> Iterator[tuple[VerdictScope, Verdict]]:
+    ports = [one for one in service.ports.values() if one.proven]
+    if ports and service.status.avoided:
+        yield service.scope, _saved(service)
+        yield from ((one.scope, ACCEPTED) for one in ports)
+    else:
+        yield from ((one.scope, _saved(one)) for one in ports)
+    yield from (
+        (one.scope, _saved(one)) for one in service.endpoints.values() if one.status.avoided
+    )
+
+
+def _saved(group: Group) -> Verdict:
+    status = group.status
+    if status.avoided:
+        return replace(status.verdict, recovering=False)
+    if status.outages and group.level is not PORT:
+        return Verdict(Reachability.REACHABLE, status.since_ns, status.outages)
+    return ACCEPTED
+
+
+def restore(table: Table, state: PathState, remit: Remit) -> None:
+    """Continue from a previous leader's state."""
+    anchors = {kind.scope: ACCEPTED for kind in state.anchors}
+    cluster = Verdict(state.path.state, state.path.since_ns, state.outages)
+    for scope, verdict in {VerdictScope(): cluster, **anchors, **state.verdicts}.items():
+        group = table.group(scope)
+        group.proven, group.status = True, Status.restored(verdict)
+        table.activate(group)
+        if isinstance(group, Place):
+            group.corroborated, group.contrasted = group.level is NODE, group is not table.cluster
+        if verdict.unreachable and group is not table.cluster and remit.judges(group):
+            table.report(group, group.status.verdict)
+    table.cluster.proven = (
+        bool(anchors or state.verdicts) or cluster.state is not Reachability.UNVERIFIED
+    )

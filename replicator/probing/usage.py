@@ -1,0 +1,50 @@
+"""Follows which services of a cluster get traffic, because those are probed more often."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import islice
+from math import inf
+
+from replicator.probing.groups import Service
+from replicator.probing.table import Table
+from replicator.routing.source import ProbeTargets
+
+_ROUND_SECONDS, _ROUND_SIZE = 1.0, 256
+
+
+class Usage:
+    """Asks about the services that have changed, and about a bounded number of others in turn."""
+
+    def __init__(self, cluster: str, source: ProbeTargets, table: Table) -> None:
+        self._name, self._source, self._table = cluster, source, table
+        self._unchecked: Iterator[Service] = iter(())
+        self._checked_at = -inf
+        self.in_use: dict[Service, None] = {}
+
+    def update(self, now: float) -> list[Service]:
+        """Update ``in_use``. Return the services in which a recovery must be noticed quickly."""
+        table, services = self._table, list(self._table.changed)
+        if now - self._checked_at >= _ROUND_SECONDS:
+            self._checked_at = now
+            services += self._next_round()
+        for service in services:
+            in_use = service.size > 0 and self._source.in_use(self._name, service.key)
+            if in_use != service.in_use:
+                service.in_use, table.changed[service] = in_use, None
+            if in_use:
+                self.in_use[service] = None
+            else:
+                self.in_use.pop(service, None)
+        return [one for one in services if one.failing and self._is_needed(one)]
+
+    def _next_round(self) -> list[Service]:
+        if not (some := list(islice(self._unchecked, _ROUND_SIZE))):
+            self._unchecked = iter(list(self._table.services.values()))
+            some = list(islice(self._unchecked, _ROUND_SIZE))
+        return some
+
+    def _is_needed(self, service: Service) -> bool:
+        """Whether clients have only last resorts, and a pod here is not the only one they use."""
+        clusters = self._source.last_resorts(service.key)
+        return clusters > 1 or (clusters == 1 and (service.size > 1 or not service.in_use))
