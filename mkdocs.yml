@@ -66,6 +66,7 @@ nav:
       - operations/uninstall.md
   - Concepts:
       - concepts/failure-behaviour.md
+      - concepts/failure-detection.md
       - concepts/routing.md
       - concepts/replication.md
       - concepts/security.md

@@ -87,6 +87,7 @@ async def _measure(
         for path, content in files.items():  # The child has written to the journals.
             path.write_bytes(content)
         return
+    files.clear()  # These copies must not count as the agent's memory.
     try:
         asyncio._set_running_loop(loop)  # noqa: SLF001 - a fork forgets it
         world.note(f"{name} begins")

@@ -273,7 +273,7 @@ class Probes(Section):
     """Clusters that are not probed and never count as unreachable. The agent's own cluster here
     turns off local probes. Reloads without a restart."""
     services: bool = True
-    """Probe each imported service, and avoid the services and single endpoints that fail.
+    """Probe each imported service, and avoid the nodes, services and endpoints that fail.
     `false` leaves only the verdicts on clusters and zones. Reloads without a restart."""
     interval: Annotated[float, seconds("250ms", "1m")] = 1.0
     """The shortest time between routine probes of one address and port. Raise it if a NAT between
