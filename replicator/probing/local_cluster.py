@@ -84,13 +84,16 @@ class LocalRemit(Remit):
         zones, nodes = self._table.zones.values(), self._table.nodes.values()
         answering = _answering(group, nodes)
         connected = group.seen.fails_beside(self._other_clusters)
-        connected = connected and answering >= _count(_others(group, nodes))
         if group.level is ZONE:
-            return connected and _count(_others(group, zones)) == _answering(group, zones) == 1
+            only_other = _count(_others(group, zones)) == _answering(group, zones) == 1
+            return connected and only_other and answering >= _count(_others(group, nodes))
         # The parts of a zone whose verdict is withheld would add up to that verdict.
         if any(one.status.phase is Phase.DOWN for one in zones):
             return False
-        return connected or (not self._several_zones and answering > 1)
+        all_but_one = _count(islice((one for one in nodes if one.proven and one.targets), 1, None))
+        return (connected and answering >= all_but_one) or (
+            not self._several_zones and answering > 1
+        )
 
 
 def _count(places: Iterable[Group]) -> int:

@@ -38,6 +38,11 @@ class Reader:
         """Note services whose endpoints may have changed."""
         self._unread.update(dict.fromkeys(keys))
 
+    @property
+    def is_complete(self) -> bool:
+        """Whether no change is waiting to be read."""
+        return not self._unread
+
     def refresh(self) -> None:
         """Read some of the changed services."""
         budget = _READ_COST if self.loaded else _FIRST_READ_COST
