@@ -269,6 +269,11 @@ class Metrics(Registry):
             "Share of probes that time out, over endpoints that answer at other times.",
             cluster=(),
         )
+        self.probe_visit_seconds = self._gauge(
+            "probe_visit_seconds",
+            "Time in which probes visit every endpoint in use; 0 if none is probed. "
+            "It grows once probes.max_rate is reached.",
+        )
         self.data_path_state = self._gauge(
             "data_path_state",
             "1 for the current probe verdict on a remote cluster, otherwise 0.",

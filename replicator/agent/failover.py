@@ -188,6 +188,7 @@ class Failover:
         """Set the gauges; called on each scrape."""
         metrics = self._metrics
         metrics.checkpoint_failing.set(bool(self._keeper and self._keeper.failing))
+        metrics.probe_visit_seconds.set(self.prober.visit_seconds)
         metrics.data_path_state.clear()
         local = self._router.local_cluster
         metrics.unreachable_nodes.clear()

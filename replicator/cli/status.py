@@ -38,7 +38,7 @@ from replicator.console.output import (
     show_rows,
 )
 from replicator.formats import Json
-from replicator.units import plural
+from replicator.units import plural, spoken
 
 
 def show_findings(findings: Iterable[Finding]) -> None:
@@ -64,8 +64,14 @@ def summary(status: Json) -> list[tuple[str, str]]:
         ("peers", f"{connected} of {len(peers)} connected"),
         ("source", _side_line(status.get("source") or {})),
         ("target", _side_line(status.get("target") or {})),
+        *_probes_line(status.get("routing") or {}),
         *_shadow_line(status.get("shadow")),
     ]
+
+
+def _probes_line(routing: Json) -> list[tuple[str, str]]:
+    seconds = routing.get("probe_visit_seconds")
+    return [("probes", f"visit every endpoint in use within {spoken(seconds)}")] if seconds else []
 
 
 def _traffic_lines(status: Json) -> list[tuple[str, str]]:

@@ -69,6 +69,8 @@ class Views:
             resources = source["resources"]
             source["resources"] = [row for row in resources if row["name"] != "target"]
             target["resources"] = [row for row in resources if row["name"] == "target"]
+        routing = self.explanations.routing.status()
+        routing["probe_visit_seconds"] = round(self.health.failover.prober.visit_seconds, 1)
         return {
             "agent": self._agent(),
             "converged": converged(peers),
@@ -80,7 +82,7 @@ class Views:
             "source": source,
             "target": target,
             "shadow": self._shadow(),
-            "routing": self.explanations.routing.status(),
+            "routing": routing,
             "mtu": self.mtu.rows(),
             "problems": cast("list[ErrorText]", [one.to_json() for one in self.health.problems()]),
             "node_agents": self.census.has_node_agents,

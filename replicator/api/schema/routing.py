@@ -171,6 +171,7 @@ class RoutingStatus(TypedDict):
     """Client impact in one cluster, worst first. ``outcomes`` counts each service once.
 
     ``fallback_candidate`` is a service that would gain from ``target.fallback``, if that is unset.
+    ``probe_visit_seconds`` is the time in which probes visit every endpoint in use; 0 without any.
     """
 
     outcomes: dict[str, int]
@@ -184,3 +185,4 @@ class RoutingStatus(TypedDict):
     restrictions: list[Restriction]
     restrictions_omitted: int
     fallback_candidate: str | None
+    probe_visit_seconds: NotRequired[float]
