@@ -18,7 +18,7 @@ Code = Literal[
     "node_unreachable",  # Probes to the pods on some nodes fail while other nodes accept them. Check those nodes, and the routes to their pod CIDRs.
     "service_unreachable",  # A service stopped accepting probes in a cluster that is not unreachable. Check its pods, firewalls and NetworkPolicies. A warning if that cluster is on standby. See [Verdicts](../concepts/failure-detection.md#verdicts).
     "service_port_unreachable",  # The same for some ports or address families of a service. No traffic moves.
-    "service_endpoint_unreachable",  # The same for some endpoints of a service, while others accept. Up to half are set aside. Check those pods and their nodes.
+    "service_endpoint_unreachable",  # The same for some endpoints of a service, while others accept. They are set aside. Check those pods and their nodes.
     "service_unverified",  # Warning: a service has never accepted a probe in a cluster that accepts others. No traffic moves.
     "packet_loss",  # About 10% or more of the probes to a cluster time out. Traffic moves from 30%. Check the links.
     "path_mtu",  # Full-size packets to or from a cluster's pods are dropped silently, so large requests hang. No traffic moves. See the [runbook](../operations/runbooks.md#large-requests-hang).

@@ -212,6 +212,7 @@ def test_status_gives_a_bounded_sample_of_the_nodes_with_their_services(east):
         "count": 7,
         "names": ["a", "c", "d", "e", "f"],
         "since": "7",
+        "zones": {"count": 1, "names": [""]},
         "services": {"count": 1, "names": ["shop/cart"]},
     }
     assert west["serves"]["names"] == ["shop/cart"]
