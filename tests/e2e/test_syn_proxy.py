@@ -15,6 +15,7 @@ from testbed.lone_node import BACKEND_PORT, IPV4, IPV6, LoneNode, missing
 from tests.support.probing import CART, FakeProbeTargets
 
 pytestmark = pytest.mark.e2e
+PROXY = "synproxy mss 1400 wscale 7 timestamp sack-perm"
 
 
 @pytest.fixture(params=[IPV4, IPV6], ids=["IPv4", "IPv6"])
@@ -33,7 +34,7 @@ def node(request):
               }}
               chain admit {{
                 type filter hook forward priority 0;
-                tcp dport {BACKEND_PORT} ct state invalid,untracked synproxy mss 1400 wscale 7 timestamp sack-perm
+                tcp dport {BACKEND_PORT} ct state invalid,untracked {PROXY}
                 ct state invalid drop
               }}
             }}""")
@@ -41,9 +42,10 @@ def node(request):
 
 
 def go_dark(node):
-    node.backends.nft(
-        "table inet dark { chain pods { type filter hook input priority 0; meta l4proto tcp drop; }; }"
-    )
+    node.backends.nft("""
+        table inet dark {
+          chain pods { type filter hook input priority 0; meta l4proto tcp drop; }
+        }""")
 
 
 def dial(node, dialer, seconds):

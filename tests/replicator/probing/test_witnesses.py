@@ -157,3 +157,22 @@ def test_zone_of_a_service_that_runs_only_there_is_condemned_unless_it_has_a_bys
     services = {CART: spread("a", size), VAULT: spread("b", 1, net=2)}
     assert kinds(running(dict(services)).fail(in_zones("a")).run(5)) == {"zone"}
     assert kinds(running(services | {DB: MYSQL}).fail(in_zones("a")).run(13)) == {"service"}
+
+
+def test_new_leader_keeps_a_verdict_while_it_knows_only_one_of_the_witnesses():
+    known, late = {CART: spread(), DB: MYSQL}, {VAULT: spread(net=2)}
+    old = running(known | late).fail(result=Result.REFUSED).run(6)
+    path = new_leader(known, old).fail(result=Result.REFUSED).run(3)
+    path.publish(VAULT, late[VAULT])
+    assert (path.run(20).state, path.states) == ("unreachable", [])
+
+
+def test_blocked_service_that_looks_like_a_dark_zone_has_a_verdict_for_its_next_pods():
+    path = running({CART: spread("a"), VAULT: spread("b", net=2)}).fail(in_zones("a")).run(10)
+    assert kinds(path) == {"zone", "service"}
+
+
+def test_service_that_leaves_a_dark_zone_needs_no_recovery_delay():
+    path = running({CART: spread("a"), VAULT: spread(net=2)}).fail(in_zones("a")).run(20)
+    path.publish(CART, spread("b", net=3))
+    assert {scope.kind for scope in path.run(5).ever_failing} == {"zone"}
