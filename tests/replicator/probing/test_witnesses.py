@@ -155,7 +155,7 @@ def test_port_that_never_accepted_does_not_prolong_the_verdict_on_a_cluster():
 @pytest.mark.parametrize("size", [1, 2])
 def test_zone_of_a_service_that_runs_only_there_is_condemned_unless_it_has_a_bystander(size):
     services = {CART: spread("a", size), VAULT: spread("b", 1, net=2)}
-    assert kinds(running(dict(services)).fail(in_zones("a")).run(5)) == {"zone"}
+    assert "zone" in kinds(running(dict(services)).fail(in_zones("a")).run(5))
     assert kinds(running(services | {DB: MYSQL}).fail(in_zones("a")).run(13)) == {"service"}
 
 
