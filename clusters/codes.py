@@ -34,6 +34,7 @@ Code = Literal[
     "probe_busy",  # Too many `explain --probe` requests are waiting. Retry.
     "failover_off",  # Notice: probes are disabled. See `probes.enabled`.
     "fallback_unset",  # Notice: global Services fail over only while an agent runs. Set `target.fallback` to `auto`, or to `false` to hide the notice.
+    "fallback_off",  # Notice: `target.fallback: auto` found [Cilium](consumers.md#cilium), so global Services fail over only while an agent runs.
     "fallback_on_cilium",  # Warning: `target.fallback` is `true` on [Cilium](consumers.md#cilium).
     "fallback_undecided",  # Warning: API discovery fails, so `target.fallback: auto` keeps its previous effect.
     "open_connections_stay",  # Notice: traffic has moved in a cluster without [node agents](../guides/open-connections.md).

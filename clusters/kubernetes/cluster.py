@@ -185,14 +185,24 @@ class KubernetesCluster:
             if not query["continue"]:
                 return
 
-    async def api_groups(self) -> frozenset[str]:
-        """Return the names of the served API groups, or raise :class:`ClusterError`."""
+    async def api_resources(self, api_version: str) -> frozenset[str]:
+        """Return the resources of a ``group/version``, without subresources.
+
+        The result is empty if that version is not served. Raises :class:`ClusterError`.
+        """
+        path = "/apis"
         async with self._session(self._settings.read_seconds) as session:
-            found = await session.call("GET", "/apis", limit=_MAX_RESPONSE_BYTES)
-        try:
-            return frozenset(group["name"] for group in found["groups"])
-        except (LookupError, TypeError) as error:
-            raise ClusterUnavailableError("GET /apis: the response lists no API groups") from error
+            found = await session.call("GET", path, limit=_MAX_RESPONSE_BYTES)
+            try:
+                served = {v["groupVersion"] for group in found["groups"] for v in group["versions"]}
+                if api_version not in served:
+                    return frozenset()
+                path += f"/{api_version}"
+                found = await session.call("GET", path, limit=_MAX_RESPONSE_BYTES)
+                return frozenset(one["name"].partition("/")[0] for one in found["resources"])
+            except (AttributeError, LookupError, TypeError) as error:
+                message = f"GET {path}: the response is not a discovery document"
+                raise ClusterUnavailableError(message) from error
 
     def observe(self, observer: Observer) -> None:
         """Also send every object to ``observer``. Call this before :meth:`run`."""

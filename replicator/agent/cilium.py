@@ -1,21 +1,34 @@
 """Detects Cilium, on most releases of which fallback endpoints can break failover.
 
-Every authenticated client may list the API groups, so detection needs no further RBAC. It cannot
-tell Cilium's version, or whether Cilium replaces kube-proxy.
+Every authenticated client may use API discovery, so detection needs no further RBAC. It cannot
+tell Cilium's version, whether Cilium replaces kube-proxy, or whether only its CRDs remain.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 
 from clusters.clock import Clock
 from clusters.errors import ClusterError
 from clusters.problem import Problem
 from replicator.controllers.inventory import Inventory
 
-_API_GROUP = "cilium.io"
+_API_VERSION = "cilium.io/v2"
+"""Tetragon, which runs on any CNI, uses only other versions of the group."""
+_ALSO_WITHOUT_CILIUM = frozenset({"ciliumendpoints", "ciliumidentities"})
+"""Retina registers these on other CNIs. Every other resource counts, because none is certain: GKE
+withholds the policies, and Cilium can run without CiliumNodes."""
+_GKE_API_VERSION = "networking.gke.io/v1"
+"""GKE serves an unknown subset of Cilium's resources, so each of them counts there."""
 _INTERVAL_SECONDS = 60.0
 _RETRY_SECONDS = 5.0
+
+_Discovery = Callable[[str], Awaitable[frozenset[str]]]
+
+
+async def _has_cilium(api_resources: _Discovery) -> bool:
+    found = await api_resources(_API_VERSION)
+    return bool(found - _ALSO_WITHOUT_CILIUM or (found and await api_resources(_GKE_API_VERSION)))
 
 
 class CiliumCheck:
@@ -27,20 +40,21 @@ class CiliumCheck:
         self._found: bool | None = None
         self._error = ""
 
-    async def run(self, api_groups: Callable[[], Awaitable[Collection[str]]]) -> None:
+    async def run(self, api_resources: _Discovery) -> None:
         """Poll until Cilium is found.
 
-        A finding is final, because a starting API server can omit the groups of CRDs.
+        A finding is final, because a starting API server can omit CRDs.
         """
         while not self._inventory.listed:  # Listing would overwrite the result.
             await self._clock.sleep(_RETRY_SECONDS)
         while not self._found:
             try:
-                self._found = _API_GROUP in await api_groups()
+                self._found = await _has_cilium(api_resources)
             except ClusterError as error:
                 self._error = error.message
                 await self._clock.sleep(_RETRY_SECONDS)
                 continue
+            self._inventory.has_cilium = self._found
             safe = not self._found
             if self._automatic and self._inventory.fallback != safe:
                 self._inventory.fallback = safe
@@ -54,12 +68,13 @@ class CiliumCheck:
                 "fallback_on_cilium",
                 "target.fallback is true on Cilium, where fallback endpoints can break failover "
                 "before 1.18.15, 1.19.9 and 1.20.3",
-                "on an affected release, set target.fallback to auto and then restart Cilium",
+                "on an affected release, set target.fallback to auto and then restart Cilium; "
+                "if Cilium was uninstalled, delete its CRDs and restart the agents",
             )
         if self._found is None and self._automatic and self._error:
             state = "on" if self._inventory.fallback else "off"
             yield Problem(
                 "fallback_undecided",
                 f"fallback endpoints stay {state}, because API discovery fails: {self._error}",
-                "let the agent get /apis, or set target.fallback to true or false",
+                "let the agent get /apis and /apis/*, or set target.fallback to true or false",
             )

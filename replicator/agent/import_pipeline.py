@@ -154,7 +154,7 @@ class ImportPipeline:
                     group.create_task(part.run())
             if self._mode == "mcs" and self.inventory.settings.fallback:
                 cluster = cast("KubernetesCluster", self._source)
-                group.create_task(self.cilium.run(cluster.api_groups))
+                group.create_task(self.cilium.run(cluster.api_resources))
 
     def local_changed(self, key: ServiceKey) -> None:
         """Reroute a service whose local endpoints or annotations changed."""

@@ -48,7 +48,7 @@ RESTRICTIONS: frozenset[Code] = frozenset(
 )
 """Codes of the notices about drains, evacuations and weights in force."""
 SUGGESTIONS: frozenset[Code] = frozenset(
-    {"fallback_unset", "open_connections_stay", "path_mtu_unknown"}
+    {"fallback_off", "fallback_unset", "open_connections_stay", "path_mtu_unknown"}
 )
 """Codes of the notices that only suggest a setting."""
 _LOST = {
@@ -382,9 +382,14 @@ def notices_of(status: Json) -> list[Finding]:
         found.append(Finding("failover_off", message, exit_status=0))
     if service := routing.get("fallback_candidate"):
         message = f"global Services such as {service} fail over only while an agent is running"
-        cure = "set target.fallback to auto so that kube-proxy fails over by itself, "
-        cure += "or to false to hide this note"
-        found.append(Finding("fallback_unset", message, cure, 0))
+        hide = "or to false to hide this note"
+        if routing.get("cilium"):
+            message += ", because target.fallback is auto and the cluster has Cilium's CRDs"
+            cure = "set it to true if Cilium is uninstalled or has the fix named in consumers.md"
+            found.append(Finding("fallback_off", message, f"{cure}, {hide}", 0))
+        else:
+            cure = "set target.fallback to auto so that kube-proxy fails over by itself"
+            found.append(Finding("fallback_unset", message, f"{cure}, {hide}", 0))
     return [_keyed(one) for one in found]
 
 

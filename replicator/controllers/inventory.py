@@ -67,6 +67,8 @@ class Inventory:
         self.owned = owned
         self.imports_served = False
         """Whether the target has the ServiceImport CRD."""
+        self.has_cilium = False
+        """Whether API discovery has found Cilium's resources."""
         self.fallback = settings.fallback is True
         """Whether to write fallback endpoints. Until API discovery resolves ``auto``, the existing
         slices decide, so that a new leader neither removes nor introduces them."""

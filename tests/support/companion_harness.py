@@ -78,7 +78,7 @@ class FakeApiServer(ServiceCatalog):
     async def wait_synced(self):
         pass
 
-    async def api_groups(self):
+    async def api_resources(self, _api_version):
         return frozenset()
 
     def observe(self, observer):

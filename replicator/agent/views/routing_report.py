@@ -118,6 +118,7 @@ class RoutingReport:
             "restrictions": [self._restriction(one) for one in restrictions[:MAX_GROUPS]],
             "restrictions_omitted": len(restrictions[MAX_GROUPS:]),
             "fallback_candidate": self._fallback_candidate(groups),
+            "cilium": self.planner.inventory.has_cilium,
         }
 
     def counts(self) -> Counter[tuple[RouteOutcome, bool]]:
@@ -188,7 +189,8 @@ class RoutingReport:
 
     def _fallback_candidate(self, groups: list[_Group]) -> str | None:
         inventory = self.planner.inventory
-        if inventory.settings.fallback is not None:
+        withheld = inventory.settings.fallback == "auto" and inventory.has_cilium
+        if inventory.settings.fallback is not None and not withheld:
             return None
         keys = {key for one in groups if Output.GLOBAL in one.outputs for key in one.keys}
         for key in sorted(keys):

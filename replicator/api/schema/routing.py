@@ -170,7 +170,8 @@ class Restriction(TypedDict):
 class RoutingStatus(TypedDict):
     """Client impact in one cluster, worst first. ``outcomes`` counts each service once.
 
-    ``fallback_candidate`` is a service that would gain from ``target.fallback``, if that is unset.
+    ``fallback_candidate`` is a service that would gain from ``target.fallback``, if that is unset,
+    or is ``auto`` and API discovery has found ``cilium``.
     ``probe_visit_seconds`` is the time in which probes visit every endpoint in use; 0 without any.
     """
 
@@ -186,3 +187,4 @@ class RoutingStatus(TypedDict):
     restrictions_omitted: int
     fallback_candidate: str | None
     probe_visit_seconds: NotRequired[float]
+    cilium: NotRequired[bool]

@@ -28,7 +28,7 @@ class _Cluster(DirectoryCluster):
         if change.manifest["kind"] != "Event":
             await super().apply(change)
 
-    async def api_groups(self) -> frozenset[str]:
+    async def api_resources(self, _api_version: str) -> frozenset[str]:
         """Answer API discovery as a cluster without Cilium."""
         return frozenset()
 

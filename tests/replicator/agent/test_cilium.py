@@ -2,16 +2,25 @@
 
 import asyncio
 from contextlib import suppress
+from types import SimpleNamespace
 
 import pytest
 from pydantic import ValidationError
 
 from clusters.errors import ClusterUnavailableError
 from replicator.agent.cilium import CiliumCheck
+from replicator.agent.views.routing_report import RoutingReport
+from replicator.api.findings import assess, notices_of
 from replicator.config.settings import Target
 from tests.support.routing_harness import RoutingHarness
 
-PLAIN, CILIUM = {"apps"}, {"apps", "cilium.io"}
+PLAIN = {}
+TETRAGON = {"cilium.io/v1alpha1": {"tracingpolicies", "tracingpoliciesnamespaced", "podinfo"}}
+RETINA = {"cilium.io/v2": {"ciliumendpoints", "ciliumidentities"}}
+CILIUM = {"cilium.io/v2": RETINA["cilium.io/v2"] | {"ciliumnodes", "ciliumnetworkpolicies"}}
+GKE = {"networking.gke.io/v1": {"managedcertificates"}}
+WITHOUT_POLICIES = {"cilium.io/v2": CILIUM["cilium.io/v2"] - {"ciliumnetworkpolicies"}}
+WITHOUT_NODES = {"cilium.io/v2": CILIUM["cilium.io/v2"] - {"ciliumnodes"}}
 FAILURE = ClusterUnavailableError("GET /apis: no response")
 
 
@@ -30,18 +39,21 @@ def cluster_with_a_local_pod(fallback):
 
 async def discover(east, *answers):
     """Run the check until it has used up these answers, and return the codes of its warnings."""
-    remaining = list(answers)
+    remaining, answer = list(answers), None
 
-    async def api_groups():
-        if not remaining:
-            raise EOFError
-        if (answer := remaining.pop(0)) is FAILURE:
+    async def api_resources(api_version):
+        nonlocal answer
+        if api_version.startswith("cilium.io/"):  # The first request of a round.
+            if not remaining:
+                raise EOFError
+            answer = remaining.pop(0)
+        if answer is FAILURE:
             raise answer
-        return answer
+        return frozenset(answer.get(api_version, ()))
 
     check = CiliumCheck(east.planner.inventory, InstantClock(), east.settle)
     with suppress(EOFError):
-        await check.run(api_groups)
+        await check.run(api_resources)
     return [problem.code for problem in check.problems()]
 
 
@@ -56,6 +68,12 @@ def fails_over_without_an_agent(east):
         ("auto", [], False, []),
         ("auto", [PLAIN], True, []),
         ("auto", [CILIUM], False, []),
+        ("auto", [WITHOUT_POLICIES], False, []),
+        ("auto", [WITHOUT_NODES], False, []),
+        ("auto", [TETRAGON | RETINA], True, []),
+        ("auto", [GKE], True, []),
+        ("auto", [GKE | RETINA], False, []),
+        (True, [TETRAGON | RETINA], True, []),
         ("auto", [FAILURE], False, ["fallback_undecided"]),
         ("auto", [FAILURE, PLAIN], True, []),
         ("auto", [PLAIN, FAILURE], True, []),
@@ -72,6 +90,27 @@ async def test_the_setting_and_discovery_decide_on_fallback_endpoints_and_warnin
     east = cluster_with_a_local_pod(setting)
     assert await discover(east, *answers) == warnings
     assert fails_over_without_an_agent(east) == fallback
+
+
+@pytest.mark.parametrize(
+    ("setting", "answer", "notices"),
+    [
+        ("auto", CILIUM, ["fallback_off"]),
+        ("auto", RETINA, []),
+        ("auto", FAILURE, []),
+        (True, CILIUM, []),
+    ],
+)
+async def test_doctor_has_a_notice_only_if_cilium_turns_fallback_endpoints_off(
+    setting, answer, notices
+):
+    east = cluster_with_a_local_pod(setting)
+    await discover(east, answer)
+    report = RoutingReport(east.planner, SimpleNamespace(holding={}), east.clock)
+    status = {"routing": report.status()}
+    found = [one for one in (*assess(status), *notices_of(status)) if "fallback" in one.code]
+    assert [one.code for one in found] == notices
+    assert all("shop/cart" in one.message and one.exit_status == 0 for one in found)
 
 
 @pytest.mark.parametrize("answers", [[], [FAILURE]], ids=["pending", "failing"])
