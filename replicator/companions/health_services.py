@@ -147,12 +147,14 @@ class HealthServices:
         failing = self.switch(key).failing if self.current else self.is_failing(key)
         if not self.current and not existing and self.switch(key).set_aside:
             return  # A passing check would attract traffic to a drained cluster.
-        for name in wanted:
+        complete = existing.keys() >= set(wanted)
+        # The API server may reject a new name, so the old check works until its successor exists.
+        for name in wanted if complete else dict.fromkeys([*existing, *wanted]):
             change = health_change(companion, name, template, existing.get(name), failing=failing)
             if change is not None:
                 moves = failing != self.is_failing(key)
                 yield change.with_priority(Priority.REROUTE) if moves else change
-        if existing.keys() >= set(wanted):
+        if complete:
             for name, one in existing.items():
                 if name not in wanted and self._sources.may_delete(one):
                     yield SliceChange(ChangeOp.DELETE, one)

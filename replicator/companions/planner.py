@@ -6,7 +6,6 @@ preserves allocated addresses and ports, and the metadata that others add.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
@@ -21,7 +20,7 @@ from clusters.companion_marks import (
 )
 from clusters.json_values import mapping
 from clusters.model import ChangeOp, Manifest, Port, Remark, SliceChange
-from clusters.names import owners, texts
+from clusters.names import is_dns_label, owners, texts
 from clusters.policy import HEALTH_SERVICE
 from replicator.companions.index import ServicePort, Shape, ports_of, shape_of
 from replicator.companions.ingress_annotations import with_copies
@@ -30,7 +29,6 @@ FAILING = "replicator.dev/health-check", "failing"
 """The selector label that fails a health companion's check, because no pod has it."""
 _KEEP_FIREWALL_CLOSED = {"kubernetes.digitalocean.com/firewall-managed": "false"}
 """Without this annotation, DigitalOcean opens a Service's node ports to the whole internet."""
-_SERVICE_NAME = re.compile(r"[a-z]([-a-z0-9]{0,61}[a-z0-9])?", re.ASCII)
 _NEVER_WRITTEN = ("externalIPs", "externalName")
 
 
@@ -135,8 +133,11 @@ def template_of(observed: Manifest, service: Shape, writer: str) -> Template:
 
 
 def health_name_warnings(service: str, name: str) -> Iterator[Remark]:
-    """Warn if ``name`` cannot be the name of a health companion of ``service``."""
-    if name == service or not _SERVICE_NAME.fullmatch(name) or is_node_companion_name(name):
+    """Warn if ``name`` cannot be the name of a health companion of ``service``.
+
+    Whether a name may start with a digit depends on the API server, so it decides that.
+    """
+    if name == service or not is_dns_label(name) or is_node_companion_name(name):
         yield Remark(
             "InvalidHealthService",
             f"Annotation {HEALTH_SERVICE} has the invalid value {name[:80]!r}; set it to an unused "

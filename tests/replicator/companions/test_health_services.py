@@ -168,6 +168,16 @@ async def test_a_renamed_health_service_is_created_before_the_old_one_is_deleted
     assert east.api.get("probe") is None
 
 
+async def test_the_old_health_service_follows_a_drain_while_its_new_name_is_rejected(harness, east):
+    rejection = WriteError("must start with an alphabetic character", retryable=False)
+    east.api.refuse = lambda change: rejection if change.name == "3ds-health" else None
+    east.api.service(health_service="3ds-health")
+    await harness.run()
+    east.decide(decisions.DRAIN, east, decisions.DRAINED)
+    await harness.run(1)
+    assert (passes(east), east.api.get("3ds-health")) == (False, None)
+
+
 @pytest.mark.parametrize(
     ("changes", "reason"),
     [
@@ -187,6 +197,13 @@ async def test_invalid_settings_emit_an_event_and_keep_the_existing_health_servi
     await harness.run()
     assert reason in east.api.events
     assert (passes(east), east.api.writes) == (True, [("create", CHECK)])
+
+
+async def test_a_health_service_name_may_start_with_a_digit(harness, east):
+    east.api.service(health_service="3ds-health")
+    await harness.run()
+    assert passes(east, "3ds-health")
+    assert "InvalidHealthService" not in east.api.events
 
 
 async def test_the_health_service_annotation_on_a_service_export_is_reported_as_invalid(
