@@ -9,8 +9,10 @@ that would make a live watch relist or back off, such as an error Status, are re
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterable
 from dataclasses import dataclass
+from itertools import accumulate
 
 from clusters.encoding import as_utf8
 from clusters.errors import ManifestError
@@ -39,6 +41,10 @@ from replicator.errors import InputError
 from replicator.formats import Json
 from replicator.formats.items import EndpointItem, item_of
 
+_MAX_DEPTH = 200
+"""No event is nested deeper. The depth at which :mod:`json` gives up varies with Python."""
+_STRING = re.compile(r'"(?:[^"\\]|\\.)*+"?')
+"""A JSON string, which may be cut off."""
 _STREAM_CURE = (
     "pass one JSON event per line, as `jq -c .` prints them; omit --events for plain objects"
 )
@@ -286,12 +292,16 @@ def _status_reason(status: ApiStatus) -> str:
 def _is_truncated(line: bytes) -> bool:
     """Return whether an unparsable final line looks like a truncated event."""
     text = line.decode("utf-8", "replace").strip()
-    if not text.startswith("{"):
+    if not text.startswith("{") or _depth(text) > _MAX_DEPTH:
         return False
     try:
         json.loads(text)
     except json.JSONDecodeError as error:
         return error.pos >= len(text) or "Unterminated" in error.msg or not text.endswith("}")
-    except RecursionError:
-        return False
     return False
+
+
+def _depth(text: str) -> int:
+    """Return the deepest nesting of brackets outside strings."""
+    steps = (1 if one in "[{" else -1 for one in _STRING.sub("", text) if one in "[{]}")
+    return max(accumulate(steps), default=0)

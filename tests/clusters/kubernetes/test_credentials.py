@@ -164,7 +164,7 @@ async def test_a_hanging_plugin_times_out_after_60_seconds(tmp_path: Path) -> No
     task = asyncio.create_task(
         run_plugin(plugin(code), Access("https://api.test"), clock, os.environ)
     )
-    await eventually(started.exists)
+    await eventually(lambda: started.exists() and clock.sleepers)
     clock.advance(61)
     with pytest.raises(CredentialsError, match="timed out after 60 s"):
         await task

@@ -311,7 +311,13 @@ def test_a_stream_with_a_byte_order_mark_and_crlf_is_read(
 
 @pytest.mark.covers("EC07")
 @pytest.mark.parametrize(
-    "end", ['{"type":"MODIFIED","object":{"metadata":{"name":"a","res', '{"type":"ADDED","obj', "{"]
+    "end",
+    [
+        '{"type":"MODIFIED","object":{"metadata":{"name":"a","res',
+        '{"type":"ADDED","obj',
+        "{",
+        pytest.param('{"type":"\\"' + "[" * 300, id="brackets in a string"),
+    ],
 )
 def test_a_truncated_last_line_is_skipped(end: str, tmp_path: Path, capsys: Capture) -> None:
     good = json.dumps({"type": "ADDED", "object": slice_of("a", entry("10.20.1.4"))})
@@ -338,7 +344,8 @@ def test_line_numbers_continue_across_files(tmp_path: Path, capsys: Capture) -> 
         ('{"type": nonsense}\n{}\n', 1),
         ('{"type": nonsense}', 1),
         ('{"type": NaN}', 1),
-        ('{"type": ' + "[" * 50_000, 1),
+        pytest.param('{"type": ' + "[" * 300, 1, id="too deep for an event"),
+        pytest.param('{"type": ' + "[" * 50_000, 1, id="too deep for Python"),
         ("apiVersion: v1\nkind: List\n", 1),
         ('{\n  "type": "ADDED",\n  "object": {}\n}\n', 1),
     ],
