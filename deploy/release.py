@@ -1,7 +1,8 @@
 """Builds the release artifacts in ``dist/`` for ``make release``, without publishing them.
 
 The build uses the last commit and its timestamp, so it is reproducible. The distributions are built
-twice, compared, installed and smoke-tested.
+twice, compared, installed and smoke-tested. With ``REGISTRY=HOST/NAMESPACE``, the chart and the
+manifests name the image in that registry.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ import gzip
 import hashlib
 import io
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -23,8 +25,10 @@ from replicator import __version__
 
 ROOT = Path(__file__).parent.parent
 DIST = ROOT / "dist"
-MINORS = (11, 12, 13, 14)
-"""The Python 3 minor versions on which a release is tested."""
+MINORS = (11, 12, 13, 14, 15)
+"""The Python 3 minor versions on which a release is smoke-tested, if they are installed."""
+IMAGE = "crdt-replicator"
+_REGISTRY = re.compile(r"(localhost|[a-z0-9-]+(?=[.:])[a-z0-9.-]*)(:\d+)?(/[a-z0-9][a-z0-9._-]*)*")
 BOM = f"crdt-replicator-{__version__}.cdx.json"
 CRDS = f"crdt-replicator-crds-{__version__}.yaml"
 MANIFESTS = f"crdt-replicator-{__version__}.yaml"
@@ -179,18 +183,49 @@ def try_all(folder: Path) -> str:
             say(f"installing on Python 3.{minor}")
             tried.append(try_on(python, folder / f"python3.{minor}"))
     if not tried:
-        sys.exit("release: no supported Python found; install one of 3.11 to 3.14")
+        sys.exit("release: no supported Python found; install Python 3.11 or later")
     lacking = f" Not tested (not installed): {', '.join(missing)}." if missing else ""
     return f"Installed and smoke-tested on Python {', '.join(tried)}.{lacking}"
 
 
-def pack_chart(commit: Commit) -> str:
+def image_repository(registry: str) -> str:
+    """Return the image's repository in ``registry``, which may be empty, or exit if invalid."""
+    if not registry:
+        return IMAGE
+    if not _REGISTRY.fullmatch(registry):
+        sys.exit(
+            f"release: REGISTRY is {registry!r}; set it to HOST/NAMESPACE in lower case, "
+            "without a scheme or a final slash"
+        )
+    return f"{registry}/{IMAGE}"
+
+
+def copy_with_image(source: Path, target: Path, repository: str) -> None:
+    """Copy a YAML file and replace the image's repository, or exit if it names none."""
+    pattern = rf"^( *(?:image|repository): ){IMAGE}(?=:|$)"
+    text, count = re.subn(
+        pattern, rf"\g<1>{repository}", source.read_text("utf-8"), flags=re.MULTILINE
+    )
+    if not count:
+        sys.exit(f"release: {source} does not name the image {IMAGE}")
+    target.write_text(text, "utf-8")
+
+
+def stage_chart(folder: Path, repository: str) -> Path:
+    """Copy the chart into ``folder``, with ``repository`` as the default of its image."""
+    chart = shutil.copytree(ROOT / "deploy" / "chart", folder / "chart")
+    copy_with_image(chart / "values.yaml", chart / "values.yaml", repository)
+    return chart
+
+
+def pack_chart(commit: Commit, repository: str) -> str:
     """Package the chart. Return a note for the README if Helm is unavailable."""
     helm = shutil.which("helm")
     argv = [helm] if helm else [sys.executable, "-m", "testbed.kube.helm"]
     if helm is None and shutil.which("go") is None:
         return "The chart was not packaged, because neither Helm nor Go is installed.\n\n"
-    run(*argv, "package", "deploy/chart", "--destination", DIST)
+    with TemporaryDirectory() as name:
+        run(*argv, "package", stage_chart(Path(name), repository), "--destination", DIST)
     settle(DIST / CHART, commit.time)
     return ""
 
@@ -207,8 +242,12 @@ def list_parts(commit: Commit, folder: Path) -> None:
     run(*argv, "--output-file", DIST / BOM, time=commit.time)
 
 
-def page(folder: Path, commit: Commit, remarks: str) -> str:
+def page(folder: Path, commit: Commit, remarks: str, repository: str) -> str:
     """Return the README for the release in ``folder``."""
+    image = f"The chart and the manifests name the image `{repository}:{__version__}`."
+    if repository == IMAGE:
+        image += " Clusters cannot pull that name, so **before you publish them**, build again with"
+        image += " `make release REGISTRY=HOST/NAMESPACE`."
     rows = [f"| `{name}` | {text} |" for name, text in MEANINGS.items() if (folder / name).exists()]
     return "\n".join(
         [
@@ -218,6 +257,7 @@ def page(folder: Path, commit: Commit, remarks: str) -> str:
             "|---|---|",
             *rows,
             f"\n{remarks}\n",
+            f"{image}\n",
             "To publish it: `twine upload *.whl crdt_*.tar.gz`, then `helm push` the chart, and",
             "push the image that `docker build` produces from that commit.\n",
         ]
@@ -226,6 +266,7 @@ def page(folder: Path, commit: Commit, remarks: str) -> str:
 
 def main() -> None:
     os.umask(0o022)
+    repository = image_repository(os.environ.get("REGISTRY", ""))
     commit = last_commit()
     shutil.rmtree(DIST, ignore_errors=True)
     DIST.mkdir()
@@ -244,15 +285,15 @@ def main() -> None:
         remarks = try_all(folder)
         say("packaging the chart, the manifests and the SBOM")
         list_parts(commit, folder / "parts")
-    remarks = pack_chart(commit) + remarks
-    shutil.copy(ROOT / "deploy" / "manifests.yaml", DIST / MANIFESTS)
+    remarks = pack_chart(commit, repository) + remarks
+    copy_with_image(ROOT / "deploy" / "manifests.yaml", DIST / MANIFESTS, repository)
     crds = sorted((ROOT / "deploy" / "chart" / "files" / "crds").glob("*.yaml"))
     (DIST / CRDS).write_bytes(b"---\n".join(path.read_bytes() for path in crds))
     sums = [
         f"{hashlib.sha256(x.read_bytes()).hexdigest()}  {x.name}\n" for x in sorted(DIST.iterdir())
     ]
     (DIST / "SHA256SUMS").write_text("".join(sums), "utf-8")
-    (DIST / "README.md").write_text(page(DIST, commit, remarks), "utf-8")
+    (DIST / "README.md").write_text(page(DIST, commit, remarks, repository), "utf-8")
     say(f"built {__version__} in dist/; see dist/README.md. {remarks}")
 
 

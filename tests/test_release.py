@@ -7,8 +7,10 @@ import tarfile
 from pathlib import Path
 
 import pytest
+import yaml
 
 from deploy import release
+from replicator import __version__
 
 
 def pack(path: Path, names: list[str], time: int) -> None:
@@ -41,8 +43,39 @@ def test_normalized_archives_with_the_same_files_are_byte_identical(
 
 def test_the_release_page_lists_only_existing_files(tmp_path: Path) -> None:
     (tmp_path / release.MANIFESTS).write_text("")
-    text = release.page(tmp_path, release.Commit("1234", 0), "Tried on nothing.")
+    text = release.page(tmp_path, release.Commit("1234", 0), "Tried on nothing.", release.IMAGE)
     assert [name for name in release.MEANINGS if f"`{name}` |" in text] == [release.MANIFESTS]
+
+
+@pytest.mark.parametrize("registry", ["registry.example/team", "10.0.0.1:5000/a/b", "mirror:5000"])
+def test_the_released_chart_and_manifests_name_the_image_in_the_registry(tmp_path, registry):
+    repository = release.image_repository(registry)
+    values = yaml.safe_load((release.stage_chart(tmp_path, repository) / "values.yaml").read_text())
+    assert values["image"]["repository"] == f"{registry}/crdt-replicator"
+    manifests = tmp_path / "manifests.yaml"
+    release.copy_with_image(release.ROOT / "deploy/manifests.yaml", manifests, repository)
+    images = {line.strip() for line in manifests.read_text().splitlines() if " image: " in line}
+    assert images == {f"image: {registry}/crdt-replicator:{__version__}"}
+
+
+@pytest.mark.parametrize(
+    "registry", ["https://registry.example", "registry.example/Team", "registry.example/", "team"]
+)
+def test_a_registry_that_runtimes_would_misread_is_rejected(registry):
+    with pytest.raises(SystemExit, match="set it to HOST/NAMESPACE"):
+        release.image_repository(registry)
+
+
+def test_a_file_without_the_image_stops_the_release(tmp_path):
+    (path := tmp_path / "values.yaml").write_text("repository: crdt-replicator-next\n")
+    with pytest.raises(SystemExit, match="does not name the image"):
+        release.copy_with_image(path, path, "registry.example/crdt-replicator")
+
+
+@pytest.mark.parametrize(("registry", "warns"), [("", True), ("registry.example/team", False)])
+def test_the_release_page_warns_if_the_image_has_no_registry(tmp_path, registry, warns):
+    text = release.page(tmp_path, release.Commit("1234", 0), "", release.image_repository(registry))
+    assert ("REGISTRY=" in text) == warns
 
 
 @pytest.mark.skipif(not (release.ROOT / ".git").exists(), reason="needs a Git checkout")

@@ -30,10 +30,33 @@ jobs:
             3.11
       - uses: actions/setup-go@v6
         with: {go-version: stable, cache: false}
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
       - name: Allow the user namespaces that isolate proxy tests
         run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: sudo apt-get update  # The tests unpack Prometheus from its package.
       - run: .ci/run
         env:
           REPLICATOR_E2E_KUBE: ${{ matrix.kubernetes }}
+
+  kernel:
+    name: Kernel tests as root
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with: {python-version: "3.13"}
+      - uses: actions/setup-go@v6
+        with: {go-version: stable, cache: false}
+      - uses: mamba-org/setup-micromamba@v3
+      - run: sudo apt-get update && sudo apt-get install --yes conntrack iptables nftables
+      - run: sudo modprobe --all br_netfilter nf_conntrack
+      - run: make .venv/.made
+      - name: Run the tests that skip themselves without root
+        run: |
+          mapfile -t files < <(grep --files-with-matches testbed.lone_node tests/e2e/test_*.py)
+          sudo env "PATH=$PATH" .venv/bin/python -m pytest -m e2e -rs --junitxml kernel.xml "${files[@]}"
+      - name: Fail if a test was skipped
+        run: grep --quiet '<testsuite [^>]* skipped="0"' kernel.xml

@@ -18,6 +18,8 @@ jobs:
     permissions:
       contents: write
       packages: write
+    env:
+      REGISTRY: ${{ vars.REGISTRY }}  # The chart and the manifests name the image there.
     steps:
       - uses: actions/checkout@v5
         with:
@@ -25,29 +27,29 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: |
+            3.15
             3.14
             3.13
             3.12
             3.11
-      - run: make release
+      - name: Build the artifacts
+        run: make release REGISTRY="${REGISTRY:?set this repository variable to HOST/NAMESPACE}"
       - name: Check that the tag names the built version
         run: ls "dist/crdt-replicator-${GITHUB_REF_NAME#v}.tgz"
-      - uses: docker/setup-qemu-action@v3
-      - uses: docker/setup-buildx-action@v3
+      - uses: docker/setup-qemu-action@v4
+      - uses: docker/setup-buildx-action@v4
       - name: Publish the image, the chart and the wheels
         env:
           GH_TOKEN: ${{ github.token }}
-          REGISTRY: ${{ vars.REGISTRY }}
           REGISTRY_USER: ${{ vars.REGISTRY_USER }}
           REGISTRY_TOKEN: ${{ secrets.REGISTRY_TOKEN }}
         run: |
           version=${GITHUB_REF_NAME#v}
-          registry=${REGISTRY:?set this repository variable to HOST/NAMESPACE}
-          login=("${registry%%/*}" --username "$REGISTRY_USER" --password-stdin)
+          login=("${REGISTRY%%/*}" --username "$REGISTRY_USER" --password-stdin)
           docker login "${login[@]}" <<<"$REGISTRY_TOKEN"
           helm registry login "${login[@]}" <<<"$REGISTRY_TOKEN"
           docker buildx build --platform linux/amd64,linux/arm64 --push \
-            --tag "$registry/crdt-replicator:$version" .
-          helm push "dist/crdt-replicator-$version.tgz" "oci://$registry/charts"
+            --tag "$REGISTRY/crdt-replicator:$version" .
+          helm push "dist/crdt-replicator-$version.tgz" "oci://$REGISTRY/charts"
           gh release create "$GITHUB_REF_NAME" --verify-tag dist/crdt* dist/SHA256SUMS \
-            --notes "See CHANGELOG.md. Set image.repository to $registry/crdt-replicator."
+            --notes "See CHANGELOG.md."

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import os
+import shutil
 import stat
+import subprocess
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -42,6 +44,16 @@ def content(folder: Path) -> dict[str, bytes]:
 def folder(tmp_path: Path) -> Path:
     """A directory that does not exist yet and has a space in its name."""
     return tmp_path / "my mesh"
+
+
+@pytest.mark.skipif(shutil.which("git") is None, reason="needs Git")
+def test_the_checkout_ignores_everything_in_mesh_except_the_helm_values(capsys, tmp_path):
+    init(capsys, tmp_path / "mesh", "east=east.example:7443")
+    (tmp_path / "mesh" / "common.yaml").touch()
+    shutil.copy(Path(__file__).parents[3] / ".gitignore", tmp_path)
+    script = "git init --quiet && git ls-files --others --exclude-standard mesh"
+    listed = subprocess.check_output(["/bin/sh", "-c", script], cwd=tmp_path, text=True)
+    assert listed.split() == ["mesh/common.yaml", "mesh/east/values.yaml"]
 
 
 @pytest.mark.covers("T12")
