@@ -1,0 +1,59 @@
+"""The README and the manual's index show real output and the published figures."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from crdt.testing import LawBroken
+from tests.integration.probed_clusterset import ProbedClusterset
+from tests.support.virtual_loop import in_virtual_time
+
+ROOT = Path(__file__).parent.parent
+README, INDEX = ((ROOT / name).read_text("utf-8") for name in ("README.md", "docs/index.md"))
+_TIME = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+Z")
+
+
+def block(page, language, containing):
+    blocks = re.findall(rf"^```{language}\n(.*?)^```", page, re.DOTALL | re.MULTILINE)
+    (found,) = (one for one in blocks if containing in one)
+    return found
+
+
+def test_the_convergence_example_fails_with_the_counterexample_shown():
+    with pytest.raises(LawBroken) as raised:
+        exec(block(README, "python", "check_laws"), {"__name__": "page"})  # noqa: S102 - our page
+    for part in block(README, "text", "is broken").split("...\n"):
+        assert part in f"{raised.value}\n"
+
+
+@in_virtual_time
+async def test_doctor_prints_the_lines_shown_when_a_region_goes_dark(tmp_path_factory, capsys):
+    folder = tmp_path_factory.mktemp("w")  # Short enough for Unix sockets.
+    async with ProbedClusterset(folder, ("east", "north", "west"), capsys) as agents:
+        agents.run_everywhere("cart", "pay")
+        agents.run_service("west", "ledger")
+        await agents.settle()
+        agents.drop_uplink("west")
+        agents.cut_links("west")
+        await agents.clock.sleep(25)
+        printed = (await agents.doctor("east")).out
+    for page in (README, INDEX):
+        shown = block(page, "text", "cluster west")
+        assert _TIME.sub("", printed).startswith(_TIME.sub("", shown)), f"it prints:\n{printed}"
+
+
+def test_the_comparison_with_etcd_repeats_the_benchmark_and_names_its_release():
+    results = (ROOT / "docs/results/benchmarks.md").read_text("utf-8")
+    section = results.split("## Replication latency")[1].split("\n## ")[0]
+    release = re.search(r"Measured on version (\S+)", section)[1]
+    for shown, measured in (
+        ("Network delay alone", "Network delay alone"),
+        ("Replicator", "replicator, 1/s"),
+        ("etcd", "etcd, 1/s"),
+    ):
+        row = re.search(rf"^\| {measured} \| (.*) \|$", section, re.MULTILINE)[1]
+        p50, _, p99, _, _, size, *_ = row.split(" | ")
+        assert f"| {shown} | {p50} | {p99} | {size} |" in README
+        assert f" {p50} ms" in INDEX
+    assert all(f"release {release}" in page for page in (README, INDEX))
