@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from replicator.api.finding import Finding
+from replicator.api.finding import Facts, Finding, Symptom
 from replicator.formats import Json
 from replicator.units import moment
 
@@ -28,16 +28,17 @@ def of_mtu(status: Json) -> Iterator[Finding]:
             continue
         name, since = row["cluster"], moment(int(row["since"]))
         cure = mtu_cure(row["passes"])
+        facts = Facts(str(name), int(row["since"]))
         if row["path"] == "link":
             message = f"peer {name}: MTU black hole since {since}: full-size packets between the "
             message += "agents are dropped silently; replication continues with small packets, "
             message += "but large requests on that path hang"
-            yield Finding("link_mtu", message, cure, about=name)
+            yield Symptom("link_mtu", message, cure, about=name, facts=facts)
         else:
             node = f" on node {row['node']}" if row["node"] else ""
             message = f"cluster {name}: MTU black hole since {since}: {black_hole(row)} "
             message += f"(tested at {row['address']}{node}), so large requests to its pods hang"
-            yield Finding("path_mtu", message, cure, about=name)
+            yield Symptom("path_mtu", message, cure, about=name, facts=facts)
 
 
 def untested_mtu(status: Json) -> Iterator[Finding]:

@@ -138,6 +138,7 @@ def group(reports: Reports, found: Mapping[Finding, list[str]]) -> list[Group]:
         grouper.paths(kind)
     grouper.api_servers()
     grouper.link_effects()
+    grouper.failed_queries(next(iter(reports), ""))
     grouper.parts()
     grouper.client_nodes()
     grouper.rest()
@@ -216,13 +217,19 @@ class _Grouper:
     # ---- faults between clusters ---------------------------------------------------------------
 
     def expired_certificates(self) -> None:
-        """Blame the clusters that know that their own certificate has expired."""
-        own = (one for one in self._left if one.code == "certificate_ends" and has_expired(one))
-        for one in self._take(own):
-            cause = self._start((Kind.REJECTED, one.observer), Kind.REJECTED, _at(one.observer))
-            cause.evidence.append(one)
-            rejected = (other for other in self._left if _path_kind(other) is Kind.REJECTED)
-            cause.evidence += self._take(other for other in rejected if one.observer in other.path)
+        """Blame the holder of an expired certificate, unless one agent finds several expired."""
+        rejections = [one for one in self._left if _path_kind(one) is Kind.REJECTED]
+        expired = {one.path for one in rejections if has_expired(one)}
+        # If an agent's own clock is wrong, the certificates of all its peers seem expired.
+        holders = {to for at, to in expired if sum(at == other for other, _ in expired) == 1}
+        own = self._take(o for o in self._left if o.code == "certificate_ends" and has_expired(o))
+        for holder in sorted(holders | {one.observer for one in own}):
+            evidence = [one for one in own if one.observer == holder]
+            evidence += self._take(o for o in rejections if o.path[1] == holder)
+            if evidence:
+                self._start(
+                    (Kind.REJECTED, holder), Kind.REJECTED, _at(holder)
+                ).evidence += evidence
 
     def _working(self, kind: Kind, seen: list[Seen]) -> set[Path]:
         """Return the paths on which a fault of this kind would have been noticed."""
@@ -273,7 +280,7 @@ class _Grouper:
             cause.effects += self._take(one for one in own if one.code in _API_EFFECTS)
 
     def link_effects(self) -> None:
-        """Explain stale clusters, late changes and failed queries."""
+        """Explain stale clusters, late changes and the traffic that stays."""
         for code in (*_LINK_EFFECTS, "view_unconfirmed", "companions_retained"):
             for one in [one for one in self._left if one.code == code and one.facts.cluster]:
                 if cause := self._silencing(one):
@@ -282,9 +289,24 @@ class _Grouper:
                     name = Kind.LINK, one.facts.cluster
                     cause = self._start(name, Kind.LINK, _at(one.facts.cluster))
                     cause.evidence += self._take([one])
+
+    def failed_queries(self, asker: str) -> None:
+        """Explain the missing views. A query can fail before an agent reports the lost link."""
+        unlinked = []
         for one in [one for one in self._left if one.observer not in self._views]:
             if cause := self._covering((one.observer, one.observer), _BREAK_LINKS):
                 cause.effects += self._take([one])
+            elif one.code in {"no_link", "silent"} and asker in self._views:
+                self._take([one])
+                unlinked.append(Seen(asker, one.finding, Facts(one.observer)))
+        for suspect in attribute(
+            {one.path for one in unlinked}, self._working(Kind.LINK, unlinked)
+        ):
+            members = [one for one in unlinked if one.path in suspect.paths]
+            if cause := self._covering((asker, asker), _BREAK_LINKS):
+                cause.effects += members
+            else:
+                self._start((Kind.LINK, suspect), Kind.LINK, suspect).evidence += members
 
     def _silencing(self, one: Seen) -> Group | None:
         """Return why an agent does not hear from a cluster, whose state may come by a relay."""

@@ -29,7 +29,7 @@ class Diagnosis:
 
 
 Reports = Mapping[str, Diagnosis | ReplicatorError]
-"""Each cluster's view, or why it is missing."""
+"""Each cluster's view, or why it is missing. The first cluster has queried the others."""
 
 
 def diagnosis_of(status: Json) -> Diagnosis:

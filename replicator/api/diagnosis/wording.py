@@ -71,7 +71,7 @@ def _rejected(group: Group) -> Words:
     lead = next((one for one in group.evidence if has_expired(one)), group.evidence[0])
     holder = lead.observer if lead.code == "certificate_ends" else lead.path[1]
     quoted = (f"{lead.observer}: {lead.finding.message}",)
-    if has_expired(lead) and group.suspect.blamed in {holder, ""}:
+    if has_expired(lead) and group.suspect.blamed == holder:
         message = "its agent's certificate has expired, so peers reject it"
         cure = f"issue {holder} a new certificate, which its agent reloads without a restart; "
         cure += "if it should still be valid, check the clocks"

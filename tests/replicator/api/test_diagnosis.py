@@ -1,0 +1,231 @@
+"""How views are compared, for the combinations that whole agents take long to produce."""
+
+import aiohttp
+import pytest
+
+from replicator.api.diagnosis.attribution import attribute
+from replicator.api.diagnosis.entries import entries_of
+from replicator.api.diagnosis.reports import diagnosis_of, examine
+from replicator.api.findings import with_findings
+from replicator.errors import UnreachableError
+from tests.replicator.cli.test_doctor_command import InvalidTundraViews
+from tests.support.fake_views import FakeViews, ServedViews, cluster, good_status, peer
+
+NOW = 1000 * 10**9
+MISSING = UnreachableError("there is no link", cure="", code="no_link")
+DOWN = {"state": "unreachable", "unreachable_seconds": 30.0}
+DARK = {"state": "unreachable", "since": "5", "detail": "connections time out"}
+
+
+def sample(*names):
+    return {"count": len(names), "names": list(names)}
+
+
+def loss(percent=20):
+    return {"percent": percent, "since": "5", "set_aside": percent >= 30, "only": sample()}
+
+
+def view(name, clusters="abc", *, peers=(), paths=(), stale="", routing=(), **changes):
+    """Return an agent's view. ``peers`` and ``paths`` have the changes by cluster."""
+    others = [other for other in clusters if other != name]
+    path = {"state": "reachable", "blocked": False, "serves": sample("shop/web")}
+    path["without_alternative"] = sample()
+    rows = [{"cluster": one, **path, **dict(paths).get(one, {})} for one in others]
+    status = good_status() | {
+        "peers": [peer(one, **dict(peers).get(one, {})) for one in others],
+        "clusters": [cluster(one, state="stale" if one in stale else "fresh") for one in others],
+        "routing": {"paths": rows, **dict(routing)},
+    }
+    return diagnosis_of(with_findings(status | changes))
+
+
+def entries(**reports):
+    found = examine(reports)
+    result = entries_of(reports, found, NOW)
+    assert {number for one in result for number in one.items} == set(range(len(found)))
+    return result
+
+
+def problem(code, message="it fails"):
+    return {"code": code, "message": message, "cure": "fix it"}
+
+
+def refused(code, message):
+    return {"state": "refused", "last_error": problem(code, message)}
+
+
+def failing(state, *services, **places):
+    row = {"state": state, "in_use": True, "since": "5", "ports": [], "services": sample(*services)}
+    return {"failing_services": [row | places]}
+
+
+def nodes(*names, zone="z1"):
+    return sample(*names) | {"since": "5", "services": sample("shop/web"), "zones": sample(zone)}
+
+
+@pytest.mark.parametrize(
+    ("faulty", "working", "expected"),
+    [
+        ("ac bc ca cb", "ab ba", ["c"]),
+        ("ac cb", "ab ba bc ca", ["c"]),
+        ("ca cb", "", ["c"]),
+        ("ac ca", "ab ba bc cb", [""]),
+        ("ab ba", "", [""]),
+        ("ab ba ac ca bc cb", "", [""]),
+        ("ab bc ca", "ba cb ac", ["", ""]),
+        ("ad bd", "cd ab ac bc", [""]),
+        ("ac bc ad bd cd dc", "ab ba", ["c", "d"]),
+        ("ac bc ab", "ba", ["c", ""]),
+    ],
+)
+def test_a_cluster_is_blamed_only_if_all_of_several_paths_share_it(faulty, working, expected):
+    faulty, working = ({tuple(path) for path in text.split()} for text in (faulty, working))
+    suspects = list(attribute(faulty, working))
+    assert [one.blamed for one in suspects] == expected
+    assert sorted(path for one in suspects for path in one.paths) == sorted(faulty)
+
+
+def test_an_mtu_fault_explains_lost_links_and_is_attributed_to_the_common_cluster():
+    row = {"cluster": "c", "result": "black_hole", "path": "pods", "since": "5", "node": None}
+    row |= {"address": "10.3.0.1", "size": 1500, "passes": 1400}
+    views = {name: view(name, peers={"c": DOWN}, mtu=[row]) for name in "ab"}
+    (entry,) = entries(**views, c=MISSING)
+    assert (entry.code, entry.scope, entry.clusters, entry.since) == (
+        "path_mtu",
+        "cluster",
+        ["c"],
+        "5",
+    )
+    (entry,) = entries(a=view("a", mtu=[row | {"path": "link"}]), b=view("b"), c=view("c"))
+    assert (entry.code, entry.scope, entry.clusters) == ("link_mtu", "path", ["a", "c"])
+
+
+def test_lost_links_show_which_end_of_the_only_probed_path_is_dark():
+    a, unprobed = (
+        view("a", peers={"c": DOWN}, paths={"c": DARK}),
+        {"state": "unverified", "detail": "probes are off"},
+    )
+    (entry,) = entries(a=a, b=view("b", peers={"c": DOWN}, paths={"c": unprobed}), c=MISSING)
+    assert (entry.code, entry.clusters) == ("cluster_unreachable", ["c"])
+    found = entries(a=a, b=view("b", peers={"c": DOWN}), c=MISSING)
+    assert {(one.code, one.scope) for one in found} == {
+        ("cluster_unreachable", "path"),
+        ("unreachable", "cluster"),
+    }
+
+
+def test_an_agent_that_rejects_every_certificate_is_blamed_instead_of_its_peers():
+    untrusted = refused("untrusted_peer", "it was not issued by a trusted CA")
+    (entry,) = entries(a=view("a", peers=dict.fromkeys("bc", untrusted)), b=MISSING, c=MISSING)
+    assert (entry.clusters, entry.exit_status) == (["a"], 4)
+    assert "trust bundle" in entry.cure
+
+
+def test_an_expired_certificate_is_blamed_on_its_holder_with_only_two_clusters():
+    theirs = refused("untrusted_peer", "rejected the certificate of b: certificate has expired")
+    ours = refused("certificate_refused", "this agent's certificate has expired")
+    for reports in (
+        {"a": view("a", "ab", peers={"b": theirs}), "b": MISSING},
+        {"b": view("b", "ab", peers={"a": ours}), "a": MISSING},
+    ):
+        (entry,) = entries(**reports)
+        assert (entry.subject, entry.scope, entry.clusters) == ("cluster b", "cluster", ["b"])
+        assert "certificate has expired" in entry.message
+
+
+def test_a_lost_api_server_explains_why_its_cluster_is_stale():
+    problems = [problem(code, code) for code in ("checkpoint_failing", "leader_cut_off")]
+    (entry,) = entries(
+        a=view("a", stale="c"), b=view("b", stale="c"), c=view("c", problems=problems)
+    )
+    assert entry.lines()[0] == "c: leader_cut_off"
+
+
+def test_a_lost_relay_explains_the_clusters_behind_it():
+    peers = {"b": DOWN, "c": {"state": "not_chosen"}}
+    (entry,) = entries(a=view("a", peers=peers, stale="bc"), b=MISSING, c=MISSING)
+    assert entry.subject == "path between a and b"
+
+
+def test_a_query_that_fails_before_any_link_is_reported_lost_names_the_path():
+    (entry,) = entries(a=view("a"), b=view("b"), c=MISSING)
+    assert (entry.scope, entry.clusters) == ("path", ["a", "c"])
+
+
+def test_a_zone_explains_only_the_nodes_and_endpoints_within_it():
+    zone = {"unreachable_zones": [{"zone": "z1", "since": "5"}]}
+    pod = {"endpoints": sample("10.3.0.1"), "nodes": sample("n9")}
+    for where, scopes in (("z1", ["zone"]), ("z2", ["node", "service", "zone"])):
+        parts = failing("endpoint_unreachable", "shop/web", zones=sample(where), **pod)
+        parts["unreachable_nodes"] = nodes("n1", "n2", zone=where)
+        found = entries(
+            a=view("a", paths={"c": zone}), b=view("b", paths={"c": parts}), c=view("c")
+        )
+        assert sorted(one.scope for one in found) == scopes
+        assert any("nodes n1, n2" in line for one in found for line in one.lines())
+
+
+def test_a_node_without_a_route_explains_its_leaders_verdict():
+    problems = [problem("node_without_route", "node n1 cannot reach cluster c, unlike 2 others")]
+    (entry,) = entries(a=view("a", paths={"c": DARK}, problems=problems), b=view("b"), c=view("c"))
+    assert (entry.code, entry.scope, entry.clusters) == ("node_without_route", "node", ["a"])
+    assert entry.services["at_risk"] == 1
+    dead = view("b", paths={"a": {"unreachable_nodes": nodes("n1")}})
+    (entry,) = entries(a=view("a", problems=problems), b=dead, c=view("c"))
+    assert (entry.code, entry.parts) == ("node_unreachable", ["n1"])
+
+
+LOSSY = {"packet_loss": loss()}
+
+
+@pytest.mark.parametrize(
+    ("paths_of_d", "advised"),
+    [
+        ({"c": LOSSY}, True),
+        ({"c": LOSSY | {"without_alternative": sample("shop/solo")}}, False),
+        (None, False),
+        ({"c": LOSSY, "a": DARK}, False),
+    ],
+    ids=["safe", "last-endpoints", "view-missing", "second-fault"],
+)
+def test_a_drain_is_advised_only_if_every_view_shows_an_alternative(paths_of_d, advised):
+    reports = {name: view(name, "abcd", paths={"c": LOSSY}) for name in "abc"}
+    reports["d"] = MISSING if paths_of_d is None else view("d", "abcd", paths=paths_of_d)
+    found = entries(**reports)
+    assert ("packet_loss", ["c"]) in [(one.code, one.clusters) for one in found]
+    assert any("replicator drain" in one.cure for one in found) is advised
+
+
+def test_only_heavy_loss_explains_failing_services():
+    for percent, count in ((20, 2), (50, 1)):
+        path = failing("unreachable", "shop/web") | {"packet_loss": loss(percent)}
+        assert len(entries(a=view("a", "ab", paths={"b": path}), b=view("b", "ab"))) == count
+
+
+def test_many_problems_of_one_kind_are_one_short_entry_that_counts_the_rest():
+    problems = [problem("name_taken", f"slice {number} exists") for number in range(9)]
+    (entry,) = entries(a=view("a", "a", problems=problems))
+    assert entry.lines() == [
+        "a: slice 0 exists",
+        "    slice 1 exists",
+        "    slice 2 exists (and 6 more)",
+        "    fix it",
+    ]
+
+
+def test_services_are_not_called_served_while_their_agent_cannot_write():
+    route = {"fault": True, "outcome": "failover", "causes": {"b": "unreachable"}, "since": "5"}
+    route |= {"message": "Moved.", "outputs": ["global"], "services": sample("shop/web")}
+    for problems, harm in (([], "served"), ([problem("write_denied")], "at_risk")):
+        a = view("a", "ab", paths={"b": DARK}, routing={"affected": [route]}, problems=problems)
+        assert entries(a=a, b=view("b", "ab"))[0].services[harm] == 1
+
+
+@pytest.mark.parametrize("body", [None, b"{}", b"[", b'{"agent":{"version":1},"findings":[7]}'])
+async def test_the_api_groups_the_findings_of_the_peers_that_send_a_valid_status(body):
+    views = FakeViews() if body is None else InvalidTundraViews(body)
+    views.status_document["problems"] = [problem("near_quota")]
+    with ServedViews(views) as served:
+        async with aiohttp.request("GET", f"http://{served.address}/v1/causes") as response:
+            (cause,) = (await response.json())["items"]
+    assert cause["seen_in"] == ["mesa", "fjord", "tundra"][: 3 if body is None else 2]
