@@ -6,7 +6,12 @@ import pytest
 
 from clusters.model import ServiceKey
 from replicator.probing.result import Result
-from tests.replicator.probing.test_service_reachability import FAILURES, WHOLE, new_leader
+from tests.replicator.probing.test_service_reachability import (
+    FAILURES,
+    WHOLE,
+    new_leader,
+    two_ports,
+)
 from tests.replicator.probing.test_zone_reachability import in_zones, spread
 from tests.support.probing import CART, RETURN_SECONDS, VAULT, SimulatedPath, pods
 
@@ -176,3 +181,17 @@ def test_service_that_leaves_a_dark_zone_needs_no_recovery_delay():
     path = running({CART: spread("a"), VAULT: spread(net=2)}).fail(in_zones("a")).run(20)
     path.publish(CART, spread("b", net=3))
     assert {scope.kind for scope in path.run(5).ever_failing} == {"zone"}
+
+
+@pytest.mark.parametrize("dark", ["a", "abc"])
+def test_large_service_stays_off_when_a_new_leader_finds_it_to_be_the_only_witness(dark):
+    cart = [replace(pod, ports=two_ports()[0].ports) for pod in spread(size=4)]
+    old = running({CART: cart, VAULT: spread(net=2), DB: MYSQL})
+    old.fail(in_zones(dark), Result.REFUSED).run(6)
+    path = new_leader({CART: cart, DB: MYSQL}, old).fail(in_zones(dark), Result.REFUSED)
+    while kinds(path.run(0.25)) <= {"zone", "cluster"}:
+        assert kinds(path)
+    expected = (
+        {WHOLE} if dark == "abc" else {WHOLE._replace(address=one.address) for one in cart[:4]}
+    )
+    assert {scope for scope in path.monitor.path.set_aside if scope.service != VAULT} == expected
