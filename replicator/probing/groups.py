@@ -54,6 +54,8 @@ class Target:
     seen: Series = field(default_factory=Series)
     result: Result | None = None
     published: bool = True
+    spent_until: float = -inf
+    """When it will have earned back the extra probes that suspicions have sent to it."""
     lane: Lane | None = field(default=None, repr=False)
 
     @property

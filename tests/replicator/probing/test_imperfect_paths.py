@@ -1,6 +1,6 @@
 """NATs, small routers, tunnels that pause, and slow relays between the clusters."""
 
-from collections import Counter
+from collections import Counter, defaultdict
 from random import Random
 
 import pytest
@@ -110,3 +110,35 @@ def test_slow_part_of_a_cluster_returns_and_stays(is_slow):
     path.slow = lambda target: 1.5 * is_slow(target)
     path.run(45)
     assert not any(path.run(1).monitor.path.set_aside for _ in range(60))
+
+
+class Nat:
+    """Gives the leader's node 64 ports per destination, and holds each for 120 s."""
+
+    def __init__(self, path):
+        self._path, self._taken = path, defaultdict(list)
+
+    def connect(self, address):
+        now = self._path.now
+        held = self._taken[address] = [at for at in self._taken[address] if at > now - 120]
+        if len(held) < 64:
+            held.append(now)
+        return held[-1] == now
+
+
+@pytest.mark.parametrize("share", [0.5, 1], ids=["loss", "outage"])
+@pytest.mark.parametrize("seed", range(3))
+def test_probes_do_not_keep_a_nat_full_after_a_fault(seed, share):
+    path, rng = started({CART: pods(3)}, 4), Random(seed)
+    nat = Nat(path)
+
+    def failures_of_a_client(seconds):
+        return sum(not nat.connect("10.1.0.1") for _ in range(seconds // 5) if path.run(5))
+
+    path.fail(lambda one: not nat.connect(one.address))
+    assert failures_of_a_client(130) == 0
+    path.fail(lambda one: not nat.connect(one.address) or rng.random() < share).run(30)
+    path.fail(lambda one: not nat.connect(one.address))
+    failures_of_a_client(180)
+    assert failures_of_a_client(120) == 0
+    assert (path.monitor.path.set_aside, path.monitor.path.loss.severe) == (set(), False)

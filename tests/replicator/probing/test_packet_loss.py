@@ -34,7 +34,7 @@ def test_heavy_loss_sets_the_cluster_aside_within_27_seconds_until_it_ends(seed,
     assert all(loss(path.run(1)).severe for _ in range(60))
     assert loss(path).services == (() if number else (CART,))
     assert loss(path.heal().run(10)).severe
-    assert loss(path.run(12)) == Loss()
+    assert loss(path.run(12 if number > 1 else 45)) == Loss()
 
 
 @pytest.mark.parametrize("seed", range(4))
