@@ -283,10 +283,7 @@ class PlanWriter:
                 attempt.preempted = True
                 self._queue.add(key, flow.cluster, priority)
                 return
-            change: SliceChange | None = planned
-            if attempt.failed:
-                seconds = self._clock.monotonic() - attempt.failing_since
-                change = guarded(planned, attempt.failed, self._cluster.owned(key), seconds)
+            change = self._guarded(key, planned, attempt) if attempt.failed else planned
             if change is not planned:
                 attempt.retries.append(priority)
             if change is None:
@@ -301,6 +298,18 @@ class PlanWriter:
                 attempt.retries.append(priority)
             elif not await self._write(key, change, content, priority, attempt):
                 return
+
+    def _guarded(
+        self, key: ServiceKey, planned: SliceChange, attempt: _Attempt
+    ) -> SliceChange | None:
+        """Return the part of a change that is safe after the failed ones, or None."""
+        seconds = self._clock.monotonic() - attempt.failing_since
+        change = guarded(planned, attempt.failed, self._cluster.owned(key), seconds)
+        # The grace must not end on a rejection that is only remembered.
+        if change is None and seconds < GRACE_SECONDS:
+            for failed in attempt.failed:
+                self._refused.pop(_object_id(failed), None)
+        return change
 
     async def _write(
         self,

@@ -14,6 +14,8 @@ from tests.explorer.schedule import CLUSTERS, PROFILES
 _START_SECONDS = 4
 """The first agents have linked and exchanged their endpoints."""
 _SETTLING_SECONDS = FAILBACK_SECONDS + REPLICATION_SECONDS
+_DISTANCE_SECONDS = 32
+"""A changed round trip reorders the nearest clusters only once it has lasted."""
 _HINDRANCES = ("leader", "silence", "reads", "writes", "slices")
 
 
@@ -55,6 +57,9 @@ class Isolated:
             opening = NODE_PORT_SECONDS if name in world.schedule.node_ports else 0
             times.append(cluster.workloads[service].changed_at + opening)
             times += [one.ended_at for one in world.episodes_of(name, *DECISIONS, service=service)]
+            if self._truth.cluster.annotation(service, "failover") == "nearest":
+                slow = (one for one in self._truth.faults(name) if one.latency)
+                times += [one.ended_at + _DISTANCE_SECONDS for one in slow]
         settled_at = max(times) + _SETTLING_SECONDS
         for episode in world.episodes:
             hinders = episode.kind in _HINDRANCES and episode.service in {"all", service}

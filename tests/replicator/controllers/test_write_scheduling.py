@@ -333,6 +333,20 @@ async def test_old_slice_outlives_a_rejected_replacement_only_while_it_is_needed
         assert "old" not in server.objects
 
 
+@in_virtual_time
+async def test_a_brief_rejection_of_their_replacement_does_not_remove_the_last_endpoints():
+    async with serving() as server:
+        old = change("old", "10.1.0.1", op=ChangeOp.DELETE)
+        server.objects, server.statuses["new"] = {"old": old.manifest}, ApiStatus(422)
+        server.submit("cart", change("new", "10.2.0.1"), old)
+        await server.clock.sleep(5)
+        server.statuses.clear()
+        for _ in range(120):
+            await server.clock.sleep(1)
+            assert server.addresses()
+        assert server.addresses() == {"10.2.0.1"}
+
+
 def update(name, *addresses, **given):
     return change(name, *addresses, op=ChangeOp.UPDATE, **given)
 
