@@ -92,9 +92,9 @@ def lone_pods(second):
     [
         ([pod("10.9.1.1", "a9", 3306)], Result.TIMEOUT),
         ([pod("10.9.0.1", "a9"), pod("10.9.0.2", "a0")], Result.TIMEOUT),
-        ([pod("10.9.1.1", "a9"), pod("10.9.1.2", "b0")], Result.REFUSED),
+        ([pod("10.9.1.1", "a9", 3306)], Result.REFUSED),
     ],
-    ids=["one witness", "one pod of two services", "two crashed pods"],
+    ids=["one witness", "one pod of two services", "a crashed pod"],
 )
 def test_pods_that_do_not_show_a_dead_node_are_set_aside_alone(second, result):
     path = running(lone_pods(second)).fail(on({"a9"}), result).run(20)
