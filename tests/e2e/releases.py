@@ -24,7 +24,7 @@ from replicator.lab.chaos.run import Run
 from replicator.lab.chaos.script import Fault, Script, parse
 from replicator.lab.chaos.world import ChaosWorld
 
-FORMER_RELEASES = (os.environ.get("REPLICATOR_FORMER") or "fbdcfeb fd328b95").split()
+FORMER_RELEASES = (os.environ.get("REPLICATOR_FORMER") or "fbdcfeb b0fcd177").split()
 """By default, the oldest release that replicates with this one, and the latest."""
 NO_FORMER_RELEASE = (
     "git knows no former release here: fetch all commits, or name one in REPLICATOR_FORMER"

@@ -9,7 +9,13 @@ from deploy.release import Commit, export
 from testbed.install import outages
 from testbed.install.clusters import image_archive, in_parallel
 
-COMMITS = {"1.0": "fbdcfeb", "1.1": "9a7b799", "1.2": "c92441f4", "1.3": "fd328b95"}
+COMMITS = {
+    "1.0": "fbdcfeb",
+    "1.1": "9a7b799",
+    "1.2": "c92441f4",
+    "1.3": "fd328b95",
+    "1.4": "b0fcd177",
+}
 OURS = "--selector=endpointslice.kubernetes.io/managed-by=crdt-replicator"
 CRDS = "serviceexports.multicluster.x-k8s.io", "serviceimports.multicluster.x-k8s.io"
 
