@@ -11,6 +11,7 @@ import subprocess
 import threading
 import time
 from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from typing import Any
 
@@ -25,33 +26,40 @@ from .outage_report import CALM_SECONDS
 from .outage_scenarios import FLEET_LIMIT, FLEET_SIZES, FleetScenario
 from .usage import Usage
 
-_WATCH = f"/apis/discovery.k8s.io/v1/namespaces/{fleet.NAMESPACE}/endpointslices?watch=true"
+_SLICES = f"/apis/discovery.k8s.io/v1/namespaces/{fleet.NAMESPACE}/endpointslices"
+_WATCH_SECONDS = 10
 _RECOVERY_SECONDS = 45
 """After this wait for an earlier outage's recovery delay, restarting the agents is quicker."""
 _PROBE_LEAD = 30
 """Seconds in which a leader that is new to the endpoints probes them all."""
 
 
+def _follow(local: Cluster, usage: Usage, version: str, stop: threading.Event) -> None:
+    """Watch in short requests, which also resumes a watch that a busy API server has ended."""
+    while not stop.is_set():
+        query = f"watch=true&timeoutSeconds={_WATCH_SECONDS}&resourceVersion={version}"
+        command = local.command("get", "--raw", f"{_SLICES}?{query}")
+        with subprocess.Popen(command, stdout=subprocess.PIPE) as watch:  # noqa: S603 - no shell
+            for event in (json.loads(line) for line in watch.stdout if line.endswith(b"\n")):
+                if event["type"] == "ERROR":
+                    raise ConnectionError(f"the watch failed: {event['object']['message']}")
+                usage.note(event["type"], event["object"])
+                version = event["object"]["metadata"]["resourceVersion"]
+
+
 @contextmanager
 def _watching(local: Cluster) -> Iterator[Usage]:
-    usage = Usage(time.monotonic)
-    with subprocess.Popen(local.command("get", "--raw", _WATCH), stdout=subprocess.PIPE) as watch:  # noqa: S603 - no shell
-
-        def follow() -> None:
-            for line in watch.stdout:
-                if line.endswith(b"\n"):
-                    event = json.loads(line)
-                    usage.note(event["type"], event["object"])
-
-        reader = threading.Thread(target=follow)
-        reader.start()
+    usage, stop = Usage(time.monotonic), threading.Event()
+    listed = json.loads(local.kubectl("get", "--raw", _SLICES))
+    for one in listed["items"]:
+        usage.note("ADDED", one)
+    with ThreadPoolExecutor() as pool:
+        watch = pool.submit(_follow, local, usage, listed["metadata"]["resourceVersion"], stop)
         try:
             yield usage
-            if not reader.is_alive():
-                raise ConnectionError("the watch of the EndpointSlices ended during the run")
         finally:
-            watch.kill()
-            reader.join()
+            stop.set()
+        watch.result()
 
 
 def _wait_until_used(clusters: Mapping[str, Cluster], usage: Usage, seconds: float) -> None:
