@@ -111,12 +111,19 @@ def deployed(clusters: Collection[Cluster], sizes: Sequence[int]) -> Iterator[No
             "delete", "namespace", NAMESPACE, "--ignore-not-found", f"--timeout={READY}"
         )
 
+    def create(cluster: Cluster) -> None:
+        """Create the objects, for which ``kubectl apply`` would take several times as long."""
+        manifest = cluster.kubeconfig.with_name(f"{cluster.name}-{NAMESPACE}.json")
+        manifest.write_text("\n".join(map(json.dumps, _objects(cluster, sizes))), encoding="utf-8")
+        remove(cluster)  # An interrupted run leaves its objects behind.
+        cluster.kubectl("create", "--validate=false", f"--filename={manifest}")
+
     with ExitStack() as stack:
         for cluster in clusters:
             if cluster.name != workload.CLIENT_CLUSTER:
                 _answer(cluster, clusters, stack)
         stack.callback(in_parallel, remove, clusters)
-        in_parallel(lambda one: one.apply(*_objects(one, sizes)), clusters)
+        in_parallel(create, clusters)
         yield
 
 
