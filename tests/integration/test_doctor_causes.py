@@ -222,9 +222,12 @@ async def test_an_expired_certificate_is_one_entry_in_every_cluster(folder, caps
         await agents.until(lambda: now() > issued)
         install("mesa", days=5 / 86400)
         assert agents["mesa"].tls.check()
+        await agents.until(lambda: now() > agents["mesa"].tls.credentials.expires_at)
         for name in ("fjord", "tundra"):  # Open links would keep the former certificate.
             await agents.stop(name)
             await agents.start(name)
+        peers = agents["fjord"].views.connections.peers
+        await agents.until(lambda: peers()[-1]["state"] == "connected")
 
         async def doctor(at):
             agents.now = now()
@@ -235,5 +238,5 @@ async def test_an_expired_certificate_is_one_entry_in_every_cluster(folder, caps
             done = await eventually(lambda at=at: doctor(at), lambda one: one.status == 4)
             assert done.out.startswith("cluster mesa: its agent's certificate has expired")
             assert len(done.out.splitlines()) <= MAX_LINES
-            assert re.findall("^(?:cluster|path)", done.out, re.MULTILINE) == ["cluster"]
+            assert re.findall("^(?:cluster|path)", done.out, re.MULTILINE) == ["cluster"], done.out
         await agents.stop()
