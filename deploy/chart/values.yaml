@@ -108,9 +108,11 @@ dashboard: false
 # -- Create a NetworkPolicy that limits ingress to the peer, health, discovery and xDS ports.
 networkPolicy: false
 # -- Egress rules of that NetworkPolicy. The default permits all TCP and DNS, because reachability
-# probes connect to pods on any port. With `[]`, egress is left to your own policies.
+# probes connect to pods on any port, and UDP port 9 for MTU tests. With `[]`, egress is
+# left to your own policies.
 networkPolicyEgress:
   - ports: [{protocol: TCP}, {protocol: UDP, port: 53}, {protocol: UDP, port: 5353}]
+  - ports: [{protocol: UDP, port: 9}]
 
 # -- Create FlowSchemas that raise the API priority of the agent's requests, so that other
 # controllers cannot delay a failover. Disable this if you may not create FlowSchemas.
