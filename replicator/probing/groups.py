@@ -17,7 +17,6 @@ from replicator.probing.result import Result
 from replicator.probing.series import Series
 from replicator.routing.model import VerdictScope
 
-_NODE_PORTS = range(30000, 32768)
 _TRIAL_SECONDS = 2.0
 """How long a distrusted group is probed if it keeps failing."""
 
@@ -73,10 +72,8 @@ class Target:
         """Identify what listens here, across Services and address families if possible."""
         if self.pod_name:
             return f"{self.kind.service.namespace}/{self.pod_name}"
-        # One node's address leads to different pods for each service.
-        return (
-            f"{self.kind.service} {self.address}" if self.kind.port in _NODE_PORTS else self.address
-        )
+        # Each port of a node's address leads to different pods.
+        return f"{self.address} {self.kind.port}" if self.node else self.address
 
     @property
     def endpoint(self) -> Group | None:
@@ -88,7 +85,8 @@ class Target:
         for group in self.groups:
             if group is above:
                 break
-            if group.status.phase is Phase.SET_ASIDE:
+            # Routing does not follow a verdict on a port.
+            if group.status.phase is Phase.SET_ASIDE and group is not self.port:
                 return True
         return False
 

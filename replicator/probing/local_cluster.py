@@ -87,8 +87,8 @@ class LocalRemit(Remit):
         if group.level is ZONE:
             only_other = _count(_others(group, zones)) == _answering(group, zones) == 1
             return connected and only_other and answering >= _count(_others(group, nodes))
-        # The parts of a zone whose verdict is withheld would add up to that verdict.
-        if any(one.status.phase is Phase.DOWN for one in zones):
+        # The nodes of a zone whose verdict is withheld would add up to that verdict.
+        if group.level is NODE and any(one.status.phase is Phase.DOWN for one in zones):
             return False
         all_but_one = _count(islice((one for one in nodes if one.proven and one.targets), 1, None))
         return (connected and answering >= all_but_one) or (

@@ -9,12 +9,10 @@ from math import inf
 from replicator.probing.choice import EARLY_SECONDS
 from replicator.probing.groups import Group, Lane, Service, Target
 from replicator.probing.levels import (
-    CLUSTER,
     ENDPOINT,
     PORT,
     REST_SECONDS,
     SERVICE,
-    ZONE,
     Level,
 )
 from replicator.probing.recovery import Phase
@@ -23,7 +21,10 @@ from replicator.probing.table import Table
 from replicator.probing.verdicts import MISSES
 
 _SLOWDOWN = 1.5
-"""At the rate limit, each interval grows by the same multiple of this power of itself."""
+"""At the rate limit, each interval grows by the same multiple of this power of itself.
+
+Long intervals therefore stretch most, and those of clusters and zones hardly at all.
+"""
 _COVERED = SERVICE, SERVICE.in_doubt
 """The lane of the services that fail under a wider verdict, until they are down themselves."""
 _COVERED_PER_TICK = 2
@@ -141,10 +142,8 @@ class Routine:
 
 def _lateness(key: tuple[Level, float], lane: Lane, now: float) -> float:
     """Return the priority of a lane's first item; negative if it is not due."""
-    level, interval = key
+    _, interval = key
     late = now + EARLY_SECONDS - next(iter(lane.values()), inf) - interval
-    if late >= 0 and level in {CLUSTER, ZONE}:
-        return inf
     return float(late / interval**_SLOWDOWN)
 
 

@@ -141,10 +141,26 @@ class Outages:
         if is_whole_service and not is_local:
             yield "service"
         # The bound of a pod does not start again when its siblings die or return.
-        if self._has_contrast([pod], survey) or (
-            is_whole_service and (survey.answering or not is_local)
+        if (is_whole_service or self._has_contrast([pod], survey)) and (
+            judges_places or self._is_leader_connected(survey)
         ):
             yield "endpoint"
+
+    def _is_leader_connected(self, survey):
+        """Whether the leader must reach a local node that is not its own, or a tie-breaker."""
+        truth = self._truth
+        answering = len({one.node for one in survey.answering})
+        if answering >= 2 and len({one.zone for one in survey.pods}) == 1:
+            return True
+        remote = (
+            pod
+            for service in truth.world.schedule.services
+            for pod in truth.permitted_pods(service)
+            if pod.cluster != truth.name
+        )
+        others = len({one.node for one in survey.proven}) - 1
+        reaches_remote = any(self._proofs.has_port(pod) and truth.answers(pod) for pod in remote)
+        return reaches_remote and answering >= max(1, min(2, others))
 
     def _why_hidden(self, pod, survey):
         """Return why no outage of a dead pod is detectable."""

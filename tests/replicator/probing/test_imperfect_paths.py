@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from replicator.probing.result import Result
-from tests.replicator.probing.test_node_reachability import fleet, on
+from tests.replicator.probing.test_node_reachability import NODES, fleet, on
 from tests.replicator.probing.test_zone_reachability import in_zones, spread
 from tests.support.probing import CART, VAULT, SimulatedPath, pods
 
@@ -142,3 +142,19 @@ def test_probes_do_not_keep_a_nat_full_after_a_fault(seed, share):
     failures_of_a_client(180)
     assert failures_of_a_client(120) == 0
     assert (path.monitor.path.set_aside, path.monitor.path.loss.severe) == (set(), False)
+
+
+def test_slow_nodes_are_not_packet_loss():
+    path = started(fleet(6, nodes=NODES[:6])).run(10)
+    path.slow = lambda target: 1.2 * (target.node in NODES[:3])
+    path.run(60)
+    assert not any(path.run(1).monitor.path.loss.percent for _ in range(60))
+
+
+def test_long_interval_does_not_prolong_the_recovery_delay():
+    path = started({CART: pods(1)}, 60).run(5).fail()
+    path.silent = True
+    path.run(10).heal().silent = False
+    while not path.run(1).monitor.path.recovering:
+        assert path.now < 1080
+    assert path.run(13).state == "reachable"

@@ -189,9 +189,11 @@ def test_local_pods_that_routing_cannot_turn_off_get_no_verdict():
     assert path.run(10).fail(lambda one: one.kind.service == CART).run(30).ever_failing == set()
 
 
-@pytest.mark.parametrize(
-    "unreachable", [in_zones("bc"), lambda one: one.node != "a0"], ids=["own zone", "own node"]
-)
-def test_leader_that_reaches_other_clusters_but_little_of_its_own_sets_nothing_aside(unreachable):
-    path = with_services(services(3, "abc", 3)).fail(unreachable)
+def test_leader_that_reaches_other_clusters_but_no_other_local_node_sets_nothing_aside():
+    path = with_services(services(3, "abc", 3)).fail(lambda one: one.node != "a0")
     assert not any(kinds(path.run(1)) for _ in range(40))
+
+
+def test_pods_of_two_dark_local_zones_are_set_aside_but_not_their_zones_or_nodes():
+    path = with_services(services(3, "abc", 3)).fail(in_zones("bc")).run(20)
+    assert (kinds(path), len(path.monitor.path.set_aside)) == ({"endpoint"}, 18)

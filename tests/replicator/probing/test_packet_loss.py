@@ -112,3 +112,10 @@ def test_new_leader_keeps_a_lossy_cluster_aside_until_nothing_is_left_to_measure
 def test_lossy_cluster_must_fail_for_longer_to_be_unreachable():
     path = losing(simulated(number=1).run(10), 0.75).run(30).fail()
     assert (path.run(2).state, path.run(2).state) == ("reachable", "unreachable")
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_cluster_that_returns_over_a_lossy_path_gets_no_verdict_on_its_nodes_or_pods(seed):
+    path = SimulatedPath(services(6, size=2), probe_services=True, seed=seed).run(10)
+    losing(path.fail().run(5), 0.5, seed).run(30)
+    assert {scope.kind for scope in path.ever_failing} <= {"service"}

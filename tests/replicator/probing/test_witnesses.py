@@ -70,8 +70,9 @@ def test_two_services_that_select_the_same_pods_are_one_witness():
     assert (kinds(path), stayed_narrow(path)) == ({"service"}, True)
 
 
-def test_node_ports_of_two_services_on_one_node_are_two_witnesses():
-    node = {key: pods(1, port=port, node="a0") for key, port in ((CART, 30001), (VAULT, 30002))}
+@pytest.mark.parametrize("first", [30000, 20000])
+def test_node_ports_of_two_services_on_one_node_are_two_witnesses(first):
+    node = {key: pods(1, port=first + n, node="a0") for n, key in enumerate((CART, VAULT))}
     assert kinds(running(node | {DB: MYSQL}).fail().run(3)) == {"cluster"}
 
 
