@@ -224,7 +224,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: agent
-          image: crdt-replicator:1.4.0
+          image: crdt-replicator:1.5.0
           imagePullPolicy: IfNotPresent
           args: [agent, --config, /etc/replicator/agent.yaml]
           env:
