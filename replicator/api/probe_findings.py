@@ -13,7 +13,7 @@ NODE_PORT_HINT = (
     "with node ports, check the firewall, masquerading, and that kube-proxy's nodePortAddresses "
     "covers the advertised addresses"
 )
-_RETURNS = "traffic returns automatically after at least 10 s of successful probes"
+RETURNS = "traffic returns automatically after at least 10 s of successful probes"
 _SERVICE_FAULTS: dict[str, tuple[Code, str]] = {
     "unreachable": ("service_unreachable", "the service no longer accepts probes in {}"),
     "port_unreachable": ("service_port_unreachable", "a port no longer accepts probes in {}"),
@@ -27,7 +27,7 @@ def _of_zone(cluster: str, row: Json) -> Finding:
     subject = f"cluster {cluster}: zone {row['zone']} unreachable"
     message = f"{subject} since {moment(int(row['since']))}: "
     message += "its pods failed probes while another zone accepted them"
-    cure = f"check that zone's nodes, and the routes and firewalls to its endpoints; {_RETURNS}"
+    cure = f"check that zone's nodes, and the routes and firewalls to its endpoints; {RETURNS}"
     if row.get("withheld"):
         message += f"; clients in {cluster} still use it, because the leader itself may be cut "
         message += "off, or because another local zone is already set aside"
@@ -46,7 +46,7 @@ def _of_nodes(cluster: str, row: Json) -> Finding:
     message += f"{its} pods fail probes while other nodes accept them"
     if row["services"]["count"]:
         message += f" ({named(row['services'])})"
-    cure = f"check the {noun}, and the routes and firewalls to {its} pods; {_RETURNS}"
+    cure = f"check the {noun}, and the routes and firewalls to {its} pods; {RETURNS}"
     if row.get("withheld"):
         message += f"; clients in {cluster} still use those pods, because the leader itself may "
         message += "be cut off"
@@ -113,12 +113,12 @@ def of_packet_loss(cluster: str, loss: Json, serves: Json | None = None) -> Find
     message = f"{subject} since {moment(int(loss['since']))}: about {loss['percent']}% of the "
     message += f"probes {whose}time out, at endpoints that answer at other times; "
     cure = f"check the links to {cluster}, and the load and conntrack tables of the nodes; "
+    cure += "the loss may be at either end of the path"
     if loss["set_aside"]:
         message += "new connections avoid it where other clusters have enough endpoints"
-        cure += _RETURNS
+        cure += f"; {RETURNS}"
     else:
         message += "traffic moves only from 30%"
-        cure += "the loss may be at either end of the path"
     only = Sample.of(loss["only"])
     facts = Facts(cluster, int(loss["since"]), parts=only, percent=int(loss["percent"]))
     if not loss["set_aside"] and (served := Sample.of(serves)).size:

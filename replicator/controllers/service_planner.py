@@ -138,7 +138,8 @@ class ServicePlanner:
             message += (
                 f"from cluster {cluster}, which no agent knows; a backup may have restored them"
             )
-            cure = f"run `replicator drain {cluster}` to turn them off, "
+            cure = f"if `replicator impact {cluster}` shows that no service needs them, "
+            cure += f"run `replicator drain {cluster}` to turn them off, "
             cure += f"or `replicator forget {cluster}` to delete them"
             found.append(Problem("unknown_cluster_slices", message, cure))
         for cluster in sorted(inventory.staleness.doubtful.difference(unknown)):

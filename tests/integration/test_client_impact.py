@@ -112,10 +112,9 @@ async def test_traffic_to_a_silent_cluster_is_reported_even_after_state_loss(tmp
     async with two_clusters(tmp_path) as agents:
         await agents.kill("mesa-a")
         await agents.clock.sleep(30)
-        assert (
-            "mesa has been silent for"
-            in (await run_cli(agents, capsys, "explain", "shop/cart")).out
-        )
+        route = (await run_cli(agents, capsys, "explain", "shop/cart")).out
+        assert "mesa has been silent for" in route
+        assert ("replicator impact mesa" in route, "replicator drain" in route) == (True, False)
         before = await run_cli(agents, capsys, "doctor")
         await agents.stop("fjord-a")
         shutil.rmtree(tmp_path / "fjord-a" / "state")

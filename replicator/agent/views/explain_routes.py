@@ -96,7 +96,8 @@ class ServiceRoutes:
             if silence := self.silence(name):
                 text = f"Cluster {name} {silence}."
                 if any(name in one.active for one in self.routes.values()):
-                    text += f" Clients are still sent there. If it is down: replicator drain {name}"
+                    text += " Clients are still sent there. If it is down, "
+                    text += f"`replicator impact {name}` shows what a drain would move."
                 yield text
             if loss := self._report.packet_loss(name):
                 yield f"{of_packet_loss(name, dict(loss))}."

@@ -150,7 +150,7 @@ def _drain_candidate(cause: Group, reports: Reports) -> tuple[str, str] | None:
         if one.code == "traffic_to_suspect_cluster":
             return cluster, f"if {cluster} is down"
         if one.code in {"packet_loss", "path_mtu"} and cluster == blamed:
-            return cluster, "to move traffic meanwhile"
+            return cluster, "to move the other clusters' clients meanwhile"
         unheard = not blamed and not isinstance(reports.get(cluster), Diagnosis)
         if one.code == "traffic_to_silent_cluster" and (cluster == blamed or unheard):
             return cluster, f"if {cluster} is down"

@@ -9,7 +9,7 @@ from replicator.api.diagnosis.attribution import Suspect
 from replicator.api.diagnosis.grouping import Group, Kind, Seen, has_expired
 from replicator.api.finding import Sample
 from replicator.api.findings import GONE
-from replicator.api.probe_findings import NODE_PORT_HINT
+from replicator.api.probe_findings import NODE_PORT_HINT, RETURNS
 from replicator.units import plural
 
 MAX_NAMES = 3
@@ -170,13 +170,19 @@ def _counted(noun: str, sample: Sample) -> str:
     return f"{noun if sample.size == 1 else noun + 's'} {sample.listed()}"
 
 
+def _until_repaired(group: Group, cure: str) -> str:
+    """Say that a verdict outlasts the repair. A withheld verdict has its own next step."""
+    if all(one.facts.harm for one in group.evidence):
+        return group.evidence[0].finding.cure
+    return f"{cure}; {RETURNS}"
+
+
 def _zone(group: Group) -> Words:
     zones = _counted("zone", _union(group.evidence, "zones"))
     nodes = _union((one for one in group.effects if one.code == "node_unreachable"), "nodes")
     details = (f"{_counted('node', nodes)} there",) if nodes.size else ()
     cure = "check that zone's nodes, and the routes and firewalls to its endpoints"
-    if all(one.facts.harm for one in group.evidence):  # withheld
-        cure = group.evidence[0].finding.cure
+    cure = _until_repaired(group, cure)
     return Words(_subject(group.suspect), f"{zones} unreachable", cure, details)
 
 
@@ -188,7 +194,7 @@ def _node(group: Group) -> Words:
     cure = "check that node, and the routes and firewalls to its pod CIDR"
     if nodes.size > 1:
         cure = "check those nodes, and the routes and firewalls to their pod CIDRs"
-    return Words(_subject(group.suspect), message, cure)
+    return Words(_subject(group.suspect), message, _until_repaired(group, cure))
 
 
 def _service(group: Group) -> Words:

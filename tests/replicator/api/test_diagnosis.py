@@ -175,6 +175,20 @@ def test_a_node_without_a_route_explains_its_leaders_verdict():
     assert (entry.code, entry.parts) == ("node_unreachable", ["n1"])
 
 
+@pytest.mark.parametrize("withheld", [False, True])
+def test_the_entry_of_a_node_says_when_traffic_returns_unless_it_has_not_moved(withheld):
+    row = nodes("n1") | {"cluster": "a", "withheld": withheld}
+    (entry,) = entries(a=view("a", "a", routing={"local_nodes": [row]}))
+    assert ("traffic returns" in entry.cure) is not withheld
+    assert ("the leader's node" in entry.cure) is withheld
+
+
+@pytest.mark.parametrize("percent", [20, 50])
+def test_one_agent_does_not_place_packet_loss_at_the_far_end(percent):
+    (finding,) = view("a", "ab", paths={"b": {"packet_loss": loss(percent)}}).findings
+    assert "either end of the path" in finding.cure
+
+
 LOSSY = {"packet_loss": loss()}
 
 
