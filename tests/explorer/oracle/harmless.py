@@ -40,7 +40,8 @@ class Harmless:
         if any(at > sent_at for at in declared):
             return False  # The write was in flight.
         if pod.state == "terminating":
-            return truth.is_visibly_alive(pod)
+            # kube-proxy prefers any ready endpoint, including a dead one whose write is rejected.
+            return truth.is_visibly_alive(pod) and truth.can_write(pod.service)
         latency = _WATCH_SECONDS if pod.cluster == truth.name else REPLICATION_SECONDS
         if truth.lingering_faults(pod.cluster):
             latency = NOTICE_SECONDS
