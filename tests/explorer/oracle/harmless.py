@@ -37,8 +37,8 @@ class Harmless:
     def _was_known_to_work(self, pod, sent_at):
         truth = self._truth
         declared = (one.workloads[pod.service].declared_at for one in truth.world.clusters.values())
-        if any(at > sent_at for at in declared):
-            return False  # The write was in flight.
+        if any(at > sent_at - _WATCH_SECONDS for at in declared):
+            return False  # The write, or the news of the Service, was in flight.
         if pod.state == "terminating":
             # kube-proxy prefers any ready endpoint, including a dead one whose write is rejected.
             return truth.is_visibly_alive(pod) and truth.can_write(pod.service)
