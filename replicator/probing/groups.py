@@ -7,7 +7,6 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from itertools import chain
 from math import inf
-from random import Random
 from typing import NamedTuple, TypeAlias, cast
 
 from clusters.model import ServiceKey
@@ -92,7 +91,7 @@ class Target:
 
 
 class Ring:
-    """Targets in a random order, in which they take turns.
+    """Targets in a shuffled order, in which they take turns.
 
     A set would need several times the memory, and each target is in up to six rings.
     """
@@ -109,11 +108,11 @@ class Ring:
     def __iter__(self) -> Iterator[Target]:
         return (one for one in self._targets if one.published)
 
-    def add(self, target: Target, random: Random) -> None:
-        """Add a target at a random place."""
+    def add(self, target: Target, lot: int) -> None:
+        """Add a target at the place that an arbitrary number selects."""
         targets = self._targets
         targets.append(target)
-        place = random.randrange(len(targets))
+        place = lot % len(targets)
         targets[place], targets[-1] = target, targets[place]
         self._size += 1
 
