@@ -98,12 +98,14 @@ class Stories:
         ]
 
     def rejected_slice(self):
-        """The slice that must replace west's is rejected as invalid, until a repair."""
+        """The slice that must replace west's is briefly rejected as invalid, and so is another."""
         service = self._pick("api", "db")  # They have no fallback endpoints.
         return {service: self._pods(), "web": self._pods()}, [
             *self._prefer_west(service),
             f"{_START} reject east {service} north 422 {self._pick(2, 4)}",
             f"{_START + 1} annotate east {service} failover=north,*",
+            f"{_START} reject east web west 422 10",
+            f"{_START + 1} scale west web a",
         ]
 
 

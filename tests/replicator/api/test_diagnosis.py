@@ -1,5 +1,7 @@
 """How views are compared, for the combinations that whole agents take long to produce."""
 
+from dataclasses import replace
+
 import aiohttp
 import pytest
 
@@ -243,3 +245,12 @@ async def test_the_api_groups_the_findings_of_the_peers_that_send_a_valid_status
         async with aiohttp.request("GET", f"http://{served.address}/v1/causes") as response:
             (cause,) = (await response.json())["items"]
     assert cause["seen_in"] == ["mesa", "fjord", "tundra"][: 3 if body is None else 2]
+
+
+def test_different_versions_are_a_note_that_names_the_clusters_of_each():
+    versions = {"a": "1.4.0", "b": "1.5.0"}
+    found = examine(
+        {name: replace(view(name, "ab"), version=one) for name, one in versions.items()}
+    )
+    [note] = [one for one in found if one.code == "versions_differ"]
+    assert (note.message, note.exit_status) == ("versions differ: 1.4.0 in a; 1.5.0 in b", 0)
