@@ -33,7 +33,7 @@ PAGE = 100
 """Services evaluated per request, which bounds the event-loop step and the response size."""
 _SELECTOR = "they use the Service's own selector; see replicator.dev/backend"
 _SHADOW = "the agent is in shadow mode and writes nothing"
-_HEADLESS = "probes do not apply to a headless ServiceImport; drain the cluster to move them"
+_HEADLESS = "probes do not apply to a headless ServiceImport; only a drain moves its clients"
 
 
 @dataclass(frozen=True, slots=True)
