@@ -158,6 +158,7 @@ class Keeper:
             self.restored.set()
         wanted = self._subject.capture()
         if wanted == self._stored:
+            self._stored = wanted  # The next comparison then skips the parts that are the same.
             return True
         entries = encode(wanted, self._owner)
         if not self._subject.leads:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from itertools import chain, islice
 
 from replicator.probing.groups import Group, Target
@@ -41,16 +41,21 @@ def most_useful(group: Group, allowed: Callable[[Target], bool]) -> Target | Non
     """
     if group.status.down or len(group.failing) == len(group.targets):
         return next(filter(allowed, group.targets.turns(_CANDIDATES)), None)
-    best, lowest = None, (True, 0, 0)
-    for target in chain(group.targets.turns(_CANDIDATES), [group.last] if group.last else []):
-        # A dead pod tells nothing about a group that is not in doubt.
-        if (group.seen.unanswered or not target.seen.failures) and allowed(target):
-            suspicion = _suspicion(target, group)
-            if not any(suspicion):
+    candidates = chain(group.targets.turns(_CANDIDATES), [group.last] if group.last else [])
+    if not group.seen.failures and not group.overdue:
+        return _first_live(filter(allowed, candidates))
+    return min(filter(allowed, candidates), key=lambda one: _suspicion(one, group), default=None)
+
+
+def _first_live(candidates: Iterable[Target]) -> Target | None:
+    """A dead pod tells nothing about a group that is not in doubt, and a dark one little."""
+    dark = None
+    for target in candidates:
+        if not target.seen.failures:
+            if not target.is_dark():
                 return target
-            if best is None or suspicion < lowest:
-                best, lowest = target, suspicion
-    return best
+            dark = dark or target
+    return dark
 
 
 def _suspicion(target: Target, asking: Group) -> tuple[bool, int, int]:

@@ -10,6 +10,7 @@ from replicator.probing.choice import EARLY_SECONDS
 from replicator.probing.groups import Group, Lane, Service, Target
 from replicator.probing.levels import (
     ENDPOINT,
+    PLACES,
     PORT,
     REST_SECONDS,
     SERVICE,
@@ -25,6 +26,8 @@ _SLOWDOWN = 1.5
 
 Long intervals therefore stretch most, and those of clusters and zones hardly at all.
 """
+_PLACE_PRIORITY = 4
+"""The interval of a place grows this many times less, because its verdict moves many services."""
 _COVERED = SERVICE, SERVICE.in_doubt
 """The lane of the services that fail under a wider verdict, until they are down themselves."""
 _COVERED_PER_TICK = 2
@@ -125,10 +128,14 @@ class Routine:
 
     def due(self, now: float) -> Iterator[Target | Group]:
         """Yield what is due, the most overdue first. Each gets its next turn an interval later."""
-        lanes = [(key, lane) for key, lane in self._lanes.items() if lane]
+        lateness = {key: _lateness(key, lane, now) for key, lane in self._lanes.items() if lane}
         covered = 0
-        while lanes := [one for one in lanes if _lateness(*one, now) >= 0]:
-            key, lane = first = max(lanes, key=lambda one: _lateness(one[0], one[1], now))
+        while lateness and lateness[key := max(lateness, key=lateness.__getitem__)] >= 0:
+            lane = self._lanes[key]
+            # A probe for another lane may have served this one's first items meanwhile.
+            if (late := _lateness(key, lane, now)) < lateness[key]:
+                lateness[key] = late
+                continue
             item, _ = lane.popitem(last=False)
             if not (item.published if isinstance(item, Target) else item.targets):
                 item.lane = None
@@ -136,15 +143,15 @@ class Routine:
             lane[item] = now
             covered += key == _COVERED
             if key == _COVERED and covered == _COVERED_PER_TICK:
-                lanes = [one for one in lanes if one is not first]
+                del lateness[key]
             yield item
 
 
 def _lateness(key: tuple[Level, float], lane: Lane, now: float) -> float:
     """Return the priority of a lane's first item; negative if it is not due."""
-    _, interval = key
+    level, interval = key
     late = now + EARLY_SECONDS - next(iter(lane.values()), inf) - interval
-    return float(late / interval**_SLOWDOWN)
+    return float(late / interval**_SLOWDOWN) * (_PLACE_PRIORITY if level in PLACES else 1)
 
 
 def _to_front(lane: Lane, item: Target | Group, latest: float) -> None:

@@ -122,5 +122,5 @@ def test_service_beyond_the_limit_of_targets_is_not_probed_and_counts_as_a_bysta
 def test_rate_that_the_zones_alone_could_use_up_still_proves_every_port():
     path = SimulatedPath(fleet(6), probe_services=True)
     path.monitor.schedule.limits.routine_rate = 2
-    proven = {scope.service for scope in path.run(40).monitor.state.verdicts if scope.port}
+    proven = {scope.service for scope in path.run(90).monitor.state.verdicts if scope.port}
     assert proven == set(fleet(6))
