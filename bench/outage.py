@@ -27,6 +27,7 @@ from testbed.install.setups import SETUPS, installed_commit, kept_or_installed
 from testbed.install.traffic import Traffic, sending
 from testbed.kube import build
 from testbed.nodes.files import PROXY_SYNC_MS
+from testbed.waiting import wait_for
 
 from . import outage_fleet, outage_report, outage_stress
 from .outage_report import CALM_SECONDS, STRESS, summarize
@@ -66,6 +67,10 @@ def _run(clusters: Mapping[str, Cluster], scenario: Scenario, seconds: float) ->
     restore_all_zones(local, clusters.values())
     with sending(local, scenario.services, limit=seconds + 900) as traffic:
         restore(traffic, {name: routes[name] for name in scenario.services}, local)
+        if scenario.finding:  # An earlier scenario's finding must not count for this one.
+            wait_for(
+                lambda: scenario.finding not in local.findings(), "earlier findings to end", 180
+            )
         before = local.leadership()
         with scenario.fault(Stage(local, north, clusters["west"], traffic)) as start:
             if scenario.finding:
