@@ -13,7 +13,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from replicator import __version__
+import yaml
+
 from testbed.kube import build
 from testbed.kube.tools import helm
 from testbed.nodes import image, programs
@@ -236,9 +237,10 @@ def build_image(source: Path, name: str) -> None:
     run(["buildah", "bud", "--layers", *options, *made, "."], source)
 
 
-def image_archive(archive: Path, source: Path = ROOT, tag: str = __version__) -> Path:
-    """Build the image of ``source`` and save it as ``archive``."""
-    name = f"{IMAGE}:{tag}"
+def image_archive(archive: Path, source: Path = ROOT, tag: str = "") -> Path:
+    """Build the image of ``source`` as ``archive``, by default with the tag that its chart uses."""
+    chart = yaml.safe_load((source / "deploy/chart/Chart.yaml").read_text(encoding="utf-8"))
+    name = f"{IMAGE}:{tag or chart['appVersion']}"
     build_image(source, name)
     run(["buildah", "push", name, f"docker-archive:{archive}:{name}"], ROOT)
     return archive
