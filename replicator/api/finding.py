@@ -25,7 +25,7 @@ class Finding(Problem):
 
 
 class Harm(IntEnum):
-    """What a fault does to the clients of a service, from least to most."""
+    """The effect of a fault on the clients of a service, from least to most severe."""
 
     NONE = 0
     SERVED = 1
@@ -69,7 +69,7 @@ class Sample(NamedTuple):
 
 
 class Facts(NamedTuple):
-    """What a finding says, in a form that can be compared across agents."""
+    """The content of a finding, in a form that can be compared across agents."""
 
     cluster: str = ""
     """Where the fault appears; for a verdict on local pods, the agent's own cluster."""

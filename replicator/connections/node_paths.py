@@ -58,7 +58,7 @@ class _Failures:
 
 
 class NodeViews:
-    """What the nodes have seen of one path."""
+    """The nodes' results for one path."""
 
     def __init__(self) -> None:
         self.sample: list[Sampled] = []

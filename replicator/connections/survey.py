@@ -34,7 +34,7 @@ _FAMILIES = "IPv4", "IPv6"
 
 
 class Probes(NamedTuple):
-    """What the agent's own probes may do, and what they have found."""
+    """The scope and the results of the agent's own probes."""
 
     targets: ProbeTargets
     permits: Callable[[str], bool]

@@ -58,7 +58,7 @@ class Method(Enum):
 
 
 class Reply(Enum):
-    """What became of one packet."""
+    """The outcome of sending one packet."""
 
     ANSWERED = auto()
     FRAGMENTED = auto()

@@ -1,4 +1,4 @@
-"""What the leader may probe and conclude in its own cluster.
+"""The limits on the leader's probes and verdicts in its own cluster.
 
 The leader may be the one that is cut off. From there, the healthy parts look like the ones that
 fail, so a verdict is *withheld* from routing until the leader has shown that it reaches others.

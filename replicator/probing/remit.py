@@ -1,4 +1,4 @@
-"""What the leader may probe and conclude in a remote cluster."""
+"""The limits on the leader's probes and verdicts in a remote cluster."""
 
 from __future__ import annotations
 
