@@ -7,7 +7,8 @@ import yaml
 
 from deploy.release import Commit, export
 from testbed.install import outages
-from testbed.install.clusters import image_archive, in_parallel
+from testbed.install.clusters import IMAGE, image_archive, in_parallel
+from testbed.waiting import wait_for
 
 COMMITS = {
     "1.0": "fbdcfeb",
@@ -29,7 +30,8 @@ class Release(NamedTuple):
     def values(self, cluster):
         """Return the values of ``init`` without the settings that earlier releases lack."""
         values = yaml.safe_load(cluster.values.read_text(encoding="utf-8"))
-        values["config"].setdefault("target", {})["fallback"] = True  # "auto" is new in 1.4
+        if self.commit != COMMITS["1.4"]:  # "auto" is new in 1.4
+            values["config"].setdefault("target", {})["fallback"] = True
         if self.commit in {COMMITS["1.0"], COMMITS["1.1"]}:
             values["config"]["target"].pop("fallback")
             values["config"].get("source", {}).pop("advertise", None)
@@ -41,6 +43,28 @@ class Release(NamedTuple):
         tag = f"--set-string=image.tag={self.commit}"
         cluster.install(tag, *options, source=self.source, values=self.values(cluster))
         cluster.wait_for_agents()
+
+    @property
+    def image(self):
+        return f"{IMAGE}:{self.commit}"
+
+    def upgrade(self, cluster, *options):
+        """Replace this release with the current code, and keep its values."""
+        cluster.install(*options, values=self.values(cluster))
+        cluster.wait_for_agents()
+        wait_for(lambda: leader_image(cluster) not in {None, self.image}, "an upgraded leader")
+
+    def roll_back(self, cluster):
+        """Return to the first revision, which must be of this release."""
+        cluster.helm("rollback", "replicator", "1")
+        cluster.wait_for_agents()
+        wait_for(lambda: leader_image(cluster) == self.image, "a leader of the earlier release")
+
+
+def leader_image(cluster):
+    """Return the image of the cluster's leader, or None during a handover."""
+    pod = cluster.agent_pods().get(cluster.leader())
+    return pod and pod["spec"]["containers"][0]["image"]
 
 
 def load(version, clusters, directory):

@@ -5,15 +5,20 @@ import json
 import pytest
 
 from testbed.install import node_agents, outages, scenarios, workload
-from testbed.install.clusters import NAMESPACE, RECOVERY, Cluster, in_parallel
+from testbed.install.clusters import NAMESPACE, READY, RECOVERY, Cluster, in_parallel
 from testbed.install.stock.scenarios import Site
 from testbed.install.traffic import sending
 from testbed.install.workload import HEALTHY, SCOPE, WEB, WITHOUT_NORTH
 from testbed.nodes import faults
 
+from .diagnosis import diagnosed, pods_unreachable
+from .open_connections import leave_a_dark_region
 from .releases import COMMITS, CRDS, load, uninstall
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(900, func_only=True)]
+
+AFTER_HANDOVER = 20
+"""Seconds of observation, in which a new leader would have written its own routes."""
 
 
 @pytest.fixture
@@ -27,8 +32,7 @@ def release(deployed, tmp_path):
 def upgrade(clusters, old):
     """Upgrade one cluster at a time with its existing values, and then turn on fallback."""
     for cluster in clusters:
-        cluster.install(values=old.values(cluster))
-        cluster.wait_for_agents()
+        old.upgrade(cluster)
     in_parallel(Cluster.install, clusters)
     in_parallel(Cluster.wait_for_agents, clusters)
 
@@ -66,9 +70,7 @@ def test_an_upgrade_from_1_1_and_a_rollback_lose_no_connection_and_no_drain(
 
             with traffic.stays(WITHOUT_NORTH):
                 for cluster in clusters:
-                    cluster.helm("rollback", "replicator", "1")
-                    cluster.wait_for_agents()
-                    assert old.commit in cluster.agents("get", "deployment", "--output=wide")
+                    old.roll_back(cluster)
                 east.agree()
             with outages.server_killer(east) as kill_pods:
                 kill_pods()
@@ -100,19 +102,18 @@ def test_an_upgrade_from_1_2_with_node_agents_and_a_rollback_lose_no_connection(
                 with traffic.stays(WITHOUT_NORTH):
                     upgrade([one for one in clusters if one is not east], old)
                     for cluster in clusters:
-                        cluster.helm("rollback", "replicator", "1")
-                        cluster.wait_for_agents()
-                        assert old.commit in cluster.agents("get", "deployment", "--output=wide")
+                        old.roll_back(cluster)
                     east.agree()
                 assert "maintenance" in east.replicator("history")
             traffic.settles(HEALTHY, within=RECOVERY)
         clients.assert_undisturbed("north")
 
 
-def test_an_upgrade_from_1_3_and_a_rollback_keep_connections_drains_and_failover(
-    stock, release, east, north
+@pytest.mark.parametrize("version", ["1.3", "1.4"])
+def test_an_upgrade_and_a_rollback_keep_connections_drains_and_failover(
+    stock, release, east, north, version
 ):
-    clusters, old, site = stock.values(), release("1.3"), Site(stock)
+    clusters, old, site = stock.values(), release(version), Site(stock)
     enabled = "--set=nodeAgent.enabled=true"
     in_parallel(uninstall, clusters)
     label = "label", "--overwrite", "namespace", NAMESPACE, node_agents.PRIVILEGED
@@ -124,19 +125,49 @@ def test_an_upgrade_from_1_3_and_a_rollback_keep_connections_drains_and_failover
             traffic.settles(WITHOUT_NORTH)
             with traffic.stays(WITHOUT_NORTH):
                 for cluster in clusters:
-                    cluster.install(enabled, values=old.values(cluster))
-                    cluster.wait_for_agents()
+                    old.upgrade(cluster, enabled)
                 east.agree()
                 for cluster in clusters:
-                    cluster.helm("rollback", "replicator", "1")
-                    cluster.wait_for_agents()
-                    assert old.commit in cluster.agents("get", "deployment", "--output=wide")
+                    old.roll_back(cluster)
                 east.agree()
         traffic.settles(HEALTHY, within=RECOVERY)
         clients.assert_undisturbed("north")
         with outages.dark(north):
             traffic.settles(WITHOUT_NORTH)
             clients.settle(site.spare)
+
+
+@pytest.mark.timeout(1500, func_only=True)
+@pytest.mark.parametrize("version", ["1.4"])
+def test_an_upgrade_and_a_rollback_during_an_outage_send_no_traffic_to_the_dark_region(
+    deployed, release, east, west, north, version
+):
+    """Each release inherits an outage that the other detected. A request to north would fail."""
+    clusters, old = deployed.values(), release(version)
+    in_parallel(uninstall, clusters)
+    in_parallel(old.install, clusters)
+    with sending(east, HEALTHY) as traffic:
+        traffic.settles(HEALTHY)
+        for replace_agents in (old.upgrade, old.roll_back):
+            with outages.dark(north):
+                traffic.settles(WITHOUT_NORTH)
+                with traffic.stays(WITHOUT_NORTH, then=AFTER_HANDOVER):
+                    replace_agents(east)
+                    replace_agents(west)
+                diagnosed(east, pods_unreachable(north))
+            with traffic.lossless():
+                traffic.settles(HEALTHY, within=RECOVERY)
+
+
+@pytest.mark.parametrize("version", ["1.4"])
+def test_node_agents_of_an_earlier_release_close_dead_connections_under_the_new_leader(
+    stock, release, east, version
+):
+    old = release(version)
+    node_agents.switch(east, on=True)
+    east.agents("set", "image", node_agents.DAEMON_SET, f"*={old.image}")
+    east.agents("rollout", "status", node_agents.DAEMON_SET, f"--timeout={READY}")
+    leave_a_dark_region(Site(stock))
 
 
 @pytest.fixture
