@@ -12,7 +12,6 @@ import re
 import socket
 import ssl
 import struct
-import textwrap
 from contextlib import ExitStack, suppress
 from enum import Enum, auto
 from typing import Any
@@ -148,6 +147,7 @@ async def _connect(url: str, segment: int | None, seconds: float) -> socket.sock
 
 def _request(size: int) -> bytes:
     """Return a request with ``size`` bytes of padding. The listener accepts no bodies."""
-    values = textwrap.wrap("0" * min(size, _MOST_PADDING), _HEADER_BYTES)
+    padding = "0" * min(size, _MOST_PADDING)
+    values = (padding[at : at + _HEADER_BYTES] for at in range(0, len(padding), _HEADER_BYTES))
     headers = "".join(f"{_PADDING_HEADER}: {value}\r\n" for value in values)
     return f"GET {PADDING_PATH} HTTP/1.1\r\nHost: agent\r\n{headers}\r\n".encode()
