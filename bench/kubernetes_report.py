@@ -40,10 +40,10 @@ PARTS = {
         other agent holds every endpoint, and includes the 1.5 s that it waits for kube-proxy. The
         baseline creates the same companions with the agent's service account, 16 at a time. The
         companions' slices exist in advance, so neither time includes the EndpointSlice controller.
-        Each figure is a median. A changed pod becomes unready or ready in the slices of both its
-        Service and the companion. Its node has other ready pods, so nothing is replicated. The
-        agent's idle CPU use is subtracted. The agent reads only the two changed slices at either
-        size.""",
+        These times are the mean of two runs, or the median of more. A changed pod becomes unready
+        or ready in the slices of both its Service and the companion. Its node has other ready pods,
+        so nothing is replicated. The agent's idle CPU use is subtracted. The agent reads only the
+        two changed slices at either size.""",
     ),
     "slices": (
         "Memory for imported EndpointSlices",
