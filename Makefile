@@ -84,7 +84,7 @@ e2e: $(STAMP) ## Test against real API servers (needs Go) and Chromium
 
 e2e-all: ## Run e2e on the oldest and newest supported Kubernetes
 	REPLICATOR_E2E_KUBE=1.30.3 $(MAKE) e2e
-	REPLICATOR_E2E_KUBE=1.34.3 $(MAKE) e2e
+	REPLICATOR_E2E_KUBE=1.37.3 $(MAKE) e2e
 
 install-test: $(STAMP) ## Test the image and chart on three clusters (needs root, Go, buildah, kubectl)
 	$(PY) -m pytest -m e2e -rP tests/install $(ARGS)

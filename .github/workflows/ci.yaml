@@ -17,7 +17,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        kubernetes: [1.30.3, 1.34.3]
+        kubernetes: [1.30.3, 1.37.3]
     steps:
       - uses: actions/checkout@v5
         with:

@@ -9,7 +9,7 @@ A program comes from the first of these sources that applies:
 ``$REPLICATOR_E2E_KUBE`` selects the Kubernetes version for the last two.  etcd is always built,
 because Kubernetes needs a newer one than distributions ship.
 
-Layout: ``CACHE/kube/1.36.3/kube-apiserver`` and ``CACHE/kube/etcd-3.6.16/etcd``, where CACHE is
+Layout: ``CACHE/kube/1.37.3/kube-apiserver`` and ``CACHE/kube/etcd-3.6.16/etcd``, where CACHE is
 ``$REPLICATOR_E2E_CACHE``, else ``$XDG_CACHE_HOME/crdt-replicator``, else
 ``~/.cache/crdt-replicator``.
 
@@ -34,7 +34,8 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-DEFAULT_VERSION = "1.36.3"
+DEFAULT_VERSION = "1.37.3"
+"""The newest supported Kubernetes, which is built with Go."""
 CONDA_VERSION = "1.34.3"
 """The default Kubernetes version when micromamba is available."""
 OLDEST_VERSION = "1.30.3"
@@ -81,7 +82,7 @@ class Release:
 def kubernetes_release(
     version: str, names: Sequence[str] = ("kube-apiserver", "kube-controller-manager")
 ) -> Release:
-    """Describe Kubernetes ``version`` ("1.36.3"); BuildError if it is malformed."""
+    """Describe Kubernetes ``version`` ("1.37.3"); BuildError if it is malformed."""
     found = re.fullmatch(r"v?1\.(\d+)\.(\d+)", version)
     if found is None:
         raise BuildError(f"not a Kubernetes version: {version!r}; give one like {DEFAULT_VERSION}")
