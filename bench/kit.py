@@ -2,12 +2,14 @@
 
 ``python -m bench.kit`` prints the results, and ``--docs`` also writes them to the manual. The
 baseline is a plain Hypothesis state machine. All times are CPU time, so other load matters little.
+``--deltas`` measures only the delta protocols, and keeps the rest of the page.
 """
 
 from __future__ import annotations
 
 import argparse
 import sys
+import tomllib
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from importlib.metadata import version
@@ -28,8 +30,11 @@ from crdt.testing.planted import PLANTED
 from crdt.testing.run_laws import specification, validity
 from crdt.testing.schedule import operations, optional_events, pairs
 from tests.crdt.testing.specimens import deep
+from tests.crdt.testing.specimens.delta_protocols import PROTOCOLS
 
-_PAGE = Path(__file__).parent.parent / "docs" / "crdt-kit" / "detection.md"
+_ROOT = Path(__file__).parent.parent
+_KIT = tomllib.loads((_ROOT / "pyproject.toml").read_text("utf-8"))["project"]["version"]
+_PAGE = _ROOT / "docs" / "crdt-kit" / "detection.md"
 _LEAST_SECONDS = 0.3
 _HEAD = """# Detection rate of the test kit
 
@@ -51,6 +56,18 @@ The bugs have the same authors as the search, and all but the last four influenc
 rates for other bugs may be lower.
 
 {summary}
+"""
+_DELTAS = "## Delta protocols"
+_DELTAS_HEAD = """
+
+`python -m bench.kit --deltas --docs` writes this section. It ran with kit {kit}.
+
+These protocols have packet limits, garbage collection or bounded buffers. The table counts the
+seeds, out of {seeds}, on which the default `Budget` found the bug. The bugs influenced the design
+of the search for transfers. Each has a correct twin, which the slow tests check.
+
+| Bug | Kit |
+| --- | ---: |
 """
 
 
@@ -169,7 +186,7 @@ def page(rows: list[Row], others: str, seeds: int) -> str:
         f"{median(twins):.1f} s in the median and at most {max(twins):.1f} s."
     )
     head = _HEAD.format(
-        kit=version("crdt-replicator"),
+        kit=_KIT,
         python=about["versions"]["python"],
         hypothesis=version("hypothesis"),
         cpu=about["machine"]["cpu"],
@@ -189,13 +206,25 @@ def page(rows: list[Row], others: str, seeds: int) -> str:
     return "\n".join(lines) + "\n"
 
 
+def delta_section(seeds: int) -> str:
+    """Measure the delta protocols, and format the results as Markdown."""
+    rows = [f"| `{m.__name__}`: {m.__doc__} | {searched(m, seeds)[0]} |\n" for m in PROTOCOLS]
+    head = _DELTAS_HEAD.format(kit=_KIT, seeds=seeds)
+    return _DELTAS + head + "".join(rows)
+
+
 def main(argv: Sequence[str] | None = None) -> None:
     """Run the benchmark and print its page."""
     parser = argparse.ArgumentParser(prog="python -m bench.kit", description=__doc__)
     parser.add_argument("--seeds", type=int, default=20, help="seeds per bug (default: 20)")
     parser.add_argument("--docs", action="store_true", help="update docs/crdt-kit/detection.md")
+    parser.add_argument("--deltas", action="store_true", help="measure only the delta protocols")
     options = parser.parse_args(argv)
-    text = page(*measure(options.seeds), options.seeds)
+    if options.deltas:
+        text = _PAGE.read_text("utf-8").partition(_DELTAS)[0]
+    else:
+        text = page(*measure(options.seeds), options.seeds)
+    text = f"{text.rstrip()}\n\n{delta_section(options.seeds)}"
     print(text)
     if options.docs:
         _PAGE.write_text(text, encoding="utf-8")

@@ -46,6 +46,8 @@ _FIELDS = {
     "invariant": "invariant",
 }
 """The field of a ``Crdt`` that enables each law; the other laws need ``merge``."""
+_OWN_MERGE = frozenset({"neutral", "pure", "delta is state"})
+"""The laws that say nothing about a transfer of deltas that serves as the merge."""
 
 
 def laws_of(field: str) -> frozenset[str]:
@@ -65,7 +67,9 @@ def skipped_laws(crdt: Crdt[S], *, operations: bool = True) -> dict[str, str]:
         if field in {"order", "delta"} and not crdt.merges:
             field = "merge"
         given = crdt.merges if field == "merge" else getattr(crdt, field) is not None
-        if name not in checked:
+        if crdt.only_deltas and name in _OWN_MERGE:
+            skipped[name] = "`merge`"
+        elif name not in checked:
             skipped[name] = "operations instead of states" if given else f"`{field}`"
     return skipped
 
@@ -118,7 +122,7 @@ def state_laws(crdt: Crdt[S]) -> list[StateLaw[S]]:
     if crdt.form is not None:
         words = "a deserialized state compares, merges and updates like the original"
         found.append(StateLaw("round trip", words, round_trip))
-    return found
+    return [law for law in found if not (crdt.only_deltas and law.name in _OWN_MERGE)]
 
 
 def run_laws(crdt: Crdt[S]) -> list[RunLaw[S]]:

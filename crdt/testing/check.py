@@ -36,6 +36,7 @@ from crdt.testing.schedule import Schedule
 from crdt.testing.search import Breach, breaches, evaluate, replayed
 from crdt.testing.shrink import simplified
 from crdt.testing.subject import DELIVERIES, Crdt, Delivery
+from crdt.testing.transfers import Transfers
 
 S = TypeVar("S")
 L = TypeVar("L", bound=Statement)
@@ -80,7 +81,11 @@ class Finding:
 
 @dataclass(frozen=True, slots=True)
 class Budget:
-    """The number of schedules, their most replicas (2 to 8) and events, and the search's seed."""
+    """The number of schedules, their most replicas (2 to 8) and events, and the search's seed.
+
+    A type with ``delta`` also gets interrupted transfers, in proportion to ``examples``. Some
+    follow a run of up to four times ``longest`` operations.
+    """
 
     examples: int = SCHEDULES
     replicas: int = 3
@@ -157,7 +162,8 @@ def _search(
     crdt: Crdt[S], laws: Sequence[Law[S]], pools: Pools, budget: Budget
 ) -> Iterator[Breach[S]]:
     cases = generated(crdt, pools, budget.replicas, budget.longest, budget.seed)
-    return breaches(crdt, laws, cases, pools, budget.examples)
+    transfers = Transfers(crdt, pools, budget.replicas, budget.longest, budget.seed)
+    return breaches(crdt, laws, cases, pools, budget.examples, transfers=transfers)
 
 
 def _shrunk(crdt: Crdt[S], breach: Breach[S], pools: Pools) -> Report:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from html import escape
 from itertools import count
 
-from crdt.testing.recording import Arrow, Band, Mark, Recording, Step, Way
+from crdt.testing.recording import Arrow, Band, Mark, Recording, Step, Way, folded
 
 _MIN_SPACING = 16
 """Minimum distance between lanes, in characters."""
@@ -24,14 +24,16 @@ _TOP = 34
 def text_diagram(recording: Recording) -> str:
     """Draw a run with box-drawing characters, one column per replica."""
     labels = [step.drawn.text for step in recording.steps if isinstance(step.drawn, Mark)]
-    spacing = max([_MIN_SPACING, *(len(label) + 4 for label in labels)])
+    arrows = [step.drawn for step in recording.steps if isinstance(step.drawn, Arrow)]
+    halves = [2 * len(arrow.label) + 12 for arrow in arrows if arrow.carries]
+    spacing = max([_MIN_SPACING, *halves, *(len(label) + 4 for label in labels)])
     lanes = [_MARGIN + number * spacing for number in range(len(recording.names))]
     width = lanes[-1] + spacing
     head = [" "] * width
     for at, name in zip(lanes, recording.names, strict=True):
         head[at] = name
     rows = ["".join(head).rstrip()]
-    for number, step in enumerate(recording.steps):
+    for number, step in folded(recording):
         if number:
             rows.append(_empty(width, lanes))
             rows.append(_text_row(number, step, width, lanes))

@@ -18,9 +18,9 @@ from itertools import combinations, permutations
 from traceback import walk_tb
 from typing import Generic, TypeVar
 
-from crdt.testing.copies import fingerprint
+from crdt.testing.copies import clone, fingerprint
 from crdt.testing.network import Network, delta_rounds
-from crdt.testing.render import call, short
+from crdt.testing.render import call, detail, differing, short
 from crdt.testing.schedule import Do, Schedule
 from crdt.testing.subject import At, Crdt, Delta
 
@@ -34,7 +34,8 @@ class Contrast:
 
     ``error`` is the exception raised by the type under test, if any. ``then`` lists operations
     that the law performed after the history. ``early`` says that the mismatch came before the final
-    exchange, and ``deltas`` that the replicas exchanged deltas.
+    exchange, and ``deltas`` that the replicas exchanged deltas. If the values are views, ``states``
+    may hold the states behind them. ``packets`` lists the summaries and deltas that the law used.
     """
 
     left: str
@@ -45,6 +46,8 @@ class Contrast:
     then: tuple[str, ...] = field(default=(), compare=False, repr=False)
     early: bool = field(default=False, compare=False, repr=False)
     deltas: bool = field(default=False, compare=False, repr=False)
+    states: tuple[str, ...] = field(default=(), compare=False, repr=False)
+    packets: tuple[str, ...] = field(default=(), compare=False, repr=False)
 
 
 Watch = Callable[[int], Contrast | None]
@@ -114,7 +117,30 @@ def contrast(crdt: Crdt[S], left: str, found: S, right: str, wanted: S) -> Contr
     texts = short(crdt.view(found)), short(crdt.view(wanted))
     if texts[0] == texts[1]:
         texts = short(found), short(wanted)
-    return Contrast(left, texts[0], right, texts[1])
+    return with_states(Contrast(left, texts[0], right, texts[1]), found, wanted)
+
+
+def with_states(found: Contrast, left: object, right: object) -> Contrast:
+    """Add the two states to a mismatch, unless it already shows them."""
+    states = differing(left, right)
+    return found if states == (found.found, found.wanted) else replace(found, states=states)
+
+
+def packet(summary: object, delta: object) -> str:
+    """Describe a delta and the summary that it answers."""
+    return f"summary {detail(summary)} -> delta {detail(delta)}"
+
+
+def logged(delta: Delta[S], log: list[str]) -> Delta[S]:
+    """Return ``delta`` with a ``make`` that describes each of its results in ``log``."""
+
+    def make(state: S, summary: object) -> object:
+        asked = clone(summary)
+        made = delta.make(state, summary)
+        log.append(packet(asked, made))
+        return made
+
+    return Delta(make, delta.apply, delta.summary)
 
 
 def equality(crdt: Crdt[S], states: States[S], _: Schedule) -> Contrast | None:

@@ -23,12 +23,14 @@ from crdt.testing.schedule import (
     Deliver,
     Event,
     Heal,
+    Pull,
     Schedule,
     Send,
     Split,
     Sync,
     operations,
     optional_events,
+    pairs,
 )
 from crdt.testing.shrink import simplified
 from crdt.testing.subject import Crdt
@@ -73,7 +75,7 @@ class ConvergenceMachine(RuleBasedStateMachine):
         """Send a message that may be delivered later."""
         self.events.append(Send(*self._pair(source, step)))
 
-    @precondition(lambda self: any(isinstance(event, Send | Sync) for event in self.events))
+    @precondition(lambda self: any(isinstance(event, Send | Sync | Pull) for event in self.events))
     @rule(message=_NUMBERS)
     def deliver(self, message: int) -> None:
         """Deliver an earlier message, possibly as a duplicate."""
@@ -114,6 +116,8 @@ def convergence_machine(crdt: Crdt[S], replicas: int = 3) -> type[ConvergenceMac
     checked = run_laws(crdt)
     pools, mistakes = prepared(crdt, checked, Budget(examples=1, replicas=replicas))
     any_event = st.one_of(operations(crdt, replicas), *optional_events(crdt, replicas))
+    if crdt.delta is not None:
+        any_event |= st.builds(lambda pair, late: Pull(*pair, late), pairs(replicas), st.booleans())
 
     # Cache each report: it is already minimal, but Hypothesis replays the failure.
     failures: dict[str, LawBroken] = {}

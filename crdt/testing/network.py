@@ -1,8 +1,8 @@
 """A deterministic, event-driven network of replicas of a :class:`~crdt.testing.subject.Crdt`.
 
 A message is a copy of the sender's state. In delta mode, it is a delta against the receiver's last
-known summary, plus the sender's own summary. The network uses no clock or randomness, so a schedule
-always produces the same states.
+known summary, plus the sender's own summary; a pull first makes the current summary known. The
+network uses no clock or randomness, so a schedule always produces the same states.
 
 Each operation of a type with an ``effect`` also broadcasts a message, which replicas receive one at
 a time. Without a ``merge``, a sync transfers the messages that the sender has applied.
@@ -13,7 +13,7 @@ specification.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from copy import copy
 from dataclasses import dataclass, replace
 from typing import Any, Generic, TypeVar, assert_never, cast
@@ -24,6 +24,7 @@ from crdt.testing.schedule import (
     Do,
     Event,
     Heal,
+    Pull,
     Receive,
     Restart,
     Rewind,
@@ -33,12 +34,13 @@ from crdt.testing.schedule import (
     Split,
     Sync,
 )
-from crdt.testing.subject import At, Crdt, Delta, Did
+from crdt.testing.subject import At, Crdt, Delta, Did, Transfer
 
 S = TypeVar("S")
 
 _ROUNDS = 4
 """Exchange rounds for full states."""
+_CONTAINERS = frozenset({list, dict, set})
 
 
 def delta_rounds(operations: int) -> int:
@@ -59,8 +61,11 @@ def needed(crdt: Crdt[S], seen: frozenset[int], own: Callable[[int], bool]) -> f
 
 
 @dataclass(frozen=True, slots=True)
-class _DeltaPayload(Generic[S]):
+class DeltaPayload(Generic[S]):
+    """A ``delta`` for the summary ``asked``, with the sender's own ``summary``."""
+
     by: Delta[S]
+    asked: object
     delta: object
     summary: object
 
@@ -71,7 +76,7 @@ class Message(Generic[S]):
 
     source: int
     target: int
-    content: S | _DeltaPayload[S] | None
+    content: S | DeltaPayload[S] | None
     seen: frozenset[int]
 
 
@@ -112,6 +117,10 @@ class Network(Generic[S]):
                 happened = self._send(source, target) and self._deliver(len(self.messages) - 1)
             case Send(source, target):
                 happened = self._send(source, target)
+            case Pull(source, target, delayed):
+                happened = self._request(source, target) and (
+                    delayed or self._deliver(len(self.messages) - 1)
+                )
             case Deliver(number):
                 happened = bool(self.messages) and self._deliver(number % len(self.messages))
             case Receive(replica, number):
@@ -195,14 +204,20 @@ class Network(Generic[S]):
             for known in self._known:
                 known[replica] = clone(self._deltas.summary(self.states[replica]))
 
+    def _request(self, source: int, target: int) -> bool:
+        if self._deltas is not None and self.apart not in {source, target}:
+            self._known[source][target] = clone(self._deltas.summary(self.states[target]))
+        return self._send(source, target)
+
     def _send(self, source: int, target: int) -> bool:
         if self.apart in {source, target}:
             return False
         mine = self.states[source]
-        content: S | _DeltaPayload[S] | None = None
+        content: S | DeltaPayload[S] | None = None
         if self._deltas is not None:
-            delta = self._deltas.make(mine, clone(self._known[source][target]))
-            content = _DeltaPayload(self._deltas, clone(delta), clone(self._deltas.summary(mine)))
+            asked = self._known[source][target]
+            delta = clone(self._deltas.make(mine, clone(asked)))
+            content = DeltaPayload(self._deltas, asked, delta, clone(self._deltas.summary(mine)))
         elif self.crdt.merges:
             content = self._captured(source)
         self.messages.append(Message(source, target, content, self.seen[source]))
@@ -214,7 +229,7 @@ class Network(Generic[S]):
         message = self.messages[number]
         target, content = message.target, message.content
         mine = self.states[target]
-        if isinstance(content, _DeltaPayload):
+        if isinstance(content, DeltaPayload):
             self.states[target] = content.by.apply(mine, clone(content.delta))
             self._known[target][message.source] = content.summary
         elif self.crdt.merges:
@@ -305,13 +320,17 @@ def remaining(network: Network[S]) -> list[Receive]:
     ]
 
 
-def forked(network: Network[S]) -> Network[S]:
-    """Return a network that continues independently from copies of the current states."""
+def forked(network: Network[S], changing: Iterable[int] | None = None) -> Network[S]:
+    """Return a network that continues independently from copies of the current states.
+
+    With ``changing``, the states of the other replicas are shared and must not change.
+    """
     fork = copy(network)
     fields = vars(fork)
-    fields |= {name: copy(v) for name, v in fields.items() if isinstance(v, list | dict | set)}
+    fields |= {name: copy(v) for name, v in fields.items() if type(v) in _CONTAINERS}
     fields |= {"_known": list(map(list, fields["_known"])), "_frozen": {}}
-    fork.states = list(map(network.crdt.copy, network.states))
+    for replica in range(len(network.states)) if changing is None else changing:
+        fork.states[replica] = network.crdt.copy(network.states[replica])
     return fork
 
 
@@ -324,23 +343,9 @@ def operands(network: Network[S]) -> list[S]:
 
 def by_deltas(crdt: Crdt[S]) -> Crdt[S]:
     """Return a description whose merge requests deltas until the summary stops changing."""
-    delta = crdt.delta
-    if delta is None:
+    if crdt.delta is None or crdt.only_deltas:
         return crdt
-
-    def merge(mine: S, theirs: S) -> S:
-        asked = None
-        for _ in range(8 * _ROUNDS):
-            summary = delta.summary(mine)
-            before, asked = asked, fingerprint(summary)
-            if before == asked:
-                break
-            mine = delta.apply(mine, clone(delta.make(theirs, summary)))
-        else:  # the transfer is long, or its summaries cannot be compared
-            return crdt.merge(mine, theirs)
-        return mine
-
-    return replace(crdt, merge=merge)
+    return replace(crdt, merge=Transfer(crdt.delta, crdt.merge))
 
 
 def played(crdt: Crdt[S], schedule: Schedule, *, deltas: bool = False) -> Network[S]:

@@ -62,14 +62,19 @@ def _starts(crdt: Crdt[S], pools: Pools, name: str) -> bool:
     return True
 
 
+def starters(crdt: Crdt[S], pools: Pools) -> list[str]:
+    """Return the operations that can change the view of a new replica, or all if none can."""
+    return [name for name in pools if _starts(crdt, pools, name)] or list(pools)
+
+
 def plans(crdt: Crdt[S], pools: Pools, random: Random) -> Iterator[Plan]:
     """Yield distinct plans without end."""
     choice = random.choice
-    starters = [name for name in pools if _starts(crdt, pools, name)] or list(pools)
+    first = starters(crdt, pools)
 
     def plan(length: int) -> Plan:
         opens = choice((True, False))
-        names = [choice(starters)]
+        names = [choice(first)]
         while len(names) < length + opens:
             unused = [name for name in pools if name not in names] or list(pools)
             names.append(choice(choice((unused, unused, list(pools)))))

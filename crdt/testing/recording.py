@@ -7,17 +7,20 @@ recording ends with that step and includes the error.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum
+from itertools import groupby
 from typing import TypeVar, assert_never
 
-from crdt.testing.network import Network, remaining
-from crdt.testing.render import call, short
+from crdt.testing.laws import logged, packet
+from crdt.testing.network import DeltaPayload, Network, remaining
+from crdt.testing.render import call, detail, short
 from crdt.testing.schedule import (
     Deliver,
     Do,
     Event,
     Heal,
+    Pull,
     Receive,
     Restart,
     Rewind,
@@ -27,9 +30,12 @@ from crdt.testing.schedule import (
     Split,
     Sync,
 )
-from crdt.testing.subject import Crdt
+from crdt.testing.subject import Crdt, Transfer
 
 S = TypeVar("S")
+
+FOLDED = 12
+"""A report abbreviates a run of at least this many similar steps."""
 
 
 class Way(Enum):
@@ -52,18 +58,22 @@ class Mark:
 
 @dataclass(frozen=True, slots=True)
 class Arrow:
-    """A message from ``source`` to ``target``; ``message`` is its index, or None if it is lost."""
+    """A message from ``source`` to ``target``; ``message`` is its index, or None if it is lost.
+
+    For a type with deltas, ``carries`` is "state", "delta" or, for a complete transfer, "deltas".
+    """
 
     source: int
     target: int
     message: int | None
     way: Way
     prefix: str = "m"
+    carries: str = ""
 
     @property
     def label(self) -> str:
         """The name of the message: m0 is ``Deliver(0)``, and op0 is ``Receive(..., 0)``."""
-        return f"{self.prefix}{self.message}"
+        return f"{self.carries} {self.prefix}{self.message}".lstrip()
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,23 +89,79 @@ EXCHANGE = Band("everyone sends to everyone")
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One event: its diagram shape, its description, and each replica's resulting view."""
+    """One event: its diagram shape, its description, and each replica's resulting view.
+
+    ``packets`` describes the deltas that the event made, each with the summary that it answers.
+    """
 
     drawn: Drawn
     words: str
     views: tuple[str, ...]
+    packets: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
 class Recording:
-    """The steps of a run; ``broke`` describes the exception that ended it early, if any."""
+    """The steps of a run; ``broke`` describes the exception that ended it early, if any.
+
+    ``states`` holds the final states of a type that has a ``view``.
+    """
 
     names: tuple[str, ...]
     steps: tuple[Step, ...]
     broke: str = ""
+    states: tuple[str, ...] = ()
 
 
-def _arrow(network: Network[S], event: Sync | Send | Deliver) -> Arrow | None:
+class _Observed(Network[S]):
+    """A network that describes its deltas in ``log``."""
+
+    def __init__(self, crdt: Crdt[S], names: tuple[str, ...], *, deltas: bool) -> None:
+        self.log: list[str] = []
+        self.carries = "" if crdt.delta is None else "delta" if deltas else "state"
+        if crdt.delta is not None and isinstance(crdt.merge, Transfer) and not deltas:
+            self.carries, delta = "deltas", logged(crdt.delta, self.log)
+            crdt = replace(crdt, delta=delta, merge=replace(crdt.merge, delta=delta))
+        self._settling = False
+        super().__init__(crdt, names, deltas=deltas)
+
+    def settle(self, *, briefly: bool = False) -> None:
+        self._settling = True
+        super().settle(briefly=briefly)
+        if self.carries == "deltas":  # most of them belong to the kit's own comparisons
+            self.log.clear()
+
+    def _note(self, number: int, remark: str = "") -> None:
+        message = self.messages[number]
+        if isinstance(sent := message.content, DeltaPayload):
+            ends = f"{self.names[message.source]} to {self.names[message.target]}"
+            self.log.append(f"{ends}: {remark}{packet(sent.asked, sent.delta)}")
+
+    def _send(self, source: int, target: int) -> bool:
+        sent = super()._send(source, target)
+        if sent and not self._settling and self._deltas is not None:
+            current = detail(self._deltas.summary(self.states[target]))
+            stale = detail(self._known[source][target]) != current
+            self._note(len(self.messages) - 1, "outdated " * stale)
+        return sent
+
+    def _deliver(self, number: int) -> bool:
+        if not self._settling or self._deltas is None:
+            return super()._deliver(number)
+        target, summary = self.messages[number].target, self._deltas.summary
+
+        def seen() -> object:
+            return detail(summary(self.states[target])), _views(self)
+
+        before = seen()
+        self._note(number)
+        delivered = super()._deliver(number)
+        if seen() == before:
+            self.log.pop()
+        return delivered
+
+
+def _arrow(network: Network[S], event: Sync | Send | Pull | Deliver) -> Arrow | None:
     """Return the arrow for a message event, or None if there is nothing to deliver."""
     count = len(network.messages)
     if isinstance(event, Deliver):
@@ -106,7 +172,8 @@ def _arrow(network: Network[S], event: Sync | Send | Deliver) -> Arrow | None:
         return Arrow(message.source, message.target, number, Way.TAKEN)
     if network.apart in {event.source, event.target}:
         return Arrow(event.source, event.target, None, Way.LOST)
-    way = Way.AT_ONCE if isinstance(event, Sync) else Way.SENT
+    held = event.delayed if isinstance(event, Pull) else isinstance(event, Send)
+    way = Way.SENT if held else Way.AT_ONCE
     return Arrow(event.source, event.target, count, way)
 
 
@@ -137,7 +204,7 @@ def _shape(network: Network[S], event: Event) -> Drawn | None:
     match event:
         case Do() | Save() | Restart() | Rewind():
             return _mark(network, event)
-        case Sync() | Send() | Deliver():
+        case Sync() | Send() | Pull() | Deliver():
             return _arrow(network, event)
         case Receive():
             return _received(network, event)
@@ -191,9 +258,11 @@ def record(
     names = schedule.names
     steps: list[Step] = []
     doing: Drawn = Band("start")
+    log: list[str] = []
 
     def keep(views: tuple[str, ...]) -> None:
-        steps.append(Step(doing, _describe(names, doing), views))
+        steps.append(Step(doing, _describe(names, doing), views, tuple(log)))
+        log.clear()
 
     def events(network: Network[S]) -> Iterator[Event]:
         yield from schedule.events
@@ -201,10 +270,13 @@ def record(
             yield from remaining(network)
 
     try:
-        network = Network(crdt, names, deltas=deltas)
+        network = _Observed(crdt, names, deltas=deltas)
+        log = network.log
         keep(_views(network))
         for event in events(network):
             drawn = _shape(network, event)
+            if isinstance(drawn, Arrow) and not isinstance(event, Receive):
+                drawn = replace(drawn, carries=network.carries)
             doing = drawn or doing
             lost = isinstance(drawn, Arrow) and drawn.way is Way.LOST
             if network.step(event) or lost:
@@ -216,7 +288,26 @@ def record(
     except Exception as error:  # noqa: BLE001 - the type under test may raise anything
         keep(steps[-1].views if steps else ("",) * len(names))
         return Recording(names, tuple(steps), f"{steps[-1].words}: {type(error).__name__}: {error}")
-    return Recording(names, tuple(steps))
+    states = tuple(map(detail, network.states)) if crdt.has_view else ()
+    return Recording(names, tuple(steps), states=states)
+
+
+def folded(recording: Recording) -> list[tuple[int, Step]]:
+    """Number the steps, and replace the middle of a long run at one replica with one step."""
+    shown: list[tuple[int, Step]] = []
+
+    def lane(numbered: tuple[int, Step]) -> int | None:
+        drawn = numbered[1].drawn
+        return drawn.lane if isinstance(drawn, Mark) and drawn.message is None else None
+
+    for at, group in groupby(enumerate(recording.steps), lane):
+        run = list(group)
+        if at is not None and len(run) >= FOLDED:
+            number, last = run[-3]
+            mark = Mark(at, f"... {len(run) - 4} more steps")
+            run[2:-2] = [(number, Step(mark, _describe(recording.names, mark), last.views))]
+        shown += run
+    return shown
 
 
 def _views(network: Network[S]) -> tuple[str, ...]:

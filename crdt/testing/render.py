@@ -4,8 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from collections.abc import Set as AbstractSet
+from contextlib import suppress
+from dataclasses import fields, is_dataclass
+from os.path import commonprefix
+from typing import Any
 
 LIMIT = 72
+_DETAIL = 200
+"""The most characters of a state, a summary or a delta."""
 
 
 def render(value: object) -> str:
@@ -25,11 +31,66 @@ def render(value: object) -> str:
 
 def short(value: object, limit: int = LIMIT) -> str:
     """Format a value with :func:`render`, eliding the middle to fit ``limit`` characters."""
-    text = render(value)
+    return _elided(render(value), limit)
+
+
+def _elided(text: str, limit: int) -> str:
     if len(text) <= limit:
         return text
     half = (limit - 3) // 2
     return f"{text[:half]}...{text[-half:]}"
+
+
+class _Text(str):
+    """Text that is already formatted."""
+
+    __slots__ = ()
+    __repr__ = str.__str__
+
+
+def _attributes(value: Any) -> dict[str, object] | None:  # noqa: ANN401 - any state
+    if isinstance(value, tuple) and hasattr(value, "_fields"):
+        return dict(zip(value._fields, value, strict=True))
+    if is_dataclass(value) and not isinstance(value, type):
+        return {one.name: getattr(value, one.name) for one in fields(value) if one.repr}
+    if type(value).__repr__ is object.__repr__:
+        names = getattr(value, "__dict__", None) or getattr(value, "__slots__", ())
+        return {name: getattr(value, name) for name in names if hasattr(value, name)}
+    return None
+
+
+def _opened(value: Any, depth: int = 6) -> object:  # noqa: ANN401 - any state
+    """Replace the objects in ``value`` with the text of their attributes."""
+    if not depth:
+        return _Text("...") if _attributes(value) is not None else value
+    if (attributes := _attributes(value)) is not None:
+        inner = (f"{name}={render(_opened(one, depth - 1))}" for name, one in attributes.items())
+        return _Text(f"{type(value).__name__}({', '.join(inner)})")
+    if isinstance(value, dict):
+        return {key: _opened(one, depth - 1) for key, one in value.items()}
+    if type(value) in {list, tuple}:
+        return type(value)(_opened(one, depth - 1) for one in value)
+    return value
+
+
+def _whole(value: object) -> str:
+    with suppress(Exception):  # a type's own `repr` may raise anything
+        return render(_opened(value))
+    return f"{type(value).__name__}(...)"
+
+
+def detail(value: object) -> str:
+    """Format a state, a summary or a delta, including the attributes of its objects."""
+    return _elided(_whole(value), _DETAIL)
+
+
+def differing(left: object, right: object) -> tuple[str, ...]:
+    """Format two states like :func:`detail`, but never elide their first difference."""
+    texts = [_whole(left), _whole(right)]
+    start = len(commonprefix(texts)) - _DETAIL // 4  # noqa: RUF071 - characters, not paths
+    if start > 0 and max(map(len, texts)) > _DETAIL:
+        texts = [f"...{text[start:]}" for text in texts]
+    return tuple(_elided(text, _DETAIL) for text in texts)
 
 
 def call(name: str, arguments: tuple[object, ...]) -> str:

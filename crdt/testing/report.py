@@ -1,20 +1,21 @@
 """Human-readable reports of law violations.
 
 A report shows the shortest failing history as a diagram and as a table of the replicas' views,
-followed by the two values that should have been equal.
+followed by its summaries and deltas, the two values that should have been equal, and their states.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
-from itertools import permutations
+from dataclasses import dataclass, replace
+from itertools import groupby, permutations
 from typing import TypeVar
 
+from crdt.testing.catalogue import laws_of
 from crdt.testing.diagram import svg_diagram, text_diagram
-from crdt.testing.laws import Contrast, Law, RunLaw, StateLaw
-from crdt.testing.network import by_deltas
-from crdt.testing.recording import EXCHANGE, Recording, record
+from crdt.testing.laws import Contrast, Law, RunLaw, StateLaw, guard, logged
+from crdt.testing.network import by_deltas, played
+from crdt.testing.recording import EXCHANGE, FOLDED, Recording, folded, record
 from crdt.testing.render import short
 from crdt.testing.schedule import Schedule
 from crdt.testing.subject import Crdt
@@ -66,14 +67,16 @@ class Report:
             length = "1 step" if steps == 1 else f"{steps} steps"
             lines += [f"shortest history found ({length})", text_diagram(self.recording), ""]
             lines += ["views after each step", view_table(self.recording)]
-            lines += _exchange_order(self.recording)
+            lines += _exchange_order(self.recording) + _packets(self.recording)
+        if self.contrast.packets:
+            lines += ["", "then the law requests", *_listed(self.contrast.packets, "  ")]
         if self.contrast.then:
             lines += ["", "then the law performs", *(f"  {line}" for line in self.contrast.then)]
-        lines += ["", *self._contrast()]
+        lines += ["", *self._contrast(), *self._states()]
         if self.seed is not None:
             lines += ["", f"found with Budget(seed={self.seed})"]
         if self.schedule is not None:
-            lines += ["", "to replay it, pass this schedule to check_laws:", repr(self.schedule)]
+            lines += ["", "to replay it, pass this schedule to check_laws:", _source(self.schedule)]
         return "\n".join(lines)
 
     def _brief(self, first: Report) -> str:
@@ -82,10 +85,13 @@ class Report:
         if (self.schedule, self.states) == (first.schedule, first.states):
             return f"{lines[0]}, by the same {'history' if self.schedule else 'states'}"
         lines.append(f"  {self.words}")
-        lines.append(f"  {'; '.join((*self.history, *self.contrast.then)) or 'at the start'}")
+        steps = self.history
+        if self.recording is not None:
+            steps = tuple(step.words for _, step in folded(self.recording)[1:])
+        lines.append(f"  {'; '.join((*steps, *self.contrast.then)) or 'at the start'}")
         lines += self._contrast()
         if self.schedule is not None:
-            lines.append(f"  {self.schedule!r}")
+            lines.append(f"  {_source(self.schedule)}")
         return "\n".join(lines)
 
     def _contrast(self) -> list[str]:
@@ -95,6 +101,16 @@ class Report:
             f"  {found.left:{width}}  {found.found}",
             f"  {found.right:{width}}  {found.wanted}".rstrip(),
         ]
+
+    def _states(self) -> list[str]:
+        """Show the states behind the contrast, or else the replicas' final states."""
+        if self.contrast.states:
+            return ["", "the states behind these two", *(f"  {s}" for s in self.contrast.states)]
+        run = self.recording
+        if run is None or not run.states or run.states == run.steps[-1].views:
+            return []
+        named = zip(run.names, run.states, strict=True)
+        return ["", "states after the last step", *(f"  {name}  {state}" for name, state in named)]
 
     def svg(self) -> str:
         """Return the diagram as SVG; it has no events if the report has no history."""
@@ -123,6 +139,48 @@ def combined(reports: Sequence[Report]) -> list[str]:
     return texts
 
 
+def _source(schedule: Schedule) -> str:
+    """Return an expression for ``schedule`` in which a long repetition is a product."""
+    runs = [(text, len(list(run))) for text, run in groupby(map(repr, schedule.events))]
+    if all(times < FOLDED for _, times in runs):
+        return repr(schedule)
+    parts = (
+        f"*[{text}] * {times}" if times >= FOLDED else ", ".join([text] * times)
+        for text, times in runs
+    )
+    return repr(replace(schedule, events=())).replace("()", f"({', '.join(parts)},)")
+
+
+def _listed(packets: Sequence[str], margin: str) -> list[str]:
+    """Indent ``packets``, without the middle of a long transfer."""
+    if len(packets) >= FOLDED:
+        packets = [*packets[:4], f"... {len(packets) - 8} more", *packets[-4:]]
+    return [margin + one for one in packets]
+
+
+def _packets(recording: Recording) -> list[str]:
+    """List the deltas that each step made."""
+    lines = [
+        line
+        for number, step in enumerate(recording.steps)
+        for line in _listed(step.packets, f"  {number:<3}")
+    ]
+    heading = "deltas by step"
+    if recording.steps and recording.steps[-1].drawn == EXCHANGE:
+        heading += " (of the last step, only those that changed a summary or a view)"
+    return ["", heading, *lines] if lines else []
+
+
+def _requested(
+    crdt: Crdt[S], law: StateLaw[S], states: Sequence[S], schedule: Schedule
+) -> tuple[str, ...]:
+    """Check a law about deltas again, and describe the deltas that it requests."""
+    log: list[str] = []
+    if crdt.delta is not None and law.name in laws_of("delta"):
+        guard(law.holds, replace(crdt, delta=logged(crdt.delta, log)), states, schedule)
+    return tuple(log)
+
+
 def _exchange_order(recording: Recording) -> list[str]:
     """Explain the order of the messages in the final exchange, if the run has one."""
     if not recording.steps or recording.steps[-1].drawn != EXCHANGE:
@@ -143,7 +201,7 @@ def view_table(recording: Recording) -> str:
     """Tabulate each replica's view after each step, marking changes with an asterisk."""
     rows = [["", "event", *recording.names]]
     previous: tuple[str, ...] = ()
-    for number, step in enumerate(recording.steps):
+    for number, step in folded(recording):
         views = [
             f"{view} *" if previous and previous[at] != view else view
             for at, view in enumerate(step.views)
@@ -161,6 +219,9 @@ def reported(crdt: Crdt[S], law: Law[S], schedule: Schedule, contrast: Contrast)
         settles, drains, deltas = law.settles, law.drains, deltas or law.deltas
     subject = by_deltas(crdt) if contrast.early and law.name == "delta convergence" else crdt
     recording = record(subject, schedule, settles=settles, deltas=deltas, drains=drains)
+    if isinstance(law, StateLaw) and law.name in laws_of("delta") and not recording.broke:
+        states = played(crdt, schedule).states
+        contrast = replace(contrast, packets=_requested(crdt, law, states, schedule))
     words = _SAME_OPERATIONS if contrast.early and law.name == "convergence" else law.words
     headline = _headline(crdt, contrast)
     return Report(crdt.name, law.name, words, contrast, recording, (), schedule, None, headline)
@@ -171,6 +232,7 @@ def reported_states(
 ) -> Report:
     """Build the report for states that violate ``law``."""
     texts = tuple(short(crdt.view(state)) for state in states)
+    contrast = replace(contrast, packets=_requested(crdt, law, states, Schedule(3)))
     headline = _headline(crdt, contrast)
     return Report(crdt.name, law.name, law.words, contrast, states=texts, headline=headline)
 

@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import Any, TypeVar
 
 from crdt.testing.copies import UNKNOWN, snapshot
-from crdt.testing.laws import Contrast, Watch, contrast, guard
+from crdt.testing.laws import Contrast, Watch, contrast, guard, with_states
 from crdt.testing.network import Network, by_deltas
 from crdt.testing.render import render, short
 from crdt.testing.schedule import Do, Restart, Schedule
@@ -44,7 +44,8 @@ def _converged(crdt: Crdt[S], network: Network[S]) -> Contrast | None:
     for name, state in zip(network.names[1:], network.states[1:], strict=True):
         if not crdt.agree(first, state):
             views = short(crdt.view(first)), short(crdt.view(state))
-            return Contrast("the view of a", views[0], f"the view of {name}", views[1])
+            found = Contrast("the view of a", views[0], f"the view of {name}", views[1])
+            return with_states(found, first, state)
     return None
 
 
@@ -116,7 +117,7 @@ def _complete_transfers(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
         return None
 
     found = run(by_deltas(crdt))
-    return None if found is None or run(crdt) else found
+    return None if found is None or (not crdt.only_deltas and run(crdt)) else found
 
 
 def delta_convergence(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
@@ -150,7 +151,8 @@ def delta_convergence(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
     ):
         return found
     right = "the merge of the states after each replica's last operation"
-    return Contrast(left, short(crdt.view(final)), right, short(crdt.view(made)))
+    found = Contrast(left, short(crdt.view(final)), right, short(crdt.view(made)))
+    return with_states(found, final, made)
 
 
 def specification(network: Network[S]) -> Watch:

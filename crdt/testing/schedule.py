@@ -34,7 +34,11 @@ class Do:
 
 @dataclass(frozen=True, slots=True)
 class Sync:
-    """``source`` sends its state to ``target``, which receives it immediately."""
+    """``source`` sends its state to ``target``, which receives it immediately.
+
+    In a run with deltas, it sends one delta for the last summary that it received from ``target``.
+    Repeating the event therefore repeats the delta; :class:`Pull` requests the next one.
+    """
 
     source: int
     target: int
@@ -42,10 +46,27 @@ class Sync:
 
 @dataclass(frozen=True, slots=True)
 class Send:
-    """``source`` sends its state to ``target``, which may receive it later or never."""
+    """Like :class:`Sync`, but ``target`` may receive the message later or never."""
 
     source: int
     target: int
+
+
+@dataclass(frozen=True, slots=True)
+class Pull:
+    """``target`` sends its current summary to ``source``, which replies with one delta.
+
+    The reply arrives immediately, or with ``delayed`` only by :class:`Deliver`. In a run without
+    deltas, the reply is the state of ``source``.
+    """
+
+    source: int
+    target: int
+    delayed: bool = False
+
+    def __repr__(self) -> str:
+        delayed = ", delayed=True" if self.delayed else ""
+        return f"Pull(source={self.source}, target={self.target}{delayed})"
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,7 +121,7 @@ class Rewind:
     ticks: int = 1
 
 
-Event = Do | Sync | Send | Deliver | Split | Heal | Receive | Save | Restart | Rewind
+Event = Do | Sync | Send | Pull | Deliver | Split | Heal | Receive | Save | Restart | Rewind
 """Any event in a schedule."""
 
 

@@ -3,14 +3,15 @@
 A schedule runs once. The watches of all laws check every step of that run. The other checks copy
 many states, so the laws take turns, and laws about states check selected points in the run. The
 run uses a faster copy than ``deepcopy``. Each suspect is confirmed with the type's own description,
-as a replay would check it.
+as a replay would check it. For a type with deltas, :mod:`crdt.testing.transfers` adds suspects.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from copy import deepcopy
 from dataclasses import replace
+from functools import partial
 from itertools import islice, starmap
 from random import Random
 from typing import Generic, NamedTuple, TypeVar
@@ -22,10 +23,12 @@ from crdt.testing.arguments import Pools, is_pooled, redrawn, search
 from crdt.testing.catalogue import laws_of
 from crdt.testing.copies import clone
 from crdt.testing.generator import Case
+from crdt.testing.histories import History
 from crdt.testing.laws import Contrast, Law, RunLaw, StateLaw, guard
 from crdt.testing.network import Network, operands, played
 from crdt.testing.schedule import Do, Schedule
 from crdt.testing.subject import Crdt
+from crdt.testing.transfers import Transfers
 
 S = TypeVar("S")
 
@@ -49,6 +52,8 @@ _BATCH = 50
 """The number of schedules per Hypothesis run, if arguments are drawn for each schedule."""
 _PUSHED = laws_of("effect") | laws_of("meaning") | laws_of("invariant") | laws_of("form")
 """The laws that apply to a type with a merge while it exchanges operations."""
+_TRANSFERRED = frozenset({"delta is state", "delta convergence", "invariant"})
+"""The laws that judge a suspect transfer."""
 
 
 class Breach(NamedTuple, Generic[S]):
@@ -151,15 +156,51 @@ def _turns(laws: list[Law[S]], random: Random) -> list[Law[S]]:
     return turns
 
 
+class _Round(NamedTuple):
+    """An ordinary schedule with its number, and the histories that are searched after it."""
+
+    number: int
+    case: Case
+    histories: list[History]
+
+
 class _Search(Generic[S]):
     """The laws that have not been violated yet, and the description that checks them."""
 
-    def __init__(self, crdt: Crdt[S], laws: Sequence[Law[S]]) -> None:
-        self.crdt, self.pending = crdt, list(laws)
+    def __init__(self, crdt: Crdt[S], laws: Sequence[Law[S]], transfers: Transfers[S]) -> None:
+        self.crdt, self.pending, self.transfers = crdt, list(laws), transfers
         self.fast = replace(crdt, copy=clone) if crdt.copy is deepcopy else crdt
         self.cuts = max(1, _CUTS // max(1, len(laws)))
 
-    def suspects(self, number: int, case: Case) -> list[Breach[S]]:
+    def rounds(self, cases: Iterator[Case]) -> Iterator[_Round]:
+        """Number the cases, and add histories while a law about deltas is pending."""
+        for number, case in enumerate(cases):
+            wanted = self.crdt.delta and any(law.name in _TRANSFERRED for law in self.pending)
+            yield _Round(number, case, self.transfers.due() if wanted else [])
+
+    def suspects(
+        self, one: _Round, redraw: Callable[[Schedule], Schedule] = lambda same: same
+    ) -> list[Breach[S]]:
+        """Return the apparent violations of one round; ``redraw`` may replace its arguments."""
+        found = self._scheduled(one.number, one.case._replace(schedule=redraw(one.case.schedule)))
+        for history in one.histories:
+            found = found or self._transferred(history._replace(calls=redraw(history.calls)))
+        return found
+
+    def _transferred(self, history: History) -> list[Breach[S]]:
+        suspect = self.transfers.suspect(self.fast, history)
+        if suspect is None:
+            return []
+        found = []
+        for law in (law for law in self.pending if law.name in _TRANSFERRED):
+            schedule = suspect.before if isinstance(law, StateLaw) else suspect.schedule
+            mismatch = guard(evaluate, self.fast, law, schedule)
+            # A long history can nest a correct state more deeply than Python can copy.
+            if mismatch and not (history.long and isinstance(mismatch.error, RecursionError)):
+                found.append(Breach(law, schedule, mismatch, self.fast))
+        return found
+
+    def _scheduled(self, number: int, case: Case) -> list[Breach[S]]:
         """Run a schedule; its ``number`` decides which laws have a turn."""
         schedule, pushes, planned = case
         random = Random(number)  # noqa: S311 - a reproducible search
@@ -185,11 +226,11 @@ class _Search(Generic[S]):
         return found
 
     def redrawn_suspects(
-        self, cases: Iterator[tuple[int, Case]], pools: Pools, examples: int, start: int
+        self, cases: Iterator[_Round], pools: Pools, examples: int, start: int
     ) -> list[Breach[S]]:
         """Run each schedule in a Hypothesis example that draws its arguments, until one fails."""
         suspects: list[Breach[S]] = []
-        assigned: dict[bytes, tuple[int, Case] | None] = {}
+        assigned: dict[bytes, _Round | None] = {}
 
         def judge(data: st.DataObject) -> Contrast | None:
             # Hypothesis requires that equal draws lead to equal draws, so a draw selects the case.
@@ -197,9 +238,7 @@ class _Search(Generic[S]):
             if token not in assigned:
                 assigned[token] = next(cases, None)
             if not suspects and (case := assigned[token]) is not None:
-                number, one = case
-                schedule = redrawn(self.crdt, pools, one.schedule, data)
-                suspects.extend(self.suspects(number, one._replace(schedule=schedule)))
+                suspects.extend(self.suspects(case, partial(redrawn, self.crdt, pools, data=data)))
             return suspects[0].contrast if suspects else None
 
         search(st.data(), judge, examples, start, shrink=False)
@@ -217,12 +256,20 @@ class _Search(Generic[S]):
 
 
 def breaches(
-    crdt: Crdt[S], laws: Sequence[Law[S]], cases: Iterator[Case], pools: Pools, examples: int
+    crdt: Crdt[S],
+    laws: Sequence[Law[S]],
+    cases: Iterator[Case],
+    pools: Pools,
+    examples: int,
+    *,
+    transfers: Transfers[S],
 ) -> Iterator[Breach[S]]:
     """Yield the first violation of each law in ``examples`` schedules, without shrinking it."""
-    state, numbered = _Search(crdt, laws), enumerate(cases)
+    state = _Search(crdt, laws, transfers)
+    numbered = state.rounds(cases)
+    rounds: Iterator[list[Breach[S]]]
     if is_pooled(pools):
-        rounds = starmap(state.suspects, islice(numbered, examples))
+        rounds = map(state.suspects, islice(numbered, examples))
     else:
         batches = (
             (numbered, pools, min(_BATCH, examples - n), n) for n in range(0, examples, _BATCH)

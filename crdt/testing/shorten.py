@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
-from itertools import combinations
+from itertools import combinations, islice
+from statistics import mode
 from typing import assert_never
 
 from crdt.testing.schedule import (
@@ -16,6 +17,7 @@ from crdt.testing.schedule import (
     Do,
     Event,
     Heal,
+    Pull,
     Receive,
     Restart,
     Rewind,
@@ -25,6 +27,11 @@ from crdt.testing.schedule import (
     Split,
     Sync,
 )
+
+_LONG = 24
+"""A failure that needs more operations and pulls than this probably depends on a size."""
+_REPEATS = 32
+"""The most attempts to make the operations of a long schedule alike."""
 
 
 def _references(events: Sequence[Event]) -> tuple[dict[int, int], list[int], list[int]]:
@@ -36,7 +43,7 @@ def _references(events: Sequence[Event]) -> tuple[dict[int, int], list[int], lis
     for number, event in enumerate(events):
         if isinstance(event, Do):
             does.append(number)
-        elif isinstance(event, Sync | Send) and apart not in {event.source, event.target}:
+        elif isinstance(event, Sync | Send | Pull) and apart not in {event.source, event.target}:
             sends.append(number)
         elif isinstance(event, Split | Heal):
             apart = event.replica if isinstance(event, Split) else None
@@ -72,15 +79,19 @@ def without(events: Sequence[Event], taken: Collection[int]) -> tuple[Event, ...
     return tuple(kept)
 
 
+def _at_once(event: Sync | Send | Pull) -> Event:
+    return (Pull if isinstance(event, Pull) else Sync)(event.source, event.target)
+
+
 def _rerouted(schedule: Schedule) -> Iterator[Schedule]:
     """Yield shorter schedules that removal alone cannot reach."""
     events = schedule.events
     for number, cause in _references(events)[0].items():
-        if isinstance(sent := events[cause], Send | Sync):
-            late = (*events[:number], Sync(sent.source, sent.target), *events[number + 1 :])
+        if isinstance(sent := events[cause], Send | Sync | Pull):
+            late = (*events[:number], _at_once(sent), *events[number + 1 :])
             yield replace(schedule, events=without(late, {cause}))
     for number, event in enumerate(events):
-        if isinstance(event, Sync):  # one replica does the work of both
+        if isinstance(event, Sync | Pull):  # one replica does the work of both
             for place in ({event.source: event.target}, {event.target: event.source}):
                 everyone = dict(enumerate(range(schedule.replicas))) | place
                 for end in (number, len(events)):
@@ -88,7 +99,7 @@ def _rerouted(schedule: Schedule) -> Iterator[Schedule]:
                     idle = [
                         at
                         for at, one in enumerate(moved)
-                        if isinstance(one, Sync | Send) and one.source == one.target
+                        if isinstance(one, Sync | Send | Pull) and one.source == one.target
                     ]
                     yield replace(schedule, events=without(moved, {number, *idle}))
 
@@ -108,8 +119,7 @@ def _candidates(schedule: Schedule) -> Iterator[Schedule]:
 def _simpler(schedule: Schedule) -> Iterator[Schedule]:
     events = schedule.events
     for number, event in enumerate(events):
-        if isinstance(event, Send):
-            at_once = Sync(event.source, event.target)
+        if isinstance(event, Send | Pull) and (at_once := _at_once(event)) != event:
             yield replace(schedule, events=(*events[:number], at_once, *events[number + 1 :]))
     slow = tuple(replace(event, ticks=1) if isinstance(event, Do) else event for event in events)
     if slow != events:
@@ -140,7 +150,7 @@ def _participants(event: Event) -> tuple[int, ...]:
     match event:
         case Do() | Split() | Receive() | Save() | Restart() | Rewind():
             return (event.replica,)
-        case Sync() | Send():
+        case Sync() | Send() | Pull():
             return (event.source, event.target)
         case Deliver() | Heal():
             return ()
@@ -153,7 +163,7 @@ def remapped(event: Event, place: Mapping[int, int]) -> Event:
     match event:
         case Do() | Split() | Receive() | Save() | Restart() | Rewind():
             return replace(event, replica=place[event.replica])
-        case Sync() | Send():
+        case Sync() | Send() | Pull():
             return replace(event, source=place[event.source], target=place[event.target])
         case Deliver() | Heal():
             return event
@@ -161,14 +171,75 @@ def remapped(event: Event, place: Mapping[int, int]) -> Event:
             assert_never(event)
 
 
+def is_long(schedule: Schedule) -> bool:
+    """Return whether a schedule has so many operations or pulls that it is shrunk coarsely."""
+    return sum(isinstance(event, Do | Pull) for event in schedule.events) > _LONG
+
+
+def _thinned(schedule: Schedule, breaks: Callable[[Schedule], bool]) -> Schedule:
+    """Shrink a long schedule with few runs, by removing ever smaller parts."""
+    tried = {repr(schedule)}
+    steady = all(event.ticks == 1 for event in schedule.events if isinstance(event, Do))
+
+    def remove(taken: Collection[int]) -> None:
+        nonlocal schedule
+        less = without(schedule.events, taken)
+        if steady:  # the parts of a repetition are then alike, and only one of them is tried
+            less = tuple(replace(one, ticks=1) if isinstance(one, Do) else one for one in less)
+        variant = replace(schedule, events=less)
+        if (text := repr(variant)) not in tried:
+            tried.add(text)
+            schedule = variant if breaks(variant) else schedule
+
+    remove([at for at, event in enumerate(schedule.events) if not isinstance(event, Do)])
+    before = None
+    while is_long(schedule) and before != len(schedule.events):
+        before = size = len(schedule.events)
+        schedule = _repeating(schedule, breaks)
+        while size > 1:
+            size = (size + 1) // 2
+            for start in range(len(schedule.events) - size, -size, -size):
+                remove(range(max(0, start), start + size))
+    return schedule
+
+
+def _repeating(schedule: Schedule, breaks: Callable[[Schedule], bool]) -> Schedule:
+    """Make as many operations as possible repeat the last call of the most frequent kind."""
+    does = {at: event for at, event in enumerate(schedule.events) if isinstance(event, Do)}
+    if len(does) <= _LONG:
+        return schedule
+    name = mode(do.operation for do in does.values())
+    arguments = [do.arguments for do in does.values() if do.operation == name][-1]
+    parts = [
+        [
+            at
+            for at, do in does.items()
+            if do.operation != name or repr(do.arguments) != repr(arguments)
+        ]
+    ]
+    for part in islice(parts, _REPEATS):  # a part that fails adds its halves
+        same = {at: replace(does[at], operation=name, arguments=arguments) for at in part}
+        events = tuple(same.get(at, event) for at, event in enumerate(schedule.events))
+        if part and breaks(variant := replace(schedule, events=events)):
+            schedule = variant
+        elif len(part) > 1:
+            parts += [part[len(part) // 2 :], part[: len(part) // 2]]
+    return schedule
+
+
 def shorten(schedule: Schedule, breaks: Callable[[Schedule], bool]) -> Schedule:
     """Remove the events and clock ticks that are not needed for ``breaks`` to return True.
 
-    The result still fails, and removing any one or two more events makes it pass.
+    The result still fails. Unless it is long, removing any one or two more events makes it pass.
     """
     unwrapped = replace(schedule, events=without(schedule.events, ()))
     if unwrapped != schedule and breaks(unwrapped):  # its indexes are the labels in a diagram
         schedule = unwrapped
+    if is_long(schedule):
+        schedule = _thinned(schedule, breaks)
+        if is_long(schedule):
+            renumbered = _renumbered(schedule)
+            return renumbered if breaks(renumbered) else schedule
     for size in (8, 3, 1):  # one cheap pass each, because the loop below restarts on every success
         for start in range(len(schedule.events) - size, -1, -size):
             shorter = replace(schedule, events=without(schedule.events, range(start, start + size)))

@@ -24,8 +24,8 @@ from crdt.testing.generator import generated
 from crdt.testing.laws import Contrast
 from crdt.testing.network import played, remaining
 from crdt.testing.render import render
-from crdt.testing.schedule import Do, Event, Receive, Schedule, Sync, alike
-from crdt.testing.shorten import shorten, without
+from crdt.testing.schedule import Do, Event, Pull, Receive, Schedule, Sync, alike
+from crdt.testing.shorten import is_long, shorten, without
 from crdt.testing.subject import Crdt
 
 S = TypeVar("S")
@@ -111,6 +111,8 @@ def _with_another_event(schedule: Schedule, pools: Pools, random: Random) -> Sch
         events[at] = Receive(random.choice((event.replica, one)), random.randrange(at + 1))
     elif isinstance(event, Sync):
         events[at] = Sync(one, other)
+    elif isinstance(event, Pull):
+        events[at] = replace(event, source=one, target=other)
     return replace(schedule, events=tuple(events))
 
 
@@ -225,7 +227,10 @@ def simplified(
         found = judge(less)
         return found is not None and found.early
 
-    schedule = _walked(shorten(schedule, breaks), breaks, pools)
+    schedule = shorten(schedule, breaks)
+    if is_long(schedule):  # the other steps would run it thousands of times
+        return next(filter(breaks, islice(_substituted(schedule, pools), FEW)), schedule)
+    schedule = _walked(schedule, breaks, pools)
     schedule = _searched_again(crdt, schedule, breaks, pools)
     schedule = shorten(_with_plain_arguments(crdt, schedule, judge, pools), breaks)
     if drains:

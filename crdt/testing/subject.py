@@ -17,7 +17,7 @@ from typing import Any, Generic, Literal, TypeVar
 
 from hypothesis.strategies import SearchStrategy
 
-from crdt.testing.copies import clone, containers_copied
+from crdt.testing.copies import clone, containers_copied, fingerprint
 
 S = TypeVar("S")
 
@@ -29,6 +29,8 @@ earlier messages. ``any``: in any order.
 """
 DELIVERIES: tuple[Delivery, ...] = ("causal", "fifo", "any")
 """From the strongest guarantee to the weakest."""
+_LONG_TRANSFER = 32
+_ENDLESS = 4096
 
 
 class InPlace:
@@ -136,11 +138,41 @@ class Delta(Generic[S]):
     which may be delayed, duplicated or lost, and the receiver calls ``apply(state, delta)``. A
     delta may be partial but must not claim to cover more than it contains. Summaries and deltas
     must support ``deepcopy``.
+
+    In a schedule, :class:`Pull` is one such request and reply. :class:`Sync` and :class:`Send`
+    make no request: they use the summary that came with the receiver's last message.
     """
 
     make: Callable[[S, Any], object]
     apply: Callable[[S, Any], S]
     summary: Callable[[S], object] = _itself
+
+
+@dataclass(frozen=True, slots=True)
+class Transfer(Generic[S]):
+    """A merge that requests deltas until the summary repeats.
+
+    A type's own merge, if it has one, is the ``fallback`` that completes a long transfer.
+    """
+
+    delta: Delta[S]
+    fallback: Callable[[S, S], S] | None = None
+
+    def __call__(self, mine: S, theirs: S) -> S:
+        """Return ``mine`` with the deltas of ``theirs``."""
+        delta, asked = self.delta, list[object]()
+        for _ in range(_ENDLESS if self.fallback is None else _LONG_TRANSFER):
+            summary = delta.summary(mine)
+            if (now := fingerprint(summary)) in (asked if self.fallback is None else asked[-1:]):
+                return mine
+            asked.append(now)
+            mine = delta.apply(mine, clone(delta.make(theirs, summary)))
+        if self.fallback is None:
+            raise RuntimeError(
+                f"the summary still changes after {_ENDLESS} deltas from one state; "
+                "if the protocol is meant to do that, pass `merge` too"
+            )
+        return self.fallback(mine, theirs)
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,13 +185,15 @@ class Form(Generic[S]):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Crdt(Generic[S]):
-    """A type under test, which replicates by ``merge``, by ``effect`` or by both.
+    """A type under test, which replicates by ``merge``, ``delta``, ``effect`` or several of them.
 
     ``new(name)`` creates the initial state of a replica. ``view`` returns the value that readers
     see (by default the state itself), and ``equal`` compares states (by default their views). The
     optional fields enable more laws: ``order`` is the type's partial order (<=), ``meaning``
     computes the expected view from a list of operations, and ``invariant(state)`` returns False or
     raises if a state is invalid.
+
+    With ``delta`` but no ``merge``, a complete transfer of deltas serves as the merge.
 
     With ``effect(state, message)``, each operation returns a message, or None to send nothing. The
     kit applies the message at its origin, unless the operation is wrapped in :func:`in_place`. The
@@ -191,8 +225,14 @@ class Crdt(Generic[S]):
 
     def __post_init__(self) -> None:
         """Reject a description that cannot replicate, or whose options would be ignored."""
+        if not self.merges or self.only_deltas:  # `replace` may have changed `delta`
+            merge = _no_merge if self.delta is None else Transfer(self.delta)
+            object.__setattr__(self, "merge", merge)
         if not self.merges and self.effect is None:
-            raise TypeError(f"{self.name}: pass `merge` for states, or `effect` for operations")
+            raise TypeError(
+                f"{self.name}: pass `merge` for states, or `effect` for operations, "
+                "or `delta` for requested deltas"
+            )
         if self.delivery not in DELIVERIES:
             choices = ", ".join(map(repr, DELIVERIES))
             raise ValueError(f"{self.name}: `delivery` is {self.delivery!r}; choose from {choices}")
@@ -201,8 +241,8 @@ class Crdt(Generic[S]):
                 f"{self.name}: `delivery` and `duplicates` need `effect`; "
                 "states and requested deltas are always reordered and duplicated"
             )
-        if not self.merges and (self.delta is not None or self.order is not None):
-            raise ValueError(f"{self.name}: `delta` and `order` need `merge`")
+        if not self.merges and self.order is not None:
+            raise ValueError(f"{self.name}: `order` needs `merge` or `delta`")
         if self.delta and not hasattr(self.delta, "make"):
             raise TypeError(f"{self.name}: `delta` must be Delta(make, apply, summary)")
         if self.form and not hasattr(self.form, "dump"):
@@ -210,8 +250,13 @@ class Crdt(Generic[S]):
 
     @property
     def merges(self) -> bool:
-        """Whether the type has a ``merge``."""
+        """Whether the type has a ``merge``, or a ``delta`` that serves as one."""
         return self.merge is not _no_merge
+
+    @property
+    def only_deltas(self) -> bool:
+        """Whether a complete transfer of deltas serves as the merge."""
+        return isinstance(self.merge, Transfer) and self.merge.fallback is None
 
     @property
     def has_view(self) -> bool:

@@ -63,9 +63,13 @@ def _unwrapped(function: object) -> Any:  # noqa: ANN401 - whatever the user pas
     return function.change if isinstance(function, InPlace) else function
 
 
+def _delta_laws(crdt: Crdt[S]) -> frozenset[str]:
+    return _ALL if crdt.only_deltas else laws_of("delta")
+
+
 def _functions(crdt: Crdt[S], *, operations: bool = True) -> Iterator[_Function]:
     """Yield each function of the description, with the arguments that the kit passes."""
-    delta, form = crdt.delta, crdt.form
+    delta, form, deltas = crdt.delta, crdt.form, _delta_laws(crdt)
     yield _Function("`new`", crdt.new, ("name",), _ALL if operations else frozenset({"neutral"}))
     yield _Function("`merge`", crdt.merge, ("mine", "theirs"))
     yield _Function("`view`", crdt.view, ("state",))
@@ -80,9 +84,9 @@ def _functions(crdt: Crdt[S], *, operations: bool = True) -> Iterator[_Function]
         _Function("`order`", crdt.order, ("a", "b"), laws_of("order")),
         _Function("`meaning`", crdt.meaning, ("done",), laws_of("meaning")),
         _Function("`invariant`", crdt.invariant, ("state",), laws_of("invariant")),
-        _Function("`delta.make`", delta and delta.make, ("state", "summary"), laws_of("delta")),
-        _Function("`delta.apply`", delta and delta.apply, ("state", "delta"), laws_of("delta")),
-        _Function("`delta.summary`", delta and delta.summary, ("state",), laws_of("delta")),
+        _Function("`delta.make`", delta and delta.make, ("state", "summary"), deltas),
+        _Function("`delta.apply`", delta and delta.apply, ("state", "delta"), deltas),
+        _Function("`delta.summary`", delta and delta.summary, ("state",), deltas),
         _Function("`form.dump`", form and form.dump, ("state",), laws_of("form")),
         _Function("`form.load`", form and form.load, ("data",), laws_of("form")),
     )
@@ -277,7 +281,7 @@ class _Trial(Generic[S]):
 
     def _next(self, one: str, function: Callable[..., Any], state: S, *rest: object) -> S:
         """Call a function that must produce the next state."""
-        crdt, laws = self.crdt, laws_of("delta") if one == "`delta.apply`" else _ALL
+        crdt, laws = self.crdt, _delta_laws(self.crdt) if one == "`delta.apply`" else _ALL
         before = snapshot(crdt.view(state))
         result = self._synchronous(one, function, state, *rest)
         if isinstance(function, InPlace):
@@ -347,7 +351,7 @@ class _Trial(Generic[S]):
             self._comparable(state, self._copied(state))
         if crdt.effect is not None and message is not None:
             self._next("`effect`", crdt.effect, crdt.new("b"), message)
-        if crdt.merges:
+        if crdt.merges and not crdt.only_deltas:
             self._next("`merge`", crdt.merge, crdt.new("b"), crdt.copy(state))
         if callable(crdt.restarts):
             self._next("`restarts`", crdt.restarts, crdt.new("a"), At("a", 1, 1))

@@ -69,7 +69,7 @@ def _definition(package: str, name: str) -> str:
 def packages() -> str:
     """Render every exported name of the public packages."""
     parts = []
-    for package in ("crdt", "crdt.testing", "crdt.testing.meanings"):
+    for package in ("crdt.testing", "crdt.testing.meanings", "crdt"):
         front = import_module(package)
         parts.append(f"## {package}\n\n{prose(str(front.__doc__))}\n")
         parts += [_definition(package, name) for name in front.__all__]

@@ -151,7 +151,7 @@ def test_a_malformed_operation_raises_a_short_type_error_with_the_fix(operations
         ({"delta": max}, TypeError, "`delta` must be Delta"),
         ({"duplicates": True}, ValueError, "need `effect`"),
         (PUSHED | {"delivery": "total"}, ValueError, "choose from 'causal', 'fifo', 'any'"),
-        (PUSHED | {"order": eq}, ValueError, "need `merge`"),
+        (PUSHED | {"order": eq}, ValueError, "needs `merge`"),
     ],
 )
 def test_options_that_would_be_ignored_are_rejected(changes, kind, words):
