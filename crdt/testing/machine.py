@@ -117,7 +117,9 @@ def convergence_machine(crdt: Crdt[S], replicas: int = 3) -> type[ConvergenceMac
     pools, mistakes = prepared(crdt, checked, Budget(examples=1, replicas=replicas))
     any_event = st.one_of(operations(crdt, replicas), *optional_events(crdt, replicas))
     if crdt.delta is not None:
-        any_event |= st.builds(lambda pair, late: Pull(*pair, late), pairs(replicas), st.booleans())
+        any_event |= pairs(replicas).flatmap(
+            lambda pair: st.builds(Pull, *map(st.just, pair), st.booleans())
+        )
 
     # Cache each report: it is already minimal, but Hypothesis replays the failure.
     failures: dict[str, LawBroken] = {}

@@ -53,7 +53,8 @@ def _attributes(value: Any) -> dict[str, object] | None:  # noqa: ANN401 - any s
         return dict(zip(value._fields, value, strict=True))
     if is_dataclass(value) and not isinstance(value, type):
         return {one.name: getattr(value, one.name) for one in fields(value) if one.repr}
-    if type(value).__repr__ is object.__repr__:
+    own: object = type(value).__repr__
+    if own is object.__repr__:
         names = getattr(value, "__dict__", None) or getattr(value, "__slots__", ())
         return {name: getattr(value, name) for name in names if hasattr(value, name)}
     return None
