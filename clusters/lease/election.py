@@ -28,7 +28,7 @@ from clusters.lease.steps import (
     WriteLease,
 )
 from clusters.lease.store import NO_CONTACT, Contact, LeaseClaim, LeaseRecord
-from clusters.lease.takeover_rules import HolderEvidence
+from clusters.lease.takeover_rules import Grounds, HolderEvidence
 
 CONFIRMED_SECONDS = 2.5
 """How long a confirmation permits writes to the cluster."""
@@ -73,6 +73,8 @@ class Elector:
         """Whether the election is over for this agent, which was deposed or has stopped."""
         self.predecessor = NO_CONTACT
         """The contact of the last other holder."""
+        self.grounds = Grounds()
+        """The grounds for the latest attempt to acquire the lease."""
         self._record: LeaseRecord | None = None
         """The lease as last read or written, or None if it does not exist."""
         self._last: LeaseRecord | None = None
@@ -171,6 +173,9 @@ class Elector:
         if self.finished:
             return None
         if now >= self._write_due:
+            if self.number is None:
+                held = self.holder not in {"", self.me}
+                self.grounds = self._evidence.grounds(now) if held else Grounds()
             until = now + self._timing.request_timeout
             # If an open write succeeds, the next renewal need not wait for its repetition.
             self._write_at = now + (TICK_SECONDS if self._writes else RENEW_SECONDS)
@@ -316,7 +321,7 @@ class Elector:
         # An open write was based on the earlier record, so it has been applied or will conflict.
         self._changed_at, self._writes, self._fresh = now, [], False
         if record is None or known is None or known.renewals != record.renewals:
-            self._evidence.renewed(now)
+            self._evidence.saw_renewal(now)
         if record is None:
             self._write_at = now
             return

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from typing import NamedTuple
 
 from clusters.lease.steps import REFUSED, TICK_SECONDS, Answer, AskLeader, LeaseTiming
 
@@ -12,6 +13,19 @@ _GONE_SECONDS = 1.0
 """How long a holder's address must be without its process."""
 _TROUBLE_SECONDS = 30.0
 """How long a standby's own failed or late read may explain why the holder answers no."""
+
+
+class Grounds(NamedTuple):
+    """Why a standby tried to acquire the lease. Times are seconds before the attempt."""
+
+    reason: str = "free"
+    """``free``, ``expired``, ``gone``, ``answered_no``, ``silent`` or ``not_renewing``."""
+    since_renewal: float | None = None
+    """Since the standby saw the last renewal."""
+    since_yes: float | None = None
+    """Since it sent the last question that got a yes."""
+    since_answer: float | None = None
+    """Since it sent the last question that got any response."""
 
 
 class HolderEvidence:
@@ -26,10 +40,16 @@ class HolderEvidence:
         self._latest_at, self._latest = -math.inf, REFUSED
         """The time of the latest question with a response, and that response."""
         self._troubled_at = -math.inf
+        self._renewal_seen_at, self._yes_at = now, -math.inf
+        """Actual times for the log. The waiting periods begin later if time was discounted."""
 
     def renewed(self, now: float) -> None:
         """Record a sign that the holder may be working, and start all waiting periods again."""
         self._renewed_at = now
+
+    def saw_renewal(self, now: float) -> None:
+        """Record that the lease has changed."""
+        self._renewed_at = self._renewal_seen_at = now
 
     def answered(self, question: AskLeader, answer: Answer) -> None:
         """Record a response from the holder's address, which another process may have sent."""
@@ -41,6 +61,7 @@ class HolderEvidence:
             self._latest_at, self._latest = question.began, answer
         if answer == Answer(self.holder, leading=True):
             self._doubted_at = max(self._doubted_at, question.began + TICK_SECONDS)
+            self._yes_at = max(self._yes_at, question.began)
 
     def discount(self, seconds: float, now: float) -> None:
         """Exclude time in which the standby was stalled or waited for the lease."""
@@ -71,6 +92,19 @@ class HolderEvidence:
         else:
             failed = max(self._renewed_at, self._doubted_at) + self._patience
         return min(failed, self._renewed_at + max(duration, timing.hold_for))
+
+    def grounds(self, now: float) -> Grounds:
+        """Describe the evidence for a takeover at ``now``."""
+        if self._doubted_at is None:
+            reason = "expired"
+        elif self._latest.instance != self.holder:
+            reason = "gone"
+        elif not self._latest.leading:
+            reason = "answered_no"
+        else:
+            reason = "silent" if now >= self._doubted_at + self._patience else "not_renewing"
+        times = self._renewal_seen_at, self._yes_at, self._latest_at
+        return Grounds(reason, *(round(now - at, 2) if at > -math.inf else None for at in times))
 
     @property
     def _patience(self) -> float:

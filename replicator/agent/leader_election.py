@@ -20,6 +20,8 @@ from clusters.lease.store import LeaseStore
 from clusters.problem import Problem
 
 _MIN_WAIT_SECONDS = 0.001
+_STALLED_SECONDS = 1.0
+"""A timer of the election that is this late is logged."""
 _SLOW_SECONDS = 2.5
 """A Lease write that takes longer is reported."""
 _ATTEMPT_SECONDS = 10.0
@@ -167,12 +169,7 @@ class Leadership:
                 while (step := self.elector.step(self._clock.monotonic())) is not None:
                     requests.add(asyncio.create_task(self._execute(step)))
                 self._announce()
-                wait = max(self.elector.wake_at - self._clock.monotonic(), _MIN_WAIT_SECONDS)
-                timer = self._clock.call_later(wait, self._wake.set)
-                try:
-                    await self._wake.wait()
-                finally:
-                    timer.cancel()
+                await self._sleep_until(self.elector.wake_at)
                 for request in [one for one in requests if one.done()]:
                     requests.remove(request)
                     request.result()
@@ -181,6 +178,17 @@ class Leadership:
             for request in requests:
                 request.cancel()
             await asyncio.gather(*requests, return_exceptions=True)
+
+    async def _sleep_until(self, due: float) -> None:
+        """Wait for that time or for new input, and log if the process did not run meanwhile."""
+        wait = max(due - self._clock.monotonic(), _MIN_WAIT_SECONDS)
+        timer = self._clock.call_later(wait, self._wake.set)
+        try:
+            await self._wake.wait()
+        finally:
+            timer.cancel()
+        if (late := self._clock.monotonic() - due) >= _STALLED_SECONDS:
+            _log.warning("agent_stalled", seconds=round(late, 2))
 
     def _announce(self) -> None:
         if self.cut_off and not self._was_cut_off:

@@ -143,7 +143,9 @@ class Lifecycle:
         self, term: int, environ: Mapping[str, str], reload: Callable[[], Config] | None
     ) -> Parts:
         """Build the agent, and try again for as long as the API server is unavailable."""
-        _log.info("lease_acquired", term=term, predecessor=self.leadership.elector.predecessor.pod)
+        elector = self.leadership.elector
+        grounds = elector.grounds._asdict()
+        _log.info("lease_acquired", term=term, predecessor=elector.predecessor.pod, **grounds)
         while True:
             try:
                 return await build(

@@ -6,6 +6,7 @@ from pathlib import Path
 from shutil import copytree
 
 import pytest
+import structlog
 
 from clusters.errors import ClusterUnavailableError
 from replicator.agent import leader_takeover as standby
@@ -91,6 +92,20 @@ async def test_takeover_after_a_crash_takes_under_4_s_and_rewrites_no_slice(tmp_
         await agents.clock.sleep(5)
         assert agents.leaders() == [other], "the restarted agent becomes the standby"
         assert agents.roles == {leader: "standby", other: "leader"}
+
+
+@in_virtual_time
+async def test_a_new_leader_logs_why_it_took_over(tmp_path: Path) -> None:
+    async with AgentHarness(tmp_path, WITH_STANDBY) as agents:
+        leader, other = await agents.start_with_standby()
+        await agents.clock.sleep(5)
+        with structlog.testing.capture_logs() as logs:
+            await agents.kill(leader)
+            await agents.until(lambda: agents.leaders() == [other])
+        [line] = [line for line in logs if line["event"] == "lease_acquired"]
+        assert line["reason"] == "gone"
+        assert line["since_renewal"] >= 2.5
+        assert line["since_answer"] < 1 < line["since_yes"]
 
 
 @pytest.mark.covers("P32")

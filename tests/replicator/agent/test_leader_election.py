@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import structlog
 
 from clusters.errors import ClusterUnavailableError, WriteError
 from clusters.lease.election import Elector
@@ -86,6 +87,17 @@ async def candidate() -> AsyncIterator[Candidate]:
 
 def codes(candidate):
     return [error.code for error in candidate.leadership.problems()]
+
+
+async def test_an_agent_logs_how_long_its_process_did_not_run(candidate):
+    await candidate.clock.run_for(5)
+    with structlog.testing.capture_logs() as logs:
+        await candidate.clock.run_for(10)
+        candidate.clock.advance(3.2)
+        await candidate.clock.run_for(10)
+    [line] = logs
+    assert line["event"] == "agent_stalled"
+    assert 2.7 <= line["seconds"] <= 3.2
 
 
 async def test_a_single_agent_acquires_the_lease_at_once_and_keeps_it(candidate: Candidate) -> None:
