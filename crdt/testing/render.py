@@ -55,7 +55,7 @@ def _attributes(value: Any) -> dict[str, object] | None:  # noqa: ANN401 - any s
         return {one.name: getattr(value, one.name) for one in fields(value) if one.repr}
     own: object = type(value).__repr__
     if own is object.__repr__:
-        names = getattr(value, "__dict__", None) or getattr(value, "__slots__", ())
+        names: Any = getattr(value, "__dict__", None) or getattr(value, "__slots__", ())
         return {name: getattr(value, name) for name in names if hasattr(value, name)}
     return None
 
