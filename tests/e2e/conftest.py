@@ -29,6 +29,13 @@ from .multicluster import RBAC, MulticlusterMesh, apply_crds
 CLUSTERS = ("a", "b", "c")
 MULTICLUSTER = {"east": True, "west": True, "north": False}
 """Clusters of the Multi-Cluster Services tests, and whether they have IPv6 beside IPv4."""
+SHARED = ("multicluster_planes", "planes")
+FIRST_GROUPS = (*SHARED, "test_consumers", "test_leader_faults", "test_processes")
+"""The four longest groups, one for each worker in CI, and a short one.
+
+xdist queues the next group behind a worker's last two tests, however long those take. The
+consumer tests count as one test, so the fifth group waits for all of them.
+"""
 LOGS: pytest.StashKey[Path] = pytest.StashKey()
 
 Planes = dict[str, ControlPlane]
@@ -145,17 +152,18 @@ def name(request: pytest.FixtureRequest) -> str:
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """With ``--dist loadgroup``, run the users of a set of control planes on one worker.
 
-    The other tests are grouped by file. The longest groups start first: those with shared control
-    planes, then those with the longest timeout.
+    The other tests are grouped by file. ``FIRST_GROUPS`` start first, and then the groups with the
+    longest timeout.
     """
     if not config.getoption("loadgroup", default=False):
         return
     ranks = {}
     for item in items:
-        shared = [one for one in ("multicluster_planes", "planes") if one in item.fixturenames]
-        item.add_marker(pytest.mark.xdist_group(shared[0] if shared else item.path.stem))
+        group = next((one for one in SHARED if one in item.fixturenames), item.path.stem)
+        item.add_marker(pytest.mark.xdist_group(group))
         timeout = item.get_closest_marker("timeout")
-        ranks[item] = not shared, -timeout.args[0] if timeout else 0
+        place = FIRST_GROUPS.index(group) if group in FIRST_GROUPS else len(FIRST_GROUPS)
+        ranks[item] = place, -timeout.args[0] if timeout else 0
     items.sort(key=ranks.__getitem__)
 
 
