@@ -22,7 +22,9 @@ def _assert_only_known_violations(schedule, name, options=""):
     assert known <= violations.keys(), "remove what no longer occurs from known_violations.yaml"
 
 
-@pytest.mark.parametrize("offset", [0, 1], ids=["own-seed", "next-seed"])
+@pytest.mark.parametrize(
+    "offset", [0, pytest.param(1, marks=pytest.mark.slow)], ids=["own-seed", "next-seed"]
+)
 @pytest.mark.parametrize("name", HISTORIES)
 def test_a_history_that_once_failed_violates_no_guarantee(name, offset):
     schedule = Schedule.parse(HISTORIES[name].read_text())
