@@ -30,12 +30,20 @@ CLUSTERS = ("a", "b", "c")
 MULTICLUSTER = {"east": True, "west": True, "north": False}
 """Clusters of the Multi-Cluster Services tests, and whether they have IPv6 beside IPv4."""
 SHARED = ("multicluster_planes", "planes")
-FIRST_GROUPS = (*SHARED, "test_consumers", "test_leader_faults", "test_processes")
-"""The four longest groups, one for each worker in CI, and a short one.
-
-xdist queues the next group behind a worker's last two tests, however long those take. The
-consumer tests count as one test, so the fifth group waits for all of them.
-"""
+FIRST_GROUPS = (
+    # The longest groups, one for each worker in CI.
+    *SHARED,
+    "test_consumers",
+    "test_leader_faults",
+    # xdist queues a group behind a worker's last two tests, however long those take. The consumer
+    # tests count as one test, so the group that waits for them is a short one.
+    "test_processes",
+    # Long groups, which would otherwise end the run on one worker.
+    "test_xds",
+    "test_companions",
+    "test_mtu",
+    "test_upgrade",
+)
 LOGS: pytest.StashKey[Path] = pytest.StashKey()
 
 Planes = dict[str, ControlPlane]
