@@ -41,6 +41,8 @@ _BULK_KEYS = 64
 """A larger batch without a priority is an initial sync or a resync."""
 _BURST_KEYS, _BURST_GAP_SECONDS = 32, 0.2
 """This many RESTORE keys without such a gap are a mass failover, which bulk work waits out."""
+_FLOWING_SECONDS = 1.0
+"""Keys that leave the queue less often than this wait for the API server, not for a CPU."""
 _URGENT_RETRIES = 8
 """A key that fails more often in a row is retried as bulk work."""
 _MAX_PAUSE_SECONDS = (1.0, 1.0, 2.0, inf)
@@ -154,6 +156,18 @@ class WorkQueue(Generic[K]):
     def idle(self) -> bool:
         """Whether no key is queued, delayed or being processed."""
         return not self._dirty and not self._due and not self._processing
+
+    @property
+    def is_failing_over(self) -> bool:
+        """Whether a recent backlog of urgent keys is being written as fast as possible."""
+        now = self._clock.monotonic()
+        return any(
+            queue.lanes
+            and now >= self._paused_until[queue.priority]
+            and now - queue.served_at < _FLOWING_SECONDS
+            and now - queue.backlog_since < STARVED_SECONDS
+            for queue in self._classes[: Priority.LIVE]
+        )
 
     def add(self, key: K, cluster: str = "", priority: Priority = Priority.LIVE) -> None:
         """Queue ``key`` on behalf of ``cluster``; its most urgent request counts."""

@@ -89,6 +89,7 @@ class Failover:
         store: Store | None,
         restored: asyncio.Event,
         dial: Dial,
+        is_failing_over: Callable[[], bool],
     ) -> None:
         """This object sets ``restored``, on which the router depends."""
         self._router, self._clock, self._metrics = router, clock, metrics
@@ -102,6 +103,7 @@ class Failover:
             seed=int.from_bytes(me.instance.encode()[:8]),
             count=lambda cluster, result: metrics.probes.labels(cluster, result.value).inc(),
             linked=lambda: {session.cluster for session in self._sessions.values()},
+            is_failing_over=is_failing_over,
         )
         router.subscribe(self.prober.changed)
         self._state = AgentState(

@@ -406,6 +406,32 @@ async def test_bulk_work_waits_for_the_end_of_a_mass_failover_but_live_changes_d
     assert await getting == "event"
 
 
+@pytest.mark.parametrize("priority", Priority)
+async def test_only_a_backlog_of_urgent_keys_is_a_failover(priority):
+    queue = WorkQueue(FakeClock())
+    queue.add_all(range(2), priority=priority)
+    await worked(queue)
+    assert queue.is_failing_over == (priority in {Priority.RESTORE, Priority.REROUTE})
+    await worked(queue)
+    assert not queue.is_failing_over
+
+
+@pytest.mark.parametrize("hindrance", ["throttling", "slow writes", "endless backlog"])
+async def test_a_backlog_that_more_cpu_time_would_not_end_is_no_failover(hindrance):
+    clock = FakeClock()
+    queue = WorkQueue(clock)
+    queue.add_all(range(100), priority=Priority.REROUTE)
+    await worked(queue)
+    if hindrance == "throttling":
+        queue.pause(1)
+    elif hindrance == "slow writes":
+        clock.advance(3)
+    else:
+        clock.advance(30)
+        await worked(queue)
+    assert not queue.is_failing_over
+
+
 def test_retry_now_releases_delayed_keys_and_resets_their_backoff() -> None:
     clock = FakeClock()
     queue: WorkQueue[str] = WorkQueue(clock, BackOff(first=10))

@@ -23,7 +23,14 @@ class Leader:
         self.probes = Counter()
         self.open = self.most_open = 0
         scope = Scope(max_rate=max_rate)
-        self.prober = Prober(self.source, VirtualClock(), self._dial, lambda: scope)
+        self.is_failing_over = False
+        self.prober = Prober(
+            self.source,
+            VirtualClock(),
+            self._dial,
+            lambda: scope,
+            is_failing_over=lambda: self.is_failing_over,
+        )
         self.task = asyncio.create_task(self.prober.run())
 
     async def _dial(self, address, _, seconds):
@@ -74,6 +81,39 @@ async def test_at_the_limit_standbys_slow_down_first_and_clusters_and_zones_last
     leader.is_dead = leader.addresses(lambda one: one.zone == "a").__contains__
     await asyncio.sleep(5)
     assert VerdictScope(zone="a") in leader.prober.paths["west"].set_aside
+    assert leader.task.cancel()
+
+
+@in_virtual_time
+async def test_routine_probes_yield_to_the_writes_of_a_failover_and_then_resume():
+    leader = Leader(200, services=100)
+    await asyncio.sleep(20.1)
+    usual = (await leader.count(5)).total()
+    leader.is_failing_over, leader.source.reads = True, 0
+    leader.prober.changed(list(leader.source.clusters["west"]))
+    assert (await leader.count(1)).total() < usual / 5 / 3
+    assert leader.source.reads < 20
+    leader.is_failing_over = False
+    assert (await leader.count(5)).total() >= 0.9 * usual
+    assert leader.source.reads >= 100
+    assert leader.task.cancel()
+
+
+@pytest.mark.parametrize(
+    ("is_dead", "verdict"),
+    [(lambda one: one.zone == "a", VerdictScope(zone="a")), (lambda _: True, VerdictScope())],
+)
+@in_virtual_time
+async def test_a_zone_or_cluster_that_fails_during_another_failover_gets_its_verdict(
+    is_dead, verdict
+):
+    leader = Leader(200, services=100)
+    await asyncio.sleep(20.1)
+    leader.is_failing_over = True
+    await asyncio.sleep(10)
+    leader.is_dead = leader.addresses(is_dead).__contains__
+    await asyncio.sleep(5)
+    assert verdict in leader.prober.paths["west"].set_aside
     assert leader.task.cancel()
 
 
