@@ -20,7 +20,7 @@ from replicator.controllers.probe_results import NO_RESULTS, ProbeResults
 from replicator.controllers.route_inputs import RouteInputs
 from replicator.controllers.service_view import ServiceView
 from replicator.routing.decide import route
-from replicator.routing.model import DataPath, Inputs, Output, Route, Summary
+from replicator.routing.model import DataPath, Inputs, Output, Route, RouteOutcome, Summary
 
 STARTUP_SECONDS = 30.0
 """The longest wait for missing clusters before routes are served to discovery clients."""
@@ -190,9 +190,29 @@ class Router:
         for cluster in sorted({*before, *paths}):
             old, new = former.get(cluster, NO_RESULTS), results.get(cluster, NO_RESULTS)
             if old is not new and (affected := self._affected(cluster, old, new)):
-                self._reroute(affected, cluster, Priority.RESTORE if old.acts or new.acts else None)
+                if old.acts or new.acts:
+                    self._reroute_urgently(affected, cluster)
+                else:
+                    self._reroute(affected, cluster, None)
             if before.get(cluster, DataPath()).band != paths.get(cluster, DataPath()).band:
                 self._reroute(self.inputs.by_distance(), cluster, None)
+
+    def _reroute_urgently(self, services: set[ServiceKey], cluster: str) -> None:
+        """Put the services first that may have no working endpoint without this cluster.
+
+        The others can then be written as they are planned, and need not be planned twice.
+        """
+        suspect = self.inventory.unreachable | {cluster}
+        served = {key for key in services if self._is_served_outside(key, suspect)}
+        self._reroute(services - served, cluster, Priority.RESTORE)
+        self._reroute(served, cluster, Priority.REROUTE)
+
+    def _is_served_outside(self, key: ServiceKey, clusters: frozenset[str]) -> bool:
+        routes = self.summaries.get(key, {}).values()
+        return bool(routes) and all(
+            one.outcome is not RouteOutcome.LAST_RESORT and not clusters.issuperset(one.active)
+            for one in routes
+        )
 
     def _affected(self, cluster: str, old: ProbeResults, new: ProbeResults) -> set[ServiceKey]:
         """Return the services whose routes may change with a cluster's probe results."""
