@@ -40,7 +40,7 @@ from replicator.routing.weights import chosen
 
 FAILBACK_SECONDS = 10.0
 _DECISIONS = Rank.ZERO_WEIGHT | Rank.DRAINED
-_FALLBACK_FAULTS = Rank.LOSSY | Rank.RECOVERING | Rank.SERVICE_UNREACHABLE
+_FALLBACK_FAULTS = Rank.LOSSY | Rank.RECOVERING | Rank.DOUBTED | Rank.SERVICE_UNREACHABLE
 
 
 def route(inputs: Inputs, previous: Summary | None = None, now: float = 0.0) -> Route:

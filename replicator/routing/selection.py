@@ -25,7 +25,7 @@ class Rank(IntEnum):
     DRAINED = 4
     RECOVERING = 8
     DOUBTED = 16
-    """Counts only for a drained, zero-weight or stale cluster, which probes do not vouch for."""
+    """Probes do not vouch for a drained, zero-weight, recovering or stale cluster's endpoints."""
     STALE = 32
     SERVICE_UNREACHABLE = 64
     """Better than an unreachable cluster, because a policy may block only the agent."""
@@ -80,7 +80,7 @@ def rank_of(
     if not (faults := list(_faults(condition, outage))):
         return Rank.USABLE, None
     rank: int = sum(rank for rank, _ in faults)
-    if condition.doubted and not outage.rank and rank > Rank.LOSSY:
+    if condition.doubted and outage.rank <= Rank.RECOVERING and rank > Rank.LOSSY:
         rank += Rank.DOUBTED
     return rank, faults[0][1]
 

@@ -59,6 +59,15 @@ def test_drained_cluster_beats_a_recovering_one_unless_it_fails_probes():
     assert serving(case(Condition(drained=True, doubted=True), RECOVERING[0])) == {NORTH}
 
 
+@pytest.mark.parametrize("decided", [Condition(drained=True), Condition(weight=0)])
+@pytest.mark.parametrize("recovering", RECOVERING)
+def test_service_that_blocks_probes_everywhere_prefers_a_decision_to_a_recent_outage(
+    decided, recovering
+):
+    west, north = (replace(one, doubted=True) for one in (recovering, decided))
+    assert serving(case(west, north)) == {NORTH}
+
+
 @pytest.mark.parametrize("west", PARTIAL)
 def test_terminating_pod_that_serves_beats_a_dead_one_in_its_cluster(west):
     leaving = replace(SIBLING, ready=False, terminating=True)
