@@ -267,7 +267,8 @@ invented nodes in three zones, all in use. Their EndpointSlices are written by h
 endpoints stay Ready, and one listener per cluster answers for all addresses. The client opens
 {fleet_load.RATE} connections a second to the affected Services in turn. These rows end with the
 last failed connection or with the last slice that lists a dead endpoint as ready, whichever is
-later.
+later. After a verdict on a zone or a region, the writes of 200 services and kube-proxy's updates
+saturate the shared cores, so these two rows depend on the machine's speed.
 
 `python -m bench.outage` watches each run at least until its target time, and for {CALM_SECONDS} s
 after the last failure.
