@@ -115,10 +115,11 @@ def _filter_bridges(name: str) -> None:
 
 def _remove() -> None:
     """Remove this module's namespaces and host link by name, if they exist."""
-    for name in sorted(Path("/run/netns").glob(f"{PREFIX}-*")):
-        ip("netns", "del", name.name)
+    # The link goes first, because the kernel removes it some time after its peer's namespace.
     if (Path("/sys/class/net") / HOST_LINK).exists():
         ip("link", "del", HOST_LINK)
+    for name in sorted(Path("/run/netns").glob(f"{PREFIX}-*")):
+        ip("netns", "del", name.name)
 
 
 def ip(*words: str) -> None:
