@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import os
-import select
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
+
+from testbed.waiting import wait_for
 
 pytestmark = pytest.mark.e2e
 
@@ -28,6 +28,15 @@ sys.stdin.read()
 """
 
 
+def is_running(pid: int) -> bool:
+    """Read /proc, because conda-forge's Python has no ``os.pidfd_open``."""
+    try:
+        status = Path(f"/proc/{pid}/status").read_text(encoding="utf-8")
+    except (FileNotFoundError, ProcessLookupError):
+        return False
+    return "(zombie)" not in status
+
+
 def test_a_testbed_process_dies_when_the_test_run_is_killed(tmp_path: Path) -> None:
     with subprocess.Popen(
         [sys.executable, "-c", RUN, str(tmp_path / "log")],
@@ -36,11 +45,7 @@ def test_a_testbed_process_dies_when_the_test_run_is_killed(tmp_path: Path) -> N
         stdout=subprocess.PIPE,
     ) as run:
         assert run.stdout is not None
-        program = os.pidfd_open(int(run.stdout.readline()))
-        try:
-            run.kill()
-            # The descriptor of a process becomes readable when it ends.
-            ended, _, _ = select.select([program], [], [], 20)
-        finally:
-            os.close(program)
-    assert ended
+        program = int(run.stdout.readline())
+        assert is_running(program)
+        run.kill()
+        wait_for(lambda: not is_running(program), "the program to end", 20)
