@@ -161,7 +161,7 @@ class _Interruptions(Generic[S]):
         self.upkeep = random.choice(
             ([], [], [], sorted(tidy, key=lambda do: not do.arguments)[-1:])
         )
-        """What the third replica does before it takes part, such as its own garbage collection."""
+        """Operations, such as garbage collection, that the third replica runs before it syncs."""
         self.lagging: list[tuple[S, int]] = []
         """Earlier states of the third replica, each with the number of events before it."""
         self.followed: list[int] = []
