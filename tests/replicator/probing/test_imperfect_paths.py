@@ -95,6 +95,32 @@ def test_cluster_behind_a_slow_relay_returns_and_stays(published, rtt):
     assert path.fail().run(6 + 3 * rtt).state == "unreachable"
 
 
+@pytest.mark.parametrize("rtt", [1.1, 2])
+@pytest.mark.parametrize("published", [*SMALL.values(), fleet(10)], ids=[*SMALL, "fleet"])
+def test_new_leader_keeps_using_a_cluster_behind_a_slow_relay(published, rtt):
+    former = started(published).run(10)
+    former.rtt = rtt
+    saved = former.run(60).monitor.state
+    path = SimulatedPath(dict(published), rtt=rtt, saved=saved, probe_services=True)
+    assert not any(path.run(0.25).monitor.path.set_aside for _ in range(120))
+
+
+@pytest.mark.parametrize("published", SMALL.values(), ids=SMALL)
+def test_new_leader_leaves_a_distant_cluster_that_is_dark_within_four_seconds(published):
+    saved = SimulatedPath(dict(published), rtt=0.3, probe_services=True).run(20).monitor.state
+    path = SimulatedPath(dict(published), rtt=0.3, saved=saved, probe_services=True)
+    assert path.fail().run(4).state == "unreachable"
+
+
+@pytest.mark.parametrize("rtt", [1.1, 3])
+@pytest.mark.parametrize("published", [*SMALL.values(), fleet(10)], ids=[*SMALL, "fleet"])
+def test_cluster_that_is_slow_from_the_start_is_verified_and_left_when_it_goes_dark(published, rtt):
+    path = SimulatedPath(dict(published), rtt=rtt, probe_services=True)
+    assert path.run(30).states == ["reachable"]
+    assert not path.monitor.path.set_aside
+    assert path.fail().run(6 + 3 * rtt).state == "unreachable"
+
+
 @pytest.mark.parametrize(
     "is_slow",
     [
