@@ -32,6 +32,8 @@ class PathState:
     """The length of the latest series of closely spaced outages."""
     verdicts: Mapping[VerdictScope, Verdict] = field(default_factory=dict)
     """The zones and ports that have accepted a probe, and the parts that are set aside."""
+    corroborated: frozenset[VerdictScope] = frozenset()
+    """The cluster and zones that are set aside after an outage with two independent witnesses."""
 
     @property
     def zones(self) -> dict[str, Verdict]:
@@ -56,7 +58,10 @@ def capture(table: Table, path: DataPath) -> PathState:
         for kind, port in service.ports.items()
         if port.proven and port.targets
     )
-    return PathState(path, tuple(islice(ports, _ANCHORS)), table.cluster.status.outages, verdicts)
+    wide = (table.cluster, *table.zones.values())
+    corroborated = frozenset(one.scope for one in wide if one.status.avoided and one.corroborated)
+    anchors = tuple(islice(ports, _ANCHORS))
+    return PathState(path, anchors, table.cluster.status.outages, verdicts, corroborated)
 
 
 def _entries(service: Service) -> Iterator[tuple[VerdictScope, Verdict]]:
@@ -89,7 +94,8 @@ def restore(table: Table, state: PathState, remit: Remit) -> None:
         group.proven, group.status = True, Status.restored(verdict)
         table.activate(group)
         if isinstance(group, Place):
-            group.corroborated, group.contrasted = group.level is NODE, group is not table.cluster
+            group.corroborated = group.level is NODE or scope in state.corroborated
+            group.contrasted = group is not table.cluster
         if verdict.unreachable and group is not table.cluster and remit.judges(group):
             table.report(group, group.status.verdict)
     table.cluster.proven = (

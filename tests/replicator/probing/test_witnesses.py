@@ -173,6 +173,26 @@ def test_new_leader_keeps_a_verdict_while_it_knows_only_one_of_the_witnesses():
     assert (path.run(20).state, path.states) == ("unreachable", [])
 
 
+@pytest.mark.parametrize("dark", ["a", "abc"])
+def test_new_leader_keeps_a_verdict_whose_second_witness_has_moved_to_a_new_port(dark):
+    services = {CART: spread(size=1), VAULT: spread(size=1, net=2)}
+    old = running(dict(services)).fail(in_zones(dark)).run(6)
+    verdict = old.monitor.path.set_aside
+    moved = pods(1, port=8443)[0].ports
+    services[VAULT] = [replace(pod, ports=moved) for pod in spread(dark, size=1, net=3)]
+    old.publish(VAULT, services[VAULT])
+    path = new_leader(services, old.run(20)).fail(in_zones(dark))
+    assert all(path.run(1).monitor.path.set_aside == verdict for _ in range(30))
+
+
+@pytest.mark.parametrize(("dark", "narrow"), [("a", "endpoint"), ("abc", "service")])
+def test_new_leader_narrows_a_verdict_from_one_witness_when_a_bystander_has_arrived(dark, narrow):
+    services = {CART: spread(size=1)}
+    old = running(dict(services)).fail(in_zones(dark)).run(6)
+    path = new_leader(services | {DB: MYSQL}, old).fail(in_zones(dark))
+    assert kinds(path.run(15)) == {narrow}
+
+
 def test_blocked_service_that_looks_like_a_dark_zone_has_a_verdict_for_its_next_pods():
     path = running({CART: spread("a"), VAULT: spread("b", net=2)}).fail(in_zones("a")).run(10)
     assert kinds(path) == {"zone", "service"}
@@ -186,10 +206,13 @@ def test_service_that_leaves_a_dark_zone_needs_no_recovery_delay():
 
 @pytest.mark.parametrize("dark", ["a", "abc"])
 def test_large_service_stays_off_when_a_new_leader_finds_it_to_be_the_only_witness(dark):
+    """The checkpoints of earlier releases do not say how many witnesses a verdict had."""
     cart = [replace(pod, ports=two_ports()[0].ports) for pod in spread(size=4)]
     old = running({CART: cart, VAULT: spread(net=2), DB: MYSQL})
     old.fail(in_zones(dark), Result.REFUSED).run(6)
-    path = new_leader({CART: cart, DB: MYSQL}, old).fail(in_zones(dark), Result.REFUSED)
+    saved = replace(old.monitor.state, corroborated=frozenset())
+    path = SimulatedPath({CART: cart, DB: MYSQL}, saved=saved, probe_services=True)
+    path.fail(in_zones(dark), Result.REFUSED)
     while kinds(path.run(0.25)) <= {"zone", "cluster"}:
         assert kinds(path)
     expected = (
