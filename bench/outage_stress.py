@@ -27,8 +27,9 @@ from .outage_report import summarize
 _SILENCE_SECONDS = 20.0
 _STARVATION_SECONDS = 20.0
 _VERDICT = re.compile(
-    r'"event": "(?!peer_|api_)\w+_unreachable"|"state": "unreachable"|"packet_loss_changed"'
+    r'"event": "(?!peer_|api_)\w+_unreachable"|"state": "unreachable"|"set_aside": true'
 )
+"""A mere warning about packet loss is correct: 5% in each direction fails 10% of the handshakes."""
 _BUSY_LOOP = "import time\nend = time.monotonic() + 60\nwhile time.monotonic() < end: pass"
 
 
