@@ -1,6 +1,7 @@
 """Packet loss on a simulated path."""
 
 from dataclasses import replace
+from itertools import cycle
 from random import Random
 
 import pytest
@@ -55,6 +56,18 @@ def test_one_dead_flow_in_eight_is_reported_within_two_minutes(seed):
     path = losing(simulated(number=1).run(10), 1 / 8, seed)
     assert any(loss(path.run(1)).percent for _ in range(120))
     assert (loss(path).severe, path.monitor.path.set_aside) == (False, set())
+
+
+@pytest.mark.parametrize(
+    "lost",
+    [[True] + [False] * 16, [True, False, False] * 12 + [False] * 64],
+    ids=["a little less loss", "clean stretches"],
+)
+def test_warning_outlasts_the_chance_fluctuations_of_a_steady_loss(lost):
+    path, pattern = losing(simulated(number=2).run(10), 0.2).run(120), cycle(lost)
+    path.fail(lambda _: next(pattern))
+    assert all(loss(path.run(1)).percent for _ in range(120))
+    assert loss(path.heal().run(30)) == Loss()
 
 
 @pytest.mark.parametrize("seed", range(3))
