@@ -17,7 +17,7 @@ from testbed.objects import NAMESPACE, offer, versions
 from .multicluster import RBAC
 from .test_lease import cluster_of
 
-pytestmark = [pytest.mark.e2e, pytest.mark.timeout(600, func_only=True)]
+pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(600, func_only=True)]
 
 ROLE = f"/apis/rbac.authorization.k8s.io/v1/namespaces/{ACCOUNT[0]}/roles/{ACCOUNT[1]}"
 

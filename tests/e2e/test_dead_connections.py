@@ -19,7 +19,7 @@ import yaml
 from bench.kube_pair import SOURCE, TARGET, Pair
 from testbed.objects import SERVICES, SLICES, SOURCE_LABEL, change, offer, readiness, service
 
-pytestmark = [pytest.mark.e2e, pytest.mark.timeout(600, func_only=True)]
+pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(600, func_only=True)]
 
 INSIDE = "REPLICATOR_TEST_DEAD_CONNECTIONS"
 UNSHARE = ["unshare", *(["--map-root-user"] if os.geteuid() else []), "--net"]

@@ -156,6 +156,7 @@ async def test_a_standby_moves_traffic_when_the_leader_dies_as_a_remote_region_g
 
 
 @isolated
+@pytest.mark.slow
 async def test_a_standby_moves_traffic_when_the_leader_freezes_as_the_local_pods_die(
     tmp_path, programs
 ):

@@ -201,6 +201,7 @@ class Clusterset:
         return self.run("doctor")
 
 
+@pytest.mark.slow
 def test_a_black_hole_on_an_established_link_is_survived_and_named_until_repaired(stack, tmp_path):
     net = Tunnel(stack, IPV4)
     net.allow_pings()

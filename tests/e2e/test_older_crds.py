@@ -29,6 +29,7 @@ from .multicluster import (
 
 pytestmark = [
     pytest.mark.e2e,
+    pytest.mark.slow,
     pytest.mark.asyncio(loop_scope="session"),
     pytest.mark.timeout(300, func_only=True),
 ]

@@ -27,6 +27,7 @@ from testbed.objects import (
 
 pytestmark = [
     pytest.mark.e2e,
+    pytest.mark.slow,
     pytest.mark.asyncio(loop_scope="session"),
     pytest.mark.timeout(600, func_only=True),
 ]

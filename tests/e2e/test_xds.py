@@ -116,6 +116,7 @@ async def test_xds_clients_obey_weights_and_a_drain_across_a_leader_change(
 
 
 @isolated
+@pytest.mark.slow
 async def test_rest_eds_obeys_a_drain_and_xds_clients_keep_endpoints_across_an_agent_restart(
     tmp_path, envoy
 ):
@@ -217,6 +218,7 @@ def health_checked(directory, port, name, eds_config):
 
 
 @isolated
+@pytest.mark.slow
 async def test_envoy_with_active_health_checks_stops_using_a_drained_cluster(tmp_path, envoy):
     async with XdsTestbed(tmp_path) as env:
         await asyncio.gather(env.agent("east", EAST), env.agent("west", WEST), env.backends())

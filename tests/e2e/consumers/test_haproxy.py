@@ -18,7 +18,7 @@ from testbed.kube.processes import Program
 from testbed.objects import NAMESPACE, SERVICES, service
 from testbed.waiting import eventually
 
-pytestmark = [pytest.mark.e2e, pytest.mark.asyncio(loop_scope="session")]
+pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.asyncio(loop_scope="session")]
 INGRESSES = f"/apis/networking.k8s.io/v1/namespaces/{NAMESPACE}/ingresses"
 HEALTH = "replicator.dev/health-service"
 PODS = {"fjord": "10.21.0.1", "mesa": "10.41.0.1"}
@@ -150,7 +150,6 @@ async def test_haproxy_leaves_a_drained_or_podless_cluster_and_uses_a_drained_on
     await wait_for_regions("mesa")
 
 
-@pytest.mark.slow
 async def test_haproxy_keeps_both_regions_when_every_cluster_is_drained(fjord, shop):
     only, operator = f"--service={NAMESPACE}/{shop}", f"--operator={fjord._operator}"
     await fjord.decide("weight", "mesa", "0", only)
@@ -165,7 +164,6 @@ async def test_haproxy_keeps_both_regions_when_every_cluster_is_drained(fjord, s
     await wait_for_regions("mesa")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("wanted", [("fjord", "mesa"), ("mesa",)], ids=["normal", "drained"])
 async def test_haproxy_keeps_its_regions_when_all_agents_and_an_api_server_die(
     shared_mesh, fjord, shop, wanted

@@ -14,7 +14,7 @@ from tests.e2e.multicluster import by_name, imports_in, managed_slices_of, of_se
 
 from .cluster import EXPORTS
 
-pytestmark = [pytest.mark.e2e, pytest.mark.asyncio(loop_scope="session")]
+pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.asyncio(loop_scope="session")]
 
 
 def slice_of(cluster, name, address, belonging):

@@ -88,6 +88,7 @@ async def test_traefik_uses_remote_pods_only_while_the_local_pod_is_not_ready(fj
 
 
 @pytest.mark.usefixtures("fallback")
+@pytest.mark.slow
 async def test_fallback_endpoints_get_no_request_until_the_agent_promotes_them(fjord, mesa, name):
     await fjord.deploy(name, LOCAL)
     await fjord.routes(name, LOCAL)
@@ -106,6 +107,7 @@ async def test_fallback_endpoints_get_no_request_until_the_agent_promotes_them(f
 
 
 @pytest.mark.usefixtures("fallback")
+@pytest.mark.slow
 async def test_a_sticky_session_stays_on_a_fallback_endpoint_until_the_service_opts_out(
     fjord, mesa, name
 ):
@@ -126,6 +128,7 @@ async def test_a_sticky_session_stays_on_a_fallback_endpoint_until_the_service_o
     await eventually(lambda: answers(name, cookies), lambda found: found == {LOCAL})
 
 
+@pytest.mark.slow
 async def test_traefik_avoids_a_drained_cluster_and_uses_half_its_pods_at_weight_50(
     fjord, mesa, name
 ):
