@@ -28,6 +28,7 @@ from .test_chart import objects, render
 
 pytestmark = [
     pytest.mark.e2e,
+    pytest.mark.slow,
     pytest.mark.asyncio(loop_scope="session"),
     pytest.mark.timeout(600, func_only=True),
 ]
@@ -134,7 +135,7 @@ async def hanging_webhook(stack, plane, seconds):
         await plane.admin.patch("/api/v1/namespaces/shop?dryRun=All", {})
 
 
-@pytest.mark.parametrize("seconds", [pytest.param(3, marks=pytest.mark.slow), 10])
+@pytest.mark.parametrize("seconds", [3, 10])
 async def test_a_drain_is_written_and_checkpointed_behind_a_hanging_webhook(pair, seconds):
     plane = pair.planes[TARGET]
     remote = {f"hook{seconds}-{n}": f"10.5.{seconds}.{n + 1}" for n in range(10)}
