@@ -1,10 +1,10 @@
-"""Tests the paths to the nodes of each remote cluster, a few in each round."""
+"""Tests the paths to the nodes of each remote cluster, a share in each round."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from random import Random
 
 import structlog
@@ -13,13 +13,18 @@ from clusters.clock import Clock
 from replicator.api.schema.mtu import MtuRow
 from replicator.mtu.echo import Packets, packets_with_handshake
 from replicator.mtu.path_test import Measurement, Outcome, measure
-from replicator.mtu.turns import REST_SECONDS, Target, Turns
+from replicator.mtu.turns import SMALL_ROUND, Path, Target, Turns, path_of
 from replicator.probing.ports import probed_numbers
 from replicator.probing.prober import Scope
 from replicator.routing.source import ProbeTargets
 
 INTERVAL_SECONDS = 15.0
 _FIRST_SECONDS = 3.0
+_START_SECONDS = 10.0
+"""A round spreads its tests over this time, so that they normally end before the next round."""
+_SERVICES_PER_STEP = 16
+_TESTS_AT_ONCE = 128
+"""The limit is per cluster, so that a dark one cannot hold up the others."""
 _MEMORY_SECONDS = 300.0
 """How long a passed test outweighs later ones that cannot tell, as at pods that block pings."""
 _RANKS = (Outcome.BLACK_HOLE, Outcome.OK, Outcome.OUTBOUND_OK, Outcome.UNKNOWN)
@@ -33,6 +38,12 @@ class _Known:
     measurement: Measurement
     since_ns: int
     tested_at: float
+
+
+@dataclass(frozen=True, slots=True)
+class _Cluster:
+    turns: Turns
+    slots: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(_TESTS_AT_ONCE))
 
 
 class PodPaths:
@@ -49,7 +60,7 @@ class PodPaths:
         self._source, self._scope, self._packets = source, scope, packets
         self._clock, self._rng = clock, rng
         self._known: dict[str, _Known] = {}
-        self._turns: dict[str, Turns] = {}
+        self._clusters: dict[str, _Cluster] = {}
 
     def rows(self) -> Iterator[MtuRow]:
         """Yield the results for the status document."""
@@ -60,44 +71,67 @@ class PodPaths:
     async def run(self) -> None:
         """Test until cancelled."""
         await self._clock.sleep(_FIRST_SECONDS)
-        while True:
-            scope, remote = self._scope(), sorted(self._source.remote_clusters())
-            clusters = [name for name in remote if not scope.why_not(name)]
-            self._known = {name: one for name, one in self._known.items() if name in clusters}
-            self._turns = {name: turns for name, turns in self._turns.items() if name in clusters}
-            async with asyncio.TaskGroup() as group:
-                for cluster in clusters:
-                    group.create_task(self._test(cluster))
-                    await self._clock.sleep(INTERVAL_SECONDS / len(clusters))
-            if not clusters:
-                await self._clock.sleep(INTERVAL_SECONDS)
+        async with asyncio.TaskGroup() as group:  # A slow round does not delay the next.
+            while True:
+                scope, remote = self._scope(), sorted(self._source.remote_clusters())
+                names = [name for name in remote if not scope.why_not(name)]
+                self._known = {name: known for name, known in self._known.items() if name in names}
+                self._clusters = {
+                    name: self._clusters.get(name) or _Cluster(Turns(self._source, name, self._rng))
+                    for name in names
+                }
+                for name, cluster in self._clusters.items():
+                    group.create_task(self._round(name, cluster))
+                    await self._clock.sleep(INTERVAL_SECONDS / len(names))
+                if not names:
+                    await self._clock.sleep(INTERVAL_SECONDS)
 
     def start_again(self, cluster: str) -> None:
         """End the rest of all nodes of a cluster."""
-        self._turns.pop(cluster, None)
+        if cluster in self._clusters:
+            self._clusters[cluster].turns.start_again()
 
-    async def _test(self, cluster: str) -> None:
-        turns = self._turns.setdefault(cluster, Turns(self._source, cluster, self._rng))
-        started, black_hole, blocked = self._clock.monotonic(), None, False
-        if known := self._known.get(cluster):
-            outcome = known.measurement.outcome
-            black_hole = known.target if outcome is Outcome.BLACK_HOLE else None
-            # A firewall drops these packets, and its owner may be counting them.
-            blocked = outcome is Outcome.UNKNOWN and started - known.tested_at < REST_SECONDS
-        targets = turns.choose(started, black_hole, only_new=blocked)
-        if not targets and turns.has_endpoints and black_hole is None:
-            return
-        packets = packets_with_handshake(self._packets, full=self._scope().full_handshake)
-        tests = (
-            measure(packets, endpoint.address, self._rng.choice(probed_numbers(endpoint.ports)))
-            for endpoint, _ in targets
-        )
-        results = list(zip(targets, await asyncio.gather(*tests), strict=True))
-        for target, measurement in results:
-            turns.record(target, measurement.outcome, started)
-        connected = [result for result in results if result[1].outcome in _RANKS]
-        best = min(connected, key=lambda result: _RANKS.index(result[1].outcome), default=None)
-        self._record(cluster, best)
+    async def _round(self, name: str, cluster: _Cluster) -> None:
+        started, turns = self._clock.monotonic(), cluster.turns
+        for count, _ in enumerate(turns.sweep(started), 1):
+            if count % _SERVICES_PER_STEP == 0:
+                await asyncio.sleep(0)
+        reported = self._black_hole(name)
+        paths = turns.choose(started, path_of(reported[0]) if reported else None)
+        async with asyncio.TaskGroup() as group:
+            tests = []
+            for number, path in enumerate(paths):
+                delay = _START_SECONDS * (number - number % SMALL_ROUND) / len(paths)
+                tests.append(group.create_task(self._test(name, cluster, path, delay)))
+        results = [result for test in tests if (result := test.result())]
+        turns.record({target: measurement.outcome for target, measurement in results}, started)
+        # Only a round that has retested a black hole may withdraw it.
+        if self._clusters.get(name) is cluster and self._black_hole(name) == reported:
+            connected = [result for result in results if result[1].outcome in _RANKS]
+            best = min(connected, key=lambda result: _RANKS.index(result[1].outcome), default=None)
+            self._record(name, best)
+
+    async def _test(
+        self, name: str, cluster: _Cluster, path: Path, delay: float
+    ) -> tuple[Target, Measurement] | None:
+        await self._clock.sleep(delay)
+        async with cluster.slots:
+            scope = self._scope()
+            if (target := cluster.turns.target(path, self._black_hole(name))) is None:
+                return None
+            if scope.why_not(name):  # Probes were turned off during the round.
+                return target, Measurement(Outcome.NOT_CONNECTED)
+            packets = packets_with_handshake(self._packets, full=scope.full_handshake)
+            port = self._rng.choice(probed_numbers(target[0].ports))
+            result = target, await measure(packets, target[0].address, port)
+        first = result[1].outcome is Outcome.BLACK_HOLE and self._black_hole(name) is None
+        if first and self._clusters.get(name) is cluster:
+            self._record(name, result)  # The report does not wait for slower tests.
+        return result
+
+    def _black_hole(self, cluster: str) -> Target | None:
+        known = self._known.get(cluster)
+        return known.target if known and known.measurement.outcome is Outcome.BLACK_HOLE else None
 
     def _record(self, cluster: str, result: tuple[Target, Measurement] | None) -> None:
         known, now = self._known.get(cluster), self._clock.monotonic()

@@ -1,103 +1,178 @@
-"""Decides which nodes of one remote cluster are due for an MTU test. No I/O."""
+"""Decides which paths to one remote cluster are due for an MTU test. No I/O.
+
+A path is a node and an IP family. First tests are spread over several rounds, and each path then
+returns after a fixed rest, so later rounds keep that spread and no path waits for another.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from math import ceil, inf
 from random import Random
+from zlib import crc32
 
 from clusters.model import Endpoint, ServiceKey
 from replicator.mtu.path_test import Outcome
-from replicator.mtu.sampling import distinct_paths, first_of_each
+from replicator.mtu.sampling import distinct_paths
 from replicator.probing.ports import probed_numbers
 from replicator.routing.source import ProbeTargets
 
-REST_SECONDS = 255.0
-"""Leaves time within five minutes for the next round and for the test itself."""
+SMALL_ROUND = 3
+"""The number of first tests in a round, in a small cluster or behind a firewall."""
+_REST_SECONDS = 254.0
+"""Ends just before the 17th round, which leaves time within five minutes for a test and a retry."""
+_SWEEP_ROUNDS, _SPREAD_ROUNDS = 4, 15
+"""The most rounds to find a new path, and to reach its first test. Together under five minutes."""
+_FEW_SERVICES = 8
+"""Up to this many services are all read in every round."""
 _FORGET_SECONDS = 3600.0
-_TARGETS, _SERVICES, _ENDPOINTS = 3, 8, 32
-"""A round has this many tests. It looks for new nodes in this many services and endpoints."""
+_CONCLUSIVE = frozenset({Outcome.OK, Outcome.OUTBOUND_OK, Outcome.BLACK_HOLE})
 
 Target = tuple[Endpoint, ServiceKey]
-_Path = tuple[str, str]
+Path = tuple[str, str]
 
 
 @dataclass(slots=True)
 class _Turn:
-    service: ServiceKey
-    outcome: Outcome
     due_at: float
-    seen_at: float
+    outcome: Outcome | None = None
+    wanted: bool = True
+    """The path is new, or someone has asked for a test."""
+    running: bool = False
+    retry: bool = False
+    service: ServiceKey | None = None
+    """The service of the last test, if that tested both directions or found a black hole."""
+    tried: set[ServiceKey] = field(default_factory=set)
+    """The services whose test here was inconclusive. Another one may admit more packets."""
 
 
 class Turns:
-    """The last test of each node and IP family."""
+    """The paths of one cluster, and the last test of each."""
 
     def __init__(self, source: ProbeTargets, cluster: str, rng: Random) -> None:
         self._source, self._cluster, self._rng = source, cluster, rng
-        self._turns: dict[_Path, _Turn] = {}
-        self.has_endpoints = False
-        """The last round found an endpoint that may be tested, whether or not it was due."""
+        self._turns: dict[Path, _Turn] = {}
+        self._shares: list[dict[Path, list[ServiceKey]]] = [{} for _ in range(_SWEEP_ROUNDS)]
+        self._endpoints: dict[ServiceKey, dict[Path, list[Endpoint]]] = {}
+        """The services that this round's tests have read."""
+        self._answers: dict[ServiceKey, bool] = {}
+        """Whether the last test of a service, at any node, was conclusive."""
+        self._round, self._tested_at = 0, -inf
 
-    def choose(self, now: float, black_hole: Target | None, *, only_new: bool) -> list[Target]:
-        """Return a round's targets: the black hole, new nodes, and those that are longest due."""
-        sample, known = self._sample(), dict[_Path, Target]()
-        for target in sample:
-            if turn := self._turns.get(_path(target)):
-                turn.seen_at = now
-                known.setdefault(_path(target), target)
-        self.has_endpoints = bool(sample)
+    def sweep(self, now: float) -> Iterator[None]:
+        """Find the paths of the next share of the services. Yield after each service."""
+        services = self._source.services_of(self._cluster)
+        self._answers = {key: told for key, told in self._answers.items() if key in services}
+        self._endpoints = {}
+        number = self._round = (self._round + 1) % _SWEEP_ROUNDS
+        if len(services) > _FEW_SERVICES:
+            # A service keeps its round when others come and go.
+            services = [key for key in services if _share_of(key) == number]
+        share, new = dict[Path, list[ServiceKey]](), dict[Path, Target]()
+        for key in sorted(services):
+            for path, endpoints in self._read(key).items():
+                share.setdefault(path, []).append(key)
+                if path not in self._turns:
+                    new[path] = endpoints[0], key
+            yield
+        self._shares[number] = share
+        for endpoint, _ in distinct_paths(self._rng.sample([*new.values()], len(new)), len(new)):
+            self._turns[path_of(endpoint)] = _Turn(now)
+
+    def choose(self, now: float, reported: Path | None) -> list[Path]:
+        """Start a round and return its paths, beginning with the reported black hole."""
+        present = set[Path]().union(*self._shares)
         self._turns = {
-            path: turn for path, turn in self._turns.items() if now - turn.seen_at < _FORGET_SECONDS
+            path: turn
+            for path, turn in self._turns.items()
+            if path in present or turn.running or now - turn.due_at < _FORGET_SECONDS
         }
-        chosen: dict[_Path, Target] = {}
-        if black_hole is not None:
-            failed, key = black_hole
-            same = (target for target in self._usable(key) if target[0].address == failed.address)
-            chosen = {_path(target): target for target in same}
-        new = distinct_paths((target for target in sample if _path(target) not in known), _TARGETS)
-        due = () if only_new else self._due(now, known)
-        for target in first_of_each([new, due], 2 * _TARGETS):
-            chosen.setdefault(_path(target), target)
-        return list(chosen.values())[:_TARGETS]
-
-    def record(self, target: Target, outcome: Outcome, started: float) -> None:
-        """Let a node rest if it has passed or cannot be tested."""
-        rest = 0.0 if outcome in {Outcome.BLACK_HOLE, Outcome.NOT_CONNECTED} else REST_SECONDS
-        self._turns[_path(target)] = _Turn(target[1], outcome, started + rest, started)
-
-    def _due(self, now: float, sampled: dict[_Path, Target]) -> Iterator[Target]:
-        for path, turn in sorted(self._turns.items(), key=lambda item: item[1].due_at)[:_SERVICES]:
-            if turn.due_at > now:
-                return
-            same = (target for target in self._usable(turn.service) if _path(target) == path)
-            if turn.outcome in {Outcome.OK, Outcome.BLACK_HOLE}:
-                target = next(same, None) or sampled.get(path)
-            else:  # Another service on the node may admit more packets.
-                target = sampled.get(path) or next(same, None)
-            if target is None:
-                del self._turns[path]
-            else:
-                yield target
-
-    def _sample(self) -> list[Target]:
-        services, found = sorted(self._source.services_of(self._cluster)), list[list[Target]]()
-        for key in self._rng.sample(services, min(len(services), _SERVICES * _SERVICES)):
-            if usable := self._usable(key):
-                found.append(self._rng.sample(usable, min(len(usable), _ENDPOINTS)))
-            if len(found) == _SERVICES:
-                break
-        # Services take turns, so that one which blocks probes does not fill the sample.
-        return first_of_each(found, _SERVICES * _ENDPOINTS)
-
-    def _usable(self, key: ServiceKey) -> list[Target]:
-        return [
-            (endpoint, key)
-            for endpoint in self._source.probeable(self._cluster, key)
-            if endpoint.ready and not endpoint.terminating and probed_numbers(endpoint.ports)
+        by_age = sorted(self._turns.items(), key=lambda item: item[1].due_at)
+        idle = {path: turn for path, turn in by_age if path in present and not turn.running}
+        outcomes = {turn.outcome for path, turn in by_age if path in present}
+        if outcomes & _CONCLUSIVE or outcomes - {None} == {Outcome.NOT_CONNECTED}:
+            due = _due(idle, now, max(SMALL_ROUND, ceil(len(present) / _SPREAD_ROUNDS)))
+        else:  # A firewall may drop these packets, and its owner may be counting them.
+            rested = now - self._tested_at >= _REST_SECONDS
+            due = [path for path, turn in idle.items() if turn.wanted or rested][:SMALL_ROUND]
+        holes = [reported] if reported and reported in self._turns else []
+        holes += [
+            path
+            for path, turn in idle.items()
+            if turn.outcome is Outcome.BLACK_HOLE and path != reported
         ]
+        retries = [path for path, turn in idle.items() if turn.retry]
+        chosen = list(dict.fromkeys([*holes[:SMALL_ROUND], *retries, *due]))
+        for path in chosen:
+            self._turns[path].running = True
+        return chosen
+
+    def target(self, path: Path, preferred: Target | None) -> Target | None:
+        """Return a current endpoint on a chosen path, from the service most likely to answer."""
+        turn = self._turns[path]
+        services = dict.fromkeys(key for share in self._shares for key in share.get(path, ()))
+        turn.tried = set() if turn.tried.issuperset(services) else turn.tried.intersection(services)
+
+        def rank(key: ServiceKey) -> tuple[bool, bool, int]:
+            elsewhere = (True, None, False).index(self._answers.get(key))
+            return key != turn.service, key in turn.tried, elsewhere
+
+        for key in sorted(self._rng.sample([*services], len(services)), key=rank):
+            if key not in self._endpoints:
+                self._endpoints[key] = self._read(key)
+            if endpoints := self._endpoints[key].get(path):
+                same = preferred is not None and preferred[0] in endpoints
+                return preferred if same else (self._rng.choice(endpoints), key)
+        turn.running = False
+        return None
+
+    def record(self, outcomes: Mapping[Target, Outcome], started: float) -> None:
+        """End a round. A failed connection gets one retry, unless the whole round failed."""
+        reachable = not _CONCLUSIVE.isdisjoint(outcomes.values())
+        for (endpoint, key), outcome in outcomes.items():
+            turn = self._turns[path_of(endpoint)]
+            may_retry = not turn.retry and (reachable or turn.outcome is Outcome.BLACK_HOLE)
+            if not turn.retry:
+                turn.due_at = started + _REST_SECONDS
+            turn.retry = may_retry and outcome is Outcome.NOT_CONNECTED
+            turn.outcome, turn.wanted, turn.running = outcome, False, False
+            turn.service = key if outcome in {Outcome.OK, Outcome.BLACK_HOLE} else None
+            if outcome in _CONCLUSIVE:
+                turn.tried.discard(key)
+            else:
+                turn.tried.add(key)
+            self._answers[key], self._tested_at = outcome in _CONCLUSIVE, started
+
+    def start_again(self) -> None:
+        """Test all paths early, beginning with those that have rested longest."""
+        for turn in self._turns.values():
+            turn.wanted = True
+
+    def _read(self, key: ServiceKey) -> dict[Path, list[Endpoint]]:
+        found: dict[Path, list[Endpoint]] = {}
+        for endpoint in self._source.probeable(self._cluster, key):
+            if endpoint.ready and not endpoint.terminating and probed_numbers(endpoint.ports):
+                found.setdefault(path_of(endpoint), []).append(endpoint)
+        return found
 
 
-def _path(target: Target) -> _Path:
-    endpoint = target[0]
+def path_of(endpoint: Endpoint) -> Path:
+    """Return the path to an endpoint. One without a node has a path of its own."""
     return endpoint.family, endpoint.node or endpoint.address
+
+
+def _share_of(key: ServiceKey) -> int:
+    return crc32(str(key).encode()) % _SWEEP_ROUNDS
+
+
+def _due(turns: Mapping[Path, _Turn], now: float, quota: int) -> list[Path]:
+    """Return all rested paths, but only ``quota`` of those that can become due all at once."""
+    rested, untested, early = list[Path](), list[Path](), list[Path]()
+    for path, turn in turns.items():
+        if turn.due_at <= now:
+            (untested if turn.outcome in {None, Outcome.UNKNOWN} else rested).append(path)
+        elif turn.wanted:
+            early.append(path)
+    due = rested + untested[:quota]
+    return due + early[: max(0, quota - len(due))]
