@@ -35,8 +35,8 @@ _RENEW_SECONDS = orders.VALID_SECONDS / 3
 _BATCH = 32
 _SMALL_FAILOVER = 32
 """The orders of this many services never wait."""
-_GATHER_SECONDS, _LONGEST_GATHER_SECONDS = 0.02, 5.0
-"""How long further orders wait during a failover: for each service that has one, and at most."""
+_GATHER_SECONDS, _LONGEST_GATHER_SECONDS = 0.01, 5.0
+"""How long further orders wait during a failover: for each of its services, and at most."""
 _MAX_TIMER_BYTES, _MAX_WEIGHT_BYTES = 240 << 10, 64 << 10
 _log = structlog.get_logger()
 
@@ -125,17 +125,17 @@ class Dispatcher:
         """Return the services to review now.
 
         New closings need the written failover, and reviews before it would only delay that write.
-        Each write repeats all orders, so during a backlog new ones wait in proportion to those
-        already written. The end of an order never waits.
+        Each write repeats all orders, so new ones wait in proportion to the size of the failover,
+        and a larger one needs no more writes. The end of an order never waits.
         """
         due = {key for key in self._changed if key in ledger}
-        new = self._changed - due - self._queue.awaiting_failover(self._changed)
-        now = self._clock.monotonic()
-        gathering = self._queue.is_failing_over and now < self._gather_until
-        if new and not gathering:
+        unwritten = self._queue.awaiting_failover(self._changed - due)
+        new, now = self._changed - due - unwritten, self._clock.monotonic()
+        if new and (not unwritten or now >= self._gather_until):
             due |= new
-            if (size := ledger.size + len(new)) > _SMALL_FAILOVER:
-                self._gather_until = now + min(size * _GATHER_SECONDS, _LONGEST_GATHER_SECONDS)
+            if (ordered := ledger.size + len(new)) > _SMALL_FAILOVER:
+                wait = (ordered + len(unwritten)) * _GATHER_SECONDS
+                self._gather_until = now + min(wait, _LONGEST_GATHER_SECONDS)
         self._changed -= due
         return due
 

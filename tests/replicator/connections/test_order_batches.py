@@ -77,3 +77,29 @@ async def test_a_failover_defers_the_order_of_a_queued_standby_but_not_of_an_idl
     east.queue.add_all(in_use, priority=Priority.REROUTE)
     assert await east.ordered_after_next() == {in_use[0].name, idle.name}
     assert standby.name in await east.ordered_after_next()
+
+
+async def _writes_beyond_the_first_orders(services, seconds_each):
+    east = Outage(services)
+    for _ in range(33):
+        await east.ordered_after_next(seconds_each)
+    before = east.config_map.writes
+    for _ in east.keys[33:]:
+        ordered = await east.ordered_after_next(seconds_each)
+    assert len(ordered) == services
+    return east.config_map.writes - before
+
+
+async def test_four_times_the_services_at_the_same_pace_need_no_more_writes():
+    few, many = [await _writes_beyond_the_first_orders(size, 0.008) for size in (50, 200)]
+    assert many <= few
+
+
+async def test_a_failover_that_lasts_over_half_a_minute_still_gathers_its_orders():
+    east = Outage(60)
+    for _ in range(35):
+        await east.ordered_after_next(0.9)
+    before = east.config_map.writes
+    for _ in range(20):
+        await east.ordered_after_next(0.01)
+    assert east.config_map.writes == before
