@@ -30,6 +30,7 @@ _THROTTLED = {
     "cpu_seconds": ("CPU (s)", 2),
     "fenced": ("Fenced (s)", 2),
     "lease_requests": ("Lease requests", 0),
+    "takeovers": ("Takeovers", 0),
 }
 _PAGE = """# The cost of a failover
 
@@ -52,7 +53,8 @@ services is {ratio} of the earlier commit's. The order times are those of the se
 ## With a CPU limit
 
 The leader writes 200 services to a real API server, and sends real probes to two remote clusters
-that are both in use. A cgroup limits only the leader. No standby, kube-proxy or xDS client runs.
+that are both in use. It has a standby, and an xDS client of every service. A cgroup limits only the
+leader. No kube-proxy runs.
 
 Times start at the fault, so they include its detection. *Fenced* is the time in which a write
 waited for the Lease; its target at 250m is at most {fenced} s.

@@ -9,15 +9,19 @@ from __future__ import annotations
 import asyncio
 import json
 import re
+import shutil
 import subprocess
 import sys
 import tempfile
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import AsyncExitStack, contextmanager
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from time import monotonic
 from typing import Any
+
+import grpc
+import yaml
 
 from bench.fleet.cluster import _service
 from bench.fleet.layout import FLEETS
@@ -26,6 +30,8 @@ from bench.fleet.sockets import _listening, _slices
 from bench.kubernetes import concurrently
 from bench.members import cpu_seconds
 from bench.usage import Usage
+from replicator.api.eds import EDS
+from testbed.ads import AdsClient
 from testbed.agent_programs import ENVIRONMENT, agent_of, change_config, init
 from testbed.agents import ACCOUNT, ACCOUNT_USER
 from testbed.kube import build
@@ -42,6 +48,8 @@ _CONFIG_MAPS = f"/api/v1/namespaces/{ACCOUNT[0]}/configmaps"
 _SETTLE_SECONDS = 16
 """The agent closes its idle connections to the API server within this time."""
 _LIMIT_SECONDS = 180
+_XDS = "127.0.0.1:18000"
+_LEASE = f"/apis/coordination.k8s.io/v1/namespaces/{ACCOUNT[0]}/leases/replicator-one"
 _DROP = """table ip fault {
     chain in { type filter hook input priority 0; ip daddr 10.1.0.0/16 drop; }
 }"""
@@ -54,6 +62,28 @@ def _west_is_dark() -> Iterator[None]:
         yield
     finally:
         subprocess.run(["nft", "delete table ip fault"], check=True)  # noqa: S607 - as above
+
+
+@asynccontextmanager
+async def _subscribed_to_all_services() -> AsyncIterator[None]:
+    names = [f"{shape.name}.{shape.namespace}:main" for shape in _FLEET.shapes()]
+
+    async def acknowledge(client: AdsClient) -> None:
+        with suppress(grpc.aio.AioRpcError):  # A deposed leader ends the stream.
+            while True:
+                await client.receive()
+
+    async with grpc.aio.insecure_channel(_XDS) as channel, asyncio.TaskGroup() as group:
+        client, received = AdsClient(channel), 0
+        await client.subscribe(EDS, names)
+        async with asyncio.timeout(_LIMIT_SECONDS):
+            while received < len(names):
+                received += sum(
+                    b"10.1." in item.value for item in (await client.receive()).resources
+                )
+        acknowledging = group.create_task(acknowledge(client))
+        yield
+        acknowledging.cancel()
 
 
 async def _until(condition: Callable[[], bool]) -> None:
@@ -99,6 +129,7 @@ class _Clusterset:
                 agent = agent_of(name, config, self._health[name])
                 stack.push_async_callback(agent.kill)
                 agent.launch()
+        await self._configure_standby(stack)
 
     async def _create_objects(self) -> None:
         create, shapes = self._plane.admin.create, _FLEET.shapes()
@@ -123,6 +154,7 @@ class _Clusterset:
             "target": {"mode": "mcs", "node_agents": "orders"},
             "lease": {"enabled": True, "name": "replicator-one"},
             "probes": {"enabled": True},
+            "xds": {"listen": _XDS},
         }
 
     def _exporter(self, name: str, number: int) -> dict[str, Any]:
@@ -137,24 +169,43 @@ class _Clusterset:
             "probes": {"enabled": False},
         }
 
-    async def trial(self, checkout: str, millicores: int) -> dict[str, Any]:
-        """Start a leader without earlier verdicts, and measure one failover."""
+    async def _configure_standby(self, stack: AsyncExitStack) -> None:
+        """Give the standby the leader's ports on another address, as in a second pod."""
+        config = self._folder / CLIENTS / "standby.yaml"
+        shutil.copy(config.with_name("agent.yaml"), config)
+        settings = yaml.safe_load(config.read_text(encoding="utf-8"))
+        addresses = {
+            key: settings[key].replace("127.0.0.1", "127.0.0.2")
+            for key in ("listen", "health", "operator")
+        }
+        change_config(config, addresses | {"state": str(config.with_name("standby")), "xds": {}})
+        health = Api(f"http://{addresses['health']}")
+        self._health["standby"] = await stack.enter_async_context(health)
+
+    def _replica(self, checkout: str, name: str, health: Api) -> Program:
         home, script = self._folder / CLIENTS, Path(__file__).with_name("agent.py")
-        leader = Program(
-            "leader",
-            [sys.executable, "-P", str(script), "agent", f"--config={home / 'agent.yaml'}"],
-            log=home / "leader.log",
-            ready=lambda: self._health[CLIENTS].answers_ok("/readyz"),
+        return Program(
+            name,
+            [sys.executable, "-P", str(script), "agent", f"--config={home / name}.yaml"],
+            log=home / f"{name}.log",
+            ready=lambda: health.answers_ok("/readyz"),
             environment=ENVIRONMENT | {"PYTHONPATH": checkout},
         )
-        await leader.start()
-        try:
+
+    async def trial(self, checkout: str, millicores: int) -> dict[str, Any]:
+        """Start a leader without earlier verdicts, and measure one failover."""
+        leader = self._replica(checkout, "agent", self._health[CLIENTS])
+        standby = self._replica(checkout, "standby", self._health["standby"])
+        async with AsyncExitStack() as stack:
+            stack.push_async_callback(leader.stop)
+            await leader.start()
             everything = [address for some in self._addresses.values() for address in some]
             await _until(lambda: self._used.count(everything) == len(everything))
+            await stack.enter_async_context(_subscribed_to_all_services())
+            stack.push_async_callback(standby.stop)
+            await standby.start()
             await asyncio.sleep(_SETTLE_SECONDS)
             figures = await self._fail_over(leader, millicores)
-        finally:
-            await leader.stop()
         for config_map in (await self._plane.admin.get(_CONFIG_MAPS))["items"]:
             if (name := config_map["metadata"]["name"]).endswith("-state"):
                 await self._plane.admin.delete(f"{_CONFIG_MAPS}/{name}")
@@ -164,6 +215,7 @@ class _Clusterset:
 
     async def _fail_over(self, leader: Program, millicores: int) -> dict[str, float]:
         dead, mark = self._addresses["west"], await self._plane.mark()
+        terms = await self._terms()
         with cpu_limit(leader.pid, millicores), _west_is_dark():
             began, cpu_before = monotonic(), cpu_seconds(leader.pid)
             await _until(lambda: not self._used.count(dead))
@@ -176,7 +228,11 @@ class _Clusterset:
             "cpu_seconds": spent,
             "fenced": fenced_seconds(log, began, began + seconds),
             "lease_requests": sum(call.resource == "leases" for call in calls),
+            "takeovers": await self._terms() - terms,
         }
+
+    async def _terms(self) -> int:
+        return int((await self._plane.admin.get(_LEASE))["spec"]["leaseTransitions"])
 
 
 async def _run(trials: Sequence[tuple[str, int]]) -> None:
