@@ -29,8 +29,8 @@ from crdt.testing.network import by_deltas
 from crdt.testing.planted import PLANTED
 from crdt.testing.run_laws import specification, validity
 from crdt.testing.schedule import operations, optional_events, pairs
-from tests.crdt.testing.specimens import deep
-from tests.crdt.testing.specimens.delta_protocols import PROTOCOLS
+from testbed.specimens import deep
+from testbed.specimens.delta_protocols import PROTOCOLS
 
 _ROOT = Path(__file__).parent.parent
 _KIT = tomllib.loads((_ROOT / "pyproject.toml").read_text("utf-8"))["project"]["version"]
@@ -41,7 +41,7 @@ _HEAD = """# Detection rate of the test kit
 `python -m bench.kit --docs` writes this page. It ran with kit {kit}, Python {python} and
 Hypothesis {hypothesis} on {cpu}.
 
-Each type in `tests/crdt/testing/specimens` has one bug that needs at least four events, and a
+Each type in `testbed/specimens` has one bug that needs at least four events, and a
 correct twin. The table counts the seeds, out of {seeds}, on which each search found the bug.
 
 - **Kit** is the default `Budget`, stopped at the first violation and without shrinking.

@@ -1,1 +1,1 @@
-"""Real Kubernetes clusters and agents for tests and benchmarks."""
+"""Real and modelled clusters, agents and specimens that tests and benchmarks share."""

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from crdt.testing import LawBroken
+from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.probed_clusterset import ProbedClusterset
-from tests.support.virtual_loop import in_virtual_time
 
 ROOT = Path(__file__).parent.parent
 README, INDEX = ((ROOT / name).read_text("utf-8") for name in ("README.md", "docs/index.md"))

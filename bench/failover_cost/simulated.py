@@ -19,15 +19,14 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
+from bench.fleet.cluster import ORDERS  # Release 1.5 has no testbed.world.
 from bench.fleet.faults import LIMIT, Figures
 from bench.fleet.layout import FLEETS
-from bench.fleet.meters import CLIENTS, MeteredLoop
+from bench.fleet.meters import CLIENTS, PROCESS, MeteredLoop
 from bench.fleet.runner import _measure, _start
 from bench.fleet.world import World
 from replicator.agent.heap import COLLECT_AFTER
 from replicator.node_agent import orders
-from tests.explorer.world.api_server import ORDERS
-from tests.support.virtual_loop import PROCESS
 
 _QUIET_SECONDS = 5
 

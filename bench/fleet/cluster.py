@@ -12,10 +12,10 @@ from itertools import count
 from random import Random
 from typing import Any
 
-from tests.explorer.world.api_server import ORDERS, ApiServer
-from tests.explorer.world.cluster import AGENT_NAMESPACE
-from tests.explorer.world.loop import LoopClock
-from tests.support.object_store import ObjectStore
+from testbed.virtual.object_store import ObjectStore
+from testbed.world.api_server import ORDERS, ApiServer
+from testbed.world.cluster import AGENT_NAMESPACE
+from testbed.world.loop import LoopClock
 
 from .layout import Fleet, Shape
 

@@ -7,8 +7,8 @@ import heapq
 import sys
 import time
 
-from tests.explorer.world.loop import SocketFreeLoop
-from tests.support.virtual_loop import PROCESS
+from testbed.virtual.virtual_loop import PROCESS
+from testbed.world.loop import SocketFreeLoop
 
 CLIENTS = "east"
 """The cluster of the clients, whose agent is measured."""

@@ -12,11 +12,11 @@ import structlog
 
 from bench.usage import Usage
 from replicator.probing.result import Result
-from tests.explorer.schedule import Schedule
-from tests.explorer.world.agents import Agents
-from tests.explorer.world.kubernetes import is_written_by_kubernetes
-from tests.explorer.world.loop import LoopClock
-from tests.support.virtual_loop import PROCESS
+from testbed.virtual.virtual_loop import PROCESS
+from testbed.world.agents import Agents
+from testbed.world.kubernetes import is_written_by_kubernetes
+from testbed.world.loop import LoopClock
+from testbed.world.schedule import Schedule
 
 from .cluster import Cluster, Pod, Service
 from .layout import Fleet

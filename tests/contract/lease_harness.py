@@ -10,8 +10,8 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
 from clusters.lease.store import LeaseStore
+from testbed.virtual.memory_lease import MemoryLease
 from tests.integration.backend_harness import BackendHarness, running_backend
-from tests.support.memory_lease import MemoryLease
 
 NAMESPACE, NAME = "shop", "crdt-replicator-fjord"
 

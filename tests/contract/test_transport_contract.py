@@ -23,8 +23,9 @@ from replicator.transport.base import (
     Refusal,
 )
 from replicator.transport.overload.link_limiter import Bounds
+from testbed.virtual.memory_transport import admit_all
+from testbed.virtual.virtual_loop import in_virtual_time
 from testbed.waiting import eventually
-from tests.support.memory_transport import admit_all
 from tests.support.transports import (
     DIAL_SECONDS,
     FRAME_LIMIT,
@@ -36,7 +37,6 @@ from tests.support.transports import (
     identity,
     url_of,
 )
-from tests.support.virtual_loop import in_virtual_time
 
 
 class TransportHarness:

@@ -21,10 +21,10 @@ from replicator.agent.open_connections import OpenConnections
 from replicator.agent.views.standby import StandByViews
 from replicator.metrics import Metrics
 from testbed.kube.prometheus import programs
+from testbed.virtual.agent_harness import WITH_STANDBY, AgentHarness
+from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration import faults
-from tests.integration.agent_harness import WITH_STANDBY, AgentHarness
 from tests.integration.faults import Fault
-from tests.support.virtual_loop import in_virtual_time
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(300, func_only=True)]
 RULES = Path(__file__).parents[2] / "deploy" / "chart" / "files" / "alerts.yaml"

@@ -18,8 +18,8 @@ from aiohttp import web
 from replicator.connections import survey
 from replicator.connections.nodes import NodeAgents
 from testbed.lone_node import Namespace, missing
+from testbed.virtual.agent_harness import AgentHarness
 from testbed.waiting import eventually
-from tests.integration.agent_harness import AgentHarness
 from tests.replicator.cli.command import run
 from tests.support.listed_nodes import ListedNodes
 from tests.support.memory_config_map import MemoryConfigMap

@@ -5,8 +5,8 @@ import pytest
 from clusters.model import ChangeOp
 from testbed.kube.api import ApiError
 from testbed.objects import NAMESPACE, SERVICES, SLICES
-from tests.support.object_store import API_VERSIONS, ObjectStore
-from tests.support.write_rules import WriteRejectedError
+from testbed.virtual.object_store import API_VERSIONS, ObjectStore
+from testbed.virtual.write_rules import WriteRejectedError
 
 pytestmark = [pytest.mark.e2e, pytest.mark.asyncio(loop_scope="session")]
 CREATE, UPDATE, DELETE = ChangeOp.CREATE, ChangeOp.UPDATE, ChangeOp.DELETE

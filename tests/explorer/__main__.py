@@ -14,14 +14,14 @@ from pathlib import Path
 
 from pytest import MonkeyPatch  # noqa: PT013 - this is no test
 
+from testbed.world.schedule import Schedule
 from tests.explorer.generator import draw
 from tests.explorer.minimizer import minimize
 from tests.explorer.oracle.excuses import Excuse, Shortfall
 from tests.explorer.oracle.goodput import MET, MISSED
 from tests.explorer.oracle.served import UNEXCUSED
 from tests.explorer.planted_bugs import PLANTED_BUGS
-from tests.explorer.runner import play
-from tests.explorer.schedule import HISTORIES, Schedule
+from tests.explorer.runner import HISTORIES, play
 
 _COMMAND = "python -m tests.explorer"
 _OUTPUT = Path("build/explorer")

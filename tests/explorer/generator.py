@@ -16,8 +16,8 @@ After the first round, the other styles may have a load, a standby or an impaire
 
 from random import Random
 
+from testbed.world.schedule import CLUSTERS, Schedule, Step
 from tests.explorer.load_stories import LOAD_STORIES, LoadStories
-from tests.explorer.schedule import CLUSTERS, Schedule, Step
 from tests.explorer.stories import STORIES, Stories
 
 STYLES = (

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from tests.explorer.schedule import Schedule
+from testbed.world.schedule import Schedule
 
 _OPTIONS = ("clients", "families", "node_ports", "fallback", "reuse_addresses", "standby")
 

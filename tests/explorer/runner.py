@@ -10,13 +10,14 @@ from typing import NamedTuple
 
 import structlog
 
+from testbed.virtual.virtual_loop import PROCESS
+from testbed.world.actions import Actions
+from testbed.world.loop import SocketFreeLoop
+from testbed.world.world import World
 from tests.explorer.oracle.clients import ClientOracle
 from tests.explorer.oracle.recovered import Recovered
-from tests.explorer.world.actions import Actions
-from tests.explorer.world.loop import SocketFreeLoop
-from tests.explorer.world.world import World
-from tests.support.virtual_loop import PROCESS
 
+HISTORIES = {path.stem: path for path in sorted(Path(__file__).parent.glob("histories/*.yaml"))}
 _MEMORY_DISK = Path("/dev/shm")
 _FIRST_OBSERVATION = 2.37
 """The agents have started, and no observation coincides with a step."""

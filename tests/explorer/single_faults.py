@@ -7,11 +7,11 @@ from random import Random
 
 from structlog.testing import capture_logs
 
+from testbed.world.actions import Actions
+from testbed.world.loop import SocketFreeLoop
+from testbed.world.schedule import CLUSTERS, Schedule, Step
+from testbed.world.world import World
 from tests.explorer.oracle.blame import Blame
-from tests.explorer.schedule import CLUSTERS, Schedule, Step
-from tests.explorer.world.actions import Actions
-from tests.explorer.world.loop import SocketFreeLoop
-from tests.explorer.world.world import World
 
 FAULTS = (
     *(f"drop {{}} {place} 20" for place in ("all", "zone=a", "pool=1", "node=a1")),

@@ -8,7 +8,7 @@ from replicator.agent.views import traces
 from replicator.agent.views.service_facts import FactReader
 from replicator.diagnosis import grouping
 from replicator.diagnosis.attribution import Suspect
-from tests.explorer.schedule import CLUSTERS, Schedule, Step
+from testbed.world.schedule import CLUSTERS, Schedule, Step
 from tests.explorer.single_faults import FAULTS, draw, play
 
 SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in (1, 2, 3))]

@@ -4,12 +4,12 @@ import re
 from collections import Counter
 from pathlib import Path
 
+from testbed.world.schedule import Schedule
 from tests.explorer.oracle.excuses import Excuse, Shortfall
 from tests.explorer.oracle.goodput import SETTLING_SECONDS, TOLERATED_POINTS
 from tests.explorer.oracle.outages import BOUNDS
 from tests.explorer.oracle.served import LOSS_SECONDS
-from tests.explorer.runner import play
-from tests.explorer.schedule import HISTORIES, Schedule
+from tests.explorer.runner import HISTORIES, play
 
 MANUAL = Path(__file__).parents[2] / "docs/concepts/failure-behaviour.md"
 

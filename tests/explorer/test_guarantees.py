@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 import yaml
 
+from testbed.world.schedule import Schedule
 from tests.explorer.generator import STYLES, draw, style_of
 from tests.explorer.planted_bugs import PLANTED_BUGS
-from tests.explorer.runner import play
-from tests.explorer.schedule import HISTORIES, Schedule
+from tests.explorer.runner import HISTORIES, play
 from tests.support.slow_cases import slow_after_first
 
 SEEDS = range(len(STYLES))

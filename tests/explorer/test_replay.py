@@ -2,10 +2,10 @@
 
 import re
 
+from testbed.world.schedule import Schedule
 from tests.explorer.generator import draw
 from tests.explorer.minimizer import minimize
 from tests.explorer.runner import play
-from tests.explorer.schedule import Schedule
 
 
 def test_a_schedule_survives_its_text_form():

@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.explorer.world.cluster import Pod
-from tests.explorer.world.network import Fault, Network
-from tests.explorer.world.traffic import Handshakes
+from testbed.world.cluster import Pod
+from testbed.world.network import Fault, Network
+from testbed.world.traffic import Handshakes
 
 
 @pytest.mark.parametrize(

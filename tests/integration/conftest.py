@@ -2,8 +2,8 @@ import asyncio
 
 import pytest
 
-from tests.integration.agent_harness import AgentHarness
-from tests.support.virtual_loop import VirtualLoop
+from testbed.virtual.agent_harness import AgentHarness
+from testbed.virtual.virtual_loop import VirtualLoop
 
 
 def pytest_asyncio_loop_factories(item):

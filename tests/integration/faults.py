@@ -18,7 +18,7 @@ from replicator.origins.schema import EXPORT
 from replicator.probing.prober import Scope
 from replicator.probing.reachability import Result
 from replicator.transport.certificate_authority import create_ca, issue, save_pair
-from tests.integration.agent_harness import AgentHarness
+from testbed.virtual.agent_harness import AgentHarness
 
 Fault = Callable[[AgentHarness], Awaitable[None]]
 

@@ -15,9 +15,9 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from clusters.model import ChangeOp
+from testbed.virtual.object_store import API_VERSIONS, KINDS, ObjectStore, key_of
+from testbed.virtual.write_rules import WriteRejectedError
 from tests.integration.scripted_api import Exchange, Stream
-from tests.support.object_store import API_VERSIONS, KINDS, ObjectStore, key_of
-from tests.support.write_rules import WriteRejectedError
 
 Object = dict[str, Any]
 _OPERATIONS = {"POST": ChangeOp.CREATE, "PUT": ChangeOp.UPDATE, "DELETE": ChangeOp.DELETE}

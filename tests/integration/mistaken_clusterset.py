@@ -11,12 +11,12 @@ from clusters.model import ServiceKey
 from clusters.names import derived_name
 from replicator.agent.clusters import kubernetes_settings
 from replicator.probing.result import Result
-from tests.explorer.world.api_server import ApiServer, MemorySession
-from tests.explorer.world.kubernetes import KubeProxy, family_of
-from tests.integration.agent_harness import AgentHarness
+from testbed.virtual.agent_harness import AgentHarness
+from testbed.virtual.object_store import ObjectStore
+from testbed.virtual.virtual_loop import VirtualClock
+from testbed.world.api_server import ApiServer, MemorySession
+from testbed.world.kubernetes import KubeProxy, family_of
 from tests.replicator.cli.command import run
-from tests.support.object_store import ObjectStore
-from tests.support.virtual_loop import VirtualClock
 
 GLOBAL = {"replicator.dev/global": "true"}
 LISTENING = 8080

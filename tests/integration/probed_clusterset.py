@@ -10,9 +10,9 @@ import orjson
 from structlog.testing import capture_logs
 
 from replicator.probing.result import Result
-from tests.integration.agent_harness import AgentHarness
+from testbed.virtual.agent_harness import AgentHarness
+from testbed.virtual.virtual_loop import PROCESS
 from tests.replicator.cli.command import run
-from tests.support.virtual_loop import PROCESS
 
 NODES = ("a1", "a2", "b1", "b2")
 """A node's zone is its letter."""

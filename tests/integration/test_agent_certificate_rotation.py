@@ -13,7 +13,7 @@ from clusters.model import ServiceKey
 from replicator.transport.dialer import TlsDialer
 from replicator.transport.listener import TlsListener
 from testbed.kube.ports import free_ports
-from tests.integration.agent_harness import CLUSTERS, AgentHarness
+from testbed.virtual.agent_harness import CLUSTERS, AgentHarness
 from tests.support.certificates import now
 from tests.support.issuers import ISSUER_PROFILES, Issuer, trust
 

@@ -8,7 +8,7 @@ from replicator.agent.build import Parts
 from replicator.api.views import Selection
 from replicator.transport.base import PeerRefusedError
 from replicator.transport.overload.load import FULL_QUEUES
-from tests.integration.agent_harness import CLUSTERS, AgentHarness
+from testbed.virtual.agent_harness import CLUSTERS, AgentHarness
 
 
 def hidden(agent: Parts, cluster: str) -> int:

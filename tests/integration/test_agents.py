@@ -29,7 +29,7 @@ from replicator.origins.decisions import (
 from replicator.origins.elements import kind_of
 from replicator.origins.schema import ENDPOINT
 from replicator.replication.effects import Notice
-from tests.integration.agent_harness import CLUSTERS, AgentHarness
+from testbed.virtual.agent_harness import CLUSTERS, AgentHarness
 
 
 async def test_a_manifest_is_replicated_updated_and_deleted_in_other_clusters(

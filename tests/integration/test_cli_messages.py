@@ -8,7 +8,7 @@ import yaml
 from structlog.testing import capture_logs
 
 from replicator.transport.certificate_authority import create_ca, issue_operator, save_pair
-from tests.integration.agent_harness import CLUSTERS, manifest
+from testbed.virtual.agent_harness import CLUSTERS, manifest
 from tests.replicator.cli.command import run
 
 

@@ -12,10 +12,10 @@ from replicator.diagnosis.findings import assess, notices_of
 from replicator.origins.decisions import DRAIN
 from replicator.probing.reachability import Result
 from replicator.routing.model import Output, Reason, RouteOutcome, Summary
+from testbed.virtual.agent_harness import WITH_STANDBY, AgentHarness
+from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration import faults
-from tests.integration.agent_harness import WITH_STANDBY, AgentHarness
 from tests.integration.test_diagnostic_commands import run_cli
-from tests.support.virtual_loop import in_virtual_time
 
 CART = ServiceKey("shop", "cart")
 

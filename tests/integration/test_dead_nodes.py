@@ -9,9 +9,9 @@ import yaml
 
 from replicator.agent.surroundings import Surroundings
 from replicator.probing.result import Result
-from tests.integration.agent_harness import AgentHarness, manifest
+from testbed.virtual.agent_harness import AgentHarness, manifest
+from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.test_diagnostic_commands import run_cli
-from tests.support.virtual_loop import in_virtual_time
 
 AGENTS = ("fjord-a", "mesa-a")
 PORTS = {"cart": 8080, "pay": 8080, "orders": 3306}

@@ -14,9 +14,9 @@ import yaml
 
 from replicator.diagnosis.findings import assess
 from replicator.errors import InputError, RefusedError
-from tests.integration.agent_harness import WITH_STANDBY, AgentHarness
+from testbed.virtual.agent_harness import WITH_STANDBY, AgentHarness
+from testbed.virtual.virtual_loop import in_virtual_time
 from tests.replicator.cli.command import CommandResult, run
-from tests.support.virtual_loop import in_virtual_time
 
 NAMES = ("fjord-a", "mesa-a")
 

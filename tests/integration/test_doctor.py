@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 from replicator.diagnosis.findings import assess
+from testbed.virtual.agent_harness import WITH_STANDBY, AgentHarness
+from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration import faults
-from tests.integration.agent_harness import WITH_STANDBY, AgentHarness
 from tests.integration.faults import Fault
-from tests.support.virtual_loop import in_virtual_time
 
 NAMES = ("fjord-a", "mesa-a")
 EXPECTED_FINDINGS: dict[Fault, str] = {

@@ -8,12 +8,12 @@ import pytest
 from structlog.testing import capture_logs
 
 from replicator.transport.certificate_authority import issue
+from testbed.virtual.virtual_loop import in_virtual_time
 from testbed.waiting import eventually
 from tests.integration.probed_clusterset import ProbedClusterset, probed_clusterset
 from tests.integration.test_agent_certificate_rotation import TlsClusterset
 from tests.replicator.cli.command import run
 from tests.support.certificates import now
-from tests.support.virtual_loop import in_virtual_time
 
 TWO, THREE = ("oslo", "lima"), ("c1", "c2", "c3")
 FOUR = ("zeta", "alpha", "mid", "beta")

@@ -3,9 +3,9 @@
 import pytest
 
 from replicator.replication import topology
+from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.probed_clusterset import ProbedClusterset, probed_clusterset
 from tests.integration.test_doctor_causes import blamed
-from tests.support.virtual_loop import in_virtual_time
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ from replicator.cli import impact
 from replicator.errors import UnreachableError
 from replicator.routing.model import Output
 from replicator.transport.certificate_authority import issue_operator, save_pair
-from tests.integration.agent_harness import manifest
+from testbed.virtual.agent_harness import manifest
 from tests.replicator.cli.command import run
 
 CART = ServiceKey("shop", "cart")

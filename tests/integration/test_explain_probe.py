@@ -13,11 +13,11 @@ from replicator.console.output import Format
 from replicator.errors import CheckFailedError
 from replicator.probing.prober import Scope
 from replicator.probing.reachability import Result
+from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.test_client_impact import two_clusters
 from tests.integration.test_diagnostic_commands import run_cli
 from tests.replicator.api.test_client import answering, response
 from tests.support.fake_packets import FakePackets
-from tests.support.virtual_loop import in_virtual_time
 
 PROBE = "explain", "shop/cart", "--probe"
 
@@ -142,7 +142,7 @@ async def test_explain_probe_shows_the_mtu_test_and_fails_only_for_a_black_hole(
     packets = FakePackets()
     vars(packets).update(path)
     surroundings = Surroundings(packets=packets)
-    monkeypatch.setattr("tests.integration.agent_harness.Surroundings", lambda: surroundings)
+    monkeypatch.setattr("testbed.virtual.agent_harness.Surroundings", lambda: surroundings)
     async with two_clusters(tmp_path) as agents:
         allow_probes(agents)
         report = await agents["fjord-a"].views.explanations.probe(ServiceKey("shop", "cart"), None)

@@ -15,9 +15,9 @@ from replicator.origins.decisions import Decision, Subject
 from replicator.probing.reachability import Result
 from replicator.protocol.signatures import CertificateSigner, der
 from replicator.transport.certificate_authority import issue_operator
-from tests.integration.agent_harness import WITH_STANDBY, AgentHarness
+from testbed.virtual.agent_harness import WITH_STANDBY, AgentHarness
+from testbed.virtual.virtual_loop import in_virtual_time
 from tests.support.memory_config_map import MemoryConfigMap
-from tests.support.virtual_loop import in_virtual_time
 
 MESA, OWNER = "mesa-a", "prod/mesa"
 OUTAGE = ClusterError("etcd timed out")

@@ -9,7 +9,7 @@ from structlog.testing import capture_logs
 from clusters.model import ServiceKey
 from replicator.diagnosis.findings import assess, exit_status
 from replicator.protocol.revocation import fingerprint
-from tests.integration.agent_harness import manifest
+from testbed.virtual.agent_harness import manifest
 
 PODS = ["100.64.3.1", "198.19.3.1", "240.10.3.1"]
 

@@ -34,9 +34,10 @@ from replicator.transport.dialer import TlsDialer
 from replicator.transport.listener import HANDSHAKES, TlsListener
 from replicator.transport.tls import LiveTls
 from replicator.transport.websocket import Peer, WebSocketLink
+from testbed.virtual.memory_transport import admit_all
+from testbed.virtual.virtual_loop import in_virtual_time
 from testbed.waiting import eventually
 from tests.support.certificates import authority, changed, names, now, pair, uri
-from tests.support.memory_transport import admit_all
 from tests.support.transports import (
     DIAL_SECONDS,
     LinkCollector,
@@ -47,7 +48,6 @@ from tests.support.transports import (
     loopback_listener,
     url_of,
 )
-from tests.support.virtual_loop import in_virtual_time
 
 UPGRADE = {
     "Host": "mesa",

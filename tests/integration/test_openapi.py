@@ -17,7 +17,7 @@ from schemathesis.checks import not_a_server_error, positive_data_acceptance
 
 from replicator.api.address import TcpAddress
 from replicator.api.server import OperatorServer
-from tests.integration.agent_harness import AgentHarness
+from testbed.virtual.agent_harness import AgentHarness
 
 pytestmark = pytest.mark.slow
 MODES = {"valid": GenerationMode.POSITIVE, "invalid": GenerationMode.NEGATIVE}

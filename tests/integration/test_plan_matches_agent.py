@@ -8,10 +8,10 @@ from clusters.base import ClusterHealth, ResourceHealth
 from clusters.names import ANNOTATION_SINCE
 from replicator.config import parse_config
 from replicator.formats.snapshot import entry_json
+from testbed.virtual.object_store import content_of
 from tests.replicator.cli.offline import run_json
 from tests.support import companion_harness
 from tests.support.companion_harness import running_clusters
-from tests.support.object_store import content_of
 
 CASES = {
     "local pods are preferred": {"annotations": {"affinity": "local"}},

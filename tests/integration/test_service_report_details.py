@@ -2,8 +2,8 @@
 
 import pytest
 
+from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.mistaken_clusterset import mistaken_clusterset
-from tests.support.virtual_loop import in_virtual_time
 
 
 @pytest.fixture

@@ -9,8 +9,8 @@ from clusters.model import ServiceKey
 from replicator.probing.prober import Scope
 from replicator.probing.reachability import Result
 from replicator.routing.model import Output
+from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.test_client_impact import run_cli, two_clusters
-from tests.support.virtual_loop import in_virtual_time
 
 PAY = {"mesa": "10.41.0.1", "fjord": "10.21.0.1"}
 

@@ -7,7 +7,7 @@ import pytest
 from replicator.diagnosis.findings import with_findings
 from replicator.replication.session import LAGGING_RELAYED_SECONDS
 from replicator.routing.model import DataPath
-from tests.explorer.world.kubernetes import KubeProxy
+from testbed.world.kubernetes import KubeProxy
 from tests.integration.mistaken_clusterset import LISTENING, MistakenClusterset
 from tests.integration.test_tls_causes import add_balancer, bypass_balancers
 from tests.integration.tls_clusterset import LoopbackClusterset

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from tests.integration.agent_harness import AgentHarness
+from testbed.virtual.agent_harness import AgentHarness
 
 
 class ShadowClusterset(AgentHarness):

@@ -12,9 +12,9 @@ from replicator.routing.model import Reachability
 from replicator.transport.dialer import TlsDialer
 from replicator.transport.listener import TlsListener
 from testbed.kube.ports import free_ports
-from tests.integration.agent_harness import WITH_STANDBY, AgentHarness
+from testbed.virtual.agent_harness import WITH_STANDBY, AgentHarness
+from testbed.virtual.virtual_loop import PROCESS
 from tests.support.certificates import now
-from tests.support.virtual_loop import PROCESS
 
 HOSTS = {"fjord-a": "127.0.0.2", "fjord-b": "127.0.0.3", "mesa-a": "127.0.0.1"}
 POD = "10.40.1.4"

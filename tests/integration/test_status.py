@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from replicator.diagnosis.findings import assess
-from tests.integration.agent_harness import WITH_STANDBY, AgentHarness
-from tests.support.virtual_loop import in_virtual_time
+from testbed.virtual.agent_harness import WITH_STANDBY, AgentHarness
+from testbed.virtual.virtual_loop import in_virtual_time
 
 NAMES = ("fjord-a", "mesa-a")
 

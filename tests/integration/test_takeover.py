@@ -13,9 +13,9 @@ from replicator.agent import leader_takeover as standby
 from replicator.agent.leader_takeover import LeaseLostError
 from replicator.errors import ReplicatorError
 from replicator.origins.decisions import FORGOTTEN, MEMBER, Subject, described
-from tests.integration.agent_harness import WITH_STANDBY, AgentHarness
+from testbed.virtual.agent_harness import WITH_STANDBY, AgentHarness
+from testbed.virtual.virtual_loop import in_virtual_time
 from tests.support.decisions import decision
-from tests.support.virtual_loop import in_virtual_time
 
 A, B = "10.20.1.4", "10.20.1.5"
 M, N = "10.40.1.4", "10.40.1.5"

@@ -12,7 +12,7 @@ import pytest
 from cryptography import x509
 
 from replicator.transport.certificate_authority import create_ca
-from tests.integration.agent_harness import CLUSTERS
+from testbed.virtual.agent_harness import CLUSTERS
 from tests.integration.tls_clusterset import LoopbackClusterset
 from tests.support import certificates
 

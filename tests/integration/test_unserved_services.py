@@ -10,9 +10,9 @@ from replicator.agent.views.status import Views
 from replicator.cli.explain_probe import check_probes
 from replicator.errors import CheckFailedError
 from replicator.probing.result import Result
+from testbed.virtual.object_store import clone
+from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.mistaken_clusterset import GLOBAL, mistaken_clusterset
-from tests.support.object_store import clone
-from tests.support.virtual_loop import in_virtual_time
 
 THREE = ("fjord", "mesa", "tundra")
 DUAL = ["IPv4", "IPv6"]

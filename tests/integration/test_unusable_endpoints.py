@@ -8,12 +8,12 @@ from replicator.agent.views.explain_routes import ServiceRoutes
 from replicator.agent.views.routing_report import RoutingReport
 from replicator.diagnosis.findings import assess, exit_status
 from replicator.probing.reachability import Result
+from testbed.virtual.virtual_loop import in_virtual_time
 from tests.clusters.makers import CART
 from tests.integration import faults
 from tests.integration.test_client_impact import two_clusters
 from tests.integration.test_diagnostic_commands import run_cli
 from tests.support.routing_harness import RoutingHarness
-from tests.support.virtual_loop import in_virtual_time
 
 
 def report_of(region):

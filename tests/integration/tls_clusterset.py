@@ -14,7 +14,7 @@ from replicator.transport.dialer import TlsDialer
 from replicator.transport.listener import TlsListener
 from replicator.transport.pem import certificates_pem
 from testbed.kube.ports import free_ports
-from tests.integration.agent_harness import CLUSTERS, AgentHarness
+from testbed.virtual.agent_harness import CLUSTERS, AgentHarness
 from tests.replicator.cli.command import run
 from tests.support import certificates
 

@@ -17,10 +17,10 @@ from replicator.protocol.codec import encode
 from replicator.protocol.identity import PeerIdentity
 from replicator.transport.base import Link, LinkClosed
 from replicator.transport.overload.cpu_shares import AHEAD, LONGEST, SHARE, CpuShares
+from testbed.virtual.memory_transport import MemoryNetwork
+from testbed.virtual.virtual_loop import VirtualClock, VirtualLoop, in_virtual_time
 from tests.support.clock import FakeClock
 from tests.support.linked_replica import LinkedReplica
-from tests.support.memory_transport import MemoryNetwork
-from tests.support.virtual_loop import VirtualClock, VirtualLoop, in_virtual_time
 
 EXPENSIVE_FRAME = b"\x01" + pack([99, b"x" * 4096])
 """A frame of an unknown type, whose handling time the test sets."""

@@ -10,10 +10,10 @@ import pytest
 
 from replicator.config import Peer
 from replicator.protocol.identity import PeerIdentity
+from testbed.virtual.memory_transport import MemoryNetwork
+from testbed.virtual.virtual_loop import VirtualClock, in_virtual_time
 from tests.support.clock import FakeClock
 from tests.support.linked_replica import LinkedReplica
-from tests.support.memory_transport import MemoryNetwork
-from tests.support.virtual_loop import VirtualClock, in_virtual_time
 
 HONEST = ("fjord", "tundra")
 CONVERGENCE_SECONDS = 0.1

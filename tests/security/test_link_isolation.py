@@ -15,9 +15,9 @@ from replicator.errors import JournalError, ProtocolError, ReplicatorError
 from replicator.protocol import messages as m
 from replicator.protocol.identity import PeerIdentity
 from replicator.transport.base import Dialer, Link
+from testbed.virtual.memory_transport import MemoryNetwork
 from tests.support.clock import FakeClock
 from tests.support.linked_replica import LinkedReplica
-from tests.support.memory_transport import MemoryNetwork
 
 
 class Panic(BaseException):

@@ -18,9 +18,9 @@ from clusters.names import LABEL_SERVICE
 from clusters.simulated import SimulatedCluster
 from clusters.work_queue import WorkQueue
 from replicator.agent.views.health import readable
+from testbed.virtual.virtual_loop import VirtualClock, VirtualLoop, in_virtual_time
 from tests.integration.backend_harness import running_backend
 from tests.support.routing import FakeRemoteView, planner_of, writer_of
-from tests.support.virtual_loop import VirtualClock, VirtualLoop, in_virtual_time
 
 WRITE_SECONDS = 0.1
 """Seconds until an API server answers a write."""

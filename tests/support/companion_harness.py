@@ -20,12 +20,12 @@ from replicator.controllers.own_slices import OwnSlices
 from replicator.controllers.remote_view import RemoteView
 from replicator.metrics import Metrics
 from replicator.origins.decisions import Subject
+from testbed.virtual.object_store import ObjectStore
+from testbed.virtual.write_rules import WriteRejectedError
 from tests.support.clock import FakeClock
 from tests.support.decisions import submit_decision
 from tests.support.memory_config_map import MemoryConfigMap
-from tests.support.object_store import ObjectStore
 from tests.support.replica_mesh import CART, ReplicaMesh
-from tests.support.write_rules import WriteRejectedError
 
 COMPANION = node_companion_name("cart")
 HTTP = {"name": "http", "port": 80, "targetPort": 8080, "protocol": "TCP"}

@@ -8,8 +8,8 @@ from clusters.kubernetes.client import ApiRefusedError
 from clusters.kubernetes.config_map import ConfigMapStore
 from clusters.kubernetes.objects import KubernetesSettings
 from clusters.model import ChangeOp
-from tests.support.object_store import ObjectStore
-from tests.support.write_rules import WriteRejectedError
+from testbed.virtual.object_store import ObjectStore
+from testbed.virtual.write_rules import WriteRejectedError
 
 _NAMESPACE = "replicator-system"
 

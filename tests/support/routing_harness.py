@@ -10,10 +10,10 @@ from clusters.settings import ExportMode, NamespaceFilter
 from replicator.controllers.probe_source import ProbeSource
 from replicator.origins.decisions import Rules, counting
 from replicator.routing.model import DataPath, Reachability, Verdict, VerdictScope
+from testbed.virtual.object_store import ObjectStore, key_of
 from tests.clusters.makers import CART, entry, object_of, slice_of
 from tests.support.clock import FakeClock
 from tests.support.decisions import decision
-from tests.support.object_store import ObjectStore, key_of
 from tests.support.routing import FakeRemoteView, planner_of
 
 WEB = (Port("http", 8080),)

@@ -9,7 +9,7 @@ import pytest
 from replicator.errors import RefusedError, TransportError
 from replicator.protocol.identity import PeerIdentity
 from replicator.transport.base import HIGH_WATER, Link, LinkClosed
-from tests.support.memory_transport import MemoryNetwork
+from testbed.virtual.memory_transport import MemoryNetwork
 from tests.support.transports import LinkCollector, identity
 
 

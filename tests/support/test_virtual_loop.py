@@ -6,7 +6,7 @@ import asyncio
 import time
 from contextvars import copy_context
 
-from tests.support.virtual_loop import PROCESS, VirtualClock, VirtualLoop, in_virtual_time
+from testbed.virtual.virtual_loop import PROCESS, VirtualClock, VirtualLoop, in_virtual_time
 
 
 def loop() -> VirtualLoop:

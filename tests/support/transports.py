@@ -21,9 +21,9 @@ from replicator.transport.listener import TlsListener
 from replicator.transport.overload.link_limiter import Bounds
 from replicator.transport.overload.load import Load
 from replicator.transport.tls import LiveTls
+from testbed.virtual.memory_transport import MemoryNetwork, admit_all
 from tests.support import certificates
 from tests.support.certificates import CLUSTERSET, now
-from tests.support.memory_transport import MemoryNetwork, admit_all
 
 FRAME_LIMIT = 256 << 10
 DIAL_SECONDS = 10.0

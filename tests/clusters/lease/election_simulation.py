@@ -17,7 +17,7 @@ from clusters.errors import LeaseConflictError
 from clusters.lease.election import Elector
 from clusters.lease.steps import REFUSED, AskLeader, ReadLease
 from clusters.lease.store import NO_CONTACT, Contact, LeaseRecord
-from tests.support.memory_lease import MemoryLease
+from testbed.virtual.memory_lease import MemoryLease
 
 
 @dataclass

@@ -11,9 +11,9 @@ from clusters.multicluster.merge import merge
 from clusters.multicluster.plan import Circumstances, full_plan, observed_of
 from clusters.names import exporters_since
 from clusters.slices.plan import Plan
+from testbed.virtual.object_store import ObjectStore, key_of
 from tests.clusters.makers import CART
 from tests.clusters.slices.slice_store import yes
-from tests.support.object_store import ObjectStore, key_of
 
 HTTP = {"name": "http", "port": 80, "protocol": "TCP"}
 START_NS = 1_772_362_800_000_000_000

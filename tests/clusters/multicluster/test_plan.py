@@ -10,10 +10,10 @@ import pytest
 from clusters import names
 from clusters.model import Endpoint, Manifest, Port, ServiceKey
 from clusters.multicluster.plan import observed_of
+from testbed.virtual.object_store import content_of
 from tests.clusters.makers import CART, object_of
 from tests.clusters.multicluster.import_store import GRPC, HTTP, ImportStore, conditions, export
 from tests.clusters.slices.slice_store import no
-from tests.support.object_store import content_of
 
 WEB = (Port("http", 8080),)
 HERE = {"fjord": [Endpoint("10.1.0.1", WEB)]}

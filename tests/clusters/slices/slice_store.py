@@ -9,8 +9,8 @@ from typing import Any
 
 from clusters.model import Endpoint, Manifest, Port, ServiceKey, SliceChange
 from clusters.slices.plan import plan
+from testbed.virtual.object_store import ObjectStore
 from tests.clusters.makers import CART
-from tests.support.object_store import ObjectStore
 
 HTTP = (Port("http", 8080),)
 Remote = Mapping[str, Collection[Endpoint]]

@@ -36,12 +36,12 @@ from crdt.testing import (
 )
 from crdt.testing.correct import g_counter, lww_register, lww_set, or_set
 from crdt.testing.logs import log
-from tests.crdt.testing.specimens.deep_messages import (
+from testbed.specimens.deep_messages import (
     context_without_gaps,
     overtaking_remove,
     short_memory,
 )
-from tests.crdt.testing.specimens.deep_states import reused_dots
+from testbed.specimens.deep_states import reused_dots
 
 SOME = Budget(examples=60)
 

@@ -35,8 +35,8 @@ from crdt.testing.logs import lengths, log
 from crdt.testing.render import detail, differing
 from crdt.testing.shorten import shorten
 from crdt.testing.transfers import Transfers
-from tests.crdt.testing.specimens import delta_protocols as protocols
-from tests.crdt.testing.specimens.delta_protocols import FIRST_CONTACT, PROTOCOLS
+from testbed.specimens import delta_protocols as protocols
+from testbed.specimens.delta_protocols import FIRST_CONTACT, PROTOCOLS
 
 APPENDS = tuple(Do(0, "append", (letter,)) for letter in "xyz")
 STALE_PACKET = Schedule(

@@ -27,9 +27,9 @@ from crdt.testing.correct import g_set, lww_set, or_set
 from crdt.testing.generator import generated
 from crdt.testing.meanings import everything_added
 from crdt.testing.planted import PLANTED, tied_register
-from tests.crdt.testing.specimens.deep import HELD_OUT, TUNED, UNTUNED
-from tests.crdt.testing.specimens.deep_states import folded_increments, removals_by_value
-from tests.crdt.testing.specimens.deep_untuned import dropped_tombstones
+from testbed.specimens.deep import HELD_OUT, TUNED, UNTUNED
+from testbed.specimens.deep_states import folded_increments, removals_by_value
+from testbed.specimens.deep_untuned import dropped_tombstones
 
 EVERY = (*TUNED, *UNTUNED, *HELD_OUT)
 RARE = {"common_element", "surviving_element", "counted_tombstones", "wall_clock_tags"}

@@ -21,8 +21,8 @@ from crdt.testing import (
 )
 from crdt.testing.correct import g_set
 from crdt.testing.planted import summed_counter, tied_register
-from tests.crdt.testing.specimens.deep_messages import overtaking_remove, short_memory
-from tests.crdt.testing.specimens.deep_states import reparented_orphans
+from testbed.specimens.deep_messages import overtaking_remove, short_memory
+from testbed.specimens.deep_states import reparented_orphans
 
 LETTERS = st.sampled_from("abcdefghijklmnopqrstuvwxyz")
 

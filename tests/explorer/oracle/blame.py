@@ -10,8 +10,8 @@ from replicator.diagnosis.entries import entries_of
 from replicator.diagnosis.findings import with_findings
 from replicator.diagnosis.reports import diagnosis_of, examine
 from replicator.errors import UnreachableError
-from tests.explorer.schedule import CLUSTERS, PROFILES
-from tests.explorer.world.kubernetes import NAMESPACE
+from testbed.world.kubernetes import NAMESPACE
+from testbed.world.schedule import CLUSTERS, PROFILES
 
 _OF_AGENTS = {"api", "reject", "leader"}
 _OF_LINKS = {"cut", "silence", "leader"}

@@ -2,10 +2,10 @@
 
 from math import inf
 
+from testbed.world.cluster import cluster_of
+from testbed.world.kubernetes import family_of
 from tests.explorer.oracle.timers import Timers
 from tests.explorer.oracle.truth import REPLICATION_SECONDS
-from tests.explorer.world.cluster import cluster_of
-from tests.explorer.world.kubernetes import family_of
 
 _TEST_SECONDS = 3
 """A connection that was dead this recently may have failed the node agent's test."""

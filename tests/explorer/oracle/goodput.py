@@ -5,10 +5,10 @@ The same load is played against reference routes, which come from the model alon
 
 from collections import Counter, defaultdict
 
+from testbed.world.traffic import Handshakes
 from tests.explorer.oracle.excuses import Shortfall
 from tests.explorer.oracle.routes import route
 from tests.explorer.oracle.truth import DECISIONS
-from tests.explorer.world.traffic import Handshakes
 
 SETTLING_SECONDS = 30
 TOLERATED_POINTS = 3

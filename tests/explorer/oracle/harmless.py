@@ -1,7 +1,7 @@
 """Guarantee 2: no write turns off what works in favour of what does not."""
 
+from testbed.world.schedule import PROFILES
 from tests.explorer.oracle.truth import NOTICE_SECONDS, REPLICATION_SECONDS
-from tests.explorer.schedule import PROFILES
 
 _WATCH_SECONDS = 0.2
 _GRACE_SECONDS = 30

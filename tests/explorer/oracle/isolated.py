@@ -3,13 +3,13 @@
 The check is stricter: every change of a service's backends needs a cause that concerns it.
 """
 
+from testbed.world.schedule import CLUSTERS, PROFILES
 from tests.explorer.oracle.truth import (
     DECISIONS,
     FAILBACK_SECONDS,
     NODE_PORT_SECONDS,
     REPLICATION_SECONDS,
 )
-from tests.explorer.schedule import CLUSTERS, PROFILES
 
 _START_SECONDS = 4
 """The first agents have linked and exchanged their endpoints."""

@@ -6,11 +6,11 @@ Only the modelled world counts. What the agent chose to probe changes no obligat
 from collections import defaultdict
 from typing import NamedTuple
 
+from testbed.world.schedule import PROFILES
 from tests.explorer.oracle.excuses import Excuse
 from tests.explorer.oracle.proofs import STANDBY_SECONDS
 from tests.explorer.oracle.timers import Timers
 from tests.explorer.oracle.truth import LEARNING_SECONDS, WRITE_SECONDS
-from tests.explorer.schedule import PROFILES
 
 BOUNDS = {"cluster": 10, "zone": 13, "node": 15, "service": 18, "endpoint": 23}
 """Seconds from an outage until clients have left it."""

@@ -7,11 +7,11 @@ works with the fewest and the most, and demands only what follows from both.
 from math import ceil, inf
 from typing import NamedTuple
 
+from testbed.world.cluster import cluster_of
+from testbed.world.schedule import PROFILES
 from tests.explorer.oracle.routes import tier
 from tests.explorer.oracle.timers import Timers
 from tests.explorer.oracle.truth import FAILBACK_SECONDS, NODE_PORT_SECONDS, WRITE_SECONDS
-from tests.explorer.schedule import PROFILES
-from tests.explorer.world.cluster import cluster_of
 
 _FOLLOW_SECONDS = WRITE_SECONDS + NODE_PORT_SECONDS
 

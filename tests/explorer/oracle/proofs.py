@@ -2,8 +2,8 @@
 
 from collections import defaultdict
 
+from testbed.world.schedule import PROFILES
 from tests.explorer.oracle.timers import Timers
-from tests.explorer.schedule import PROFILES
 
 PROOF_SECONDS = 10
 """A port is proven once all its published pods have been able to answer for this long."""

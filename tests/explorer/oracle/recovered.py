@@ -7,10 +7,10 @@ port that admits no probes, and fresh agents report those too.
 from math import inf
 
 from replicator.diagnosis.findings import assess
-from tests.explorer.schedule import CLUSTERS
-from tests.explorer.world.cluster import AGENT_NAMESPACE, PROXIED_NAMES
-from tests.explorer.world.kubernetes import is_written_by_kubernetes
-from tests.support.object_store import key_of
+from testbed.virtual.object_store import key_of
+from testbed.world.cluster import AGENT_NAMESPACE, PROXIED_NAMES
+from testbed.world.kubernetes import is_written_by_kubernetes
+from testbed.world.schedule import CLUSTERS
 
 RECOVERY_SECONDS = 330
 _QUIET_SECONDS = 12

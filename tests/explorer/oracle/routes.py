@@ -3,8 +3,8 @@
 from collections import defaultdict
 from math import inf
 
-from tests.explorer.schedule import PROFILES
-from tests.explorer.world.network import round_trip
+from testbed.world.network import round_trip
+from testbed.world.schedule import PROFILES
 
 
 def tier(truth, cluster, service):

@@ -1,10 +1,10 @@
 """Guarantee 1: a service with a live, permitted endpoint is served, unless an excuse applies."""
 
+from testbed.world.cluster import cluster_of
 from tests.explorer.oracle.excuses import Excuse, first
 from tests.explorer.oracle.routes import keeps_half
 from tests.explorer.oracle.timers import Timers
 from tests.explorer.oracle.truth import WRITE_SECONDS
-from tests.explorer.world.cluster import cluster_of
 
 UNEXCUSED = "(violation)"
 """Counts the failing service-seconds that no excuse covers."""

@@ -2,11 +2,11 @@
 
 from math import inf
 
+from testbed.world.network import Fault
+from testbed.world.schedule import CLUSTERS, PROFILES
 from tests.explorer.oracle.proofs import PROOF_SECONDS
 from tests.explorer.oracle.routes import keeps_half
 from tests.explorer.oracle.truth import NOTICE_SECONDS, noticed_at, recovery_delay
-from tests.explorer.schedule import CLUSTERS, PROFILES
-from tests.explorer.world.network import Fault
 
 _OVERLOAD_LOSS = 0.4
 """Heavier loss can fail so many probes in a row that pods look dead."""

@@ -2,8 +2,8 @@
 
 from math import inf
 
-from tests.explorer.schedule import PROFILES
-from tests.explorer.world.kubernetes import MAIN_PORT, NAMESPACE
+from testbed.world.kubernetes import MAIN_PORT, NAMESPACE
+from testbed.world.schedule import PROFILES
 
 REPLICATION_SECONDS = 2
 """A change reaches the clients' slices within this time."""

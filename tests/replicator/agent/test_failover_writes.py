@@ -14,8 +14,8 @@ from clusters.model import ChangeOp, Priority, SliceChange
 from replicator.agent.failover_log import FailoverLog
 from replicator.agent.leader_election import Leadership
 from replicator.agent.leader_fence import fenced_write
-from tests.support.memory_lease import MemoryLease
-from tests.support.virtual_loop import VirtualClock, in_virtual_time
+from testbed.virtual.memory_lease import MemoryLease
+from testbed.virtual.virtual_loop import VirtualClock, in_virtual_time
 
 
 class SlowLease(MemoryLease):

@@ -25,9 +25,9 @@ from replicator.agent.views.standby import StandByViews
 from replicator.api.address import TcpAddress
 from replicator.api.listeners import HealthServer
 from replicator.config import parse_config
+from testbed.virtual.memory_lease import MemoryLease
 from tests.support.certificates import authority
 from tests.support.clock import FakeClock
-from tests.support.memory_lease import MemoryLease
 from tests.support.transports import live_tls
 
 

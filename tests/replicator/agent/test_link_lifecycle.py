@@ -13,9 +13,9 @@ from replicator.agent.links import MOST_TOLD
 from replicator.config import Peer
 from replicator.protocol.identity import PeerIdentity
 from replicator.transport.base import Refusal
+from testbed.virtual.memory_transport import MemoryListener, MemoryNetwork
 from tests.support.clock import FakeClock
 from tests.support.linked_replica import LinkedReplica
-from tests.support.memory_transport import MemoryListener, MemoryNetwork
 
 
 class TwoAgents:

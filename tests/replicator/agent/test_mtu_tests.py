@@ -8,7 +8,7 @@ from replicator.config import Peer
 from replicator.probing.prober import Scope
 from replicator.transport.dialer import TlsDialer
 from replicator.transport.segments import Exchange
-from tests.support.virtual_loop import VirtualClock, in_virtual_time
+from testbed.virtual.virtual_loop import VirtualClock, in_virtual_time
 
 
 @in_virtual_time

@@ -13,9 +13,9 @@ from replicator.api.discovery import DiscoveryServer, prometheus
 from replicator.api.eds import rest_assignment, routed_hosts
 from replicator.api.rows import Rows
 from replicator.api.views import Selection
+from testbed.virtual.virtual_loop import VirtualLoop, in_virtual_time
 from tests.replicator.api.conftest import LOOPBACK
 from tests.support.fake_views import FakeViews, Json, item
-from tests.support.virtual_loop import VirtualLoop, in_virtual_time
 
 PORTS = [
     {"name": "http", "port": 8080, "protocol": "TCP", "app_protocol": None},

@@ -11,8 +11,8 @@ import pytest
 
 from replicator.api.address import TcpAddress
 from replicator.api.server import OperatorServer
+from testbed.virtual.virtual_loop import in_virtual_time
 from tests.support.fake_views import FakeViews, change
-from tests.support.virtual_loop import in_virtual_time
 
 
 async def line_of(answer: aiohttp.ClientResponse, start: bytes) -> bytes:

@@ -12,8 +12,8 @@ from clusters.model import ServiceKey
 from replicator.config import parse_config
 from replicator.controllers.probe_source import ProbeSource
 from replicator.errors import ConfigError
+from testbed.virtual.object_store import content_of
 from tests.support.companion_harness import COMPANION, HTTP, node, running_clusters
-from tests.support.object_store import content_of
 from tests.support.replica_mesh import CART
 
 pytestmark = pytest.mark.asyncio

@@ -13,10 +13,10 @@ from replicator.node_agent.connects import Connects, RefusedError
 from replicator.probing.prober import Scope
 from replicator.probing.result import Result
 from replicator.routing.model import DataPath, Loss, Reachability, Verdict, VerdictScope
+from testbed.virtual.virtual_loop import VirtualClock, in_virtual_time
 from tests.clusters.makers import CART
 from tests.replicator.connections.test_dispatcher import Region
 from tests.support.routing_harness import WEB
-from tests.support.virtual_loop import VirtualClock, in_virtual_time
 
 ACCEPTED, TIMEOUT = Result.ACCEPTED, Result.TIMEOUT
 WEST, NORTH = "10.2.", "10.3."

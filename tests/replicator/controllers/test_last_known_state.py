@@ -11,9 +11,9 @@ from clusters.slices.compat import in_format_1_0
 from replicator.origins.decisions import Subject
 from replicator.routing.model import Output
 from replicator.routing.staleness import Policy, Rule
+from testbed.virtual.object_store import content_of
 from tests.clusters.makers import CART
 from tests.clusters.multicluster.import_store import export
-from tests.support.object_store import content_of
 from tests.support.routing_harness import WEB, RoutingHarness
 
 BOTH = {"west", "north"}

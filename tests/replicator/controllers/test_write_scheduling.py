@@ -13,7 +13,7 @@ from clusters.model import ChangeOp, Priority, ServiceKey, SliceChange
 from clusters.work_queue import WorkQueue
 from replicator.controllers.gap_guard import GRACE_SECONDS
 from replicator.controllers.plan_writer import PlanWriter
-from tests.support.virtual_loop import VirtualClock, in_virtual_time
+from testbed.virtual.virtual_loop import VirtualClock, in_virtual_time
 
 
 def change(name, *addresses, op=ChangeOp.CREATE, priority=Priority.LIVE, kind="EndpointSlice"):

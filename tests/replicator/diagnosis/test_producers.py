@@ -16,14 +16,14 @@ from replicator.diagnosis.reports import diagnosis_of
 from replicator.probing.result import Result
 from replicator.replication.clocks import Exchange, clock_problems
 from replicator.transport.segments import Exchange as Padding
-from tests.integration.agent_harness import AgentHarness
+from testbed.virtual.agent_harness import AgentHarness
+from testbed.virtual.virtual_loop import in_virtual_time
 from tests.replicator.agent.views.test_routing_report import status_of
 from tests.replicator.controllers.test_stale_policies_and_drains import restarted
 from tests.replicator.diagnosis.test_diagnosis import DOWN, MISSING, entries, nodes, sample, view
 from tests.replicator.mtu import test_peer_paths
 from tests.support.fake_views import good_status
 from tests.support.routing_harness import RoutingHarness
-from tests.support.virtual_loop import in_virtual_time
 from tests.support.writer_harness import CART, WriterHarness, running_writer
 
 DENIED = WriteError("no label team", code="write_denied", retryable=True)

@@ -4,8 +4,8 @@ import pytest
 
 from replicator.mtu.echo import Method, Reply
 from replicator.mtu.path_test import Outcome, measure
+from testbed.virtual.virtual_loop import in_virtual_time
 from tests.support.fake_packets import FakePackets
-from tests.support.virtual_loop import in_virtual_time
 
 POD = "10.2.0.1"
 NO_SOCKET = {Method.PING: Reply.FORBIDDEN}

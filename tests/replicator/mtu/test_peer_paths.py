@@ -10,7 +10,7 @@ from replicator.config import Peer
 from replicator.diagnosis.findings import assess
 from replicator.mtu.peer_paths import PeerPaths
 from replicator.transport.segments import Exchange
-from tests.support.virtual_loop import VirtualClock, in_virtual_time
+from testbed.virtual.virtual_loop import VirtualClock, in_virtual_time
 
 
 class Mesa:

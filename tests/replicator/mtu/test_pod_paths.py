@@ -11,8 +11,8 @@ from replicator.diagnosis.findings import assess, notices_of
 from replicator.mtu.echo import Method, Reply
 from replicator.mtu.pod_paths import INTERVAL_SECONDS, PodPaths
 from replicator.probing.prober import Scope
+from testbed.virtual.virtual_loop import VirtualClock, in_virtual_time
 from tests.support.fake_packets import FakePackets
-from tests.support.virtual_loop import VirtualClock, in_virtual_time
 
 WEB = (Port(name="http", port=8080, protocol="TCP"),)
 PODS = [Endpoint(f"10.2.0.{n}", WEB, node=f"node{n}") for n in range(1, 7)]

@@ -11,8 +11,8 @@ import pytest
 from clusters.model import Endpoint, Port, ServiceKey
 from replicator.mtu.pod_paths import PodPaths
 from replicator.probing.prober import Scope
+from testbed.virtual.virtual_loop import VirtualClock, in_virtual_time
 from tests.support.fake_packets import FakePackets
-from tests.support.virtual_loop import VirtualClock, in_virtual_time
 
 WEB = (Port(name="http", port=8080, protocol="TCP"),)
 

@@ -9,6 +9,7 @@ import pytest
 from replicator.probing.prober import Prober, Scope
 from replicator.probing.reachability import PathMonitor, Result
 from replicator.routing.model import VerdictScope
+from testbed.virtual.virtual_loop import VirtualClock, in_virtual_time
 from tests.replicator.probing.test_service_reachability import FAILURES, disturb
 from tests.replicator.probing.test_zone_reachability import in_zones, services, spread
 from tests.support.probing import (
@@ -21,7 +22,6 @@ from tests.support.probing import (
     zones_of,
 )
 from tests.support.slow_cases import slow_after_first
-from tests.support.virtual_loop import VirtualClock, in_virtual_time
 
 DETECTION_SECONDS = 5
 

@@ -8,8 +8,8 @@ from hypothesis import strategies as st
 from clusters.clock import race
 from replicator.probing.prober import Prober, Scope
 from replicator.probing.reachability import Result
+from testbed.virtual.virtual_loop import VirtualClock, in_virtual_time
 from tests.support.probing import CART, VAULT, FakeProbeTargets, SimulatedPath, pods
-from tests.support.virtual_loop import VirtualClock, in_virtual_time
 
 
 async def dial(address, port, seconds):

@@ -9,8 +9,8 @@ from clusters.model import Endpoint, Port, ServiceKey
 from replicator.probing.dialer import RemoteDial
 from replicator.probing.prober import Prober, Scope
 from replicator.probing.result import Result
+from testbed.virtual.virtual_loop import VirtualClock, in_virtual_time
 from tests.support.probing import FakeProbeTargets
-from tests.support.virtual_loop import VirtualClock, in_virtual_time
 
 SERVICES = {
     ServiceKey("shop", f"s{service}"): [

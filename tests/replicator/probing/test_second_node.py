@@ -12,8 +12,8 @@ from replicator.probing.prober import Prober, Scope
 from replicator.probing.result import Result
 from replicator.probing.second_opinion import MOST_REPEATS
 from replicator.routing.model import VerdictScope
+from testbed.virtual.virtual_loop import VirtualClock, in_virtual_time
 from tests.support.probing import CART, VAULT, FakeProbeTargets
-from tests.support.virtual_loop import VirtualClock, in_virtual_time
 
 HANGS = "hangs"
 REGION = VerdictScope()

@@ -19,7 +19,7 @@ from replicator.transport.admission import (
 )
 from replicator.transport.base import PeerRefusedError, Refusal
 from replicator.transport.log_limiter import QUIET_SECONDS, LogRateLimiter
-from tests.support.memory_transport import admit_all
+from testbed.virtual.memory_transport import admit_all
 
 MESA, FJORD = PeerIdentity("prod", "mesa"), PeerIdentity("prod", "fjord")
 

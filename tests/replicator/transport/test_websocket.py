@@ -17,9 +17,9 @@ from replicator.transport.websocket import (
     traffic,
     tune,
 )
+from testbed.virtual.virtual_loop import in_virtual_time
 from tests.support.certificates import now
 from tests.support.transports import identity
-from tests.support.virtual_loop import in_virtual_time
 
 UPGRADE = (
     b"GET / HTTP/1.1\r\nHost: mesa\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"

@@ -12,9 +12,9 @@ from replicator.api.probe_limiter import MOST_PENDING, PAUSE_SECONDS, ProbeLimit
 from replicator.errors import CheckFailedError
 from replicator.probing.prober import Scope
 from replicator.probing.reachability import Result
+from testbed.virtual.virtual_loop import in_virtual_time
 from tests.clusters.makers import CART
 from tests.support.routing_harness import WEB, RoutingHarness
-from tests.support.virtual_loop import in_virtual_time
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from replicator.lab.chaos.ledger import SERVICES, Element, Tally
 from replicator.lab.chaos.phases import Phase, Result
 from replicator.lab.chaos.run import Run, View
 from replicator.lab.chaos.script import Fault, parse
-from tests.support.virtual_loop import VirtualClock, in_virtual_time
+from testbed.virtual.virtual_loop import VirtualClock, in_virtual_time
 
 REGIONS = ("us-east-1", "eu-west-1", "sa-east-1")
 

@@ -8,7 +8,7 @@ import pytest
 from replicator.errors import CheckFailedError
 from replicator.lab.chaos.run import Run
 from replicator.lab.chaos.script import parse
-from tests.support.virtual_loop import VirtualClock, in_virtual_time
+from testbed.virtual.virtual_loop import VirtualClock, in_virtual_time
 
 OUTAGE = "fault: command, break: [x], mend: [y], traffic: moves"
 

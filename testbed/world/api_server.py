@@ -1,15 +1,21 @@
 """Serves an object store to the production Kubernetes client, with latency and faults."""
 
+from __future__ import annotations
+
 import asyncio
+from collections.abc import AsyncIterator, Mapping
+from random import Random
+from typing import NoReturn, Self
 
 import orjson
 from multidict import CIMultiDict
 
-from clusters.kubernetes.client import ApiSession, ApiUnreachableError
+from clusters.kubernetes.client import ApiSession, ApiUnreachableError, _Request
 from clusters.kubernetes.connection_settings import ConnectionSettings
-from clusters.model import ChangeOp
-from tests.support.object_store import KINDS
-from tests.support.write_rules import WriteRejectedError
+from clusters.model import ChangeOp, Manifest
+from testbed.virtual.object_store import KINDS, ObjectStore
+from testbed.virtual.write_rules import WriteRejectedError
+from testbed.world.loop import LoopClock
 
 ORDERS = "orders"
 """The name of the node agents' ConfigMap."""
@@ -22,39 +28,39 @@ _WATCH_LATENCY = 0.004
 class MemorySession(ApiSession):
     """A session whose connection is an :class:`ApiServer`."""
 
-    async def __aenter__(self):
+    async def __aenter__(self) -> Self:
         return self
 
-    async def _send(self, route, request):
+    async def _send(self, route: ConnectionSettings, request: _Request) -> _Response:
         return await self._connection.handle(request)
 
 
 class _Response:
     """The part of aiohttp's response that the client uses. A watch has no ``body``."""
 
-    def __init__(self, status, body=None):
+    def __init__(self, status: int, body: Manifest | None = None) -> None:
         self.status, self.content, self.closed = status, self, False
         self.headers = CIMultiDict({"Retry-After": "1"} if status == 429 else {})
         self.chunks = asyncio.Queue()
         if body is not None:
             self.end(orjson.dumps(body))
 
-    def end(self, chunk):
+    def end(self, chunk: bytes) -> None:
         self.chunks.put_nowait(chunk)
         self.chunks.put_nowait(None)
 
-    async def iter_any(self):
+    async def iter_any(self) -> AsyncIterator[bytes]:
         while chunk := await self.chunks.get():
             yield chunk
 
-    def close(self):
+    def close(self) -> None:
         self.closed = True
 
     release = close
 
 
 class ApiServer:
-    def __init__(self, store, clock, rng):
+    def __init__(self, store: ObjectStore, clock: LoopClock, rng: Random) -> None:
         self.faults = []
         """Pairs of the requests that fail and how; see ``Actions.api``."""
         self.rejections = []
@@ -65,14 +71,14 @@ class ApiServer:
         self._history, self._watches = [], {}
         store.watchers.append(self._changed)
 
-    async def route(self):
+    async def route(self) -> ConnectionSettings:
         return ConnectionSettings("memory")
 
-    async def handle(self, request):
+    async def handle(self, request: _Request) -> _Response:
         """Answer a request. A write that was sent is applied even if its client dies."""
         return await asyncio.shield(self._handle(request)) or _connection_reset()
 
-    async def _handle(self, request):
+    async def _handle(self, request: _Request) -> _Response | None:
         if request.path == "/apis":
             return _Response(200, {"groups": []})
         sent_at = self._clock.now
@@ -104,17 +110,17 @@ class ApiServer:
         await self._clock.sleep(self._latency())
         return None if "lost" in modes else response
 
-    def _latency(self):
+    def _latency(self) -> float:
         return self._rng.uniform(0.001, 0.009)
 
-    def _write(self, op, manifest, subresource):
+    def _write(self, op: ChangeOp, manifest: Manifest, subresource: str) -> _Response:
         try:
             stored = self._store.write(op, manifest, subresource)
         except WriteRejectedError as error:
             return _refusal(error.code, error.reason, str(error))
         return _Response(200, stored or {"kind": "Status", "status": "Success"})
 
-    def _read(self, kind, namespace, name, query):
+    def _read(self, kind: str, namespace: str, name: str, query: Mapping[str, str]) -> _Response:
         if name:
             found = self._store.get(kind, namespace, name)
             return _Response(200, found) if found else _refusal(404, "NotFound", "not found")
@@ -127,7 +133,7 @@ class ApiServer:
         metadata = {"resourceVersion": str(self._store.version)}
         return _Response(200, {"kind": "List", "metadata": metadata, "items": items})
 
-    def _watch(self, kind, since, seconds):
+    def _watch(self, kind: str, since: int, seconds: float) -> _Response:
         response = _Response(200)
         self._watches[response] = kind
         for version, changed, line in self._history:
@@ -136,16 +142,16 @@ class ApiServer:
         self._clock.call_later(seconds, lambda: self._end_watch(response))
         return response
 
-    def end_watches(self):
+    def end_watches(self) -> None:
         for response in list(self._watches):
             self._end_watch(response)
 
-    def _end_watch(self, response):
+    def _end_watch(self, response: _Response) -> None:
         if kind := self._watches.pop(response, None):
             mark = {"kind": kind, "metadata": {"resourceVersion": str(self._store.version)}}
             self._clock.call_later(_WATCH_LATENCY, lambda: response.end(_line("BOOKMARK", mark)))
 
-    def _changed(self, event, manifest):
+    def _changed(self, event: str, manifest: Manifest) -> None:
         line, loop = _line(event, manifest), asyncio.get_running_loop()
         self._history.append((self._store.version, manifest["kind"], line))
         for response, kind in self._watches.items():
@@ -153,7 +159,7 @@ class ApiServer:
                 loop.call_later(_WATCH_LATENCY, response.chunks.put_nowait, line)
 
 
-def _parse(path):
+def _parse(path: str) -> tuple[str, str, str, str]:
     """Return the kind, namespace, name and subresource in a URL path."""
     parts, namespace = path.split("/")[4 if path.startswith("/apis/") else 3 :], ""
     if parts[0] == "namespaces" and len(parts) > 2:
@@ -162,7 +168,7 @@ def _parse(path):
     return KINDS[plural], namespace, name, subresource
 
 
-def _subject(method, kind, name):
+def _subject(method: str, kind: str, name: str | None) -> str:
     if method == "GET":
         return "reads"
     if kind == "ConfigMap":
@@ -170,14 +176,14 @@ def _subject(method, kind, name):
     return "slices" if kind == "EndpointSlice" else kind
 
 
-def _line(event, manifest):
+def _line(event: str, manifest: Manifest) -> bytes:
     return orjson.dumps({"type": event, "object": manifest}) + b"\n"
 
 
-def _refusal(code, reason, message):
+def _refusal(code: int, reason: str, message: str) -> _Response:
     status = {"kind": "Status", "apiVersion": "v1", "status": "Failure"}
     return _Response(code, status | {"code": code, "reason": reason, "message": message})
 
 
-def _connection_reset():
+def _connection_reset() -> NoReturn:
     raise ApiUnreachableError("connection reset")

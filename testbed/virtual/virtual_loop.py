@@ -150,7 +150,7 @@ class VirtualClock:
         """Sleep for at least a microsecond, because a tiny delay would not advance the loop."""
         await asyncio.sleep(max(seconds, 1e-6) if seconds > 0 else 0)
 
-    def call_later(self, seconds, callback):
+    def call_later(self, seconds: float, callback: Callable[..., object]) -> asyncio.TimerHandle:
         return asyncio.get_running_loop().call_later(max(seconds, 1e-6), callback)
 
 

@@ -26,7 +26,7 @@ import yaml
 
 from clusters.errors import ClusterUnavailableError
 from clusters.lease.steps import REFUSED, Answer
-from clusters.lease.store import Contact
+from clusters.lease.store import Contact, LeaseClaim, LeaseRecord
 from replicator.agent.build import Parts, build
 from replicator.agent.leader_takeover import Lifecycle
 from replicator.agent.run import run
@@ -50,9 +50,9 @@ from replicator.transport.certificate_authority import (
 from replicator.transport.overload.link_limiter import Bounds
 from replicator.transport.overload.load import Load
 from replicator.transport.tls import LiveTls
-from tests.support.memory_lease import MemoryLease
-from tests.support.memory_transport import MemoryLink, MemoryListener, MemoryNetwork
-from tests.support.virtual_loop import PROCESS, VirtualClock, VirtualLoop
+from testbed.virtual.memory_lease import MemoryLease
+from testbed.virtual.memory_transport import MemoryLink, MemoryListener, MemoryNetwork
+from testbed.virtual.virtual_loop import PROCESS, VirtualClock, VirtualLoop
 
 CLUSTERS = ("fjord", "mesa", "tundra")
 WITH_STANDBY = ("fjord-a", "fjord-b", "mesa-a")
@@ -129,10 +129,10 @@ class _LeaseClient:
             raise ClusterUnavailableError("connection refused", code="api_unreachable")
         return self._agents.lease
 
-    async def read(self):
+    async def read(self) -> LeaseRecord | None:
         return self._lease().look()
 
-    async def write(self, claim, after):
+    async def write(self, claim: LeaseClaim, after: LeaseRecord | None) -> LeaseRecord:
         return self._lease().swap(replace(claim, contact=self._agents.contact(self._name)), after)
 
 

@@ -1,11 +1,15 @@
 """A node with clients that keep connections open, and the production ``Closer``."""
 
+from __future__ import annotations
+
 from base64 import b64decode
+from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import count, product
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from clusters.kubernetes.client import WarningLog
+from clusters.model import Manifest
 from replicator.node_agent import orders
 from replicator.node_agent.api import ready_endpoints
 from replicator.node_agent.closer import Closer
@@ -13,9 +17,12 @@ from replicator.node_agent.flows import Flow
 from replicator.node_agent.kube_proxy import Sync
 from replicator.node_agent.liveness import Liveness
 from replicator.node_agent.metrics import NodeMetrics
-from tests.explorer.world.api_server import ORDERS, MemorySession
-from tests.explorer.world.cluster import PROXIED_NAMES, Pod
-from tests.explorer.world.kubernetes import MAIN_PORT, NAMESPACE, family_of
+from testbed.world.api_server import ORDERS, MemorySession
+from testbed.world.cluster import PROXIED_NAMES, Cluster, Pod
+from testbed.world.kubernetes import MAIN_PORT, NAMESPACE, family_of
+
+if TYPE_CHECKING:
+    from testbed.world.world import World
 
 _CLIENT_ADDRESSES = {"IPv4": "10.9.0.1", "IPv6": "fd10:9::1"}
 _RUNNING = ("ready", "terminating")
@@ -31,7 +38,7 @@ class Connection(NamedTuple):
 class ClientNode:
     """Stands in for ``replicator.node_agent.host.Host``."""
 
-    def __init__(self, world, cluster):
+    def __init__(self, world: World, cluster: Cluster) -> None:
         self.connections = {}
         self.on_reset = []
         """Each is called with a connection that the node agent resets."""
@@ -43,10 +50,10 @@ class ClientNode:
         self._closer = Closer(self, ready, world.clock, world.rng, NodeMetrics())
         cluster.store.watchers.append(self._stored)
 
-    async def run(self):
+    async def run(self) -> None:
         await self._closer.run()
 
-    def _stored(self, event, manifest):
+    def _stored(self, event: str, manifest: Manifest) -> None:
         if manifest["metadata"]["name"] == ORDERS:
             entries = {key: b64decode(value) for key, value in manifest["binaryData"].items()}
             document = orders.decode(entries)
@@ -55,7 +62,7 @@ class ClientNode:
 
     # The clients
 
-    def connect(self):
+    def connect(self) -> None:
         """Keep one connection to each pod in use. A pod that stops closes its connections."""
         world, name = self._world, self._cluster.name
         self.connections = {
@@ -72,7 +79,7 @@ class ClientNode:
                         flow = Flow("TCP", client, frontend, backend, client, established=True)
                         self.connections[flow] = Connection(flow, pod, world.clock.now)
 
-    def _frontend(self, service, family):
+    def _frontend(self, service: str, family: str) -> tuple[str, int] | None:
         found = self._cluster.store.get("Service", NAMESPACE, PROXIED_NAMES[service])
         if found is None:
             return None
@@ -80,7 +87,7 @@ class ClientNode:
         addresses = {family_of(one): one for one in found["spec"]["clusterIPs"]}
         return (addresses[family], ports[MAIN_PORT]) if family in addresses else None
 
-    def is_current(self, connection):
+    def is_current(self, connection: Connection) -> bool:
         """Whether the Service still has the address and the ports that a connection uses."""
         flow, pod = connection.flow, connection.pod
         address, port = flow.backend
@@ -90,42 +97,42 @@ class ClientNode:
 
     # The host
 
-    async def proxy_sync(self):
+    async def proxy_sync(self) -> Sync:
         return Sync(str(self._cluster.proxy.syncs), lag=0.0)
 
-    async def flows(self, wanted):
+    async def flows(self, wanted: Callable[[Flow], bool]) -> list[Flow]:
         return list(filter(wanted, self.connections))
 
-    def is_local(self, address):
+    def is_local(self, address: str) -> bool:
         return False
 
-    async def test(self, flows, chances):
+    async def test(self, flows: Sequence[Flow], chances: int) -> dict[Flow, Liveness]:
         results = dict.fromkeys(flows, Liveness.SILENT)
         for _ in range(chances):
             await self._world.clock.sleep(_SECONDS_PER_CHANCE)
             results |= dict.fromkeys(filter(self._answers, flows), Liveness.ANSWERS)
         return results
 
-    def _answers(self, flow):
+    def _answers(self, flow: Flow) -> bool:
         if flow not in self.connections:
             return False
         network, path = self._world.network, (self._cluster.name, self.connections[flow].pod)
         return network.carries(*path) and self._world.rng.random() >= network.loss(*path)
 
-    async def reset(self, flows):
+    async def reset(self, flows: Sequence[Flow]) -> None:
         for flow in flows:
             if connection := self.connections.pop(flow, None):
                 self._world.say(self._cluster.name, "resets its connection to", connection.pod)
                 for observer in self.on_reset:
                     observer(connection)
 
-    async def forget(self, flows):
+    async def forget(self, flows: Sequence[Flow]) -> None:
         assert not flows, "every modelled connection is established"
 
-    async def tidy(self, *, now=False):
+    async def tidy(self, *, now: bool = False) -> None:
         """The model has no firewall rules to remove."""
 
 
-def _describe(order):
+def _describe(order: orders.Order) -> str:
     reason = "outage" if order.target.outage else "planned"
     return f"{order.target.service}({reason}):{','.join(sorted(order.addresses))}"

@@ -1,16 +1,20 @@
 """Holds the parts of the model together."""
 
+from __future__ import annotations
+
+from collections.abc import Callable
 from dataclasses import dataclass
 from math import inf
+from pathlib import Path
 from random import Random
 
-from tests.explorer.schedule import CLUSTERS
-from tests.explorer.world.agents import Agents
-from tests.explorer.world.client_node import ClientNode
-from tests.explorer.world.cluster import Cluster
-from tests.explorer.world.loop import LoopClock
-from tests.explorer.world.network import Network
-from tests.explorer.world.traffic import Traffic
+from testbed.world.agents import Agents
+from testbed.world.client_node import ClientNode
+from testbed.world.cluster import Cluster
+from testbed.world.loop import LoopClock
+from testbed.world.network import Network
+from testbed.world.schedule import CLUSTERS, Schedule
+from testbed.world.traffic import Traffic
 
 
 @dataclass(eq=False)
@@ -28,7 +32,7 @@ class Episode:
 
 
 class World:
-    def __init__(self, schedule, folder, trace):
+    def __init__(self, schedule: Schedule, folder: Path, trace: Callable[[str], object]) -> None:
         """``trace`` is called with each line of the trace."""
         self.schedule, self.clock, self._trace = schedule, LoopClock(), trace
         self.rng = Random(schedule.seed)
@@ -42,10 +46,10 @@ class World:
         self.condition_since = 0.0
         """When a step that concerns pods, paths, loads or policies last began or ended."""
 
-    def say(self, *words):
+    def say(self, *words: object) -> None:
         self._trace(f"{self.clock.now:7.2f} {' '.join(map(str, words))}")
 
-    def episodes_of(self, cluster, *kinds, service="all"):
+    def episodes_of(self, cluster: str, *kinds: str, service: str = "all") -> list[Episode]:
         return [
             one
             for one in self.episodes

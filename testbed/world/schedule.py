@@ -1,13 +1,13 @@
 """A schedule: the initial clusters, and what happens to them. Its text form is YAML."""
 
+from __future__ import annotations
+
 from dataclasses import asdict, dataclass
-from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, Self
 
 import yaml
 
 CLUSTERS = ("east", "west", "north")
-HISTORIES = {path.stem: path for path in sorted(Path(__file__).parent.glob("histories/*.yaml"))}
 
 
 class Profile(NamedTuple):
@@ -25,7 +25,7 @@ class Profile(NamedTuple):
     publishes_unready: bool = False
 
     @property
-    def answers_probes(self):
+    def answers_probes(self) -> bool:
         return not (self.skipped or self.clients_only)
 
 
@@ -50,11 +50,11 @@ class Step(NamedTuple):
     arguments: tuple[str, ...]
 
     @classmethod
-    def parse(cls, text):
+    def parse(cls, text: str) -> Self:
         at, action, cluster, *arguments = text.split()
         return cls(float(at), action, cluster, tuple(arguments))
 
-    def __str__(self):
+    def __str__(self) -> str:
         return " ".join([f"{self.at:g}", self.action, self.cluster, *self.arguments])
 
 
@@ -75,12 +75,12 @@ class Schedule:
     """Whether each leader has a standby on another node, which repeats probes for it."""
 
     @classmethod
-    def parse(cls, text):
+    def parse(cls, text: str) -> Self:
         fields = yaml.safe_load(text)
         fields["steps"] = [Step.parse(line) for line in fields.get("steps", ())]
         return cls(**{k: tuple(v) if isinstance(v, list) else v for k, v in fields.items()})
 
-    def __str__(self):
+    def __str__(self) -> str:
         defaults = asdict(Schedule({}))
         fields = {name: value for name, value in asdict(self).items() if value != defaults[name]}
         fields["steps"] = [str(step) for step in self.steps]

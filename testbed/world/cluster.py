@@ -1,15 +1,27 @@
 """One cluster: its nodes, pods, Services and control plane."""
 
+from __future__ import annotations
+
 import asyncio
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from itertools import count
+from random import Random
 
-from clusters.model import ServiceKey
+from clusters.model import Manifest, ServiceKey
 from clusters.names import derived_name
-from tests.explorer.schedule import CLUSTERS, PROFILES
-from tests.explorer.world.api_server import ORDERS, ApiServer
-from tests.explorer.world.kubernetes import MAIN_PORT, NAMESPACE, KubeProxy, family_of, write_slices
-from tests.support.object_store import ObjectStore, clone
+from testbed.virtual.object_store import ObjectStore, clone
+from testbed.world.api_server import ORDERS, ApiServer
+from testbed.world.kubernetes import (
+    MAIN_PORT,
+    NAMESPACE,
+    Backend,
+    KubeProxy,
+    family_of,
+    write_slices,
+)
+from testbed.world.loop import LoopClock
+from testbed.world.schedule import CLUSTERS, PROFILES, Schedule
 
 AGENT_NAMESPACE = "replicator-system"
 PROXIED_NAMES = {
@@ -23,7 +35,7 @@ _SECOND_PORT = 9100
 _CONTROLLER_LATENCY = 0.03
 
 
-def cluster_of(address):
+def cluster_of(address: str) -> str:
     """Return the name of the cluster that a pod's or a node's address belongs to."""
     return CLUSTERS[int(address.replace(":", ".").split(".")[1]) - 1]
 
@@ -42,15 +54,15 @@ class Pod:
     changed_at: float = 0.0
 
     @property
-    def zone(self):
+    def zone(self) -> str:
         return self.node[0]
 
     @property
-    def pool(self):
+    def pool(self) -> str:
         """Each node pool has one node in each zone."""
         return self.node[1]
 
-    def __repr__(self):
+    def __repr__(self) -> str:
         return f"{self.cluster}/{self.name}@{self.node}"
 
 
@@ -70,7 +82,7 @@ class Workload:
 
 
 class Cluster:
-    def __init__(self, name, schedule, clock, rng):
+    def __init__(self, name: str, schedule: Schedule, clock: LoopClock, rng: Random) -> None:
         self.name, self._number = name, CLUSTERS.index(name) + 1
         self._schedule, self._clock, self._serial = schedule, clock, count(1)
         self.store = ObjectStore(self._number, lambda: clock.wall_ns() // 10**9)
@@ -88,7 +100,7 @@ class Cluster:
         self._control()
         self.store.watchers.append(self._changed)
 
-    def _install(self):
+    def _install(self) -> None:
         put = self.store.put
         for namespace in ("kube-system", NAMESPACE, AGENT_NAMESPACE):
             put({"kind": "Namespace", "metadata": {"name": namespace}})
@@ -100,25 +112,25 @@ class Cluster:
             status = {"addresses": [{"type": "InternalIP", "address": one} for one in addresses]}
             put({"kind": "Node", "metadata": metadata, "spec": {}, "status": status})
 
-    def _addresses(self, subnet, host):
+    def _addresses(self, subnet: int, host: int) -> dict[str, str]:
         both = f"10.{self._number}.{subnet}.{host}", f"fd10:{self._number}:{subnet}::{host}"
         return {family_of(one): one for one in both if family_of(one) in self._schedule.families}
 
-    def _changed(self, event, manifest):
+    def _changed(self, event: str, manifest: Manifest) -> None:
         if event == "ADDED" or manifest["kind"] in {"Service", "ServiceImport"}:
             self._control_soon()
 
-    def _control_soon(self):
+    def _control_soon(self) -> None:
         if not self._control_is_due:
             self._control_is_due = True
             self._clock.call_later(_CONTROLLER_LATENCY, self._control)
 
-    def _control(self):
+    def _control(self) -> None:
         self.store.collect_garbage()
         write_slices(self.store, self.pods)
         self._control_is_due = False
 
-    def add_pod(self, service, zone):
+    def add_pod(self, service: str, zone: str) -> Pod:
         """Create an unready pod."""
         serial, port = next(self._serial), self.workloads[service].target_port
         numbers = count(1 if self._schedule.reuse_addresses else serial)
@@ -132,7 +144,7 @@ class Cluster:
         self.set_state([pod], "unready")
         return pod
 
-    def set_state(self, pods, state):
+    def set_state(self, pods: Iterable[Pod], state: str) -> None:
         for pod in pods:
             pod.state = state
             pod.changed_at = self.workloads[pod.service].changed_at = self._clock.now
@@ -142,10 +154,10 @@ class Cluster:
                     del self.pod_at[address]
         self._control_soon()
 
-    def ready_pods(self, service):
+    def ready_pods(self, service: str) -> list[Pod]:
         return [pod for pod in self.pods if pod.service == service and pod.state == "ready"]
 
-    def pods_behind(self, backend):
+    def pods_behind(self, backend: Backend) -> list[Pod]:
         """Return the pods that an address and port lead to."""
         address, port = backend
         targets = [backend]
@@ -154,11 +166,11 @@ class Cluster:
         found = ((self.pod_at.get(address), port) for address, port in targets)
         return [pod for pod, port in found if pod and port in pod.listens]
 
-    def backends(self, service, family):
+    def backends(self, service: str, family: str) -> set[Backend]:
         """Return the backends that get the new connections of this cluster's clients."""
         return self.proxy.backends(PROXIED_NAMES[service], family)
 
-    def declare(self, service):
+    def declare(self, service: str) -> None:
         """Apply a workload's manifests, or delete them if it does not exist."""
         workload, profile = self.workloads[service], PROFILES[service]
         workload.declared_at = workload.changed_at = self._clock.now
@@ -178,7 +190,7 @@ class Cluster:
             self.store.put({"kind": "ServiceExport", "metadata": metadata})
         self.store.put({"kind": "Service", "metadata": metadata, "spec": spec})
 
-    def _spec(self, service):
+    def _spec(self, service: str) -> Manifest:
         ports = [{"name": MAIN_PORT, "port": self.workloads[service].port, "targetPort": MAIN_PORT}]
         if PROFILES[service].second_port:
             ports.append({"name": "admin", "port": _SECOND_PORT})
@@ -189,7 +201,7 @@ class Cluster:
             "publishNotReadyAddresses": PROFILES[service].publishes_unready,
         }
 
-    def annotate(self, service, key, value):
+    def annotate(self, service: str, key: str, value: str) -> None:
         """Set an annotation for this cluster's clients, or remove it if ``value`` is empty."""
         self.workloads[service].annotations[key] = value
         self.declare(service)
@@ -198,7 +210,7 @@ class Cluster:
             found["metadata"]["annotations"] = {k: v for k, v in annotations.items() if v}
             self.store.put(found)
 
-    def annotation(self, service, key):
+    def annotation(self, service: str, key: str) -> str:
         """Return the value that applies to this cluster's clients, or an empty string."""
         kind = "ServiceImport" if PROFILES[service].kind == "import" else "Service"
         found = self.store.get(kind, NAMESPACE, service) or {"metadata": {}}

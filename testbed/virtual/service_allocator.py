@@ -1,9 +1,13 @@
 """What the API server does to a Service: defaults, cluster IPs and node ports."""
 
+from __future__ import annotations
+
+from collections.abc import Callable
 from ipaddress import ip_address
 from itertools import count
 
-from tests.support.write_rules import WriteRejectedError
+from clusters.model import Manifest
+from testbed.virtual.write_rules import WriteRejectedError
 
 _RANGES = {"IPv4": ip_address("10.96.0.0"), "IPv6": ip_address("fd00:96::")}
 
@@ -11,14 +15,14 @@ _RANGES = {"IPv4": ip_address("10.96.0.0"), "IPv6": ip_address("fd00:96::")}
 class ServiceAllocator:
     """Never allocates an address or a port twice, so that tests notice when one is lost."""
 
-    def __init__(self, services):
+    def __init__(self, services: Callable[[], list[Manifest]]) -> None:
         """``services()`` returns the stored Services."""
         self._services = services
         self.families = tuple(_RANGES)
         """The cluster's IP families, the primary one first."""
         self._addresses, self._ports = count(10), count(30000)
 
-    def admit(self, service, stored):
+    def admit(self, service: Manifest, stored: Manifest | None) -> None:
         """Complete ``service`` in place, or reject it. ``stored`` is its previous revision."""
         spec, before = service.setdefault("spec", {}), stored["spec"] if stored else {}
         if spec.setdefault("type", "ClusterIP") == "ExternalName":
@@ -29,7 +33,7 @@ class ServiceAllocator:
             others = [one["spec"] for one in self._services() if one is not stored]
             self._assign_node_ports(spec, before, others)
 
-    def _assign_addresses(self, spec, before):
+    def _assign_addresses(self, spec: Manifest, before: Manifest) -> None:
         known = before.get("clusterIPs", [])
         if address := spec.get("clusterIP"):
             if known and address != known[0]:
@@ -52,7 +56,7 @@ class ServiceAllocator:
             addresses += [str(_RANGES[family] + next(self._addresses)) for family in missing]
         spec.update(ipFamilies=families, clusterIPs=addresses, clusterIP=addresses[0])
 
-    def _assign_node_ports(self, spec, before, others):
+    def _assign_node_ports(self, spec: Manifest, before: Manifest, others: list[Manifest]) -> None:
         if not spec.get("ports"):
             raise _invalid("spec.ports: Required value")
         taken = {port.get("nodePort") for other in others for port in other.get("ports") or ()}
@@ -69,7 +73,7 @@ class ServiceAllocator:
                 raise _invalid(f"{field}: provided port is already allocated")
 
 
-def _complete_ports(ports):
+def _complete_ports(ports: list[Manifest]) -> None:
     for port in ports:
         port.setdefault("protocol", "TCP")
         port.setdefault("targetPort", port["port"])
@@ -81,5 +85,5 @@ def _complete_ports(ports):
         raise _invalid("spec.ports: Duplicate value")
 
 
-def _invalid(message):
+def _invalid(message: str) -> WriteRejectedError:
     return WriteRejectedError(422, "Invalid", message)

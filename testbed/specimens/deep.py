@@ -9,9 +9,9 @@ from collections.abc import Callable
 from typing import Any
 
 from crdt.testing.subject import Crdt
-from tests.crdt.testing.specimens import deep_messages as messages
-from tests.crdt.testing.specimens import deep_states as states
-from tests.crdt.testing.specimens import deep_untuned as untuned
+from testbed.specimens import deep_messages as messages
+from testbed.specimens import deep_states as states
+from testbed.specimens import deep_untuned as untuned
 
 TUNED: tuple[Callable[..., Crdt[Any]], ...] = (
     *(states.common_element, states.surviving_element, states.one_sibling, states.pruned_vector),

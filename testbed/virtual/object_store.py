@@ -7,14 +7,18 @@ no schema validation, RBAC, finalizers or patches, and it does not require names
 Stored objects are never changed in place, and callers must not change them either.
 """
 
+from __future__ import annotations
+
 import time
 from collections import defaultdict
+from collections.abc import Callable, Sequence
+from typing import Any
 
 import orjson
 
-from clusters.model import ChangeOp
-from tests.support.service_allocator import ServiceAllocator
-from tests.support.write_rules import check_write
+from clusters.model import ChangeOp, Manifest, SliceChange
+from testbed.virtual.service_allocator import ServiceAllocator
+from testbed.virtual.write_rules import check_write
 
 API_VERSIONS = {
     "EndpointSlice": "discovery.k8s.io/v1",
@@ -28,12 +32,12 @@ _WITH_STATUS = frozenset({"Service", "ServiceExport", "ServiceImport"})
 _ASSIGNED = ("uid", "creationTimestamp", "generation", "resourceVersion")
 
 
-def clone(manifest):
+def clone(manifest: Any) -> Any:
     """Return a deep copy that shares nothing, as after a trip over the network."""
     return orjson.loads(orjson.dumps(manifest))
 
 
-def content_of(manifest):
+def content_of(manifest: Manifest) -> Manifest:
     """Return a copy without the metadata that the API server assigns."""
     content = clone(manifest)
     for field in _ASSIGNED:
@@ -41,7 +45,7 @@ def content_of(manifest):
     return content
 
 
-def key_of(manifest):
+def key_of(manifest: Manifest) -> tuple[str, str, str]:
     """Return an object's kind, namespace and name."""
     metadata = manifest["metadata"]
     return manifest["kind"], metadata.get("namespace", ""), metadata["name"]
@@ -50,7 +54,7 @@ def key_of(manifest):
 class ObjectStore:
     """One cluster's objects. A rejected write raises ``WriteRejectedError``."""
 
-    def __init__(self, number=0, now=lambda: 1_700_000_000):
+    def __init__(self, number: int = 0, now: Callable[[], int] = lambda: 1_700_000_000) -> None:
         """``number`` makes UIDs differ between clusters. ``now()`` is the Unix time."""
         self.version = 100
         """The last resourceVersion. All kinds share this counter."""
@@ -60,19 +64,19 @@ class ObjectStore:
         self._number, self._now = number, now
         self._objects = defaultdict(dict)
 
-    def get(self, kind, namespace, name):
+    def get(self, kind: str, namespace: str, name: str) -> Manifest | None:
         """Return an object, or None."""
         return self._objects[kind].get((namespace, name))
 
-    def list(self, kind):
+    def list(self, kind: str) -> list[Manifest]:
         """Return the objects of a kind, by namespace and name."""
         return [one for _, one in sorted(self._objects[kind].items())]
 
-    def everything(self):
+    def everything(self) -> Sequence[Manifest]:
         """Return the objects of all kinds."""
         return [one for some in self._objects.values() for one in some.values()]
 
-    def write(self, op, manifest, subresource=""):
+    def write(self, op: ChangeOp, manifest: Manifest, subresource: str = "") -> Manifest | None:
         """Handle a client's request. Return the stored object, or None after a deletion."""
         stored = self.get(*key_of(manifest))
         check_write(op, manifest, stored)
@@ -88,13 +92,13 @@ class ObjectStore:
                 manifest["status"] = stored["status"]
         return self.put(manifest)
 
-    def apply(self, change):
+    def apply(self, change: SliceChange) -> Manifest | None:
         """Write a planned change, which must not overwrite an object unconditionally."""
         if change.op is ChangeOp.UPDATE:
             assert {"uid", "resourceVersion"} <= change.manifest["metadata"].keys(), "unconditional"
         return self.write(change.op, {**change.manifest, "kind": change.kind}, change.subresource)
 
-    def put(self, manifest):
+    def put(self, manifest: Manifest) -> Manifest:
         """Create or replace an object and its status, without preconditions, and return it.
 
         A new object keeps the UID and creation time that the test gives it.
@@ -117,18 +121,18 @@ class ObjectStore:
         self._announce("ADDED" if stored is None else "MODIFIED", new)
         return new
 
-    def remove(self, kind, namespace, name):
+    def remove(self, kind: str, namespace: str, name: str) -> None:
         """Delete an object if it exists."""
         if stored := self._objects[kind].pop((namespace, name), None):
             self._announce("DELETED", clone(stored))
 
-    def collect_garbage(self):
+    def collect_garbage(self) -> None:
         """Delete the objects whose owners are all gone, as kube-controller-manager does."""
         while orphans := self._orphans():
             for orphan in orphans:
                 self.remove(*key_of(orphan))
 
-    def _orphans(self):
+    def _orphans(self) -> Sequence[Manifest]:
         objects = self.everything()
         uids = {one["metadata"]["uid"] for one in objects}
         return [
@@ -138,14 +142,14 @@ class ObjectStore:
             and uids.isdisjoint(owner["uid"] for owner in owners)
         ]
 
-    def _first_metadata(self):
+    def _first_metadata(self) -> Manifest:
         return {
             "uid": f"{self._number:08}-0000-4000-8000-{self.version:012}",
             "creationTimestamp": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(self._now())),
             "generation": 1,
         }
 
-    def _announce(self, event, manifest):
+    def _announce(self, event: str, manifest: Manifest) -> None:
         self.version += 1
         manifest["metadata"]["resourceVersion"] = str(self.version)
         for watcher in list(self.watchers):

@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from crdt.testing import meanings
 from crdt.testing.correct import AMOUNTS, ELEMENTS, Counts, Tag, Tagged, at_most, or_set
 from crdt.testing.subject import At, Crdt, in_place, operation
-from tests.crdt.testing.specimens.deep_states import LETTERS, PLACES, ROOT, Id
+from testbed.specimens.deep_states import LETTERS, PLACES, ROOT, Id
 
 Causal = tuple[dict[Tag, str], frozenset[Tag]]
 """The live elements by their dots, and all dots seen."""

@@ -1,47 +1,58 @@
 """The production agents of the three clusters, from the election to the Kubernetes client."""
 
+from __future__ import annotations
+
 import asyncio
 import shutil
 from bisect import bisect
+from collections.abc import Mapping
 from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 from random import Random
+from typing import TYPE_CHECKING, Any
 
 import orjson
 
+from clusters.clock import Clock
 from clusters.errors import ClusterUnavailableError
 from clusters.kubernetes.cluster import KubernetesCluster
 from clusters.lease.steps import REFUSED, Answer
-from clusters.lease.store import Contact
+from clusters.lease.store import Contact, LeaseClaim, LeaseRecord
 from replicator.agent.clusters import kubernetes_settings, open_node_agents
 from replicator.agent.leader_takeover import Lifecycle
 from replicator.agent.surroundings import Surroundings
-from replicator.config import parse_config
-from replicator.origins.decisions import Decision
+from replicator.checkpoint.keeper import Store
+from replicator.config import Config, parse_config
+from replicator.origins.decisions import Decision, Setting, Subject
 from replicator.probing.latency import BAND_EDGES
 from replicator.protocol.identity import PeerIdentity
+from replicator.transport.base import Listener
 from replicator.transport.tls import LiveTls
-from tests.explorer.schedule import CLUSTERS
-from tests.explorer.world.api_server import ORDERS, MemorySession
-from tests.explorer.world.network import round_trip
-from tests.integration.agent_harness import AgentHarness, RunningAgent, _context_of
-from tests.support.memory_lease import MemoryLease
+from testbed.virtual.agent_harness import AgentHarness, RunningAgent, _context_of
+from testbed.virtual.memory_lease import MemoryLease
+from testbed.world.api_server import ORDERS, MemorySession
+from testbed.world.network import round_trip
+from testbed.world.schedule import CLUSTERS
+
+if TYPE_CHECKING:
+    from testbed.world.world import World
 
 
 class _Candidate:
     """One pod's access to the Lease, and to the leader that it succeeds."""
 
-    def __init__(self, lease, pod):
+    def __init__(self, lease: MemoryLease, pod: str) -> None:
         self.pod, self.killed, self.read = pod, False, lease.read
         self._lease, self._predecessor = lease, lease.look()
 
-    async def write(self, claim, after):
+    async def write(self, claim: LeaseClaim, after: LeaseRecord | None) -> LeaseRecord:
         if self.killed:
             raise ClusterUnavailableError("killed", code="api_unreachable")
         return self._lease.swap(replace(claim, contact=Contact(self.pod, self.pod)), after)
 
-    async def ask(self, _):
+    async def ask(self, _: object) -> Answer:
         """A real standby has heard its leader before it died, which permits a fast takeover."""
         heard, self._predecessor = self._predecessor, None
         return Answer(heard.holder, leading=True) if heard else REFUSED
@@ -50,26 +61,26 @@ class _Candidate:
 class _NoReports:
     """The node agents' reports are not modelled."""
 
-    async def ask(self, *_, **__):
+    async def ask(self, *_: object, **__: object) -> dict[str, Any]:
         return {}
 
 
-def _open_node_agents(*arguments):
+def _open_node_agents(*arguments: Any) -> tuple[Store, _NoReports] | None:
     opened = open_node_agents(*arguments)
     return opened and (opened[0], _NoReports())
 
 
 class Agents(AgentHarness):
-    def __init__(self, folder, world):
+    def __init__(self, folder: Path, world: World) -> None:
         super().__init__(folder, CLUSTERS)
         self._world, self.clock = world, world.clock
         self._leases = {name: MemoryLease() for name in CLUSTERS}
         self._candidates, self._decisions = {}, 0
 
-    def leads(self, name):
+    def leads(self, name: str) -> bool:
         return name in self.running and self.running[name].agent is not None
 
-    def config(self, name):
+    def config(self, name: str) -> dict[str, Any]:
         schedule = self._world.schedule
         advertise = "nodes" if name in schedule.node_ports else "pods"
         orders = ORDERS if name in schedule.clients else None
@@ -80,7 +91,7 @@ class Agents(AgentHarness):
             "lease": {"enabled": True},
         }
 
-    async def start(self, name):
+    async def start(self, name: str) -> None:
         config = parse_config(orjson.dumps(self.config(name)), self.folder / name / "a.yaml", {})
         if name not in self.tls:
             self.tls[name] = LiveTls(config.tls, PeerIdentity("prod", name), lambda: self.now)
@@ -109,7 +120,7 @@ class Agents(AgentHarness):
         work = running.lifecycle.run(listen, self.dialer(name), running.stop, environ)
         running.task = asyncio.create_task(work, context=_context_of(name))
 
-    def listener(self, name, *arguments):
+    def listener(self, name: str, *arguments: Any) -> Listener:
         """Links in memory have no delay, so give a new leader what its heartbeats would measure."""
         if parts := self.running[name].lifecycle.parts:
             peers = (peer for peer in CLUSTERS if peer != name)
@@ -117,7 +128,9 @@ class Agents(AgentHarness):
             parts.local.imports.router.set_link_bands(bands)
         return super().listener(name, *arguments)
 
-    async def _open_clusters(self, config, clock, rng, environ):
+    async def _open_clusters(
+        self, config: Config, clock: Clock, rng: Random, environ: Mapping[str, str]
+    ) -> tuple[KubernetesCluster, KubernetesCluster]:
         cluster = KubernetesCluster(
             cluster=config.cluster,
             connection=self._world.clusters[config.cluster].api,
@@ -130,14 +143,14 @@ class Agents(AgentHarness):
         )
         return cluster, cluster
 
-    async def kill(self, name):
+    async def kill(self, name: str) -> None:
         self._candidates[name].killed = True
         await super().kill(name)
 
-    def erase_disk(self, name):
+    def erase_disk(self, name: str) -> None:
         shutil.rmtree(self.folder / name / "state")
 
-    async def submit(self, subject, settings):
+    async def submit(self, subject: Subject, settings: Mapping[str, Setting]) -> None:
         """Give every cluster the operator's signed decisions: a setting for each kind."""
         self._decisions += 1
         order, signed = self._decisions, []

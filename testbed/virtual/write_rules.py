@@ -1,19 +1,21 @@
 """The API server's rules for writes, which ``ObjectStore`` applies."""
 
+from __future__ import annotations
+
 from clusters.kubernetes.api_errors import ApiStatus
-from clusters.model import ChangeOp
+from clusters.model import ChangeOp, Manifest
 
 
 class WriteRejectedError(AssertionError):
     """The API server would reject a write with this status code and reason."""
 
-    def __init__(self, code, reason, message):
+    def __init__(self, code: int, reason: str, message: str) -> None:
         super().__init__(message)
         self.code, self.reason = code, reason
         self.status = ApiStatus(code, reason, message)
 
 
-def check_write(op, manifest, stored):
+def check_write(op: ChangeOp, manifest: Manifest, stored: Manifest | None) -> None:
     """Raise if an object cannot be created, updated or deleted, given the ``stored`` one."""
     if op is ChangeOp.CREATE:
         if stored is not None:

@@ -4,18 +4,21 @@ A *place* is ``all``, ``zone=a``, ``pool=1``, ``node=a1``, ``service=web`` or ``
 the service's oldest ready pod without a fault of its own.
 """
 
+from __future__ import annotations
+
 import asyncio
 from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from itertools import combinations
 from math import ceil
 
-from replicator.origins.decisions import Subject
-from tests.explorer.schedule import CLUSTERS, PROFILES
-from tests.explorer.world.cluster import PROXIED_NAMES, cluster_of
-from tests.explorer.world.kubernetes import NAMESPACE
-from tests.explorer.world.network import Fault, Impairment
-from tests.explorer.world.world import Episode
+from replicator.origins.decisions import Setting, Subject
+from testbed.world.cluster import PROXIED_NAMES, Cluster, Pod, cluster_of
+from testbed.world.kubernetes import NAMESPACE
+from testbed.world.network import Fault, Impairment
+from testbed.world.schedule import CLUSTERS, PROFILES, Step
+from testbed.world.world import Episode, World
 
 _START_SECONDS, _PRE_STOP_SECONDS = 2, 6
 _CHURN_SECONDS = 10
@@ -29,22 +32,22 @@ _DRAIN_OPTIONS = {
 
 
 class Actions:
-    def __init__(self, world):
+    def __init__(self, world: World) -> None:
         self._world, self._clock, self._agents = world, world.clock, world.agents
         self._locks, self._silent = defaultdict(asyncio.Lock), []
 
-    async def __call__(self, step):
+    async def __call__(self, step: Step) -> None:
         await self._clock.sleep(step.at - self._clock.now)
         self._mark(">>>", step)
         await getattr(self, step.action)(self._world.clusters[step.cluster], *step.arguments)
         self._mark("<<<", step)
 
-    def _mark(self, edge, step):
+    def _mark(self, edge: str, step: Step) -> None:
         self._world.say(edge, step)
         if step.action not in _WITHIN_A_CONDITION:
             self._world.condition_since = self._clock.now
 
-    async def expect(self, cluster, service, *clusters):
+    async def expect(self, cluster: Cluster, service: str, *clusters: str) -> None:
         """Require that a service's clients use exactly these clusters. Only histories do this."""
         for family in self._world.schedule.families:
             used = {cluster_of(address) for address, _ in cluster.backends(service, family)}
@@ -52,7 +55,7 @@ class Actions:
 
     # Workloads
 
-    async def load(self, cluster, service, pods, seconds):
+    async def load(self, cluster: Cluster, service: str, pods: str, seconds: str) -> None:
         """Add as many new connections a second as this number of pods can accept."""
         traffic = self._world.traffic
         assert cluster is traffic.cluster, "only the first cluster with clients can have a load"
@@ -60,7 +63,9 @@ class Actions:
         await self._clock.sleep(float(seconds))
         traffic.loads[service].remove(float(pods))
 
-    async def churn(self, cluster, service, effect, delay, seconds):
+    async def churn(
+        self, cluster: Cluster, service: str, effect: str, delay: str, seconds: str
+    ) -> None:
         """Replace a quarter of the pods every 10 s. New ones ``refuse`` or ``drop`` at first."""
         async with cluster.workloads[service].rollout, asyncio.TaskGroup() as starting:
             for _ in range(int(seconds) // _CHURN_SECONDS):
@@ -72,7 +77,7 @@ class Actions:
                     self._stop_pods(cluster, [old])
                 await self._clock.sleep(_CHURN_SECONDS)
 
-    async def rollout(self, cluster, service, strategy):
+    async def rollout(self, cluster: Cluster, service: str, strategy: str) -> None:
         """Replace each pod by one in the previous zone, ``rolling`` or by ``recreate``."""
         async with cluster.workloads[service].rollout:
             old = cluster.ready_pods(service)
@@ -85,7 +90,7 @@ class Actions:
                 await self._start_pods(cluster, service, _previous_zones(batch))
                 self._stop_pods(cluster, batch)
 
-    async def scale(self, cluster, service, zones):
+    async def scale(self, cluster: Cluster, service: str, zones: str) -> None:
         """Stop and start pods until they are in these zones, or there are ``none``."""
         async with cluster.workloads[service].rollout:
             missing = [] if zones == "none" else list(zones)
@@ -96,7 +101,7 @@ class Actions:
                     self._stop_pods(cluster, [pod])
             await self._start_pods(cluster, service, missing)
 
-    async def unready(self, cluster, place, seconds):
+    async def unready(self, cluster: Cluster, place: str, seconds: str) -> None:
         """Restart the container of one pod, or those of a service."""
         scope, service = place.split("=")
         async with cluster.workloads[service].rollout:
@@ -105,7 +110,7 @@ class Actions:
             await self._clock.sleep(float(seconds))
             cluster.set_state(pods, "ready")
 
-    async def port(self, cluster, service, how):
+    async def port(self, cluster: Cluster, service: str, how: str) -> None:
         """Change the ``frontend`` port, or the target port ``rolling`` or ``at-once``."""
         workload = cluster.workloads[service]
         if PROFILES[service].skipped:
@@ -123,7 +128,7 @@ class Actions:
             pod.listens.add(pod.port)
             cluster.set_state([pod], "ready")
 
-    async def recreate(self, cluster, service, seconds):
+    async def recreate(self, cluster: Cluster, service: str, seconds: str) -> None:
         """Delete a Service and create it again. Its pods keep running."""
         cluster.workloads[service].exists = False
         cluster.declare(service)
@@ -131,38 +136,45 @@ class Actions:
         cluster.workloads[service].exists = True
         cluster.declare(service)
 
-    async def annotate(self, cluster, service, assignment):
+    async def annotate(self, cluster: Cluster, service: str, assignment: str) -> None:
         cluster.annotate(service, *assignment.split("="))
 
-    async def _start_pods(self, cluster, service, zones):
+    async def _start_pods(self, cluster: Cluster, service: str, zones: Iterable[str]) -> None:
         pods = [cluster.add_pod(service, zone) for zone in zones]
         await self._clock.sleep(_START_SECONDS)
         cluster.set_state(pods, "ready")
         self._world.say("ready:", *pods)
 
-    def _stop_pods(self, cluster, pods):
+    def _stop_pods(self, cluster: Cluster, pods: Sequence[Pod]) -> None:
         cluster.set_state(pods, "terminating")
         self._clock.call_later(_PRE_STOP_SECONDS, lambda: cluster.set_state(pods, "gone"))
 
     # Operators and agents
 
-    async def drain(self, cluster, service, option, seconds):
+    async def drain(self, cluster: Cluster, service: str, option: str, seconds: str) -> None:
         """Drain one service or ``all``: ``plain``, with ``close``, or with ``evacuate``."""
         settings = _DRAIN_OPTIONS[option] | {"drain": "drained"}
         with self._episode("close" if option == "close" else "drain", cluster, service):
             await self._decide(cluster, service, settings, seconds, {"drain": "undrained"})
 
-    async def weight(self, cluster, service, percent, seconds):
+    async def weight(self, cluster: Cluster, service: str, percent: str, seconds: str) -> None:
         with self._episode("weight", cluster, service, percent):
             await self._decide(cluster, service, {"weight": int(percent)}, seconds, {"weight": 100})
 
-    async def _decide(self, cluster, service, settings, seconds, afterwards):
+    async def _decide(
+        self,
+        cluster: Cluster,
+        service: str,
+        settings: Mapping[str, Setting],
+        seconds: str,
+        afterwards: Mapping[str, Setting],
+    ) -> None:
         names = () if service == "all" else (NAMESPACE, service)
         await self._agents.submit(Subject(cluster.name, *names), settings)
         await self._clock.sleep(float(seconds))
         await self._agents.submit(Subject(cluster.name, *names), afterwards)
 
-    async def leader(self, cluster, how, disk):
+    async def leader(self, cluster: Cluster, how: str, disk: str) -> None:
         """``stop`` or ``kill`` the leader. Its successor has a ``new-disk`` or ``same-disk``."""
         agents, name = self._agents, cluster.name
         async with self._locks[name]:
@@ -176,7 +188,7 @@ class Actions:
                     await self._clock.sleep(0.25)
             await self._clock.sleep(1)
 
-    async def silence(self, cluster, seconds):
+    async def silence(self, cluster: Cluster, seconds: str) -> None:
         """Cut the links of a cluster's agent."""
         with self._episode("silence", cluster):
             self._silent.append(cluster.name)
@@ -185,14 +197,14 @@ class Actions:
             self._silent.remove(cluster.name)
             self._rewire()
 
-    def _rewire(self):
+    def _rewire(self) -> None:
         for pair in combinations(CLUSTERS, 2):
             if set(pair).isdisjoint(self._silent):
                 self._agents.network.heal(*pair)
             else:
                 self._agents.network.cut(*pair)
 
-    async def api(self, cluster, requests, mode, seconds):
+    async def api(self, cluster: Cluster, requests: str, mode: str, seconds: str) -> None:
         """Disturb ``reads``, ``writes``, or writes of ``slices``, ``checkpoint`` or ``orders``.
 
         They get a status code, are ``slow`` or ``flaky``, or succeed with a ``lost`` response.
@@ -206,7 +218,9 @@ class Actions:
             await self._clock.sleep(float(seconds))
             cluster.api.faults.remove((requests, mode))
 
-    async def reject(self, cluster, service, source, code, seconds):
+    async def reject(
+        self, cluster: Cluster, service: str, source: str, code: str, seconds: str
+    ) -> None:
         """Reject the slices with a service's endpoints from one source cluster.
 
         A policy answers ``403``. ``422`` tells the agent that the same request will never succeed.
@@ -221,7 +235,9 @@ class Actions:
             cluster.api.rejections.remove((labels, code))
 
     @contextmanager
-    def _episode(self, kind, cluster, service="all", setting=""):
+    def _episode(
+        self, kind: str, cluster: Cluster, service: str = "all", setting: str = ""
+    ) -> Iterator[None]:
         episode = Episode(kind, cluster.name, self._clock.now, service, setting=setting)
         self._world.episodes.append(episode)
         yield
@@ -229,19 +245,21 @@ class Actions:
 
     # The pod network
 
-    async def drop(self, cluster, place, seconds):
+    async def drop(self, cluster: Cluster, place: str, seconds: str) -> None:
         """Drop all packets to a place."""
         await self._fault("drop", cluster, place, seconds)
 
-    async def refuse(self, cluster, place, seconds):
+    async def refuse(self, cluster: Cluster, place: str, seconds: str) -> None:
         """Refuse new connections. Open ones keep working."""
         await self._fault("refuse", cluster, place, seconds)
 
-    async def blind(self, cluster, place, seconds):
+    async def blind(self, cluster: Cluster, place: str, seconds: str) -> None:
         """Drop probes, but not the packets of clients."""
         await self._fault("blind", cluster, place, seconds)
 
-    async def impair(self, source, agent, cluster, place, how, seconds):
+    async def impair(
+        self, source: Cluster, agent: str, cluster: str, place: str, how: str, seconds: str
+    ) -> None:
         """Disturb the probes from the node of the ``leader``, the ``standby`` or ``both``.
 
         They meet a ``timeout``, a ``lossy`` path, an ``unreachable`` network or a local ``error``.
@@ -254,30 +272,32 @@ class Actions:
             fault = Impairment("impair", cluster, *found, source=source.name, nodes=nodes, how=how)
             await self._hold(fault, seconds)
 
-    async def pause(self, cluster, length, period, seconds):
+    async def pause(self, cluster: Cluster, length: str, period: str, seconds: str) -> None:
         """Drop all packets to a cluster at the start of each period."""
         for _ in range(int(seconds) // int(period)):
             await self.drop(cluster, "all", length)
             await self._clock.sleep(int(period) - float(length))
 
-    async def lose(self, cluster, place, percent, seconds):
+    async def lose(self, cluster: Cluster, place: str, percent: str, seconds: str) -> None:
         """Lose a share of the round trips."""
         await self._fault("lose", cluster, place, seconds, loss=int(percent) / 100)
 
-    async def slow(self, cluster, latency, seconds):
+    async def slow(self, cluster: Cluster, latency: str, seconds: str) -> None:
         """Add seconds to each round trip to a cluster's pods."""
         await self._fault("slow", cluster, "all", seconds, latency=float(latency))
 
-    async def cut(self, cluster, seconds):
+    async def cut(self, cluster: Cluster, seconds: str) -> None:
         """Cut a cluster off in both directions, with its agent."""
         fault = self._fault("cut", cluster, "all", seconds)
         await asyncio.gather(fault, self.silence(cluster, seconds))
 
-    async def _fault(self, effect, cluster, place, seconds, **degree):
+    async def _fault(
+        self, effect: str, cluster: Cluster, place: str, seconds: str, **degree: float
+    ) -> None:
         if found := self._find(cluster, place):
             await self._hold(Fault(effect, cluster.name, *found, **degree), seconds)
 
-    def _find(self, cluster, place):
+    def _find(self, cluster: Cluster, place: str) -> tuple[str, str | Pod] | None:
         """Return the scope and the target of a place, or None if there is no such pod."""
         scope, _, target = place.partition("=")
         if scope != "pod":
@@ -285,7 +305,7 @@ class Actions:
         faulty = [fault.target for fault in self._world.network.faults]
         return next(((scope, pod) for pod in cluster.ready_pods(target) if pod not in faulty), None)
 
-    async def _hold(self, fault, seconds):
+    async def _hold(self, fault: Fault, seconds: str) -> None:
         network, fault.began_at = self._world.network, self._clock.now
         network.faults.append(fault)
         await self._clock.sleep(float(seconds))
@@ -294,5 +314,5 @@ class Actions:
         network.past_faults.append(fault)
 
 
-def _previous_zones(pods):
+def _previous_zones(pods: Sequence[Pod]) -> list[str]:
     return ["cab"["abc".index(pod.zone)] for pod in pods]

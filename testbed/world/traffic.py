@@ -4,9 +4,14 @@ Connections are a fluid, of which a pod accepts one unit a second. A full pod dr
 probes included, but never slows down or crashes. Clients resend a SYN after 1 s and after 3 s.
 """
 
-from collections import Counter, defaultdict
+from __future__ import annotations
 
-from tests.explorer.world.network import Overload
+from collections import Counter, defaultdict
+from collections.abc import Sequence
+
+from testbed.world.cluster import Cluster, Pod
+from testbed.world.loop import LoopClock
+from testbed.world.network import Network, Overload
 
 _RESEND_AFTER = (1, 2)
 """The seconds from each SYN to the next."""
@@ -15,13 +20,13 @@ _RESEND_AFTER = (1, 2)
 class Handshakes:
     """The new connections to one service under one way of routing."""
 
-    def __init__(self, network, source):
+    def __init__(self, network: Network, source: str) -> None:
         self._network, self._source = network, source
         self._second, self._due = 0, defaultdict(Counter)
         self.shed = {}
         """The share of its SYNs that each full pod drops."""
 
-    def advance(self, load, endpoints):
+    def advance(self, load: float, endpoints: Sequence[Sequence[Pod]]) -> float:
         """Spread a second's load over endpoints, each a list of pods. Return what is accepted."""
         self._second += 1
         syns = self._due.pop(self._second, Counter())
@@ -44,7 +49,7 @@ class Handshakes:
                     self._due[self._second + wait][pod, attempt + 1] += unanswered
         return accepted
 
-    def _delivered(self, pod):
+    def _delivered(self, pod: Pod) -> float:
         if pod.state == "gone" or not self._network.carries(self._source, pod):
             return 0.0
         return 1 - self._network.loss(self._source, pod)
@@ -53,7 +58,7 @@ class Handshakes:
 class Traffic:
     """Sends the load of one cluster's clients to the backends that kube-proxy uses."""
 
-    def __init__(self, cluster, family, network, clock):
+    def __init__(self, cluster: Cluster, family: str, network: Network, clock: LoopClock) -> None:
         self.cluster, self._family, self._network, self._clock = cluster, family, network, clock
         self.loads = defaultdict(list)
         """The loads on each service, which add up."""
@@ -62,7 +67,7 @@ class Traffic:
         self._handshakes = defaultdict(lambda: Handshakes(network, cluster.name))
         self._overloads = {}
 
-    def tick(self):
+    def tick(self) -> None:
         network = self._network
         network.shed = {}
         for service, loads in self.loads.items():
@@ -74,7 +79,7 @@ class Traffic:
             network.shed |= self._handshakes[service].shed
         self._record_overloads()
 
-    def _record_overloads(self):
+    def _record_overloads(self) -> None:
         full = {(pod.cluster, pod.service) for pod in self._network.shed}
         for place in self._overloads.keys() - full:
             self._overloads.pop(place).ended_at = self._clock.now

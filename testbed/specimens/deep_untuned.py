@@ -4,7 +4,7 @@ Each function describes the broken type, or its correct twin if ``bug`` is False
 search against them.
 
 Sources: Yu, Rostad, "A Low-Cost Set CRDT Based on Causal Lengths" (2020); Weiss, Urso, Molli,
-"Logoot" (2009); and those of :mod:`tests.crdt.testing.specimens.deep_states`.
+"Logoot" (2009); and those of :mod:`testbed.specimens.deep_states`.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from crdt.testing.correct import (
     or_set,
 )
 from crdt.testing.subject import Allowed, At, Crdt, Delta, Did, in_place, operation
-from tests.crdt.testing.specimens.deep_states import LETTERS, PLACES, Dot, Dotted
+from testbed.specimens.deep_states import LETTERS, PLACES, Dot, Dotted
 
 
 def wrapped_length(*, bug: bool = True) -> Crdt[Counts]:

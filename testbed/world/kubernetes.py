@@ -1,8 +1,18 @@
 """Models of the EndpointSlice controller and of kube-proxy."""
 
-from collections import defaultdict
+from __future__ import annotations
 
-from tests.support.object_store import key_of
+from collections import defaultdict
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from clusters.model import Manifest
+from testbed.virtual.object_store import ObjectStore, key_of
+
+if TYPE_CHECKING:
+    from testbed.world.cluster import Pod
+
+Backend = tuple[str, int]
 
 NAMESPACE = "shop"
 MAIN_PORT = "main"
@@ -11,15 +21,15 @@ _SERVICE_LABEL = "kubernetes.io/service-name"
 _MANAGED = {"endpointslice.kubernetes.io/managed-by": "endpointslice-controller.k8s.io"}
 
 
-def family_of(address):
+def family_of(address: str) -> str:
     return "IPv6" if ":" in address else "IPv4"
 
 
-def is_written_by_kubernetes(endpoint_slice):
+def is_written_by_kubernetes(endpoint_slice: Manifest) -> bool:
     return _MANAGED.items() <= endpoint_slice["metadata"]["labels"].items()
 
 
-def write_slices(store, pods):
+def write_slices(store: ObjectStore, pods: Sequence[Pod]) -> None:
     """Bring the slices of all Services with a selector up to date."""
     wanted = {}
     for service in store.list("Service"):
@@ -30,7 +40,8 @@ def write_slices(store, pods):
             for family in sorted(pod.addresses.keys() & spec["ipFamilies"]):
                 empty = _slice(service, family, pod.port)
                 endpoints = wanted.setdefault(key_of(empty), empty)["endpoints"]
-                endpoints.append(_endpoint(pod, family, spec.get("publishNotReadyAddresses")))
+                always_ready = spec.get("publishNotReadyAddresses")
+                endpoints.append(_endpoint(pod, family, always_ready=always_ready))
     for one in wanted.values():
         store.put(one)
     for one in store.list("EndpointSlice"):
@@ -38,7 +49,7 @@ def write_slices(store, pods):
             store.remove(*key_of(one))
 
 
-def _slice(service, family, main_port):
+def _slice(service: Manifest, family: str, main_port: int) -> Manifest:
     name, uid = service["metadata"]["name"], service["metadata"]["uid"]
     owner = {"apiVersion": "v1", "kind": "Service", "name": name, "uid": uid, "controller": True}
     targets = {port["name"]: port["targetPort"] for port in service["spec"]["ports"]}
@@ -59,7 +70,7 @@ def _slice(service, family, main_port):
     }
 
 
-def _endpoint(pod, family, always_ready):
+def _endpoint(pod: Pod, family: str, *, always_ready: bool | None) -> Manifest:
     return {
         "addresses": [pod.addresses[family]],
         "nodeName": pod.node,
@@ -76,17 +87,19 @@ def _endpoint(pod, family, always_ready):
 class KubeProxy:
     """Applies every change at once. A backend is a pair of an address and a port."""
 
-    def __init__(self, store):
+    def __init__(self, store: ObjectStore) -> None:
         self.syncs = 0
         self._store, self._endpoints = store, None
         store.watchers.append(self._changed)
 
-    def _changed(self, _, manifest):
+    def _changed(self, _: object, manifest: Manifest) -> None:
         if manifest["kind"] in {"EndpointSlice", "Service"}:
             self._endpoints = None
             self.syncs += 1
 
-    def endpoints(self, service, family, port_name=MAIN_PORT):
+    def endpoints(
+        self, service: str, family: str, port_name: str = MAIN_PORT
+    ) -> dict[Backend, Manifest]:
         """Return the entry of each listed backend."""
         if self._endpoints is None:
             self._endpoints = defaultdict(dict)
@@ -98,7 +111,9 @@ class KubeProxy:
                         listed[entry["addresses"][0], port["port"]] = entry
         return self._endpoints[service, family, port_name]
 
-    def backends(self, service, family, port_name=MAIN_PORT, node=None):
+    def backends(
+        self, service: str, family: str, port_name: str = MAIN_PORT, node: str | None = None
+    ) -> set[Backend]:
         """Return the backends that get new connections, optionally only on one node."""
         ready, terminating = set(), set()
         for backend, entry in self.endpoints(service, family, port_name).items():
@@ -111,7 +126,7 @@ class KubeProxy:
                 terminating.add(backend)
         return ready or terminating
 
-    def behind_node_port(self, node, family, number):
+    def behind_node_port(self, node: str, family: str, number: int) -> set[Backend]:
         """Return the backends of a node port, with ``externalTrafficPolicy: Local``."""
         for service in self._store.list("Service"):
             for port in service["spec"]["ports"]:

@@ -1,0 +1,1 @@
+"""CRDTs with planted bugs, which the test kit must find."""
