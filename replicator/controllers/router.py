@@ -25,8 +25,11 @@ from replicator.routing.model import DataPath, Inputs, Output, Route, RouteOutco
 STARTUP_SECONDS = 30.0
 """The longest wait for missing clusters before routes are served to discovery clients."""
 _PULLED = (Output.XDS, Output.DISCOVERY)
-_REFRESHES = 200
-"""Summaries of discovery routes refreshed per review, to bound the event-loop step."""
+_REFRESHES = 25
+"""Summaries of xDS and discovery routes refreshed per review. Clients do not wait for these.
+
+On a busy node, a much longer step counts as a stall, after which the Lease fence holds all writes.
+"""
 _log = structlog.get_logger()
 
 Reroute = Callable[[Collection[ServiceKey], str, Priority | None], None]

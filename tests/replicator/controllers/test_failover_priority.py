@@ -2,7 +2,7 @@
 
 import pytest
 
-from clusters.model import Priority
+from clusters.model import Priority, ServiceKey
 from replicator.routing.model import Output
 from replicator.routing.staleness import Policy, Rule
 from tests.clusters.makers import CART
@@ -87,3 +87,18 @@ def test_an_xds_route_fails_over_once_and_without_any_write(requested_again, mon
         router.route(CART, Output.XDS)
     east.planner.review()
     assert (router.summaries[CART][Output.XDS].active, len(routed)) == (("north",), 1)
+
+
+def test_a_failover_of_many_xds_routes_is_spread_over_several_reviews():
+    """One long step would look like a stall to the leader election, which then suspends writes."""
+    east, keys = region(), {ServiceKey("shop", f"cart-{number}") for number in range(100)}
+    east.others.services = east.others.services_of = lambda *_: set(keys)
+    for key in keys:
+        east.router.route(key, Output.XDS)
+    east.set_unreachable("west")
+    in_west = []
+    for _ in range(5):
+        east.router.review()
+        in_west.append(sum("west" in east.router.summaries[key][Output.XDS].active for key in keys))
+    assert in_west[0] >= 75
+    assert in_west[-1] == 0
