@@ -109,7 +109,7 @@ class DecisionOperations(Protocol):
 
 
 class HealthViews(Protocol):
-    """What the health server needs."""
+    """The parts of an agent that the health server reads."""
 
     @property
     def health(self) -> HealthChecks: ...
@@ -117,7 +117,7 @@ class HealthViews(Protocol):
 
 
 class AgentViews(HealthViews, Protocol):
-    """What the operator API needs.
+    """The parts of an agent that the operator API uses.
 
     A standby raises ``standing_by`` for every component except ``health``, so a handler must look
     up its component for each request.

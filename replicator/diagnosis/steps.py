@@ -12,7 +12,7 @@ from replicator.units import listed
 
 
 class Step(StrEnum):
-    """What can keep clients from a pod, in the order of the checks."""
+    """The reasons why clients cannot use a pod, in the order of the checks."""
 
     NOT_OPTED_IN = "not_opted_in"
     NOT_IMPORTED = "not_imported"

@@ -17,7 +17,7 @@ from replicator.routing.uses import Use, named_uses, served_uses
 
 @dataclass(frozen=True, slots=True)
 class Offer:
-    """What one cluster has for a service, as the clients' agent knows it."""
+    """One cluster's endpoints for a service, as the clients' agent knows them."""
 
     cluster: str
     published: Endpoints
@@ -49,7 +49,7 @@ class ServiceFacts:
     served: set[Use]
     offers: list[Offer]
     barrier: Trace | None
-    """What keeps all remote endpoints from the clients."""
+    """The cause, if any, that keeps all remote endpoints from the clients."""
     unknown_clusters: tuple[str, ...]
     """The names in the failover list that belong to no cluster."""
     missing_backend: str

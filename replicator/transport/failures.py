@@ -16,7 +16,7 @@ _RECENT = timedelta(seconds=90)
 
 @dataclass(slots=True)
 class Inspection:
-    """What the server at a peer's URL has shown."""
+    """The result of inspecting the server at a peer's URL."""
 
     rejected: Rejection | None
     """Why this agent rejects the server's certificate."""

@@ -22,12 +22,12 @@ class TlsRow(TypedDict):
 
 
 class HandshakeRow(TypedDict):
-    """What the server at a peer's URL showed when TLS failed. It is not authenticated.
+    """Unauthenticated details of a failed TLS handshake with the server at a peer's URL.
 
     ``server`` is peer, other_agent, or foreign for a server that is no agent. ``rejected`` is why
     this agent rejects the server's certificate, and ``rejected_by_peer`` the reverse: unknown_ca,
-    expired, not_yet_valid, invalid, or unexplained if the server sent no alert. ``time`` is what
-    the server's clock showed.
+    expired, not_yet_valid, invalid, or unexplained if the server sent no alert. ``time`` is the
+    time on the server's clock.
     """
 
     server: str
