@@ -243,7 +243,7 @@ def _stress(results: Mapping[str, Any]) -> str:
     if not (runs := misses.latest(results["runs"].get(STRESS, []))):
         return ""
     notes = "".join(
-        f"{fix['reason']} Commit `{fix['change']}` fixed that.\n\n"
+        f"The [raw results]({NAME}.json) explain this miss, which `{fix['change']}` fixed.\n\n"
         for run in runs
         if (fix := run.get("explained"))
     )
@@ -258,7 +258,7 @@ def _memory(latest: Run) -> str:
         for own in [used["lasting"]]
     )
     return table and (
-        "In the latest stress run, six stock clients hold connections, with node agents. One\n"
+        "Six stock clients hold connections throughout, with node agents. One\n"
         "cluster's agents never restart. Their resident memory, in MiB:\n\n"
         f"| Agent | Start | Halfway | End | Peak in any cluster |\n|---|--:|--:|--:|--:|\n{table}\n"
     )
