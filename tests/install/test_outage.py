@@ -14,6 +14,7 @@ from testbed.install.clusters import RECOVERY
 from testbed.install.load import FAILED
 from testbed.install.workload import HEALTHY, SCOPE, WITHOUT_NORTH, pod_status, remote_nodes, routes
 from testbed.nodes import faults
+from testbed.waiting import wait_for
 from tests.install.diagnosis import (
     diagnosed,
     eventually_diagnosed,
@@ -34,6 +35,12 @@ def fails_over(traffic, expected=WITHOUT_NORTH):
     assert failed, "the fault did not affect the client"
     assert "local" not in {request.service for request in failed}
     sys.stdout.write(f"last failed connection: after {failed[-1].began - start:.1f} s\n")
+
+
+def all_remote_pods_are_ready(east):
+    slices = "endpointslices", "--selector=kubernetes.io/service-name=remote"
+    ready = "--output=jsonpath={.items[*].endpoints[*].conditions.ready}"
+    return east.kubectl(SCOPE, "get", *slices, ready).split() == ["true"] * 4
 
 
 def test_traffic_leaves_a_dark_region_and_returns_with_it(traffic, east, north):
@@ -106,12 +113,13 @@ def test_traffic_leaves_an_unreachable_zone_and_returns_with_it(traffic, east, w
 
 
 def test_one_dead_pod_does_not_take_its_zone_or_region_out(traffic, east, west):
-    """The pod stays Ready, so its own share of the requests fails."""
+    """The pod stays Ready, and shares its node with the only other pod of west."""
     for address in pod_status(west, "web", "podIP"):
         with faults.cut_off(west.addresses.index, f"ip daddr {address}"):
-            traffic.holds({"remote": {"west", "north", FAILED}}, QUIET)
-            eventually_diagnosed(east, "some endpoints fail probes in west", address)
-            traffic.holds({"remote": {"west", "north", FAILED}}, QUIET / 2)
+            fails_over(traffic, HEALTHY)
+            with traffic.stays(HEALTHY, then=QUIET):
+                eventually_diagnosed(east, "west", address)
+        wait_for(lambda: all_remote_pods_are_ready(east), "the pod's return", RECOVERY)
 
 
 def test_probes_that_are_blocked_from_the_start_move_no_traffic(traffic, east, north):
@@ -126,6 +134,8 @@ def test_probes_that_are_blocked_from_the_start_move_no_traffic(traffic, east, n
 
 
 def test_traffic_does_not_return_to_a_cluster_while_its_path_flaps(traffic, east, north):
+    """West needs both its pods: a recovery delay removes at most half of the endpoints."""
+    wait_for(lambda: all_remote_pods_are_ready(east), "the end of earlier delays", RECOVERY)
     with outages.pod_network_cut(north):
         fails_over(traffic)
         diagnosed(east, pods_unreachable(north))
@@ -137,11 +147,9 @@ def test_traffic_does_not_return_to_a_cluster_while_its_path_flaps(traffic, east
 
 
 def test_an_isolated_cluster_uses_its_own_pods_and_fails_open_without_any(traffic, east):
-    slices = "endpointslices", "--selector=kubernetes.io/service-name=remote"
-    ready = "--output=jsonpath={.items[*].endpoints[*].conditions.ready}"
     with outages.dark(east):
         traffic.settles(routes() | {"remote": {FAILED}})
-        assert east.kubectl(SCOPE, "get", *slices, ready).split() == ["true"] * 4
+        assert all_remote_pods_are_ready(east)
         diagnosed(east, "outage/remote", "as a last resort")
 
 
