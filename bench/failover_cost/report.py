@@ -35,7 +35,10 @@ _THROTTLED = {
 _PAGE = """# The cost of a failover
 
 A remote region goes dark, and the leader writes EndpointSlices and closing orders for node agents.
-Each cell shows the median at `{against}`, and then at the row's commit, from the same run.
+Each cell shows the median at `{against}`, and then that of this release, from the same run.
+
+{summary}
+
 `python -m bench.failover_cost --against CHECKOUT` generates this page and
 [the raw results](failover-cost.json). The machine has {cores} cores ({cpu}).
 
@@ -45,11 +48,11 @@ Whole agents run on the model of [Failover at production size](fleet.md), withou
 the API server. The leader's CPU time passes on the virtual clock, as if it had one core. A service
 is *in use* if it sends traffic to the region; the others keep the region on standby.
 
-Times start at the verdict. CPU time ends with the last slice in use, and its target at 2,000
-services is {ratio} of the earlier commit's. The order times are those of the services in use.
+Times start at the verdict. CPU time ends with the last slice in use. The order times are those of
+the services in use.
 
 {simulated}
-{growth}
+
 ## With a CPU limit
 
 The leader writes 200 services to a real API server, and sends real probes to two remote clusters
@@ -57,7 +60,7 @@ that are both in use. It has a standby, and an xDS client of every service. A cg
 leader. No kube-proxy runs.
 
 Times start at the fault, so they include its detection. *Fenced* is the time in which a write
-waited for the Lease; its target at 250m is at most {fenced} s.
+waited for the Lease.
 
 {throttled}
 
@@ -83,6 +86,10 @@ def missed(_: Mapping[str, Any], name: str, run: Run) -> dict[str, str]:
     return {}
 
 
+def _pair(values: Sequence[float], digits: int) -> str:
+    return " → ".join(f"{value:.{digits}f}" for value in values)
+
+
 def _table(
     subject: str, rows: Mapping[str, Sequence[Run]], columns: Mapping[str, tuple[str, int]]
 ) -> str:
@@ -91,7 +98,7 @@ def _table(
     for title, all_runs in rows.items():
         runs = misses.latest(all_runs)
         cells = [
-            " → ".join(f"{value:.{digits}f}" for value in _medians(runs, figure))
+            _pair(_medians(runs, figure), digits) if figure in runs[0]["ours"][0] else "-"
             for figure, (_, digits) in columns.items()
         ]
         faults, load = sum(len(run["ours"]) for run in runs), max(max(run["load"]) for run in runs)
@@ -106,10 +113,19 @@ def _growth_factors(runs: Mapping[str, Sequence[Run]]) -> list[float]:
     return [many / few for few, many in zip(small, large, strict=True)]
 
 
-def _growth(runs: Mapping[str, Sequence[Run]]) -> str:
-    factors = " → ".join(f"{factor:.1f}" for factor in _growth_factors(runs))
-    text = f"Ten times the services send {factors} times the bytes of orders"
-    return f"\n{text}; the target is {_GROWTH}.\n" if factors else ""
+def _summary(runs: Mapping[str, Sequence[Run]]) -> str:
+    rows = [("Measurement", "Result", "Target"), ("---",) * 3]
+    if "2000" in runs:
+        cpu = _pair(_medians(misses.latest(runs["2000"]), "cpu_seconds"), 2)
+        rows.append(("CPU time at 2,000 services", f"{cpu} s", f"{_CPU_RATIO} of the earlier time"))
+    if growth := _pair(_growth_factors(runs), 1):
+        subject = "Bytes of orders for ten times the services"
+        rows.append((subject, f"{growth} times", f"{_GROWTH} times"))
+    if "250m" in runs:
+        fenced = _pair(_medians(misses.latest(runs["250m"]), "fenced"), 2)
+        subject = "Writes held by the Lease fence at 250m of CPU"
+        rows.append((subject, f"{fenced} s", f"{_FENCED_SECONDS} s worst"))
+    return "\n".join(f"| {' | '.join(row)} |" for row in rows)
 
 
 def _with_growth_miss(results: Mapping[str, Any]) -> Mapping[str, Any]:
@@ -129,10 +145,8 @@ def files(results: Mapping[str, Any]) -> dict[str, str]:
     page = _PAGE.format(
         **results["options"],
         **results["machine"],
-        ratio=_CPU_RATIO,
-        fenced=_FENCED_SECONDS,
+        summary=_summary(runs),
         simulated=_table("Services", simulated, _SIMULATED),
-        growth=_growth(runs),
         throttled=_table("Limit", throttled, _THROTTLED),
         misses=misses.section(_with_growth_miss(results)),
     )
