@@ -11,7 +11,11 @@ from testbed.install.stock.scenarios import SERVICE
 HOLDING = tuple(name for name in CLIENTS if name != "http")
 """The clients that keep a silent connection. aiohttp drops one when a request times out."""
 PATIENT = "http2", "postgres", "redis"
-"""The clients that outlast a longer outage, after which gRPC reconnects by itself."""
+"""The clients that outlast a longer outage.
+
+A gRPC server drops a connection whose data is unacknowledged for 20 s. A unary client then
+reconnects, and one that only reads a stream never learns of it.
+"""
 
 
 def all_in(cluster):

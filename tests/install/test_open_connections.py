@@ -17,7 +17,7 @@ from testbed.nodes import faults
 from testbed.waiting import wait_for
 
 from .diagnosis import diagnosed, eventually_diagnosed, pods_unreachable
-from .open_connections import CHECKS, HOLDING, PATIENT, QUIET, all_in, stay_in_north
+from .open_connections import CHECKS, PATIENT, QUIET, all_in, stay_in_north
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(900, func_only=True)]
 
@@ -92,7 +92,7 @@ def test_connections_resume_after_the_outage_of_the_only_cluster_of_a_service(si
             others.settle(site.spare)
             clients.watch(QUIET / 2)
             diagnosed(site.local, pods_unreachable(site.north), "stock/main", "as a last resort")
-        clients.settle("north", only=HOLDING)
+        clients.settle("north", only=PATIENT)
         assert not clients.closed().keys() & set(PATIENT)
         assert node_agents.closed_services(site.local, since) == {"stock/other"}
 
