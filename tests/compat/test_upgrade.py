@@ -11,6 +11,7 @@ from replicator.cli.main import main
 from tests.compat.agents import FIXTURES, RELEASES, eventually
 from tests.compat.record import DECISIONS, JSON_COMMANDS, command_keys, extract
 from tests.compat.surface import static_surface
+from tests.e2e.releases import skip_unless_it_runs_here
 
 
 def decide(agents, line):
@@ -93,6 +94,7 @@ def test_unsigned_decisions_stay_local_until_they_are_signed(restored, tmp_path,
 
 @pytest.mark.slow
 def test_release_1_0_keeps_slices_and_decisions_after_a_rollback(restored, tmp_path):
+    skip_unless_it_runs_here("fbdcfeb")
     try:
         tree = extract("fbdcfeb", tmp_path / "tree")
     except (OSError, subprocess.CalledProcessError):

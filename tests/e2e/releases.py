@@ -58,6 +58,12 @@ def former_commit(release: str) -> str:
     return found.stdout.strip() or pytest.skip(NO_FORMER_RELEASE)
 
 
+def skip_unless_it_runs_here(commit: str) -> None:
+    """Skip a test that starts release 1.0 on a Python that lacks what that release needs."""
+    if commit.startswith("fbdcfeb") and not hasattr(os, "memfd_create"):
+        pytest.skip("release 1.0 needs os.memfd_create; select another Python with make PYTHON=")
+
+
 class Releases(ChaosWorld):
     """Starts agents of the former release. Each fault switches one to the other release."""
 

@@ -13,7 +13,12 @@ from deploy.release import Commit, export, run
 from replicator.lab.harness.processes import AGENT
 from testbed.kube.build import cache_folder
 
-from .releases import FORMER_RELEASES, former_commit, upgrade_and_roll_back
+from .releases import (
+    FORMER_RELEASES,
+    former_commit,
+    skip_unless_it_runs_here,
+    upgrade_and_roll_back,
+)
 
 pytestmark = pytest.mark.e2e
 OLDER = [pytest.param(one, marks=pytest.mark.slow) for one in FORMER_RELEASES[:-1]]
@@ -28,6 +33,7 @@ def python(release: Path) -> Sequence[str]:
 def former(request: pytest.FixtureRequest) -> Path:
     """Build both wheels of the former release once, and install them in their own directory."""
     commit = former_commit(request.param)
+    skip_unless_it_runs_here(commit)
     home = cache_folder() / f"release-{commit}"
     if not home.exists():
         home.parent.mkdir(parents=True, exist_ok=True)
