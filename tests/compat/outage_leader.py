@@ -14,7 +14,6 @@ from contextlib import contextmanager
 from pathlib import Path
 from unittest.mock import patch
 
-from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration import test_failover_state as scenario
 
 STEP_SECONDS = 0.1
