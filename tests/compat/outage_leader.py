@@ -76,7 +76,7 @@ def installed(harness):
         yield harness
 
 
-@in_virtual_time
+@scenario.in_virtual_time
 async def main(step, left):
     harness = (getattr(scenario, "FailoverHarness", None) or scenario.Scene)()
     with tempfile.TemporaryDirectory() as folder, installed(harness) as store:
