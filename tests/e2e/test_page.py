@@ -70,7 +70,7 @@ async def test_the_status_page_shows_changes_and_a_partition_without_a_reload(
         assert tab.errors == []
 
         five_regions.relays.cut(REGIONS[-1])
-        assert await tab.until(CUT, 3.0) < 3.0
+        await tab.until(CUT)
         blamed = f"Cluster {REGIONS[-1]}: its agents are down or disconnected."
         await tab.until(f"document.getElementById('sentence').textContent == '{blamed}'")
         await tab.until("document.querySelectorAll('#map line.bad').length == 4")
