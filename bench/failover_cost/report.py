@@ -60,7 +60,8 @@ that are both in use. It has a standby, and an xDS client of every service. A cg
 leader. No kube-proxy runs.
 
 Times start at the fault, so they include its detection. *Fenced* is the time in which a write
-waited for the Lease.
+waited for the Lease. The leader works meanwhile, so the last slice follows from its CPU time and its
+limit. After a takeover, the standby finishes the failover without a limit.
 
 {throttled}
 
@@ -141,7 +142,8 @@ def files(results: Mapping[str, Any]) -> dict[str, str]:
     """Return the page."""
     runs = results["runs"]
     simulated = {title: runs[name] for name, title in FLEETS.items() if name in runs}
-    throttled = {name: runs[name] for name in runs if name not in FLEETS}
+    limits = sorted(runs.keys() - FLEETS.keys(), key=lambda name: -int(name.removesuffix("m")))
+    throttled = {name: runs[name] for name in limits}
     page = _PAGE.format(
         **results["options"],
         **results["machine"],
