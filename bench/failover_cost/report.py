@@ -60,8 +60,8 @@ that are both in use. It has a standby, and an xDS client of every service. A cg
 leader. No kube-proxy runs.
 
 Times start at the fault, so they include its detection. *Fenced* is the time in which a write
-waited for the Lease. The leader works meanwhile, so the last slice follows from its CPU time and its
-limit. After a takeover, the standby finishes the failover without a limit.
+waited for the Lease. The leader works meanwhile, so the last slice follows from its CPU time and
+its limit. After a takeover, the standby finishes the failover without a limit.
 
 {throttled}
 
