@@ -129,6 +129,10 @@ async def test_stopping_an_agent_withdraws_no_endpoints(mesh: Mesh, name: str) -
         written = touched(await mesh.writes_since(marks, cluster))
         assert not written & names(found[cluster])
 
+    # A flush can overtake an initial sync, so the next test might count this write as its own.
+    await mesh.agents["a"].start()
+    await mesh.expect("a", name, {"10.2.24.1": True}, source="b")
+
 
 @pytest.mark.parametrize("how", ["stopped", "killed"])
 async def test_agents_survive_a_restart_of_their_api_server(
