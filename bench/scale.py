@@ -105,6 +105,7 @@ async def join(
             found = await _next_report(agent, log)
             if consume is not None:
                 await consume()
+            found |= await _next_report(agent, log)
             await asyncio.sleep(_SETTLE_SECONDS)
             found |= _usage(agent.pid, home)
             agent.terminate()
@@ -116,6 +117,9 @@ async def join(
                 await agent.wait()
     if found["elements"] != endpoints + len(CLUSTERS) * len(service_keys(endpoints)):
         message = f"the agent does not have all {endpoints} endpoints and their exports: {found}"
+        raise RuntimeError(message)
+    if found["targets"] != endpoints:
+        message = f"memory was read before the prober held all {endpoints} endpoints: {found}"
         raise RuntimeError(message)
     gaps = (after - before for peer in peers for before, after in pairwise(peer.heartbeats))
     return found | {

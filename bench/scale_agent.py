@@ -1,12 +1,14 @@
 """An instrumented agent: ``python -m bench.scale_agent CONFIG``.
 
-It prints one JSON line when it has joined its peers and another when it is told to stop. The
-endpoint addresses are invented, so probes use a dialer that opens no socket.
+It prints one JSON line when it has joined its peers, one when the prober has read their endpoints,
+and one when it is told to stop. The endpoint addresses are invented, so probes use a dialer that
+opens no socket.
 """
 
 from __future__ import annotations
 
 import asyncio
+import gc
 import json
 import signal
 import sys
@@ -32,7 +34,8 @@ _RTT_SECONDS = 0.02
 class _Instruments:
     def __init__(self) -> None:
         self._run = run.run
-        self._longest = {"step": 0.0, "iteration": 0.0}
+        self._longest = {"step": 0.0, "iteration": 0.0, "collection": 0.0}
+        self._collecting_since = 0.0
         self._probes = defaultdict[int, list[float]](list)
         self._modules = defaultdict[str, float](float)
         self._sampled = 0.0
@@ -53,6 +56,13 @@ class _Instruments:
 
         setattr(owner, method, timed)
 
+    def _time_collection(self, phase: str, _: dict[str, int]) -> None:
+        if phase == "start":
+            self._collecting_since = thread_time()
+        else:
+            seconds = thread_time() - self._collecting_since
+            self._longest["collection"] = max(self._longest["collection"], seconds)
+
     def _sample(self, _: int, frame: FrameType | None) -> None:
         before, self._sampled = self._sampled, thread_time()
         while frame is not None and "__file__" not in frame.f_globals:
@@ -69,6 +79,7 @@ class _Instruments:
         _report(
             **{f"longest_{name}_ms": round(1e3 * one, 1) for name, one in self._longest.items()},
             probe_gap_seconds=round(max(gaps, default=0), 2),
+            targets=sum(one.table.cluster.size for one in parts.failover.prober.monitors.values()),
             paths=Counter(path.state.value for path in parts.failover.prober.paths.values()),
         )
 
@@ -77,6 +88,7 @@ class _Instruments:
             await asyncio.sleep(0)
         self._time("step", asyncio.Handle, "_run")
         self._time("iteration", asyncio.BaseEventLoop, "_run_once")
+        gc.callbacks.append(self._time_collection)
         began = monotonic()
         self._modules["startup"] = self._sampled = thread_time()
         signal.signal(signal.SIGPROF, self._sample)
@@ -95,6 +107,16 @@ class _Instruments:
             elements=sum(len(one.elements) - one.index.hidden for one in parts.others.remotes()),
             profile_seconds={name: round(seconds, 2) for name, seconds in ranked[:25]},
         )
+        while not _has_all_targets(parts):  # noqa: ASYNC110 - the prober has no such event
+            await asyncio.sleep(0.1)
+        _report(all_targets_seconds=round(monotonic() - began, 1))
+
+
+def _has_all_targets(parts: Parts) -> bool:
+    """Whether the prober, which reads a few endpoints per tick, has caught up with replication."""
+    monitors = parts.failover.prober.monitors
+    complete = {name for name, one in monitors.items() if one._reader.is_complete}  # noqa: SLF001
+    return complete >= parts.others.expected()
 
 
 def _joined(parts: Parts) -> bool:

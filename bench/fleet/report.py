@@ -182,7 +182,8 @@ on the explorer's API server, and reads the written slices, the probes and `stat
 - **Faults.** They affect one remote cluster, whose dead pods stay Ready. Faults of services and
   pods affect up to four services together. A fault lasts until no dead pod was used for {CALM} s.
   Meanwhile each service rolls every {ROLLOUT_SECONDS // 60} minutes on average, one pod in
-  {PODS_PER_BROKEN_POD} always refuses connections, and as many crash repeatedly.
+  {PODS_PER_BROKEN_POD} always refuses connections, and as many crash repeatedly. A verdict on a
+  node ends once all its pods are unready, so such a node can return without a recovery delay.
 - **CPU and memory for probing** are the difference from the same idle fleet with probes off, over
   {IDLE_SECONDS} s. Memory is the size of the Python objects, divided by the endpoints of all
   clusters. In small fleets it is mostly a fixed amount.
