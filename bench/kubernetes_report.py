@@ -61,16 +61,27 @@ PARTS = {
     ),
 }
 """The title and method of each part on this page."""
+_PHASES = {"failover": "Mass failover", "drain": "Drain", "sync": "Initial sync"}
 
 
 def _ranges(found: Results) -> Iterator[str]:
     """Render the lowest and highest ratio of the single runs."""
-    phases = {"failover": "Mass failover", "drain": "Drain", "sync": "Initial sync"}
     rows = [
-        [f"{int(size):,} services", *(_range(one["ratios"], phase) for phase in phases)]
+        [f"{int(size):,} services", *(_range(one["ratios"], phase) for phase in _PHASES)]
         for size, one in found.items()
     ]
-    yield from markdown(("Range of the ratios", *phases.values()), rows)
+    yield from markdown(("Range of the ratios", *_PHASES.values()), rows)
+    yield ""
+
+
+def _paired(paired: Results) -> Iterator[str]:
+    """Render the runs that compare a miss with the previous release. They are stored by hand."""
+    yield f"To compare the misses, two releases took turns running `{paired['command']}`.\n"
+    rows = [
+        [release, *(", ".join(number(run["ratio"][phase]) for run in runs) for phase in _PHASES)]
+        for release, runs in paired["runs"].items()
+    ]
+    yield from markdown(("Ratio in each run", *_PHASES.values()), rows)
     yield ""
 
 
@@ -88,4 +99,6 @@ def page(results: Results) -> str:
             lines.append(f"The run used {versions}, {number(found['one_way_ms'])} ms apart.\n")
         if part == "writes" and (found := results["rows"].get(part)):
             lines += _ranges(found)
+            if paired := results["taken"][part].get("paired"):
+                lines += _paired(paired)
     return "\n".join([*lines, *conditions(results, _METHOD)])

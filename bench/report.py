@@ -40,6 +40,10 @@ The page is generated from [the raw results](benchmarks.json). `make bench` runs
 and the byte and packet counts need root and iproute2; Serf also needs Go.
 [Failover at production size](fleet.md) gives the cost of probes.
 """
+_COSTS = """CPU is per change and member. Bytes and packets are per change, to all other regions,
+minus the rate of an idle period. Rarer traffic, such as the links' MTU tests, counts for the turn
+in which it occurs, so the figures at 1 change/s vary most.
+"""
 _UNSEEN = """A change is *unseen* if some region's watch never reported it. Replicator transfers
 state: at 20 changes/s each service is overwritten every 250 ms, so a longer stall delivers only the
 newer state. Such a change is *superseded*, and its latency lasts until its successor arrives. Any
@@ -269,7 +273,7 @@ def _causes(systems: Results) -> Iterator[str]:
 def _delay(found: Results) -> Iterator[str]:
     yield from _causes(found["systems"])
     yield _NETWORKS[found["network"]]
-    yield "CPU is per change and member. Bytes and packets are per change, to all other regions.\n"
+    yield _COSTS
     yield from markdown(*_systems(found))
     yield ""
     yield _UNSEEN

@@ -1,0 +1,39 @@
+"""The sizing guide's memory estimate covers what the benchmarks measured."""
+
+import json
+import re
+from pathlib import Path
+
+import pytest
+
+DOCS = Path(__file__).parent.parent / "docs"
+GUIDE = (DOCS / "operations/sizing.md").read_text("utf-8")
+IMPORTING = "ten peers", "exports", "probes"
+
+
+def estimate(endpoints, terms):
+    """Add up the guide's amounts that mention these terms, in MiB."""
+    amounts = re.findall(r"^- \D*([\d.]+) ([KM])iB (.*)$", GUIDE, re.MULTILINE)
+    return sum(
+        float(amount) * (endpoints / 1024 if unit == "K" else 1)
+        for amount, unit, purpose in amounts
+        if any(term in purpose for term in terms)
+    )
+
+
+@pytest.mark.parametrize(
+    ("page", "path", "terms"),
+    [
+        ("benchmarks", ("scale", "plain"), IMPORTING),
+        ("benchmarks", ("scale", "xds"), (*IMPORTING, "xDS")),
+        ("benchmarks-kubernetes", ("slices",), (*IMPORTING, "writes", "kubeconfig")),
+    ],
+    ids=["no-output", "xds", "slices"],
+)
+def test_the_estimate_without_headroom_covers_the_peak_memory_at_every_size(page, path, terms):
+    runs = json.loads((DOCS / f"results/{page}.json").read_text("utf-8"))["rows"]
+    for key in path:
+        runs = runs[key]
+    assert runs
+    for endpoints, run in runs.items():
+        assert run["peak_mebibytes"] <= estimate(int(endpoints), terms), f"{endpoints} endpoints"
