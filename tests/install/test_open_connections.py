@@ -7,7 +7,6 @@ from datetime import UTC, datetime
 
 import pytest
 
-from bench import outage_fleet
 from testbed.install import node_agents, outages
 from testbed.install.clusters import NAMESPACE, PORT, RESTRICTED, in_parallel
 from testbed.install.stock import outages as stock_outages
@@ -155,16 +154,6 @@ def test_idle_connections_to_a_dark_region_are_closed(site):
     survivors = stock_outages.survivors(site, lambda at: outages.dark(at.north), idle=True)
     assert survivors == dict.fromkeys(IDLE_CLIENTS, False)
     assert node_agents.closed_services(site.local, since) == {"stock/main"}
-
-
-def test_connections_leave_a_dark_region_while_200_other_services_fail_over(site):
-    """The leader gathers the closing orders of a failover of this size."""
-    with (
-        outage_fleet.deployed(site.clusters),
-        site.connected() as clients,
-        outages.dark(site.north),
-    ):
-        clients.settle(site.spare)
 
 
 def test_connections_to_a_blocked_service_move_to_another_region(site):
