@@ -73,7 +73,7 @@ FIGURES = (
     Figure("regions.among.5.quiet_percent", "Idle agent, 4 peers, no probes", "% of a core"),
     Figure("regions.among.20.quiet_percent", "Idle agent, 19 peers, no probes", "% of a core"),
     Figure("scale.plain.1000000.cpu_seconds", "Startup and join", "s of CPU"),
-    Figure("scale.plain.1000000.all_targets_seconds", "Until probes cover all endpoints", "s"),
+    Figure("scale.plain.1000000.all_targets_seconds", "Until the prober has all endpoints", "s"),
     Figure("scale.plain.1000000.peak_mebibytes", "Peak memory", "MiB"),
     Figure("scale.plain.1000000.longest_step_ms", "Longest event loop step", "ms of CPU"),
     Figure("scale.plain.1000000.longest_iteration_ms", "Longest loop iteration", "ms of CPU"),
