@@ -1,4 +1,4 @@
-"""Helm, kubectl, Traefik, HAProxy and CoreDNS for tests; ``build.py`` describes their sources.
+"""Helm, kubectl, proxies, CoreDNS and other programs for tests; ``build.py`` has their sources.
 
 Each function returns the path of an executable or raises BuildError.
 """
@@ -16,6 +16,7 @@ HELM = {3: "3.19.0", 4: "4.2.0"}
 KUBECTL = "1.34.3"
 TRAEFIK = "3.7.1"
 COREDNS = "1.14.6"
+KUBE_ROUTER = "2.1.0"
 POSTGRESQL = "18.6"
 REDIS = "8.8.0"
 
@@ -128,3 +129,19 @@ def coredns() -> Path:
         link_flags="-s -w",
     )
     return build.locate(release) / "coredns"
+
+
+def kube_router() -> Path:
+    """Return kube-router, which enforces NetworkPolicies with ``ipset`` and ``iptables``.
+
+    This release has reported security flaws. Run it only in the testbed's network namespaces.
+    """
+    module = "github.com/cloudnativelabs/kube-router/v2"
+    release = build.Release(
+        folder=f"kube-router-{KUBE_ROUTER}",
+        module=module,
+        version=f"v{KUBE_ROUTER}",
+        commands={"kube-router": f"{module}/cmd/kube-router"},
+        link_flags="-s -w",
+    )
+    return build.locate(release) / "kube-router"
