@@ -128,7 +128,8 @@ Code = Literal[
     "canary_ended",  # Too many canary writes failed, so the agent returned to shadow mode. Fix the cause and restart it.
     "crd_missing", "crd_outdated",  # Advice: install or upgrade the Multi-Cluster Services CRDs.
     "coredns_not_configured", "coredns_outdated", "coredns_forbidden",  # Advice: CoreDNS needs the `multicluster` option, version 1.12.2 or later, and access to ServiceImports.
-    "setup_unchecked",  # Advice: `doctor` could not check the CRDs, DNS or pod CIDRs.
+    "network_policy_blocks",  # Warning: a NetworkPolicy lets clients reach a service's local pods, but not its remote endpoints. Add the printed egress rule.
+    "setup_unchecked",  # Advice: `doctor` could not check the CRDs, DNS, pod CIDRs or NetworkPolicies.
 
     # ## Node ports
     "public_nodes",  # A Node has a public address, so no new node port is opened. Firewall the range, then set `source.public_nodes: firewalled`.

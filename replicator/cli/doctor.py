@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import asdict
 
@@ -23,11 +23,20 @@ from replicator.console.output import (
     say,
     show_document,
 )
+from replicator.console.policy_check import (
+    NEEDS_CONTEXT,
+    check_policies,
+    not_checked,
+    not_checked_elsewhere,
+    policies_json,
+)
 from replicator.diagnosis.codes import Trait
 from replicator.diagnosis.entries import Entry, entries_of
 from replicator.diagnosis.findings import Finding, exit_status
+from replicator.diagnosis.policies.report import PolicyReport
 from replicator.diagnosis.reports import (
     Diagnosis,
+    Reports,
     answered,
     diagnosis_of,
     examine,
@@ -108,6 +117,35 @@ def _show_faults(entries: list[Entry], notices: Mapping[Finding, list[str]]) -> 
     say(f"Add -o wide for each agent's findings{more if hidden else ''}.")
 
 
+def _check_policies(ctx: typer.Context, agent: str, statuses: Reports) -> PolicyReport | None:
+    """Check the NetworkPolicies of the first cluster."""
+    if not isinstance(next(iter(statuses.values()), None), Diagnosis):
+        return None
+    report = check_policies(ctx, agent)
+    return report and report._replace(others=tuple(list(statuses)[1:]))
+
+
+def _check_setup(
+    context: str | None, agent: str, statuses: Reports, policies: PolicyReport | None
+) -> Iterator[Finding]:
+    """Yield the findings for which the user's credentials are needed."""
+    yield from check_cluster(context)
+    if (local := next(iter(statuses), "")) in answered(statuses):
+        yield from check_addresses(context, local, connect(agent).endpoints(Selection()))
+    if policies and policies.unchecked:
+        cure = "see that the clients' egress rules admit the remote endpoints, or run doctor as a "
+        cure += "user who may list NetworkPolicies, pods, namespaces, Services and EndpointSlices"
+        yield Finding("setup_unchecked", not_checked(policies), cure)
+
+
+def _show_unchecked(policies: PolicyReport) -> None:
+    """Name the clusters without credentials. One that restricts egress suggests that all do."""
+    if policies.unchecked == NEEDS_CONTEXT:
+        say(f"Note: {not_checked(policies)}.")
+    elif policies.restricts_egress and policies.others:
+        say(f"Note: {not_checked_elsewhere(policies)}.")
+
+
 def doctor(
     ctx: typer.Context, agent: AgentOption = DEFAULT_ADDRESS, output: FormatOption = Format.TABLE
 ) -> None:
@@ -119,22 +157,23 @@ def doctor(
     Drains, evacuations and weights in force are notes, which do not change the exit status.
 
     With --context, or as a kubectl plugin, also check that cluster's MCS CRDs and CoreDNS setup,
-    and that no remote endpoint lies inside its pod CIDRs.
+    that no remote endpoint lies inside its pod CIDRs, and that its NetworkPolicies let clients
+    reach the remote endpoints.
     """
     statuses = _diagnose_all(agent)
     found = examine(statuses)
+    policies, local = _check_policies(ctx, agent, statuses), list(statuses)[:1]
+    if policies:
+        found |= dict.fromkeys(policies.findings(complete=output is Format.WIDE), local)
     if "kube_context" in ctx.meta:
-        local = list(statuses)[:1]
-        found |= dict.fromkeys(check_cluster(ctx.meta["kube_context"]), local)
-        if local and isinstance(statuses[local[0]], Diagnosis):
-            endpoints = connect(agent).endpoints(Selection())
-            conflicts = check_addresses(ctx.meta["kube_context"], local[0], endpoints)
-            found |= dict.fromkeys(conflicts, local)
+        setup = _check_setup(ctx.meta["kube_context"], agent, statuses, policies)
+        found |= dict.fromkeys(setup, local)
     notices = notices_in(statuses)
     entries = entries_of(statuses, found, time.time_ns())
     if output not in PEOPLE:
         causes = [asdict(one) for one in entries]
-        show_document({"causes": causes, "items": _rows(found), "notices": _rows(notices)}, output)
+        document = {"causes": causes, "items": _rows(found), "notices": _rows(notices)}
+        show_document(document | policies_json(policies), output)
     elif not found and not notices:
         say(f"Nothing is wrong in {', '.join(statuses)}.")
     elif exit_status([*found]) and output is not Format.WIDE:
@@ -143,6 +182,8 @@ def doctor(
         _show_in_full(entries, found, notices, wide=output is Format.WIDE)
         if not found:
             say(f"Replication is healthy in {', '.join(answered(statuses))}.")
+    if policies and output in PEOPLE and not exit_status([*found]):
+        _show_unchecked(policies)
     failed = bool(statuses.keys() - answered(statuses) - set(unchecked(statuses)))
     if found or failed:
         raise typer.Exit(max(exit_status([*found]), int(failed)))

@@ -24,7 +24,14 @@ from replicator.console.output import (
     show_document,
     show_rows,
 )
-from replicator.console.suggestions import no_endpoint
+from replicator.console.policy_check import (
+    NEEDS_CONTEXT,
+    check_policies,
+    policies_json,
+    show_policies,
+)
+from replicator.console.suggestions import no_endpoint, service_name
+from replicator.diagnosis.policies.report import PolicyReport
 from replicator.diagnosis.steps import Step
 from replicator.errors import InputError
 from replicator.formats import Json
@@ -55,7 +62,19 @@ def parse_subject(text: str) -> tuple[str, str, str | None]:
     return str(chosen.namespace), str(chosen.service), canonical
 
 
+def _check_policies(ctx: typer.Context, agent: str, document: Json) -> PolicyReport | None:
+    """Check whether the clients may reach the remote clusters of an explanation's routes."""
+    here, service = str(document["cluster"]), service_name(document)
+    clusters = {row["cluster"] for one in document.get("routes", ()) for row in one["clusters"]}
+    routes = {(here, service, cluster) for cluster in clusters - {here}}
+    report = check_policies(ctx, agent, routes) if routes else None
+    if report and report.cluster != here:  # The explanation is that of --at.
+        return PolicyReport(here, unchecked=report.unchecked or NEEDS_CONTEXT)
+    return report
+
+
 def explain(
+    ctx: typer.Context,
     subject: _Subject,
     agent: AgentOption = DEFAULT_ADDRESS,
     at: AtOption = None,
@@ -65,7 +84,8 @@ def explain(
 ) -> None:
     """Show where a service's traffic goes and why.
 
-    With an ADDRESS, also show which cluster published it, when, and how it was replicated.
+    With an ADDRESS, also show which cluster published it, when, and how it was replicated. With
+    --context, warn if a NetworkPolicy keeps the service's clients from its remote endpoints.
     """
     namespace, name, address = parse_subject(subject)
     client = connect(agent, at)
@@ -78,10 +98,15 @@ def explain(
         document["connections"] = open_connections.count(client, service=f"{namespace}/{name}")
     if probe:
         document["probe"] = client.probe(namespace, name, address)
+    policies = _check_policies(ctx, agent, document)
     if output not in PEOPLE:
-        show_document(document, output)
+        show_document(document | policies_json(policies), output)
     else:
-        _show(document, subject)
+        show_cause(document)
+        _show_routes(document)
+        if policies:
+            show_policies(policies, complete=output is Format.WIDE)
+        _show_endpoints(document, subject)
         if probe:
             show_probes(document["probe"], output)
     if not _has_endpoints(document):
@@ -128,9 +153,7 @@ def _show_connections(found: Json, cluster: str) -> None:
         say(f"Note: {gap}.")
 
 
-def _show(document: Json, subject: str) -> None:
-    show_cause(document)
-    _show_routes(document)
+def _show_endpoints(document: Json, subject: str) -> None:
     whole = document["address"] is None
     for sentence in document["told"] if whole else ():
         say(sentence)

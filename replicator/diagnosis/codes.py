@@ -50,6 +50,7 @@ class Trait(Flag):
     ONLY_WRITES = auto()  # The agent still reads its cluster's pods.
     MOVES_NOTHING = auto()  # Traffic stays, so each service that uses the cluster is at risk.
     CLIENT_NODE = auto()  # The fault is on a node of the clients.
+    OWN_ENTRY = auto()  # Each finding has its own next step, so no two share an entry.
 
 
 class Rule(NamedTuple):
@@ -111,6 +112,7 @@ DECLARED: dict[tuple[Code, ...], Rule] = {
     ("traffic_to_suspect_cluster",): Rule(Trait.CLIENT_IMPACT),
     ("traffic_to_unverified_cluster",): Rule(Trait.CLIENT_IMPACT | Trait.LASTING, Kind.BLOCKED),
     ("service_warning",): Rule(Trait.WARNING | Trait.LASTING),
+    ("network_policy_blocks",): Rule(Trait.WARNING | Trait.OWN_ENTRY),
     # The API server
     ("leader_cut_off",): Rule(Trait.BLOCKS_WRITES, Kind.API_SERVER),
     ("view_outdated",): Rule(kind=Kind.API_SERVER),

@@ -426,7 +426,8 @@ class _Grouper:
         first: dict[str, str] = {}
         for one in self._take(self._left):
             where = one.finding.about or first.setdefault(one.finding.key, one.observer)
-            name = one.code, where if one.finding.exit_status else ""
+            own = one.finding.key if one.finding.has(Trait.OWN_ENTRY) else ""
+            name = one.code, where if one.finding.exit_status else own
             self._start(name, Kind.OTHER, _at("")).evidence.append(one)
         for one in routes:
             causes = list(dict.fromkeys(self._rerouting(one)))

@@ -1,0 +1,117 @@
+"""Checks a cluster's NetworkPolicies for ``doctor``, ``explain``, ``impact`` and ``drain``.
+
+The check uses the user's kubectl credentials, so the agent needs no access to pods or policies.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from functools import partial
+from urllib.parse import urlencode
+
+import orjson
+import typer
+
+from replicator.console.cluster_access import kubectl
+from replicator.console.output import connect, say
+from replicator.diagnosis.policies.report import PolicyReport
+from replicator.errors import ReplicatorError, UnreachableError
+from replicator.formats import Json
+from replicator.units import listed
+
+_IMPORTS = "/apis/multicluster.x-k8s.io/{}/serviceimports"
+_PATHS = {
+    "networkpolicies": ["/apis/networking.k8s.io/v1/networkpolicies"],
+    "endpointslices": ["/apis/discovery.k8s.io/v1/endpointslices"],
+    "pods": ["/api/v1/pods"],
+    "services": ["/api/v1/services"],
+    "namespaces": ["/api/v1/namespaces"],
+    "serviceimports": [_IMPORTS.format("v1beta1"), _IMPORTS.format("v1alpha1")],
+}
+"""The paths of each resource, the preferred API version first."""
+_PAGE = 5000
+"""Objects per request. Each request starts kubectl, and each page is held in memory."""
+_WITHOUT_SLICES = ("shadow", "directory", "none")
+NEEDS_CONTEXT = "the command has no --context for that cluster"
+
+
+def check_policies(
+    ctx: typer.Context, agent: str, routes: Collection[tuple[str, str, str]] | None = None
+) -> PolicyReport | None:
+    """Check the cluster of the command's ``--context``; None if it does not run Kubernetes.
+
+    ``routes`` limits the check. Each is the clients' cluster, a service and a remote cluster. A
+    failure is reported, not raised.
+    """
+    has_context = "kube_context" in ctx.meta
+    try:
+        config = connect(agent).config()
+    except ReplicatorError as error:
+        return PolicyReport("this cluster", unchecked=error.message) if has_context else None
+    cluster = str(config["cluster"])
+    if not has_context and (config.get("source") or {}).get("kind") != "kubernetes":
+        return None
+    scope = None if routes is None else {one[1:] for one in routes if one[0] == cluster}
+    if scope is not None and not scope:
+        return PolicyReport(cluster)
+    if not has_context:
+        return PolicyReport(cluster, unchecked=NEEDS_CONTEXT)
+    return _check(ctx.meta["kube_context"], config, scope)
+
+
+def _check(context: str | None, config: Json, scope: set[tuple[str, str]] | None) -> PolicyReport:
+    from replicator.diagnosis.policies.check import check  # noqa: PLC0415 - slow to import
+
+    cluster, mode = str(config["cluster"]), (config.get("target") or {}).get("mode")
+    try:
+        report = check(cluster, partial(_objects, context), config.get("networks") or {}, scope)
+    except UnreachableError as error:
+        return PolicyReport(cluster, unchecked=error.message)
+    except (ValueError, LookupError, TypeError) as error:
+        return PolicyReport(cluster, unchecked=f"an object cannot be parsed: {error!r:.200}")
+    if report.restricts_egress and mode in _WITHOUT_SLICES:
+        why = f"the check needs imported EndpointSlices, and target.mode is {mode}"
+        return report._replace(unchecked=why)
+    return report
+
+
+def _objects(context: str | None, resource: str) -> Iterator[Json]:
+    """List a resource in all namespaces. With ``--raw``, kubectl does not decode the objects."""
+    paths, query = _PATHS[resource], dict[str, object](limit=_PAGE)
+    while True:
+        try:
+            url = f"{paths[0]}?{urlencode(query)}"
+            page = orjson.loads(kubectl(context, "get", "--raw", url, "--request-timeout=30s"))
+        except UnreachableError:
+            if not (paths := paths[1:]):
+                raise
+            continue
+        yield from page["items"] or ()
+        if not (token := page["metadata"].get("continue")):
+            return
+        paths, query["continue"] = paths[:1], token
+
+
+def policies_json(report: PolicyReport | None) -> Json:
+    """Return the keys to add to a command's document."""
+    return {"network_policies": report.to_json()} if report else {}
+
+
+def not_checked(report: PolicyReport) -> str:
+    """Say why a cluster's policies were not checked."""
+    return f"the NetworkPolicies of {report.cluster} were not checked: {report.unchecked}"
+
+
+def not_checked_elsewhere(report: PolicyReport) -> str:
+    """Say how to check the policies of the other clusters."""
+    why = "repeat the command with the --context of each"
+    return f"the NetworkPolicies of {listed(report.others)} were not checked: {why}"
+
+
+def show_policies(report: PolicyReport, *, complete: bool) -> None:
+    """Print a warning for each blocking policy, or that the policies were not checked."""
+    for finding in report.findings(complete=complete):
+        say(f"Warning: {finding.message}.")
+        say(f"    {finding.cure}")
+    if report.unchecked:
+        say(f"Note: {not_checked(report)}.")

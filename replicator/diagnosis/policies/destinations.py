@@ -1,0 +1,188 @@
+"""Reads where the clients of each imported service port connect, from the EndpointSlices."""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from clusters.addresses import numeric_key
+from clusters.model import MANAGED_BY
+from clusters.names import LABEL_MANAGED_BY, LABEL_PROXIED, LABEL_SERVICE, LABEL_SOURCE_CLUSTER
+from clusters.policy import BACKEND, FAILOVER, GLOBAL_DEFAULT, read_policy
+from clusters.slices.published import ANNOTATION_OMITTED
+from replicator.diagnosis.policies.pods import Pod
+from replicator.diagnosis.policies.rules import ALL_PORTS, Address, Port
+from replicator.formats import Json
+
+_VERSIONS = {"IPv4": 4, "IPv6": 6}
+
+
+class Slice(NamedTuple):
+    """The parts of an EndpointSlice that the check needs."""
+
+    service: str
+    cluster: str
+    """The source cluster of a slice that the agent wrote, and empty for any other slice."""
+    of_import: bool
+    version: int
+    ports: tuple[tuple[str, str, int], ...]
+    """The name, protocol and number of each port."""
+    addresses: dict[Address, bool]
+    """Whether each address is ready. Standby endpoints are not."""
+
+
+class Service(NamedTuple):
+    """The parts of a Service or ServiceImport that the check needs."""
+
+    annotations: Mapping[str, str] = {}
+    selector: Mapping[str, str] = {}
+    target_ports: Mapping[str, int | str] = {}
+    """By the name of the Service's port."""
+
+
+class Local(NamedTuple):
+    """A local endpoint. A pod that does not exist yet has no address, and a host has no pod."""
+
+    pod: Pod | None
+    address: Address | None
+    port: Port
+
+
+class Remote(NamedTuple):
+    """An endpoint in another cluster. Behind node ports, it is a node and a node port."""
+
+    cluster: str
+    address: Address
+    port: Port
+    in_use: bool
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class ServicePort:
+    """The endpoints of one port of a service, in one IP family."""
+
+    service: str
+    version: int
+    local: list[Local] = field(default_factory=list)
+    remote: list[Remote] = field(default_factory=list)
+
+
+def slice_of(manifest: Json) -> Slice | None:
+    """Parse an EndpointSlice; None if it has no service or IPs, or another importer wrote it."""
+    metadata = manifest["metadata"]
+    labels = metadata.get("labels") or {}
+    name = labels.get(LABEL_SERVICE) or labels.get(LABEL_PROXIED)
+    cluster, version = labels.get(LABEL_SOURCE_CLUSTER, ""), _VERSIONS.get(manifest["addressType"])
+    if not name or not version or (cluster and labels.get(LABEL_MANAGED_BY) != MANAGED_BY):
+        return None
+    entries = manifest.get("endpoints") or []
+    if omitted := cluster and (metadata.get("annotations") or {}).get(ANNOTATION_OMITTED):
+        entries = [*json.loads(omitted), *entries]
+    addresses = {
+        numeric_key(address): (entry.get("conditions") or {}).get("ready") is not False
+        for entry in entries
+        for address in entry["addresses"]
+    }
+    ports = tuple(
+        (port.get("name") or "", port.get("protocol") or "TCP", port.get("port") or ALL_PORTS)
+        for port in manifest.get("ports") or [{}]
+    )
+    service = f"{metadata['namespace']}/{name}"
+    return Slice(service, cluster, LABEL_SERVICE in labels, version, ports, addresses)
+
+
+def service_of(manifest: Json) -> tuple[str, Service]:
+    """Parse a Service or a ServiceImport, and return it with its ``NAMESPACE/NAME``."""
+    metadata, spec = manifest["metadata"], manifest.get("spec") or {}
+    targets = {
+        port.get("name") or "": port.get("targetPort") or port["port"]
+        for port in spec.get("ports") or ()
+    }
+    service = Service(metadata.get("annotations") or {}, spec.get("selector") or {}, targets)
+    return f"{metadata['namespace']}/{metadata['name']}", service
+
+
+class Destinations:
+    """The service ports of cluster ``here`` that have remote endpoints."""
+
+    def __init__(
+        self,
+        here: str,
+        pods: Sequence[Pod],
+        services: Mapping[str, Service],
+        imports: Mapping[str, Service],
+    ) -> None:
+        self._here, self._services, self._imports = here, services, imports
+        self._pods = {address: pod for pod in pods for address in pod.addresses}
+
+    def ports(self, slices: Iterable[Slice]) -> Iterator[ServicePort]:
+        """Yield each port with its endpoints. One without local pods gets a pod that it might have.
+
+        A service's local pods may have just failed, or may only ever run elsewhere. In both cases
+        the policies that would admit such a pod show who its clients are.
+        """
+        by_service = defaultdict[str, list[Slice]](list)
+        for one in slices:
+            by_service[one.service].append(one)
+        for service, found in by_service.items():
+            ports: dict[tuple[str, str, int], ServicePort] = {}
+            for one in found:
+                if self._is_local(one) or not self._may_be_used(one):
+                    continue
+                for name, protocol, number in one.ports:
+                    port = ports.setdefault(
+                        (name, protocol, one.version), ServicePort(service, one.version)
+                    )
+                    to = Port(protocol, number)
+                    port.remote.extend(
+                        Remote(one.cluster, address, to, ready)
+                        for address, ready in one.addresses.items()
+                    )
+            for (name, protocol, _), port in ports.items():
+                if port.remote:
+                    port.local.extend(self._local(port, name, protocol, found))
+                    port.local.extend([] if port.local else self._expected(port, name, protocol))
+                    yield port
+
+    def _is_local(self, one: Slice) -> bool:
+        return one.cluster in {"", self._here}
+
+    def _may_be_used(self, one: Slice) -> bool:
+        """Whether the service's failover list permits the cluster of a remote slice."""
+        owner = (self._imports if one.of_import else self._services).get(one.service)
+        if owner is None or FAILOVER not in owner.annotations:
+            return True
+        return read_policy(owner.annotations, GLOBAL_DEFAULT)[0].failover.permits(one.cluster)
+
+    def _local(
+        self, port: ServicePort, name: str, protocol: str, slices: list[Slice]
+    ) -> Iterator[Local]:
+        numbers = (
+            (one, number)
+            for one in slices
+            if self._is_local(one) and one.version == port.version
+            for *key, number in one.ports
+            if key == [name, protocol]
+        )
+        for one, number in numbers:
+            for address in one.addresses:
+                pod = self._pods.get(address)
+                named = pod.ports if pod else ()
+                names = frozenset(entry[0] for entry in named if entry[1:] == (protocol, number))
+                yield Local(pod, address, Port(protocol, number, names))
+
+    def _expected(self, port: ServicePort, name: str, protocol: str) -> list[Local]:
+        """Describe a pod that has the labels of the Service's selector."""
+        namespace = port.service.partition("/")[0]
+        service = self._services.get(port.service) or self._imports.get(port.service) or Service()
+        service = self._services.get(f"{namespace}/{service.annotations.get(BACKEND)}", service)
+        target = service.target_ports.get(name, name)
+        numbers = {target} if isinstance(target, int) else set()
+        if not numbers or not service.selector:  # Only a selector gives targetPort a meaning.
+            numbers.update(one.port.number for one in port.remote)
+        names = frozenset([target if isinstance(target, str) else name])
+        pod = Pod(namespace, "", service.selector)
+        return [Local(pod, None, Port(protocol, number, names)) for number in sorted(numbers)]

@@ -1,0 +1,174 @@
+"""Parses NetworkPolicies (networking.k8s.io/v1) into values that are equal if they act alike."""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from ipaddress import ip_network
+from typing import NamedTuple
+
+from replicator.formats import Json
+
+Address = tuple[int, int]
+"""The IP version, and the address as a number."""
+ALL_PORTS = 0
+"""The port number of an endpoint that declares no port."""
+_MAX_PORT = 65535
+
+
+class Requirement(NamedTuple):
+    """One condition of a label selector. Without ``values``, the label only has to exist."""
+
+    key: str
+    values: frozenset[str] | None
+    negated: bool = False
+
+
+Selector = frozenset[Requirement]
+"""An empty selector matches everything."""
+
+
+class PodPeer(NamedTuple):
+    """Pods of the policy's own cluster. ``namespaces`` is a selector or a name."""
+
+    namespaces: Selector | str
+    pods: Selector
+
+
+class IpRange(NamedTuple):
+    """The first and last address of a CIDR."""
+
+    first: Address
+    last: Address
+
+    @classmethod
+    def of(cls, cidr: str) -> IpRange:
+        """Parse a CIDR, ignoring host bits. Raises ValueError if it is invalid."""
+        network = ip_network(cidr, strict=False)
+        first = int(network.network_address)
+        last = first + (1 << network.max_prefixlen - network.prefixlen) - 1
+        return cls((network.version, first), (network.version, last))
+
+    def has(self, address: Address) -> bool:
+        """Whether the range contains an address."""
+        return self.first <= address <= self.last
+
+    def among(self, ordered: list[Address]) -> list[Address]:
+        """Return the addresses of a sorted list that the range contains."""
+        return ordered[bisect_left(ordered, self.first) : bisect_right(ordered, self.last)]
+
+
+class IpBlock(NamedTuple):
+    """A CIDR without the ranges in its ``except`` list."""
+
+    cidr: IpRange
+    exceptions: tuple[IpRange, ...]
+
+    def has(self, address: Address) -> bool:
+        """Whether the block contains an address."""
+        return self.cidr.has(address) and not any(one.has(address) for one in self.exceptions)
+
+
+class PortRange(NamedTuple):
+    """An entry of a rule's ``ports``. It has either a ``name`` or numbers."""
+
+    protocol: str
+    first: int
+    last: int
+    name: str = ""
+
+
+class Port(NamedTuple):
+    """A destination port, with the names that the local pod's containers give it."""
+
+    protocol: str
+    number: int
+    names: frozenset[str] = frozenset()
+
+
+class Rule(NamedTuple):
+    """An ingress or egress rule. An empty list of peers or ports matches all of them."""
+
+    pods: tuple[PodPeer, ...]
+    blocks: tuple[IpBlock, ...]
+    ports: tuple[PortRange, ...]
+
+    @property
+    def has_every_peer(self) -> bool:
+        """Whether the rule lists no peers, and so matches any address."""
+        return not self.pods and not self.blocks
+
+    def has_port(self, port: Port) -> bool:
+        """Whether the rule matches a destination port."""
+        return not self.ports or any(
+            one.protocol == port.protocol
+            and (one.name in port.names if one.name else one.first <= port.number <= one.last)
+            for one in self.ports
+        )
+
+    def has_remote(self, address: Address) -> bool:
+        """Whether the rule matches an address in another cluster, which no selector does."""
+        return self.has_every_peer or any(block.has(address) for block in self.blocks)
+
+
+class Policy(NamedTuple):
+    """A NetworkPolicy. A direction is None if the policy does not restrict it."""
+
+    name: str
+    """``NAMESPACE/NAME``."""
+    selects: PodPeer
+    ingress: tuple[Rule, ...] | None
+    egress: tuple[Rule, ...] | None
+
+
+def policy_of(manifest: Json) -> Policy:
+    """Parse a NetworkPolicy. Raises ValueError, LookupError or TypeError if it is malformed."""
+    namespace, spec = manifest["metadata"]["namespace"], manifest.get("spec") or {}
+    types = spec.get("policyTypes") or ["Ingress", *(["Egress"] if spec.get("egress") else [])]
+    ingress = tuple(_rule(one, "from", namespace) for one in spec.get("ingress") or ())
+    egress = tuple(_rule(one, "to", namespace) for one in spec.get("egress") or ())
+    return Policy(
+        f"{namespace}/{manifest['metadata']['name']}",
+        PodPeer(namespace, _selector(spec.get("podSelector") or {})),
+        ingress if "Ingress" in types else None,
+        egress if "Egress" in types else None,
+    )
+
+
+def _rule(rule: Json, direction: str, namespace: str) -> Rule:
+    peers = rule.get(direction) or ()
+    return Rule(
+        tuple(_pod_peer(peer, namespace) for peer in peers if not peer.get("ipBlock")),
+        tuple(_block(peer["ipBlock"]) for peer in peers if peer.get("ipBlock")),
+        tuple(map(_port_range, rule.get("ports") or ())),
+    )
+
+
+def _pod_peer(peer: Json, namespace: str) -> PodPeer:
+    namespaces = peer.get("namespaceSelector")
+    return PodPeer(
+        namespace if namespaces is None else _selector(namespaces),
+        _selector(peer.get("podSelector") or {}),
+    )
+
+
+def _block(block: Json) -> IpBlock:
+    return IpBlock(IpRange.of(block["cidr"]), tuple(map(IpRange.of, block.get("except") or ())))
+
+
+def _port_range(entry: Json) -> PortRange:
+    protocol, port = entry.get("protocol") or "TCP", entry.get("port")
+    if port is None:
+        return PortRange(protocol, ALL_PORTS, _MAX_PORT)
+    if isinstance(port, str):
+        return PortRange(protocol, 0, 0, port)
+    return PortRange(protocol, port, entry.get("endPort") or port)
+
+
+def _selector(selector: Json) -> Selector:
+    labels = (selector.get("matchLabels") or {}).items()
+    found = [Requirement(key, frozenset([value])) for key, value in labels]
+    for one in selector.get("matchExpressions") or ():
+        operator = one["operator"]
+        values = frozenset(one["values"]) if operator in {"In", "NotIn"} else None
+        found.append(Requirement(one["key"], values, operator in {"NotIn", "DoesNotExist"}))
+    return frozenset(found)

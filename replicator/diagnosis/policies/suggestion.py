@@ -1,0 +1,90 @@
+"""Writes the egress rule that admits blocked remote endpoints."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from functools import cache
+from ipaddress import IPv4Address, IPv4Network, IPv6Network
+
+from replicator.diagnosis.policies.destinations import Remote
+from replicator.diagnosis.policies.pods import PodIndex
+from replicator.diagnosis.policies.rules import ALL_PORTS, Address, IpRange, Port
+from replicator.formats import Json
+
+_NARROWEST = {4: 8, 6: 64}
+"""By IP version: the host bits of a node's usual pod CIDR, in which a replaced pod stays."""
+_WIDEST = {4: 16, 6: 80}
+"""By IP version: the host bits of a cluster's usual pod CIDR."""
+_MAX_LISTED_PORTS = 16
+_IPV4 = 4
+
+
+class RuleWriter:
+    """Widens addresses to CIDRs, so that a rule outlasts the remote pods that run now."""
+
+    def __init__(
+        self, endpoints: Iterable[Remote], networks: Mapping[str, Sequence[str]], local: PodIndex
+    ) -> None:
+        """``endpoints`` are all remote ones, and ``networks`` is the agent's setting."""
+        self._declared = {name: list(map(IpRange.of, cidrs)) for name, cidrs in networks.items()}
+        self._neighbours = defaultdict[tuple[str, int, int], list[int]](list)
+        for cluster, (version, number), _, _ in endpoints:
+            self._neighbours[cluster, version, number >> _WIDEST[version]].append(number)
+        self._bits = cache(self._common_bits)
+        self._range = cache(self._range_around)
+        self._is_local = cache(lambda cidr: bool(local.addresses_in(cidr)))
+
+    def rule(self, endpoints: Collection[Remote]) -> Json:
+        """Return an entry for a policy's ``spec.egress``."""
+        ranges = {self._range(one.cluster, one.address) for one in endpoints}
+        rule: Json = {"to": [{"ipBlock": {"cidr": cidr}} for cidr in _outermost(ranges)]}
+        ports = {one.port for one in endpoints}
+        if all(port.number != ALL_PORTS for port in ports):
+            rule["ports"] = list(_port_entries(ports))
+        return rule
+
+    def _range_around(self, cluster: str, address: Address) -> IpRange:
+        """Return the cluster's declared CIDR or an estimate, but none that has a local pod."""
+        for declared in self._declared.get(cluster, ()):
+            if declared.has(address) and not self._is_local(declared):
+                return declared
+        version, number = address
+        bits = self._bits(cluster, version, number >> _WIDEST[version])
+        while bits and self._is_local(_around(address, bits)):
+            bits -= 1
+        return _around(address, bits)
+
+    def _common_bits(self, cluster: str, version: int, prefix: int) -> int:
+        numbers = self._neighbours[cluster, version, prefix]
+        if version == _IPV4 and IPv4Address(numbers[0]).is_global:
+            return 0  # The neighbours of a public node belong to strangers.
+        return max(_NARROWEST[version], (min(numbers) ^ max(numbers)).bit_length())
+
+
+def _around(address: Address, host_bits: int) -> IpRange:
+    version, number = address
+    first = number >> host_bits << host_bits
+    return IpRange((version, first), (version, first + (1 << host_bits) - 1))
+
+
+def _outermost(ranges: Iterable[IpRange]) -> Iterator[str]:
+    """Yield the CIDRs that no other one contains."""
+    end: Address = (0, 0)
+    for (version, first), last in sorted(ranges, key=lambda one: (one.first, -one.last[1])):
+        if last > end:
+            end, host_bits = last, (last[1] - first).bit_length()
+            if version == _IPV4:
+                yield str(IPv4Network((first, 32 - host_bits)))
+            else:
+                yield str(IPv6Network((first, 128 - host_bits)))
+
+
+def _port_entries(ports: Collection[Port]) -> Iterator[Json]:
+    """List the ports of each protocol, or give one range for many, such as node ports."""
+    for protocol in sorted({port.protocol for port in ports}):
+        numbers = sorted(port.number for port in ports if port.protocol == protocol)
+        if len(numbers) > _MAX_LISTED_PORTS:
+            yield {"protocol": protocol, "port": numbers[0], "endPort": numbers[-1]}
+        else:
+            yield from ({"protocol": protocol, "port": number} for number in numbers)

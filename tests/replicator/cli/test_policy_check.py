@@ -1,0 +1,120 @@
+"""The commands show the NetworkPolicy check. Whole agents write the slices that kubectl lists."""
+
+import json
+from urllib.parse import parse_qs
+
+import pytest
+
+from replicator.cli import doctor
+from replicator.console import cluster_access, policy_check
+from replicator.errors import UnreachableError
+from testbed.policy_objects import namespace, pod, policy, to_namespace
+from testbed.virtual.virtual_loop import in_virtual_time
+from tests.integration.mistaken_clusterset import GLOBAL, mistaken_clusterset
+
+KINDS = {"endpointslices": "EndpointSlice", "services": "Service"}
+NAMED = "NetworkPolicy front/out lets 1 pod (front/web-0) reach shop/cart"
+COMMANDS = {
+    "doctor": ["doctor"],
+    "explain": ["explain", "shop/cart"],
+}
+THREE = ("fjord", "mesa", "tundra")
+
+
+class Kubectl:
+    """Lists fjord's objects, two to a page. Its client prefers mesa, and then uses tundra."""
+
+    def __init__(self, agents, monkeypatch):
+        self.agents, self.denied = agents, ""
+        self.rules = [{"to": [to_namespace("shop", app="cart")]}]
+        agents.deploy("fjord", pod=None, annotations=GLOBAL | {"replicator.dev/failover": "mesa,*"})
+        agents.deploy("tundra")
+        monkeypatch.setattr(policy_check, "kubectl", self)
+        monkeypatch.setattr(cluster_access, "use_agent_of", lambda *_, **__: None)
+        monkeypatch.setattr(doctor, "check_cluster", lambda *_: ())
+        monkeypatch.setattr(doctor, "check_addresses", lambda *_: ())
+
+    def __call__(self, context, _get, _raw, url, _timeout):
+        assert context == "fjord"
+        resource, _, query = url.rpartition("/")[2].partition("?")
+        if resource == self.denied:
+            raise UnreachableError(f"kubectl get failed: {resource} is forbidden")
+        items = {
+            "networkpolicies": [policy("front/out", egress=self.rules)],
+            "namespaces": [namespace("front"), namespace("shop")],
+            "pods": [pod("front/web-0", "10.1.9.9")],
+        }.get(resource) or list(self.agents.stores["fjord"].list(KINDS[resource]))
+        start = int(parse_qs(query).get("continue", ["0"])[0])
+        token = {"continue": str(start + 2)} if items[start + 2 :] else {}
+        return json.dumps({"items": items[start : start + 2], "metadata": token})
+
+    async def run(self, *words):
+        return await self.agents.command("--context=fjord", *words)
+
+
+@pytest.fixture
+def folder(tmp_path_factory):
+    """A directory whose path is short enough for Unix sockets."""
+    return tmp_path_factory.mktemp("p")
+
+
+@pytest.mark.parametrize("words", COMMANDS.values(), ids=COMMANDS)
+@in_virtual_time
+async def test_a_command_warns_until_its_rule_is_added(folder, capsys, monkeypatch, words):
+    async with mistaken_clusterset(folder, capsys, THREE) as agents:
+        kubectl = Kubectl(agents, monkeypatch)
+        await agents.settle()
+        done = await kubectl.run(*words)
+        assert (done.status, NAMED in done.out) == (0, True), done.out
+        [printed] = (line for line in done.out.splitlines() if "spec.egress of front/out: " in line)
+        rule = json.loads(printed.partition("front/out: ")[2])
+        report = (await kubectl.run(*words, "-o", "json")).document["network_policies"]
+        [row] = report["blocking"]
+        moved_to = ["tundra"] if "mesa" in words else ["mesa", "tundra"]
+        assert (report["checked"], row["rule"], row["clusters"]) == (True, rule, moved_to)
+        kubectl.rules.append(rule)
+        assert "front/out" not in (await kubectl.run(*words)).out
+
+
+@pytest.mark.parametrize("words", COMMANDS.values(), ids=COMMANDS)
+@in_virtual_time
+async def test_a_command_says_when_it_cannot_read_the_policies(folder, capsys, monkeypatch, words):
+    async with mistaken_clusterset(folder, capsys, THREE) as agents:
+        kubectl = Kubectl(agents, monkeypatch)
+        await agents.settle()
+        unchecked = "the NetworkPolicies of fjord were not checked: "
+        for kubectl.denied in ("networkpolicies", "pods"):
+            done = await kubectl.run(*words)
+            assert done.status == 0
+            assert f"{unchecked}kubectl get failed: {kubectl.denied} is forbidden" in done.out
+        report = (await kubectl.run(*words, "-o", "json")).document["network_policies"]
+        assert (report["checked"], report["blocking"]) == (False, [])
+        assert f"{unchecked}the command has no --context" in (await agents.command(*words)).out
+
+
+@in_virtual_time
+async def test_the_policies_of_other_clusters_are_reported_as_unchecked(
+    folder, capsys, monkeypatch
+):
+    async with mistaken_clusterset(folder, capsys, THREE) as agents:
+        kubectl = Kubectl(agents, monkeypatch)
+        agents.deploy("tundra", "pay", pod=None, annotations=GLOBAL)
+        for name in ("fjord", "mesa"):
+            agents.deploy(name, "pay")
+        await agents.settle()
+        assert "of mesa, tundra were not checked" in (await kubectl.run("doctor")).out
+        out = (await kubectl.run("explain", "shop/cart", "--at=tundra")).out
+        assert ("of tundra were not checked" in out, "front/out" in out) == (True, False)
+
+
+@in_virtual_time
+async def test_an_object_that_cannot_be_parsed_or_shadow_mode_leaves_the_policies_unchecked(
+    folder, capsys, monkeypatch
+):
+    async with mistaken_clusterset(folder, capsys, THREE) as agents:
+        kubectl = Kubectl(agents, monkeypatch)
+        await agents.configure("fjord", target={"mode": "shadow"})
+        await agents.settle()
+        assert "not checked: the check needs imported" in (await kubectl.run("doctor")).out
+        kubectl.rules.append({"to": [{"ipBlock": {"cidr": "010.0.0.0/8"}}]})
+        assert "not checked: an object cannot be parsed" in (await kubectl.run("doctor")).out
