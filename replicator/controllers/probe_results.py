@@ -22,13 +22,15 @@ class ProbeResults:
         self._lossy = frozenset(loss.services if loss.severe else ())
         places = {s: one for s, one in self._verdicts.pop(None, {}).items() if s in self._aside}
         recovering = {scope for scope, one in places.items() if one.recovering}
+        lossy = loss.severe and not loss.services
         self.common = Condition(
             unreachable=_CLUSTER in self._aside,
             unreachable_zones=frozenset(scope.zone for scope in places if scope.kind == "zone"),
             unreachable_nodes=frozenset(scope.node for scope in places if scope.node),
             recovering=frozenset({_CLUSTER, *recovering} if path.recovering else recovering),
             unchecked=frozenset(scope for scope in path.unchecked if scope.service is None),
-            lossy=loss.severe and not loss.services,
+            lossy=lossy,
+            loss_percent=loss.highest if lossy else 0,
             responsive=path.cause is Cause.REFUSED or path.recovering,
             doubted=path.cause is Cause.NO_ANSWER,
         )
@@ -60,6 +62,7 @@ class ProbeResults:
             unreachable_addresses=frozenset(scope.address for scope in acting if scope.address),
             recovering=common.recovering | {s for s in acting if verdicts[s].recovering},
             lossy=common.lossy or lossy,
+            loss_percent=self.path.loss.highest if lossy else common.loss_percent,
             congested=congested,
             unchecked=unchecked | (acting & self.path.unchecked),
             doubted=common.doubted or len(acting) < len(verdicts),
@@ -82,7 +85,7 @@ class ProbeResults:
         ours, theirs = self._verdicts, other._verdicts
         changed = {key for key in (*ours, *theirs) if key and ours.get(key) != theirs.get(key)}
         changed |= {s.service for s in self.path.unchecked ^ other.path.unchecked if s.service}
-        changed |= (self._lossy ^ other._lossy) | (self.path.congested ^ other.path.congested)
+        changed |= self._lossy | other._lossy | (self.path.congested ^ other.path.congested)
         return {
             key for key in changed if _without_nodes(self.of(key)) != _without_nodes(other.of(key))
         }

@@ -2,7 +2,8 @@
 
 A pod with a full accept queue drops SYNs, so most of its probes can time out although it serves as
 many clients as it can. A dead pod never accepts, and therefore does not count here. Probes cannot
-tell a full pod from a lossy path to it; *congestion* stands for both.
+tell a full pod from a lossy path to it; *congestion* stands for both. Load is spread over a
+service's pods, so timeouts at only one of several show a sick pod instead.
 """
 
 from __future__ import annotations
@@ -21,6 +22,8 @@ _EVIDENT_EXCESS, _MOST_EXCESS = 6.0, 9.0
 """With 5% loss, under one probe in a million reaches the first. The second lets episodes end."""
 _EVIDENT_SPELLS, _MOST_SPELLS = 3, 5
 """One or two spells may be brief outages. Five are remembered for 30 s."""
+_SHARED_SECONDS = 30.0
+"""One lost packet at another pod excuses a sick one for this long."""
 _ASSUMED_ANSWERS = 4
 """Added to the count, so that one lost packet does not read as 50% of timeouts."""
 _MOST_ANSWERS = 64
@@ -38,9 +41,24 @@ class Congestion:
     """The runs of timeouts that did not overlap. A brief outage is one, at any number of pods."""
     _spell_ended_at: float = -inf
     _required: int | None = None
+    _pod: str | None = None
+    _pod_at: float = -inf
+    _other_pod_at: float = -inf
+    """When the latest run of timeouts ended that was not at ``_pod``."""
 
-    def timed_out(self, count: int, began: float, ended: float) -> None:
-        """Take a pod's run of timeouts, and the start times of that run and of the next success."""
+    @property
+    def sick_pod(self) -> str | None:
+        """The pod at which all recent timeouts were, if the service has others."""
+        return self._pod if self._pod_at - self._other_pod_at > _SHARED_SECONDS else None
+
+    def timed_out(self, pod: str | None, count: int, began: float, ended: float) -> None:
+        """Take a pod's run of timeouts, and the start times of that run and of the next success.
+
+        ``pod`` is None if it is the service's only one.
+        """
+        if pod != self._pod:
+            self._pod, self._other_pod_at = pod, self._pod_at
+        self._pod_at = ended
         self._timeouts += count
         self._excess = min(self._excess + count, _MOST_EXCESS)
         self._required = None
@@ -61,8 +79,9 @@ class Congestion:
 
     @property
     def is_evident(self) -> bool:
-        """Whether neither chance nor a brief outage explains the timeouts."""
-        return self._excess >= _EVIDENT_EXCESS and self._spells >= _EVIDENT_SPELLS
+        """Whether neither chance, a brief outage nor a sick pod explains the timeouts."""
+        is_lasting = self._excess >= _EVIDENT_EXCESS and self._spells >= _EVIDENT_SPELLS
+        return is_lasting and self.sick_pod is None
 
     @property
     def required_failures(self) -> int:

@@ -7,7 +7,6 @@ Routing avoids a cluster that still answers only if the others have room for its
 from __future__ import annotations
 
 from collections.abc import Iterator
-from enum import IntEnum
 from math import inf
 
 from clusters.model import ServiceKey
@@ -21,22 +20,13 @@ from replicator.probing.table import Table
 
 _REVIEW_SECONDS = 1.0
 """Each change is routed and checkpointed, so changes are reported in batches."""
-_REPORT_SECONDS = 30.0
-"""A report outlasts its evidence by this long, because so may the same surge's loss elsewhere."""
-_RELAPSE_SECONDS = 60.0
-"""A move relieves an overloaded cluster, whose loss then takes up to 35 s to be found again."""
+_REPORT_SECONDS = 120.0
+"""A report outlasts its evidence by this long, because undoing a move ends the congestion.
+
+A move that overloads this cluster is therefore tried again only about every two minutes.
+"""
 _MANY_SERVICES = 16
 """A congested service draws about five extra probes a second, so more may exceed the rate limit."""
-
-
-class Shedding(IntEnum):
-    """Whether a cluster that still answers passes its traffic to the others."""
-
-    NO = 0
-    SOON = 1
-    """It loses many probes, and may be set aside for that."""
-    NOW = 2
-    """It has severe packet loss, or serves a recovery delay."""
 
 
 class Headroom:
@@ -45,16 +35,10 @@ class Headroom:
     def __init__(self, table: Table, saved: frozenset[ServiceKey]) -> None:
         self._table = table
         self.congested = saved
-        self.elsewhere = Shedding.NO
-        """The furthest that any other cluster has got."""
+        self.may_get_traffic = False
+        """Whether another cluster that still answers passes its traffic on, or soon may."""
         self._evident_at: dict[ServiceKey, float] = {}
-        self._overwhelmed = set(saved)
-        """The services that became congested under another cluster's traffic.
-
-        They recover once that move is undone, but stay reported, or it would be tried again.
-        """
-        self._shed_at: float | None = None
-        self._moved_at, self._reviewed_at = inf, -inf
+        self._reviewed_at = -inf
 
     def accepted(self, target: Target, started: float, *, slower: bool) -> None:
         """Take a success, before the table does. A ``slower`` path explains earlier timeouts."""
@@ -76,7 +60,7 @@ class Headroom:
         )
         if target.proven and not in_outage:
             congestion = self._table.congestion.setdefault(target.kind.service, Congestion())
-            congestion.timed_out(count, began, ended)
+            congestion.timed_out(target.pod if target.port.size > 1 else None, count, began, ended)
 
     @property
     def has_many_services(self) -> bool:
@@ -88,36 +72,24 @@ class Headroom:
 
         Among many services, timeouts throughout the cluster count for all of them.
         """
-        if self._shed_at is None or self.elsewhere is Shedding.NOW:
-            self._shed_at = now
-        self._moved_at = min(self._moved_at, now) if self.elsewhere is Shedding.NOW else inf
+        if self._reviewed_at == -inf:
+            self._evident_at = dict.fromkeys(self.congested, now)
         for key, congestion in list(self._table.congestion.items()):
             if congestion.has_ended(now):
                 del self._table.congestion[key]
             elif congestion.is_evident:
-                self._note_evidence(key, now)
+                self._evident_at[key] = now
         if now - self._reviewed_at >= _REVIEW_SECONDS:
             if self.has_many_services and meter.is_widespread:
-                for key in self._table.services:
-                    self._note_evidence(key, now)
-            self._reviewed_at, oldest = now, now - _REPORT_SECONDS - _RELAPSE_SECONDS
+                self._evident_at |= dict.fromkeys(self._table.services, now)
+            self._reviewed_at, oldest = now, now - _REPORT_SECONDS
             self._evident_at = {key: at for key, at in self._evident_at.items() if at > oldest}
-            if now - self._shed_at >= _RELAPSE_SECONDS:
-                self._overwhelmed.clear()
-            recent = (key for key, at in self._evident_at.items() if now - at < _REPORT_SECONDS)
-            self.congested = frozenset((*recent, *self._overwhelmed))
-
-    def _note_evidence(self, key: ServiceKey, now: float) -> None:
-        # Traffic came here when the shedding began, or when the last report ended.
-        moved_at = max(self._moved_at, self._evident_at.get(key, -inf) + _REPORT_SECONDS)
-        if 0 <= now - moved_at < _RELAPSE_SECONDS:
-            self._overwhelmed.add(key)
-        self._evident_at[key] = now
+            self.congested = frozenset(self._evident_at)
 
     def wanted(self, now: float) -> Iterator[Group]:
-        """Yield what needs a probe while traffic may come here, as local pods seldom get one."""
+        """Yield the groups to probe for spare capacity before a failover to this cluster."""
         table = self._table
-        if self.elsewhere is Shedding.NO:
+        if not self.may_get_traffic:
             return
         for key in table.congestion:
             if key not in self.congested and key in table.services:

@@ -1,7 +1,8 @@
 """Compares the leader's probes of one cluster with the standby's, without I/O or clocks.
 
 The standby *repeats* failed probes. A node *wins* if it connects where the other does not. Where
-the standby has won last, both nodes send the next probes as a *pair*, and its result counts.
+the standby has won last, both nodes send the next probes as a *pair*. Its result counts
+unless the leader has won more pairs, as it does if the standby's own node loses packets.
 
 That choice is made before a probe is sent, so loss that both nodes see is measured at its true
 share however often the choice changes. One win therefore suffices for it. Blaming the leader's node
@@ -21,6 +22,8 @@ _MEMORY_SECONDS = 15.0
 """How long a win is remembered: longer than the time between probes of a pod in use."""
 _PAIRS_PER_WIN, _MOST_PAIRS = 4, 16
 """One lost packet costs few pairs, but they continue while the leader loses one probe in five."""
+_MOST_LEAD = 4
+"""A leader that goes blind loses its lead within this many pairs."""
 _BLAME_RUN = 15
 """With equal loss the standby wins at most one pair in four, so such a run has odds of 1e-9."""
 _BLAME_SCORE, _DEFEAT_COST, _DRAW_COST = 32.0, 4.0, 0.1
@@ -82,6 +85,13 @@ class SecondOpinion:
         self._repeats = 0
         self._answered_at = self._won_at = self._blamed_at = -inf
         self._standby_gone = False
+        self._lead = 0
+        """The recent pairs that the leader has won, less those that the standby has."""
+
+    @property
+    def trusts_standby(self) -> bool:
+        """Whether the standby's result of the next pair will count."""
+        return self._lead <= 0
 
     def blames_leader(self, now: float) -> bool:
         """Whether the leader's node keeps missing pods that the standby reaches."""
@@ -97,7 +107,7 @@ class SecondOpinion:
         }
 
     def wants_pair(self, probe: Probe) -> bool:
-        """Whether the standby's result will count. The narrowest place with a winner decides."""
+        """Whether both nodes will send a probe. The narrowest place with a winner decides."""
         if self._standby_gone or not self._tallies:
             return False
         tallies = [self._tallies[key] for key in _keys(probe.target) if key in self._tallies]
@@ -121,10 +131,12 @@ class SecondOpinion:
         self._hear(probe.target, own, second, now)
         if Result.LOCAL_ERROR in {own, second}:
             return
+        won = (own is Result.ACCEPTED) - (second is Result.ACCEPTED)
+        self._lead = max(-_MOST_LEAD, min(self._lead + won, _MOST_LEAD))
         for tally in self._tallies_of(probe.target):
-            if (own is Result.ACCEPTED) == (second is Result.ACCEPTED):
+            if not won:
                 tally.score_draw(probe.started)
-            elif own is Result.ACCEPTED:
+            elif won > 0:
                 tally.prefer_leader(now)
             else:
                 tally.score_win(probe.started)
@@ -155,6 +167,8 @@ class SecondOpinion:
             return
         self._standby_gone, self._answered_at = False, now
         # If the leader cannot even try, the standby's failures are needed too.
+        if own is Result.LOCAL_ERROR:
+            self._lead = min(self._lead, 0)
         if own is Result.LOCAL_ERROR or (second is Result.ACCEPTED and own is not second):
             self._won_at = now
             self._resting_until.pop(_keys(target)[0], None)

@@ -58,10 +58,11 @@ class Sender:
             self._disprove_outage(probe, started, second)
 
     async def _pair(self, probe: Probe, dial: Dial, second_dial: Dial) -> None:
+        trusted = self.opinion.trusts_standby
         async with asyncio.TaskGroup() as group:
             own = group.create_task(self._from_leader(probe, dial))
             second = group.create_task(self._from_standby(probe, second_dial))
-            result, rtt = await self._counting(probe, own, second)
+            result, rtt = await (self._counting(probe, own, second) if trusted else own)
             self.monitor.record(probe, result, rtt, self._clock.monotonic())
         self.opinion.end_pair(probe, own.result()[0], second.result()[0], self._clock.monotonic())
         for task in () if result is Result.ACCEPTED else (own, second):

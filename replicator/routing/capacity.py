@@ -1,8 +1,9 @@
 """Keeps endpoints that still answer in use if the others cannot take their load.
 
 What does not answer is set aside without limit. Packet loss and recovery delays concern endpoints
-that serve clients, so routing *waives* them if they would remove more than half of the endpoints
-for a port, or if probes time out where the traffic would go.
+that serve clients, so routing *waives* them if the rest, further failover tiers included, is too
+small or times out itself. The rest is too small if it is less than half of the endpoints that would
+otherwise be used, with each impaired one counted at what it delivers.
 """
 
 from __future__ import annotations
@@ -10,10 +11,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
-from replicator.routing.model import HEALTHY, Condition, Inputs, VerdictScope, Waived
+from replicator.routing.model import HEALTHY, Condition, Inputs, KeptLossy, VerdictScope, Waived
 
-Serving = Mapping[tuple[str, ...], Mapping[str, int]]
-"""For each family and port, the number of ready endpoints that get its traffic, by cluster."""
+Counts = Mapping[str, int]
+"""Numbers of ready endpoints, by cluster."""
+Serving = Mapping[tuple[str, ...], Counts]
+"""For each family and port, the endpoints that get its traffic."""
+_RECOVERING_PERCENT = 50
+"""An endpoint in its recovery delay works now, but may be about to fail again."""
 
 
 def waivers(inputs: Inputs) -> Iterator[Inputs]:
@@ -48,14 +53,50 @@ def waived_delays(inputs: Inputs, applied: Inputs) -> Waived:
     }
 
 
-def can_take_load(inputs: Inputs, remaining: Serving, answering: Serving) -> bool:
+def can_take_load(
+    inputs: Inputs, tiers: list[list[str]], remaining: Counts, answering: Counts
+) -> bool:
     """Whether the ``remaining`` endpoints can serve the clients of all the ``answering`` ones."""
-    for port, full in answering.items():
-        takers = remaining.get(port, {})
-        congested = any(inputs.conditions.get(name, HEALTHY).congested for name in takers)
-        if takers != full and (congested or 2 * sum(takers.values()) < sum(full.values())):
-            return False
-    return True
+    left = {name: max(count - remaining.get(name, 0), 0) for name, count in answering.items()}
+    if not any(left.values()):
+        return True
+    needed = sum(
+        100 * (answering[name] - count) + _delivered_percent(inputs, name) * count
+        for name, count in left.items()
+    )
+    return 2 * 100 * _with_room(inputs, tiers, remaining) >= needed
+
+
+def _delivered_percent(inputs: Inputs, cluster: str) -> int:
+    condition = inputs.conditions.get(cluster, HEALTHY)
+    return 100 - condition.loss_percent if condition.lossy else _RECOVERING_PERCENT
+
+
+def _with_room(inputs: Inputs, tiers: list[list[str]], remaining: Counts) -> int:
+    """Count the endpoints that can take more traffic.
+
+    Endpoints in use get equal shares, so a congested cluster shows that its tier and the earlier
+    ones are full. Only a later tier relieves them.
+    """
+    count = 0
+    for tier in tiers:
+        used = remaining.keys() & tier
+        is_full = any(inputs.conditions.get(name, HEALTHY).congested for name in used)
+        count = 0 if is_full else count + sum(remaining[name] for name in used)
+    return count
+
+
+def kept_despite_loss(inputs: Inputs, serving: Serving) -> dict[str, KeptLossy]:
+    """Return the lossy clusters that get traffic, each with the reason on its scarcest port."""
+    lossy = {name for name, condition in inputs.conditions.items() if condition.lossy}
+    kept: dict[str, KeptLossy] = {}
+    for counts in serving.values() if lossy else ():
+        others = sorted(counts.keys() - lossy)
+        congested = tuple(name for name in others if inputs.conditions.get(name, HEALTHY).congested)
+        reason = KeptLossy(sum(counts[name] for name in others), sum(counts.values()), congested)
+        for name in counts.keys() & lossy:
+            kept[name] = min(reason, kept.get(name, reason))
+    return dict(sorted(kept.items()))
 
 
 def _without_delays(condition: Condition) -> Condition:

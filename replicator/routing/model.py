@@ -141,6 +141,13 @@ class Loss:
     """Routing avoids the cluster."""
     services: tuple[ServiceKey, ...] = ()
     """The only services that show the loss; they share pods. Empty if it applies to all."""
+    peak: int = 0
+    """The highest settled percentage of this severe episode; 0 if only ``percent`` is known."""
+
+    @property
+    def highest(self) -> int:
+        """The percentage that routing uses, because it is steady; 0 unless the loss is severe."""
+        return (self.peak or self.percent) if self.severe else 0
 
 
 @immutable
@@ -217,6 +224,8 @@ class Condition:
     """The recovering scopes whose parts probes are still testing."""
     always_listed: bool = False
     """Kubernetes lists these local endpoints itself, so clients use them whatever the route is."""
+    loss_percent: int = 0
+    """The :attr:`Loss.highest` of a lossy cluster."""
 
 
 HEALTHY = Condition()
@@ -252,6 +261,17 @@ class Inputs:
     """Why a cluster has no ready endpoint for the clients, if its addresses are the reason."""
 
 
+class KeptLossy(NamedTuple):
+    """Why a cluster with severe packet loss stays in use."""
+
+    others: int
+    """The ready endpoints in use in clusters without such loss."""
+    total: int
+    """All ready endpoints in use."""
+    congested: tuple[str, ...] = ()
+    """Those other clusters in which the service's pods have timed out, sorted."""
+
+
 @immutable
 class Summary:
     """A route without its endpoints: the history for the next route, and input to diagnostics."""
@@ -279,6 +299,8 @@ class Summary:
     """By cluster: the scopes that are used in their recovery delay, for lack of capacity."""
     providers: tuple[tuple[str, ...], ...] = field(default=(), compare=False)
     """The clusters with ready endpoints, for each port and address family."""
+    kept_lossy: Mapping[str, KeptLossy] = field(default_factory=dict, compare=False)
+    """The active clusters that have severe packet loss, sorted."""
 
     @property
     def review_at(self) -> float:

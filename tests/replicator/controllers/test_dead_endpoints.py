@@ -75,8 +75,8 @@ def test_a_selector_service_ignores_verdicts_on_its_local_pods_but_its_import_do
     assert "east" not in east.router.route(CART, Output.XDS).active
 
 
-@pytest.mark.parametrize(("clean", "moves"), [(1, False), (2, False), (3, True), (4, True)])
-def test_loss_at_one_service_moves_it_only_to_at_least_as_many_endpoints(east, clean, moves):
+@pytest.mark.parametrize(("clean", "moves"), [(1, False), (3, True)])
+def test_loss_at_one_service_moves_it_only_to_endpoints_that_deliver_as_much(east, clean, moves):
     east.publish(west=3, north=clean)
     east.service(affinity="none")
     east.settle()
@@ -97,11 +97,11 @@ def test_move_away_from_loss_is_undone_when_the_other_cluster_becomes_congested(
     assert east.active_clusters() == {"north", "west"}
 
 
-def test_loss_at_one_service_does_not_count_endpoints_that_would_stay_on_standby(east):
-    east.publish(west=3, north=1)
+def test_loss_at_one_service_adds_the_next_tier_to_a_backup_that_is_too_small(east):
+    east.publish(west=5, north=1)
     with_backend(east, "aaaaa", affinity="remote", failover="west,north")
     east.router.set_paths({"west": OVERLOADED})
-    assert east.active_clusters(proxied=CART.name) == {"west"}
+    assert east.active_clusters(proxied=CART.name) == {"north", "east"}
 
 
 def test_loss_at_one_service_does_not_count_dead_endpoints_of_the_lossy_cluster(east):

@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from replicator.probing.headroom import Shedding
+from replicator.probing.congestion import Congestion
 from replicator.probing.reachability import Result
 from replicator.routing.model import VerdictScope
 from tests.replicator.probing.test_local_cluster import local
@@ -31,7 +31,7 @@ def test_overloaded_service_among_healthy_ones_keeps_its_pods(seed, size, share)
     path = losing(simulated(pods(size), 6, seed=seed).run(10), share, seed, of_cart).run(60)
     assert not any(path.run(1).monitor.path.set_aside for _ in range(60))
     assert congested(path) == {CART}
-    assert congested(path.heal().run(65)) == set()
+    assert congested(path.heal().run(155)) == set()
 
 
 @pytest.mark.parametrize("seed", range(3))
@@ -55,30 +55,47 @@ def test_outage_of_a_service_is_not_congestion(seconds):
     assert not any(congested(path.run(1)) for _ in range(30))
 
 
-def test_service_that_a_move_overwhelmed_stays_congested_until_the_other_cluster_recovers():
+def test_congestion_is_forgotten_two_minutes_after_its_evidence_although_a_move_caused_it():
     path = simulated(number=1).run(10)
-    path.monitor.headroom.elsewhere = Shedding.NOW
+    path.monitor.headroom.may_get_traffic = True
     losing(path, 0.6, which=of_cart).run(20).heal()
-    assert congested(path.run(120)) == {CART}
+    assert congested(path.run(115)) == {CART}
+    assert congested(path.run(20)) == set()
+
+
+def test_new_leader_keeps_a_report_of_congestion_for_two_minutes():
+    path = losing(simulated(number=1).run(10), 0.6, which=of_cart).run(20).heal().run(20)
     path = new_leader({CART: pods(3)} | others(1), path)
-    path.monitor.headroom.elsewhere = Shedding.NOW
-    assert congested(path.run(90)) == {CART}
-    path.monitor.headroom.elsewhere = Shedding.NO
-    assert congested(path.run(62)) == set()
+    assert congested(path.run(115)) == {CART}
+    assert congested(path.run(10)) == set()
 
 
-def test_surge_long_after_a_move_is_forgotten_unless_the_next_move_repeats_it():
-    path = simulated(number=1).run(10)
-    path.monitor.headroom.elsewhere = Shedding.NOW
-    assert congested(losing(path.run(70), 0.6, which=of_cart).run(20)) == {CART}
-    assert congested(path.heal().run(60)) == set()
-    assert congested(losing(path, 0.6, which=of_cart).run(20).heal().run(120)) == {CART}
+@pytest.mark.parametrize("seed", slow_after_first(range(3)))
+def test_only_pod_that_drops_most_probes_is_set_aside_and_is_no_congestion(seed):
+    path = simulated(pods(3), 2, seed=seed).run(10)
+    losing(path, 0.9, seed, lambda target: target.address == "10.1.0.1").run(30)
+    reports = [path.run(1).monitor.path for _ in range(120)]
+    assert sum(bool(report.set_aside) for report in reports) >= 96
+    assert not any(report.congested for report in reports)
+
+
+def test_timeouts_at_the_single_pod_of_a_service_are_congestion():
+    assert congested(losing(simulated(pods(1), 2).run(10), 0.5, which=of_cart).run(40)) == {CART}
+
+
+def test_stray_timeout_at_another_pod_excuses_a_sick_pod_for_thirty_seconds():
+    congestion = Congestion()
+    congestion.timed_out("other", 1, 0, 1)
+    congestion.timed_out("sick", 9, 21, 31)
+    assert congestion.sick_pod is None
+    congestion.timed_out("sick", 1, 31, 32)
+    assert congestion.sick_pod == "sick"
 
 
 def test_local_pods_that_get_no_routine_probes_are_measured_while_traffic_may_move_to_them():
     path = losing(local({CART: pods(3)}), 0.6)
     assert path.run(20).probes == []
-    path.monitor.headroom.elsewhere = Shedding.SOON
+    path.monitor.headroom.may_get_traffic = True
     assert congested(path.run(30)) == {CART}
 
 
@@ -86,7 +103,7 @@ def test_surge_at_too_many_local_services_to_measure_each_counts_for_all():
     published = services(60)
     path = local(published).run(10)
     path.monitor.schedule.limits.urgent_rate = 20
-    path.monitor.headroom.elsewhere = Shedding.SOON
+    path.monitor.headroom.may_get_traffic = True
     assert congested(losing(path, 0.5).run(15)) == set(published)
     assert not path.run(20).monitor.path.loss.percent
 
@@ -98,6 +115,16 @@ def test_returning_cluster_is_unchecked_until_its_dead_nodes_have_verdicts():
     checked = [report for report in reports if report.recovering and not report.unchecked]
     assert checked
     assert all(VerdictScope(node="a1") in report.set_aside for report in checked)
+
+
+def test_new_leader_awaits_the_check_of_a_cluster_that_answers_again():
+    published = {CART: pods(3)} | others(1)
+    previous = simulated(number=1).run(10).fail().run(20).heal().run(5)
+    path = new_leader(published, previous).run(0.01)
+    assert path.monitor.unconfirmed
+    path.run(0.5)
+    assert (path.monitor.path.recovering, path.monitor.unconfirmed) == (True, True)
+    assert (path.run(2).monitor.path.unchecked, path.monitor.unconfirmed) == (set(), False)
 
 
 @pytest.mark.parametrize("kept", [0, 3])

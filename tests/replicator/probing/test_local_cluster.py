@@ -190,6 +190,14 @@ def test_local_service_that_times_out_on_answering_nodes_is_reported_and_stays_i
     assert path.monitor.path.verdicts[VerdictScope(service=CART)].withheld
 
 
+@pytest.mark.parametrize(("size", "set_aside"), [(1, {VerdictScope(service=CART)}), (2, set())])
+def test_silent_local_service_is_set_aside_only_if_it_has_a_single_pod(size, set_aside):
+    path = with_services({CART: spread("a")[:size], VAULT: spread(net=2)})
+    assert (
+        path.fail(lambda one: one.kind.service == CART).run(20).monitor.path.set_aside == set_aside
+    )
+
+
 def test_local_pods_that_routing_cannot_turn_off_get_no_verdict():
     path = local({CART: spread(), VAULT: spread(net=2)})
     path.source.standby = {CART}

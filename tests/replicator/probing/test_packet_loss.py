@@ -47,6 +47,15 @@ def test_moderate_loss_is_reported_within_two_minutes_and_moves_nothing(seed):
     assert loss(path.heal().run(30)) == Loss()
 
 
+def test_routing_gets_the_highest_loss_of_an_episode_and_so_does_the_next_leader():
+    path = losing(simulated(number=2).run(10), 0.4).run(60)
+    assert 35 <= loss(path).highest <= 50
+    assert 65 <= (highest := loss(losing(path, 0.7).run(45)).highest) <= 80
+    assert loss(losing(path, 0.4).run(60)).percent <= 50
+    assert loss(path).highest == path.monitor.state.path.loss.highest >= highest
+    assert loss(losing(path.heal().run(40), 0.4).run(60)).highest <= 50
+
+
 def test_three_percent_loss_is_not_reported():
     path = losing(simulated(number=2).run(10), 0.03)
     assert {loss(path.run(1)) for _ in range(600)} == {Loss()}

@@ -110,6 +110,25 @@ async def test_loss_at_the_leader_alone_is_blamed_on_its_node():
     assert (replicas.ever_set_aside, replicas.most_loss) == (set(), 0)
 
 
+@pytest.mark.parametrize("seed", range(3))
+@in_virtual_time
+async def test_loss_at_the_standby_does_not_add_to_a_mild_loss_on_the_path(seed):
+    replicas = await Replicas().run(5)
+    await replicas.run(120, both=losing(0.2, seed), standby=losing(0.5, seed + 10))
+    assert not any(path.loss.severe for path in replicas.paths)
+
+
+@in_virtual_time
+async def test_leader_that_goes_blind_after_its_standby_was_lossy_moves_nothing():
+    replicas = await Replicas().run(5)
+    await replicas.run(40, both=losing(0.2, 0), standby=losing(0.5, 1))
+    await replicas.run(
+        40, both=everywhere(None), standby=everywhere(None), leader=on_nodes(range(9))
+    )
+    assert not any(path.loss.severe for path in replicas.paths)
+    assert replicas.ever_set_aside == set()
+
+
 @pytest.mark.parametrize(
     ("leader", "standby"),
     [({0, 3, 6}, {1, 4, 7}), ({0}, range(1, 9)), (range(1, 9), {0}), (range(4), range(4, 9))],
