@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Collection
+from functools import partial
 
 from clusters.addresses import IPV4, IPV6
-from clusters.model import ServiceKey
+from clusters.model import Endpoint, ServiceKey
 from replicator.probing.groups import Group, Service, ServicePort, Target
 from replicator.probing.levels import CLUSTER, ENDPOINT, PORT, ZONE
 from replicator.probing.publication import Listener, Publication, listeners_of
@@ -64,7 +65,7 @@ class Reader:
         table, source = self._table, self._source
         allowed = source.probeable(self._name, key)
         endpoints = allowed or source.imported(self._name, key)
-        listeners = listeners_of(allowed)
+        listeners = listeners_of(allowed, partial(self._has_verdict, key))
         others = table.cluster.size - (table.services[key].size if key in table.services else 0)
         if others + sum(len(one.ports) for one in listeners.values()) > MOST_TARGETS:
             allowed, listeners = (), {}
@@ -74,6 +75,16 @@ class Reader:
         if listeners or key in table.services:
             self._update(key, table.service(key), listeners)
         return len(endpoints)
+
+    def _has_verdict(self, key: ServiceKey, endpoint: Endpoint) -> bool:
+        """Whether probes have found an outage of a pod, its service, node, zone or cluster."""
+        table, service = self._table, self._table.services.get(key)
+        own = service.endpoints.get(endpoint.address) if service else None
+        if own is not None and len({own.pod_name, endpoint.pod} - {None}) > 1:
+            own = None  # The pod was replaced.
+        places = table.nodes.get(endpoint.node or ""), table.zones.get(endpoint.zone or "")
+        groups = (own, service, *places, table.cluster)
+        return any(one is not None and one.status.phase is not Phase.UP for one in groups)
 
     def _update(self, key: ServiceKey, service: Service, listeners: dict[str, Listener]) -> None:
         table, new = self._table, dict(listeners)
