@@ -35,11 +35,17 @@ _PROVISION_CLUSTER = "endpointslice.karmada.io/provision-cluster"
 _MIRRORED_CLUSTER = "mirror.linkerd.io/cluster-name"
 """Linkerd's label for the source cluster of a mirrored object."""
 LABEL_PROXIED = "kubernetes.io/service-name"
-"""Names the derived or global Service whose traffic kube-proxy routes to the slice."""
+"""Names the derived or global Service of a slice.
+
+Every managed slice has it, because CoreDNS answers no reverse lookup for an address that is in a
+slice without it.
+"""
 LABEL_HEADLESS = "service.kubernetes.io/headless"
 ANNOTATION_KEY = "replicator.dev/slice-key"
 """Identifies a slice, as the JSON array ``[service, cluster, family, ports digest, shard]``."""
 ANNOTATION_LAST_VALID = "replicator.dev/last-valid"
+ANNOTATION_NAME_HOLDERS = "replicator.dev/name-holders"
+"""A JSON object: each hostname that several clusters have published, and those clusters."""
 ANNOTATION_PODS = "replicator.dev/origin-pods"
 """An informational JSON object that maps addresses to pod names in the source cluster."""
 
@@ -252,18 +258,22 @@ class SliceOwner:
     joined: bool = False
     """True if the proxied Service is a user's global Service rather than a derived one."""
     headless: bool = False
-    """Whether the proxied Service is headless."""
+    """Whether the global Service or the ServiceImport is headless."""
     local: str = ""
     """Name of the local cluster."""
     last_valid: str = ""
     """The values that replace the object's invalid policy annotations, for the next agent."""
+    remote_hostnames: bool = False
+    """Whether a global Service has opted in to the hostnames of other clusters."""
+    name_holders: str = ""
+    """The value of :data:`ANNOTATION_NAME_HOLDERS`, for the next agent."""
 
     def keeps_hostnames(self, cluster: str) -> bool:
         """Whether the endpoints of ``cluster`` get per-pod DNS names.
 
         Under a global Service, a remote ``db-0`` would take over the name of the local ``db-0``.
         """
-        return not self.joined or cluster == self.local
+        return not self.joined or self.remote_hostnames or cluster == self.local
 
     def slice_name(self, service: ServiceKey, group: GroupKey, shard: int) -> str:
         """Return the name of one of these slices."""

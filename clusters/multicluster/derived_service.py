@@ -5,6 +5,9 @@ The ServiceImport owns it. Allocated IPs and families are never changed, except 
 family when the winning export is dual-stack. A selector or external address added by another client
 is removed, because it would redirect traffic. ``trafficDistribution`` is never set: it has no
 effect without zone hints, and each API server version accepts different values.
+
+A headless import has a headless derived Service. It exists only for DNS: a reverse lookup of an
+imported pod returns a name under this Service, and clients expect that name to resolve.
 """
 
 from __future__ import annotations
@@ -15,7 +18,7 @@ from clusters.model import ChangeOp, Manifest, Port, ServiceKey, SliceChange
 from clusters.multicluster.merge import Merged
 from clusters.multicluster.offer import CLIENT_IP
 from clusters.multicluster.rejections import without_rejected
-from clusters.multicluster.service_import import affinity
+from clusters.multicluster.service_import import NO_CLUSTER_IP, affinity, is_headless
 from clusters.names import LABEL_SERVICE, label_value, owned_by, owners, texts
 
 _ALLOCATED = ("clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy")
@@ -49,6 +52,7 @@ def _families(merged: Merged, refusal: str) -> Manifest:
 def _spec(merged: Merged) -> Manifest:
     return {
         "type": "ClusterIP",
+        **({"clusterIP": NO_CLUSTER_IP} if merged.headless else {}),
         "ports": [_port(port) for port in merged.ports],
         **affinity(merged),
         "internalTrafficPolicy": merged.decider.internal_policy,
@@ -82,8 +86,10 @@ def derived_change(
     refusal = refusal if f"Service {key.namespace}/" in refusal else ""
     fresh, wanted = _fresh(key, owner), without_rejected(_spec(merged), refusal)
     if observed is None:
-        spec = {**wanted, **_families(merged, refusal)}
+        spec = wanted if merged.headless else {**wanted, **_families(merged, refusal)}
         return SliceChange(ChangeOp.CREATE, {**fresh, "spec": spec})
+    if is_headless(observed) != merged.headless:
+        return SliceChange(ChangeOp.DELETE, observed)  # ``clusterIP`` is immutable.
     metadata = dict(observed["metadata"])
     metadata.pop("managedFields", None)
     for part in ("labels", "annotations"):
@@ -119,7 +125,7 @@ def _allocated(observed: Manifest, merged: Merged) -> Manifest:
     before = observed.get("spec")
     before = before if isinstance(before, dict) else {}
     kept = {name: before[name] for name in _ALLOCATED if name in before}
-    if len(merged.decider.families) > 1:
+    if len(merged.decider.families) > 1 and not merged.headless:
         kept["ipFamilyPolicy"] = _DUAL
     return kept
 

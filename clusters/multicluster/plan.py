@@ -24,10 +24,13 @@ from clusters.multicluster.service_import import (
     address_change,
     described_by,
     import_change,
+    is_headless,
     needs_derived,
+    needs_ip,
     status_change,
 )
 from clusters.names import SliceOwner, owner_of, source_cluster_of
+from clusters.slices.observed import is_proxied
 from clusters.slices.plan import ENDPOINTS, MOST_ENDPOINTS, Plan
 from clusters.slices.plan import full_plan as slices_plan
 from clusters.slices.plan_cache import PlanCache
@@ -176,8 +179,8 @@ def _repairs(key: ServiceKey, observed: Observed) -> tuple[SliceChange, ...]:
     described, owner = described_by(existing), owner_of(existing)
     if described is None or not needs_derived(described):
         return ()
-    if derived is None:
-        return _present(derived_change(key, described, None, owner))
+    if derived is None or is_headless(derived) != described.headless:
+        return _present(derived_change(key, described, derived, owner))
     return _present(owner_change(derived, owner), address_change(existing, derived))
 
 
@@ -197,6 +200,8 @@ def _dependents(
     elif derived is not None:
         change = SliceChange(ChangeOp.DELETE, derived)
     slices = _slices(key, merged, endpoints, observed, given)
+    if merged.headless:  # Member names must not wait for a Service that a quota may reject.
+        return Plan(_present(*slices.changes, change), slices.refused)
     return Plan(_present(change, *slices.changes), slices.refused)
 
 
@@ -217,7 +222,8 @@ def _slices(
         deletable=lambda cluster: given.routed or given.deletable(cluster),
         belonging=SliceOwner(
             owner=None if existing is None else owner_of(existing),
-            proxied=names.derived_name(key) if needs_derived(merged) else None,
+            proxied=names.derived_name(key) if needs_ip(merged) else None,
+            headless=merged.headless,
             last_valid=given.last_valid,
         ),
         memory=given.memory,
@@ -247,8 +253,9 @@ def _removal(
 ) -> Plan:
     """Plan the removal of an unexported service: slices, derived Service, then ServiceImport."""
     existing, derived = observed.service_import, observed.derived
-    labels = (names.texts(manifest, "labels") for manifest in observed.slices)
-    proxied = derived is not None or any(names.LABEL_PROXIED in one for one in labels)
+    described = None if existing is None else described_by(existing)
+    headless = described.headless if described else is_headless(derived)
+    proxied = not headless and (derived is not None or any(map(is_proxied, observed.slices)))
     plan = slices_plan(
         key,
         kept,
@@ -258,6 +265,7 @@ def _removal(
         belonging=SliceOwner(
             owner=None if existing is None else owner_of(existing),
             proxied=names.derived_name(key) if proxied else None,
+            headless=headless,
             last_valid=given.last_valid,
         ),
     )

@@ -15,6 +15,7 @@ from clusters.multicluster.offer import CLIENT_IP
 from clusters.multicluster.rejections import single_stack, without_rejected
 from clusters.names import IMPORT_KIND, texts
 
+NO_CLUSTER_IP = "None"
 _MAX_IPS = 2
 _NEWER_SPEC = frozenset({"internalTrafficPolicy", "ipFamilies", "trafficDistribution"})
 _NEWER_STATUS = frozenset({"conditions", "endpointSliceObjects"})
@@ -50,8 +51,13 @@ def _addresses(derived: Manifest | None) -> tuple[list[str], list[str]]:
     """Return the ClusterIPs of a derived Service and their IP families, in matching order."""
     spec = _observed_spec(derived)
     ips, families = (_listed(spec.get(name)) for name in ("clusterIPs", "ipFamilies"))
-    pairs = list(zip(ips, families, strict=False))[:_MAX_IPS]
+    pairs = [] if is_headless(derived) else list(zip(ips, families, strict=False))[:_MAX_IPS]
     return [ip for ip, _ in pairs], [family for _, family in pairs]
+
+
+def is_headless(service: Manifest | None) -> bool:
+    """Whether a derived Service is that of a headless import."""
+    return _observed_spec(service).get("clusterIP") == NO_CLUSTER_IP
 
 
 def _listed(value: object) -> list[str]:
@@ -108,7 +114,7 @@ def import_change(
 
     ``derived`` is the existing derived Service, if any. ``refusal`` is the previous write error.
     """
-    name = names.derived_name(key) if needs_derived(merged) else None
+    name = names.derived_name(key) if needs_ip(merged) else None
     own_refusal = refusal if IMPORT_KIND in refusal else ""
     fresh: Manifest = {
         "apiVersion": names.API_VERSION,
@@ -140,6 +146,11 @@ def _holds_one_ip(stored: Manifest, ips: list[str]) -> bool:
 
 
 def needs_derived(merged: Merged) -> bool:
+    """Return whether the import needs a derived Service, for its clusterset IP or for DNS."""
+    return merged.headless or needs_ip(merged)
+
+
+def needs_ip(merged: Merged) -> bool:
     """Return whether the service needs a clusterset IP: it has ports and is not headless."""
     return not merged.headless and bool(merged.ports)
 

@@ -7,19 +7,30 @@ from dataclasses import replace
 from clusters.model import Manifest, ServiceKey
 from clusters.names import (
     ANNOTATION_LAST_VALID,
+    ANNOTATION_NAME_HOLDERS,
     JOINED_PREFIX,
+    LABEL_HEADLESS,
+    LABEL_PROXIED,
     NAME_PREFIX,
     is_joined,
     owners,
     slice_name,
     texts,
 )
-from clusters.slices.observed import observe
+from clusters.slices.observed import is_proxied, observe
 from clusters.slices.published import (
     ANNOTATION_FORMAT,
     ANNOTATION_OMITTED,
     ANNOTATION_PUBLISHED,
     ANNOTATION_ZONES,
+)
+
+_NEWER_ANNOTATIONS = (
+    ANNOTATION_PUBLISHED,
+    ANNOTATION_OMITTED,
+    ANNOTATION_ZONES,
+    ANNOTATION_LAST_VALID,
+    ANNOTATION_NAME_HOLDERS,
 )
 
 
@@ -32,8 +43,12 @@ def in_format_1_0(manifest: Manifest) -> Manifest | None:
     annotations, found = texts(manifest, "annotations"), observe(manifest)
     if annotations.pop(ANNOTATION_FORMAT, None) is None or found.stored is None:
         return None
-    for name in (ANNOTATION_PUBLISHED, ANNOTATION_OMITTED, ANNOTATION_ZONES, ANNOTATION_LAST_VALID):
+    for name in _NEWER_ANNOTATIONS:
         annotations.pop(name, None)
+    labels = texts(manifest, "labels")
+    if not is_joined(manifest) and not is_proxied(manifest):
+        labels.pop(LABEL_PROXIED, None)
+        labels.pop(LABEL_HEADLESS, None)
     service, group, shard = found.stored
     key = ServiceKey(manifest["metadata"]["namespace"], service)
     listed = (unit for unit in found.units if not unit.omitted)
@@ -42,7 +57,7 @@ def in_format_1_0(manifest: Manifest) -> Manifest | None:
     metadata = {
         "name": slice_name(key, group, shard, prefix),
         "namespace": key.namespace,
-        "labels": texts(manifest, "labels"),
+        "labels": labels,
         "annotations": annotations,
         "ownerReferences": owners(manifest),
     }

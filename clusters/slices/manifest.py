@@ -30,6 +30,7 @@ from clusters.model import (
 from clusters.names import (
     ANNOTATION_KEY,
     ANNOTATION_LAST_VALID,
+    ANNOTATION_NAME_HOLDERS,
     ANNOTATION_PODS,
     LABEL_HEADLESS,
     LABEL_MANAGED_BY,
@@ -40,6 +41,7 @@ from clusters.names import (
     GroupKey,
     SliceOwner,
     compact_json,
+    derived_name,
     is_dns_label,
     is_dns_name,
     key_annotation,
@@ -70,6 +72,7 @@ OWN_ANNOTATIONS = (
     ANNOTATION_OMITTED,
     ANNOTATION_FORMAT,
     ANNOTATION_LAST_VALID,
+    ANNOTATION_NAME_HOLDERS,
     ANNOTATION_ZONES,
 )
 ORDER = attrgetter("order")
@@ -237,8 +240,7 @@ class Desired:
         found = {LABEL_MANAGED_BY: MANAGED_BY, LABEL_SOURCE_CLUSTER: self.group.cluster}
         if not self.belonging.joined:
             found[LABEL_SERVICE] = label_value(self.service.name)
-        if self.belonging.proxied is not None:
-            found[LABEL_PROXIED] = self.belonging.proxied
+        found[LABEL_PROXIED] = self.belonging.proxied or derived_name(self.service)
         if self.belonging.headless:
             found[LABEL_HEADLESS] = ""
         return found
@@ -255,17 +257,24 @@ class Desired:
             if omitted := [unit for unit in self.units if unit.omitted or unit.fallback]:
                 entries = [unit.manifest() for unit in sorted(omitted, key=ORDER)]
                 found[ANNOTATION_OMITTED] = compact_json(entries)
-        if off or self.belonging.proxied or any(unit.off_in_format_1_0 for unit in self.units):
-            found[ANNOTATION_FORMAT] = published.FORMAT
         zones = {unit.addresses[0]: unit.zone for unit in self.units if unit.zone}
         if with_zones and (text := published.encode_zones(zones)):
             found[ANNOTATION_ZONES] = text
-        if ANNOTATION_ZONES in found or (off and any(unit.fallback for unit in self.units)):
-            found[ANNOTATION_FORMAT] = published.FORMAT_1_2
+        found[ANNOTATION_FORMAT] = self._format(has_zones=ANNOTATION_ZONES in found)
+        if self.belonging.name_holders:
+            found[ANNOTATION_NAME_HOLDERS] = self.belonging.name_holders
         if self.belonging.last_valid:
             found[ANNOTATION_LAST_VALID] = self.belonging.last_valid
         pods = _pods_annotation(self.units)
         return found if pods is None else {**found, ANNOTATION_PODS: pods}
+
+    def _format(self, *, has_zones: bool) -> str:
+        """Return the oldest format that has all features of this slice."""
+        if self.belonging.proxied is None or self.belonging.remote_hostnames:
+            return published.FORMAT_1_7
+        if has_zones or any(unit.fallback for unit in self.units):
+            return published.FORMAT_1_2
+        return published.FORMAT
 
     def manifest(self) -> Manifest:
         ports = None if self.ports is None else [_port_manifest(port) for port in self.ports]

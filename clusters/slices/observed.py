@@ -24,6 +24,7 @@ from clusters.model import (
 )
 from clusters.names import (
     ANNOTATION_PODS,
+    LABEL_PROXIED,
     GroupKey,
     owners,
     source_cluster_of,
@@ -159,6 +160,12 @@ def _with_omitted(listed: list[Unit | None], omitted: list[Unit | None]) -> list
         else:
             units.append(unit)
     return units + omitted
+
+
+def is_proxied(manifest: Manifest) -> bool:
+    """Whether an imported slice was written for a derived Service with a ClusterIP."""
+    labelled = text_of(manifest, "labels", LABEL_PROXIED) is not None
+    return labelled and text_of(manifest, "annotations", ANNOTATION_FORMAT) != published.FORMAT_1_7
 
 
 def recorded_addresses(manifest: Manifest) -> list[str]:

@@ -22,6 +22,7 @@ from clusters.reading.catalog import ServiceCatalog
 from clusters.reading.exports import SKIPPED_PORTS_PROPERTY
 from clusters.reading.objects import service_label
 from clusters.settings import ExportMode, NamespaceFilter
+from clusters.slices.observed import is_proxied
 from replicator.config import Config
 from replicator.controllers.assembly import build_planner
 from replicator.controllers.inventory import Inventory, InventorySettings
@@ -147,8 +148,7 @@ def needs_mcs(cluster: str, existing: Iterable[Located]) -> bool:
     objects = _FileCluster(InventorySettings(cluster, mcs=True), None, existing)
     owned = (one for key in objects.owned_services() for one in objects.owned(key))
     return any(objects.local(key).joined for key in objects.services()) or any(
-        one["kind"] != "EndpointSlice" or names.LABEL_PROXIED in names.texts(one, "labels")
-        for one in owned
+        one["kind"] != "EndpointSlice" or names.is_joined(one) or is_proxied(one) for one in owned
     )
 
 

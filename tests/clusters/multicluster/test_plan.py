@@ -169,8 +169,6 @@ def test_a_headless_import_has_one_slice_and_no_clusterset_ip() -> None:
     server.sync({"fjord": export(1, type="Headless", ipFamilies=["IPv4"])}, {"fjord": many})
     (found,) = server.slices()
     assert len(found["endpoints"]) == 450
-    assert "kubernetes.io/service-name" not in found["metadata"]["labels"]
-    assert not [name for kind, name in server.objects if kind == "Service"]
     spec = server.of("ServiceImport")["spec"]
     assert (spec["type"], spec["ipFamilies"]) == ("Headless", ["IPv4"])
     assert "ips" not in spec
@@ -183,10 +181,10 @@ def test_switching_to_headless_and_back_removes_and_restores_the_ip() -> None:
     server = ImportStore()
     server.sync(EXPORTS, HERE)
     server.sync({"fjord": export(1, type="Headless")}, HERE)
-    assert not [name for kind, name in server.objects if kind == "Service"]
+    assert server.of("Service")["spec"]["clusterIP"] == "None"
     assert "ips" not in server.of("ServiceImport")["spec"]
     (found,) = server.slices()
-    assert "kubernetes.io/service-name" not in found["metadata"]["labels"]
+    assert names.LABEL_HEADLESS in found["metadata"]["labels"]
     server.sync(EXPORTS, HERE)
     assert server.of("ServiceImport")["spec"]["ips"] == server.of("Service")["spec"]["clusterIPs"]
 

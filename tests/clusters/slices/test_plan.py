@@ -24,6 +24,7 @@ def test_a_new_slice_has_its_labels_ports_and_explicit_conditions() -> None:
     manifest = change.manifest
     assert manifest["metadata"]["labels"] == {
         "endpointslice.kubernetes.io/managed-by": "crdt-replicator",
+        "kubernetes.io/service-name": "derived-bsqa4s8pq5",
         "multicluster.kubernetes.io/service-name": "cart",
         "multicluster.kubernetes.io/source-cluster": "mesa",
     }

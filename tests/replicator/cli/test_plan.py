@@ -80,7 +80,7 @@ def test_plan_turns_encode_output_into_slices_without_local_fields(
     ]
     labels = manifest["metadata"]["labels"]
     assert labels["multicluster.kubernetes.io/source-cluster"] == "mesa"
-    assert "kubernetes.io/service-name" not in labels
+    assert labels["kubernetes.io/service-name"] == derived_name(CART)
     as_yaml = run(capsys, "plan", elements, "--cluster", "fjord", "-o", "yaml")
     assert yaml.safe_load(as_yaml) == found
     again = write(tmp_path, "e.yaml", yaml.safe_dump(json.loads(Path(elements).read_text("utf-8"))))
@@ -283,7 +283,7 @@ def test_mcs_mode_makes_an_existing_service_import_the_slice_owner(
     (made,) = writes["creates"]
     (owner,) = made["metadata"]["ownerReferences"]
     assert (owner["kind"], owner["name"], owner["uid"]) == ("ServiceImport", "cart", "u-1")
-    assert ("kubernetes.io/service-name" in made["metadata"]["labels"]) == proxied
+    assert ("service.kubernetes.io/headless" not in made["metadata"]["labels"]) == proxied
 
 
 def test_mcs_mode_plans_slices_derived_service_and_service_import_from_a_snapshot(
