@@ -24,14 +24,15 @@ BACKEND = f"{PREFIX}backend"
 HEALTH_SERVICE = f"{PREFIX}health-service"
 FALLBACK = f"{PREFIX}fallback"
 CLOSE_AFTER = f"{PREFIX}close-connections-after"
+HOSTNAMES = f"{PREFIX}hostnames"
 REST = "*"
 """In a ``failover`` list: every cluster that the list does not name."""
 _NEAREST = "nearest"
 _ROUTING = (AFFINITY, MIN_READY, FAILOVER)
-_OF_CLIENTS = (*_ROUTING, BACKEND, FALLBACK, CLOSE_AFTER)
+_OF_CLIENTS = (*_ROUTING, BACKEND, FALLBACK, CLOSE_AFTER, HOSTNAMES)
 """The annotations that belong in the clients' cluster."""
 _NAMES = [name.removeprefix(PREFIX) for name in (*_OF_CLIENTS, PROBE, HEALTH_SERVICE)]
-_SWITCHES = {PROBE: "InvalidProbe", FALLBACK: "InvalidFallback"}
+_SWITCHES = {PROBE: "InvalidProbe", FALLBACK: "InvalidFallback", HOSTNAMES: "InvalidHostnames"}
 """The annotations that are true or false, each with the reason of its warning."""
 _LONGEST_LIST = 256
 
@@ -78,6 +79,8 @@ class ServicePolicy:
     """Seconds after which connections leave an endpoint that a drain or the policy turned off."""
     keeps_connections: bool = False
     """No connection is ever closed, not even in an outage."""
+    hostnames: bool = False
+    """The StatefulSet pods of other clusters get DNS names under a headless global Service."""
 
 
 IMPORT_DEFAULT = ServicePolicy()
@@ -87,6 +90,11 @@ GLOBAL_DEFAULT = ServicePolicy(Affinity.LOCAL, declared=True)
 def allows_probes(annotations: Mapping[str, str]) -> bool:
     """Whether a service may be probed. An invalid value opts out, which is the safe side."""
     return _switch(annotations, PROBE) == "true"
+
+
+def wants_hostnames(annotations: Mapping[str, str]) -> bool:
+    """Whether a Service has opted in to the hostnames of other clusters."""
+    return HOSTNAMES in annotations and _switch(annotations, HOSTNAMES) == "true"
 
 
 def _switch(annotations: Mapping[str, str], name: str) -> str:
@@ -108,6 +116,8 @@ def read_policy(
     warnings = list(_other_warnings(annotations))
     if _switch(annotations, FALLBACK) != "true":
         default = replace(default, fallback=False)
+    if wants_hostnames(annotations):
+        default = replace(default, hostnames=True)
     if CLOSE_AFTER in annotations:
         default = _with_closing(default, annotations[CLOSE_AFTER], warnings)
     if annotations.keys().isdisjoint(_ROUTING):

@@ -447,7 +447,7 @@ class ServiceCatalog:
             if backend is None:
                 message = f"Service {service.backend} does not exist. Create it or fix {BACKEND}."
                 service = with_remark(service, Remark("BackendNotFound", message))
-            elif backend.publishes_not_ready:
+            elif backend.publishes_not_ready and not service.headless:
                 service = with_remark(service, publishes_not_ready(f"Service {service.backend}"))
         role = Role.SLICE if self._slice_count(key) else Role.ENDPOINTS
         records = self._by_service[key].items()

@@ -8,13 +8,20 @@ from dataclasses import replace
 
 from clusters.model import GlobalService, Manifest, Port, Remark
 from clusters.names import LABEL_MANAGED_BY, is_dns_label, text_of, texts
-from clusters.policy import BACKEND, PREFIX
+from clusters.policy import AFFINITY, BACKEND, HOSTNAMES, PREFIX, wants_hostnames
 from clusters.reading.frontends import frontends_of
 
 NODE_LOCAL = Remark(
     "RemoteEndpointsExcluded",
     "This Service cannot fail over: internalTrafficPolicy Local excludes the endpoints of "
     "other clusters. Set it to Cluster.",
+)
+_PEERS_STAY_LOCAL = Remark(
+    "PeerDiscoveryIsLocal",
+    "Pods that look for their peers through this headless Service do not find those of other "
+    "clusters: publishNotReadyAddresses keeps the local pods ready, so the default affinity adds "
+    f'no others. Set {AFFINITY} to none, and {HOSTNAMES} to "true" if peers use each other\'s pod '
+    f"names. If the pods should find only local peers, set {AFFINITY} to local.",
 )
 _ENDPOINTS_MANAGED_BY = "endpoints.kubernetes.io/managed-by"
 _AWS_TARGET_TYPES = (
@@ -61,6 +68,12 @@ def read_global_service(
 
 
 def _obstacles(spec: Manifest, annotations: Mapping[str, str]) -> Iterator[Remark]:
+    if spec.get("clusterIP") == "None":
+        # kube-proxy is not involved, and a starting pod needs that field to find its peers.
+        has_choice = AFFINITY in annotations or wants_hostnames(annotations)
+        if spec.get("publishNotReadyAddresses") is True and not has_choice:
+            yield _PEERS_STAY_LOCAL
+        return
     if spec.get("internalTrafficPolicy") == "Local":
         yield NODE_LOCAL
     if spec.get("externalTrafficPolicy") == "Local":
@@ -81,11 +94,14 @@ def _obstacles(spec: Manifest, annotations: Mapping[str, str]) -> Iterator[Remar
 
 
 def publishes_not_ready(service: str) -> Remark:
-    """Return the warning for a Service that reports failing pods as ready."""
+    """Return the warning for a Service that reports failing pods as ready.
+
+    The pods may need the field to find each other, so the advice leaves it in place.
+    """
     return Remark(
         "PublishesNotReadyAddresses",
         "This Service does not fail over when readiness probes fail: publishNotReadyAddresses "
-        f"marks failing pods as ready. Remove that field from {service}.",
+        f"on {service} marks failing pods as ready. Give the clients a Service without that field.",
     )
 
 

@@ -16,7 +16,15 @@ import typer
 from replicator.api.schema.impact import WhatIf
 from replicator.cli import drain_connections
 from replicator.cli.drain_wait import wait_for
-from replicator.cli.impact import predict, report, require_evacuation, unmoved_notes
+from replicator.cli.impact import (
+    impact_at,
+    losing_names,
+    lost_name_notes,
+    predict,
+    report,
+    require_evacuation,
+    unmoved_notes,
+)
 from replicator.cli.signing import DecisionOutcome, Options, parse_seconds, submit
 from replicator.console.numbers import percentage
 from replicator.console.output import (
@@ -56,6 +64,7 @@ _DELAY_REJECTED = (
     "this agent is too old to accept a closing delay, so the drain closes no connections; "
     "upgrade it, or repeat the command with another cluster's agent"
 )
+_WITHDRAWAL_TAKES_NAMES = "the StatefulSet members of a withdrawn cluster lose their DNS names"
 
 ClusterArgument = Annotated[
     str,
@@ -130,10 +139,11 @@ def _check_moves(result: Json, agent: str, what: WhatIf) -> bool:
         found = predict(agent, what, decided=True)
     except ReplicatorError as error:
         result["notes"].append(f"could not check which clients move: {error.message}")
-        found = {"unmoved": [], "unchecked": [], "checked": []}
+        found = {"items": [], "unmoved": [], "unchecked": [], "checked": []}
     unmoved, named = found["unmoved"], {one["cluster"] for one in result.get("unconfirmed", ())}
     result |= {"unmoved": unmoved, "unchecked": found["unchecked"]}
     result["notes"] += unmoved_notes(unmoved, what.cluster)
+    result["notes"] += lost_name_notes(losing_names(found), what.cluster)
     for one in found["unchecked"]:
         if one["cluster"] not in named:
             result["notes"].append(f"could not check {one['cluster']}: {one['reason']}")
@@ -143,6 +153,18 @@ def _check_moves(result: Json, agent: str, what: WhatIf) -> bool:
         if what.cluster not in found["checked"]:
             return False
     return all(row["effect"] == "rounded" for row in unmoved)
+
+
+def _names_lost_with(agent: str, cluster: str) -> list[str]:
+    """Name the members that lose their DNS names if a cluster is forgotten.
+
+    Only this agent is asked, because an unreachable cluster must not delay the decision.
+    """
+    try:
+        rows, _ = impact_at(agent, "", WhatIf(cluster))
+    except ReplicatorError:
+        return []  # The submission reports an unknown cluster or an unreachable agent.
+    return lost_name_notes([row for row in rows if row.get("members")], cluster)
 
 
 def forget(
@@ -159,10 +181,15 @@ def forget(
 
     Every member deletes the cluster's endpoints and rejects it until you run `replicator admit`.
     """
+    notes = _names_lost_with(agent, cluster)
     if not yes and sys.stdin.isatty():
+        for note in notes:
+            warn(f"warning: {note}")
         typer.confirm(f"Forget {cluster} everywhere?", abort=True, err=True)
     options = Options(agent, operator, reason, duration, output)
-    _show(submit(MEMBER, cluster, None, FORGOTTEN, options), f"{cluster} is forgotten", options)
+    outcome = submit(MEMBER, cluster, None, FORGOTTEN, options)
+    outcome.response["notes"] += notes
+    _show(outcome, f"{cluster} is forgotten", options)
 
 
 def admit(
@@ -213,7 +240,8 @@ def drain(  # noqa: PLR0913 - the options of a command
 
     A service that no other cluster can serve keeps its endpoints, unless you pass --last.
     --evacuate also moves the cluster's own clients of ServiceImports, xDS and global Services with
-    a backend. Lists the services whose clients cannot be moved.
+    a backend. Lists the services whose clients cannot be moved. The members of a StatefulSet keep
+    their DNS names, unless --service names their headless Service.
     """
     subject_of(DRAIN, cluster, service)
     what = WhatIf(cluster, EVACUATE if evacuate else DRAIN, service or "", last)
@@ -348,7 +376,10 @@ def stale(
         message = f"unknown stale policy {policy[:40]!r}"
         raise InputError(message, cure=f"choose {', '.join(STALE_POLICIES)}")
     options = Options(agent, operator, reason, duration, output)
-    _show(submit(STALE, None, service, policy, options), f"the stale policy is {policy}", options)
+    outcome = submit(STALE, None, service, policy, options)
+    if policy == "withdraw":
+        outcome.response["notes"].append(_WITHDRAWAL_TAKES_NAMES)
+    _show(outcome, f"the stale policy is {policy}", options)
 
 
 def register(app: typer.Typer) -> None:

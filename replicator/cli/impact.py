@@ -62,8 +62,11 @@ def is_too_old(error: ReplicatorError) -> bool:
 
 
 def impact_at(agent: str, cluster: str, what: WhatIf) -> tuple[list[Json], bool]:
-    """Return one cluster's affected services, and whether its failover would be automatic."""
-    client, rows, after = connect(agent, cluster), list[Json](), ""
+    """Return one cluster's affected services, and whether its failover would be automatic.
+
+    An empty ``cluster`` is that of the agent.
+    """
+    client, rows, after = connect(agent, cluster or None), list[Json](), ""
     for _ in range(_MOST_PAGES):
         page = client.impact(what._asdict() | {"last": int(what.last), "after": after})
         try:
@@ -166,6 +169,19 @@ def unmoved_notes(unmoved: list[Json], cluster: str) -> list[str]:
         else f"cannot move the clients of {', '.join(names)} in {place}: {cause}"
         for (place, cause), names in groups.items()
     ]
+
+
+def lost_name_notes(rows: list[Json], cluster: str) -> list[str]:
+    """Name the services of ``rows`` whose members in ``cluster`` lose their DNS names."""
+    if not (services := sorted({service_name(row) for row in rows})):
+        return []
+    members = f"the members of {', '.join(services)} in {cluster}"
+    return [f"{members} lose their DNS names, so their peers cannot reconnect to them"]
+
+
+def losing_names(found: Json) -> list[Json]:
+    """Return the rows of a prediction whose members lose their DNS names."""
+    return [row for row in found["items"] if row.get("members_lose_names")]
 
 
 def _order(row: Json) -> tuple[int, str, str]:
@@ -272,6 +288,8 @@ def _print(found: Json, output: Format) -> None:
 
 def _print_doubts(found: Json) -> None:
     cluster = found["cluster"]
+    for note in lost_name_notes(losing_names(found), cluster):
+        say(f"Warning: {note}.")
     for note in _probe_notes(found["items"]):
         say(note)
     if manual := ", ".join(found["no_automatic_failover"]):

@@ -49,7 +49,9 @@ PUBLIC_CURE = (
 _HEADLESS = Remark(
     "HeadlessNotExported",
     "Other clusters get no endpoints of this Service: it is headless, and its pods cannot be "
-    "addressed through node ports. Give it a cluster IP, or set source.advertise to pods.",
+    "addressed through node ports. The members of a database need routes between the pods of "
+    "all clusters, and source.advertise set to pods. Other clients can use a second Service that "
+    "has a cluster IP.",
 )
 _NO_PORTS = Remark(
     "BackendWithoutPorts",

@@ -36,8 +36,11 @@ class Tally:
                 if one.protocol == "TCP":
                     self._owners[one.address, one.port] = key, output
         if outputs:
-            clusters = {name for output in outputs for name in view.endpoints(output)}
-            self.unseen[key] = clusters
+            # No drain of their cluster ends the connections to members, so none waits for them.
+            routes = [self._router.preview(view, output).route for output in outputs]
+            clusters = {n for one in routes for n in one.clusters if n not in one.summary.members}
+            if clusters:
+                self.unseen[key] = clusters
 
     def add(self, reported: Iterable[Open]) -> None:
         """Add the connections of one node, except those of Services that we do not route."""

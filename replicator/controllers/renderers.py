@@ -18,6 +18,7 @@ from replicator.controllers.service_view import ImportView, ServiceView
 from replicator.controllers.shared_addresses import without_masking_copies
 from replicator.controllers.write_order import ordered
 from replicator.routing.applicability import moves_local_clients
+from replicator.routing.members import names_remote_pods
 from replicator.routing.model import Output, Reason, Route
 
 
@@ -79,13 +80,15 @@ class ObjectRenderer:
         for manifest in routed.owned:
             (joined if is_joined(manifest) else rest).append(manifest)
         if Output.GLOBAL in routed.routes and view.local.joined is not None:
-            headless, name = view.local.joined.headless, routed.key.name
+            policy = routed.routes[Output.GLOBAL].policy
             belonging = SliceOwner(
-                proxied=name,
+                proxied=routed.key.name,
                 joined=True,
-                headless=headless,
+                headless=view.local.joined.headless,
                 local=view.cluster,
                 last_valid=_last_valid(routed, Output.GLOBAL),
+                remote_hostnames=names_remote_pods(view.local, Output.GLOBAL, policy),
+                name_holders=view.name_holders,
             )
             writes = self._slices(routed, Output.GLOBAL, joined, belonging)
         else:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
+from functools import partial
 
 from clusters.model import Endpoints, Remark, ServiceKey
 from clusters.names import ANNOTATION_LAST_VALID, texts
@@ -14,8 +15,10 @@ from clusters.policy import (
     ServicePolicy,
     read_policy,
     recorded_policy,
+    wants_hostnames,
 )
 from replicator.controllers.inventory import Inventory
+from replicator.controllers.name_holders import NameHolders
 from replicator.controllers.own_slices import serving_addresses
 from replicator.controllers.probe_results import ProbeResults
 from replicator.controllers.service_view import ServiceView
@@ -23,10 +26,10 @@ from replicator.origins.decisions import FULL_WEIGHT, Traffic
 from replicator.routing.applicability import (
     allows_fallback,
     applicable_policy,
-    follows_probes,
     local_condition,
     moves_local_clients,
 )
+from replicator.routing.members import are_all_members, clusters_with_members, names_remote_pods
 from replicator.routing.model import (
     Condition,
     DataPath,
@@ -51,6 +54,7 @@ class RouteInputs:
         """Distances measured between the agents, for clusters that probes have not measured."""
         self._policies: dict[tuple[ServiceKey, bool], tuple[str | None, ServicePolicy]] = {}
         """By service and whether it is global: the annotated object's UID and its policy."""
+        self._name_holders = NameHolders(inventory)
 
     def set_paths(self, paths: Mapping[str, DataPath]) -> None:
         """Replace all probe results."""
@@ -65,11 +69,17 @@ class RouteInputs:
         return policy.failover.permits(cluster)
 
     def of(
-        self, view: ServiceView, output: Output, assumed: Mapping[str, Traffic] | None = None
+        self,
+        view: ServiceView,
+        output: Output,
+        assumed: Mapping[str, Traffic] | None = None,
+        *,
+        names_service: bool = False,
     ) -> tuple[Inputs, list[Remark]]:
         """Return the inputs, and warnings about the service's policy.
 
         ``assumed`` replaces the decisions about some clusters, to predict their effect.
+        ``names_service`` means that they are about this service and not about whole clusters.
         """
         service = view.global_service(output)
         imported = None if service is not None else view.imported
@@ -78,17 +88,28 @@ class RouteInputs:
         policy, overridden = applicable_policy(policy, view.local, output, headless=headless)
         warnings += overridden
         endpoints = view.endpoints(output)
+        if names_remote_pods(view.local, output, policy):
+            endpoints, view.name_holders, clashes = self._name_holders.assign(
+                view, endpoints, policy.failover
+            )
+            warnings += clashes
+        members = clusters_with_members(
+            endpoints, view.cluster, view.local, output, policy, headless_import=headless
+        )
         rules = self._inventory.others.rules
         traffic = {name: rules.traffic(name, view.key) for name in endpoints} | dict(assumed or {})
-        conditions = {
-            name: local_condition(view.local, output, traffic[name])
-            if name == view.cluster
-            else self._remote(view, output, name, policy, traffic[name])
-            for name in endpoints
-        }
-        if follows_probes(output, headless=headless):
-            for name in self.results.keys() & conditions.keys():
-                conditions[name] = self._probed(view, output, name, conditions[name])
+        decided = partial(self._decided, view, output, policy)
+        conditions = {name: decided(name, traffic[name]) for name in endpoints}
+        for name in members:
+            drain = rules.service_drain(name, view.key)
+            if names_service and assumed and name in assumed:
+                drain = assumed[name]._replace(weight=FULL_WEIGHT)
+            own = decided(name, drain)
+            withdrawn = own.stale and self._inventory.stale_policy(view.key) is Policy.WITHDRAW
+            condition = own if are_all_members(endpoints[name]) else conditions[name]
+            conditions[name] = replace(condition, removes_members=own.drained or withdrawn)
+        for name in self.results.keys() & conditions.keys():
+            conditions[name] = self._probed(view, output, name, conditions[name])
         ports, expects_local = frozenset[tuple[str, str]](), view.local.export is not None
         if service is not None:
             expects_local = service.selects or bool(service.backend)
@@ -109,8 +130,17 @@ class RouteInputs:
             and policy.fallback
             and allows_fallback(view.local, output),
             unusable=self._unusable(view, output, endpoints, policy),
+            members=members,
         )
         return inputs, warnings
+
+    def _decided(
+        self, view: ServiceView, output: Output, policy: ServicePolicy, name: str, traffic: Traffic
+    ) -> Condition:
+        """Return a cluster's condition under these decisions, without the results of probes."""
+        if name == view.cluster:
+            return local_condition(view.local, output, traffic)
+        return self._remote(view, output, name, policy, traffic)
 
     def _unusable(
         self,
@@ -143,6 +173,8 @@ class RouteInputs:
         """Forget the policies of objects that were deleted."""
         if view.local.joined is None:
             self._policies.pop((view.key, True), None)
+        if view.local.joined is None or not wants_hostnames(view.local.joined.annotations):
+            self._name_holders.forget(view.key)
         if view.imported is None or view.imported.manifest is None:
             self._policies.pop((view.key, False), None)
 

@@ -74,6 +74,8 @@ class ServiceView:
     imported: ImportView | None = None
     overlaps: dict[str, tuple[str, str]] = field(default_factory=dict)
     """Addresses dropped by :meth:`endpoints`, with their remote cluster and the local pod."""
+    name_holders: str = ""
+    """The hostname clashes to record in the slices; it is set when the global Service is routed."""
     current: bool = True
     """Whether the initial sync is complete."""
 

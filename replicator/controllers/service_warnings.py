@@ -69,7 +69,7 @@ def address_warnings(view: ServiceView, hidden: Sequence[str]) -> Iterator[Remar
         yield Remark(
             "OverlappingAddresses",
             f"Remote addresses overlap with local pods and are not used: {_some(found)}. "
-            "Set source.advertise to nodes in the remote clusters, or use distinct pod CIDRs.",
+            + _overlap_cure(view),
             topic="addresses",
         )
     if hidden:
@@ -95,10 +95,16 @@ def pod_cidr_warnings(view: ServiceView, inside: Callable[[str], bool] | None) -
         yield Remark(
             "RemoteAddressesInPodCIDR",
             "Remote addresses lie in the podCIDR of a local Node and are not probed: "
-            f"{_some(found)}. Connections to them may stay in this cluster. Set source.advertise "
-            "to nodes in the remote clusters, or use distinct pod CIDRs.",
+            f"{_some(found)}. Connections to them may stay in this cluster. {_overlap_cure(view)}",
             topic="addresses",
         )
+
+
+def _overlap_cure(view: ServiceView) -> str:
+    service, imported = view.local.joined, view.imported
+    if (service and service.headless) or (imported and imported.headless):
+        return "Use distinct pod CIDRs: a headless Service needs routes between the pods."
+    return "Set source.advertise to nodes in the remote clusters, or use distinct pod CIDRs."
 
 
 def _some(items: Sequence[str]) -> str:

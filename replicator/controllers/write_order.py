@@ -83,7 +83,11 @@ def _effect(change: SliceChange, old: Manifest, route: Route, *, served: bool) -
 
 def is_leaving(route: Route, slices: Sequence[OwnSlice]) -> bool:
     """Whether kube-proxy could still use an excluded cluster, if only as a fallback."""
-    excluded = {name for name, part in route.clusters.items() if part.state is State.EXCLUDED}
+    excluded = {
+        name
+        for name, part in route.clusters.items()
+        if part.state is State.EXCLUDED and not part.keeps_members
+    }
     return any(one.cluster in excluded and one.has_serving for one in slices)
 
 

@@ -407,6 +407,13 @@ class Rules:
         close_after = None if delay is None else parse_duration(str(delay))
         return Traffic(last or DRAINED in drains, last, int(weight), evacuated, close_after)
 
+    def service_drain(self, cluster: str, key: ServiceKey) -> Traffic:
+        """Return only the drain that names this Service, which alone applies to its members."""
+        one = Subject(cluster, key.namespace, key.name)
+        drain, evacuated = self.settings.get((DRAIN, one)), self.settings.get((EVACUATE, one))
+        last = drain == DRAINED_LAST
+        return Traffic(last or drain == DRAINED, last, evacuated=evacuated == EVACUATED)
+
     def stale_policy(self, key: ServiceKey) -> str | None:
         """Return a Service's stale policy, or None to use the configured policy."""
         whole = self.settings.get((STALE, Subject()))

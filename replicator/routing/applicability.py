@@ -1,7 +1,7 @@
 """Decides which policies, decisions and verdicts apply to an output of a service.
 
-Kubernetes lists the local pods of a Service with a selector itself, and each endpoint of a headless
-ServiceImport has a DNS name. Routing therefore cannot turn off every endpoint of every output.
+Kubernetes lists the local pods of a Service with a selector itself, so routing cannot turn off
+every endpoint of every output. :mod:`replicator.routing.members` has the rules for databases.
 """
 
 from __future__ import annotations
@@ -9,8 +9,9 @@ from __future__ import annotations
 from dataclasses import replace
 
 from clusters.model import LocalService, Remark
-from clusters.policy import AFFINITY, BACKEND, Affinity, ServicePolicy
+from clusters.policy import AFFINITY, BACKEND, HOSTNAMES, Affinity, ServicePolicy
 from replicator.origins.decisions import FULL_WEIGHT, UNTOUCHED, Traffic
+from replicator.routing.members import names_remote_pods
 from replicator.routing.model import HEALTHY, Condition, Output
 
 _CANNOT_PREFER_REMOTE = Remark(
@@ -20,8 +21,18 @@ _CANNOT_PREFER_REMOTE = Remark(
 )
 _HEADLESS = Remark(
     "PolicyHasNoEffect",
-    "Affinity does not apply to a headless ServiceImport, because turning an endpoint off would "
-    f"remove its DNS name. Remove {AFFINITY}.",
+    "Affinity does not apply to a headless ServiceImport, whose name lists the pods of all "
+    f"clusters. Remove {AFFINITY}.",
+)
+_HEADLESS_CANNOT_PREFER_REMOTE = Remark(
+    "AffinityNeedsBackend",
+    f"{AFFINITY} is remote, but DNS always lists the local pods of a Service with a selector, so "
+    f"its clients use local. Give them a second Service that uses {BACKEND}.",
+)
+_NO_HOSTNAMES = Remark(
+    "PolicyHasNoEffect",
+    f"{HOSTNAMES} applies only to a headless global Service. Set it on the headless Service that "
+    "the StatefulSet names in serviceName. A headless ServiceImport has pod names without it.",
 )
 
 
@@ -38,24 +49,24 @@ def allows_fallback(local: LocalService, output: Output) -> bool:
     return output is Output.GLOBAL and bool(service and service.selects and not service.headless)
 
 
-def follows_probes(output: Output, *, headless: bool) -> bool:
-    """Whether probe verdicts apply to an output. ``headless`` describes the ServiceImport."""
-    return not _names_each_pod(output, headless=headless)
-
-
-def _names_each_pod(output: Output, *, headless: bool) -> bool:
-    return output is Output.IMPORT and headless
-
-
 def applicable_policy(
     policy: ServicePolicy, local: LocalService, output: Output, *, headless: bool
 ) -> tuple[ServicePolicy, list[Remark]]:
-    """Return the policy with an affinity that the output can follow, and warnings if it differs."""
-    if _names_each_pod(output, headless=headless) and policy.affinity is not Affinity.NONE:
-        return replace(policy, affinity=Affinity.NONE), [_HEADLESS]
+    """Return the policy with an affinity that the output can follow, and warnings about it.
+
+    ``headless`` describes the ServiceImport.
+    """
+    warnings = []
+    is_written = output in {Output.GLOBAL, Output.IMPORT}
+    if policy.hostnames and is_written and not names_remote_pods(local, output, policy):
+        warnings.append(_NO_HOSTNAMES)
+    if output is Output.IMPORT and headless and policy.affinity is not Affinity.NONE:
+        return replace(policy, affinity=Affinity.NONE), [*warnings, _HEADLESS]
     if policy.affinity is Affinity.REMOTE and not moves_local_clients(local, output):
-        return replace(policy, affinity=Affinity.LOCAL), [_CANNOT_PREFER_REMOTE]
-    return policy, []
+        is_headless = local.joined is not None and local.joined.headless
+        warnings.append(_HEADLESS_CANNOT_PREFER_REMOTE if is_headless else _CANNOT_PREFER_REMOTE)
+        return replace(policy, affinity=Affinity.LOCAL), warnings
+    return policy, warnings
 
 
 def local_condition(local: LocalService, output: Output, traffic: Traffic) -> Condition:

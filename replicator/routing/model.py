@@ -226,6 +226,8 @@ class Condition:
     """Kubernetes lists these local endpoints itself, so clients use them whatever the route is."""
     loss_percent: int = 0
     """The :attr:`Loss.highest` of a lossy cluster."""
+    removes_members: bool = False
+    """A drain of this service or a withdrawal applies, so members are routed like other pods."""
 
 
 HEALTHY = Condition()
@@ -259,6 +261,8 @@ class Inputs:
     """The route names endpoints that kube-proxy uses by itself if no local one is ready."""
     unusable: Mapping[str, Reason] = field(default_factory=dict)
     """Why a cluster has no ready endpoint for the clients, if its addresses are the reason."""
+    members: frozenset[str] = frozenset()
+    """The clusters that have members; see :mod:`replicator.routing.members`."""
 
 
 class KeptLossy(NamedTuple):
@@ -301,6 +305,10 @@ class Summary:
     """The clusters with ready endpoints, for each port and address family."""
     kept_lossy: Mapping[str, KeptLossy] = field(default_factory=dict, compare=False)
     """The active clusters that have severe packet loss, sorted."""
+    members: tuple[str, ...] = field(default=(), compare=False)
+    """The clusters whose ready endpoints are all members that keep their names, sorted."""
+    failing_members: tuple[str, ...] = field(default=(), compare=False)
+    """The clusters in which members keep their names although probes fail there, sorted."""
 
     @property
     def review_at(self) -> float:
@@ -328,6 +336,10 @@ class ClusterRoute:
     """The ready or serving addresses that have a verdict of their own, sorted."""
     unreachable_nodes: tuple[str, ...] = ()
     """The unreachable nodes on which the cluster has ready or serving endpoints, sorted."""
+    members: int = 0
+    """The number of ready pods that have DNS names of their own."""
+    keeps_members: bool = False
+    """Those pods stay ready, whatever the state is."""
 
     @property
     def partly_unreachable(self) -> bool:

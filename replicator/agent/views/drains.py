@@ -33,7 +33,11 @@ PAGE = 100
 """Services evaluated per request, which bounds the event-loop step and the response size."""
 _SELECTOR = "they use the Service's own selector; see replicator.dev/backend"
 _SHADOW = "the agent is in shadow mode and writes nothing"
-_HEADLESS = "probes do not apply to a headless ServiceImport; only a drain moves its clients"
+_MEMBERS = (
+    "StatefulSet members keep their DNS names; give clients a second Service, "
+    "or remove the names with drain --service"
+)
+_LOCAL_MEMBERS = "local StatefulSet members keep their DNS names; give clients a second Service"
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,15 +121,18 @@ class DrainViews:
             if output is not Output.DISCOVERY and not weighted:
                 return None  # These local clients are not meant to move.
         inputs, changed = self._inputs(what, view, output)
-        weight = (
-            changed.conditions[cluster].weight if cluster in changed.conditions else FULL_WEIGHT
-        )
+        weight = FULL_WEIGHT
+        if cluster in changed.conditions:
+            weight = self.imports.inventory.others.rules.traffic(cluster, view.key).weight
         if what.scenario == WEIGHT and weight == FULL_WEIGHT:
             return None
         before, after = route(inputs), route(changed)
         classify = effect_of_weight if what.scenario == WEIGHT and weight else effect_of
         effect = classify(cluster, inputs, before, after)
-        cause = self._cause(what, view, output, effect)
+        # The members of a cluster that is down keep their names too.
+        part = (before if what.scenario == OUTAGE else after).clusters.get(cluster)
+        members_stay = part is not None and part.keeps_members
+        cause = self._cause(what, view, output, effect, members_stay=members_stay)
         if cause is not None and effect is not Effect.LOST:
             effect = Effect.IMMOVABLE
         if effect is None:
@@ -145,6 +152,8 @@ class DrainViews:
             row["before"] = row["after"] = sorted({cluster, *before.active})
             row["ready"] = sum(part.endpoints.ready for part in before.clusters.values())
             row["cause"] = cause or _SELECTOR
+        if part is not None and part.members:
+            row["members"], row["members_lose_names"] = part.members, not part.endpoints.ready
         # A service that is lost has no cluster afterwards, but its last resort explains the loss.
         if failing := [name for name in after.active if self._fails_probes(name, after)]:
             row["failing_probes"] = failing
@@ -167,23 +176,30 @@ class DrainViews:
             return now, without(now, cluster)
         if what.scenario == WEIGHT:
             return of(view, output, {cluster: traffic._replace(weight=FULL_WEIGHT)})[0], now
-        if is_shadowed(self.imports, view.key, output):  # A drain in force has moved nobody.
+        named = bool(what.service)
+        # A shadowed drain has moved nobody, and a drain in force must still report lost names.
+        if is_shadowed(self.imports, view.key, output) or (named and cluster in now.members):
             undrained = traffic._replace(drained=False, last=False, evacuated=False)
-            now, _ = of(view, output, {cluster: undrained})
+            now, _ = of(view, output, {cluster: undrained}, names_service=named)
         drain = traffic._replace(drained=True, last=what.last, evacuated=what.scenario == EVACUATE)
-        return now, of(view, output, {cluster: drain})[0]
+        return now, of(view, output, {cluster: drain}, names_service=named)[0]
 
     def _cause(
-        self, what: WhatIf, view: ServiceView, output: Output, effect: Effect | None
+        self,
+        what: WhatIf,
+        view: ServiceView,
+        output: Output,
+        effect: Effect | None,
+        *,
+        members_stay: bool,
     ) -> str | None:
         """Return why the clients would not follow the route, or None if they would."""
         if effect is not None and is_shadowed(self.imports, view.key, output):
             return _SHADOW
-        headless = output is Output.IMPORT and view.imported is not None and view.imported.headless
-        if effect is not None and what.scenario == OUTAGE and headless:
-            return _HEADLESS
         if what.cluster == view.cluster and not moves_local_clients(view.local, output):
-            return None if effect is None else _SELECTOR
+            return _LOCAL_MEMBERS if members_stay else effect and _SELECTOR
+        if members_stay:
+            return _MEMBERS
         return obstacle(self.imports, view, output, what.cluster)
 
     def progress(self, cluster: str, service: str, order: int) -> DrainProgress:

@@ -9,13 +9,14 @@ from clusters.model import Endpoint, ServiceKey
 from replicator.agent.views.routing_report import DECISION_KINDS, RoutingReport
 from replicator.api.schema.explain import ExplainedRoute, RoutedCluster
 from replicator.diagnosis.probe_findings import of_packet_loss, of_services
-from replicator.origins.decisions import FULL_WEIGHT, WEIGHT
+from replicator.origins.decisions import DRAIN, FULL_WEIGHT, WEIGHT
 from replicator.replication.session import LAGGING_RELAYED_SECONDS
 from replicator.routing.describe import unreachable_nodes, unreachable_zones, zone_states
+from replicator.routing.members import has_name
 from replicator.routing.model import ClusterRoute, Output, Reachability, Reason, Route, State
 from replicator.routing.reasons import WORDING
 from replicator.routing.selection import tiers_of
-from replicator.units import moment, spoken
+from replicator.units import moment, plural, spoken
 
 _TITLES = {
     Output.GLOBAL: "Global Service",
@@ -97,6 +98,8 @@ class ServiceRoutes:
     def turned_off(self, cluster: str, endpoint: Endpoint | None = None) -> str | None:
         """Say why routing turns off ready endpoints in a cluster's slices, if it does."""
         for _, part in self._written(cluster):
+            if part.keeps_members and (endpoint is None or has_name(endpoint)):
+                continue
             if endpoint is not None and (verdict := _verdict_on(endpoint, cluster, part)):
                 return verdict
             if part.state is not State.ACTIVE:
@@ -173,6 +176,8 @@ class ServiceRoutes:
             message += f"; probes fail at {len(part.unreachable_addresses)} of its endpoints"
         if part.fallback:
             message += f"; kube-proxy falls back to {part.fallback} of its endpoints"
+        if part.members:
+            message += self._members(name, part)
         path: Reachability | None = None
         if name != self.view.cluster:
             path = self._report.path(name).state
@@ -191,6 +196,15 @@ class ServiceRoutes:
             "weight": part.weight,
             "message": message,
         }
+
+    def _members(self, cluster: str, part: ClusterRoute) -> str:
+        """Say what happens to the DNS names of a cluster's members, as a further clause."""
+        members = plural(part.members, "StatefulSet member")
+        if not part.keeps_members:
+            return "" if part.endpoints.ready else f"; DNS does not list its {members}"
+        decisions = (self._report.decision(kind, cluster, self.key) for kind in (DRAIN, WEIGHT))
+        kinds = " and ".join(one.kind for one in decisions if one and one.has_effect)
+        return f"; DNS keeps its {members}" + (f" despite the {kinds}" if kinds else "")
 
     def _reason(self, cluster: str, reason: Reason) -> str:
         text = f"{cluster} {WORDING[reason].state}"

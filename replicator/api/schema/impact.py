@@ -25,7 +25,9 @@ class ImpactRow(TypedDict):
 
     A weight can also have the effect rounded. `cause` says why clients stay. The output
     health-service stands for the clients that follow a health Service. `failing_probes` are the
-    remaining clusters in which the service, or one of its ports, fails probes.
+    remaining clusters in which the service, or one of its ports, fails probes. `members` counts
+    the cluster's pods that have DNS names of their own, and `members_lose_names` means that the
+    change removes those names.
     """
 
     namespace: str
@@ -38,6 +40,8 @@ class ImpactRow(TypedDict):
     min_ready: int
     cause: NotRequired[str]
     failing_probes: NotRequired[list[str]]
+    members: NotRequired[int]
+    members_lose_names: NotRequired[bool]
 
 
 class Impact(TypedDict):

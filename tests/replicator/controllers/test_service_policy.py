@@ -217,11 +217,11 @@ def test_an_import_gets_an_event_when_it_loses_its_endpoints_but_not_when_it_is_
     assert east.reasons() == ["NoEndpoints", "Recovered"]
 
 
-def test_a_headless_import_ignores_probes_and_affinity_and_emits_an_event(east):
+def test_a_headless_import_ignores_affinity_and_emits_an_event(east):
     east.exports = {name: export(1, type="Headless") for name in BOTH}
     east.settle()
     east.annotate_import(affinity="local", failover="nearest")
-    east.set_unreachable("north")
+    east.set_unreachable()
     assert east.active_clusters() == east.active_clusters(10) == BOTH
     assert east.reasons() == ["PolicyHasNoEffect"]
 

@@ -126,10 +126,10 @@ def test_an_import_without_a_namespace_has_no_clients(east):
     assert predict(east, "west", "drain") == []
 
 
-def test_a_headless_import_follows_a_drain_but_not_an_outage(east):
+def test_a_headless_import_without_members_follows_a_drain_and_an_outage(east):
     east.exports = {name: export(type="Headless") for name in ("west", "north")}
     assert predict(east, "west", "drain") == ["moved"]
-    assert predict(east, "west", "outage")[0].startswith("immovable: probes do not apply")
+    assert predict(east, "west", "outage") == ["moved"]
 
 
 @pytest.mark.parametrize(

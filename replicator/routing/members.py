@@ -1,0 +1,140 @@
+"""Decides which endpoints are members of a database, and keeps their DNS names.
+
+In a headless Service or ServiceImport, an endpoint that is written with a hostname is a *member*.
+Its peers know it by name, and CoreDNS serves that name only while the endpoint is ready. Turning a
+member off would therefore remove it from its database instead of moving traffic.
+
+A member stays as its own cluster published it, whatever probes, drains, weights and affinity say.
+Only a drain of its service, a withdrawal and a failover list that forbids its cluster turn it off.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+from operator import attrgetter
+
+from clusters.model import Endpoint, Endpoints, LocalService
+from clusters.names import is_dns_label
+from clusters.policy import ServicePolicy
+from replicator.routing.model import (
+    HEALTHY,
+    ClusterRoute,
+    Condition,
+    Inputs,
+    Output,
+    Reason,
+    Route,
+    RouteOutcome,
+    State,
+    Summary,
+)
+
+_HOSTNAME = attrgetter("hostname")
+_BY_POLICY = frozenset({Reason.NOT_NEEDED, Reason.FAILOVER, Reason.RECOVERING})
+"""The reasons that affinity and the failover order give, which do not apply to members."""
+
+
+def has_name(endpoint: Endpoint) -> bool:
+    """Whether an endpoint has a hostname that the API server accepts."""
+    return endpoint.hostname is not None and is_dns_label(endpoint.hostname)
+
+
+def names_remote_pods(local: LocalService, output: Output, policy: ServicePolicy) -> bool:
+    """Whether an output is a headless global Service that has opted in to remote hostnames."""
+    headless = output is Output.GLOBAL and local.joined is not None and local.joined.headless
+    return headless and policy.hostnames
+
+
+def clusters_with_members(
+    endpoints: Mapping[str, Endpoints],
+    cluster: str,
+    local: LocalService,
+    output: Output,
+    policy: ServicePolicy,
+    *,
+    headless_import: bool,
+) -> frozenset[str]:
+    """Return the clusters whose named endpoints are members. ``cluster`` is the agent's own."""
+    named: Iterable[str] = ()
+    if (output is Output.IMPORT and headless_import) or names_remote_pods(local, output, policy):
+        named = endpoints
+    elif output is Output.GLOBAL and local.joined is not None and local.joined.headless:
+        named = endpoints.keys() & {cluster}
+    return frozenset(name for name in named if any(map(_HOSTNAME, endpoints[name])))
+
+
+def are_all_members(endpoints: Endpoints) -> bool:
+    """Whether routing has nothing to move among the endpoints of a cluster that has members."""
+    return all(has_name(one) for one in endpoints if one.ready)
+
+
+def with_members(inputs: Inputs, route: Route, previous: Summary | None, now: float) -> Route:
+    """Turn the members of a route back on, and correct its summary."""
+    clusters = dict(route.clusters)
+    for name in inputs.members & clusters.keys():
+        clusters[name] = _restored(inputs, name, clusters[name])
+    kept = {name: part for name, part in clusters.items() if part.keeps_members}
+    unmovable = {name for name, part in kept.items() if are_all_members(part.published)}
+    for name in unmovable:
+        reason = Reason.BALANCED if kept[name].reason in _BY_POLICY else kept[name].reason
+        clusters[name] = replace(kept[name], state=State.ACTIVE, reason=reason)
+    summary = replace(
+        route.summary,
+        active=tuple(sorted(unmovable.union(route.summary.active))),
+        standby=tuple(name for name in route.summary.standby if name not in unmovable),
+        still_listed=route.summary.still_listed and inputs.local not in unmovable,
+        kept_lossy={n: why for n, why in route.summary.kept_lossy.items() if n not in unmovable},
+        members=tuple(sorted(unmovable)),
+        failing_members=tuple(
+            name for name, part in kept.items() if _fail(inputs.conditions.get(name, HEALTHY), part)
+        ),
+    )
+    if unmovable.issuperset(route.summary.active):
+        summary = _without_failover(summary, unmovable)
+    since = previous.since if previous and _state(previous) == _state(summary) else now
+    return replace(route, clusters=clusters, summary=replace(summary, since=since))
+
+
+def _restored(inputs: Inputs, name: str, part: ClusterRoute) -> ClusterRoute:
+    """Return one cluster's part of the route with its members as published, unless they must go."""
+    count = len({one.hostname for one in part.published if one.ready and has_name(one)})
+    forbidden = name != inputs.local and not inputs.policy.failover.permits(name)
+    if forbidden or inputs.conditions.get(name, HEALTHY).removes_members:
+        return replace(part, members=count)
+    endpoints = part.endpoints
+    if endpoints is not part.published:
+        pairs = zip(part.published, endpoints, strict=True)
+        endpoints = Endpoints(own if has_name(own) else routed for own, routed in pairs)
+    return replace(part, endpoints=endpoints, members=count, keeps_members=count > 0)
+
+
+def _fail(condition: Condition, part: ClusterRoute) -> bool:
+    """Whether a probe verdict or packet loss covers a ready member."""
+    if condition.unreachable or condition.service_unreachable or condition.lossy:
+        return True
+    return part.partly_unreachable and any(
+        one.zone in part.unreachable_zones
+        or one.node in part.unreachable_nodes
+        or one.address in part.unreachable_addresses
+        for one in part.published
+        if one.ready and has_name(one)
+    )
+
+
+def _without_failover(summary: Summary, unmovable: set[str]) -> Summary:
+    """Drop the causes that moved no traffic, in a route that has only members."""
+    if summary.outcome is not RouteOutcome.FAILOVER:
+        return summary
+    causes = {name: cause for name, cause in summary.causes.items() if name not in unmovable}
+    return replace(
+        summary,
+        outcome=RouteOutcome.FAILOVER if causes else RouteOutcome.NORMAL,
+        causes=causes,
+        zones={name: zones for name, zones in summary.zones.items() if name in causes},
+        nodes={name: nodes for name, nodes in summary.nodes.items() if name in causes},
+    )
+
+
+def _state(summary: Summary) -> tuple[object, ...]:
+    return summary.outcome, summary.active, summary.causes, summary.zones

@@ -1,0 +1,317 @@
+"""The members of a database keep their DNS names, and other headless endpoints are routed."""
+
+from dataclasses import replace
+
+import pytest
+
+from clusters.model import Endpoint
+from clusters.names import LABEL_PROXIED, derived_name
+from replicator.origins.decisions import Subject
+from replicator.routing.model import DataPath, Loss, Output, Reachability, RouteOutcome
+from replicator.routing.staleness import Policy, Rule
+from tests.clusters.makers import CART, entry, slice_of
+from tests.clusters.multicluster.import_store import export
+from tests.support.routing_harness import CONTROLLER, NETWORKS, WEB, RoutingHarness, unreachable_in
+
+WEST, WEST_CART = Subject("west"), Subject("west", "shop", "cart")
+HEADLESS = {"clusterIP": "None"}
+EVERYONE = {"west-0": {"10.2.0.1"}, "west-1": {"10.2.0.2"}, "north-0": {"10.3.0.1"}}
+ONLY_NORTH = {"north-0": {"10.3.0.1"}}
+
+
+def publish(east, cluster, *hostnames, **fields):
+    east.remote[cluster] = [
+        Endpoint(f"10.{NETWORKS[cluster]}.0.{n}", WEB, hostname=name, zone=f"z{n}", **fields)
+        for n, name in enumerate(hostnames, 1)
+    ]
+
+
+def run_locally(east, *hostnames):
+    entries = [entry(f"10.1.0.{n}") | {"hostname": name} for n, name in enumerate(hostnames, 1)]
+    manifest = slice_of("cart-abc", *entries, service="cart")
+    manifest["metadata"]["labels"] |= CONTROLLER
+    east.store.put(manifest)
+
+
+def names(east, seconds=0.0):
+    """The addresses of each hostname in the managed slices, as CoreDNS reads them."""
+    east.settle(seconds)
+    found = {}
+    for one in east.slices():
+        for item in one["endpoints"]:
+            if item["conditions"]["ready"]:
+                found.setdefault(item.get("hostname"), set()).update(item["addresses"])
+    return found
+
+
+def database(kind, **settings):
+    east = RoutingHarness(**settings)
+    if kind == "import":
+        east.exports = {name: export(type="Headless") for name in ("west", "north")}
+    else:
+        east.service(HEADLESS, hostnames="true")
+        run_locally(east, "east-0")
+    publish(east, "west", "west-0", "west-1")
+    publish(east, "north", "north-0")
+    assert names(east) == EVERYONE
+    return east
+
+
+def summary(east):
+    (found,) = east.router.summaries[CART].values()
+    return found
+
+
+@pytest.fixture(params=["import", "global"])
+def kind(request):
+    return request.param
+
+
+@pytest.fixture
+def east(kind):
+    return database(kind)
+
+
+LOSSY = DataPath(Reachability.REACHABLE, loss=Loss(70, severe=True))
+VERDICTS = {
+    "cluster": DataPath(Reachability.UNREACHABLE),
+    "zone": unreachable_in("z1"),
+    "service": unreachable_in(service=CART),
+    "loss": LOSSY,
+}
+DECISIONS = {
+    "drain": [("drain", WEST, "drained")],
+    "drain-last": [("drain", WEST, "drained-last")],
+    "evacuation": [("drain", WEST, "drained"), ("evacuate", WEST, "evacuated")],
+    "weight-0": [("weight", WEST, 0)],
+    "weight-50": [("weight", WEST, 50)],
+    "service-weight": [("weight", WEST_CART, 0)],
+}
+
+
+@pytest.mark.parametrize("verdict", VERDICTS)
+def test_a_verdict_keeps_the_names_and_is_reported_as_failing_members(east, verdict):
+    east.router.set_paths({"west": VERDICTS[verdict]})
+    assert east.settle() == []
+    assert (summary(east).outcome, summary(east).failing_members) == ("normal", ("west",))
+    assert "Failover" not in east.reasons()
+
+
+@pytest.mark.parametrize("decisions", DECISIONS)
+def test_a_decision_about_the_cluster_or_a_weight_keeps_the_names(east, decisions):
+    east.decide(*DECISIONS[decisions])
+    assert east.settle() == []
+    assert (summary(east).outcome, summary(east).failing_members) == ("normal", ())
+
+
+def test_a_drain_of_the_service_removes_the_names_until_it_ends(east):
+    east.decide(("drain", WEST_CART, "drained"))
+    assert names(east) == ONLY_NORTH
+    east.decide(("drain", WEST_CART, "undrained"), ("drain", WEST, "drained"))
+    assert names(east) == EVERYONE
+
+
+def test_a_member_that_its_cluster_marks_unready_loses_its_name_during_a_drain(east):
+    east.decide(("drain", WEST, "drained"))
+    east.remote["west"] = [replace(east.remote["west"][0], ready=False), east.remote["west"][1]]
+    assert names(east) == ONLY_NORTH | {"west-1": {"10.2.0.2"}}
+
+
+def test_a_member_that_is_replaced_during_a_drain_gets_its_name(east):
+    east.decide(("drain", WEST, "drained"))
+    east.remote["west"] = [Endpoint("10.2.0.9", WEB, hostname="west-0")]
+    assert names(east) == ONLY_NORTH | {"west-0": {"10.2.0.9"}}
+
+
+@pytest.mark.parametrize(
+    ("policy", "expected"), [(Policy.NOT_READY, EVERYONE), (Policy.WITHDRAW, ONLY_NORTH)]
+)
+def test_only_a_stale_policy_that_withdraws_removes_the_names(kind, policy, expected):
+    east = database(kind, stale=Rule(policy, after=5, withdraw_after=5))
+    east.heard["west"] = east.clock.monotonic()
+    for _ in range(10):
+        east.settle(1)
+    assert east.router.stale_since().keys() == {"west"}
+    assert names(east) == expected
+
+
+@pytest.mark.parametrize(("order", "expected"), [("north,*", EVERYONE), ("north", ONLY_NORTH)])
+def test_a_failover_list_removes_the_names_only_of_a_cluster_that_it_forbids(
+    kind, east, order, expected
+):
+    if kind == "import":
+        east.annotate_import(failover=order)
+    else:
+        east.service(HEADLESS, hostnames="true", failover=order)
+    assert names(east, 20) == expected
+
+
+def test_a_new_agent_without_peers_keeps_the_names_during_a_drain_and_an_outage(east):
+    east.decide(("drain", WEST, "drained"))
+    east.set_unreachable("north")
+    east.replace_agent()
+    assert east.settle() == east.settle(120) == []
+
+
+def test_unnamed_pods_beside_members_leave_a_drained_cluster(kind, east):
+    east.service(HEADLESS, hostnames="true", affinity="none") if kind == "global" else None
+    publish(east, "west", "west-0", None)
+    assert names(east)[None] == {"10.2.0.2"}
+    east.decide(("drain", WEST, "drained"))
+    assert names(east) == ONLY_NORTH | {"west-0": {"10.2.0.1"}}
+    assert CART not in east.planner.rerouting
+
+
+@pytest.mark.parametrize("verdict", VERDICTS)
+def test_a_headless_import_without_hostnames_leaves_failing_pods(verdict):
+    east = database("import")
+    publish(east, "west", None)
+    publish(east, "north", None)
+    east.router.set_paths({"west": VERDICTS[verdict]})
+    assert names(east) == {None: {"10.3.0.1"}}
+    assert summary(east).outcome is RouteOutcome.FAILOVER
+
+
+@pytest.mark.parametrize("output", [Output.XDS, Output.DISCOVERY])
+def test_discovery_clients_leave_a_drained_cluster_with_members(east, output):
+    east.decide(("drain", WEST, "drained"))
+    assert "west" not in east.router.route(CART, output).active
+
+
+def test_pods_with_hostnames_behind_a_clusterset_ip_are_no_members():
+    east = RoutingHarness()
+    east.exports = {name: export() for name in ("west", "north")}
+    publish(east, "west", "west-0")
+    publish(east, "north", "north-0")
+    east.set_unreachable("west")
+    assert east.active_clusters(proxied=derived_name(CART)) == {"north"}
+
+
+# ---- the annotation ----------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("spec", "value", "warnings"),
+    [
+        (HEADLESS, "false", []),
+        (HEADLESS, "yes", ["InvalidHostnames"]),
+        ({}, "true", ["PolicyHasNoEffect"]),
+    ],
+)
+def test_remote_pods_have_no_names_without_a_valid_opt_in_on_a_headless_service(
+    spec, value, warnings
+):
+    east = RoutingHarness()
+    east.service(spec, hostnames=value, affinity="none")
+    publish(east, "west", "west-0")
+    assert names(east).keys() == {None}
+    assert east.reasons() == warnings
+
+
+def test_remote_names_are_written_under_the_users_service():
+    east = database("global")
+    assert {one["metadata"]["labels"][LABEL_PROXIED] for one in east.slices()} == {"cart"}
+
+
+def clashing(*, local):
+    """West and, if ``local``, east have db-0. North gets its own db-0 later."""
+    east = RoutingHarness()
+    east.service(HEADLESS, hostnames="true", affinity="none")
+    run_locally(east, *["db-0"] * local)
+    publish(east, "west", "db-0")
+    publish(east, "north", "db-2")
+    east.settle()
+    publish(east, "north", "db-2", "db-0")
+    return east
+
+
+@pytest.mark.parametrize(("local", "holder"), [(True, "east"), (False, "west")])
+def test_a_clashing_name_stays_with_the_local_pod_or_its_holder_and_is_reported(local, holder):
+    east = clashing(local=local)
+    assert names(east).get("db-0") == (None if local else {"10.2.0.1"})
+    assert names(east)["db-2"] == {"10.3.0.1"}
+    (message,) = (text for reason, text in east.events if reason == "HostnameClash")
+    assert f"db-0 belongs to {holder}" in message
+
+
+@pytest.mark.parametrize("local", [True, False])
+@pytest.mark.parametrize("new_agent", [False, True])
+def test_a_twin_does_not_take_the_name_while_both_pods_are_replaced(local, new_agent):
+    east = clashing(local=local)
+    east.settle()
+    run_locally(east)
+    publish(east, "west")
+    publish(east, "north", "db-2")
+    east.settle(30)
+    if new_agent:
+        east.start()
+    publish(east, "north", "db-2", "db-0")
+    assert "db-0" not in names(east, 600)
+    publish(east, "west", "db-0")
+    assert names(east).get("db-0") == (None if local else {"10.2.0.1"})
+
+
+def test_a_local_pod_takes_its_name_from_a_remote_holder():
+    east = clashing(local=False)
+    east.settle()
+    run_locally(east, "db-0")
+    assert "db-0" not in names(east)
+
+
+def test_a_twin_takes_the_name_when_the_holders_cluster_is_forgotten():
+    east = clashing(local=False)
+    east.settle()
+    del east.remote["west"]
+    east.others.dropped = {"west"}.__contains__
+    assert names(east)["db-0"] == {"10.3.0.2"}
+
+
+def test_a_twin_takes_the_name_of_a_pod_that_is_gone_after_a_new_opt_in():
+    east = clashing(local=False)
+    east.settle()
+    publish(east, "west")
+    east.settle()
+    assert "remove replicator.dev/hostnames" in east.planner.warnings[CART][0].message
+    east.service(HEADLESS, affinity="none")
+    east.settle()
+    east.service(HEADLESS, affinity="none", hostnames="true")
+    assert names(east)["db-0"] == {"10.3.0.2"}
+
+
+def test_a_name_moves_to_a_pod_that_starts_while_its_holder_terminates():
+    east = database("global")
+    publish(east, "west", "west-0", terminating=True)
+    publish(east, "north", "west-0")
+    assert names(east)["west-0"] == {"10.2.0.1"}
+    publish(east, "west")
+    assert names(east)["west-0"] == {"10.3.0.1"}
+    assert "HostnameClash" not in east.reasons()
+
+
+def test_a_cluster_that_the_failover_list_forbids_holds_no_name():
+    east = clashing(local=False)
+    east.settle()
+    east.service(HEADLESS, affinity="none", hostnames="true", failover="north")
+    assert names(east)["db-0"] == {"10.3.0.2"}
+
+
+# ---- advice ------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("values", "warnings"),
+    [
+        ({}, ["PeerDiscoveryIsLocal"]),
+        ({"affinity": "none"}, []),
+        ({"affinity": "local"}, []),
+        ({"hostnames": "true"}, []),
+        ({"affinity": "remote"}, ["AffinityNeedsBackend"]),
+    ],
+)
+def test_no_warning_advises_a_change_that_breaks_a_peer_service(values, warnings):
+    east = RoutingHarness()
+    east.service(HEADLESS | {"publishNotReadyAddresses": True}, **values)
+    run_locally(east, "db-0")
+    east.settle()
+    assert east.reasons() == warnings
+    assert not any("Remove" in text or "Replace" in text for _, text in east.events)
