@@ -224,6 +224,7 @@ class RouteInputs:
             unreachable_addresses=frozenset() if listed else addresses,
             recovering=found.recovering,
             lossy=found.lossy,
+            loss_percent=found.loss_percent,
             congested=found.congested,
             unchecked=found.unchecked,
             responsive=found.responsive,
