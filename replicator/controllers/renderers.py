@@ -80,14 +80,13 @@ class ObjectRenderer:
         for manifest in routed.owned:
             (joined if is_joined(manifest) else rest).append(manifest)
         if Output.GLOBAL in routed.routes and view.local.joined is not None:
-            policy = routed.routes[Output.GLOBAL].policy
             belonging = SliceOwner(
                 proxied=routed.key.name,
                 joined=True,
                 headless=view.local.joined.headless,
                 local=view.cluster,
                 last_valid=_last_valid(routed, Output.GLOBAL),
-                remote_hostnames=names_remote_pods(view.local, Output.GLOBAL, policy),
+                remote_hostnames=names_remote_pods(view.local, Output.GLOBAL),
                 name_holders=view.name_holders,
             )
             writes = self._slices(routed, Output.GLOBAL, joined, belonging)

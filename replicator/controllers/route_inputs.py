@@ -29,7 +29,7 @@ from replicator.routing.applicability import (
     local_condition,
     moves_local_clients,
 )
-from replicator.routing.members import are_all_members, clusters_with_members, names_remote_pods
+from replicator.routing.members import are_all_members, names_remote_pods
 from replicator.routing.model import (
     Condition,
     DataPath,
@@ -88,14 +88,12 @@ class RouteInputs:
         policy, overridden = applicable_policy(policy, view.local, output, headless=headless)
         warnings += overridden
         endpoints = view.endpoints(output)
-        if names_remote_pods(view.local, output, policy):
+        if names_remote_pods(view.local, output):
             endpoints, view.name_holders, clashes = self._name_holders.assign(
                 view, endpoints, policy.failover
             )
             warnings += clashes
-        members = clusters_with_members(
-            endpoints, view.cluster, view.local, output, policy, headless_import=headless
-        )
+        members = view.members(output, endpoints)
         rules = self._inventory.others.rules
         traffic = {name: rules.traffic(name, view.key) for name in endpoints} | dict(assumed or {})
         decided = partial(self._decided, view, output, policy)

@@ -21,6 +21,7 @@ from clusters.multicluster.merge import Merged, carried_by_all
 from clusters.names import Reference
 from clusters.reading.combining import under_ports
 from replicator.controllers.own_slices import OwnSlice
+from replicator.routing.members import clusters_with_members, with_unmatched_members
 from replicator.routing.model import DeclaredPorts, Output
 
 _ADDRESS = attrgetter("address")
@@ -103,10 +104,16 @@ class ServiceView:
             found.pop(cluster, None)
         if self._counts_local(output):
             found[self.cluster] = self.local.endpoints
+        published = found
         if output is Output.IMPORT:
             merged = None if self.imported is None else self.imported.effective
             found = {} if merged is None else carried_by_all(merged, found)
+            published = {
+                name: published[name] for name in found if merged and name in merged.offers
+            }
         found = self._under_service_ports(output, found)
+        for name in self.members(output, published):
+            found[name] = with_unmatched_members(found[name], published[name])
         incomplete = self.incomplete(slices)
         last_known: dict[str, list[Endpoint]] = {}
         for one in slices if incomplete else ():
@@ -115,6 +122,13 @@ class ServiceView:
         for cluster, kept in self._under_service_ports(output, last_known).items():
             found[cluster] = _completed(found.get(cluster, ()), kept)
         return {name: self._without_local_pods(name, found[name]) for name in found}
+
+    def members(self, output: Output, found: Mapping[str, Sequence[Endpoint]]) -> frozenset[str]:
+        """Return the clusters that have members of a database among these endpoints."""
+        headless = self.imported is not None and self.imported.headless
+        return clusters_with_members(
+            found, self.cluster, self.local, output, headless_import=headless
+        )
 
     def incomplete(self, slices: Sequence[OwnSlice]) -> set[str]:
         """Return the clusters for which these slices may list endpoints that the replica lacks."""

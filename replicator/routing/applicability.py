@@ -58,7 +58,7 @@ def applicable_policy(
     """
     warnings = []
     is_written = output in {Output.GLOBAL, Output.IMPORT}
-    if policy.hostnames and is_written and not names_remote_pods(local, output, policy):
+    if policy.hostnames and is_written and not names_remote_pods(local, output):
         warnings.append(_NO_HOSTNAMES)
     if output is Output.IMPORT and headless and policy.affinity is not Affinity.NONE:
         return replace(policy, affinity=Affinity.NONE), [*warnings, _HEADLESS]

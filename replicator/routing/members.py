@@ -10,13 +10,13 @@ Only a drain of its service, a withdrawal and a failover list that forbids its c
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from operator import attrgetter
 
 from clusters.model import Endpoint, Endpoints, LocalService
 from clusters.names import is_dns_label
-from clusters.policy import ServicePolicy
+from clusters.policy import wants_hostnames
 from replicator.routing.model import (
     HEALTHY,
     ClusterRoute,
@@ -40,28 +40,38 @@ def has_name(endpoint: Endpoint) -> bool:
     return endpoint.hostname is not None and is_dns_label(endpoint.hostname)
 
 
-def names_remote_pods(local: LocalService, output: Output, policy: ServicePolicy) -> bool:
+def names_remote_pods(local: LocalService, output: Output) -> bool:
     """Whether an output is a headless global Service that has opted in to remote hostnames."""
-    headless = output is Output.GLOBAL and local.joined is not None and local.joined.headless
-    return headless and policy.hostnames
+    service = local.joined if output is Output.GLOBAL else None
+    return service is not None and service.headless and wants_hostnames(service.annotations)
 
 
 def clusters_with_members(
-    endpoints: Mapping[str, Endpoints],
+    endpoints: Mapping[str, Sequence[Endpoint]],
     cluster: str,
     local: LocalService,
     output: Output,
-    policy: ServicePolicy,
     *,
     headless_import: bool,
 ) -> frozenset[str]:
     """Return the clusters whose named endpoints are members. ``cluster`` is the agent's own."""
     named: Iterable[str] = ()
-    if (output is Output.IMPORT and headless_import) or names_remote_pods(local, output, policy):
+    if (output is Output.IMPORT and headless_import) or names_remote_pods(local, output):
         named = endpoints
     elif output is Output.GLOBAL and local.joined is not None and local.joined.headless:
         named = endpoints.keys() & {cluster}
     return frozenset(name for name in named if any(map(_HOSTNAME, endpoints[name])))
+
+
+def with_unmatched_members(
+    matched: Sequence[Endpoint], published: Sequence[Endpoint]
+) -> Sequence[Endpoint]:
+    """Add the members that have none of the Service's ports. A name needs no port."""
+    addresses = {one.address for one in matched}
+    missing = {e.address: e for e in published if e.address not in addresses and has_name(e)}
+    if not missing:
+        return matched
+    return [*matched, *(replace(one, ports=None) for one in missing.values())]
 
 
 def are_all_members(endpoints: Endpoints) -> bool:

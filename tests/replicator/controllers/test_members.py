@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from clusters.model import Endpoint
-from clusters.names import LABEL_PROXIED, derived_name
+from clusters.model import Endpoint, Port
+from clusters.names import LABEL_PROXIED, derived_name, source_cluster_of
 from replicator.origins.decisions import Subject
 from replicator.routing.model import DataPath, Loss, Output, Reachability, RouteOutcome
 from replicator.routing.staleness import Policy, Rule
@@ -153,8 +153,26 @@ def test_a_new_agent_without_peers_keeps_the_names_during_a_drain_and_an_outage(
     assert east.settle() == east.settle(120) == []
 
 
+def test_a_member_whose_only_port_conflicts_keeps_its_name_also_under_a_new_agent(east):
+    if east.exports:
+        east.exports["west"] = export(1, type="Headless", ports=[{"name": "http", "port": 81}])
+    else:
+        east.remote["west"] = [replace(e, ports=(Port("gossip", 81),)) for e in east.remote["west"]]
+    assert names(east) == EVERYONE
+    assert [one["ports"] for one in east.slices() if source_cluster_of(one) == "west"] == [None]
+    east.replace_agent()
+    assert east.settle(60) == []
+
+
+def test_the_named_pods_of_a_cluster_without_a_service_export_are_not_imported():
+    east = database("import")
+    del east.exports["west"]
+    assert names(east) == ONLY_NORTH
+
+
 def test_unnamed_pods_beside_members_leave_a_drained_cluster(kind, east):
-    east.service(HEADLESS, hostnames="true", affinity="none") if kind == "global" else None
+    if kind == "global":
+        east.service(HEADLESS, hostnames="true", affinity="none")
     publish(east, "west", "west-0", None)
     assert names(east)[None] == {"10.2.0.2"}
     east.decide(("drain", WEST, "drained"))
