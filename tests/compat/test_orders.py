@@ -61,7 +61,7 @@ def test_a_node_agent_ignores_the_entry_that_a_rollback_leaves_behind(old, order
     assert received(*writes) == [ALL, rolled_back, upgraded]
 
 
-@pytest.mark.parametrize("release", ["b0fcd177", "2ac9c78a"], ids=["1.4", "1.5"])
+@pytest.mark.parametrize("release", ["b0fcd177", "2ac9c78a", "069e6751"], ids=["1.4", "1.5", "1.6"])
 async def test_an_older_node_agent_reads_the_orders_for_a_dead_node_as_a_narrow_outage(
     source_of, release
 ):

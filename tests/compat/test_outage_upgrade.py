@@ -17,6 +17,7 @@ WITH_CHECKPOINT = {
     "1.3": "fd328b95",
     "1.4": "b0fcd177",
     "1.5": "2ac9c78a",
+    "1.6": "069e6751",
 }
 OFF_UNTIL_IT_RETURNS = {"outage": [0, 0], "after": 2, "problems": []}
 
