@@ -3,18 +3,23 @@
 import asyncio
 import os
 from contextlib import AsyncExitStack
+from pathlib import Path
 
 import pytest
 import pytest_asyncio
 
-from testbed.agent_programs import change_config
+from testbed.agent_programs import ROOT, change_config
+from testbed.kube import tools
+from testbed.kube.api import Api
 from testbed.kube.control_plane import ControlPlane
+from testbed.kube.processes import Program
 from testbed.objects import NAMESPACE, NODE, NODES
 from tests.e2e.multicluster import RBAC, MulticlusterMesh, apply_crds
 
 from . import INSIDE
 from .cluster import Cluster
 
+EXAMPLES = ROOT / "examples" / "coredns"
 collect_ignore_glob = [] if os.environ.get(INSIDE) else ["test_*.py"]
 
 
@@ -60,6 +65,32 @@ async def fallback(fjord):
     await restart({"fallback": True})
     yield
     await restart({})
+
+
+@pytest_asyncio.fixture(scope="session", loop_scope="session")
+async def coredns_kubeconfig(shared_mesh):
+    plane = shared_mesh.planes["fjord"]
+    await plane.create_from(Path(__file__).with_name("coredns-account.yaml"))
+    await plane.create_from(EXAMPLES / "rbac.yaml")
+    return await plane.service_account_kubeconfig("kube-system", "coredns")
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="session")
+async def coredns(shared_mesh, coredns_kubeconfig):
+    """Start fjord's CoreDNS for one module, because other modules replace the CRDs."""
+    plane, kubeconfig = shared_mesh.planes["fjord"], coredns_kubeconfig
+    corefile, text = plane.folder / "Corefile", (EXAMPLES / "Corefile").read_text()
+    corefile.write_text(text.replace("fallthrough", f"kubeconfig {kubeconfig}\nfallthrough"))
+    async with Api("http://127.0.0.1:8181") as probe:
+        program = Program(
+            "CoreDNS",
+            [str(tools.coredns()), "-conf", str(corefile)],
+            log=plane.folder / "logs" / "coredns.log",
+            ready=lambda: probe.answers_ok("/ready"),
+        )
+        await program.start()
+        yield
+        await program.kill()
 
 
 @pytest.fixture

@@ -1,54 +1,18 @@
 """The system resolver queries a real CoreDNS that uses the files in examples/coredns."""
 
-import asyncio
-import socket
-from pathlib import Path
-
 import pytest
-import pytest_asyncio
 
-from testbed.agent_programs import ROOT
-from testbed.kube import tools
-from testbed.kube.api import Api
-from testbed.kube.processes import Program
-from testbed.objects import SERVICES
-from testbed.waiting import eventually
+from testbed.objects import PODS, SERVICES
+from tests.e2e.multicluster import of_service
 
-pytestmark = [pytest.mark.e2e, pytest.mark.asyncio(loop_scope="session")]
-EXAMPLES = ROOT / "examples" / "coredns"
+from .dns import resolves, resolves_both_ways
+
+pytestmark = [
+    pytest.mark.e2e,
+    pytest.mark.asyncio(loop_scope="session"),
+    pytest.mark.usefixtures("coredns"),
+]
 LOCAL, REMOTE = "10.20.0.1", "10.40.0.1"
-
-
-@pytest_asyncio.fixture(scope="module", loop_scope="session", autouse=True)
-async def coredns(shared_mesh):
-    plane = shared_mesh.planes["fjord"]
-    await plane.create_from(Path(__file__).with_name("coredns-account.yaml"))
-    await plane.create_from(EXAMPLES / "rbac.yaml")
-    kubeconfig = await plane.service_account_kubeconfig("kube-system", "coredns")
-    corefile, text = plane.folder / "Corefile", (EXAMPLES / "Corefile").read_text()
-    corefile.write_text(text.replace("fallthrough", f"kubeconfig {kubeconfig}\nfallthrough"))
-    async with Api("http://127.0.0.1:8181") as probe:
-        program = Program(
-            "CoreDNS",
-            [str(tools.coredns()), "-conf", str(corefile)],
-            log=plane.folder / "logs" / "coredns.log",
-            ready=lambda: probe.answers_ok("/ready"),
-        )
-        await program.start()
-        yield
-        await program.kill()
-
-
-async def resolves(name, *addresses, zone="cluster.local"):
-    def lookup():
-        try:
-            # gethostbyname_ex queries twice, and fails if the records change in between.
-            found = socket.getaddrinfo(f"{name}.shop.svc.{zone}.", None, socket.AF_INET)
-        except socket.gaierror as error:
-            return set() if error.errno in {socket.EAI_NONAME, socket.EAI_NODATA} else error
-        return {address[0] for *_, address in found}
-
-    await eventually(lambda: asyncio.to_thread(lookup), lambda found: found == set(addresses))
 
 
 @pytest.mark.parametrize(("affinity", "used"), [("none", [LOCAL, REMOTE]), ("local", [LOCAL])])
@@ -97,3 +61,32 @@ async def test_a_headless_import_resolves_each_pod_hostname_under_its_cluster_na
     await resolves(f"member-0.mesa.{name}", REMOTE, zone="clusterset.local")
     await resolves(f"member-0.{name}", LOCAL)
     await resolves(name, LOCAL)
+
+
+async def test_the_pods_of_a_headless_import_keep_their_reverse_lookups(fjord, mesa, name):
+    await fjord.export(name, LOCAL, clusterIP="None")
+    await mesa.export(name, REMOTE, clusterIP="None")
+    await resolves(name, LOCAL, REMOTE, zone="clusterset.local")
+    [derived] = await fjord.api.wait_for(
+        SERVICES, bool, what="the import has a derived Service", query=of_service(name)
+    )
+    await resolves(derived["metadata"]["name"], LOCAL, REMOTE)
+    await resolves_both_ways(LOCAL)
+    await resolves_both_ways(REMOTE)
+
+
+async def test_remote_members_have_local_names_after_an_opt_in_unless_a_local_pod_has_the_name(
+    fjord, mesa, name
+):
+    annotations = {"replicator.dev/hostnames": "true"}
+    await fjord.deploy(name, LOCAL, annotations=annotations, clusterIP="None")
+    await resolves(f"member-0.{name}", LOCAL)
+    await mesa.deploy(name, REMOTE, "10.40.0.2", clusterIP="None")
+    await resolves(f"member-1.{name}", "10.40.0.2")
+    await resolves_both_ways("10.40.0.2")
+    await fjord.event(name, "HostnameClash", "member-0 belongs to fjord")
+    await fjord.doctor("member-0 belongs to fjord")
+    await fjord.api.delete(f"{PODS}/{name}-0")
+    await mesa.set_pod(f"{name}-1", "10.40.0.2", ready=False)
+    await resolves(name, REMOTE)
+    await resolves(f"member-0.{name}")
