@@ -52,6 +52,7 @@ class Pod:
     state: str = "unready"
     """Or ``ready``, ``terminating`` or ``gone``. An unready pod refuses connections."""
     changed_at: float = 0.0
+    hostname: str | None = None
 
     @property
     def zone(self) -> str:
@@ -91,7 +92,7 @@ class Cluster:
         self.pod_at, self.node_at = {}, {}
         self._control_is_due = False
         self._install()
-        for service, placement in schedule.services.items():
+        for service, placement in (schedule.services | schedule.members).items():
             profile = PROFILES[service]
             self.workloads[service] = Workload(profile.port, profile.target_port)
             self.declare(service)
@@ -139,6 +140,9 @@ class Cluster:
         listens = {port, _SECOND_PORT} if PROFILES[service].second_port else {port}
         node = f"{zone}{serial % 2 + 1}"
         pod = Pod(self.name, service, f"{service}-{serial}", node, addresses, port, listens)
+        if PROFILES[service].headless:
+            names = (f"{service}-{self.name}-{ordinal}" for ordinal in count())
+            pod.hostname = next(n for n in names if all(one.hostname != n for one in self.pods))
         self.pods.append(pod)
         self.pod_at |= dict.fromkeys(addresses.values(), pod)
         self.set_state([pod], "unready")
@@ -180,6 +184,8 @@ class Cluster:
             return
         metadata, spec = {"namespace": NAMESPACE, "name": service}, self._spec(service)
         annotations = workload.annotations | {"global": "true"}
+        if profile.headless:
+            spec["clusterIP"], annotations["hostnames"] = "None", "true"
         if profile.kind == "backend":
             annotations["backend"] = name = f"{service}-pods"
             self.store.put({"kind": "Service", "metadata": metadata | {"name": name}, "spec": spec})

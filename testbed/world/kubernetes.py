@@ -73,6 +73,7 @@ def _slice(service: Manifest, family: str, main_port: int) -> Manifest:
 def _endpoint(pod: Pod, family: str, *, always_ready: bool | None) -> Manifest:
     return {
         "addresses": [pod.addresses[family]],
+        **({"hostname": pod.hostname} if pod.hostname else {}),
         "nodeName": pod.node,
         "zone": pod.zone,
         "targetRef": {"kind": "Pod", "namespace": NAMESPACE, "name": pod.name},

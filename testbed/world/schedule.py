@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from typing import NamedTuple, Self
 
 import yaml
@@ -23,6 +23,8 @@ class Profile(NamedTuple):
     clients_only: bool = False
     """A NetworkPolicy drops the agent's probes."""
     publishes_unready: bool = False
+    headless: bool = False
+    """The pods have hostnames, and a global Service opts in to those of other clusters."""
 
     @property
     def answers_probes(self) -> bool:
@@ -38,6 +40,8 @@ PROFILES = {
     "router": Profile("selector", port=3306, target_port=6446, skipped=True),
     "vault": Profile("selector", clients_only=True),
     "broker": Profile("selector", publishes_unready=True),
+    "etcd": Profile("import", publishes_unready=True, headless=True),
+    "nats": Profile("selector", headless=True),
 }
 
 
@@ -73,6 +77,8 @@ class Schedule:
     reuse_addresses: bool = False
     standby: bool = False
     """Whether each leader has a standby on another node, which repeats probes for it."""
+    members: dict[str, str] = field(default_factory=dict)
+    """Like ``services``, for headless Services. Only their pods' DNS names are judged."""
 
     @classmethod
     def parse(cls, text: str) -> Self:

@@ -13,7 +13,7 @@ def minimize(schedule, fails):
     def attempt(**changes):
         nonlocal schedule
         candidate = replace(schedule, **changes)
-        if candidate != schedule and candidate.services and fails(candidate):
+        if candidate != schedule and (candidate.services or candidate.members) and fails(candidate):
             schedule = candidate
 
     def remove_steps(size):

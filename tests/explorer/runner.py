@@ -15,6 +15,7 @@ from testbed.world.actions import Actions
 from testbed.world.loop import SocketFreeLoop
 from testbed.world.world import World
 from tests.explorer.oracle.clients import ClientOracle
+from tests.explorer.oracle.names import Names
 from tests.explorer.oracle.recovered import Recovered
 
 HISTORIES = {path.stem: path for path in sorted(Path(__file__).parent.glob("histories/*.yaml"))}
@@ -54,6 +55,7 @@ class _Run:
     def __init__(self, world, until, excused):
         self._world, self._until, self._violations = world, until, {}
         self._oracles = [ClientOracle(world, name, self._report, excused) for name in world.nodes]
+        self._names = [Names(world, name, self._report) for name in world.nodes]
         self._recovered = Recovered(world, self._report)
 
     def _report(self, rule, detail):
@@ -101,7 +103,7 @@ class _Run:
         for name, node in self._world.nodes.items():
             self._world.network.expose_impairments(name)
             node.connect()
-        for oracle in self._oracles:
+        for oracle in (*self._oracles, *self._names):
             oracle.tick()
         if self._until and any(rule.startswith(self._until) for rule in self._violations):
             raise _FoundError
