@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 import orjson
 
-from clusters.clock import Clock
+from clusters.clock import Clock, race
 from clusters.errors import ClusterUnavailableError
 from clusters.kubernetes.cluster import KubernetesCluster
 from clusters.lease.steps import REFUSED, Answer
@@ -35,6 +35,7 @@ from testbed.virtual.memory_lease import MemoryLease
 from testbed.world.api_server import ORDERS, MemorySession
 from testbed.world.network import round_trip
 from testbed.world.schedule import CLUSTERS
+from testbed.world.standby import node_name, probe_for
 
 if TYPE_CHECKING:
     from testbed.world.world import World
@@ -98,7 +99,7 @@ class Agents(AgentHarness):
         candidate = _Candidate(self._leases[name], f"{name}-{next(self._seeds)}")
         running = self.running[name] = RunningAgent()
         self._candidates[name] = candidate
-        network, has_standby = self._world.network, self._world.schedule.standby
+        network, schedule = self._world.network, self._world.schedule
         running.lifecycle = Lifecycle(
             config,
             self.clock,
@@ -111,14 +112,22 @@ class Agents(AgentHarness):
                 open_clusters=self._open_clusters,
                 open_node_agents=_open_node_agents,
                 dial=partial(network.probe, name),
-                second_dial=partial(network.ask_standby, name) if has_standby else None,
                 serving=lambda *_: nullcontext(),
                 cpu_seconds=lambda: 0.0,
             ),
         )
-        listen, environ = partial(self.listener, name), {"POD_NAME": candidate.pod}
+        listen = partial(self.listener, name)
+        environ = {"POD_NAME": candidate.pod, "NODE_NAME": node_name(network.leader_node[name])}
         work = running.lifecycle.run(listen, self.dialer(name), running.stop, environ)
         running.task = asyncio.create_task(work, context=_context_of(name))
+        if schedule.standby and name in schedule.clients:
+            self.tasks.append(asyncio.create_task(self._stand_by(running, config)))
+
+    async def _stand_by(self, leader: RunningAgent, config: Config) -> None:
+        probing = asyncio.create_task(probe_for(leader, config, self._world))
+        await race(asyncio.wait([leader.task]), probing)
+        if not probing.cancelled():
+            probing.result()
 
     def listener(self, name: str, *arguments: Any) -> Listener:
         """Links in memory have no delay, so give a new leader what its heartbeats would measure."""

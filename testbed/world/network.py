@@ -14,7 +14,6 @@ from testbed.world.loop import LoopClock
 from testbed.world.schedule import PROFILES
 
 _RETRANSMISSION_SECONDS = 1.0
-_CHANNEL_SECONDS = 0.002
 _NEW_STANDBY_SECONDS = 3
 _IMPAIRED_LOSS = 0.5
 _IMMEDIATE = {"unreachable": Result.NO_ROUTE, "error": Result.LOCAL_ERROR}
@@ -149,7 +148,7 @@ class Network:
 
     def shared_impairments(self, source: str, pod: Pod) -> list[Impairment]:
         """Return the impairments on the way to a pod, unless one agent has none."""
-        nodes = (0, 1) if self._has_standby(source) else (self.leader_node[source],)
+        nodes = (0, 1) if self.has_standby(source) else (self.leader_node[source],)
         by_node = [self._impairments(source, node, pod) for node in nodes]
         return [fault for faults in by_node for fault in faults] if all(by_node) else []
 
@@ -159,7 +158,7 @@ class Network:
                 for fault in self.shared_impairments(source, pod):
                     fault.is_exposed = True
 
-    def _has_standby(self, source: str) -> bool:
+    def has_standby(self, source: str) -> bool:
         return self._clock.now >= self._standby_from[source]
 
     def _impairments(self, source: str, node: int, pod: Pod) -> list[Impairment]:
@@ -174,13 +173,10 @@ class Network:
         """Connect as the leader of ``source`` does."""
         return await self._connect(source, self.leader_node[source], address, port, seconds)
 
-    async def ask_standby(
+    async def probe_from_standby(
         self, source: str, address: str, port: int, seconds: float
     ) -> tuple[Result, float]:
-        """Have the standby connect. The channel to it was open before any fault."""
-        await self._clock.sleep(_CHANNEL_SECONDS)
-        if not self._has_standby(source):
-            return Result.LOCAL_ERROR, 0.0
+        """Connect as the standby of ``source`` does."""
         return await self._connect(source, self.leader_node[source] ^ 1, address, port, seconds)
 
     async def _connect(

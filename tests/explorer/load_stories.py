@@ -10,6 +10,9 @@ _SPREAD = ((6, 6, 6), (4, 4, 4), (3, 6, 8))
 _TWO = ((6, 6, 0), (2, 12, 0), (3, 9, 0), (8, 5, 0))
 _LOCAL = ((6, 2, 0), (9, 3, 0), (12, 2, 2))
 _ANY = (*_REMOTE, *_SPREAD, *_TWO)
+_PRIMARY = ((0, 12, 5), (0, 9, 4), (0, 12, 3), (0, 6, 6), (0, 10, 1), (0, 3, 8))
+_UNEQUAL = ((5, 6, 0), (7, 9, 0), (4, 10, 0), (0, 9, 4), (1, 10, 1))
+_SINGLE = ((1, 3, 0), (1, 1, 1), (1, 1, 0))
 _PARTS = (["all"], ["pool=1"], ["zone=a", "zone=b"], ["pool=2", "zone=a", "node=b1"])
 
 
@@ -23,9 +26,18 @@ class LoadStories:
     def _pick(self, *choices):
         return self._rng.choice(choices)
 
-    def _loaded(self, sizes, steps, *, loads=(0.5, 0.9), seconds=_SECONDS):
-        """Return the story. Its load is a share of the capacity that is in use at first."""
+    def _loaded(self, sizes, steps, *, loads=(0.5, 0.9), seconds=_SECONDS, policy=None):
+        """Return the story. Its load is a share of the capacity that is in use at first.
+
+        ``policy`` is an affinity and a failover list that begins with west.
+        """
         affinity, capacity = ("local", sizes[0]) if sizes in _LOCAL else ("none", sum(sizes))
+        if policy:
+            (affinity, failover), capacity = (
+                policy,
+                sizes[0 if "local" in policy and sizes[0] else 1],
+            )
+            steps += [f"1 annotate east {one} failover={failover}" for one in self._services]
         for service in self._services:
             load = self._rng.uniform(*loads) * capacity
             steps.append(f"1 annotate east {service} affinity={affinity}")
@@ -126,6 +138,33 @@ class LoadStories:
         if delay == 1:
             steps.append(f"{_START + 5} drop west {self._pick('node=a1', 'zone=b')} 45")
         return self._loaded(self._pick((0, 8, 0), (0, 12, 0), (2, 8, 0)), steps)
+
+    def _trouble_in_west(self, seconds):
+        lossy = [f"{_START} lose west all {percent} {seconds}" for percent in (50, 70, 70, 90)]
+        return [self._pick(*lossy, f"{_START} pause west 6 14 {seconds}")]
+
+    def impaired_primary(self):
+        """The first cluster of a failover list is lossy or flaps. East may be the third tier."""
+        sizes, affinity = self._pick(
+            *[(self._pick(*_PRIMARY), "local")] * 2, ((8, 10, 1), "remote")
+        )
+        steps = self._trouble_in_west(70) + self._maybe_takeover()
+        loads = self._pick((0.05, 0.2), (0.05, 0.2), (0.2, 0.6))
+        return self._loaded(sizes, steps, loads=loads, seconds=70, policy=(affinity, "west,north"))
+
+    def impaired_majority(self):
+        """The cluster with most of the pods is lossy or flaps."""
+        steps = self._trouble_in_west(70)
+        return self._loaded(self._pick(*_UNEQUAL), steps, loads=(0.05, 0.4), seconds=70)
+
+    def single_replica(self):
+        """The only local pod of a service is Ready but silent, or refuses."""
+        steps = [
+            f"{_START} {self._pick('drop', 'drop', 'refuse')} east pod={self._first} {_SECONDS}"
+        ]
+        sizes, policy = self._pick(*_SINGLE), ("local", "west,north")
+        services, steps = self._loaded(sizes, steps, loads=(0.1, 0.8), policy=policy)
+        return services | {self._services[-1]: "abcabc/a/a"}, steps
 
 
 LOAD_STORIES = tuple(name for name in vars(LoadStories) if not name.startswith("_"))

@@ -3,6 +3,7 @@
 from tests.explorer.oracle.connections import Connections
 from tests.explorer.oracle.goodput import Goodput
 from tests.explorer.oracle.harmless import Harmless
+from tests.explorer.oracle.impairments import Impairments
 from tests.explorer.oracle.isolated import Isolated
 from tests.explorer.oracle.outages import Outages
 from tests.explorer.oracle.policy import Policy
@@ -21,7 +22,7 @@ class ClientOracle:
 
         self._truth = truth = Truth(world, name)
         proofs, suspicions = Proofs(truth), Suspicions(truth)
-        outages = Outages(truth, proofs)
+        outages, impairments = Outages(truth, proofs), Impairments(truth, proofs)
         self._harmless = Harmless(truth, outages, report_here)
         self._isolated = Isolated(truth, suspicions, report_here)
         self._connections = Connections(truth, outages, suspicions, report_here)
@@ -30,11 +31,11 @@ class ClientOracle:
             proofs,
             suspicions,
             outages,
-            Served(truth, outages, proofs, report_here, excused),
+            Served(truth, outages, impairments, report_here, excused),
             self._isolated,
             self._connections,
             Policy(truth, outages, suspicions, report_here),
-            *(Goodput(truth, outages, service, report_here, excused) for service in loaded),
+            *(Goodput(truth, outages, impairments, one, report_here, excused) for one in loaded),
         )
         self._before = self._after = self._backends()
         truth.cluster.store.watchers.append(self._stored)

@@ -30,6 +30,9 @@ class Shortfall(StrEnum):
     BLOCKED_PROBES = "blocked-probes"
     STALE_ROUTE = "stale-route"
     EXCUSED_POD = "excused-pod"
+    PARTIAL_LOSS = "partial-loss"
+    RETRY_WAIT = "retry-wait"
+    SMALL_REST = "small-rest"
 
 
 def first(excuses):

@@ -29,6 +29,11 @@ class _Offer(NamedTuple):
     latest: float
     """The range of the cluster's position in the order of preference."""
 
+    @property
+    def is_impaired(self):
+        """Whether the agent may avoid endpoints that answer, for loss or in a recovery delay."""
+        return self.most > len(self.clear)
+
 
 class Policy:
     def __init__(self, truth, outages, suspicions, report):
@@ -73,12 +78,22 @@ class Policy:
             if offer.share == 0:
                 if name in used and any(one.clear and one.share for one in others):
                     yield "drained-used", name, _FOLLOW_SECONDS
-            elif name in used and fewest >= min_ready:
+            elif name in used and fewest >= max(min_ready, self._relief(offer, offers)):
                 yield "unneeded-used", name, FAILBACK_SECONDS + _FOLLOW_SECONDS
             elif most < min_ready and offer.share == 100 and not offer.clear <= endpoints:
                 yield "needed-unused", name, _FOLLOW_SECONDS
             elif most < min_ready and self._ignores_weight(service, name, offer, endpoints):
                 yield "weight-ignored", name, _FOLLOW_SECONDS
+
+    def _relief(self, offer, offers):
+        """Return how many clear endpoints earlier clusters may need to replace impaired ones."""
+        earlier = {name: one for name, one in offers.items() if one.earliest < offer.latest}
+        earlier = {name: one for name, one in earlier.items() if one is not offer}
+        if not any(one.is_impaired for one in earlier.values()):
+            return 0
+        if any(map(self._truth.may_be_congested, earlier)):
+            return inf
+        return sum(one.most for one in earlier.values()) / 2
 
     def _ignores_weight(self, service, name, offer, endpoints):
         """A weight leaves its share of the endpoints on each port, rounded up."""

@@ -62,10 +62,14 @@ class Recovered:
         probers = (self._world.agents[name].failover.prober for name in CLUSTERS)
         return any(path.verdicts for prober in probers for path in prober.paths.values())
 
+    def _counts(self, code):
+        """A leader without a standby rightly warns of that, but a fresh one only after a while."""
+        return self._world.schedule.standby or code != "leader_probes_alone"
+
     def _unfinished(self, name):
         """Return what an agent has yet to recover from."""
         parts = self._world.agents[name]
-        codes = [problem.code for problem in parts.views.health.problems()]
+        codes = list(filter(self._counts, (one.code for one in parts.views.health.problems())))
         if "write_undone" in codes:  # Nothing in the model reverts a write.
             self._report("recovered/blames-another-controller", name)
         paths = [
@@ -127,4 +131,5 @@ class Recovered:
             (name, finding.code): finding.message
             for name in filter(agents.leads, CLUSTERS)
             for finding in assess(agents[name].views.status())
+            if self._counts(finding.code)
         }

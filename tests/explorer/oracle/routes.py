@@ -6,6 +6,9 @@ from math import inf
 from testbed.world.network import round_trip
 from testbed.world.schedule import PROFILES
 
+MEASURING_ERROR = 0.15
+"""How far the agent's estimate of a loss may be from the truth."""
+
 
 def tier(truth, cluster, service):
     """Return a cluster's position in a service's order of preference."""
@@ -22,20 +25,27 @@ def tier(truth, cluster, service):
     return order.index(cluster) if cluster in order else len(order)
 
 
-def route(truth, service, pods):
-    """Return the endpoints in use, each a list of pods, if only these pods count as ready."""
+def route(truth, service, pods, load=0):
+    """Return the endpoints in use, each a list of pods, if only these pods count as ready.
+
+    Further tiers are added until the pods can accept the ``load``.
+    """
     positions = {name: tier(truth, name, service) for name in truth.world.clusters}
     tiers = defaultdict(lambda: defaultdict(list))
     for pod in pods:
         tiers[positions[pod.cluster]][truth.endpoint(pod)].append(pod)
     endpoints, min_ready = [], int(truth.cluster.annotation(service, "min-ready") or 1)
     for position in sorted(tiers):
-        if len(endpoints) < min_ready:
+        if len(endpoints) < min_ready or sum(map(len, endpoints)) < load:
             endpoints += tiers[position].values()
     return endpoints
 
 
-def keeps_half(truth, service, pods):
-    """Whether a route over these pods has at least half as many endpoints as one over all."""
+def is_enough(truth, service, rest, delivered):
+    """Whether the pods in ``rest``, of any tier, are half of the route over all pods.
+
+    ``delivered`` is what each impaired pod counts for.
+    """
     whole = route(truth, service, truth.permitted_pods(service))
-    return 2 * len(route(truth, service, pods)) >= len(whole)
+    worth = sum(delivered.get(pods[0], 1) for pods in whole)
+    return 2 * len(set(map(truth.endpoint, rest))) >= worth

@@ -2,7 +2,6 @@
 
 from testbed.world.cluster import cluster_of
 from tests.explorer.oracle.excuses import Excuse, first
-from tests.explorer.oracle.routes import keeps_half
 from tests.explorer.oracle.timers import Timers
 from tests.explorer.oracle.truth import WRITE_SECONDS
 
@@ -13,8 +12,8 @@ _HEAVY_LOSS = 0.5
 
 
 class Served:
-    def __init__(self, truth, outages, proofs, report, excused):
-        self._truth, self._outages, self._proofs = truth, outages, proofs
+    def __init__(self, truth, outages, impairments, report, excused):
+        self._truth, self._outages, self._impairments = truth, outages, impairments
         self._report, self._excused, self._timers = report, excused, Timers(truth.clock)
 
     def tick(self):
@@ -100,34 +99,15 @@ class Served:
             if not pods:
                 continue
             if (port := (pods[0].cluster, backend[1])) not in must_leave:
-                must_leave[port] = self._is_lossy(pods[0]) and self._has_capacity(pods[0], alive)
+                must_leave[port] = self._must_leave(pods[0])
             if must_leave[port] and self._timers.held("loss", service, backend) >= LOSS_SECONDS:
                 self._violated("packet-loss", service, backends, alive)
 
-    def _is_lossy(self, pod):
-        """Whether a pod's cluster has heavy loss, and no other fault, on several nodes."""
-        faults = self._truth.faults(pod.cluster, within=0)
-        return (
-            any(fault.scope == "all" and fault.loss >= _HEAVY_LOSS for fault in faults)
-            and all(fault.loss for fault in faults)
-            and self._proofs.has_port(pod)
-            and len({one.node for one in self._witnesses(pod.cluster)}) >= 2
-        )
-
-    def _witnesses(self, cluster):
-        services = self._truth.world.schedule.services
-        pods = (pod for service in services for pod in self._truth.permitted_pods(service))
-        return [pod for pod in pods if pod.cluster == cluster and self._proofs.has_port(pod)]
-
-    def _has_capacity(self, pod, alive):
-        """Whether enough healthy pods remain, and none of them was full during the loss."""
-        truth = self._truth
-        began_at = min(fault.began_at for fault in truth.faults(pod.cluster, within=0))
-        takers = [
-            other
-            for other in alive
-            if truth.is_healthy(other) and not truth.overloads(other.cluster, since=began_at)
-        ]
-        needed = int(truth.cluster.annotation(pod.service, "min-ready") or 1)
-        has_min_ready = len(set(map(truth.endpoint, takers))) >= needed
-        return has_min_ready and keeps_half(truth, pod.service, takers)
+    def _must_leave(self, pod):
+        """Whether a pod's cluster has heavy loss, and the rest can take over."""
+        impairments = self._impairments
+        if impairments.cluster_loss(pod) < _HEAVY_LOSS:
+            return False
+        pods = self._truth.permitted_pods(pod.service)
+        lossy = [one for one in pods if impairments.cluster_loss(one) >= _HEAVY_LOSS]
+        return bool(lossy) and not impairments.why_kept(pod.service, lossy)

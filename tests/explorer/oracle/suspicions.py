@@ -5,7 +5,7 @@ from math import inf
 from testbed.world.network import Fault
 from testbed.world.schedule import CLUSTERS, PROFILES
 from tests.explorer.oracle.proofs import PROOF_SECONDS
-from tests.explorer.oracle.routes import keeps_half
+from tests.explorer.oracle.routes import MEASURING_ERROR, is_enough
 from tests.explorer.oracle.truth import NOTICE_SECONDS, noticed_at, recovery_delay
 
 _OVERLOAD_LOSS = 0.4
@@ -82,13 +82,15 @@ class Suspicions:
         return fault.covers(truth.name, pod)
 
     def _is_overload(self, fault, pod):
-        """Whether only a pod's service loses packets, and would lose most of its route."""
+        """Whether only a pod's service loses packets, and the rest is too small to take over."""
         truth = self._truth
         if fault.scope != "service" or not 0 < fault.loss <= _OVERLOAD_LOSS:
             return False
         pods = truth.permitted_pods(pod.service)
         elsewhere = [other for other in pods if other.cluster != pod.cluster]
-        return not keeps_half(truth, pod.service, elsewhere)
+        delivered = {other: 0 for other in pods if self.about(other.cluster, pod.service)}
+        delivered |= dict.fromkeys(set(pods) - {*elsewhere}, 1 - fault.loss - MEASURING_ERROR)
+        return not is_enough(truth, pod.service, elsewhere, delivered)
 
 
 class _Unannounced(Fault):

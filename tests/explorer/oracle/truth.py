@@ -23,6 +23,8 @@ LIGHT_LOSS = 0.05
 """A pod that loses no more than this share of its packets counts as answering."""
 _RECOVERY_SECONDS, _LONGEST_RECOVERY = 10, 160
 _LOSS_WINDOW = 60
+_CONGESTION_SECONDS = 150
+"""Probes need up to 30 s to see that an overload has ended, and report it for 120 s more."""
 _LONGEST_BACKOFF = 60
 _INVALID_SECONDS = 50
 """An object that was rejected as invalid is not sent again for this long."""
@@ -122,8 +124,8 @@ class Truth:
         )
 
     def looks_like_local_policy(self, silent):
-        """Whether these pods are all the local ones of a service, and a node of theirs answers."""
-        if set(silent) != set(self.cluster.ready_pods(silent[0].service)):
+        """Whether these pods are all of a service's several local ones, on a node that answers."""
+        if len(silent) < 2 or set(silent) != set(self.cluster.ready_pods(silent[0].service)):
             return False
         nodes = {pod.node for pod in silent}
         neighbours = (pod for pod in self.cluster.pods if pod.node in nodes and pod not in silent)
@@ -135,6 +137,17 @@ class Truth:
         return [
             period for period in periods if period.cluster == cluster and period.ended_at > since
         ]
+
+    def may_be_congested(self, cluster):
+        """Whether the agent may still report an overload. A new leader starts the wait again."""
+        takeovers = [one.ended_at for one in self.world.episodes_of(self.name, "leader")]
+        for period in self.overloads(cluster):
+            until = period.ended_at + _CONGESTION_SECONDS
+            for at in takeovers:
+                until = max(until, at + _CONGESTION_SECONDS) if at < until else until
+            if self.clock.now < until:
+                return True
+        return False
 
     def is_visibly_alive(self, pod):
         """Whether a pod works, and the agent has had the chance to see that."""
