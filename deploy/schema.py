@@ -130,7 +130,7 @@ class Values(Section):
     flow_schema: bool = True
     health_services: bool = False
     node_agent: NodeAgent = NodeAgent()
-    spread: bool = True
+    spread: bool | Literal["strict"] = True
     priority_class_name: str = ""
     pod_labels: dict[str, str] = Field(
         default={},

@@ -127,7 +127,7 @@ flowSchema: true
 resources:
   requests: {cpu: 250m, memory: 256Mi}
 
-# -- Prefer different nodes and zones for the agent pods. They still run on a single node.
+# -- Prefer different nodes and zones for the agent pods. They still run on a single node. `strict` requires different nodes if the cluster has several, and lets a rollout stop one pod first.
 spread: true
 # -- PriorityClass of the agent pods. Most failovers need an agent, so choose a high priority.
 priorityClassName: ""

@@ -34,7 +34,7 @@ KINDS = {
     "tls.certManager.enabled=true,tls.certManager.issuer.name=mesh": "Certificate",
     "tls.bundleConfigMap=roots,peerService.type=NodePort,peerService.nodePort=30443": "Service",
     "podMonitor.enabled=true,podMonitor.labels.release=prometheus": "PodMonitor PrometheusRule",
-    "dashboard=true": "ConfigMap",
+    "dashboard=true,spread=strict": "ConfigMap",
     "networkPolicy=true,config.discovery=[::]:7482": "NetworkPolicy",
     "config.source.kind=simulated,config.target.mode=none,config.lease.enabled=false": "Service",
 }
@@ -290,6 +290,16 @@ def test_pod_defaults_can_be_extended_and_overridden():
     assert pod["metadata"]["annotations"]["linkerd.io/inject"] == "enabled"
     assert pod["spec"] == default["spec"] | {"priorityClassName": "high"}
     assert pod_template("pod.priorityClassName=high")["spec"] == pod["spec"]
+
+
+@pytest.mark.parametrize(("spread", "unavailable"), [("true", 0), ("false", 0), ("strict", 1)])
+def test_only_a_strict_spread_requires_two_nodes_and_stops_a_pod_first(spread, unavailable):
+    (deployment,) = (o for o in objects(render(f"spread={spread}")) if o["kind"] == "Deployment")
+    assert deployment["spec"]["strategy"]["rollingUpdate"]["maxUnavailable"] == unavailable
+    pod = deployment["spec"]["template"]["spec"]
+    required = [one["topologyKey"] for one in pod.get("topologySpreadConstraints", ())]
+    assert required == ["kubernetes.io/hostname"] * unavailable
+    assert ("affinity" in pod) == (spread != "false")
 
 
 @pytest.mark.parametrize(("value", "group"), [("null", 65532), (1000630000,) * 2, ("false", None)])

@@ -74,6 +74,16 @@ affinity:
           {{- end }}
       {{- end }}
 {{- end }}
+{{- if eq (toString .Values.spread) "strict" }}
+topologySpreadConstraints:
+  - maxSkew: 1
+    topologyKey: kubernetes.io/hostname
+    whenUnsatisfiable: DoNotSchedule
+    nodeTaintsPolicy: Honor  # A tainted control plane node is no second node.
+    labelSelector:
+      matchLabels: {{- include "crdt-replicator.labels" . | nindent 8 }}
+    matchLabelKeys: [pod-template-hash]
+{{- end }}
 {{- end }}
 
 {{- /*

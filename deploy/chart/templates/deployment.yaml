@@ -17,7 +17,8 @@ spec:
   strategy:
     type: {{ ternary "RollingUpdate" "Recreate" $lease }}
     {{- if $lease }}
-    rollingUpdate: {maxSurge: 1, maxUnavailable: 0}  # Explicit, so that a switch to Recreate removes it.
+    {{- /* With a strict spread, a new pod may fit only where an old one still runs. */}}
+    rollingUpdate: {maxSurge: 1, maxUnavailable: {{ ternary 1 0 (and (eq (toString .Values.spread) "strict") (gt (int .Values.replicas) 1)) }}}  # Explicit, so that a switch to Recreate removes it.
     {{- end }}
   selector:
     matchLabels: {{- include "crdt-replicator.labels" . | nindent 6 }}
