@@ -218,6 +218,16 @@ SCENARIOS = {
         seconds=60,
         ends_early=False,
     ),
+    "loss-primary": Scenario(
+        "A primary with 12 pods loses 70% of its packets, and the backup has 5 "
+        "(HTTP with a deadline of 3 s, watched for 90 s)",
+        lambda at: scenarios.packets_to_region_are_lost(at.remote, 70),
+        worst=30,
+        services=[additions.PRIMARY],
+        seconds=90,
+        ends_early=False,
+        additions=additions.primary,
+    ),
     "loss-20": Scenario(
         "Region loses 20% of its packets each way",
         lambda at: scenarios.region_loses_packets(at.remote, 20),

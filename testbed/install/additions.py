@@ -4,6 +4,7 @@
 - ``pair``: the same with a pod on each node.
 - ``backed``: a global Service whose backend selects the shared pods.
 - ``ordered``: a global Service without pods in east, which prefers north to west.
+- ``primary``: the same policy, with 12 HTTP servers in north and 5 in west.
 - ``database``: a global Service with one pod per cluster, on a port that probes skip.
 - ``remote-database``: the same pods with the policy of ``ordered``.
 - ``limited``: a global Service with ``affinity: none``, whose pods have a limited accept rate.
@@ -24,6 +25,7 @@ from .clusters import Cluster, in_parallel
 from .workload import CLIENT_CLUSTER, SCOPE
 
 SOLO, PAIR, BACKED, ORDERED = "solo", "pair", "backed", "ordered"
+PRIMARY = "primary"
 DATABASE, REMOTE_DATABASE = "database", "remote-database"
 DATABASES = {DATABASE: {CLIENT_CLUSTER}, REMOTE_DATABASE: {"north"}}
 HEALTHY = DATABASES | {
@@ -31,12 +33,30 @@ HEALTHY = DATABASES | {
     PAIR: {"c1", "c1b", "c2", "c3", "c3b"},
     BACKED: {CLIENT_CLUSTER},
     ORDERED: {"north"},
+    PRIMARY: {"north"},
 }
 LIMITED = "limited", "limited-backed"
 LIMITED_PODS = 2
 """The pods of each limited Service in each cluster."""
 _EVERYWHERE = {"global": "true", "affinity": "none"}
 _MYSQL_PORT = 3306
+_PRIMARY_PODS = {"north": 12, "west": 5}
+_HTTP_SERVER = """
+import http.server, sys
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response(200)
+        self.send_header("Content-Length", str(len(sys.argv[1])))
+        self.end_headers()
+        self.wfile.write(sys.argv[1].encode())
+    def log_message(self, *_):
+        pass
+class Server(http.server.ThreadingHTTPServer):
+    request_queue_size = 128
+    def server_bind(self):  # The base class would look up its own name in DNS.
+        self.socket.bind(self.server_address)
+Server(("", int(sys.argv[2])), Handler).serve_forever()
+"""
 _OTHER_SERVICES = 15
 """With spread, remote, imported, solo and pair, these make 20 that use remote clusters."""
 
@@ -94,6 +114,21 @@ def backed(clusters: Collection[Cluster]) -> AbstractContextManager[None]:
 def ordered(clusters: Collection[Cluster]) -> AbstractContextManager[None]:
     """Add ``ordered``."""
     return _added(clusters, lambda one: [_preferring_north(one, ORDERED, "web", workload.PORT)])
+
+
+def primary(clusters: Collection[Cluster]) -> AbstractContextManager[None]:
+    """Add ``primary``."""
+
+    def objects(cluster: Cluster) -> _Objects:
+        replicas = _PRIMARY_PODS.get(cluster.name, 0) // len(cluster.nodes)
+        deployments = [workload.deployment(cluster, PRIMARY, replicas, n) for n in cluster.nodes]
+        for deployment in deployments:
+            (container,) = deployment["spec"]["template"]["spec"]["containers"]
+            container["command"][3] = _HTTP_SERVER
+            container["resources"]["requests"]["cpu"] = "20m"
+        return [*deployments, _preferring_north(cluster, PRIMARY, PRIMARY, workload.PORT)]
+
+    return _added(clusters, objects)
 
 
 def databases(clusters: Collection[Cluster]) -> AbstractContextManager[None]:

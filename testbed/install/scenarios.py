@@ -132,6 +132,12 @@ def region_loses_packets(remote: Cluster, percent: int) -> AbstractContextManage
     return timed(faults.cut_off(remote.addresses.index, f"numgen random mod 100 < {percent}"))
 
 
+def packets_to_region_are_lost(remote: Cluster, percent: int) -> AbstractContextManager[float]:
+    """Drop a random share of the packets to a region, and so the same share of round trips."""
+    entering = faults.entering(remote.addresses.index)
+    return timed(faults.dropped(f"{entering} numgen random mod 100 < {percent}"))
+
+
 def remote_zone_is_unreachable(remote: Cluster) -> AbstractContextManager[float]:
     """Disconnect the second zone of a region from other clusters. Its pods stay Ready."""
     return timed(faults.node_cut_off(remote.nodes[1]))

@@ -14,7 +14,8 @@ from typing import NamedTuple
 
 from testbed.waiting import wait_for
 
-from . import load, workload, xds
+from . import http_load, load, workload, xds
+from .additions import PRIMARY
 from .clusters import Cluster
 from .load import FAILED
 
@@ -120,6 +121,7 @@ def sending(cluster: Cluster, services: Iterable[str], limit: float = 1800) -> I
 
     The generator joins the client pod's network namespace: ``kubectl exec`` would stop with the
     API server. The name ``xds`` stands for a connection through Envoy, in the same namespace.
+    ``primary`` gets HTTP requests, and cannot be combined with other Services.
     """
     services = list(services)
     targets = [
@@ -128,7 +130,8 @@ def sending(cluster: Cluster, services: Iterable[str], limit: float = 1800) -> I
     ]
     enter = workload.in_client_network(cluster)
     slot = len(_targets_in_use)
-    command = [*enter, sys.executable, "-I", load.__file__, str(limit), str(slot), *targets]
+    program = http_load if PRIMARY in services else load
+    command = [*enter, sys.executable, "-I", program.__file__, str(limit), str(slot), *targets]
     traffic = Traffic()
     with (
         xds.proxy(cluster) if xds.NAME in services else nullcontext(),

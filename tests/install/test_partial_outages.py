@@ -8,7 +8,7 @@ import time
 import pytest
 
 from testbed.install import additions, outages, partial_outages, scenarios, xds
-from testbed.install.additions import BACKED, DATABASES, ORDERED, SOLO
+from testbed.install.additions import BACKED, DATABASES, ORDERED, PRIMARY, SOLO
 from testbed.install.clusters import RECOVERY
 from testbed.install.partial_outages import SUPPLIED
 from testbed.install.traffic import sending
@@ -92,6 +92,15 @@ def test_traffic_leaves_a_region_that_loses_half_its_packets_and_returns(traffic
         traffic.settles(WITHOUT_NORTH, within=90)
         traffic.holds(WITHOUT_NORTH, 30)
     traffic.settles(HEALTHY, within=RECOVERY)
+
+
+def test_http_client_leaves_a_lossy_primary_for_a_smaller_backup_and_stays(deployed, east, north):
+    with additions.primary(deployed.values()), sending(east, [PRIMARY]) as http:
+        scenarios.restore(http, {PRIMARY: {"north"}}, east, within=20)
+        with scenarios.packets_to_region_are_lost(north, 70) as start:
+            http.settles({PRIMARY: {"west"}}, within=90)
+            assert http.failures(start), "the fault did not affect the client"
+            http.holds({PRIMARY: {"west"}}, 30)
 
 
 def test_doctor_names_the_loss_of_a_fifth_of_a_regions_packets(traffic, east, north):
