@@ -105,6 +105,8 @@ class Facts(NamedTuple):
     percent: int = 0
     overloaded: bool = False
     """The loss is likely to be overload, which a drain would make worse."""
+    kept: bool = False
+    """The loss is severe, but the other clusters have too few endpoints for ``services``."""
     recovering: bool = False
     reasons: tuple[tuple[str, str], ...] = ()
     """For a route: the clusters that make it abnormal, each with its reason."""

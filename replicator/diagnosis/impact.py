@@ -9,7 +9,7 @@ from typing import NamedTuple
 from replicator.diagnosis.codes import Trait
 from replicator.diagnosis.finding import Harm, Sample
 from replicator.diagnosis.grouping import Group, Seen
-from replicator.diagnosis.reports import Diagnosis, Reports
+from replicator.diagnosis.reports import Diagnosis, Reports, answered
 
 
 class Affected(NamedTuple):
@@ -76,3 +76,19 @@ def stranded_by_drain(cluster: str, reports: Reports) -> Sample | None:
             return None
         samples.append(known)
     return Sample.union(samples)
+
+
+def left_by_drain(cluster: str, reports: Reports) -> str:
+    """Say how few endpoints a drain would leave, if routing's own limit would not allow that."""
+    cases = [
+        (left.endpoints / max(left.total, 1), name, left)
+        for name, view in answered(reports).items()
+        if (left := view.drain_leaves.get(cluster))
+    ]
+    if not cases:
+        return ""
+    _, clients, left = min(cases)
+    return (
+        f"a drain would leave {left.service} {left.endpoints} of its {left.total} endpoints "
+        f"for clients in {clients}"
+    )

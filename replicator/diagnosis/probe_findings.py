@@ -114,13 +114,19 @@ def of_packet_loss(cluster: str, loss: Json, serves: Json | None = None) -> Find
     message += f"probes {whose}time out, at endpoints that answer at other times; "
     cure = f"check the links to {cluster}, and the load and conntrack tables of the nodes; "
     cure += "the loss may be at either end of the path"
+    kept = Sample.of(loss.get("kept"))
     if (overloaded := Sample.of(loss.get("overloaded"))).size:
         message += f"traffic stays, because the other pods of {overloaded.listed()} time out too, "
-        message += "which suggests overload"
+        message += "or did in the last two minutes, which suggests overload"
         cure = "add pods to those services, or reduce their load; if the timeouts remain, "
         cure += f"check the links to {cluster}"
+    elif kept.size:
+        message += f"it stays in use for {kept.listed()}, because the other clusters have too "
+        message += "few endpoints"
     elif loss["set_aside"]:
-        message += "new connections avoid it where the other clusters can take its load"
+        # Agents up to 1.6 do not say whether any service stays.
+        where = "" if "kept" in loss else " where the other clusters can take its load"
+        message += f"new connections avoid it{where}"
         cure += f"; {RETURNS}"
     else:
         message += "traffic moves only from 30%"
@@ -128,6 +134,8 @@ def of_packet_loss(cluster: str, loss: Json, serves: Json | None = None) -> Find
     facts = Facts(cluster, int(loss["since"]), parts=only, percent=int(loss["percent"]))
     if overloaded.size:
         facts = facts._replace(harm=Harm.AT_RISK, services=overloaded, overloaded=True)
+    elif kept.size:
+        facts = facts._replace(harm=Harm.AT_RISK, services=kept, kept=True)
     elif not loss["set_aside"] and (served := Sample.of(serves)).size:
         facts = facts._replace(harm=Harm.AT_RISK, services=only if only.size else served)
     return Symptom("packet_loss", message, cure, key=subject, facts=facts)

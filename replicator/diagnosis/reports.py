@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
 from replicator.diagnosis.finding import Finding, Sample
 from replicator.diagnosis.findings import assess, findings_of, notices_of
@@ -13,6 +14,14 @@ from replicator.diagnosis.tls_facts import TlsFacts, tls_facts
 from replicator.errors import ReplicatorError
 from replicator.formats import Json
 from replicator.units import listed
+
+
+class Remainder(NamedTuple):
+    """The endpoints that a service would use after a drain, and how many it uses now."""
+
+    service: str
+    endpoints: int
+    total: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +46,8 @@ class Diagnosis:
     unexported: Mapping[str, str] | None = None
     """How to export each of its Services that only others export; None if it is too old."""
     tls: TlsFacts = field(default_factory=TlsFacts)
+    drain_leaves: Mapping[str, Remainder] = field(default_factory=dict)
+    """The worst case for each cluster whose drain would leave a service too few endpoints."""
 
 
 Reports = Mapping[str, Diagnosis | ReplicatorError]
@@ -71,6 +82,11 @@ def diagnosis_of(status: Json) -> Diagnosis:
         relayed=frozenset(str(row.get("cluster")) for row in fresh) - chosen,
         unexported=unexported_of(status),
         tls=tls_facts(status),
+        drain_leaves={
+            name: Remainder(str(left["service"]), int(left["endpoints"]), int(left["of"]))
+            for name, row in paths.items()
+            if (left := row.get("drain_leaves"))
+        },
     )
 
 

@@ -11,7 +11,16 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
-from replicator.routing.model import HEALTHY, Condition, Inputs, KeptLossy, VerdictScope, Waived
+from replicator.routing.model import (
+    HEALTHY,
+    Condition,
+    Inputs,
+    KeptLossy,
+    Majority,
+    VerdictScope,
+    Waived,
+)
+from replicator.routing.selection import select
 
 Counts = Mapping[str, int]
 """Numbers of ready endpoints, by cluster."""
@@ -97,6 +106,22 @@ def kept_despite_loss(inputs: Inputs, serving: Serving) -> dict[str, KeptLossy]:
         for name in counts.keys() & lossy:
             kept[name] = min(reason, kept.get(name, reason))
     return dict(sorted(kept.items()))
+
+
+def majority_of(
+    inputs: Inputs, tiers: list[list[str]], in_use: Counts, usable: Counts
+) -> Majority | None:
+    """Return the remote cluster whose drain would leave a port under half of its endpoints.
+
+    ``usable`` are the endpoints of every cluster that could take over.
+    """
+    total = sum(in_use.values())
+    for name, count in in_use.items():
+        if 2 * count > total and name != inputs.local:
+            takers = select(tiers, usable.keys() - {name}, usable, inputs.policy.min_ready)
+            remaining = sum(usable[taker] for taker in takers)
+            return Majority(name, remaining, total) if 2 * remaining < total else None
+    return None
 
 
 def _without_delays(condition: Condition) -> Condition:

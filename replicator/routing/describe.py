@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from clusters.model import Endpoint, Fallback
-from replicator.routing.model import ClusterRoute, RouteOutcome, State, Summary
+from replicator.routing.model import ClusterRoute, KeptLossy, RouteOutcome, State, Summary
 from replicator.routing.reasons import WORDING
 from replicator.units import listed
 
@@ -56,7 +56,21 @@ def _cause(summary: Summary, cluster: str) -> str:
         return unreachable_zones(cluster, summary.zones[cluster])
     if cluster in summary.nodes:
         return unreachable_nodes(cluster, summary.nodes[cluster])
-    return f"{cluster} {WORDING[summary.causes[cluster]].state}"
+    text = f"{cluster} {WORDING[summary.causes[cluster]].state}"
+    is_needed = cluster in summary.kept_lossy and summary.outcome is RouteOutcome.FAILOVER
+    return f"{text} but is still needed" if is_needed else text
+
+
+def why_kept(cluster: str, kept: KeptLossy, min_ready: int) -> str:
+    """Say why a cluster with severe packet loss still gets a service's traffic."""
+    why = f"the others have {kept.others} of {kept.total} endpoints"
+    if kept.congested:
+        why = f"the pods in {', '.join(kept.congested)} timed out too in the last two minutes"
+    elif not kept.others:
+        why = "no other cluster can serve its clients"
+    elif kept.others < min_ready:
+        why += f", and min-ready is {min_ready}"
+    return f"{cluster} loses packets but stays in use: {why}"
 
 
 def describe(summary: Summary, since: Mapping[str, str] | None = None) -> str:

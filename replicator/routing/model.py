@@ -276,6 +276,14 @@ class KeptLossy(NamedTuple):
     """Those other clusters in which the service's pods have timed out, sorted."""
 
 
+class Majority(NamedTuple):
+    """A remote cluster whose drain would leave under half of the endpoints that a port uses."""
+
+    cluster: str
+    remaining: int
+    total: int
+
+
 @immutable
 class Summary:
     """A route without its endpoints: the history for the next route, and input to diagnostics."""
@@ -309,6 +317,7 @@ class Summary:
     """The clusters whose ready endpoints are all members that keep their names, sorted."""
     failing_members: tuple[str, ...] = field(default=(), compare=False)
     """The clusters in which members keep their names although probes fail there, sorted."""
+    majority: Majority | None = field(default=None, compare=False)
 
     @property
     def review_at(self) -> float:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from itertools import takewhile
 
 from clusters.model import Endpoint, ServiceKey
@@ -11,9 +11,18 @@ from replicator.api.schema.explain import ExplainedRoute, RoutedCluster
 from replicator.diagnosis.probe_findings import of_packet_loss, of_services
 from replicator.origins.decisions import DRAIN, FULL_WEIGHT, WEIGHT
 from replicator.replication.session import LAGGING_RELAYED_SECONDS
-from replicator.routing.describe import unreachable_nodes, unreachable_zones, zone_states
+from replicator.routing.describe import unreachable_nodes, unreachable_zones, why_kept, zone_states
 from replicator.routing.members import has_name
-from replicator.routing.model import ClusterRoute, Output, Reachability, Reason, Route, State
+from replicator.routing.model import (
+    HEALTHY,
+    ClusterRoute,
+    Condition,
+    Output,
+    Reachability,
+    Reason,
+    Route,
+    State,
+)
 from replicator.routing.reasons import WORDING
 from replicator.routing.selection import tiers_of
 from replicator.units import moment, plural, spoken
@@ -44,12 +53,13 @@ class ServiceRoutes:
         self.view = router.inventory.read(key)
         self.routes: dict[Output, Route] = {}
         self._tiers: dict[Output, list[list[str]]] = {}
+        self._conditions: dict[Output, Mapping[str, Condition]] = {}
         self._reasons: dict[Output, list[str]] = {}
         """The reasons of the warnings about each output's policy."""
         self._warnings = list(report.planner.warnings.get(key, ()))
         for output in router.outputs(self.view) or (Output.DISCOVERY,):
             self.routes[output], inputs, warnings = router.preview(self.view, output)
-            self._tiers[output] = tiers_of(inputs)
+            self._tiers[output], self._conditions[output] = tiers_of(inputs), inputs.conditions
             self._reasons[output] = [one.reason for one in warnings]
             self._warnings += warnings
 
@@ -78,7 +88,8 @@ class ServiceRoutes:
                     text += " Clients are still sent there. If it is down, "
                     text += f"`replicator impact {name}` shows what a drain would move."
                 yield text
-            if loss := self._report.packet_loss(name):
+            routes = ((self.key, one.summary) for one in self.routes.values())
+            if loss := self._report.packet_loss(name, routes):
                 yield f"{of_packet_loss(name, dict(loss))}."
             for row in self._report.failing_services(name, self.key):
                 yield f"{of_services(name, dict(row))}."
@@ -160,12 +171,24 @@ class ServiceRoutes:
         why = "for some ports or address families"
         if ready < one.policy.min_ready:
             why = f"to reach min-ready {one.policy.min_ready}"
+        elif impaired := self._impaired(output, cluster):
+            why = f"because probes fail or failed lately in {', '.join(impaired)}"
         return f"{cluster} serves alongside {', '.join(preferred)} {why}"
+
+    def _impaired(self, output: Output, cluster: str) -> list[str]:
+        """Return the clusters preferred to this one that lose packets or serve a recovery delay."""
+        conditions = self._conditions[output]
+        earlier = takewhile(lambda tier: cluster not in tier, self._tiers[output])
+        found = {name: conditions.get(name, HEALTHY) for tier in earlier for name in tier}
+        return sorted(name for name, one in found.items() if one.lossy or one.recovering)
 
     def _cluster(self, output: Output, name: str, part: ClusterRoute) -> RoutedCluster:
         message = self._reason(name, part.reason)
         if part.reason is Reason.FAILOVER:
             message = self._supplement(output, name) or message
+        whole = self.routes[output]
+        if kept := whole.summary.kept_lossy.get(name):
+            message = why_kept(name, kept, whole.policy.min_ready)
         if (part.state is State.ACTIVE or part.fallback) and part.weight < FULL_WEIGHT:
             message += f"; {self._weight(name, part.weight)}"
         if part.unreachable_zones:

@@ -11,6 +11,7 @@ from clusters.clock import Clock
 from clusters.model import ServiceKey
 from clusters.policy import GLOBAL_DEFAULT, Affinity, read_policy
 from replicator.agent.views.dependence import overloaded, unprobed_on_suspect, without_alternative
+from replicator.agent.views.lossy_routes import Routes, kept_on, smallest_remainders
 from replicator.api.schema.routing import (
     FailingServices,
     LocalEndpoints,
@@ -18,6 +19,7 @@ from replicator.api.schema.routing import (
     LocalZone,
     PacketLoss,
     PathRow,
+    Remainder,
     Restriction,
     RouteSummary,
     RoutingStatus,
@@ -99,6 +101,7 @@ class RoutingReport:
         clusters = self.planner.inventory.remote_clusters()
         restrictions = self._restrictions()
         sole = without_alternative(self.planner.router)
+        left = smallest_remainders(self._routes())
         return {
             "outcomes": {one.value: counts[one, True] + counts[one, False] for one in RouteOutcome},
             "affected": [
@@ -110,7 +113,7 @@ class RoutingReport:
                 for one in shown
             ],
             "affected_omitted": len(omitted),
-            "paths": [self._path_row(name, groups, sole.get(name, ())) for name in clusters],
+            "paths": [self._path_row(n, groups, sole.get(n, ()), left.get(n)) for n in clusters],
             "local_zones": self._local_zones(),
             "local_nodes": self._local_nodes(),
             "local_endpoints": self._local_endpoints(),
@@ -218,22 +221,33 @@ class RoutingReport:
         decision = self.decision(DECISION_KINDS.get(reason, ""), cluster, key)
         return 0 if decision is None else decision.at
 
-    def _groups(self) -> list[_Group]:
-        """Group all routes, worst first. Slices that shadow mode does not write have no clients."""
-        groups: dict[object, _Group] = {}
+    def _served(self) -> Iterator[tuple[ServiceKey, Output, Summary]]:
+        """Yield the routes that have clients. Slices that shadow mode does not write have none."""
         writes = self.planner.renderer.writes
         for key, summaries in self.planner.router.summaries.items():
             for output, summary in summaries.items():
-                if not writes(key) and output not in {Output.XDS, Output.DISCOVERY}:
-                    continue
-                causes = *summary.causes.items(), *summary.zones.items(), summary.still_listed
-                shape = summary.outcome, summary.active, *causes
-                group = groups.get(shape) or groups.setdefault(shape, _Group(summary))
-                group.add(key, output, summary)
+                if writes(key) or output in {Output.XDS, Output.DISCOVERY}:
+                    yield key, output, summary
+
+    def _routes(self) -> Routes:
+        return ((key, summary) for key, _, summary in self._served())
+
+    def _groups(self) -> list[_Group]:
+        """Group all routes, worst first."""
+        groups: dict[object, _Group] = {}
+        for key, output, summary in self._served():
+            causes = *summary.causes.items(), *summary.zones.items(), summary.still_listed
+            shape = summary.outcome, summary.active, *causes
+            group = groups.get(shape) or groups.setdefault(shape, _Group(summary))
+            group.add(key, output, summary)
         return sorted(groups.values(), key=_worst_first)
 
     def _path_row(
-        self, cluster: str, groups: list[_Group], sole: Collection[ServiceKey]
+        self,
+        cluster: str,
+        groups: list[_Group],
+        sole: Collection[ServiceKey],
+        left: Remainder | None,
     ) -> PathRow:
         path, serves, at_risk = self.path(cluster), set[ServiceKey](), set[ServiceKey]()
         for group in groups:
@@ -261,19 +275,28 @@ class RoutingReport:
             "unreachable_nodes": self._nodes(cluster, [s for s in path.verdicts if s.node]),
             "failing_services": self.failing_services(cluster),
             "packet_loss": self.packet_loss(cluster),
+            "drain_leaves": left,
         }
 
-    def packet_loss(self, cluster: str) -> PacketLoss | None:
-        """Describe the loss on the path to a cluster, unless that is unreachable."""
+    def packet_loss(self, cluster: str, routes: Routes | None = None) -> PacketLoss | None:
+        """Describe the loss on the path to a reachable cluster, and what ``routes`` do about it.
+
+        The default is all routes that have clients.
+        """
         path = self.path(cluster)
         if not path.loss.percent or path.state is not Reachability.REACHABLE:
             return None
+        kept = kept_on(cluster, self._routes() if routes is None else routes)
+        busy = {key for key, why in kept if why.congested}
         return {
             "percent": path.loss.percent,
             "since": str(path.loss.since_ns),
-            "set_aside": path.loss.severe,
+            "set_aside": path.loss.severe and not kept,
             "only": _sample(path.loss.services),
-            "overloaded": _sample(overloaded(self.planner.router, cluster)),
+            "overloaded": _sample(
+                busy if path.loss.severe else overloaded(self.planner.router, cluster)
+            ),
+            "kept": _sample({key for key, _ in kept}),
         }
 
     def _local_endpoints(self) -> list[LocalEndpoints]:
@@ -398,9 +421,8 @@ def _scopes(key: ServiceKey, summary: Summary, cluster: str) -> list[VerdictScop
 
 def _serves(summary: Summary, cluster: str) -> bool:
     """Whether clients go to a cluster, or to its reachable part, other than as a last resort."""
-    partly = (
-        summary.causes.get(cluster) in _PARTIAL and summary.outcome is not RouteOutcome.LAST_RESORT
-    )
+    impaired = summary.causes.get(cluster) in _PARTIAL or cluster in summary.kept_lossy
+    partly = impaired and summary.outcome is not RouteOutcome.LAST_RESORT
     return cluster in summary.active and (partly or cluster not in summary.causes)
 
 

@@ -105,7 +105,9 @@ class LocalEndpoints(FailingServices):
 class PacketLoss(TypedDict):
     """The share of probes that time out. It applies to all services, or else to ``only``.
 
+    ``kept`` are the services that still use the cluster although the loss is severe.
     ``overloaded`` are the services that stay, because their other pods time out too.
+    ``set_aside`` means that the loss is severe, and that no service is kept.
     """
 
     percent: int
@@ -113,6 +115,15 @@ class PacketLoss(TypedDict):
     set_aside: bool
     only: ServiceSample
     overloaded: NotRequired[ServiceSample]
+    kept: NotRequired[ServiceSample]
+
+
+class Remainder(TypedDict):
+    """The ``endpoints`` that a service would use after a drain, and how many it uses now."""
+
+    service: str
+    endpoints: int
+    of: int
 
 
 class PathRow(TypedDict):
@@ -124,6 +135,7 @@ class PathRow(TypedDict):
 
     ``at_risk`` are the services whose clients go to this cluster and only to blocked ones.
     ``without_alternative`` are those that use it and could use no other cluster that works.
+    ``drain_leaves`` is the worst case among those that a drain would leave too few endpoints.
     ``suspect`` means that all that can be probed there fail, but too few for a verdict on the
     cluster. ``unprobed`` are then those that use it and cannot be probed.
 
@@ -147,6 +159,7 @@ class PathRow(TypedDict):
     unreachable_nodes: NotRequired[UnreachableNodes | None]
     failing_services: NotRequired[list[FailingServices]]
     packet_loss: NotRequired[PacketLoss | None]
+    drain_leaves: NotRequired[Remainder | None]
 
 
 class ServiceWarning(TypedDict):

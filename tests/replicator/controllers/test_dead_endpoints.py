@@ -75,7 +75,7 @@ def test_a_selector_service_ignores_verdicts_on_its_local_pods_but_its_import_do
     assert "east" not in east.router.route(CART, Output.XDS).active
 
 
-@pytest.mark.parametrize(("clean", "moves"), [(1, False), (3, True)])
+@pytest.mark.parametrize(("clean", "moves"), [(1, False), (2, True), (3, True)])
 def test_loss_at_one_service_moves_it_only_to_endpoints_that_deliver_as_much(east, clean, moves):
     east.publish(west=3, north=clean)
     east.service(affinity="none")
@@ -102,6 +102,16 @@ def test_loss_at_one_service_adds_the_next_tier_to_a_backup_that_is_too_small(ea
     with_backend(east, "aaaaa", affinity="remote", failover="west,north")
     east.router.set_paths({"west": OVERLOADED})
     assert east.active_clusters(proxied=CART.name) == {"north", "east"}
+
+
+def test_rising_loss_moves_a_service_to_a_smaller_backup(east):
+    east.publish(west=4, north=1)
+    east.service(affinity="none")
+    for services in ((), (CART,)):
+        for peak, active in ((45, {"north", "west"}), (75, {"north"})):
+            loss = Loss(40, 1, severe=True, services=services, peak=peak)
+            east.router.set_paths({"west": DataPath(Reachability.REACHABLE, loss=loss)})
+            assert east.active_clusters() == active
 
 
 def test_loss_at_one_service_does_not_count_dead_endpoints_of_the_lossy_cluster(east):

@@ -7,7 +7,16 @@ import pytest
 from clusters.model import Endpoints, Port
 from clusters.policy import Affinity, FailoverOrder, ServicePolicy
 from replicator.routing.decide import route
-from replicator.routing.model import HEALTHY, Condition, Inputs, KeptLossy, Reason, VerdictScope
+from replicator.routing.describe import describe, why_kept
+from replicator.routing.model import (
+    HEALTHY,
+    Condition,
+    Inputs,
+    KeptLossy,
+    Majority,
+    Reason,
+    VerdictScope,
+)
 from tests.support.probing import CART, pods
 
 LOSSY, CONGESTED = Condition(lossy=True, loss_percent=50), Condition(congested=True)
@@ -111,7 +120,33 @@ def test_route_records_why_it_keeps_a_lossy_cluster():
     busy = route(in_order(case(west=(2, LOSSY), north=(20, CONGESTED)))).summary
     assert busy.kept_lossy == {"west": KeptLossy(20, 22, ("north",))}
     assert busy.causes["west"] is Reason.PACKET_LOSS
+    assert describe(busy).endswith("west has heavy packet loss but is still needed.")
     assert not route(case(east=(6, HEALTHY), west=(12, LOSSY))).summary.kept_lossy
+
+
+@pytest.mark.parametrize(
+    ("kept", "ending"),
+    [
+        (KeptLossy(4, 16), "the others have 4 of 16 endpoints"),
+        (KeptLossy(3, 5), "the others have 3 of 5 endpoints, and min-ready is 4"),
+        (KeptLossy(0, 5), "no other cluster can serve its clients"),
+        (KeptLossy(9, 12, ("north",)), "the pods in north timed out too in the last two minutes"),
+    ],
+)
+def test_each_reason_to_keep_a_lossy_cluster_has_its_own_explanation(kept, ending):
+    assert why_kept("west", kept, min_ready=4) == f"west loses packets but stays in use: {ending}"
+
+
+def test_route_records_a_remote_cluster_whose_drain_would_leave_under_half_of_the_endpoints():
+    def majority(inputs):
+        return route(inputs).summary.majority
+
+    assert majority(case(east=(3, HEALTHY), west=(4, HEALTHY))) == Majority("west", 3, 7)
+    assert majority(case(east=(4, HEALTHY), west=(4, HEALTHY))) is None
+    assert majority(case(east=(9, HEALTHY), west=(1, HEALTHY))) is None
+    tiers = {"west": (12, HEALTHY), "south": (20, HEALTHY)}
+    assert majority(in_order(case(north=(5, HEALTHY), **tiers))) == Majority("west", 5, 12)
+    assert majority(in_order(case(north=(6, HEALTHY), **tiers))) is None
 
 
 @pytest.mark.parametrize("answering", [LOSSY, *RECOVERING])
