@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
 
-from replicator.probing.handshake import connect
+from replicator.probing.handshake import SynExpiredError, connect
 from replicator.probing.result import Result
 
 Dial = Callable[[str, int, float], Awaitable[tuple[Result, float]]]
@@ -48,7 +48,7 @@ class RemoteDial(ABC):
 
 
 def longest_seconds(seconds: float, *, thoroughly: bool) -> float:
-    """Return how long :func:`dial_tcp` can take with this timeout."""
+    """Return how long :func:`dial_tcp` can take, apart from under a second for a repeat."""
     return seconds * (1 + _CLOSE_TIMEOUTS) if thoroughly else seconds
 
 
@@ -73,16 +73,28 @@ async def dial_tcp(
     full_handshake: bool = False,
 ) -> tuple[Result, float]:
     """Implement :data:`Dial` with a real socket. The server sees it only with either option."""
+    dial = partial(_dial, address, port, seconds, thoroughly=thoroughly, full=full_handshake)
+    try:
+        return await dial(confine=True)
+    except SynExpiredError:
+        return await dial(confine=False)
+
+
+async def _dial(
+    address: str, port: int, seconds: float, *, thoroughly: bool, full: bool, confine: bool
+) -> tuple[Result, float]:
     loop = asyncio.get_running_loop()
-    started = loop.time()
+    started, full = loop.time(), full or thoroughly
     try:
         with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as sock:
-            await connect(sock, address, port, seconds, full_handshake=full_handshake or thoroughly)
+            await connect(sock, address, port, seconds, full_handshake=full, confine=confine)
             rtt = _kernel_rtt(sock) or loop.time() - started
             deadline = loop.time() + _CLOSE_TIMEOUTS * seconds
             if thoroughly and not await _acknowledges_close(sock, deadline):
                 return Result.TIMEOUT, seconds
             return Result.ACCEPTED, rtt
+    except SynExpiredError:
+        raise
     except TimeoutError:
         return Result.TIMEOUT, seconds
     except OSError as error:

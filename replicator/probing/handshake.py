@@ -13,6 +13,7 @@ import os
 import socket
 import struct
 import sys
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext, suppress
 
@@ -24,27 +25,45 @@ _TCP_INFO_RESENT = struct.Struct("100xI")
 _DEFAULT_HOPS = -1
 
 
+class SynExpiredError(TimeoutError):
+    """The server answered, but the SYN that the kernel then resent expired at the first router.
+
+    A server that still has a socket for the source port, as behind a NAT that reuses ports early,
+    answers with a bare ACK. Linux resets that socket and resends the SYN within milliseconds.
+    """
+
+
 async def connect(
-    sock: socket.socket, address: str, port: int, seconds: float, *, full_handshake: bool
+    sock: socket.socket,
+    address: str,
+    port: int,
+    seconds: float,
+    *,
+    full_handshake: bool,
+    confine: bool = True,
 ) -> None:
     """Wait for the server's SYN-ACK, or raise OSError, which includes TimeoutError.
 
     Without ``full_handshake``, the caller must close the socket before it awaits anything else.
+    Without ``confine``, all packets keep their TTL, and :class:`SynExpiredError` is never raised.
     """
     sock.setblocking(False)  # noqa: FBT003 - positional only
     half_open = not full_handshake and _withhold_ack(sock)
+    started = time.monotonic()
     with suppress(BlockingIOError):
         sock.connect((address, port))
     # A longer wait relies on resent SYNs, which must arrive.
-    confined = half_open and seconds < _RESEND_SECONDS
+    confined = confine and half_open and seconds < _RESEND_SECONDS
     with _confined(sock) if confined else nullcontext():
         await _writable(sock, seconds)
     # The kernel takes the answer even while this process gets no CPU, so the socket decides.
     if _is_connected(sock):
         return
     error = sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
-    # The first router reports a confined SYN as unreachable, but only after the timeout.
-    if not error or (confined and error == errno.EHOSTUNREACH and _has_resent(sock)):
+    # The first router reports a confined SYN as unreachable, unless it limits or drops ICMP.
+    if confined and error in {0, errno.EHOSTUNREACH} and _has_resent(sock):
+        raise SynExpiredError if time.monotonic() - started < _RESEND_SECONDS else TimeoutError
+    if not error:
         raise TimeoutError
     raise OSError(error, os.strerror(error))
 
@@ -99,5 +118,7 @@ def _is_connected(sock: socket.socket) -> bool:
 
 
 def _has_resent(sock: socket.socket) -> bool:
-    info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO_RESENT.size)
-    return bool(_TCP_INFO_RESENT.unpack(info)[0])
+    with suppress(OSError, struct.error):  # A sandbox may lack the field.
+        info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO_RESENT.size)
+        return bool(_TCP_INFO_RESENT.unpack(info)[0])
+    return False

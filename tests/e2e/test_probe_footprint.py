@@ -4,6 +4,8 @@ import asyncio
 import os
 import select
 import signal
+import socket
+import struct
 import time
 from contextlib import ExitStack
 
@@ -80,6 +82,30 @@ async def test_a_stall_neither_shows_a_probe_to_the_server_nor_changes_its_resul
     asyncio.get_running_loop().call_soon(time.sleep, 1.3)
     results = await probe(net.near, net.far_address, BACKEND_PORT)
     assert results == {Result.ACCEPTED if answers else Result.TIMEOUT}
+    assert select.select([listener], [], [], 0)[0] == []
+
+
+@families
+@pytest.mark.parametrize("icmp", ["accept", "drop"])
+async def test_a_probe_succeeds_from_a_port_that_the_server_still_holds(stack, ips, icmp):
+    """A NAT that reuses ports early has this effect. The server answers with a bare ACK."""
+    net = Tunnel(stack, ips)
+    listener = net.far.socket(net.far_address)
+    listener.bind(("", BACKEND_PORT))
+    listener.listen()
+    assert await probe(net.near, net.far_address, 1, seconds=20) == {Result.REFUSED}
+    net.filter("output", f"icmp type time-exceeded {icmp}; icmpv6 type time-exceeded {icmp}")
+    net.near.set("ipv4/ip_local_port_range", "40000 40001")
+    clients = [net.near.socket(net.far_address) for _ in range(2)]
+    for client in clients:
+        client.connect((net.far_address, BACKEND_PORT))
+        stack.enter_context(listener.accept()[0])
+    net.near.nft("table inet lost { chain out { type filter hook output priority 0; drop; }; }")
+    for client in clients:
+        client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        client.close()
+    net.near.nft("delete table inet lost")
+    assert await probe(net.near, net.far_address, BACKEND_PORT, seconds=0.5) == {Result.ACCEPTED}
     assert select.select([listener], [], [], 0)[0] == []
 
 
