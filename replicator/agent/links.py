@@ -24,7 +24,15 @@ from replicator.replication.effects import Effect
 from replicator.replication.replica import Replica
 from replicator.replication.topology import Overlay
 from replicator.transport.admission import OVERLOADED, STANDING_BY, refused
-from replicator.transport.base import NORMAL, Dialer, Link, LinkClosed, PeerRefusedError, Refusal
+from replicator.transport.base import (
+    NORMAL,
+    Dialer,
+    ForeignServerError,
+    Link,
+    LinkClosed,
+    PeerRefusedError,
+    Refusal,
+)
 from replicator.transport.listener import supervise
 from replicator.transport.log_limiter import LogRateLimiter
 from replicator.transport.overload.cpu_shares import CpuShares
@@ -314,6 +322,9 @@ class Links:
         peer, now = status.peer, self._clock.monotonic()
         try:
             link = await dialer.dial(peer.url, peer.cluster, status.redial.timeout)
+        except ForeignServerError as error:
+            self._failed(status, error, "refused")
+            self._back_off(status, status.redial.foreign(self._rng.random()))
         except RefusedError as error:
             if error.code == STANDING_BY.code:
                 self._failed(status, error, None)

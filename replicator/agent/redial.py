@@ -2,8 +2,8 @@
 
 An unanswered dial is retried after 0.5 to 1.5 seconds, with twice the timeout. A rejection backs
 off exponentially up to a minute and honours Retry-After. A standby's response is retried quickly,
-because the same address may reach the leader next time. All delays have jitter, so agents do not
-retry in lockstep.
+because the same address may reach the leader next time. A server that is no agent is dialled again
+within five seconds. All delays have jitter, so agents do not retry in lockstep.
 
 Times are monotonic seconds and ``share`` is a random number in [0, 1). There is no I/O.
 """
@@ -17,6 +17,7 @@ _FIRST_SECONDS = 0.25
 """Maximum delay before redialling a lost link."""
 _TIMEOUT_SECONDS, _LONGEST_TIMEOUT_SECONDS = 1.0, 5.0
 _REFUSED_CAP_SECONDS = 60.0
+_FOREIGN_SECONDS = 3.0
 _MAX_REFUSALS = 6
 RETRY_AFTER_CAP_SECONDS = 300.0
 """Upper limit on a peer's Retry-After value."""
@@ -56,6 +57,11 @@ class Redial:
     def unanswered(share: float) -> float:
         """Return the delay in seconds after an unanswered dial."""
         return REDIAL_SECONDS * (0.5 + share)
+
+    @staticmethod
+    def foreign(share: float) -> float:
+        """Return the delay after another server has answered, as a gateway without an agent may."""
+        return _FOREIGN_SECONDS * (0.5 + share)
 
     def stood_by(self, share: float) -> float:
         """Return the delay after reaching a standby: about 0.1 s, doubling up to 1 s."""

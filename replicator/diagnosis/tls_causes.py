@@ -85,7 +85,8 @@ def _proxies(views: Views) -> Iterator[TlsCause]:
         Suspect(paths, _only(peers)),
         f"a load balancer, proxy or other server answers in place of the agent of {_names(peers)}",
         "set it to TLS passthrough (plain TCP), or point the peer URL at the agent; "
-        "do not add its CA to the trust bundle",
+        "do not add its CA to the trust bundle; if passthrough is set, check that an agent leads "
+        "behind it, because some gateways answer by themselves while none does",
         subjects and f"it ends TLS with a certificate for {subjects}",
     )
 

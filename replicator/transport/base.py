@@ -55,6 +55,10 @@ class PeerRefusedError(RefusedError):
         self.retry_after = retry_after
 
 
+class ForeignServerError(RefusedError):
+    """A server that is no agent answers at a peer's URL."""
+
+
 @dataclass(frozen=True, slots=True)
 class Refusal:
     """An HTTP error response that rejects a peer before the WebSocket upgrade."""

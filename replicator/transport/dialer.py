@@ -25,6 +25,7 @@ from replicator.transport.base import (
     ANSWER_SECONDS,
     SESSION_PATH,
     SUBPROTOCOL,
+    ForeignServerError,
 )
 from replicator.transport.dial_errors import (
     CURE_PROXY,
@@ -128,6 +129,8 @@ class TlsDialer:
         self._max_frame = max_frame
         self._dials: dict[aiohttp.ClientSession, _DialState] = {}
         self._trace = _trace(self._dials)
+        self._linked: set[str] = set()
+        """The URLs at which an agent has accepted a link."""
         self.narrow: set[str] = set()
         """The clusters to dial with the smallest segments, because larger ones may be dropped."""
 
@@ -146,17 +149,26 @@ class TlsDialer:
         answer = _DialState(f"{cluster} at {url}", self._tls.state.client, sockets)
         found = None
         try:
-            return await self._dial(url, cluster, timeout, path, answer)
+            link = await self._dial(url, cluster, timeout, path, answer)
         except ReplicatorError as error:
             if path == SESSION_PATH and _suggests_tls_fault(error, answer):
                 found = await inspect(url, self._tls.credentials, own_rejection(error))
-                if found.foreign and found.rejected:
-                    error.cure = CURE_PROXY  # Trusting that server's CA would restore nothing.
+            if found is None or not found.foreign:
+                raise
+            if url in self._linked:
+                found = None  # The proxy's TLS settings have worked, so this is no fault of TLS.
+                raise _agent_gone(url, cluster) from error
+            if found.rejected:
+                error.cure = CURE_PROXY  # Trusting that server's CA would restore nothing.
+            if isinstance(error, RefusedError) and not getattr(error, "retry_after", None):
+                raise ForeignServerError(error.message, cure=error.cure, code=error.code) from error
             raise
         finally:
             self._tls.failures.dials.pop(cluster, None)
             if found is not None:
                 self._tls.failures.dials[cluster] = found
+        self._linked.add(url)
+        return link
 
     async def _dial(
         self, url: str, cluster: str, seconds: float, path: str, answer: _DialState
@@ -239,6 +251,14 @@ class TlsDialer:
             max_frame=self._max_frame,
             release=session.close,
         )
+
+
+def _agent_gone(url: str, cluster: str) -> TransportError:
+    """Explain another server at a URL that has led to the agent. Traefik answers like that."""
+    message = f"the gateway at {url} may have no agent of {cluster} behind it: it now answers "
+    message += "by itself, which it would also do without TLS passthrough"
+    cure = f"check that an agent leads in {cluster}; if one does, {CURE_PROXY}"
+    return TransportError(message, cure=cure, code="unreachable")
 
 
 def _suggests_tls_fault(error: ReplicatorError, dial: _DialState) -> bool:

@@ -11,6 +11,8 @@ from threading import Thread
 import pytest
 from cryptography import x509
 
+from replicator.agent.links import Links
+from replicator.diagnosis.findings import SILENT_SECONDS
 from replicator.transport.certificate_authority import create_ca
 from testbed.virtual.agent_harness import CLUSTERS
 from tests.integration.tls_clusterset import LoopbackClusterset
@@ -59,8 +61,12 @@ def balancer_context(mesh, name, kind):
     return context
 
 
-def add_balancer(stack, mesh, name, kind="other CA"):
-    server = stack.enter_context(ThreadingTCPServer((mesh.host, 0), BadGateway))
+class Balancer(ThreadingTCPServer):
+    allow_reuse_address = True
+
+
+def add_balancer(stack, mesh, name, kind="other CA", port=0):
+    server = stack.enter_context(Balancer((mesh.host, port), BadGateway))
     server.context, server.daemon_threads = balancer_context(mesh, name, kind), True
     Thread(target=server.serve_forever, args=(0.01,)).start()
     stack.callback(server.shutdown)
@@ -97,6 +103,43 @@ async def test_a_balancer_before_one_peer_is_blamed_on_that_peer(mesh):
             assert entry["subject"] == "cluster tundra"
             assert "TLS passthrough" in entry["cure"]
     await bypass_balancers(mesh)
+
+
+@pytest.mark.parametrize("kind", ["other CA", pytest.param("trusted CA", marks=pytest.mark.slow)])
+async def test_a_gateway_that_answers_for_a_stopped_agent_is_not_blamed(mesh, kind):
+    mesh.undialled = {("tundra", name) for name in PAIR}
+    await mesh.start_stopped()
+
+    def tundra_at(name):
+        return next(r for r in mesh[name].views.connections.peers() if r["cluster"] == "tundra")
+
+    await mesh.until(lambda: all(tundra_at(n)["last_beat_age_seconds"] for n in PAIR), 30)
+    await mesh.stop("tundra")
+    with ExitStack() as stack:
+        add_balancer(stack, mesh, "tundra", kind, mesh.ports["tundra"])
+
+        def is_reported(name):
+            row = tundra_at(name)
+            return row["last_error"] and (row["unreachable_seconds"] or 0) > SILENT_SECONDS + 1
+
+        await mesh.until(lambda: all(map(is_reported, PAIR)), 30)
+        [entry] = (await mesh.command("fjord", "doctor"))["causes"]
+        assert (entry["subject"], entry["exit_status"]) == ("cluster tundra", 1)
+        assert entry["message"] == "its agents are down or disconnected"
+        assert "may have no agent of tundra behind it" in entry["details"][0]
+    await mesh.start("tundra")
+    await mesh.wait_linked()
+
+
+async def test_a_server_that_is_no_agent_is_redialled_without_backing_off(mesh, monkeypatch):
+    delays = []
+    monkeypatch.setattr(Links, "_back_off", lambda _, __, seconds: delays.append(seconds))
+    with ExitStack() as stack:
+        for name in CLUSTERS[1:]:
+            add_balancer(stack, mesh, name)
+        await mesh.start("fjord")
+        await mesh.until(lambda: len(delays) >= 20, 30)
+    assert max(delays[:20]) < 5
 
 
 @pytest.mark.parametrize("without_alerts", [set(), {"fjord"}])
