@@ -25,6 +25,7 @@ from replicator.cli.impact import (
     require_evacuation,
     unmoved_notes,
 )
+from replicator.cli.impact_policies import blocked_now
 from replicator.cli.signing import DecisionOutcome, Options, parse_seconds, submit
 from replicator.console.numbers import percentage
 from replicator.console.output import (
@@ -130,7 +131,7 @@ def _show(
         raise CheckFailedError(message, cure=cure, code="not_told")
 
 
-def _check_moves(result: Json, agent: str, what: WhatIf) -> bool:
+def _check_moves(ctx: typer.Context, result: Json, agent: str, what: WhatIf) -> bool:
     """Add the clients that a decision leaves in place to its result; return whether all move.
 
     This runs after the decision and its writes, so that the queries cannot delay a drain.
@@ -144,6 +145,7 @@ def _check_moves(result: Json, agent: str, what: WhatIf) -> bool:
     result |= {"unmoved": unmoved, "unchecked": found["unchecked"]}
     result["notes"] += unmoved_notes(unmoved, what.cluster)
     result["notes"] += lost_name_notes(losing_names(found), what.cluster)
+    result["notes"] += blocked_now(ctx, agent)
     for one in found["unchecked"]:
         if one["cluster"] not in named:
             result["notes"].append(f"could not check {one['cluster']}: {one['reason']}")
@@ -208,14 +210,15 @@ def admit(
 
 
 def drain(  # noqa: PLR0913 - the options of a command
+    ctx: typer.Context,
     cluster: ClusterArgument,
     service: ServiceOption = None,
     agent: AgentOption = DEFAULT_ADDRESS,
     output: FormatOption = Format.TABLE,
     operator: OperatorOption = None,
     reason: ReasonOption = "",
-    duration: ForOption = None,
     *,
+    duration: ForOption = None,
     last: Annotated[
         bool, typer.Option("--last", help="Drain even if a service is left with no endpoints.")
     ] = False,
@@ -252,7 +255,7 @@ def drain(  # noqa: PLR0913 - the options of a command
             message = f"--wait would time out after {timeout}, before any connection is closed"
             raise InputError(message, cure="raise --timeout above --close-connections-after")
     if dry_run:
-        report(agent, what, output)
+        report(ctx, agent, what, output)
         return
     options = Options(agent, operator, reason, duration, output)
     if evacuate:
@@ -275,7 +278,7 @@ def drain(  # noqa: PLR0913 - the options of a command
         unclosed |= not _wait(result, agent, spared, seconds, delayed=outcome.delayed)
     else:
         result["notes"] += drain_connections.forecast(agent, spared, delayed=outcome.delayed)
-    complete = _check_moves(result, agent, what) and not result.get("timed_out")
+    complete = _check_moves(ctx, result, agent, what) and not result.get("timed_out")
     partly = "" if complete and not (wait and unclosed) else "only partly "
     _show(outcome, f"{cluster} is {partly}{'evacuated' if evacuate else 'drained'}", options)
     if wait and result["timed_out"]:
@@ -327,6 +330,7 @@ def undrain(
 
 
 def weight(  # noqa: PLR0913 - the options of a command
+    ctx: typer.Context,
     cluster: ClusterArgument,
     percent: Annotated[
         int,
@@ -340,8 +344,8 @@ def weight(  # noqa: PLR0913 - the options of a command
     agent: AgentOption = DEFAULT_ADDRESS,
     output: FormatOption = Format.TABLE,
     operator: OperatorOption = None,
-    reason: ReasonOption = "",
     *,
+    reason: ReasonOption = "",
     duration: ForOption = None,
 ) -> None:
     """Reduce traffic from other clusters by using only a percentage of a cluster's endpoints.
@@ -351,7 +355,7 @@ def weight(  # noqa: PLR0913 - the options of a command
     options = Options(agent, operator, reason, duration, output)
     outcome = submit(WEIGHT, cluster, service, percent, options)
     if percent < FULL_WEIGHT:
-        _check_moves(outcome.response, agent, WhatIf(cluster, WEIGHT, service or ""))
+        _check_moves(ctx, outcome.response, agent, WhatIf(cluster, WEIGHT, service or ""))
     _show(outcome, f"{cluster} has a weight of {percent}%", options)
 
 

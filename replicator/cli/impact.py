@@ -11,6 +11,7 @@ import typer
 
 from replicator.api.client import nonsense
 from replicator.api.schema.impact import OUTAGE, WhatIf
+from replicator.cli.impact_policies import check_moves, show_moves
 from replicator.console.output import (
     DEFAULT_ADDRESS,
     PEOPLE,
@@ -25,6 +26,7 @@ from replicator.console.output import (
     show_document,
     table,
 )
+from replicator.console.policy_check import policies_json
 from replicator.console.suggestions import service_name, suggesting_services
 from replicator.errors import InputError, ReplicatorError
 from replicator.formats import Json
@@ -194,14 +196,16 @@ def _cells(row: Json) -> list[str]:
     return [*about, *routes, f"{row['ready']}/{row['min_ready']}"]
 
 
-def report(agent: str, what: WhatIf, output: Format) -> None:
+def report(ctx: typer.Context, agent: str, what: WhatIf, output: Format) -> None:
     """Print the prediction. Exits 1 if a service would be lost, or 3 if nothing was checked."""
     with suggesting_services(connect(agent), what.service):
         found = predict(agent, what)
+    policies = check_moves(ctx, agent, found["items"])
     if output in PEOPLE:
         _print(found, output)
+        show_moves(policies, complete=output is Format.WIDE)
     else:
-        show_document(found, output)
+        show_document(found | policies_json(policies), output)
     if found["lost"]:
         raise typer.Exit(1)
     if found["unchecked"] and not found["checked"]:
@@ -299,6 +303,7 @@ def _print_doubts(found: Json) -> None:
 
 
 def impact(
+    ctx: typer.Context,
     cluster: Annotated[
         str,
         typer.Argument(
@@ -313,9 +318,10 @@ def impact(
 
     Lists the services that would have no endpoints, fall below min-ready, or move, and where their
     traffic would go. Services with the same change are grouped; -o wide lists each one. Changes
-    nothing. Exits 1 if a service would be lost.
+    nothing. Exits 1 if a service would be lost. With --context, warns if that cluster's
+    NetworkPolicies would keep its clients from following.
     """
-    report(agent, WhatIf(cluster, OUTAGE, service or ""), output)
+    report(ctx, agent, WhatIf(cluster, OUTAGE, service or ""), output)
 
 
 def register(app: typer.Typer) -> None:

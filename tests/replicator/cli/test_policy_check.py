@@ -8,6 +8,7 @@ import pytest
 from replicator.cli import doctor
 from replicator.console import cluster_access, policy_check
 from replicator.errors import UnreachableError
+from replicator.transport.certificate_authority import issue_operator, save_pair
 from testbed.policy_objects import namespace, pod, policy, to_namespace
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.mistaken_clusterset import GLOBAL, mistaken_clusterset
@@ -17,6 +18,8 @@ NAMED = "NetworkPolicy front/out lets 1 pod (front/web-0) reach shop/cart"
 COMMANDS = {
     "doctor": ["doctor"],
     "explain": ["explain", "shop/cart"],
+    "impact": ["impact", "mesa"],
+    "drain": ["drain", "mesa", "--dry-run"],
 }
 THREE = ("fjord", "mesa", "tundra")
 
@@ -93,6 +96,18 @@ async def test_a_command_says_when_it_cannot_read_the_policies(folder, capsys, m
 
 
 @in_virtual_time
+async def test_a_drain_names_the_policy_that_blocks_the_clients_it_has_moved(
+    folder, capsys, monkeypatch
+):
+    async with mistaken_clusterset(folder, capsys, THREE) as agents:
+        kubectl = Kubectl(agents, monkeypatch)
+        await agents.settle()
+        save_pair(issue_operator(agents.authority, "kim", agents.now), agents.authority, folder)
+        done = await kubectl.run("drain", "mesa", "--operator", folder)
+        assert (done.status, NAMED in done.out + done.err) == (0, True), done
+
+
+@in_virtual_time
 async def test_the_policies_of_other_clusters_are_reported_as_unchecked(
     folder, capsys, monkeypatch
 ):
@@ -103,6 +118,7 @@ async def test_the_policies_of_other_clusters_are_reported_as_unchecked(
             agents.deploy(name, "pay")
         await agents.settle()
         assert "of mesa, tundra were not checked" in (await kubectl.run("doctor")).out
+        assert "of tundra were not checked" in (await kubectl.run("impact", "mesa")).out
         out = (await kubectl.run("explain", "shop/cart", "--at=tundra")).out
         assert ("of tundra were not checked" in out, "front/out" in out) == (True, False)
 

@@ -1,0 +1,46 @@
+"""Checks whether NetworkPolicies let clients follow the moves that ``impact`` predicts."""
+
+from __future__ import annotations
+
+import typer
+
+from replicator.console.output import say
+from replicator.console.policy_check import check_policies, not_checked_elsewhere, show_policies
+from replicator.console.suggestions import service_name
+from replicator.diagnosis.policies.report import PolicyReport
+from replicator.formats import Json
+
+_MOVING = ("moved", "below_min_ready")
+
+
+def check_moves(ctx: typer.Context, agent: str, rows: list[Json]) -> PolicyReport | None:
+    """Check the clusters to which the clients in the command's own cluster would move."""
+    moves = {
+        (row["clients_in"], service_name(row), cluster)
+        for row in rows
+        if row["effect"] in _MOVING
+        for cluster in row["after"]
+        if cluster != row["clients_in"]
+    }
+    report = check_policies(ctx, agent, moves)
+    if report is None:
+        return None
+    return report._replace(others=tuple(sorted({move[0] for move in moves} - {report.cluster})))
+
+
+def blocked_now(ctx: typer.Context, agent: str) -> list[str]:
+    """Describe the policies that block endpoints in use, for a decision that has moved clients."""
+    report = check_policies(ctx, agent) if "kube_context" in ctx.meta else None
+    if report is None:
+        return []
+    failing = tuple(one for one in report.blocking if one.failing)
+    return [str(finding) for finding in report._replace(blocking=failing).findings()]
+
+
+def show_moves(report: PolicyReport | None, *, complete: bool) -> None:
+    """Print the policies that would block a move, and the clusters that were not checked."""
+    if report is None:
+        return
+    show_policies(report, complete=complete)
+    if report.others:
+        say(f"Note: {not_checked_elsewhere(report)}.")
