@@ -36,6 +36,7 @@ from clusters.reading.exports import (
     ServiceFacts,
     export_facts,
     export_state,
+    failed_opt_ins,
     service_facts,
 )
 from clusters.reading.global_service import (
@@ -426,9 +427,8 @@ class ServiceCatalog:
         if len(slices) > 1:
             self._combinations[key] = combination
         endpoints, skipped = combination.of(slices, fallback)
-        skipped += service.typos if service else ()
-        has_endpoints = bool(slices) or fallback is not None
-        backend = self._service(selecting)
+        skipped += tuple(failed_opt_ins(self._mode, key, service, export))
+        has_endpoints, backend = bool(slices) or fallback is not None, self._service(selecting)
         state = export_state(self._mode, service, export, backend, has_endpoints=has_endpoints)
         joined = self._checked(key, service.joined) if service and service.joined else None
         uid = (old.uid if old else None) or ""

@@ -6,12 +6,13 @@ need not be stored. A field of the wrong type is treated as missing.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
 from clusters.companion_marks import companion_of
 from clusters.json_values import is_encodable, mapping
-from clusters.model import ExportedService, GlobalService, Manifest, Port, Skipped
+from clusters.model import ExportedService, GlobalService, Manifest, Port, ServiceKey, Skipped
 from clusters.names import Reference, texts
 from clusters.policy import allows_probes, policy_names
 from clusters.reading.global_service import read_global_service
@@ -20,6 +21,7 @@ from clusters.reading.opt_in import (
     BAD_ANNOTATION,
     EXPORT_ANNOTATION,
     GLOBAL_ANNOTATION,
+    IGNORED_EXPORT,
     is_true,
     opt_in_typos,
 )
@@ -32,6 +34,7 @@ SKIPPED_PORTS_PROPERTY = "skippedPorts"
 """The names of the ports that a global Service or its backend declares as SSH or MySQL."""
 _ABOUT_PROBES = PROBE_PROPERTY, SKIPPED_PORTS_PROPERTY
 _EXTERNAL_NAME = "ExternalName"
+_NO_ENDPOINTS = f"a Service of type {_EXTERNAL_NAME}; change its type to ClusterIP"
 _MAX_EXPORTED_BYTES = 16 * 1024
 _MAX_TIMEOUT = 86400
 _POLICIES = ("sessionAffinity", "internalTrafficPolicy", "trafficDistribution")
@@ -63,6 +66,8 @@ class ExportFacts:
     created_at: str | None
     properties: Properties
     misplaced: tuple[str, ...] = ()
+    marked_global: bool = False
+    """The ServiceExport has the annotation that belongs on a Service."""
 
 
 def _short_text(value: object) -> str | None:
@@ -113,7 +118,9 @@ def service_facts(
         properties["sessionAffinityConfig"] = {"clientIP": {"timeoutSeconds": timeout}}
     if isinstance(families, list):
         properties["ipFamilies"] = [item for item in families if item in ("IPv4", "IPv6")][:2]
-    typos = opt_in_typos(annotations, texts(manifest, "labels"))
+    typos = list(opt_in_typos(annotations, texts(manifest, "labels")))
+    if spec.get("type") == _EXTERNAL_NAME and is_true(annotations, GLOBAL_ANNOTATION):
+        typos.append(f"{GLOBAL_ANNOTATION} has no effect on {_NO_ENDPOINTS}")
     return ServiceFacts(
         created_at=_created_at(manifest),
         external=external,
@@ -153,7 +160,40 @@ def export_facts(manifest: Manifest) -> ExportFacts:
         name: _exported_texts(spec.get(name)) for name in ("exportedLabels", "exportedAnnotations")
     }
     annotations = texts(manifest, "annotations") | (properties["exportedAnnotations"] or {})
-    return ExportFacts(_created_at(manifest), _sorted(properties), policy_names(annotations))
+    misplaced, marked = policy_names(annotations), is_true(annotations, GLOBAL_ANNOTATION)
+    return ExportFacts(_created_at(manifest), _sorted(properties), misplaced, marked)
+
+
+def failed_opt_ins(
+    mode: ExportMode, key: ServiceKey, service: ServiceFacts | None, export: ExportFacts | None
+) -> Iterator[Skipped]:
+    """Yield each attempt to export a Service or make it global that has no effect, with its fix."""
+    yield from service.typos if service else ()
+    if export and export.marked_global and service and not service.joined:
+        detail = f"{GLOBAL_ANNOTATION} has no effect on a ServiceExport; move it to the Service"
+        yield Skipped(BAD_ANNOTATION, f"ServiceExport/{key}", detail=detail)
+    if detail := _why_not_exported(mode, service, export):
+        kind = "ServiceExport" if export else "Service"
+        yield Skipped(IGNORED_EXPORT, f"{kind}/{key}", detail=detail)
+
+
+def _why_not_exported(
+    mode: ExportMode, service: ServiceFacts | None, export: ExportFacts | None
+) -> str:
+    if service is None:
+        cure = "give the ServiceExport the name and namespace of the Service, or create the Service"
+        return f"no Service has this name; {cure}" if export else ""
+    attempt = "it" if export else EXPORT_ANNOTATION
+    if not export and not service.annotated:
+        return ""
+    if service.external:
+        return f"{attempt} has no effect on {_NO_ENDPOINTS}"
+    cure = ""
+    if mode is ExportMode.SERVICE_EXPORT and not export:
+        cure = "create a ServiceExport with the Service's name"
+    elif mode is ExportMode.ANNOTATED and not service.annotated:
+        cure = f'annotate the Service with {EXPORT_ANNOTATION}: "true"'
+    return cure and f"{attempt} has no effect while source.export is {mode.value}; {cure}"
 
 
 def export_state(

@@ -13,6 +13,8 @@ GLOBAL_ANNOTATION = f"{PREFIX}global"
 """Set to ``"true"`` on a Service to export it and add remote endpoints to it."""
 BAD_ANNOTATION = "bad_annotation"
 """The ``Skipped`` reason for a typo."""
+IGNORED_EXPORT = "ignored_export"
+"""The ``Skipped`` reason for a ServiceExport or an export annotation that exports nothing."""
 _NAMES = {name.removeprefix(PREFIX): name for name in (EXPORT_ANNOTATION, GLOBAL_ANNOTATION)}
 _NEAR = 0.8
 

@@ -13,7 +13,7 @@ from clusters.clock import Clock
 from clusters.folder.cluster import DirectoryCluster
 from clusters.folder.walk import IGNORED_CURE
 from clusters.problem import Problem
-from clusters.reading.opt_in import BAD_ANNOTATION
+from replicator.agent.failed_opt_ins import FailedOptIns
 from replicator.agent.failover import ProbeSettings
 from replicator.agent.local_cluster import LocalCluster
 from replicator.config import Config
@@ -45,7 +45,7 @@ class IgnoredInputs:
 
     def problems(self) -> list[Problem]:
         """Return the current warnings."""
-        inputs = [*self._settings(), *self._files(), *self._annotations()]
+        inputs = [*self._settings(), *self._files(), *FailedOptIns(self.local).problems()]
         return [*inputs, *self._not_exported(), *self._not_imported()]
 
     async def log(self, clock: Clock) -> None:
@@ -78,17 +78,6 @@ class IgnoredInputs:
         if isinstance(self.local.source, DirectoryCluster):
             for message in self.local.source.ignored_files():
                 yield Problem("file_ignored", message, IGNORED_CURE)
-
-    def _annotations(self) -> Iterator[Problem]:
-        typos = (
-            f"{item.object}: {item.detail}"
-            for service in self.local.exporter.with_skipped()
-            for item in service.skipped
-            if item.reason == BAD_ANNOTATION
-        )
-        for typo in islice(typos, _EXAMPLES):
-            message, _, cure = typo.rpartition("; ")
-            yield Problem("annotation_ignored", message, cure)
 
     def _not_exported(self) -> Iterator[Problem]:
         skipped = [

@@ -47,7 +47,6 @@ class Trait(Flag):
     LINK_EFFECT = auto()  # A lost link explains it.
     API_EFFECT = auto()  # Trouble with the agent's API server explains it.
     BLOCKS_WRITES = auto()  # The agent's routes may not have reached its clients.
-    ONLY_WRITES = auto()  # The agent still reads its cluster's pods.
     MOVES_NOTHING = auto()  # Traffic stays, so each service that uses the cluster is at risk.
     CLIENT_NODE = auto()  # The fault is on a node of the clients.
     OWN_ENTRY = auto()  # Each finding has its own next step, so no two share an entry.
@@ -129,16 +128,15 @@ DECLARED: dict[tuple[Code, ...], Rule] = {
         Trait.API_EFFECT
     ),
     ("written_late", "checkpoint_failing", "closing_orders_failing", "node_ports_not_saved"): Rule(
-        Trait.API_EFFECT | Trait.ONLY_WRITES
+        Trait.API_EFFECT
     ),
-    ("target_error",): Rule(Trait.API_EFFECT | Trait.BLOCKS_WRITES | Trait.ONLY_WRITES),
-    ("write_refused", "write_denied", "write_undone"): Rule(
-        Trait.BLOCKS_WRITES | Trait.ONLY_WRITES
-    ),
+    ("target_error",): Rule(Trait.API_EFFECT | Trait.BLOCKS_WRITES),
+    ("write_refused", "write_denied", "write_undone"): Rule(Trait.BLOCKS_WRITES),
     ("fallback_undecided",): Rule(Trait.WARNING | Trait.API_EFFECT),
     # Other warnings
     ("addresses_not_exported", "addresses_not_imported", "imports_waiting"): Rule(Trait.WARNING),
-    ("annotation_ignored", "file_ignored", "unmatched_setting"): Rule(Trait.WARNING),
+    ("annotation_ignored",): Rule(Trait.WARNING | Trait.OWN_ENTRY),
+    ("file_ignored", "unmatched_setting"): Rule(Trait.WARNING),
     ("certificate_id_refused", "xds_unknown_resource"): Rule(Trait.WARNING),
     ("fallback_on_cilium", "node_not_covered"): Rule(Trait.WARNING),
     ("crd_missing", "crd_outdated", "setup_unchecked"): Rule(Trait.WARNING),

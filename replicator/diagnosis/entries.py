@@ -65,8 +65,6 @@ def entries_of(reports: Reports, found: Mapping[Finding, list[str]], now_ns: int
     groups = group(reports, found)
     unwritten = unable_to_write(groups)
     positions = {one.key or one: number for number, one in enumerate(found)}
-    own_problems = (seen for cause in groups if cause.kind is Kind.OTHER for seen in cause.evidence)
-    troubled = {seen.observer for seen in own_problems if _may_hide_pods(seen.finding)}
     ranked = []
     for one in groups:
         impact, words = impact_of(one, unwritten), words_of(one)
@@ -91,41 +89,21 @@ def entries_of(reports: Reports, found: Mapping[Finding, list[str]], now_ns: int
             seen_in=list(dict.fromkeys(seen.observer for seen in one.members)),
             items=sorted({positions[finding.key or finding] for finding in findings}),
         )
-        ranked.append((_rank(one, impact, status, troubled), entry))
+        ranked.append((_rank(one, impact, status), entry))
     return [entry for _, entry in sorted(ranked, key=lambda pair: pair[0], reverse=True)]
 
 
-def _may_hide_pods(finding: Finding) -> bool:
-    """Whether an agent's fault can keep it from publishing pods, as a missing node port does."""
-    unrelated = finding.has(Trait.ONLY_WRITES) and finding.reason != "companion"
-    return bool(finding.exit_status) and not unrelated
-
-
-def _rank(cause: Group, impact: Impact, status: int, troubled: set[str]) -> tuple[int, ...]:
-    """A lost API server and an impaired leader's node harm clients, but name no service."""
+def _rank(cause: Group, impact: Impact, status: int) -> tuple[int, ...]:
+    """Put faults before warnings, and order each by its harm to clients."""
+    # A lost API server and an impaired leader's node harm clients, but name no service.
     unnamed = Harm.OUTDATED if cause.kind is Kind.API_SERVER else Harm.NONE
     if cause.evidence[0].code == "leader_node_impaired":
         unnamed = Harm.AT_RISK
     harm = max(unnamed, *impact, *(one.facts.harm for one in cause.members))
     size = impact[harm].services.size if harm in impact else 0
-    return _urgency(cause, harm, status, troubled), harm, size, status, bool(cause.traces)
-
-
-def _urgency(cause: Group, harm: Harm, status: int, troubled: set[str]) -> int:
-    """Return a higher number for a cause that matches an earlier line.
-
-    The agents of the ``troubled`` clusters have a fault, which may be why they publish no pods.
-    """
-    is_failing = harm is Harm.FAILING
-    order = (
-        is_failing and bool(status),
-        is_failing and not any(map(may_be_intended, cause.traces)),
-        harm > Harm.SERVED and bool(status),
-        is_failing and all(troubled.isdisjoint(found.clusters) for found in cause.traces),
-        bool(status),
-        True,
-    )
-    return -order.index(True)
+    is_intended = bool(cause.traces) and not status and all(map(may_be_intended, cause.traces))
+    is_urgent = harm > Harm.SERVED and not is_intended
+    return bool(status), is_urgent, harm, size, status, bool(cause.traces)
 
 
 def _place(cause: Group) -> tuple[str, list[str]]:

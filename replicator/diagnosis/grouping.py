@@ -16,7 +16,7 @@ from replicator.diagnosis.codes import Kind, Trait, codes_of, rule_of
 from replicator.diagnosis.finding import Facts, Finding, Harm, Sample, Symptom
 from replicator.diagnosis.findings import REFUSED
 from replicator.diagnosis.reports import Diagnosis, Reports, answered
-from replicator.diagnosis.services import continued
+from replicator.diagnosis.services import continued, is_idle
 from replicator.diagnosis.steps import Step, Trace
 from replicator.diagnosis.tls_causes import TlsCause, tls_causes
 from replicator.routing.reasons import wording_of
@@ -335,7 +335,8 @@ class _Grouper:
                 for cause in wider:
                     cause.effects.append(part)
                 if not wider:
-                    cause = self._start(found._replace(details=()), Kind.UNSERVED, _at(""))
+                    name = Step.NO_PODS if is_idle(found) else found._replace(details=())
+                    cause = self._start(name, Kind.UNSERVED, _at(""))
                     cause.evidence.append(part)
                     cause.effects += self._take(o for o in self._left if _repeats(o, part, found))
 

@@ -4,18 +4,19 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
+from typing import Any
 
 from clusters.problem import Code
 from replicator.diagnosis.compat import unserved_of
 from replicator.diagnosis.finding import Facts, Finding, Harm, Sample, Symptom
-from replicator.diagnosis.steps import Step, Trace, completed
+from replicator.diagnosis.steps import Step, Trace, completed, not_exported
 from replicator.formats import Json
 from replicator.formats.traces import MAX_TRACED
 
 TRACED_WARNINGS = frozenset({"SomeClientsHaveNoEndpoints", "SomeClientsCannotFailOver"})
 """The Event reasons for which an agent with traces reports the cause instead."""
-Unexported = Mapping[str, Mapping[str, str]]
-"""By cluster and service: how to export it. Clusters that cannot tell are left out."""
+Unexported = Mapping[str, Mapping[str, Any]]
+"""By cluster and service: why it is not exported. Clusters that cannot tell are left out."""
 
 
 def of_traces(status: Json) -> Iterator[Finding]:
@@ -52,11 +53,14 @@ def _unserved(found: Trace, services: Sample, since_ns: int) -> Finding:
     return Symptom(code, message, found.cure, int(found.fault), facts=facts)
 
 
-def unexported_of(status: Json) -> dict[str, str] | None:
-    """Return how to export each unexported Service; None if the agent is too old to say."""
+def unexported_of(status: Json) -> dict[str, Any] | None:
+    """Return why each unexported Service is so; None if the agent is too old to say."""
     if not (traces := status.get("traces")):
         return None
-    return {str(row["service"]): str(row["cure"]) for row in traces["unexported"]}
+    return {
+        str(row["service"]): not_exported(status["agent"]["cluster"], row["cure"], row.get("cause"))
+        for row in traces["unexported"]
+    }
 
 
 def continued(found: Trace, services: Sample, unexported: Unexported) -> dict[Trace, Sample]:
@@ -66,14 +70,19 @@ def continued(found: Trace, services: Sample, unexported: Unexported) -> dict[Tr
     names = defaultdict[Trace, list[str]](list)
     for service in services.names:
         answers = {
-            cluster: cures.get(service, "")
-            for cluster, cures in unexported.items()
-            if service in cures or len(cures) < MAX_TRACED
+            cluster: causes.get(service)
+            for cluster, causes in unexported.items()
+            if service in causes or len(causes) < MAX_TRACED
         }
         names[completed(found, answers)].append(service)
     return {cause: Sample(len(some), tuple(some), services.exact) for cause, some in names.items()}
 
 
+def is_idle(found: Trace) -> bool:
+    """Whether a service has no pod in any cluster, as when it is scaled to zero."""
+    return not found.fault and found.step == Step.NO_PODS
+
+
 def may_be_intended(found: Trace) -> bool:
     """Whether a service may be scaled to zero, or declare a port that no client needs."""
-    return not found.fault and found.step in {Step.NO_PODS, Step.REFUSED}
+    return is_idle(found) or (not found.fault and found.step == Step.REFUSED)

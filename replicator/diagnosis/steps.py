@@ -86,21 +86,26 @@ class Trace(NamedTuple):
         return f"{clients} cannot fail over because {self.message}"
 
 
-def not_exported(cluster: str, cure: str) -> Trace:
-    """Blame a Service that has ready pods but is not exported."""
-    message = f"the Service in {cluster} has ready pods but is not exported"
+def not_exported(cluster: str, cure: object, cause: object = None) -> Trace | None:
+    """Blame a cluster that is meant to export a service; None without a ``cure``.
+
+    By default, the cause is a Service that has ready pods but is not exported.
+    """
+    if not cure:
+        return None
+    message = str(cause or f"the Service in {cluster} has ready pods but is not exported")
     return Trace(Step.NOT_EXPORTED, (cluster,), message, f"in {cluster}, {cure}", fault=False)
 
 
-def completed(found: Trace, answers: Mapping[str, str]) -> Trace:
+def completed(found: Trace, answers: Mapping[str, Trace | None]) -> Trace:
     """Continue a trace in the clusters that do not export the service.
 
-    ``answers`` has each cluster whose agent could tell: how to export its Service, or an empty
-    string. An excluded namespace gives the same answer as a missing Service.
+    ``answers`` has each cluster whose agent could tell: the result of :func:`not_exported`.
+    An excluded namespace gives the same answer as a missing Service.
     """
     for cluster in found.not_exporting:
-        if cure := answers.get(cluster):
-            blamed = not_exported(cluster, cure)._replace(fault=found.fault, clients=found.clients)
+        if answer := answers.get(cluster):
+            blamed = answer._replace(fault=found.fault, clients=found.clients)
             return blamed._replace(details=(found.message,) if found.clusters else ())
     details = list(found.details)
     if names := joined(name for name in found.not_exporting if name in answers):

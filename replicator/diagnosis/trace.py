@@ -26,7 +26,7 @@ class Offer:
     routed: Endpoints
     exported: bool
     known: bool
-    """The agent has a state of the cluster, which is current if the cluster is ``heard``."""
+    """The agent has a state or slices of the cluster, which are current if it is ``heard``."""
     heard: bool
     listed: bool
     """The failover list permits the cluster."""
@@ -168,12 +168,14 @@ def _without_ready_pods(facts: ServiceFacts, unlisted: list[str], starting: list
     permitted = [offer for offer in facts.offers if offer.listed]
     unheard = [offer.cluster for offer in permitted if not offer.heard]
     unready = [offer for offer in starting if offer.heard]
+    # A silent cluster that had no pod of the service is not why the service has none.
+    suspects = [o for o in permitted if not o.heard and (o.published or not o.known)]
     if facts.missing_backend:
         message = f"its backend Service {facts.missing_backend} does not exist"
         cure = f"create that Service in {facts.cluster}, or correct {BACKEND}"
         found = Trace(Step.NO_BACKEND, (facts.cluster,), message, cure)
-    elif unheard and not (unready and all(offer.known for offer in permitted)):
-        found = _not_heard(unheard)
+    elif suspects and not (unready and all(offer.known for offer in permitted)):
+        found = _not_heard([offer.cluster for offer in suspects])
     elif unlisted:
         found = _not_listed(facts, unlisted)
     elif unready:
@@ -187,6 +189,8 @@ def _without_ready_pods(facts: ServiceFacts, unlisted: list[str], starting: list
         if not exporters:
             cure = "check its name, and export it from a cluster that runs it"
             found = Trace(Step.NOT_EXPORTED, (), "no cluster exports it", cure)
+    if found.step == Step.NOT_HEARD:
+        unheard = [name for name in unheard if name not in found.clusters]
     others = (_not_ready(unready), _not_heard(unheard))
     details = tuple(other.message for other in others if other.clusters and other != found)
     absent = tuple(offer.cluster for offer in permitted if offer.heard and not offer.exported)

@@ -251,6 +251,11 @@ def _traced_services(group: Group) -> str:
 
 def _unserved(group: Group) -> Words:
     found, clients = group.traces[0], names_of(seen.observer for seen in group.evidence)
+    if len({other.clusters for other in group.traces}) > 1:  # Only idle services share an entry.
+        places = names_of(sorted(name for other in group.traces for name in other.clusters))
+        cure = f"{found.cure}; `replicator explain` shows where each is exported"
+        found = found._replace(message=f"their Services select no pod in {places}", cure=cure)
+        found = found._replace(details=())
     errors = [seen.finding.message for seen in group.effects if seen.finding.exit_status]
     details = (*found.details, *errors[:1])
     return Words(_traced_services(group), found.sentence(clients), found.cure, details)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import NotRequired
+
 from typing_extensions import TypedDict
 
 MAX_TRACED = 200
@@ -29,10 +31,14 @@ class TraceRow(TypedDict):
 
 
 class Unexported(TypedDict):
-    """A Service that has ready pods but is not exported, and how to export it."""
+    """A service that is not exported, and how to export it.
+
+    An empty ``cause`` means that its Service has ready pods.
+    """
 
     service: str
     cure: str
+    cause: NotRequired[str]
 
 
 class Traces(TypedDict):

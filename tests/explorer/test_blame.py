@@ -73,7 +73,7 @@ def test_the_oracle_notices_when_each_observer_is_believed(monkeypatch):
 @pytest.mark.slow
 @pytest.mark.parametrize("second", ["", *SECOND_FAULTS])
 @pytest.mark.parametrize("outage", OUTAGES)
-def test_an_unserved_service_is_shown_first_beside_another_fault(outage, second):
+def test_an_unserved_service_is_shown_beside_another_fault(outage, second):
     schedule, service = draw_outage(outage, second)
     violations, named = play(schedule)
     assert violations == {}, str(schedule)

@@ -406,7 +406,7 @@ async def test_an_agent_without_traces_still_shows_its_unserved_services(
 
 
 @in_virtual_time
-async def test_unready_pods_and_an_idle_service_come_before_a_harmless_failover(folder, capsys):
+async def test_a_fault_comes_before_unready_pods_and_those_before_an_idle_service(folder, capsys):
     async with mistaken_clusterset(folder, capsys) as agents:
         agents.deploy("fjord", "web", annotations=GLOBAL | {"replicator.dev/affinity": "none"})
         agents.deploy("fjord", "idle", pod=None)
@@ -417,7 +417,43 @@ async def test_unready_pods_and_an_idle_service_come_before_a_harmless_failover(
         await agents.settle(20)
         done = await agents.command("doctor")
         subjects = [line.partition(":")[0] for line in done.out.splitlines() if line[0] != " "]
-        assert (subjects[:3], done.status) == (["shop/pay", "shop/idle", "cluster mesa"], 1)
+        assert (subjects[:3], done.status) == (["cluster mesa", "shop/pay", "shop/idle"], 1)
+
+
+@pytest.mark.parametrize("stale_policy", ["keep", "withdraw"])
+@pytest.mark.parametrize("restarts", [False, True], ids=["running", "restarted"])
+@in_virtual_time
+async def test_idle_services_share_one_entry_and_are_no_victims_of_a_dead_region(
+    folder, capsys, stale_policy, restarts
+):
+    idle = {"batch": THREE, "cron": ("fjord", "mesa"), "old": ("fjord",)}
+    async with mistaken_clusterset(folder, capsys, THREE) as agents:
+        settings = {"stale": {"policy": stale_policy}}
+        await agents.configure("fjord", **settings)
+        agents.deploy("tundra", annotations=GLOBAL | {"replicator.dev/affinity": "local"})
+        for service, clusters in idle.items():
+            for name in clusters:
+                agents.deploy(name, service, pod=None)
+        await agents.settle()
+        [before] = (await agents.command("doctor", "-o", "json")).document["causes"]
+        assert before["parts"] == ["shop/batch", "shop/cron", "shop/old"]
+        assert "select no pod in fjord, mesa, tundra" in before["message"]
+
+        await agents.stop("mesa")
+        agents.dropped.update(*(agents.addresses("mesa", name) for name in ("cart", "web")))
+        if restarts:
+            await agents.configure("fjord", state=str(folder / "empty"), **settings)
+            await agents.configure("tundra", state=str(folder / "empty-too"))
+            for name in ("fjord", "tundra"):
+                await agents.start(name)
+        await agents.clock.sleep(90)
+        fault, warning, *_ = (await agents.command("doctor", "-o", "json")).document["causes"]
+        assert (fault["clusters"], fault["services"]["failing"]) == (["mesa"], 0), fault
+        assert not any(service in fault["impact"] for service in idle)
+        assert (warning["parts"], warning["exit_status"]) == (before["parts"], 0)
+        explained = (await agents.command("explain", "shop/cron")).out
+        assert "selects no pod" in explained.splitlines()[0]
+        assert "has not heard from mesa" in explained
 
 
 @pytest.mark.parametrize(

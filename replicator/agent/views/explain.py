@@ -110,7 +110,7 @@ class Explanations:
             warnings.insert(0, f"Local {obstacle.prediction()}; {obstacle.cure}.")
         return {
             "cause": cause.row([key]) if cause else None,
-            "export_cure": reader.export_cure(key),
+            **reader.opt_in(key),
             "cluster": self.config.cluster,
             "namespace": key.namespace,
             "service": key.name,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
+from typing import cast
 
 from clusters.model import Endpoints, ExportValidity, LocalService, ServiceKey
 from clusters.multicluster.offer import read_offer
@@ -12,7 +13,10 @@ from clusters.policy import BACKEND, REST
 from clusters.reading.global_service import NODE_LOCAL
 from clusters.reading.opt_in import BAD_ANNOTATION, EXPORT_ANNOTATION, GLOBAL_ANNOTATION
 from clusters.settings import ExportMode
+from replicator.agent.failed_opt_ins import REASONS, FailedOptIns
 from replicator.agent.local_cluster import LocalCluster
+from replicator.api.schema.common import ErrorText
+from replicator.api.schema.explain import OptInKeys
 from replicator.config import Config
 from replicator.controllers.coverage_gaps import uses_of
 from replicator.controllers.own_slices import serving_addresses
@@ -39,13 +43,13 @@ class FactReader:
         self._config, self._here = config, config.cluster
         self.refusing = {name: refusing_ports(path.table) for name, path in prober.monitors.items()}
         self.planner, writer = local.imports.planner, local.imports.writer
-        self._inventory = self.planner.inventory
+        self._inventory, self._failed = self.planner.inventory, FailedOptIns(local)
         self.failing = {} if writer is None else writer.failing
         self.waiting = {} if writer is None else writer.waiting
         others = self._inventory.others
         self.indexes = {remote.origin: remote.index for remote in others.remotes()}
         self._clusters = sorted([self._here, *self._inventory.remote_clusters()])
-        self._known = {self._here, *others.heard_at()}
+        self._known = {self._here, *others.heard_at(), *self._inventory.written_clusters()}
         self._heard = {self._here} | {
             name
             for name, heard_at in others.heard_at().items()
@@ -67,19 +71,38 @@ class FactReader:
         for output in outputs:
             yield self._facts(view, output, router.preview(view, output))
 
-    def export_cure(self, key: ServiceKey) -> str:
-        """Say how to export a local Service with ready pods; empty if there is no such need.
+    def opt_in(self, key: ServiceKey) -> OptInKeys:
+        """Say why a service is not exported or not global, for an explanation."""
+        cure, cause = self.export_advice(key)
+        failed = [cast("ErrorText", problem.to_json()) for problem in self._failed.about(key)]
+        return {"export_cure": cure, "export_cause": cause, "failed_opt_ins": failed}
 
-        The source has no Service of an excluded namespace, so this reveals nothing about those.
+    def export_advice(self, key: ServiceKey) -> tuple[str, str]:
+        """Return how to export a service, and the cause if that is not a Service with ready pods.
+
+        Both are empty if nothing suggests an export. The source has no Service of an excluded
+        namespace, so this reveals nothing about those.
         """
         local = self._inventory.source.local(key)
+        if local.standing is ExportValidity.VALID or local.export is not None:
+            return self._export_cure(local), ""
+        is_missing = local.standing is ExportValidity.NO_SERVICE
+        failed = next((item for item in local.skipped if item.reason in REASONS), None)
+        if failed is None:
+            return "", ""
+        cause = f"the Service in {self._here} has the type ExternalName"
+        if is_missing:
+            cause = f"the ServiceExport in {self._here} has no Service of its name"
+        return (failed.detail or "").rpartition("; ")[2], cause
+
+    def _export_cure(self, local: LocalService) -> str:
         is_unexported = local.export is None and local.standing is ExportValidity.VALID
         if not is_unexported or not Endpoints.of(local.endpoints).ready:
             return ""
         export = "create a ServiceExport with the Service's name"
         if self._config.source.export is ExportMode.ANNOTATED:
             export = f'annotate the Service with {EXPORT_ANNOTATION}: "true"'
-        exports = self._inventory.others.exports(key)
+        exports = self._inventory.others.exports(local.key)
         if not exports:
             return _typo(local) or f"{_MAKE_GLOBAL}, or {export}"
         is_imported = any(read_offer(name, found) for name, found in exports.items())

@@ -58,10 +58,11 @@ def traces(reader: FactReader) -> Traces:
         if (found := failover_obstacle(reader, key))
     }
     unexported: list[Unexported] = []
-    for key, cure in islice(survey.unexported(), MAX_TRACED):
-        unexported.append({"service": str(key), "cure": cure})
-        if survey.ready_in(key) and survey.has_one_exporter(key) and len(unprotected) < MAX_TRACED:
-            unprotected[key] = not_exported(survey.here, cure)
+    for key, cure, cause in islice(survey.unexported(), MAX_TRACED):
+        unexported.append({"service": str(key), "cure": cure, "cause": cause})
+        is_alone = survey.ready_in(key) and survey.has_one_exporter(key)
+        if is_alone and len(unprotected) < MAX_TRACED:
+            unprotected |= {key: found} if (found := not_exported(survey.here, cure, cause)) else {}
     return {
         "unserved": _rows(unserved.items()),
         "unprotected": _rows(unprotected.items()),
@@ -150,13 +151,14 @@ class _Survey:
             for name, index in self._reader.indexes.items()
         )
 
-    def unexported(self) -> Iterator[tuple[ServiceKey, str]]:
+    def unexported(self) -> Iterator[tuple[ServiceKey, str, str]]:
         """Yield the local Services that only other clusters export, the unserved ones first."""
         source = self._inventory.source
         keys = (key for key in self._shared if source.local(key).export is None)
         for key in sorted(keys, key=lambda key: (bool(self.ready_in(key)), key)):
-            if cure := self._reader.export_cure(key):
-                yield key, cure
+            cure, cause = self._reader.export_advice(key)
+            if cure:
+                yield key, cure, cause
 
     def ready_in(self, key: ServiceKey) -> tuple[str, ...]:
         """Return the remote clusters that publish a ready endpoint."""

@@ -6,6 +6,7 @@ from typing import NotRequired
 
 from typing_extensions import TypedDict
 
+from replicator.api.schema.common import ErrorText
 from replicator.api.schema.routing import RouteSummary
 from replicator.formats.items import EndpointItem
 from replicator.formats.traces import TraceRow
@@ -71,12 +72,22 @@ class ExplainedEndpoint(TypedDict):
     told: list[str]
 
 
+class OptInKeys(TypedDict):
+    """The keys of an explanation that other clusters ask for."""
+
+    export_cure: str
+    export_cause: str
+    failed_opt_ins: list[ErrorText]
+
+
 class Explanation(TypedDict):
     """An explanation of which endpoints of a service local clients get, and why.
 
     ``service_exists`` means that this cluster has a Service of that name, exported or not.
     ``cause`` says why clients have no working endpoint, and is null if they have one.
-    ``export_cure`` says how to export a Service that has ready pods but is not exported.
+    ``export_cure`` says how to export a Service that has ready pods but is not exported, or how to
+    repair ``export_cause``. ``failed_opt_ins`` are this cluster's ServiceExports and annotations
+    for the service that have no effect.
     """
 
     cluster: str
@@ -85,6 +96,8 @@ class Explanation(TypedDict):
     service_exists: bool
     cause: NotRequired[TraceRow | None]
     export_cure: NotRequired[str]
+    export_cause: NotRequired[str]
+    failed_opt_ins: NotRequired[list[ErrorText]]
     address: str | None
     endpoints: list[ExplainedEndpoint]
     told: list[str]

@@ -66,9 +66,12 @@ class Blame:
                     self._unserved_at[name, service] = world.clock.now
 
     def _check_shown(self, name, entries):
-        """A service that has long been unserved comes before every entry that harms no client."""
+        """A service that has long been unserved is shown before every harmless warning."""
         harmful = takewhile(
-            lambda entry: entry.services["failing"] or entry.services["at_risk"], entries
+            lambda entry: (
+                entry.exit_status or entry.services["failing"] or entry.services["at_risk"]
+            ),
+            entries,
         )
         text = " ".join(
             f"{entry.subject} {entry.impact.partition(' served ')[0]}" for entry in harmful

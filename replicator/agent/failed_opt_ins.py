@@ -1,0 +1,86 @@
+"""Describes the attempts to export a Service, or to make it global, that had no effect.
+
+``doctor`` and ``explain`` both show these problems, from whichever cluster they run in.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from difflib import get_close_matches
+from itertools import islice
+
+from clusters.model import ExportValidity, LocalService, ServiceKey
+from clusters.problem import Code, Problem
+from clusters.reading.opt_in import BAD_ANNOTATION, IGNORED_EXPORT
+from replicator.agent.local_cluster import LocalCluster
+from replicator.units import listed
+
+_DESCRIBED = 5
+"""The services that a status describes. Its summary names the others."""
+_COMPARED = 20
+"""The ServiceExports that an explanation compares with the name of its service."""
+REASONS = {BAD_ANNOTATION, IGNORED_EXPORT}
+"""The reasons of the skipped objects that are failed opt-ins."""
+
+
+class FailedOptIns:
+    """Reads the local cluster's failed opt-ins."""
+
+    def __init__(self, local: LocalCluster) -> None:
+        self._source, self._exporter = local.source, local.exporter
+
+    def problems(self) -> Iterator[Problem]:
+        """Describe the first services, and name the rest."""
+        services = self._services()
+        for service in services[:_DESCRIBED]:
+            yield from self.of(service)
+        if names := [str(service.key) for service in services[_DESCRIBED:]]:
+            message = f"more opt-ins have no effect: {listed(names)}"
+            cure = "`replicator explain` gives the cause for each"
+            yield Problem("annotation_ignored", message, cure, count=len(names))
+
+    def about(self, key: ServiceKey) -> Iterator[Problem]:
+        """Yield a service's problems, and those of a ServiceExport that may be meant for it."""
+        service = self._source.local(key)
+        yield from self.of(service)
+        if _is_unexported(service):
+            orphans = (
+                other
+                for other in self._services()
+                if other.standing is ExportValidity.NO_SERVICE and _is_alike(other.key, key)
+            )
+            for orphan in islice(orphans, _COMPARED):
+                yield from self.of(orphan) if self._meant(orphan.key) == key else ()
+
+    def of(self, service: LocalService) -> Iterator[Problem]:
+        """Yield the problems of one service."""
+        for item in service.skipped:
+            if item.reason not in REASONS:
+                continue
+            code: Code = "annotation_ignored"
+            message, _, cure = f"{item.object}: {item.detail}".rpartition("; ")
+            is_missing = service.standing is ExportValidity.NO_SERVICE
+            if is_missing and (meant := self._meant(service.key)):
+                cure += f" (did you mean {meant}?)"
+            yield Problem(code, message, cure, services=(str(service.key),))
+
+    def _services(self) -> list[LocalService]:
+        services = self._exporter.with_skipped()
+        return [one for one in services if any(item.reason in REASONS for item in one.skipped)]
+
+    def _meant(self, key: ServiceKey) -> ServiceKey | None:
+        """Return the unexported Service that a ServiceExport without a Service resembles."""
+        alike = (other for other in self._source.services() if _is_alike(key, other))
+        found = (other for other in alike if _is_unexported(self._source.local(other)))
+        return min(found, key=lambda one: (one.name != key.name, len(one.name), one), default=None)
+
+
+def _is_unexported(service: LocalService) -> bool:
+    return service.standing is ExportValidity.VALID and service.export is None
+
+
+def _is_alike(export: ServiceKey, service: ServiceKey) -> bool:
+    if export.namespace != service.namespace:
+        return export.name == service.name
+    is_part = export.name in service.name or service.name in export.name
+    return is_part or bool(get_close_matches(export.name, [service.name], cutoff=0.75))
