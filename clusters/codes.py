@@ -28,6 +28,7 @@ Code = Literal[
     "clients_without_endpoints",  # One address family or port of a service has no working endpoint, while another has.
     "traffic_to_silent_cluster",  # Traffic still goes to a cluster whose agent is silent. Drain it if it is down.
     "traffic_to_suspect_cluster",  # A service that cannot be probed stays on a cluster where all that can be probed fails. Drain the cluster if it is down.
+    "traffic_to_failing_members",  # StatefulSet pods that may be down [keep their DNS names](../concepts/routing.md#members). Give clients a second Service, or remove the names with `drain --service`.
     "path_unverified",  # Warning: no probe has reached a cluster. Either clients cannot reach it (see `source.advertise`), or only the agent is blocked and cannot detect an outage.
     "traffic_to_unverified_cluster",  # No probe has reached a cluster, and some clients have no other. Fix the path; if only the agent is blocked, allow it or use `probes.exclude`.
     "addresses_overlap",  # Remote endpoints have addresses of the local pod network. Use [node ports](../guides/networks.md#node-ports) or distinct pod CIDRs.

@@ -159,7 +159,9 @@ def _drain_candidate(cause: Group, reports: Reports) -> tuple[str, str] | None:
         return None
     for one in cause.members:
         cluster = one.facts.cluster
-        if one.facts.harm is not Harm.AT_RISK:
+        view = reports.get(one.observer)
+        is_immovable = isinstance(view, Diagnosis) and cluster in view.only_members
+        if one.facts.harm is not Harm.AT_RISK or is_immovable:
             continue
         if one.code == "traffic_to_suspect_cluster":
             return cluster, f"if {cluster} is down"

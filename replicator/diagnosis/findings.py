@@ -16,6 +16,7 @@ from replicator.diagnosis.codes import Trait, rule_of
 from replicator.diagnosis.compat import problem_of
 from replicator.diagnosis.finding import CHECK_FAILED, Facts, Harm, Sample, Symptom, named
 from replicator.diagnosis.finding import Finding as Finding  # noqa: PLC0414 - re-exported
+from replicator.diagnosis.member_findings import of_members
 from replicator.diagnosis.mtu_findings import of_mtu, untested_mtu
 from replicator.diagnosis.probe_findings import of_local_cluster, of_path
 from replicator.diagnosis.services import TRACED_WARNINGS, of_traces
@@ -226,6 +227,7 @@ def _of_paths(routing: Json, silent: set[str | None]) -> Iterator[Finding]:
             yield Symptom(code, message, cure, about=name, key=message, facts=facts)
         yield from of_path(path)
     yield from of_local_cluster(routing)
+    yield from of_members(routing, silent)
 
 
 def _still_heard(status: Json) -> Iterator[str | None]:

@@ -421,7 +421,9 @@ class _Grouper:
 
     def rest(self) -> None:
         """Group the other problems by code, and give each affected route to its causes."""
-        routes = self._coded("services_affected", "traffic_to_suspect_cluster")
+        routes = self._coded(
+            "services_affected", "traffic_to_suspect_cluster", "traffic_to_failing_members"
+        )
         for one in self._coded(*codes_of(Kind.CLOCK)):
             self._start(Kind.CLOCK, Kind.CLOCK, _at("")).evidence.append(one)
         first: dict[str, str] = {}
@@ -459,6 +461,8 @@ class _Grouper:
         wanted = [(name, wording_of(reason).codes) for name, reason in route.facts.reasons]
         if route.code == "traffic_to_suspect_cluster":
             wanted = [(route.facts.cluster, tuple(_PART_CODES))]
+        if route.code == "traffic_to_failing_members":
+            wanted = [(route.facts.cluster, ("cluster_unreachable", *_PART_CODES, "packet_loss"))]
         for cluster, codes in wanted:
             matches = [
                 (not _shares_services(route, one), codes.index(one.code), number)

@@ -150,7 +150,7 @@ def _of_blocked_path(path: Json) -> Finding:
     name, at_risk = path["cluster"], path.get("at_risk")
     cure = (
         f"if clients cannot reach {name} either, add routes or set source.advertise to nodes "
-        f"there ({NODE_PORT_HINT}); if only the agent is "
+        f"there, which headless Services cannot use ({NODE_PORT_HINT}); if only the agent is "
         f"blocked, allow it or list {name} in probes.exclude"
     )
     if at_risk and at_risk["count"]:

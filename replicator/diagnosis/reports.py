@@ -48,6 +48,8 @@ class Diagnosis:
     tls: TlsFacts = field(default_factory=TlsFacts)
     drain_leaves: Mapping[str, Remainder] = field(default_factory=dict)
     """The worst case for each cluster whose drain would leave a service too few endpoints."""
+    only_members: frozenset[str] = frozenset()
+    """The clusters in which its clients use only database members, which no drain moves."""
 
 
 Reports = Mapping[str, Diagnosis | ReplicatorError]
@@ -63,7 +65,7 @@ def diagnosis_of(status: Json) -> Diagnosis:
     version, reported, found = str(status["agent"]["version"]), findings_of(status), assess(status)
     codes = {one.code for one in found}
     paths = {str(row["cluster"]): row for row in (status.get("routing") or {}).get("paths") or []}
-    peers = status.get("peers") or []
+    peers, members = status.get("peers") or [], (status.get("routing") or {}).get("members") or []
     reached = frozenset(name for name, row in paths.items() if row["state"] == "reachable")
     fresh = (row for row in status.get("clusters") or [] if row.get("state") == "fresh")
     chosen = {row.get("cluster") for row in peers if row.get("state") != "not_chosen"}
@@ -82,6 +84,7 @@ def diagnosis_of(status: Json) -> Diagnosis:
         relayed=frozenset(str(row.get("cluster")) for row in fresh) - chosen,
         unexported=unexported_of(status),
         tls=tls_facts(status),
+        only_members=frozenset(str(row["cluster"]) for row in members if row["only"]),
         drain_leaves={
             name: Remainder(str(left["service"]), int(left["endpoints"]), int(left["of"]))
             for name, row in paths.items()

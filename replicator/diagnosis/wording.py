@@ -9,6 +9,7 @@ from replicator.diagnosis.attribution import Suspect
 from replicator.diagnosis.codes import RETURNS, Kind, Trait, rule_of
 from replicator.diagnosis.finding import Sample
 from replicator.diagnosis.grouping import Group, has_expired, union_of
+from replicator.diagnosis.member_findings import members_cure
 from replicator.diagnosis.probe_findings import NODE_PORT_HINT
 from replicator.diagnosis.steps import Step
 from replicator.units import listed, plural
@@ -309,6 +310,13 @@ def _consequences(group: Group) -> Iterator[str]:
         yield (
             f"nothing else in {cluster} answers probes, so all of it may be unreachable; "
             f"clients stay there for what cannot be probed: {services.listed()}"
+        )
+    members = [one for one in effects if one.code == "traffic_to_failing_members"]
+    for cluster in sorted({one.facts.cluster for one in members}):
+        services = union_of((one for one in members if one.facts.cluster == cluster), "services")
+        yield (
+            f"the members of {services.listed(MAX_NAMES)} in {cluster} stay in DNS, also under the "
+            f"shared name; {members_cure(cluster, services)}"
         )
     routes = (one for one in effects if one.code == "services_affected")
     if listed := next((one for one in routes if one.facts.detail), None):

@@ -7,6 +7,7 @@ steps interact. The seed's remainder selects a style:
 - ``isolated`` adds faults in the pods of one service.
 - ``mixed`` has all kinds of faults.
 - ``layered`` starts two long faults, on top of which everything else happens.
+- ``members`` is like ``mixed``, with headless Services whose pods have DNS names.
 - Each of the ``stories`` holds one obligation for longer than its bound. The first round of seeds
   plays it alone, and later rounds add operations and faults.
 - The ``load_stories`` do the same with pods that can be full. Half of them stay alone later too.
@@ -25,7 +26,7 @@ STYLES = (
     "calm",
     *["isolated", "mixed", "layered"] * 3,
     "layered",
-    "layered",
+    "members",
     *LOAD_STORIES,
 )
 _OPERATIONS = (
@@ -67,6 +68,8 @@ class _Generator:
 
     def schedule(self):
         rng = self._rng
+        if self._style == "members":
+            return self._members()
         if self._style in {*STORIES, *LOAD_STORIES}:
             services, lines = self._story()
         else:
@@ -85,6 +88,19 @@ class _Generator:
             reuse_addresses=rng.random() < 0.5,
             standby=self._style in _NEED_A_STANDBY
             or (not self._is_first_round and rng.random() < 0.6),
+        )
+
+    def _members(self):
+        self._services, self._favoured_service = ["etcd", "nats"], self._pick("etcd", "nats")
+        members = {name: self._initial_pods() for name in self._services}
+        steps = map(Step.parse, (*self._policies(), *self._steps()))
+        return Schedule(
+            services={},
+            members=members,
+            steps=tuple(sorted(steps, key=lambda step: step.at)),
+            seed=self._seed,
+            families=self._pick(("IPv4",), ("IPv4", "IPv6")),
+            reuse_addresses=self._rng.random() < 0.5,
         )
 
     def _strain(self, services):

@@ -29,10 +29,12 @@ def without_alternative(router: Router) -> dict[str, set[ServiceKey]]:
             working = [
                 name
                 for name in (*summary.active, *summary.standby)
-                if name not in summary.causes and name not in poor and (name, key) not in failing
+                if name not in summary.causes and name not in summary.failing_members
+                if name not in poor and (name, key) not in failing
             ]
             for name in summary.active:
-                if is_needed(name, set(working), summary.providers):
+                movable = name not in summary.members
+                if movable and is_needed(name, set(working), summary.providers):
                     found[name].add(key)
     return found
 

@@ -12,11 +12,13 @@ from clusters.model import ServiceKey
 from clusters.policy import GLOBAL_DEFAULT, Affinity, read_policy
 from replicator.agent.views.dependence import overloaded, unprobed_on_suspect, without_alternative
 from replicator.agent.views.lossy_routes import Routes, kept_on, smallest_remainders
+from replicator.agent.views.member_routes import members_by_cluster
 from replicator.api.schema.routing import (
     FailingServices,
     LocalEndpoints,
     LocalNodes,
     LocalZone,
+    Members,
     PacketLoss,
     PathRow,
     Remainder,
@@ -117,6 +119,7 @@ class RoutingReport:
             "local_zones": self._local_zones(),
             "local_nodes": self._local_nodes(),
             "local_endpoints": self._local_endpoints(),
+            "members": self._members(),
             "warnings": list(self._warnings()),
             "restrictions": [self._restriction(one) for one in restrictions[:MAX_GROUPS]],
             "restrictions_omitted": len(restrictions[MAX_GROUPS:]),
@@ -298,6 +301,17 @@ class RoutingReport:
             ),
             "kept": _sample({key for key, _ in kept}),
         }
+
+    def _members(self) -> list[Members]:
+        return [
+            {
+                "cluster": name,
+                "services": _sample(found.services),
+                "failing": _sample(found.failing),
+                "only": found.only,
+            }
+            for name, found in members_by_cluster(self._routes()).items()
+        ]
 
     def _local_endpoints(self) -> list[LocalEndpoints]:
         cluster = self.planner.router.local_cluster

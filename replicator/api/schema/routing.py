@@ -162,6 +162,19 @@ class PathRow(TypedDict):
     drain_leaves: NotRequired[Remainder | None]
 
 
+class Members(TypedDict):
+    """The ``services`` whose StatefulSet pods in a cluster keep their DNS names.
+
+    ``failing`` are those in which such a pod fails probes. ``only`` means that clients use nothing
+    else in that cluster, so a drain of it would move no traffic.
+    """
+
+    cluster: str
+    services: ServiceSample
+    failing: ServiceSample
+    only: bool
+
+
 class ServiceWarning(TypedDict):
     """A Warning Event's reason and message, and the services that currently have it."""
 
@@ -201,6 +214,7 @@ class RoutingStatus(TypedDict):
     local_zones: NotRequired[list[LocalZone]]
     local_nodes: NotRequired[list[LocalNodes]]
     local_endpoints: NotRequired[list[LocalEndpoints]]
+    members: NotRequired[list[Members]]
     warnings: list[ServiceWarning]
     restrictions: list[Restriction]
     restrictions_omitted: int

@@ -1,0 +1,34 @@
+"""Finds the services whose members keep their DNS names, for the status document."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+
+from clusters.model import ServiceKey
+from replicator.routing.model import Summary
+
+
+@dataclass(slots=True)
+class ClusterMembers:
+    """The fields of :class:`~replicator.api.schema.routing.Members` for one cluster."""
+
+    services: set[ServiceKey] = field(default_factory=set)
+    failing: set[ServiceKey] = field(default_factory=set)
+    only: bool = True
+
+
+def members_by_cluster(routes: Iterable[tuple[ServiceKey, Summary]]) -> dict[str, ClusterMembers]:
+    """Return the clusters that have members, sorted."""
+    found = defaultdict[str, ClusterMembers](ClusterMembers)
+    for key, summary in routes:
+        for name in summary.active:
+            if name in summary.members:
+                found[name].services.add(key)
+            else:
+                found[name].only = False
+        for name in summary.failing_members:
+            found[name].services.add(key)
+            found[name].failing.add(key)
+    return {name: found[name] for name in sorted(found) if found[name].services}

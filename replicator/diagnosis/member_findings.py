@@ -1,0 +1,30 @@
+"""Reports database members that keep their DNS names although they may be down."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Collection, Iterator
+
+from replicator.diagnosis.finding import Facts, Finding, Harm, Sample, Symptom
+from replicator.formats import Json
+
+
+def of_members(routing: Json, silent: Collection[str | None]) -> Iterator[Finding]:
+    """Report the members that fail probes, and those in a cluster that may be down."""
+    paths = {path["cluster"]: path for path in routing.get("paths") or []}
+    for row in routing.get("members") or []:
+        name, path = str(row["cluster"]), paths.get(row["cluster"], {})
+        may_be_down = path.get("suspect") or (name in silent and path.get("state") != "reachable")
+        if (services := Sample.of(row["services" if may_be_down else "failing"])).size:
+            message = f"{services.listed()}: the members in {name} keep their DNS names, "
+            message += "so clients of the shared name still get addresses that may be dead"
+            facts = Facts(name, harm=Harm.AT_RISK, services=services)
+            cure = members_cure(name, services)
+            yield Symptom("traffic_to_failing_members", message, cure, key=message, facts=facts)
+
+
+def members_cure(cluster: str, services: Sample) -> str:
+    """Say how to keep clients from dead members. A drain of their cluster would not."""
+    service = services.names[0] if services.size == 1 else "NAMESPACE/SERVICE"
+    command = shlex.join(("replicator", "drain", cluster, "--service", service))
+    return f"give clients a second Service, or run `{command}`, which removes those names"

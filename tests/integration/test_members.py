@@ -1,0 +1,91 @@
+"""What the commands say about the members of a database, with three running agents."""
+
+from contextlib import asynccontextmanager
+from datetime import UTC, datetime
+
+import pytest
+
+from replicator.transport.certificate_authority import issue_operator, save_pair
+from testbed.virtual.object_store import clone
+from testbed.virtual.virtual_loop import in_virtual_time
+from tests.integration.mistaken_clusterset import GLOBAL, mistaken_clusterset
+
+CLUSTERS = ("fjord", "mesa", "tundra")
+NAMES_STAY, NAMES_GO = "members keep their DNS names", "lose their DNS names"
+
+
+def deploy_database(agents, cluster, *, exported):
+    annotations = {} if exported else GLOBAL | {"replicator.dev/hostnames": "true"}
+    agents.deploy(cluster, "db", annotations=annotations, export=exported, clusterIP="None")
+    manifest = clone(agents.stores[cluster].get("EndpointSlice", "shop", "db-ipv4"))
+    manifest["endpoints"][0]["hostname"] = f"db-{cluster}"
+    agents.stores[cluster].put(manifest)
+
+
+@pytest.fixture(params=[True, False], ids=["import", "global"])
+def database(request, tmp_path, capsys, monkeypatch):
+    """Returns a context in which each cluster runs one member, and two stateless services."""
+
+    @asynccontextmanager
+    async def running():
+        async with mistaken_clusterset(tmp_path, capsys, CLUSTERS) as agents:
+            operator = issue_operator(agents.authority, "oncall", datetime.now(UTC))
+            save_pair(operator, agents.authority, tmp_path / "operator")
+            monkeypatch.setenv("REPLICATOR_OPERATOR", str(tmp_path / "operator"))
+            for name in CLUSTERS:
+                agents.deploy(name)
+                deploy_database(agents, name, exported=request.param)
+            await agents.settle(15)
+            yield agents
+
+    return running()
+
+
+async def said(agents, command):
+    done = await agents.command(*command.split())
+    return done.status, " ".join((done.out + done.err).split())
+
+
+@in_virtual_time
+async def test_a_drain_of_the_cluster_says_that_members_keep_their_names(database):
+    async with database as clusters:
+        for command in (
+            "impact mesa",
+            "drain mesa --dry-run",
+            "weight mesa 0",
+            "drain mesa --wait",
+        ):
+            status, text = await said(clusters, command)
+            assert (status, NAMES_STAY in text, NAMES_GO in text) == (0, True, False), text
+        _, text = await said(clusters, "explain shop/db")
+        assert "DNS keeps its 1 StatefulSet member despite the drain and weight" in text
+        assert (await said(clusters, "doctor"))[0] == 0
+
+
+@in_virtual_time
+async def test_a_drain_of_the_service_and_forget_say_that_names_go(database):
+    async with database as clusters:
+        drain = "drain mesa --service shop/db"
+        for command in (f"{drain} --dry-run", drain):
+            assert f"shop/db in mesa {NAMES_GO}" in (await said(clusters, command))[1]
+        assert "DNS does not list its 1" in (await said(clusters, "explain shop/db"))[1]
+        assert NAMES_GO not in (await said(clusters, "drain mesa --service shop/web"))[1]
+        assert f"shop/db in tundra {NAMES_GO}" in (await said(clusters, "forget tundra --yes"))[1]
+
+
+@pytest.mark.parametrize("services", [["db"], ["db", "web", "cart"]], ids=["pod", "region"])
+@in_virtual_time
+async def test_doctor_advises_a_second_service_for_dead_members_and_no_drain_of_the_cluster(
+    database, services
+):
+    async with database as clusters:
+        clusters.dropped |= {clusters.addresses("mesa", name)[0] for name in services}
+        if len(services) > 1:
+            await clusters.stop("mesa")
+        await clusters.clock.sleep(40)
+        status, text = await said(clusters, "doctor")
+        assert status == 1
+        assert "1 service possibly failing for clients in fjord" in text
+        assert "second Service" in text
+        assert "`replicator drain mesa --service shop/db`" in text
+        assert "`replicator drain mesa`" not in text
