@@ -51,7 +51,7 @@ jobs:
       - uses: actions/setup-go@v6
         with: {go-version: stable, cache: false}
       - uses: mamba-org/setup-micromamba@v3
-      - run: sudo apt-get update && sudo apt-get install --yes conntrack iptables nftables
+      - run: sudo apt-get update && sudo apt-get install --yes conntrack ipset iptables nftables
       - run: sudo modprobe --all br_netfilter nf_conntrack
       - run: make .venv/.made
       - name: Run the tests that skip themselves without root

@@ -31,7 +31,7 @@ jobs:
         run: |
           sudo apt-get update
           sudo apt-get install --yes buildah conntrack debian-archive-keyring debootstrap \
-            iptables nftables vde-switch vde-wirefilter
+            ipset iptables nftables vde-switch vde-wirefilter
           sudo modprobe --all br_netfilter nf_conntrack
       - run: make .venv/.made
       - run: sudo env "PATH=$PATH" make release-check ARGS=--part=${{ matrix.part }}
