@@ -1,6 +1,7 @@
-"""Decides when the parts of a recovering group have been tested.
+"""Decides when the nodes and pods of a recovering cluster, zone or service have been retested.
 
-Only then may routing skip the group's recovery delay, or traffic would return to its dead parts.
+Routing may skip a recovery delay only after that, or traffic would return to pods that are still
+dead.
 """
 
 from __future__ import annotations
@@ -21,7 +22,10 @@ Verdicts can take over 5 s, because ``noise`` counts the outage's own timeouts f
 
 
 def end_checks(table: Table, eligibility: Eligibility, now: float) -> None:
-    """Remove the groups from ``table.unchecked`` whose parts have accepted or have verdicts."""
+    """Finish the retest of each recovering group whose parts all answer or are marked down.
+
+    The group is then removed from ``table.unchecked``.
+    """
     if not table.unchecked:
         return
     active = (group for groups in table.active.values() for group in groups)
@@ -45,5 +49,8 @@ def _is_unknown(group: Group, now: float) -> bool:
 
 
 def _has_only_paused(group: Group, answered_at: float) -> bool:
-    """A cluster that was dark only briefly has hardly lost single pods in that time."""
+    """Whether a cluster's outage was so brief that its pods need no retest.
+
+    A cluster hardly loses single pods in that time.
+    """
     return group.level is CLUSTER and answered_at - group.outage_began < PAUSE_SECONDS

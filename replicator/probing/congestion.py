@@ -1,4 +1,4 @@
-"""Follows the timeouts at those pods of one service that also accept probes.
+"""Tells overloaded pods from dead ones, by tracking timeouts at pods that also accept probes.
 
 A pod with a full accept queue drops SYNs, so most of its probes can time out although it serves as
 many clients as it can. A dead pod never accepts, and therefore does not count here. Probes cannot
@@ -32,7 +32,10 @@ _MOST_ANSWERS = 64
 
 @dataclass(slots=True)
 class Congestion:
-    """One episode, from a timeout until answers have offset all timeouts or time has passed."""
+    """The probe timeouts of one service during one period of possible overload.
+
+    The period lasts from a timeout until answers have offset all timeouts or time has passed.
+    """
 
     _timeouts: float = 0.0
     _answers: float = 0.0
@@ -52,8 +55,9 @@ class Congestion:
         return self._pod if self._pod_at - self._other_pod_at > _SHARED_SECONDS else None
 
     def timed_out(self, pod: str | None, count: int, began: float, ended: float) -> None:
-        """Take a pod's run of timeouts, and the start times of that run and of the next success.
+        """Record ``count`` consecutive timeouts at a pod that has since accepted a probe.
 
+        ``began`` and ``ended`` are the start times of the first of them and of that success.
         ``pod`` is None if it is the service's only one.
         """
         if pod != self._pod:
@@ -66,7 +70,7 @@ class Congestion:
             self._spells, self._spell_ended_at = min(self._spells + 1, _MOST_SPELLS), ended
 
     def accepted(self) -> None:
-        """Take a success."""
+        """Record a successful probe of one of the service's pods."""
         self._answers += 1
         self._excess -= _ANSWER_WEIGHT
         self._required = None
@@ -74,18 +78,24 @@ class Congestion:
             self._answers, self._timeouts = self._answers / 2, self._timeouts / 2
 
     def has_ended(self, now: float) -> bool:
-        """Whether to forget it. One spell is forgotten before it could delay a pod's verdict."""
+        """Whether the overload is over, because probes succeed or none has timed out lately.
+
+        A single burst of timeouts is forgotten before it could delay the verdict on a dead pod.
+        """
         return self._excess <= 0 or now - self._spell_ended_at >= self._spells * ENDPOINT.outage
 
     @property
     def is_evident(self) -> bool:
-        """Whether neither chance, a brief outage nor a sick pod explains the timeouts."""
+        """Whether the timeouts show that the service is overloaded.
+
+        Chance, a brief outage and a single sick pod are ruled out.
+        """
         is_lasting = self._excess >= _EVIDENT_EXCESS and self._spells >= _EVIDENT_SPELLS
         return is_lasting and self.sick_pod is None
 
     @property
     def required_failures(self) -> int:
-        """The length of a run of timeouts that the congestion does not explain.
+        """How many consecutive timeouts show that a pod is dead rather than overloaded.
 
         Each timeout of the run raises the estimated share for the next. A few samples, as at the
         start of a surge, therefore demand a longer run than many samples with the same share.

@@ -38,29 +38,38 @@ _CLOSE_TIMEOUTS = 2
 
 
 class RemoteDial(ABC):
-    """A :data:`Dial` that has another process call :func:`dial_tcp`."""
+    """A :data:`Dial` that has another process, such as the standby replica, send the probe."""
 
     @abstractmethod
     async def __call__(
         self, address: str, port: int, seconds: float, *, thoroughly: bool = False
     ) -> tuple[Result, float]:
-        """Return the other process's result."""
+        """Have the other process probe an address; return the result and the round-trip time."""
 
 
 def longest_seconds(seconds: float, *, thoroughly: bool) -> float:
-    """Return how long :func:`dial_tcp` can take, apart from under a second for a repeat."""
+    """Return the longest time that a probe with a timeout of ``seconds`` can take.
+
+    This leaves out the repeat after a :class:`SynExpiredError`, which adds under a second.
+    """
     return seconds * (1 + _CLOSE_TIMEOUTS) if thoroughly else seconds
 
 
 def thorough(dial: Dial) -> Dial:
-    """Return a dialer that a SYN proxy cannot satisfy. A simulated one stays as it is."""
+    """Return a dialer that also waits for the pod to acknowledge the connection's FIN.
+
+    A SYN proxy in front of a dead pod cannot satisfy it. A simulated dialer stays as it is.
+    """
     if isinstance(dial, RemoteDial):
         return partial(dial, thoroughly=True)
     return partial(dial_tcp, thoroughly=True) if dial is dial_tcp else dial
 
 
 def with_handshake(dial: Dial, *, full: bool) -> Dial:
-    """Apply ``probes.full_handshake``. A remote dialer follows its own process's settings."""
+    """Return a dialer that completes the TCP handshake if ``probes.full_handshake`` is set.
+
+    A remote dialer follows its own process's settings.
+    """
     return partial(dial_tcp, full_handshake=True) if full and dial is dial_tcp else dial
 
 
@@ -72,7 +81,11 @@ async def dial_tcp(
     thoroughly: bool = False,
     full_handshake: bool = False,
 ) -> tuple[Result, float]:
-    """Implement :data:`Dial` with a real socket. The server sees it only with either option."""
+    """Probe an address and port with a TCP connect; return the result and the round-trip time.
+
+    By default the connection stays half-open, so the server's process never sees it.
+    ``full_handshake`` completes it. ``thoroughly`` also waits for a FIN to be acknowledged.
+    """
     dial = partial(_dial, address, port, seconds, thoroughly=thoroughly, full=full_handshake)
     try:
         return await dial(confine=True)

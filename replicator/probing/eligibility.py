@@ -1,4 +1,4 @@
-"""The limits on the leader's probes and verdicts in a remote cluster."""
+"""Decides which parts of a remote cluster are probed and may be marked unreachable."""
 
 from __future__ import annotations
 
@@ -10,7 +10,11 @@ from replicator.routing.source import ProbeTargets
 
 
 class Eligibility:
-    """Only the settings limit it. The agent's own cluster has a narrower one."""
+    """Decides which zones, nodes and services of a remote cluster are probed and judged.
+
+    Only the settings limit that. ``LocalEligibility`` has stricter rules for the agent's own
+    cluster.
+    """
 
     def __init__(self, cluster: str, source: ProbeTargets, *, services: bool) -> None:
         self._name, self._source = cluster, source
@@ -18,22 +22,25 @@ class Eligibility:
         """Without this, only the cluster and its zones get verdicts."""
 
     def update(self, now: float, interval: float) -> object:  # noqa: ARG002 - for the local cluster
-        """Begin a tick. The result changes whenever :meth:`judges` or :meth:`visits` may."""
+        """Refresh the rules at the start of a tick, and return a value that identifies them.
+
+        The value changes whenever the answers of :meth:`judges` or :meth:`visits` may.
+        """
         return self.services
 
     def heard(self) -> float:
-        """Return the last time at which the cluster's agent could have withdrawn pods."""
+        """Return when the cluster's agent was last heard, which dates our list of its pods."""
         heard = self._source.last_heard(self._name)
         return -inf if heard is None else heard
 
     def judges(self, group: Group) -> bool:
-        """Whether a group may get a verdict."""
+        """Whether probes may mark this cluster, zone, node, service or endpoint as down."""
         return self.services or group.level is CLUSTER or group.level is ZONE
 
     def visits(self, group: Group) -> bool:
-        """Whether a group that works gets routine probes. For a service: its endpoints."""
+        """Whether a healthy group is probed periodically. For a service: its endpoints."""
         return self.judges(group) or (group.level is PORT and not group.proven)
 
     def permits(self, group: Group) -> bool:  # noqa: ARG002 - for the local cluster
-        """Whether routing may follow the verdict on a group that is down."""
+        """Whether routing may move traffic away from a group that probes have found down."""
         return True

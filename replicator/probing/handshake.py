@@ -69,7 +69,10 @@ async def connect(
 
 
 def _withhold_ack(sock: socket.socket) -> bool:
-    """Set both options or neither, because servers log a reset after a complete handshake."""
+    """Make a socket omit the handshake's last ACK and close by a reset; return whether it will.
+
+    Both options are set or neither, because servers log a reset after a complete handshake.
+    """
     if sys.platform == "linux":
         with suppress(OSError):
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_DEFER_ACCEPT, 1)

@@ -30,7 +30,7 @@ _MANY_SERVICES = 16
 
 
 class Headroom:
-    """Keeps the episodes of congestion in a table, and reports the evident ones."""
+    """Tracks which services of one cluster are overloaded, so that no more traffic moves there."""
 
     def __init__(self, table: Table, saved: frozenset[ServiceKey]) -> None:
         self._table = table
@@ -41,7 +41,11 @@ class Headroom:
         self._reviewed_at = -inf
 
     def accepted(self, target: Target, started: float, *, slower: bool) -> None:
-        """Take a success, before the table does. A ``slower`` path explains earlier timeouts."""
+        """Record a successful probe, and count the pod's preceding timeouts as overload.
+
+        Call it before the table records the success. ``slower`` says that the path has become
+        slower, which explains those timeouts instead.
+        """
         seen = target.seen
         if seen.failures and target.result is Result.TIMEOUT and not slower:
             self._count(target, seen.failures, seen.failing_since, started)
@@ -49,7 +53,10 @@ class Headroom:
             congestion.accepted()
 
     def timed_out(self, target: Target, probe: Probe) -> None:
-        """Take a timeout. It counts now if a later probe has overtaken it, or else on a success."""
+        """Count a timeout as overload if the pod has already accepted a later probe.
+
+        Otherwise :meth:`accepted` counts it at the pod's next success.
+        """
         if probe.started <= target.seen.accepted_at and target.seen.rtt < probe.timeout:
             self._count(target, 1, probe.started, target.seen.accepted_at)
 
@@ -64,11 +71,11 @@ class Headroom:
 
     @property
     def has_many_services(self) -> bool:
-        """Whether probes could not measure each service in time if all were overloaded."""
+        """Whether the cluster has too many services to measure the overload of each in time."""
         return len(self._table.services) > _MANY_SERVICES
 
     def review(self, now: float, meter: LossMeter) -> None:
-        """End the episodes that are over, and update :attr:`congested`.
+        """Update :attr:`congested`, the overloaded services, and forget overloads that ended.
 
         Among many services, timeouts throughout the cluster count for all of them.
         """

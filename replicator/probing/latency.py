@@ -20,12 +20,15 @@ LONGEST_TIMEOUT = 4.0
 
 
 def answer_seconds(rtt: float) -> float:
-    """Return the time after which a connect over a path with this round trip is overdue."""
+    """Return how long to wait for a SYN-ACK on a path with this round-trip time."""
     return min(0.2 + 2 * rtt, LONGEST_TIMEOUT)
 
 
 class Latency:
-    """The recent round-trip times to one cluster."""
+    """The recent round-trip times to one cluster, which set its probe timeout and distance.
+
+    The distance is a *band*: one of the five ranges that :data:`BAND_EDGES` separates.
+    """
 
     def __init__(self, band: int | None = None) -> None:
         self.band = band
@@ -36,7 +39,10 @@ class Latency:
 
     @property
     def expected(self) -> float | None:
-        """The round-trip time, or before the first sample the limit of an inherited band."""
+        """The round-trip time to expect, in seconds; None if it is unknown.
+
+        Before the first sample, it is the upper limit of the band that the previous leader saved.
+        """
         if self._samples or self.band is None or self.band not in range(len(BAND_EDGES)):
             return self.rtt
         return BAND_EDGES[self.band] * _MARGIN
@@ -53,7 +59,7 @@ class Latency:
         self.rtt = None
 
     def add(self, seconds: float, now: float) -> None:
-        """Record a sample. The band changes only after a clear and lasting difference."""
+        """Record a round-trip time. The latency band changes only on a clear, lasting shift."""
         self._samples.append(seconds)
         self.rtt = rtt = min(self._samples)
         if self.band is None:

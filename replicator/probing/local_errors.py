@@ -15,14 +15,14 @@ _IDLE_SECONDS = 60.0
 
 
 class LocalErrors:
-    """Counts the leader's own results in consecutive windows."""
+    """Tracks the share of probes that the leader could not send, in ten-second windows."""
 
     def __init__(self) -> None:
         self._window_began = -inf
         self._probes = self._errors = self._bad_windows = 0
 
     def record(self, result: Result, now: float) -> None:
-        """Take the result of a probe."""
+        """Count a probe, and whether a local error kept it from being sent."""
         if now - self._window_began >= _WINDOW_SECONDS:
             is_bad = self._errors > _SHARE * self._probes
             self._bad_windows = self._bad_windows + 1 if is_bad else 0
@@ -31,5 +31,5 @@ class LocalErrors:
         self._errors += result is Result.LOCAL_ERROR
 
     def are_lasting(self, now: float) -> bool:
-        """Whether the errors are a fault."""
+        """Whether local errors have hit so many probes for so long that it must be reported."""
         return self._bad_windows >= _LASTING_WINDOWS and now - self._window_began < _IDLE_SECONDS

@@ -22,20 +22,24 @@ _LEAST_RETRIES = 3
 
 
 class Noise:
-    """Counts the probes that went unanswered at targets that then accepted one.
+    """Estimates short-term packet loss, so that lost probes are not taken for an outage.
 
-    Dead targets never do so, and therefore do not delay the verdicts on each other.
+    It counts the probes that went unanswered at targets that then accepted one. Dead targets never
+    do so, and therefore do not delay the verdicts on each other.
     """
 
     def __init__(self) -> None:
         self._answers: deque[tuple[float, int]] = deque(maxlen=_WINDOW_ANSWERS)
 
     def answered(self, now: float, missed: int) -> None:
-        """Take a success, and the number of probes that its target had missed before it."""
+        """Record a successful probe, and how many probes its pod had ``missed`` before it."""
         self._answers.append((now, missed if missed < OUTAGE_FAILURES else 0))
 
     def required_failures(self, now: float, known_share: float) -> int:
-        """Return the length of a run that is no accident. ``known_share`` is a measured loss."""
+        """Return how many consecutive probe failures are too many to be packet loss.
+
+        ``known_share`` is the loss that ``packet_loss`` has measured, from 0 to 1.
+        """
         answers = self._answers
         while answers and answers[0][0] < now - _WINDOW_SECONDS:
             answers.popleft()

@@ -1,8 +1,9 @@
-"""Chooses the thorough probes of a cluster whose agent is silent.
+"""Detects a dead cluster behind a SYN proxy, while that cluster's agent is silent.
 
-A SYN proxy answers ordinary probes for a dead region. A thorough probe exposes that, but a live
-server logs it, and an agent can be silent for days. Each zone therefore gets only a sample, and all
-its probes are thorough only while that sample is unanswered.
+A SYN proxy answers ordinary probes for a dead region. A *thorough* probe exposes that, because it
+waits for the pod to acknowledge a FIN. But a live server logs it, and an agent can be silent for
+days. Each zone therefore gets only a sample, and all its probes are thorough only while that sample
+is unanswered.
 """
 
 from __future__ import annotations
@@ -29,14 +30,14 @@ class _Sample:
 
 
 class ProxyCheck:
-    """The samples during one silence of one agent."""
+    """Chooses the probes that must get past a SYN proxy, during one silence of a remote agent."""
 
     def __init__(self, silent_since: float) -> None:
         self._silent_since = silent_since
         self._samples: defaultdict[VerdictScope | None, _Sample] = defaultdict(_Sample)
 
     def selects(self, probe: Probe) -> bool:
-        """Decide whether a probe that starts now is thorough."""
+        """Decide whether a probe must reach the pod itself, and not only a SYN proxy."""
         target, sample = probe.target, self._sample_of(probe)
         # A proxy's answer must not end a failure.
         if target.seen.failures or not target.proven or any(g.status.down for g in target.groups):
@@ -48,7 +49,10 @@ class ProxyCheck:
         return probe.started >= sample.late_at
 
     def dial_for(self, probe: Probe, dial: Dial) -> Dial:
-        """Return a thorough dialer whose success answers the sample of the probe's zone."""
+        """Return a dialer that only the pod itself can satisfy, and no SYN proxy.
+
+        Its success postpones the next such check in the probe's zone.
+        """
 
         async def dial_thoroughly(address: str, port: int, seconds: float) -> tuple[Result, float]:
             result, rtt = await thorough(dial)(address, port, seconds)

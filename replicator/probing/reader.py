@@ -1,4 +1,4 @@
-"""Keeps a table's targets equal to what its cluster publishes, and expires what has left."""
+"""Keeps the probe targets in step with a cluster's endpoints, and forgets those that are gone."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ MOST_ZONES = 16
 
 
 class Reader:
-    """Reads changed services, a bounded number per tick."""
+    """Turns a cluster's changed services into probe targets, a bounded number per tick."""
 
     def __init__(self, cluster: str, source: ProbeTargets, table: Table) -> None:
         self._name, self._source, self._table = cluster, source, table
@@ -42,18 +42,18 @@ class Reader:
 
     @property
     def is_complete(self) -> bool:
-        """Whether no change is waiting to be read."""
+        """Whether all endpoint changes have been applied to the probe targets."""
         return not self._unread
 
     def refresh(self) -> None:
-        """Read some of the changed services."""
+        """Update the probe targets of as many changed services as one tick allows."""
         budget = _READ_COST if self.loaded else _FIRST_READ_COST
         while self._unread and budget > 0:
             budget -= _SERVICE_COST + self.read(next(iter(self._unread)))
         self.loaded = self.loaded or not self._unread
 
     def is_current(self, target: Target) -> bool:
-        """Whether a target is still published and may be probed, whatever is left to read."""
+        """Whether a target still exists and may be probed, after rereading its service."""
         self.read(target.kind.service)
         return target.published
 
@@ -105,9 +105,9 @@ class Reader:
     def _drop_obsolete(
         self, key: ServiceKey, service: Service, listeners: dict[str, Listener]
     ) -> None:
-        """End the verdicts of a service that has opted out, and those of pods that have left.
+        """Forget the failures of pods that are gone, and of a service that opted out of probes.
 
-        A family without endpoints keeps its verdicts, because its Service may be recreated.
+        An IP family without endpoints keeps its verdicts, because its Service may be recreated.
         """
         publication = self._table.publications.get(key)
         if publication is not None and publication.unprobeable:
@@ -145,7 +145,7 @@ class Reader:
             table.suspect(targets[0])
 
     def _has_room_for(self, zone: str) -> bool:
-        """Whether a zone can have a group, if necessary in place of one that has no targets."""
+        """Whether a zone fits within ``MOST_ZONES``, if necessary by evicting one without pods."""
         zones = self._table.zones
         if zone not in zones and len(zones) >= MOST_ZONES:
             unused = (one for one in zones.values() if not one.size and not one.status.avoided)
@@ -154,7 +154,7 @@ class Reader:
         return zone in zones or len(zones) < MOST_ZONES
 
     def note(self, group: Group, now: float) -> None:
-        """Start or stop the time after which a group is forgotten.
+        """Start or cancel the countdown after which an empty or recovered group is forgotten.
 
         A group without targets is remembered for a while, with its verdict. So is an endpoint that
         has recovered, in case it flaps. A zone is remembered until another needs its place.
@@ -171,7 +171,7 @@ class Reader:
             self._idle_since.pop(group, None)
 
     def expire(self, now: float) -> None:
-        """Forget the groups that have been idle for long enough."""
+        """Forget the groups that have been empty, or healthy again, for ``FLAP_SECONDS``."""
         idle = self._idle_since
         while idle and now - idle[group := next(iter(idle))] >= FLAP_SECONDS:
             del idle[group]
@@ -181,7 +181,10 @@ class Reader:
                 self._forget(group)
 
     def _holds_verdict(self, group: Group) -> bool:
-        """Whether this is a former port of a service that has not accepted on its new ones."""
+        """Whether a port that a service no longer has must be kept, as the service is down.
+
+        It is kept until the service accepts a probe on its new ports.
+        """
         service = self._table.services.get(group.scope.service) if group.scope.service else None
         return (
             group.level is PORT and service is not None and service.size > 0 and service.status.down

@@ -1,4 +1,6 @@
-"""The phases of a verdict, which are the same at every level and for packet loss.
+"""The state machine of an outage: from up to down, through a recovery delay, and back.
+
+It is the same for clusters, zones, nodes, services, endpoints and packet loss.
 
 ::
 
@@ -27,7 +29,7 @@ _PROPORTION = 3
 
 
 class Phase(Enum):
-    """Where a scope stands between an outage and its recovery."""
+    """Where a cluster, zone, node, service or endpoint stands between outage and recovery."""
 
     UP = auto()
     DOWN = auto()
@@ -40,7 +42,10 @@ class Phase(Enum):
 
 @dataclass(slots=True)
 class Status:
-    """The phase of one scope, and what its recovery delay depends on, in Unix nanoseconds."""
+    """The outage state of one cluster, zone, node, service or endpoint, with its flap history.
+
+    Fields that end in ``_ns`` are Unix times in nanoseconds.
+    """
 
     phase: Phase = Phase.UP
     since_ns: int = 0
@@ -52,18 +57,18 @@ class Status:
 
     @classmethod
     def restored(cls, verdict: Verdict) -> Status:
-        """Continue from a previous leader's verdict. A recovery starts over."""
+        """Build the state from a previous leader's checkpoint. A recovery delay starts over."""
         phase = Phase.SET_ASIDE if verdict.unreachable else Phase.UP
         return cls(phase, verdict.since_ns, verdict.since_ns, verdict.outages)
 
     @property
     def down(self) -> bool:
-        """Whether the scope has shown an outage, and has not answered since."""
+        """Whether probes have found an outage, and none has been accepted since."""
         return self.phase is Phase.DOWN or self.phase is Phase.SET_ASIDE
 
     @property
     def avoided(self) -> bool:
-        """Whether routing avoids the scope."""
+        """Whether routing keeps traffic away, because of an outage or its recovery delay."""
         return self.phase is Phase.SET_ASIDE or self.phase is Phase.RECOVERING
 
     @property
@@ -81,13 +86,13 @@ class Status:
         self.down_ns, self.delay = wall_ns, RECOVERY_SECONDS
 
     def set_aside(self, wall_ns: int) -> None:
-        """Let routing avoid a scope that is down."""
+        """Tell routing to avoid what is down, and count the outage for flap damping."""
         flapping = wall_ns - self.since_ns < FLAP_SECONDS * 1e9
         self.outages = self.outages + 1 if flapping else 1
         self.phase, self.since_ns = Phase.SET_ASIDE, wall_ns
 
     def answer(self, wall_ns: int) -> None:
-        """End an outage. Only a scope that routing avoids serves a recovery delay."""
+        """End an outage as probes succeed again; start a recovery delay if traffic had moved."""
         self.phase = Phase.RECOVERING if self.avoided else Phase.UP
         doubled = RECOVERY_SECONDS * 2 ** min(self.outages - 1, _MAX_DOUBLINGS)
         in_proportion = _PROPORTION * (wall_ns - self.down_ns) * 1e-9
@@ -99,16 +104,16 @@ class Status:
         self.outages, self.delay = 0, 0.0
 
     def work(self, seconds: float, wall_ns: int) -> None:
-        """Take the time for which a recovering scope has worked."""
+        """End the recovery delay if probes have succeeded for long enough, given in ``seconds``."""
         if seconds >= self.delay:
             self.phase, self.since_ns = Phase.UP, wall_ns
 
     def forgive(self) -> None:
-        """Reset the doubled delay, so that good pods do not inherit it from those they replace."""
+        """Reset the flap backoff, so that new pods do not inherit it from those they replace."""
         self.outages, self.delay = int(self.avoided), RECOVERY_SECONDS
 
     def lapse(self, wall_ns: int) -> None:
-        """End a verdict that has outlived its evidence, without a delay."""
+        """Return to ``UP`` without a recovery delay, as the evidence of the outage is gone."""
         if self.avoided:
             self.since_ns, self.outages = wall_ns, 0
         self.phase = Phase.UP

@@ -1,4 +1,4 @@
-"""The part of a table that the checkpoint passes to the next leader."""
+"""Saves and restores the probe results that the checkpoint passes to the next leader."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _ANCHORS = 8
 
 @dataclass(frozen=True, slots=True)
 class PathState:
-    """The state that a new leader needs to continue a monitor."""
+    """The probe results for one cluster that a new leader needs in order to continue."""
 
     path: DataPath = field(default_factory=DataPath)
     """The verdict on the cluster, without those on its parts."""
@@ -38,12 +38,15 @@ class PathState:
 
     @property
     def zones(self) -> dict[str, Verdict]:
-        """The verdicts on zones, by name."""
+        """The saved reachability of each zone, by name."""
         return {scope.zone: one for scope, one in self.verdicts.items() if scope.zone}
 
 
 def capture(table: Table, path: DataPath) -> PathState:
-    """Return what to checkpoint. A withheld verdict says nothing to a leader on another node."""
+    """Return one cluster's probe results to save for the next leader.
+
+    Outages that routing did not act on are left out: they say nothing to a leader on another node.
+    """
     nodes = (one for one in table.nodes.values() if one.status.avoided)
     places = (*(one for one in table.zones.values() if one.proven), *nodes)
     verdicts = {one.scope: _saved(one) for one in places}
@@ -87,7 +90,7 @@ def _saved(group: Group) -> Verdict:
 
 
 def restore(table: Table, state: PathState, eligibility: Eligibility) -> None:
-    """Continue from a previous leader's state."""
+    """Load the probe results that a previous leader saved into ``table``."""
     anchors = {kind.scope: ACCEPTED for kind in state.anchors}
     cluster = Verdict(state.path.state, state.path.since_ns, state.outages)
     for scope, verdict in {VerdictScope(): cluster, **anchors, **state.verdicts}.items():

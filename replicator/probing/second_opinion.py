@@ -1,8 +1,9 @@
-"""Compares the leader's probes of one cluster with the standby's, without I/O or clocks.
+"""Uses the standby replica's probes to tell a fault of the leader's node from one of the pods.
 
-The standby *repeats* failed probes. A node *wins* if it connects where the other does not. Where
-the standby has won last, both nodes send the next probes as a *pair*. Its result counts
-unless the leader has won more pairs, as it does if the standby's own node loses packets.
+This module does no I/O and reads no clock. The standby *repeats* failed probes. A node *wins* if it
+connects where the other does not. Where the standby has won last, both nodes send the next probes
+as a *pair*. The standby's result counts unless the leader has won more pairs, as it does if the
+standby's own node loses packets.
 
 That choice is made before a probe is sent, so loss that both nodes see is measured at its true
 share however often the choice changes. One win therefore suffices for it. Blaming the leader's node
@@ -40,7 +41,7 @@ _Key = tuple[str, str]
 
 @dataclass(slots=True)
 class _Tally:
-    """How the two nodes compare at one target, node, zone or cluster."""
+    """How often the leader or the standby alone has reached a target, node, zone or cluster."""
 
     kept_at: float = -inf
     leader_won: bool = False
@@ -77,7 +78,10 @@ class _Tally:
 
 
 class SecondOpinion:
-    """Decides which probes the standby sends, whose result counts, and who is at fault."""
+    """Decides which probes the standby replica sends too, and whose result counts.
+
+    It also notices when the leader's own node is at fault.
+    """
 
     def __init__(self) -> None:
         self._tallies: dict[_Key, _Tally] = {}
@@ -90,7 +94,7 @@ class SecondOpinion:
 
     @property
     def trusts_standby(self) -> bool:
-        """Whether the standby's result of the next pair will count."""
+        """Whether the standby's result counts when both replicas next send the same probe."""
         return self._lead <= 0
 
     def blames_leader(self, now: float) -> bool:
@@ -107,7 +111,11 @@ class SecondOpinion:
         }
 
     def wants_pair(self, probe: Probe) -> bool:
-        """Whether both nodes will send a probe. The narrowest place with a winner decides."""
+        """Whether the leader and the standby should both send this probe.
+
+        They do where the standby lately connected and the leader did not. The narrowest of the
+        target, its node, zone and cluster at which their results differed decides.
+        """
         if self._standby_gone or not self._tallies:
             return False
         tallies = [self._tallies[key] for key in _keys(probe.target) if key in self._tallies]
@@ -119,15 +127,16 @@ class SecondOpinion:
         return next((not tally.leader_won for tally in deciding), False)
 
     def without_standby(self, own: Result, now: float) -> Result:
-        """Return what counts for a pair that the standby has declined.
+        """Return the result to record when the standby has declined to send a probe too.
 
-        A standby at its rate limit must not turn the failures of an impaired leader into loss.
+        That is the leader's ``own``, unless the leader's node is known to be at fault. A standby at
+        its rate limit must not turn the failures of an impaired leader into loss.
         """
         outvoted = self.blames_leader(now) and now - self._won_at < _SILENCE_SECONDS
         return Result.LOCAL_ERROR if outvoted and own is not Result.ACCEPTED else own
 
     def end_pair(self, probe: Probe, own: Result, second: Result, now: float) -> None:
-        """Take both results of a pair."""
+        """Compare the leader's and the standby's results of a probe that both have sent."""
         self._hear(probe.target, own, second, now)
         if Result.LOCAL_ERROR in {own, second}:
             return
@@ -144,7 +153,7 @@ class SecondOpinion:
                     self._blamed_at = now
 
     def begin_repeat(self, target: Target, now: float) -> bool:
-        """Decide whether to repeat a failed probe. If so, :meth:`end_repeat` must follow."""
+        """Decide whether the standby retries a failed probe. If so, call :meth:`end_repeat`."""
         address, host, *_ = _keys(target)
         if self._repeats >= MOST_REPEATS or now < self._resting_until.get(address, -inf):
             return False
@@ -157,7 +166,7 @@ class SecondOpinion:
         return True
 
     def end_repeat(self, target: Target, own: Result, second: Result, now: float) -> None:
-        """Take the results of a failed probe and of its repeat."""
+        """Record the results of the leader's failed probe and of the standby's retry."""
         self._repeats -= 1
         self._hear(target, own, second, now)
 
@@ -180,9 +189,10 @@ class SecondOpinion:
 
 
 def needs_any_success(target: Target) -> bool:
-    """Whether a success matters even from the node whose result does not count.
+    """Whether to record a successful probe from either replica, even the less trusted one.
 
-    It disproves an outage. After fewer failures it would only hide packet loss and overload.
+    That is so on a port that has never accepted, and after several failures, where a success
+    disproves an outage. After fewer failures it would only hide packet loss and overload.
     """
     return not target.proven or any(
         group.seen.failures >= BREAK_FAILURES for group in target.groups
@@ -190,7 +200,7 @@ def needs_any_success(target: Target) -> bool:
 
 
 def _keys(target: Target) -> tuple[_Key, ...]:
-    """Return the places of a target, narrowest first."""
+    """Return the keys of a target and of its node, zone and cluster, in that order."""
     return (
         ("target", f"{target.address} {target.kind.port}"),
         ("node", target.host),

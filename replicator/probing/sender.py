@@ -1,4 +1,4 @@
-"""Sends one cluster's probes from the leader's node and, as ``second_opinion`` says, the standby's.
+"""Sends one cluster's probes from the leader's node and, where needed, from the standby's.
 
 The leader sends every probe itself, so it has a result in time whatever happens to the standby.
 """
@@ -28,19 +28,26 @@ _Outcome = tuple[Result, float]
 
 
 class Sender:
-    """Passes one result of each probe to a monitor, and any success that disproves an outage."""
+    """Sends one cluster's probes, and passes the results to its monitor.
+
+    If both replicas send a probe, the monitor gets one result, and any success that disproves an
+    outage.
+    """
 
     def __init__(
         self, monitor: PathMonitor, clock: Clock, closed: Callable[[Probe, Result], None]
     ) -> None:
-        """``closed`` gets the leader's own result as soon as its socket is free."""
+        """Create the sender for the cluster that ``monitor`` watches.
+
+        ``closed`` gets the leader's own result as soon as its socket is free.
+        """
         self.monitor, self._clock, self._closed = monitor, clock, closed
         self.opinion, self.local_errors = SecondOpinion(), LocalErrors()
         self.proxy_check: ProxyCheck | None = None
         """Set while the cluster's agent is silent."""
 
     async def send(self, probe: Probe, dial: Dial, second_dial: Dial | None) -> None:
-        """Run one probe."""
+        """Send one probe with ``dial``, and if needed from the standby with ``second_dial``."""
         if second_dial is not None and self.opinion.wants_pair(probe):
             await self._pair(probe, dial, second_dial)
             return
@@ -107,7 +114,10 @@ class Sender:
 
 
 def _leaves_time(probe: Probe, own: Result) -> bool:
-    """Whether the leader's result can be held back without delaying a verdict or a recovery."""
+    """Whether the leader, which has its result, can afford to wait for the standby's.
+
+    It can if that delays neither a verdict nor a recovery.
+    """
     if own is Result.ACCEPTED:
         return probe.timeout < LONGEST_TIMEOUT
     return own is not Result.TIMEOUT

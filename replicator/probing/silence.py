@@ -1,4 +1,4 @@
-"""Decides whether the silence of a cluster's agent is a witness of an outage."""
+"""Decides whether missing heartbeats from a cluster's agent are evidence of its outage."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _SUCCESSOR_SECONDS = 8.0
 
 
 class Silence:
-    """The recent heartbeats of one agent."""
+    """Tracks the heartbeats of one remote agent, to tell an outage from a restart."""
 
     def __init__(self) -> None:
         self._heard: float | None = None
@@ -22,13 +22,16 @@ class Silence:
         self._linked, self._closed_at = False, -inf
 
     def note_link(self, now: float, *, linked: bool) -> None:
-        """Take the state of the direct link. An exit closes it at once; a lost network does not."""
+        """Record whether the direct connection to the agent is open.
+
+        An agent that exits closes it at once; a lost network does not.
+        """
         if self._linked and not linked:
             self._closed_at = now
         self._linked = linked
 
     def note(self, heard: float | None, now: float) -> None:
-        """Take the time of the last heartbeat. Without any, the silence begins now."""
+        """Record the time of the last heartbeat. Without any, the silence counts from ``now``."""
         if self._heard is None:
             self._heard = now if heard is None else heard
         elif heard is not None and heard > self._heard:
@@ -41,9 +44,10 @@ class Silence:
         return self._heard is not None and now - self._heard >= usual + _MARGIN_SECONDS
 
     def confirms(self, failing_since: float, now: float) -> bool:
-        """Whether a heartbeat is overdue, and either none came during the failures or it is long.
+        """Whether the agent's silence confirms an outage whose probes fail since that time.
 
-        A short silence that begins later, or with a closed link, is more likely a restart.
+        A heartbeat must be overdue, and either none came during the failures or the silence is
+        long. A short silence that begins later, or with a closed link, is more likely a restart.
         """
         if self._heard is None:
             return False

@@ -15,7 +15,10 @@ _ROUND_SECONDS, _ROUND_SIZE = 1.0, 256
 
 
 class Usage:
-    """Asks about the services that have changed, and about a bounded number of others in turn."""
+    """Asks routing which of a cluster's services get traffic.
+
+    Changed services are checked at once, and a bounded number of others in turn.
+    """
 
     def __init__(self, cluster: str, source: ProbeTargets, table: Table) -> None:
         self._name, self._source, self._table = cluster, source, table
@@ -46,6 +49,9 @@ class Usage:
         return some
 
     def _is_needed(self, service: Service) -> bool:
-        """Whether clients have only last resorts, and a pod here is not the only one they use."""
+        """Whether clients urgently need this failing service to recover here.
+
+        They do if all their endpoints are last resorts, unless they use only its single pod here.
+        """
         clusters = self._source.last_resorts(service.key)
         return clusters > 1 or (clusters == 1 and (service.size > 1 or not service.in_use))
