@@ -111,3 +111,4 @@ nav:
       - results/footprint.md
       - results/conformance.md
       - results/soak.md
+      - results/misses.md

@@ -36,6 +36,7 @@ from bench import (
     kubernetes,
     kubernetes_report,
     machine,
+    misses_page,
     regions,
     report,
     scale,
@@ -108,6 +109,7 @@ def save(path: Path, results: dict[str, Any]) -> None:
     path.write_text(text, encoding="utf-8")
     for file, page in pages(path.stem, json.loads(text)).items():
         path.with_name(file).write_text(page, encoding="utf-8")
+    misses_page.write(path.parent)
 
 
 def pages(name: str, results: dict[str, Any]) -> dict[str, str]:

@@ -14,8 +14,6 @@ from typing import Any
 
 Run = Mapping[str, Any]
 
-_RULE = """A miss stays open, even if later runs meet the target, until a named change fixes its
-cause. The raw results also keep the fixed ones."""
 _FEWEST_FOR_MEDIAN = 3
 
 
@@ -59,7 +57,14 @@ def missed_runs(results: Mapping[str, Any]) -> Iterator[tuple[str, Run]]:
 
 
 def section(results: Mapping[str, Any]) -> str:
-    """Return the page's section on open misses and those of withdrawn targets, as Markdown."""
+    """Return the section with which a benchmark's page points to its misses, as Markdown."""
+    if not table(results):
+        return "## Misses\n\nNo miss is open.\n"
+    return "## Misses\n\n[Missed targets](misses.md) lists this benchmark's misses.\n"
+
+
+def table(results: Mapping[str, Any]) -> str:
+    """Return the open misses and those of withdrawn targets as Markdown; empty without any."""
     listed: dict[tuple[str, str], list[Run]] = {}
     for _, run in missed_runs(results):
         if is_open(run) or "target_withdrawn" in run:
@@ -67,13 +72,13 @@ def section(results: Mapping[str, Any]) -> str:
             for row in run["missed"]:
                 listed.setdefault((status, row), []).append(run)
     if not listed:
-        return "## Misses\n\nNo miss is open.\n"
-    table = "".join(
+        return ""
+    rows = "".join(
         f"| {row} | {_by_commit(row, runs)} | {status} |\n"
         for (status, row), runs in sorted(listed.items())
     )
     head = "| Measurement | Result, with any saved logs | Status |\n|---|---|---|"
-    return f"## Misses\n\n{_RULE}\n\n{head}\n{table}"
+    return f"{head}\n{rows}"
 
 
 def _by_commit(row: str, runs: Sequence[Run]) -> str:

@@ -13,7 +13,7 @@ from typing import Any, Protocol
 
 from testbed.kube.build import BuildError
 
-from . import machine, misses
+from . import machine, misses, misses_page
 from .misses import Run
 
 
@@ -81,6 +81,7 @@ class Results:
         _write(self._path, f"{json.dumps(self.data)}\n".encode())
         for suffix, text in self._report.files(self.data).items():
             _write(self._path.with_suffix(suffix), text.encode())
+        misses_page.write(self._path.parent)
 
     @contextmanager
     def attempting(self, name: str) -> Iterator[None]:

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from bench import __main__ as command
-from bench import explain_miss, kubernetes_report, report
+from bench import explain_miss, kubernetes_report, misses_page, report
 from bench.__main__ import pages
 from bench.delay import Way, figures, ratios
 from bench.sightings import Sightings, spread
@@ -27,6 +27,10 @@ def test_benchmark_pages_match_their_raw_results() -> None:
     for path in kept:
         for file, text in pages(path.stem, json.loads(path.read_text("utf-8"))).items():
             assert (DOCS / file).read_text("utf-8") == text
+
+
+def test_the_page_of_misses_is_generated_from_all_stored_results():
+    assert (DOCS / "misses.md").read_text("utf-8") == misses_page.page(DOCS)
 
 
 def test_every_benchmark_has_figures_and_a_report_section():

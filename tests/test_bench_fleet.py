@@ -94,8 +94,8 @@ def test_an_earlier_miss_is_listed_once_and_counts_unless_its_target_is_withdraw
     results.add("200_node", run(12.5, **mark))
     results.add("200_node", run(5, commit="new"))
     page = report.page(results.data)
-    assert f"| 12.5 s at `old` | {status} |" in page
-    assert page.count("12.5 s") == 1
+    assert f"| 12.5 s at `old` | {status} |" in (tmp_path / "misses.md").read_text()
+    assert "12.5 s" not in page
     assert ("[open miss]" in page) == (status == "open")
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from bench import explain_miss, machine, outage_report
+from bench import explain_miss, machine, misses_page, outage_report
 from bench.outage_goodput_report import RELEASE_COMMIT, stored_as
 from bench.outage_report import page, rows, strays, success, summarize
 from bench.results import Results
@@ -126,7 +126,7 @@ def test_a_large_outage_is_judged_against_the_previous_release_on_the_same_clust
         results.add(key, result(commit=commit, dead=9, left=0, unlisted=unlisted, **compared))
     [row] = rows(results.data)
     assert row.met is met
-    assert ("| open |" in page(results.data)) == (met is False)
+    assert ("| open |" in misses_page.page(tmp_path)) == (met is False)
 
 
 def missed_and_measured_again(directory):
@@ -142,7 +142,7 @@ def test_a_miss_stays_in_its_row_with_its_logs_after_runs_at_a_later_commit(tmp_
     assert (row.measured, row.met, row.runs) == ("0.85 s ([earlier miss](#misses))", False, 1)
     [log] = (tmp_path / "misses").iterdir()
     assert gzip.decompress(log.read_bytes()) == b"the leader's log"
-    assert f"(misses/{log.name})" in (tmp_path / "failover.md").read_text()
+    assert f"(misses/{log.name})" in (tmp_path / "misses.md").read_text()
 
 
 def test_a_miss_stays_in_its_row_after_its_target_is_raised(tmp_path, monkeypatch):

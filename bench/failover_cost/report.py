@@ -129,7 +129,7 @@ def _summary(runs: Mapping[str, Sequence[Run]]) -> str:
     return "\n".join(f"| {' | '.join(row)} |" for row in rows)
 
 
-def _with_growth_miss(results: Mapping[str, Any]) -> Mapping[str, Any]:
+def with_growth_miss(results: Mapping[str, Any]) -> Mapping[str, Any]:
     """Add the miss of the growth target, which no single run can record."""
     runs = results["runs"]
     if not (factors := _growth_factors(runs)) or factors[-1] <= _GROWTH:
@@ -150,6 +150,6 @@ def files(results: Mapping[str, Any]) -> dict[str, str]:
         summary=_summary(runs),
         simulated=_table("Services", simulated, _SIMULATED),
         throttled=_table("Limit", throttled, _THROTTLED),
-        misses=misses.section(_with_growth_miss(results)),
+        misses=misses.section(with_growth_miss(results)),
     )
     return {".md": page}
