@@ -1,7 +1,8 @@
-"""Decides which policies, decisions and verdicts apply to an output of a service.
+"""Decides which policies and drains can take effect, given how clients reach a service.
 
 Kubernetes lists the local pods of a Service with a selector itself, so routing cannot turn off
-every endpoint of every output. :mod:`replicator.routing.members` has the rules for databases.
+every endpoint of every output, such as a global Service, a ServiceImport or xDS.
+:mod:`replicator.routing.members` has the rules for databases.
 """
 
 from __future__ import annotations
@@ -37,14 +38,18 @@ _NO_HOSTNAMES = Remark(
 
 
 def moves_local_clients(local: LocalService, output: Output) -> bool:
-    """Whether we supply the local endpoints of an output too, and can therefore turn them off."""
+    """Whether the agent lists the local pods for these clients, and so can turn them off."""
     if output is Output.GLOBAL:
         return local.joined is not None and not local.joined.selects
     return output is not Output.SLICES
 
 
 def allows_fallback(local: LocalService, output: Output) -> bool:
-    """Whether kube-proxy serves an output, and learns of failed local pods without an agent."""
+    """Whether kube-proxy can fail over to remote pods by itself when the local ones fail.
+
+    That needs a global Service with a selector and a cluster IP, because Kubernetes then lists the
+    local pods without the agent.
+    """
     service = local.joined
     return output is Output.GLOBAL and bool(service and service.selects and not service.headless)
 
@@ -52,7 +57,7 @@ def allows_fallback(local: LocalService, output: Output) -> bool:
 def applicable_policy(
     policy: ServicePolicy, local: LocalService, output: Output, *, headless: bool
 ) -> tuple[ServicePolicy, list[Remark]]:
-    """Return the policy with an affinity that the output can follow, and warnings about it.
+    """Return a service's policy without any affinity that cannot work here, and warnings.
 
     ``headless`` describes the ServiceImport.
     """
@@ -70,9 +75,10 @@ def applicable_policy(
 
 
 def local_condition(local: LocalService, output: Output, traffic: Traffic) -> Condition:
-    """Return the part of the decisions about the local cluster that applies to its own clients.
+    """Return how a drain or weight of the local cluster affects that cluster's own clients.
 
-    A drain moves discovery clients; the other outputs need an evacuation.
+    A drain moves the clients of REST EDS, ``http_sd`` and ``/v1/routed``; the others move only on
+    an evacuation.
     """
     if traffic == UNTOUCHED or not moves_local_clients(local, output):
         return HEALTHY

@@ -1,6 +1,6 @@
-"""Keeps endpoints that still answer in use if the others cannot take their load.
+"""Keeps lossy or recovering endpoints in use if the others cannot take their load.
 
-What does not answer is set aside without limit. Packet loss and recovery delays concern endpoints
+What does not answer is avoided without limit. Packet loss and recovery delays concern endpoints
 that serve clients, so routing *waives* them if the rest, further failover tiers included, is too
 small or times out itself. The rest is too small if it is less than half of the endpoints that would
 otherwise be used, with each impaired one counted at what it delivers.
@@ -31,9 +31,10 @@ _RECOVERING_PERCENT = 50
 
 
 def waivers(inputs: Inputs) -> Iterator[Inputs]:
-    """Yield the inputs without recovery delays, and then without packet loss too, if they differ.
+    """Yield more lenient routing inputs: without recovery delays, then without packet loss too.
 
-    Delays go first, because a recovering endpoint serves its clients better than a lossy one.
+    A step that changes nothing is skipped. Delays go first, because a recovering endpoint serves
+    its clients better than a lossy one.
     """
     for waive in (_without_delays, _without_loss):
         waived = {name: waive(condition) for name, condition in inputs.conditions.items()}
@@ -43,7 +44,10 @@ def waivers(inputs: Inputs) -> Iterator[Inputs]:
 
 
 def still_waived(inputs: Inputs, waived: Waived) -> Inputs:
-    """Keep delays waived until they end, so that working endpoints are not turned on and off."""
+    """Return the inputs without the recovery delays that the previous route already skipped.
+
+    Working endpoints would otherwise be turned on and off.
+    """
     if not waived:
         return inputs
     conditions = {
@@ -54,7 +58,7 @@ def still_waived(inputs: Inputs, waived: Waived) -> Inputs:
 
 
 def waived_delays(inputs: Inputs, applied: Inputs) -> Waived:
-    """Return the recovery delays of ``inputs`` that are missing from the ``applied`` ones."""
+    """Return the recovery delays that routing skipped: those in ``inputs`` but not ``applied``."""
     return {
         name: scopes
         for name, condition in inputs.conditions.items()
@@ -65,7 +69,10 @@ def waived_delays(inputs: Inputs, applied: Inputs) -> Waived:
 def can_take_load(
     inputs: Inputs, tiers: list[list[str]], remaining: Counts, answering: Counts
 ) -> bool:
-    """Whether the ``remaining`` endpoints can serve the clients of all the ``answering`` ones."""
+    """Whether the ``remaining`` endpoints have capacity if lossy or recovering ones are off.
+
+    ``answering`` counts the endpoints that would be in use with those.
+    """
     left = {name: max(count - remaining.get(name, 0), 0) for name, count in answering.items()}
     if not any(left.values()):
         return True
@@ -96,7 +103,10 @@ def _with_room(inputs: Inputs, tiers: list[list[str]], remaining: Counts) -> int
 
 
 def kept_despite_loss(inputs: Inputs, serving: Serving) -> dict[str, KeptLossy]:
-    """Return the lossy clusters that get traffic, each with the reason on its scarcest port."""
+    """Return the clusters that get traffic despite severe packet loss, each with the reason.
+
+    The reason is that of the port with the fewest other endpoints.
+    """
     lossy = {name for name, condition in inputs.conditions.items() if condition.lossy}
     kept: dict[str, KeptLossy] = {}
     for counts in serving.values() if lossy else ():
@@ -125,7 +135,10 @@ def majority_of(
 
 
 def _without_delays(condition: Condition) -> Condition:
-    """End the recovery delays, except where parts may still be dead without a verdict."""
+    """Return a cluster's condition as if its recovery delays were over.
+
+    A delay stays where probes are still retesting the pods, some of which may be dead.
+    """
     return _recovered(condition, condition.recovering)
 
 

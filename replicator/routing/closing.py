@@ -34,7 +34,7 @@ class Backend(NamedTuple):
 
     @property
     def purpose(self) -> tuple[str, str, bool]:
-        """The port's name and protocol, and whether the address is IPv6."""
+        """What another backend must match to replace this one: port name, protocol, IPv6."""
         return self.port.name, self.port.protocol, ":" in self.address
 
     @property
@@ -70,7 +70,7 @@ class Closing(NamedTuple):
 
     @property
     def parts(self) -> tuple[Closing, ...]:
-        """The closings that each need an order."""
+        """This closing, and a drain's delayed one if any. Nodes get an order for each."""
         return (self,) if self.drain_after is None else (self, Closing(self.drain_after))
 
 
@@ -97,7 +97,7 @@ def usable_backends(inputs: Inputs, route: Route) -> set[Backend]:
 
 
 def verdicts(inputs: Inputs, route: Route, usable: set[Backend]) -> Verdicts:
-    """Decide for each backend of a route.
+    """Decide for each endpoint and port of a route whether to close its open connections.
 
     ``usable`` is the part of :func:`usable_backends` that is already written.
     """
@@ -170,7 +170,10 @@ def _planned_rule(
 
 
 def _for_protocol(rule: Closing | Stay, backend: Backend, routed: Endpoint) -> Closing | Stay:
-    """Adjust a rule for UDP, whose flows kube-proxy ends by itself unless they use a fallback."""
+    """Adapt the decision to close TCP connections to the backend's own protocol.
+
+    kube-proxy ends UDP flows by itself, unless they go to a fallback endpoint.
+    """
     if backend.port.protocol == "TCP":
         return rule
     if backend.port.protocol != "UDP":

@@ -16,7 +16,7 @@ from replicator.routing.weights import share
 
 
 class Group(NamedTuple):
-    """Endpoints that are turned on and off together."""
+    """A cluster's endpoints with the same IP family and ports, turned on and off together."""
 
     cluster: str
     family: str
@@ -25,7 +25,7 @@ class Group(NamedTuple):
 
 @dataclass(slots=True)
 class Demand:
-    """One port in one address family, and the endpoints that can serve it."""
+    """A port and IP family that clients use, and the endpoints that can serve it."""
 
     family: str
     """Empty if clients mix the families."""
@@ -37,7 +37,7 @@ class Demand:
     ready_by_family: dict[tuple[str, str], int] = field(default_factory=dict)
 
     def add(self, group: Group, ready: int) -> None:
-        """Add a group that serves this port."""
+        """Add a group of endpoints that serves this port, of which ``ready`` are ready."""
         self.groups.append(group)
         if ready:
             place = group.cluster, group.family
@@ -46,7 +46,7 @@ class Demand:
 
 
 def groups_of(inputs: Inputs) -> dict[Group, int]:
-    """Return every group with its number of ready endpoints, after weights."""
+    """Count a service's ready endpoints by cluster, IP family and ports, after weights."""
     found: dict[Group, int] = {}
     for cluster, endpoints in inputs.endpoints.items():
         # A cluster with weight 0 is only used as a last resort, and then in full.
@@ -60,7 +60,10 @@ def groups_of(inputs: Inputs) -> dict[Group, int]:
 
 
 def demands_of(inputs: Inputs, groups: dict[Group, int]) -> tuple[list[Demand], list[Group]]:
-    """Return the demands, and the groups that clients ignore because of their family or ports."""
+    """Sort endpoint groups by the port and IP family that they serve for clients.
+
+    Also return the groups that clients ignore because of their family or ports.
+    """
     demands: dict[tuple[str, ...], Demand] = {}
     unused = []
     # Groups without a port list serve every port, so they are added once the ports are known.
@@ -85,5 +88,8 @@ def demands_of(inputs: Inputs, groups: dict[Group, int]) -> tuple[list[Demand], 
 
 
 def providers_of(inputs: Inputs, demands: list[Demand]) -> tuple[tuple[str, ...], ...]:
-    """Return the clusters that can serve each demand. Without a Service, no demand is certain."""
+    """Return the clusters with ready endpoints for each port and IP family that clients use.
+
+    The result is empty without a Service, because it is then unknown what clients use.
+    """
     return tuple({tuple(d.ready) for d in demands}) if inputs.ports or inputs.families else ()

@@ -74,7 +74,10 @@ def why_kept(cluster: str, kept: KeptLossy, min_ready: int) -> str:
 
 
 def describe(summary: Summary, since: Mapping[str, str] | None = None) -> str:
-    """Say where new connections go and why. ``since`` has the times of causes, by cluster."""
+    """Say where a service's new connections go and why.
+
+    ``since`` gives the time at which each cluster's fault began.
+    """
     times = {name: f" (since {time})" for name, time in (since or {}).items()}
     causes = " and ".join(_cause(summary, name) + times.get(name, "") for name in summary.causes)
     text = _destination(summary, causes)

@@ -21,7 +21,7 @@ _STOPPED_SECONDS = 2.0
 
 
 class Liveness(Enum):
-    """The liveness of a remote cluster."""
+    """Whether a remote cluster's agent is sending heartbeats."""
 
     HEARD = auto()
     UNSURE = auto()
@@ -41,24 +41,30 @@ class Heartbeats:
     """The heartbeat history of all remote clusters."""
 
     def __init__(self, start: float, stale_after: float, stored: Iterable[str] = ()) -> None:
-        """Start with the ``stored`` clusters. A gap under ``stale_after`` is not a silence."""
+        """Start tracking at time ``start``, with the clusters that are ``stored`` in the journal.
+
+        A gap between heartbeats that is under ``stale_after`` is not a silence.
+        """
         self._start = self._last_tick = start
         self._stale_after = stale_after
         self._records = {cluster: _Record() for cluster in stored}
 
     def look(self, now: float) -> None:
-        """Record that the agent is running. Call this several times per second."""
+        """Note that this agent is running, to detect its own pauses. Call it on every tick."""
         if now - self._last_tick > _STOPPED_SECONDS:
             self._start = now
         self._last_tick = now
 
     def expect(self, clusters: Iterable[str]) -> None:
-        """Treat these clusters as stored: their first heartbeat may be one that a relay kept."""
+        """Track these clusters as not yet heard, so that each needs two heartbeats to be live.
+
+        The first may be an old one that a relay kept.
+        """
         for cluster in clusters:
             self._records.setdefault(cluster, _Record())
 
     def began(self, cluster: str) -> float:
-        """Return when the current silence of a known cluster began."""
+        """Return when a cluster's silence began: at its last heartbeat, or our start or pause."""
         return max(self._start, self._records[cluster].heard_at or self._start)
 
     def note(self, fresh_at: Mapping[str, float | None]) -> None:
@@ -76,7 +82,7 @@ class Heartbeats:
 
     @property
     def unheard(self) -> frozenset[str]:
-        """Stored clusters that have not been seen since startup."""
+        """The clusters known from before startup that have sent no heartbeat since."""
         return frozenset(name for name, one in self._records.items() if one.heard_at is None)
 
     def clusters(self) -> list[str]:

@@ -30,7 +30,7 @@ class Effect(StrEnum):
 
 
 def without(inputs: Inputs, cluster: str) -> Inputs:
-    """Return the inputs after the loss of a cluster."""
+    """Return a service's routing inputs as they would be if a cluster were lost."""
     endpoints = {name: found for name, found in inputs.endpoints.items() if name != cluster}
     return replace(inputs, endpoints=endpoints)
 
@@ -42,7 +42,7 @@ def is_needed(cluster: str, working: set[str], providers: Iterable[tuple[str, ..
 
 
 def effect_of(cluster: str, inputs: Inputs, before: Route, after: Route) -> Effect | None:
-    """Classify a change to ``cluster``; None if these clients do not use that cluster."""
+    """Return what a cluster's loss or drain does to clients; None if they do not use it."""
     if cluster not in before.active:
         return None
     if cluster in after.active:
@@ -55,7 +55,7 @@ def effect_of(cluster: str, inputs: Inputs, before: Route, after: Route) -> Effe
 
 
 def effect_of_weight(cluster: str, inputs: Inputs, before: Route, after: Route) -> Effect | None:
-    """Classify a weight between 0 and 100; None if these clients do not use that cluster."""
+    """Return what lowering a cluster's weight does to clients; None if they do not use it."""
     if cluster not in before.active:
         return None
     if after.active == (cluster,):

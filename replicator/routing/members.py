@@ -1,4 +1,4 @@
-"""Decides which endpoints are members of a database, and keeps their DNS names.
+"""Keeps the per-pod DNS names of database members, such as StatefulSet pods, in failovers.
 
 In a headless Service or ServiceImport, an endpoint that is written with a hostname is a *member*.
 Its peers know it by name, and CoreDNS serves that name only while the endpoint is ready. Turning a
@@ -41,7 +41,7 @@ def has_name(endpoint: Endpoint) -> bool:
 
 
 def names_remote_pods(local: LocalService, output: Output) -> bool:
-    """Whether an output is a headless global Service that has opted in to remote hostnames."""
+    """Whether this is a headless global Service that gives remote pods their own DNS names."""
     service = local.joined if output is Output.GLOBAL else None
     return service is not None and service.headless and wants_hostnames(service.annotations)
 
@@ -54,7 +54,10 @@ def clusters_with_members(
     *,
     headless_import: bool,
 ) -> frozenset[str]:
-    """Return the clusters whose named endpoints are members. ``cluster`` is the agent's own."""
+    """Return the clusters whose pods have their own DNS names in a headless service.
+
+    ``cluster`` is the agent's own.
+    """
     named: Iterable[str] = ()
     if (output is Output.IMPORT and headless_import) or names_remote_pods(local, output):
         named = endpoints
@@ -66,7 +69,7 @@ def clusters_with_members(
 def with_unmatched_members(
     matched: Sequence[Endpoint], published: Sequence[Endpoint]
 ) -> Sequence[Endpoint]:
-    """Add the members that have none of the Service's ports. A name needs no port."""
+    """Add the named pods that have none of the Service's ports, because DNS needs no port."""
     addresses = {one.address for one in matched}
     missing = {e.address: e for e in published if e.address not in addresses and has_name(e)}
     if not missing:
@@ -75,12 +78,12 @@ def with_unmatched_members(
 
 
 def are_all_members(endpoints: Endpoints) -> bool:
-    """Whether routing has nothing to move among the endpoints of a cluster that has members."""
+    """Whether every ready endpoint has its own DNS name, so that routing turns none off."""
     return all(has_name(one) for one in endpoints if one.ready)
 
 
 def with_members(inputs: Inputs, route: Route, previous: Summary | None, now: float) -> Route:
-    """Turn the members of a route back on, and correct its summary."""
+    """Return a route with the pods that have DNS names turned back on, and a new summary."""
     clusters = dict(route.clusters)
     for name in inputs.members & clusters.keys():
         clusters[name] = _restored(inputs, name, clusters[name])
@@ -107,7 +110,11 @@ def with_members(inputs: Inputs, route: Route, previous: Summary | None, now: fl
 
 
 def _restored(inputs: Inputs, name: str, part: ClusterRoute) -> ClusterRoute:
-    """Return one cluster's part of the route with its members as published, unless they must go."""
+    """Return a cluster's part of a route with the pods that have DNS names turned back on.
+
+    They stay off after a drain of the service or a withdrawal, or if the failover list forbids the
+    cluster.
+    """
     count = len({one.hostname for one in part.published if one.ready and has_name(one)})
     forbidden = name != inputs.local and not inputs.policy.failover.permits(name)
     if forbidden or inputs.conditions.get(name, HEALTHY).removes_members:
@@ -120,7 +127,7 @@ def _restored(inputs: Inputs, name: str, part: ClusterRoute) -> ClusterRoute:
 
 
 def _fail(condition: Condition, part: ClusterRoute) -> bool:
-    """Whether a probe verdict or packet loss covers a ready member."""
+    """Whether any ready pod with its own DNS name is unreachable or behind a lossy path."""
     if condition.unreachable or condition.service_unreachable or condition.lossy:
         return True
     return part.partly_unreachable and any(
@@ -133,7 +140,7 @@ def _fail(condition: Condition, part: ClusterRoute) -> bool:
 
 
 def _without_failover(summary: Summary, unmovable: set[str]) -> Summary:
-    """Drop the causes that moved no traffic, in a route that has only members."""
+    """Correct a summary that reports a failover, although pods with DNS names never move."""
     if summary.outcome is not RouteOutcome.FAILOVER:
         return summary
     causes = {name: cause for name, cause in summary.causes.items() if name not in unmovable}

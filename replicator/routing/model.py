@@ -53,7 +53,7 @@ class RouteOutcome(StrEnum):
 
 
 class Reachability(StrEnum):
-    """The verdict of the probes on the data path to a remote cluster."""
+    """Whether probes can connect to the pods of a cluster, or to some part of them."""
 
     UNVERIFIED = "unverified"
     REACHABLE = "reachable"
@@ -88,7 +88,7 @@ DETAILS: Mapping[Cause, str] = {
 
 
 class VerdictScope(NamedTuple):
-    """What a verdict covers: a cluster, zone, node or service, or a service's port or address."""
+    """What a probe result is about: a cluster, zone, node, service, port or endpoint."""
 
     zone: str = ""
     service: ServiceKey | None = None
@@ -100,7 +100,7 @@ class VerdictScope(NamedTuple):
 
     @property
     def kind(self) -> str:
-        """``cluster``, ``zone``, ``node``, ``service``, ``port`` or ``endpoint``."""
+        """The scope's level: cluster, zone, node, service, port or endpoint."""
         if self.node:
             return "node"
         if self.service is None:
@@ -112,7 +112,7 @@ class VerdictScope(NamedTuple):
 
 @immutable
 class Verdict:
-    """The result of the probes of one scope."""
+    """Whether probes reach one cluster, zone, node, service, port or endpoint, and since when."""
 
     state: Reachability = Reachability.UNVERIFIED
     since_ns: int = 0
@@ -126,7 +126,7 @@ class Verdict:
 
     @property
     def unreachable(self) -> bool:
-        """Whether the scope accepted probes before and fails them now."""
+        """Whether the pods accepted probes before and fail them now."""
         return self.state is Reachability.UNREACHABLE
 
 
@@ -146,13 +146,19 @@ class Loss:
 
     @property
     def highest(self) -> int:
-        """The percentage that routing uses, because it is steady; 0 unless the loss is severe."""
+        """The peak percentage of a severe packet loss; 0 if the loss is not severe.
+
+        Routing uses the peak because it is steady.
+        """
         return (self.peak or self.percent) if self.severe else 0
 
 
 @immutable
 class DataPath:
-    """Probe results for one cluster. The local cluster has verdicts only on its parts."""
+    """What probes have found about the network path to one cluster's pods.
+
+    For the local cluster, only zones, nodes, services and endpoints are judged.
+    """
 
     state: Reachability = Reachability.UNVERIFIED
     since_ns: int = 0
@@ -174,7 +180,10 @@ class DataPath:
 
     @property
     def set_aside(self) -> frozenset[VerdictScope]:
-        """The unreachable scopes that routing avoids. A verdict on a port is only reported."""
+        """The unreachable cluster, zones, nodes, services and endpoints that routing avoids.
+
+        An unreachable port is only reported.
+        """
         parts = (
             scope
             for scope, one in self.verdicts.items()
@@ -184,7 +193,7 @@ class DataPath:
         return frozenset((*whole, *parts))
 
     def since(self, scope: VerdictScope) -> int:
-        """Return when a scope got its verdict, in Unix nanoseconds; 0 if it has none."""
+        """Return when a scope's reachability last changed, in Unix nanoseconds; 0 if unknown."""
         if scope == VerdictScope():
             return self.since_ns
         return self.verdicts[scope].since_ns if scope in self.verdicts else 0
@@ -192,7 +201,7 @@ class DataPath:
 
 @immutable
 class Condition:
-    """A cluster's health and the operator decisions about it, for one service."""
+    """A cluster's health, drain and weight, as they apply to routing one service."""
 
     unreachable: bool = False
     stale: bool = False
@@ -286,7 +295,10 @@ class Majority(NamedTuple):
 
 @immutable
 class Summary:
-    """A route without its endpoints: the history for the next route, and input to diagnostics."""
+    """Which clusters get a service's traffic and why: a route without its endpoints.
+
+    It is the history for the next route, and input to diagnostics.
+    """
 
     outcome: RouteOutcome = RouteOutcome.NORMAL
     active: tuple[str, ...] = ()
@@ -321,13 +333,13 @@ class Summary:
 
     @property
     def review_at(self) -> float:
-        """When the route changes without new inputs; infinite if it does not."""
+        """When a failback delay ends and the route must be recomputed; infinite if none runs."""
         return min(self.holds.values(), default=inf)
 
 
 @immutable
 class ClusterRoute:
-    """One cluster's part of a route."""
+    """Whether and why one cluster gets a service's traffic, with its endpoints as routed."""
 
     state: State
     reason: Reason
@@ -352,13 +364,16 @@ class ClusterRoute:
 
     @property
     def partly_unreachable(self) -> bool:
-        """Whether a verdict on a zone, node or address covers any of its endpoints."""
+        """Whether any of its endpoints is unreachable, alone or with its node or zone."""
         return bool(self.unreachable_zones or self.unreachable_nodes or self.unreachable_addresses)
 
 
 @immutable
 class DeclaredPorts:
-    """The ports by which discovery clients name a service; see :mod:`replicator.routing.ports`."""
+    """The ports that the Service and ServiceImport declare, for xDS and ``http_sd`` clients.
+
+    See :mod:`replicator.routing.ports`.
+    """
 
     own: tuple[Port, ...] = ()
     """The ports of the local Service, or else those of the import's oldest export."""

@@ -1,6 +1,6 @@
-"""Applies the verdicts of unreachability to a service's endpoints, before clusters are chosen.
+"""Turns off a service's endpoints on unreachable zones, nodes and pods before routing.
 
-An endpoint is as bad as the worst verdict that covers it, whatever that verdict's scope. In each
+An endpoint is as bad as the worst outage that covers it, whatever that outage's scope. In each
 cluster and address family, only the best endpoints remain candidates, and they give it its rank.
 """
 
@@ -14,7 +14,7 @@ from replicator.routing.selection import NO_OUTAGE, Outage, Rank, outage_of
 
 
 class Outages:
-    """The effect of the verdicts on zones, nodes and endpoints on one service."""
+    """The unreachable zones, nodes and pods that affect one service, and what they leave."""
 
     def __init__(self, inputs: Inputs) -> None:
         self.inputs = inputs
@@ -32,7 +32,7 @@ class Outages:
                 self._apply(name, condition)
 
     def cause(self, cluster: str) -> Reason:
-        """Return the widest kind of verdict on a cluster in :attr:`remaining`."""
+        """Return whether a zone, a node or only pods are unreachable in an affected cluster."""
         if cluster in self.zones:
             return Reason.ZONE_UNREACHABLE
         return Reason.NODE_UNREACHABLE if cluster in self.nodes else Reason.ENDPOINT_UNREACHABLE
@@ -75,7 +75,10 @@ class Outages:
 
 
 def _preference(endpoint: Endpoint, outage: Outage) -> tuple[bool, bool, int]:
-    """A terminating pod that serves comes after a ready one, unless that one does not answer."""
+    """Return a sort key that puts the endpoints first that are most likely to serve clients.
+
+    A terminating pod that serves comes after a ready one, unless that one does not answer.
+    """
     return outage.rank > Rank.RECOVERING, not endpoint.ready, outage.rank
 
 
@@ -90,5 +93,5 @@ def _is_usable(inputs: Inputs, endpoint: Endpoint) -> bool:
 
 
 def family_of(inputs: Inputs, family: str) -> str:
-    """Return the family within which an endpoint competes; empty if clients mix the families."""
+    """Return the IP family that fails over as a unit; empty if clients mix the families."""
     return "" if inputs.mixes_families else family

@@ -1,4 +1,4 @@
-"""Decides which port of a service a discovery client means.
+"""Decides which port of a service an xDS, REST EDS or ``http_sd`` client means.
 
 As for kube-proxy, the local Service defines the ports, and endpoints serve a port by its name,
 whatever number they listen on. Without a local Service, the ServiceImport defines them.
@@ -13,12 +13,12 @@ from replicator.routing.model import Route
 
 
 def home_ports(route: Route) -> set[Port]:
-    """Return the numbered ports of the endpoints in the cluster that defines the ports."""
+    """Return the pods' ports in the cluster whose Service defines this service's ports."""
     return _published(route, route.ports.cluster or route.local)
 
 
 def served_ports(route: Route) -> set[Port]:
-    """Return the numbered ports of all endpoints."""
+    """Return the ports on which the service's pods listen, in any cluster."""
     return {port for cluster in route.clusters for port in _published(route, cluster)}
 
 
@@ -54,7 +54,7 @@ def only_port(route: Route) -> set[str]:
 
 
 def numbered(route: Route, number: int) -> Iterator[set[str]]:
-    """Yield the names of the TCP ports that a number may mean, most authoritative first.
+    """Yield the names of the TCP ports that a client may mean by a number, best match first.
 
     The last set comes from other clusters' pods.
     """

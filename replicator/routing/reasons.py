@@ -9,7 +9,7 @@ from clusters.problem import Code
 
 
 class Reason(StrEnum):
-    """Why a cluster is in its state.
+    """Why a cluster is active, on standby or excluded for a service.
 
     An active cluster with the reason for an exclusion is a last resort: routing failed open.
     """
@@ -64,7 +64,7 @@ UNREACHABLE_REASONS = frozenset(
 
 
 class Wording(NamedTuple):
-    """The explanation of a reason. ``{}`` is the cluster."""
+    """The text and finding codes that explain a routing reason. ``{}`` stands for the cluster."""
 
     state: str = ""
     """Follows the name of a cluster that has this reason."""
@@ -123,5 +123,5 @@ WORDING: dict[str, Wording] = {
 
 
 def wording_of(reason: str) -> Wording:
-    """Return the explanation of a reason. A newer agent's reason has an empty one."""
+    """Return the explanation of a routing reason; empty for one that only newer agents know."""
     return WORDING.get(reason, Wording())

@@ -13,7 +13,7 @@ from replicator.routing.model import HEALTHY, Condition, Inputs, Reason, Verdict
 
 
 class Rank(IntEnum):
-    """The order in which routing falls back to clusters that it has set aside.
+    """How unfit a cluster is for traffic. Routing uses the clusters with the lowest rank.
 
     A cluster's rank is the sum of its faults, so a drain also counts among unreachable clusters.
     Below ``STALE``, a cluster is expected to answer.
@@ -35,14 +35,14 @@ class Rank(IntEnum):
 
 
 class Outage(NamedTuple):
-    """The effect of a verdict of unreachability on the endpoints that it covers."""
+    """How far an outage demotes the endpoints that it covers, and the reason to report."""
 
     rank: Rank
     reason: Reason
 
     @staticmethod
     def of(scope: VerdictScope, condition: Condition) -> Outage:
-        """Rank an unreachable scope."""
+        """Return the rank and reason for an unreachable cluster, zone, node, service or pod."""
         silent = _OUTAGES[scope.kind]
         return Outage(Rank.RECOVERING, silent.reason) if scope in condition.recovering else silent
 
@@ -69,7 +69,7 @@ def outage_of(key: ServiceKey, condition: Condition) -> Outage:
 def rank_of(
     inputs: Inputs, cluster: str, outage: Outage | None = None
 ) -> tuple[int, Reason | None]:
-    """Return a cluster's rank, and the worst reason why it is set aside.
+    """Return how unfit a cluster is for a service's traffic, and its worst fault if any.
 
     ``outage`` is that of its best endpoints, if they differ.
     """

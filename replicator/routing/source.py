@@ -1,4 +1,4 @@
-"""The interface through which outputs and probes use an agent's routes."""
+"""The interfaces through which EndpointSlice writers, xDS and probes use an agent's routes."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from replicator.routing.model import DataPath, Output, Route
 
 
 class RouteSource(Protocol):
-    """The routes of one agent."""
+    """Gives the current route of each service, and announces changes."""
 
     @property
     def current(self) -> bool:
@@ -39,7 +39,7 @@ class RouteSource(Protocol):
 
 
 class ProbeTargets(Protocol):
-    """The endpoints that may be probed, and the receiver of the results."""
+    """What the prober needs from routing: the endpoints to probe, and a place for results."""
 
     @property
     def local_cluster(self) -> str:
@@ -54,7 +54,7 @@ class ProbeTargets(Protocol):
         ...
 
     def last_resorts(self, key: ServiceKey) -> int:
-        """Return how many clusters are a service's last resorts; 0 if it has anything better."""
+        """Return how many faulty clusters a service uses for lack of healthy ones; else 0."""
         ...
 
     def remote_clusters(self) -> Collection[str]:
@@ -70,14 +70,15 @@ class ProbeTargets(Protocol):
         ...
 
     def probeable(self, cluster: str, key: ServiceKey) -> Sequence[Endpoint]:
-        """Return a cluster's permitted endpoints as published, under the imported ports.
+        """Return a service's endpoints in a cluster that may be probed, with the imported ports.
 
-        The result is empty if the service is not imported or has opted out of probes.
+        They are the permitted ones, as published. The result is empty if the service is not
+        imported or has opted out of probes.
         """
         ...
 
     def imported(self, cluster: str, key: ServiceKey) -> Sequence[Endpoint]:
-        """Like :meth:`probeable`, but also for a service that has opted out."""
+        """Return a service's imported endpoints in a cluster, even if it opted out of probes."""
         ...
 
     def set_paths(self, paths: Mapping[str, DataPath]) -> None:

@@ -44,10 +44,10 @@ class Rule:
 
 
 class Staleness:
-    """The staleness of every remote cluster as of the last :meth:`review`."""
+    """Tracks which remote clusters are stale, because their agents send no heartbeats."""
 
     def __init__(self, rule: Rule, start: float, stored: Iterable[str] = ()) -> None:
-        """``start`` is the agent's monotonic start time; ``stored`` are clusters in the journal."""
+        """Start tracking at monotonic time ``start``. ``stored`` are the journal's clusters."""
         self.rule = rule
         self.silence = Heartbeats(start, rule.after, stored)
         self._wait_until = start + STATIC_SECONDS
@@ -67,12 +67,12 @@ class Staleness:
         return self.silence.unheard - self.unconfirmed
 
     def restore(self, silent_since: Mapping[str, float]) -> None:
-        """Continue the silences that a previous leader measured; call before the first review."""
+        """Load since when clusters are stale from the previous leader, before the first review."""
         self.silent_since.update(silent_since)
         self.silence.expect(silent_since)
 
     def is_stale(self, cluster: str, policy: Policy) -> bool | None:
-        """Whether ``policy`` applies to a cluster; None while that is not known after a restart."""
+        """Whether a cluster has been silent long enough for ``policy``; None if not yet known."""
         if policy is Policy.KEEP or cluster not in self._verdicts:
             return False
         return self._verdicts[cluster].get(policy)
@@ -85,7 +85,7 @@ class Staleness:
         *,
         current: bool,
     ) -> list[str]:
-        """Update all verdicts and return the clusters whose routes may have changed.
+        """Update which clusters are stale, and return those whose routes may have changed.
 
         ``heard_at`` lists every remote cluster, and ``policies`` are those in use. No cluster
         becomes stale before the replica is ``current``.

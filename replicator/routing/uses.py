@@ -15,7 +15,7 @@ ANY_USE: Use = ("", None)
 def served_uses(
     uses: Collection[Use], parts: Iterable[Endpoints], *, ready: bool = True
 ) -> set[Use]:
-    """Return the ``uses`` for which any of the ``parts`` has an endpoint of this readiness."""
+    """Return the IP families and ports in ``uses`` that have an endpoint of this readiness."""
     return {
         (family, name)
         for endpoints in parts
@@ -27,7 +27,7 @@ def served_uses(
 
 
 def named_uses(missing: Collection[Use], uses: Collection[Use]) -> str:
-    """Name whole families and whole ports where possible."""
+    """Describe the IP families and ports that lack endpoints, as in "IPv6, port http"."""
     served = set(uses).difference(missing)
     families, ports = {family for family, _ in served}, {port for _, port in served}
     names = set()

@@ -17,7 +17,7 @@ def share(count: int, weight: int) -> int:
 def chosen(
     key: ServiceKey, cluster: str, endpoints: Sequence[Endpoint], weight: int
 ) -> frozenset[str]:
-    """Return the ready addresses that stay ready: a share of each family and port set.
+    """Choose which ready addresses stay ready under a weight, in each IP family and port set.
 
     Addresses are ranked by hash, so adding or removing one moves at most one other.
     """

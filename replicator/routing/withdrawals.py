@@ -47,13 +47,13 @@ class Withdrawal(NamedTuple):
 
 
 def described(one: Withdrawal) -> dict[str, object]:
-    """Return the JSON form of a withdrawal."""
+    """Return a deferred removal of endpoints as JSON."""
     counts = {"removed": one.removed, "written": one.written}
     return {"service": str(one.key), "cluster": one.cluster, **counts}
 
 
 class Withdrawals:
-    """Tracks the deferred removals."""
+    """Holds back mass removals of endpoints until their cluster has been live for a while."""
 
     def __init__(self, guard: Guard, silence: Heartbeats) -> None:
         self._guard = guard
@@ -64,7 +64,7 @@ class Withdrawals:
 
     @property
     def held(self) -> list[Withdrawal]:
-        """The deferred removals, sorted by service and cluster."""
+        """The endpoint removals that are being held back, sorted by service and cluster."""
         return sorted(one for by in self._held.values() for one in by.values())
 
     def review(self, now: float) -> list[ServiceKey]:
@@ -110,12 +110,12 @@ class Withdrawals:
         return most or one.removed == one.written  # rule mass
 
     def is_unstable(self, cluster: str) -> bool:
-        """Whether a mass withdrawal by this cluster would be deferred now."""
+        """Whether a cluster was stale so recently that its mass endpoint removals must wait."""
         wait = self._guard.fresh_for
         return wait > 0 and not self._silence.steady(cluster, wait, self._now)  # rule silence
 
     def _written(self, written: Sequence[Manifest]) -> dict[str, set[str]]:
-        """Return the written addresses of each unstable cluster."""
+        """Return the addresses in our EndpointSlices for each cluster that was recently stale."""
         found: dict[str, set[str]] = {}
         sources = list(map(source_cluster_of, written))
         unstable = {cluster for cluster in set(sources) if cluster and self.is_unstable(cluster)}
@@ -125,7 +125,7 @@ class Withdrawals:
         return found
 
     def release(self, cluster: str | None, key: ServiceKey | None) -> list[Withdrawal]:
-        """Release and return the matching deferred removals. None matches everything."""
+        """Let the held removals of a cluster and service proceed; return them. None matches all."""
         released = [
             one
             for one in self.held
