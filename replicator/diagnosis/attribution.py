@@ -1,4 +1,4 @@
-"""Finds the clusters that faulty paths have in common."""
+"""Works out which cluster is at fault when several network paths between clusters fail."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _WITNESSES = 2
 
 
 class Suspect(NamedTuple):
-    """Faulty paths that one cause explains."""
+    """Failing paths between clusters that have one cause, and the cluster at fault if known."""
 
     paths: frozenset[Path]
     blamed: str = ""
@@ -29,9 +29,10 @@ class Suspect(NamedTuple):
 
 
 def attribute(faulty: Collection[Path], working: Collection[Path]) -> Iterator[Suspect]:
-    """Divide the faulty paths by cause. Paths that nobody has measured are in neither argument.
+    """Group failing paths between clusters by cause, and blame a cluster where possible.
 
-    A cluster is blamed if nobody reaches it, or if it has a fault with each of its partners.
+    A cluster is blamed if nobody reaches it, or if it has a fault with each of its partners. Paths
+    that nobody has measured are in neither argument.
     """
     left = set(faulty)
     clusters = Suspect(frozenset(left)).clusters
@@ -64,7 +65,10 @@ def _partners(cluster: str, paths: Collection[Path]) -> set[str]:
 
 
 def _most_common(left: set[Path], faulty: Collection[Path], working: Collection[Path]) -> Suspect:
-    """Take the paths of the cluster with the most faulty partners."""
+    """Return the failing paths of the cluster that has the most failing partners.
+
+    That cluster is blamed only if it has more than each of them, and no partner without a fault.
+    """
     counts = {name: len(_partners(name, left)) for name in Suspect(frozenset(left)).clusters}
     common = max(counts, key=counts.__getitem__)
     paths = frozenset(path for path in left if common in path)

@@ -1,4 +1,7 @@
-"""Exchanges problems with release 1.5 and earlier. Only this module reads their sentences."""
+"""Keeps ``doctor`` and ``status`` working with agents and CLIs of release 1.5 and earlier.
+
+Only this module parses the sentences in their messages.
+"""
 
 from __future__ import annotations
 
@@ -33,13 +36,13 @@ _NAMES = {
 
 
 def is_new_warning(problem: Problem) -> bool:
-    """Whether a problem must stay out of ``problems``, where 1.5 would take it for a fault."""
+    """Whether a warning must stay out of the status's ``problems``, as 1.5 would see a fault."""
     is_warning = Trait.WARNING in rule_of(problem.code).traits
     return is_warning and problem.code not in _RELEASED_IN_PROBLEMS
 
 
 def unserved_of(route: Json) -> Trace:
-    """Explain a route without endpoints, for an agent that sends no traces."""
+    """Explain why a service has no endpoint, for an older agent that reports no cause."""
     causes = {str(name): str(reason) for name, reason in route["causes"].items()}
     states = (f"{name} {wording_of(reason).state}" for name, reason in causes.items())
     message = " and ".join(states) or "no cluster has one"

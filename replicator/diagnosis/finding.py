@@ -1,4 +1,4 @@
-"""One result of assessing a status document, and the facts by which results are grouped."""
+"""The types of a finding: one fault, warning or notice derived from an agent's status."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class Finding(Problem):
         return self.has(Trait.CLIENT_IMPACT) and not self.exit_status
 
     def has(self, traits: Trait) -> bool:
-        """Whether the code has any of these traits."""
+        """Whether this finding's code is declared with any of these flags."""
         return bool(rule_of(self.code).traits & traits)
 
 
@@ -65,12 +65,15 @@ class Sample(NamedTuple):
 
     @classmethod
     def of(cls, row: Json | None) -> Sample:
-        """Parse a sample of a status document. An older agent may have sent none."""
+        """Parse a ``count`` and ``names`` from a status document; empty if an agent sent none."""
         return cls(int(row["count"]), tuple(map(str, row["names"]))) if row else cls()
 
     @classmethod
     def union(cls, samples: Iterable[Sample]) -> Sample:
-        """Combine samples that may overlap. Equal samples are assumed to be of the same set."""
+        """Merge lists of names that may be truncated and may overlap, and estimate the total.
+
+        Equal samples are assumed to be of the same set.
+        """
         distinct = {one for one in samples if one.size}
         names = tuple(sorted({name for one in distinct for name in one.names}))
         complete = len(distinct) == 1 or all(one.size == len(one.names) for one in distinct)
@@ -78,7 +81,7 @@ class Sample(NamedTuple):
         return cls(size, names, complete and all(one.exact for one in distinct))
 
     def within(self, other: Sample) -> bool:
-        """Whether all members are known to be members of ``other``."""
+        """Whether all of these names are known, and all are among those of ``other``."""
         return 0 < self.size == len(self.names) and set(self.names) <= set(other.names)
 
     def listed(self, most: int = 5) -> str:
@@ -87,7 +90,7 @@ class Sample(NamedTuple):
 
 
 class Facts(NamedTuple):
-    """The content of a finding, in a form that can be compared across agents."""
+    """A finding's cluster, time and affected services as data, to compare across agents."""
 
     cluster: str = ""
     """Where the fault appears; for a verdict on local pods, the agent's own cluster."""
@@ -117,15 +120,18 @@ class Facts(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Symptom(Finding):
-    """A finding with its facts. These are not sent: each reader derives them from the status."""
+    """A finding with the structured facts by which ``doctor`` finds its root cause.
+
+    The facts are not sent: each reader derives them from the status.
+    """
 
     facts: Facts = field(default_factory=Facts)
 
     def to_json(self) -> Json:
-        """Return the fields of the finding."""
+        """Return the finding as JSON, without its facts."""
         return {name: value for name, value in Finding.to_json(self).items() if name != "facts"}
 
 
 def named(services: Json) -> str:
-    """List a sample of services."""
+    """Format the names of a status document's list of services, and count those omitted."""
     return Sample.of(services).listed(len(services["names"]))

@@ -120,7 +120,10 @@ def _of_cluster(cluster: Json, explained: set[object]) -> Iterator[Finding]:
 
 
 def _of_side(side: Json, role: str, code: Code) -> Iterator[Finding]:
-    """Report failing resources. A silent watch is an error: only the agent knows its timeout."""
+    """Report the Kubernetes resources or directories that the agent fails to read or write.
+
+    A silent watch arrives as an error, because only the agent knows its timeout.
+    """
     for resource in side.get("resources") or []:
         name = str(resource.get("name"))
         name = name if name in _DIRECTORIES else f"{role} {name}"
@@ -184,7 +187,7 @@ def _route_facts(group: Json, *, complete: bool) -> Facts:
 
 
 def _of_routes(routing: Json, *, fault: bool) -> Iterator[Finding]:
-    """Report the abnormal routes that a fault causes, or the other ones."""
+    """Report services with abnormal routing: those that a ``fault`` causes, or the others."""
     groups = routing.get("affected") or []
     for group in groups:
         if group["fault"] != fault or group["outcome"] == "no_endpoints":

@@ -1,4 +1,4 @@
-"""Sums up what one cause does to clients, and whether a drain would be safe."""
+"""Sums up which services a root cause harms, and whether draining a cluster would be safe."""
 
 from __future__ import annotations
 
@@ -30,7 +30,10 @@ def unable_to_write(groups: Collection[Group]) -> set[str]:
 
 
 def impact_of(group: Group, unwritten: Collection[str]) -> Impact:
-    """Count each service once. Clients in the ``unwritten`` clusters may not have moved."""
+    """Return the services that a root cause affects, each counted once under its worst harm.
+
+    The agents of the ``unwritten`` clusters cannot write, so their clients may not have moved.
+    """
     levels = defaultdict[Harm, list[Seen]](list)
     for one in group.members:
         harm = one.facts.harm
@@ -53,7 +56,10 @@ def impact_of(group: Group, unwritten: Collection[str]) -> Impact:
 
 
 def _services(members: list[Seen]) -> Iterator[Sample]:
-    """Yield sets of services. An agent's groups of routes of one output do not overlap."""
+    """Yield the sets of services that these findings affect.
+
+    An agent's groups of routes of one output do not overlap, so their sizes are added up.
+    """
     routes = defaultdict[tuple[str, str], list[Sample]](list)
     for one in members:
         for output in one.facts.outputs:
@@ -66,7 +72,7 @@ def _services(members: list[Seen]) -> Iterator[Sample]:
 
 
 def stranded_by_drain(cluster: str, reports: Reports) -> Sample | None:
-    """Return the services that a drain would leave no other cluster; None if that is unknown."""
+    """Return the services that only this cluster can serve; None if that is unknown."""
     samples = []
     for name, view in reports.items():
         if name == cluster:
@@ -79,7 +85,10 @@ def stranded_by_drain(cluster: str, reports: Reports) -> Sample | None:
 
 
 def left_by_drain(cluster: str, reports: Reports) -> str:
-    """Say how few endpoints a drain would leave, if routing's own limit would not allow that."""
+    """Warn that draining a cluster would leave a service under half of its endpoints.
+
+    Return an empty string if it would not.
+    """
     cases = [
         (left.endpoints / max(left.total, 1), name, left)
         for name, view in answered(reports).items()

@@ -1,4 +1,4 @@
-"""Reports database members that keep their DNS names although they may be down."""
+"""Reports database pods that stay in a headless Service's DNS although they may be down."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from replicator.formats import Json
 
 
 def of_members(routing: Json, silent: Collection[str | None]) -> Iterator[Finding]:
-    """Report the members that fail probes, and those in a cluster that may be down."""
+    """Report pods that keep their DNS names while they fail probes or their cluster is silent."""
     paths = {path["cluster"]: path for path in routing.get("paths") or []}
     for row in routing.get("members") or []:
         name, path = str(row["cluster"]), paths.get(row["cluster"], {})
@@ -24,7 +24,10 @@ def of_members(routing: Json, silent: Collection[str | None]) -> Iterator[Findin
 
 
 def members_cure(cluster: str, services: Sample) -> str:
-    """Say how to keep clients from dead members. A drain of their cluster would not."""
+    """Return advice on keeping clients from dead pods that stay in a headless Service's DNS.
+
+    A drain of their whole cluster would not do that.
+    """
     service = services.names[0] if services.size == 1 else "NAMESPACE/SERVICE"
     command = shlex.join(("replicator", "drain", cluster, "--service", service))
     return f"give clients a second Service, or run `{command}`, which removes those names"

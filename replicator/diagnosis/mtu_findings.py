@@ -10,19 +10,19 @@ from replicator.units import moment
 
 
 def black_hole(row: Json) -> str:
-    """Describe the sizes in the result of a test that found a black hole."""
+    """Describe an MTU black hole: which packet size is dropped, and which gets through."""
     passes = f"those of {row['passes']} bytes" if row["passes"] else "small ones"
     return f"packets of {row['size']} bytes are dropped silently, while {passes} pass"
 
 
 def mtu_cure(passes: int | None) -> str:
-    """Return the next step for a black hole through which packets of ``passes`` bytes get."""
+    """Return advice for an MTU black hole. ``passes`` is a packet size that gets through."""
     mtu = f"an MTU of {passes}" if passes else "its MTU"
     return f"clamp the TCP MSS on the tunnel to fit {mtu}, or let its ICMP too-big messages through"
 
 
 def of_mtu(status: Json) -> Iterator[Finding]:
-    """Report the black holes on the way to other clusters."""
+    """Report the MTU black holes on the paths to other clusters' agents and pods."""
     for row in status.get("mtu") or []:
         if row["result"] != "black_hole":
             continue
@@ -42,7 +42,7 @@ def of_mtu(status: Json) -> Iterator[Finding]:
 
 
 def untested_mtu(status: Json) -> Iterator[Finding]:
-    """Yield a notice for each reason for which a black hole could go unnoticed."""
+    """Yield a notice for each reason why the path MTU to some clusters could not be tested."""
     rows = status.get("mtu") or []
     reported = {row["cluster"] for row in rows if row["result"] == "black_hole"}
     clusters: dict[tuple[str, str], list[str]] = {}

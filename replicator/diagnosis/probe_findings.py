@@ -1,4 +1,4 @@
-"""Derives findings from the probe verdicts in a status document."""
+"""Reports the clusters, zones, nodes and services that fail an agent's probes."""
 
 from __future__ import annotations
 
@@ -107,7 +107,7 @@ def of_services(cluster: str, row: Json) -> Finding:
 
 
 def of_packet_loss(cluster: str, loss: Json, serves: Json | None = None) -> Finding:
-    """Report a cluster whose endpoints answer only some probes. ``serves`` still use it."""
+    """Report packet loss to a cluster. ``serves`` are the services that still use it."""
     subject = f"cluster {cluster}: packet loss"
     whose = f"of {named(loss['only'])} " if loss["only"]["count"] else ""
     message = f"{subject} since {moment(int(loss['since']))}: about {loss['percent']}% of the "
@@ -187,7 +187,7 @@ def _of_unprobed(cluster: str, services: Sample) -> Finding:
 
 
 def of_path(path: Json) -> Iterator[Finding]:
-    """Report the verdicts on a remote cluster and its parts."""
+    """Report what probes found in a remote cluster: outages, packet loss and blocked pods."""
     if path["state"] == "unreachable":
         yield _of_unreachable_path(path)
     elif path["blocked"]:

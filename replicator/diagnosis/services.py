@@ -1,4 +1,4 @@
-"""Turns the traces of a status document into findings, and continues them in other clusters."""
+"""Reports the services that have no usable endpoint or cannot fail over, with the cause."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ Unexported = Mapping[str, Mapping[str, Any]]
 
 
 def of_traces(status: Json) -> Iterator[Finding]:
-    """Report the services that are unserved, or that cannot fail over."""
+    """Report the services whose clients have no endpoint, or that cannot fail over."""
     routes = (status.get("routing") or {}).get("affected") or []
     empty = [route for route in routes if route["outcome"] == "no_endpoints"]
     if not (traces := status.get("traces")):
@@ -54,7 +54,7 @@ def _unserved(found: Trace, services: Sample, since_ns: int) -> Finding:
 
 
 def unexported_of(status: Json) -> dict[str, Any] | None:
-    """Return why each unexported Service is so; None if the agent is too old to say."""
+    """Return why each of a cluster's Services is not exported; None for an older agent."""
     if not (traces := status.get("traces")):
         return None
     return {
@@ -64,7 +64,10 @@ def unexported_of(status: Json) -> dict[str, Any] | None:
 
 
 def continued(found: Trace, services: Sample, unexported: Unexported) -> dict[Trace, Sample]:
-    """Divide the services by what the clusters that do not export them say."""
+    """Refine why services have no endpoint, with other clusters' reasons for not exporting.
+
+    The services are returned grouped by their refined cause.
+    """
     if not found.not_exporting:
         return {found: services}
     names = defaultdict[Trace, list[str]](list)

@@ -1,4 +1,7 @@
-"""The result of a trace. The CLI reads and completes it without loading the routing model."""
+"""The reasons why a service's clients have no endpoint, as ``trace`` reports them.
+
+The CLI reads and completes them without loading the routing model.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +37,10 @@ class Step(StrEnum):
 
 
 class Trace(NamedTuple):
-    """A broken step. :class:`~replicator.formats.traces.TraceRow` describes the fields."""
+    """Why a service's clients cannot reach its pods: the first failing check, and the fix.
+
+    :class:`~replicator.formats.traces.TraceRow` describes the fields.
+    """
 
     step: str
     clusters: tuple[str, ...]
@@ -47,7 +53,7 @@ class Trace(NamedTuple):
 
     @classmethod
     def of(cls, row: Json) -> Trace:
-        """Parse a row. A newer agent may name a step that is unknown here."""
+        """Parse a trace from a status document. A newer agent may name an unknown step."""
         return cls(
             str(row["step"]),
             tuple(map(str, row["clusters"])),
@@ -87,7 +93,7 @@ class Trace(NamedTuple):
 
 
 def not_exported(cluster: str, cure: object, cause: object = None) -> Trace | None:
-    """Blame a cluster that is meant to export a service; None without a ``cure``.
+    """Report that a cluster should export a service but does not; None without a ``cure``.
 
     By default, the cause is a Service that has ready pods but is not exported.
     """
@@ -98,7 +104,7 @@ def not_exported(cluster: str, cure: object, cause: object = None) -> Trace | No
 
 
 def completed(found: Trace, answers: Mapping[str, Trace | None]) -> Trace:
-    """Continue a trace in the clusters that do not export the service.
+    """Refine why a service has no endpoint, with other clusters' reasons for not exporting it.
 
     ``answers`` has each cluster whose agent could tell: the result of :func:`not_exported`.
     An excluded namespace gives the same answer as a missing Service.

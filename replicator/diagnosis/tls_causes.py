@@ -25,7 +25,7 @@ _CALLER_FAULTS = {
 
 
 class TlsCause(NamedTuple):
-    """One reason why links fail, with its next step."""
+    """One reason why TLS between agents fails, with the clusters concerned and the fix."""
 
     suspect: Suspect
     message: str
@@ -35,7 +35,7 @@ class TlsCause(NamedTuple):
 
 
 def tls_causes(views: Views) -> list[TlsCause]:
-    """Return the causes that the agents' views show."""
+    """Return the reasons why TLS handshakes fail, from all agents' reports."""
     rejections = [rejection for view in views.values() for rejection in view.rejections]
     causes = [
         *_proxies(views),
@@ -132,9 +132,10 @@ def _bundles(views: Views, paths: frozenset[Path]) -> Iterator[TlsCause]:
 
 
 def _dates(views: Views, rejections: list[Rejection]) -> Iterator[TlsCause]:
-    """Let the clusters' clocks vote on each certificate that a verifier finds out of date.
+    """Decide whether a certificate is really out of date, or the verifier's clock is wrong.
 
-    The reader's clock has no vote, because it is often that of the agent in question.
+    The clusters' clocks vote. The clock of the machine that runs this has no vote, because it is
+    often that of the agent in question.
     """
     clocks = {name: time for view in views.values() for name, time in view.clocks.items()}
     own_clocks = {name: view.clocks[name] for name, view in views.items() if name in view.clocks}
@@ -219,7 +220,10 @@ def _unexplained(paths: frozenset[Path]) -> Iterator[TlsCause]:
 
 
 def _callers(views: Views) -> Iterator[TlsCause]:
-    """Explain the lost peers of an agent that cannot dial them, and so sees only their calls."""
+    """Explain missing peers by the client certificates that an agent has rejected.
+
+    An agent that cannot dial its peers sees only their incoming connections.
+    """
     for name, view in views.items():
         faults = [_CALLER_FAULTS[why] for why in view.rejected_callers if why in _CALLER_FAULTS]
         if faults and view.unheard:

@@ -16,7 +16,7 @@ class Validity(NamedTuple):
     end: int
 
     def fault_at(self, now_ns: int) -> str:
-        """Return why a verifier with this clock rejects the certificate, or nothing."""
+        """Return ``expired`` or ``not_yet_valid`` for this time, or an empty string if valid."""
         if now_ns >= self.end:
             return "expired"
         return "not_yet_valid" if now_ns < self.start else ""
@@ -33,7 +33,7 @@ class Rejection(NamedTuple):
 
 @dataclass(slots=True)
 class TlsFacts:
-    """One agent's view. It is empty for an agent up to release 1.5."""
+    """One agent's trust bundle, failed handshakes and peer clocks. Empty up to release 1.5."""
 
     bundle: frozenset[str] = frozenset()
     issuers: tuple[str, ...] = ()
@@ -50,7 +50,7 @@ class TlsFacts:
 
 
 def tls_facts(status: Json) -> TlsFacts:
-    """Read a status document. A malformed one raises."""
+    """Extract the TLS and clock details from a status document. A malformed one raises."""
     if not (tls := status.get("tls")):
         return TlsFacts()
     name, now, own = str(status["agent"]["cluster"]), _time(tls["now"]), _validity(tls)

@@ -42,7 +42,7 @@ class Offer:
 
 @dataclass(frozen=True, slots=True)
 class ServiceFacts:
-    """One output of a service in the clients' cluster."""
+    """What is needed to explain why one service's clients in a cluster have no endpoint."""
 
     cluster: str
     uses: set[Use]
@@ -80,7 +80,10 @@ def trace(facts: ServiceFacts) -> Trace | None:
 
 
 def _progress(found: Trace) -> tuple[bool, int]:
-    """Of the clusters that answer, the one that passes the most steps needs the fewest repairs."""
+    """Return a sort key that is highest for the cluster that is closest to serving clients.
+
+    Of the clusters that answer, the one that passes the most checks needs the fewest repairs.
+    """
     return found.step != Step.UNREACHABLE, list(Step).index(Step(found.step))
 
 

@@ -31,7 +31,7 @@ class Blocked:
 
 @dataclass(slots=True)
 class Gap:
-    """What one policy admits to local pods, while no policy admits it to remote ones."""
+    """The client pods that one NetworkPolicy lets reach local endpoints, but not remote ones."""
 
     clients: set[Pod] = field(default_factory=set)
     blocked: set[Blocked] = field(default_factory=set)
@@ -40,7 +40,7 @@ class Gap:
 def gaps(
     policies: Sequence[Policy], pods: PodIndex, ports: Iterable[ServicePort]
 ) -> dict[str, Gap]:
-    """Return the gap of each policy that has one, by the policy's name."""
+    """Return the clients and remote endpoints that each NetworkPolicy blocks, by its name."""
     evaluator, found = _Evaluator(policies, pods, ports), defaultdict[str, Gap](Gap)
     for policy, clients, blocked in evaluator.blocked():
         found[policy].clients |= clients
@@ -113,7 +113,11 @@ class _Evaluator:
     def _cut_off_from(
         self, rule: Rule, outward: _Rules
     ) -> list[tuple[_Sources, frozenset[Blocked]]]:
-        """Return what ``outward`` lacks of the ports whose local endpoints ``rule`` matches."""
+        """Return the remote endpoints that are blocked, of the services that ``rule`` allows.
+
+        ``rule`` is an egress rule that matches local endpoints. ``outward`` are the client's egress
+        rules that can match remote addresses.
+        """
         found = defaultdict[_Sources, set[Blocked]](set)
         for port, local in self._reached(rule):
             if blocked := self._missing(port, outward):
@@ -156,6 +160,9 @@ def _may_use(pod: Pod, version: int) -> bool:
 
 
 def _is_agent(pod: Pod) -> bool:
-    """An agent is no client. Its own probes show what a policy keeps from it."""
+    """Whether a pod is a Replicator agent, which does not count as a client.
+
+    Its own probes show what a policy keeps from it.
+    """
     is_named = pod.labels.get("app.kubernetes.io/name") == "crdt-replicator"
     return is_named or pod.labels.get("replicator.dev/agent") == "true"

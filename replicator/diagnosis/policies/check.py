@@ -30,7 +30,7 @@ _Names = tuple[str, ...]
 def check(
     cluster: str, read: Lister, networks: Mapping[str, Sequence[str]], scope: Scope | None = None
 ) -> PolicyReport:
-    """Find the policies that block a failover. Each resource is listed only if it is needed.
+    """Find the NetworkPolicies that block a failover, listing only the resources needed.
 
     ``networks`` is the agent's setting. A malformed object raises ValueError, LookupError or
     TypeError.

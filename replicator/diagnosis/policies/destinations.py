@@ -106,7 +106,7 @@ def service_of(manifest: Json) -> tuple[str, Service]:
 
 
 class Destinations:
-    """The service ports of cluster ``here`` that have remote endpoints."""
+    """Finds the local and remote endpoints of each service port that has remote ones."""
 
     def __init__(
         self,
@@ -119,7 +119,7 @@ class Destinations:
         self._pods = {address: pod for pod in pods for address in pod.addresses}
 
     def ports(self, slices: Iterable[Slice]) -> Iterator[ServicePort]:
-        """Yield each port with its endpoints. One without local pods gets a pod that it might have.
+        """Yield each service port with its endpoints, assuming a local pod if there is none.
 
         A service's local pods may have just failed, or may only ever run elsewhere. In both cases
         the policies that would admit such a pod show who its clients are.
@@ -175,7 +175,7 @@ class Destinations:
                 yield Local(pod, address, Port(protocol, number, names))
 
     def _expected(self, port: ServicePort, name: str, protocol: str) -> list[Local]:
-        """Describe a pod that has the labels of the Service's selector."""
+        """Return stand-in local endpoints for a Service without pods, labelled by its selector."""
         namespace = port.service.partition("/")[0]
         service = self._services.get(port.service) or self._imports.get(port.service) or Service()
         service = self._services.get(f"{namespace}/{service.annotations.get(BACKEND)}", service)

@@ -63,10 +63,13 @@ class _LabelIndex(Generic[_T]):
 
 
 class PodIndex:
-    """The pods of one cluster. Results are cached, because many policies repeat a peer."""
+    """Finds the pods of one cluster that a NetworkPolicy's selectors and IP blocks match.
+
+    Results are cached, because many policies repeat a peer.
+    """
 
     def __init__(self, pods: Sequence[Pod], namespaces: Mapping[str, Mapping[str, str]]) -> None:
-        """``namespaces`` has the labels of each namespace."""
+        """Index the pods. ``namespaces`` has the labels of each namespace."""
         self._all = frozenset(pods)
         self._by_namespace = defaultdict[str, list[Pod]](list)
         for pod in pods:
@@ -102,7 +105,10 @@ class PodIndex:
         return frozenset(pod for name in names for pod in self._by_namespace[name])
 
     def _in_block(self, block: IpBlock) -> frozenset[Pod]:
-        """A pod without an address is expected in a block that has all the other pods."""
+        """Return the pods whose addresses are in an ``ipBlock``.
+
+        A pod without an address is expected in a block that has all the other pods.
+        """
         inside = set(self.addresses_in(block.cidr))
         inside.difference_update(*map(self.addresses_in, block.exceptions))
         version = block.cidr.first[0]

@@ -33,7 +33,7 @@ class BlockingPolicy(NamedTuple):
     rule: Json
 
     def finding(self) -> Finding:
-        """Name the policy, and give the rule to add."""
+        """Return a warning that names the NetworkPolicy and the egress rule to add."""
         clients = listed(self.clients, _MAX_NAMES, self.client_count)
         services, clusters = listed(self.services, _MAX_NAMES), listed(self.clusters)
         effect = "they cannot fail over"
@@ -68,7 +68,7 @@ class PolicyReport(NamedTuple):
     """The other clusters whose policies matter. Each needs its own credentials."""
 
     def findings(self, *, complete: bool = False) -> Iterator[Finding]:
-        """Describe the first policies and count the rest, or all of them if ``complete``."""
+        """Yield warnings for the first few blocking policies, or for all if ``complete``."""
         shown = self.blocking if complete else self.blocking[:_MAX_DESCRIBED]
         yield from (one.finding() for one in shown)
         if rest := [one.policy for one in self.blocking[len(shown) :]]:

@@ -28,7 +28,7 @@ Selector = frozenset[Requirement]
 
 
 class PodPeer(NamedTuple):
-    """Pods of the policy's own cluster. ``namespaces`` is a selector or a name."""
+    """A NetworkPolicy peer that selects local pods. ``namespaces`` is a selector or a name."""
 
     namespaces: Selector | str
     pods: Selector
@@ -106,7 +106,7 @@ class Rule(NamedTuple):
         )
 
     def has_remote(self, address: Address) -> bool:
-        """Whether the rule matches an address in another cluster, which no selector does."""
+        """Whether the rule matches an address in another cluster. Pod selectors never do."""
         return self.has_every_peer or any(block.has(address) for block in self.blocks)
 
 

@@ -21,12 +21,15 @@ _IPV4 = 4
 
 
 class RuleWriter:
-    """Widens addresses to CIDRs, so that a rule outlasts the remote pods that run now."""
+    """Builds the NetworkPolicy egress rule that would admit blocked remote endpoints.
+
+    It widens addresses to CIDRs, so that the rule outlasts the remote pods that run now.
+    """
 
     def __init__(
         self, endpoints: Iterable[Remote], networks: Mapping[str, Sequence[str]], local: PodIndex
     ) -> None:
-        """``endpoints`` are all remote ones, and ``networks`` is the agent's setting."""
+        """Learn each cluster's CIDRs from all remote endpoints and the ``networks`` setting."""
         self._declared = {name: list(map(IpRange.of, cidrs)) for name, cidrs in networks.items()}
         self._neighbours = defaultdict[tuple[str, int, int], list[int]](list)
         for cluster, (version, number), _, _ in endpoints:
@@ -36,7 +39,7 @@ class RuleWriter:
         self._is_local = cache(lambda cidr: bool(local.addresses_in(cidr)))
 
     def rule(self, endpoints: Collection[Remote]) -> Json:
-        """Return an entry for a policy's ``spec.egress``."""
+        """Return an entry for a NetworkPolicy's ``spec.egress`` that admits these endpoints."""
         ranges = {self._range(one.cluster, one.address) for one in endpoints}
         rule: Json = {"to": [{"ipBlock": {"cidr": cidr}} for cidr in _outermost(ranges)]}
         ports = {one.port for one in endpoints}
@@ -45,7 +48,10 @@ class RuleWriter:
         return rule
 
     def _range_around(self, cluster: str, address: Address) -> IpRange:
-        """Return the cluster's declared CIDR or an estimate, but none that has a local pod."""
+        """Return the CIDR to allow for a remote address: a declared one, or else an estimate.
+
+        It never contains a local pod.
+        """
         for declared in self._declared.get(cluster, ()):
             if declared.has(address) and not self._is_local(declared):
                 return declared
