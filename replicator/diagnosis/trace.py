@@ -121,6 +121,7 @@ def _unusable(here: str, offer: Offer, missing: set[Use]) -> Iterator[Trace]:
     if offer.overlaps:
         message = f"the ready endpoints of {there} have addresses that pods of {here} have too"
         cure = f"set source.advertise to nodes in {there}, or use distinct pod CIDRs"
+        cure += "; a headless Service needs distinct CIDRs"
         yield Trace(Step.ADDRESSES, (there,), message, cure)
     families = {family for family, _ in missing}
     if not served_uses({(family, None) for family in families}, [offer.published]):
