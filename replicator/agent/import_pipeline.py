@@ -209,7 +209,7 @@ class ImportPipeline:
             refused = 0 if self.companions is None else self.companions.failed_writes
             if self.shadow.judge(done, failed - refused, why):
                 self.write_all()
-        self.inventory.staleness.silence.look(now)
+        self.inventory.staleness.silence.note_running(now)
         self.planner.review()
         self._failovers.review()
         if self.companions is not None:

@@ -324,26 +324,26 @@ class Links:
             link = await dialer.dial(peer.url, peer.cluster, status.redial.timeout)
         except ForeignServerError as error:
             self._failed(status, error, "refused")
-            self._back_off(status, status.redial.foreign(self._rng.random()))
+            self._back_off(status, status.redial.delay_after_other_server(self._rng.random()))
         except RefusedError as error:
             if error.code == STANDING_BY.code:
                 self._failed(status, error, None)
-                self._back_off(status, status.redial.stood_by(self._rng.random()))
+                self._back_off(status, status.redial.delay_after_standby(self._rng.random()))
                 return None
             self._failed(status, error, "refused")
             if error.code == "certificate_refused":
                 # The repair may be at the peer, which may have no way to dial this agent.
-                self._back_off(status, status.redial.unanswered(self._rng.random()))
+                self._back_off(status, status.redial.delay_after_no_answer(self._rng.random()))
                 return None
             asked = error.retry_after if isinstance(error, PeerRefusedError) else None
-            self._back_off(status, status.redial.refused(self._rng.random(), asked))
+            self._back_off(status, status.redial.delay_after_rejection(self._rng.random(), asked))
         except Exception as error:  # noqa: BLE001 - one peer must not crash the agent
             if not isinstance(error, ReplicatorError):
                 _log.exception("dial_failed", peer=peer.cluster)
                 error = TransportError(f"the dial failed: {error!r:.200}", code="dial_failed")
             self._failed(status, error, None)
             status.redial.failed(self._clock.monotonic() - now)
-            self._back_off(status, status.redial.unanswered(self._rng.random()))
+            self._back_off(status, status.redial.delay_after_no_answer(self._rng.random()))
         else:
             status.error = None
             return link
@@ -368,12 +368,12 @@ class Links:
             self._wake_dialers()
         jitter = self._rng.random()
         if rejected:
-            self._back_off(status, status.redial.refused(jitter, None))
+            self._back_off(status, status.redial.delay_after_rejection(jitter, None))
         elif self._clock.monotonic() - began < REDIAL_SECONDS:
             # Closed at once: a duplicate of a link the peer dialled.
-            self._back_off(status, status.redial.unanswered(jitter))
+            self._back_off(status, status.redial.delay_after_no_answer(jitter))
         else:
-            self._back_off(status, status.redial.lost(jitter))
+            self._back_off(status, status.redial.delay_after_lost_link(jitter))
 
     @staticmethod
     def _failed(status: PeerStatus, error: ReplicatorError, state: str | None) -> None:

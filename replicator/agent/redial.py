@@ -5,7 +5,7 @@ off exponentially up to a minute and honours Retry-After. A standby's response i
 because the same address may reach the leader next time. A server that is no agent is dialled again
 within five seconds. All delays have jitter, so agents do not retry in lockstep.
 
-Times are monotonic seconds and ``share`` is a random number in [0, 1). There is no I/O.
+Times are monotonic seconds and ``jitter`` is a random number in [0, 1). There is no I/O.
 """
 
 from __future__ import annotations
@@ -49,30 +49,30 @@ class Redial:
             self.timeout = min(2 * self.timeout, _LONGEST_TIMEOUT_SECONDS)
 
     @staticmethod
-    def lost(share: float) -> float:
+    def delay_after_lost_link(jitter: float) -> float:
         """Return the delay in seconds before redialling a lost link."""
-        return _FIRST_SECONDS * share
+        return _FIRST_SECONDS * jitter
 
     @staticmethod
-    def unanswered(share: float) -> float:
+    def delay_after_no_answer(jitter: float) -> float:
         """Return the delay in seconds after an unanswered dial."""
-        return REDIAL_SECONDS * (0.5 + share)
+        return REDIAL_SECONDS * (0.5 + jitter)
 
     @staticmethod
-    def foreign(share: float) -> float:
+    def delay_after_other_server(jitter: float) -> float:
         """Return the delay after another server has answered, as a gateway without an agent may."""
-        return _FOREIGN_SECONDS * (0.5 + share)
+        return _FOREIGN_SECONDS * (0.5 + jitter)
 
-    def stood_by(self, share: float) -> float:
+    def delay_after_standby(self, jitter: float) -> float:
         """Return the delay after reaching a standby: about 0.1 s, doubling up to 1 s."""
         self.refusals = min(self.refusals + 1, _MAX_REFUSALS)
-        return min(REDIAL_SECONDS, 0.05 * 2.0**self.refusals) * (0.5 + share)
+        return min(REDIAL_SECONDS, 0.05 * 2.0**self.refusals) * (0.5 + jitter)
 
-    def refused(self, share: float, retry_after: float | None) -> float:
+    def delay_after_rejection(self, jitter: float, retry_after: float | None) -> float:
         """Count a rejection and return the delay in seconds, honouring ``retry_after``."""
         self.refusals = min(self.refusals + 1, _MAX_REFUSALS)
         cap = min(_REFUSED_CAP_SECONDS, 2.0**self.refusals)
-        wait = 1.0 + (cap - 1.0) * share
+        wait = 1.0 + (cap - 1.0) * jitter
         if retry_after is None:
             return wait
-        return max(wait, min(retry_after, RETRY_AFTER_CAP_SECONDS) * (1.0 + share))
+        return max(wait, min(retry_after, RETRY_AFTER_CAP_SECONDS) * (1.0 + jitter))

@@ -5,7 +5,7 @@ synchronous; the caller sends, stores and logs.
 
 Each step is short regardless of the set's size. A multi-chunk transfer builds the new set and index
 as chunks arrive, and the commit swaps them in atomically. The changes of a large commit are
-reported in batches (:meth:`RemoteOrigin.tell`).
+reported in batches (:meth:`RemoteOrigin.next_unreported`).
 """
 
 from __future__ import annotations
@@ -124,7 +124,7 @@ class RemoteOrigin:
         """Transfers since the last commit whose count or root did not match the head."""
         self.replacements = 0
         """Snapshots committed since startup. A snapshot can remove entries without tombstones."""
-        self.untold: deque[Replaced] = deque()
+        self.unreported: deque[Replaced] = deque()
         """State replaced by large commits whose changes have not been reported yet."""
         self.commits = Commits()
         self.equivocations = 0
@@ -306,8 +306,8 @@ class RemoteOrigin:
         self.index = self.intake.prepared
         self.index.settle()
         self.intake.prepared = None
-        self.untold.append(former)
-        changes = self.tell()
+        self.unreported.append(former)
+        changes = self.next_unreported()
         return changes, touched(changes)
 
     def _to_store(self, staging: Staging, before: int, last: int) -> tuple[Entry, ...] | None:
@@ -320,17 +320,17 @@ class RemoteOrigin:
         newest = {entry[0]: entry for entry in sorted(received, key=itemgetter(1))}
         return tuple(entry for entry in newest.values() if before < entry[1] <= last)
 
-    def tell(self) -> list[Change]:
+    def next_unreported(self) -> list[Change]:
         """Return the next batch of unreported changes, which may be empty.
 
-        Call this until :attr:`untold` is empty.
+        Call this until :attr:`unreported` is empty.
         """
-        if not self.untold:
+        if not self.unreported:
             return []
-        first = self.untold[0]
+        first = self.unreported[0]
         changes = sorted(first.differences(SLICE), key=itemgetter(0))
         if first.told:
-            self.untold.popleft()
+            self.unreported.popleft()
         return changes
 
     @property

@@ -30,7 +30,9 @@ def end_checks(table: Table, eligibility: Eligibility, now: float) -> None:
         return
     active = (group for groups in table.active.values() for group in groups)
     unknown = {
-        group.level for group in active if _is_unknown(group, now) and eligibility.judges(group)
+        group.level
+        for group in active
+        if _is_unknown(group, now) and eligibility.may_mark_down(group)
     }
     if unknown - {PORT, ENDPOINT}:
         return
@@ -45,7 +47,7 @@ def end_checks(table: Table, eligibility: Eligibility, now: float) -> None:
 def _is_unknown(group: Group, now: float) -> bool:
     failing = group.seen.interrupted and now - group.probation_began < _VERDICT_SECONDS
     undecided = (group.on_probation or failing) and group.status.phase is not Phase.SET_ASIDE
-    return undecided and not group.masked
+    return undecided and not group.under_wider_outage
 
 
 def _has_only_paused(group: Group, answered_at: float) -> bool:

@@ -20,8 +20,8 @@ _ANSWER_WEIGHT = 1 / 3
 """Three answers offset one timeout, so the excess grows only above 25% of timeouts."""
 _EVIDENT_EXCESS, _MOST_EXCESS = 6.0, 9.0
 """With 5% loss, under one probe in a million reaches the first. The second lets episodes end."""
-_EVIDENT_SPELLS, _MOST_SPELLS = 3, 5
-"""One or two spells may be brief outages. Five are remembered for 30 s."""
+_EVIDENT_BURSTS, _MOST_BURSTS = 3, 5
+"""One or two bursts may be brief outages. Five are remembered for 30 s."""
 _SHARED_SECONDS = 30.0
 """One lost packet at another pod excuses a sick one for this long."""
 _ASSUMED_ANSWERS = 4
@@ -40,9 +40,9 @@ class Congestion:
     _timeouts: float = 0.0
     _answers: float = 0.0
     _excess: float = 0.0
-    _spells: int = 0
+    _bursts: int = 0
     """The runs of timeouts that did not overlap. A brief outage is one, at any number of pods."""
-    _spell_ended_at: float = -inf
+    _burst_ended_at: float = -inf
     _required: int | None = None
     _pod: str | None = None
     _pod_at: float = -inf
@@ -66,8 +66,8 @@ class Congestion:
         self._timeouts += count
         self._excess = min(self._excess + count, _MOST_EXCESS)
         self._required = None
-        if began > self._spell_ended_at:
-            self._spells, self._spell_ended_at = min(self._spells + 1, _MOST_SPELLS), ended
+        if began > self._burst_ended_at:
+            self._bursts, self._burst_ended_at = min(self._bursts + 1, _MOST_BURSTS), ended
 
     def accepted(self) -> None:
         """Record a successful probe of one of the service's pods."""
@@ -82,7 +82,7 @@ class Congestion:
 
         A single burst of timeouts is forgotten before it could delay the verdict on a dead pod.
         """
-        return self._excess <= 0 or now - self._spell_ended_at >= self._spells * ENDPOINT.outage
+        return self._excess <= 0 or now - self._burst_ended_at >= self._bursts * ENDPOINT.outage
 
     @property
     def is_evident(self) -> bool:
@@ -90,7 +90,7 @@ class Congestion:
 
         Chance, a brief outage and a single sick pod are ruled out.
         """
-        is_lasting = self._excess >= _EVIDENT_EXCESS and self._spells >= _EVIDENT_SPELLS
+        is_lasting = self._excess >= _EVIDENT_EXCESS and self._bursts >= _EVIDENT_BURSTS
         return is_lasting and self.sick_pod is None
 
     @property

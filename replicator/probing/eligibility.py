@@ -24,7 +24,7 @@ class Eligibility:
     def update(self, now: float, interval: float) -> object:  # noqa: ARG002 - for the local cluster
         """Refresh the rules at the start of a tick, and return a value that identifies them.
 
-        The value changes whenever the answers of :meth:`judges` or :meth:`visits` may.
+        The value changes whenever :meth:`may_mark_down` or :meth:`probes_routinely` may.
         """
         return self.services
 
@@ -33,14 +33,14 @@ class Eligibility:
         heard = self._source.last_heard(self._name)
         return -inf if heard is None else heard
 
-    def judges(self, group: Group) -> bool:
+    def may_mark_down(self, group: Group) -> bool:
         """Whether probes may mark this cluster, zone, node, service or endpoint as down."""
         return self.services or group.level is CLUSTER or group.level is ZONE
 
-    def visits(self, group: Group) -> bool:
+    def probes_routinely(self, group: Group) -> bool:
         """Whether a healthy group is probed periodically. For a service: its endpoints."""
-        return self.judges(group) or (group.level is PORT and not group.proven)
+        return self.may_mark_down(group) or (group.level is PORT and not group.ever_accepted)
 
-    def permits(self, group: Group) -> bool:  # noqa: ARG002 - for the local cluster
+    def may_move_traffic(self, group: Group) -> bool:  # noqa: ARG002 - for the local cluster
         """Whether routing may move traffic away from a group that probes have found down."""
         return True

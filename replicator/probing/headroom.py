@@ -65,7 +65,7 @@ class Headroom:
             group.status.phase is not Phase.UP and began <= group.seen.working_since
             for group in target.groups
         )
-        if target.proven and not in_outage:
+        if target.ever_accepted and not in_outage:
             congestion = self._table.congestion.setdefault(target.kind.service, Congestion())
             congestion.timed_out(target.pod if target.port.size > 1 else None, count, began, ended)
 
@@ -103,5 +103,8 @@ class Headroom:
                 yield table.services[key]
         for service in table.services.values() if now == self._reviewed_at else ():
             for port in () if service.key in self.congested else service.ports.values():
-                if port.lane is None and now - port.seen.asked_at >= PORT.in_use - _REVIEW_SECONDS:
+                if (
+                    port.queue is None
+                    and now - port.seen.probed_at >= PORT.in_use - _REVIEW_SECONDS
+                ):
                     yield port

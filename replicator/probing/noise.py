@@ -21,7 +21,7 @@ _LEAST_RETRIES = 3
 """One or two pods that answer late are no evidence of a lossy path. Empirical."""
 
 
-class Noise:
+class ShortTermLoss:
     """Estimates short-term packet loss, so that lost probes are not taken for an outage.
 
     It counts the probes that went unanswered at targets that then accepted one. Dead targets never

@@ -40,7 +40,11 @@ class ProxyCheck:
         """Decide whether a probe must reach the pod itself, and not only a SYN proxy."""
         target, sample = probe.target, self._sample_of(probe)
         # A proxy's answer must not end a failure.
-        if target.seen.failures or not target.proven or any(g.status.down for g in target.groups):
+        if (
+            target.seen.failures
+            or not target.ever_accepted
+            or any(g.status.down for g in target.groups)
+        ):
             return True
         if probe.started >= sample.next_at:
             sample.next_at = inf

@@ -4,11 +4,11 @@ It is the same for clusters, zones, nodes, services, endpoints and packet loss.
 
 ::
 
-    UP --fail--> DOWN --set_aside--> SET_ASIDE --answer--> RECOVERING --work--> UP
-                  |                      ^                     |
-                  +--answer--> UP        +--------fail---------+
+    UP --fail--> DOWN --set_aside--> SET_ASIDE --end_outage--> RECOVERING --advance_recovery--> UP
+                  |                      ^                         |
+                  +--end_outage--> UP    +----------fail-----------+
 
-``lapse`` leads from any phase to ``UP``.
+``expire`` leads from any phase to ``UP``.
 """
 
 from __future__ import annotations
@@ -91,7 +91,7 @@ class Status:
         self.outages = self.outages + 1 if flapping else 1
         self.phase, self.since_ns = Phase.SET_ASIDE, wall_ns
 
-    def answer(self, wall_ns: int) -> None:
+    def end_outage(self, wall_ns: int) -> None:
         """End an outage as probes succeed again; start a recovery delay if traffic had moved."""
         self.phase = Phase.RECOVERING if self.avoided else Phase.UP
         doubled = RECOVERY_SECONDS * 2 ** min(self.outages - 1, _MAX_DOUBLINGS)
@@ -103,16 +103,16 @@ class Status:
         """Let this outage end without a recovery delay, because its pods were only starting."""
         self.outages, self.delay = 0, 0.0
 
-    def work(self, seconds: float, wall_ns: int) -> None:
+    def advance_recovery(self, seconds: float, wall_ns: int) -> None:
         """End the recovery delay if probes have succeeded for long enough, given in ``seconds``."""
         if seconds >= self.delay:
             self.phase, self.since_ns = Phase.UP, wall_ns
 
-    def forgive(self) -> None:
+    def reset_backoff(self) -> None:
         """Reset the flap backoff, so that new pods do not inherit it from those they replace."""
         self.outages, self.delay = int(self.avoided), RECOVERY_SECONDS
 
-    def lapse(self, wall_ns: int) -> None:
+    def expire(self, wall_ns: int) -> None:
         """Return to ``UP`` without a recovery delay, as the evidence of the outage is gone."""
         if self.avoided:
             self.since_ns, self.outages = wall_ns, 0

@@ -18,9 +18,9 @@ def refusing_ports(table: Table) -> set[ServicePort]:
         port
         for service in table.services.values()
         for port, group in service.ports.items()
-        if not group.proven
+        if not group.ever_accepted
         and group.seen.failures >= _REFUSALS
         and {target.result for target in group.targets} - {None} == {Result.REFUSED}
     }
     is_alone = len({port.service for port in found}) == 1
-    return found if table.cluster.proven or is_alone else set()
+    return found if table.cluster.ever_accepted or is_alone else set()

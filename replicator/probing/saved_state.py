@@ -48,7 +48,7 @@ def capture(table: Table, path: DataPath) -> PathState:
     Outages that routing did not act on are left out: they say nothing to a leader on another node.
     """
     nodes = (one for one in table.nodes.values() if one.status.avoided)
-    places = (*(one for one in table.zones.values() if one.proven), *nodes)
+    places = (*(one for one in table.zones.values() if one.ever_accepted), *nodes)
     verdicts = {one.scope: _saved(one) for one in places}
     room = SAVED_ENTRIES
     services = [dict(_entries(one)) for one in table.services.values()]
@@ -60,7 +60,7 @@ def capture(table: Table, path: DataPath) -> PathState:
         kind
         for service in table.services.values()
         for kind, port in service.ports.items()
-        if port.proven and port.targets
+        if port.ever_accepted and port.targets
     )
     wide = (table.cluster, *table.zones.values())
     corroborated = frozenset(one.scope for one in wide if one.status.avoided and one.corroborated)
@@ -69,7 +69,7 @@ def capture(table: Table, path: DataPath) -> PathState:
 
 
 def _entries(service: Service) -> Iterator[tuple[VerdictScope, Verdict]]:
-    ports = [one for one in service.ports.values() if one.proven]
+    ports = [one for one in service.ports.values() if one.ever_accepted]
     if ports and service.status.avoided:
         yield service.scope, _saved(service)
         yield from ((one.scope, ACCEPTED) for one in ports)
@@ -95,13 +95,13 @@ def restore(table: Table, state: PathState, eligibility: Eligibility) -> None:
     cluster = Verdict(state.path.state, state.path.since_ns, state.outages)
     for scope, verdict in {VerdictScope(): cluster, **anchors, **state.verdicts}.items():
         group = table.group(scope)
-        group.proven, group.status = True, Status.restored(verdict)
+        group.ever_accepted, group.status = True, Status.restored(verdict)
         table.activate(group)
         if isinstance(group, Place):
             group.corroborated = group.level is NODE or scope in state.corroborated
             group.localized = group is not table.cluster
-        if verdict.unreachable and group is not table.cluster and eligibility.judges(group):
+        if verdict.unreachable and group is not table.cluster and eligibility.may_mark_down(group):
             table.report(group, group.status.verdict)
-    table.cluster.proven = (
+    table.cluster.ever_accepted = (
         bool(anchors or state.verdicts) or cluster.state is not Reachability.UNVERIFIED
     )

@@ -137,7 +137,7 @@ class SecondOpinion:
 
     def end_pair(self, probe: Probe, own: Result, second: Result, now: float) -> None:
         """Compare the leader's and the standby's results of a probe that both have sent."""
-        self._hear(probe.target, own, second, now)
+        self._note_results(probe.target, own, second, now)
         if Result.LOCAL_ERROR in {own, second}:
             return
         won = (own is Result.ACCEPTED) - (second is Result.ACCEPTED)
@@ -158,7 +158,11 @@ class SecondOpinion:
         if self._repeats >= MOST_REPEATS or now < self._resting_until.get(address, -inf):
             return False
         if self._repeats >= _FREE_REPEATS:
-            if not target.proven or target.is_dark() or now < self._resting_until.get(host, -inf):
+            if (
+                not target.ever_accepted
+                or target.is_set_aside()
+                or now < self._resting_until.get(host, -inf)
+            ):
                 return False
             self._resting_until[host] = now + _HOST_REST_SECONDS
         self._resting_until[address] = now + _TARGET_REST_SECONDS
@@ -168,9 +172,9 @@ class SecondOpinion:
     def end_repeat(self, target: Target, own: Result, second: Result, now: float) -> None:
         """Record the results of the leader's failed probe and of the standby's retry."""
         self._repeats -= 1
-        self._hear(target, own, second, now)
+        self._note_results(target, own, second, now)
 
-    def _hear(self, target: Target, own: Result, second: Result, now: float) -> None:
+    def _note_results(self, target: Target, own: Result, second: Result, now: float) -> None:
         if second is Result.LOCAL_ERROR:
             self._standby_gone = now - self._answered_at > _SILENCE_SECONDS
             return
@@ -194,7 +198,7 @@ def needs_any_success(target: Target) -> bool:
     That is so on a port that has never accepted, and after several failures, where a success
     disproves an outage. After fewer failures it would only hide packet loss and overload.
     """
-    return not target.proven or any(
+    return not target.ever_accepted or any(
         group.seen.failures >= BREAK_FAILURES for group in target.groups
     )
 

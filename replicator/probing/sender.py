@@ -69,18 +69,18 @@ class Sender:
         async with asyncio.TaskGroup() as group:
             own = group.create_task(self._from_leader(probe, dial))
             second = group.create_task(self._from_standby(probe, second_dial))
-            result, rtt = await (self._counting(probe, own, second) if trusted else own)
+            result, rtt = await (self._preferred_outcome(probe, own, second) if trusted else own)
             self.monitor.record(probe, result, rtt, self._clock.monotonic())
         self.opinion.end_pair(probe, own.result()[0], second.result()[0], self._clock.monotonic())
         for task in () if result is Result.ACCEPTED else (own, second):
             self._disprove_outage(probe, probe.started, task.result())
 
-    async def _counting(
+    async def _preferred_outcome(
         self, probe: Probe, own: asyncio.Task[_Outcome], second: asyncio.Task[_Outcome]
     ) -> _Outcome:
         """Return the standby's outcome if it comes within the timeout, or else the leader's."""
         await asyncio.wait((own, second), return_when=asyncio.FIRST_COMPLETED)
-        if not second.done() and _leaves_time(probe, own.result()[0]):
+        if not second.done() and _can_wait_for_standby(probe, own.result()[0]):
             with suppress(TimeoutError):
                 async with Deadline(self._clock, probe.started + probe.timeout + _TRANSIT_SECONDS):
                     await asyncio.wait((second,))
@@ -101,7 +101,7 @@ class Sender:
         result, rtt = await dial(probe.target.address, probe.target.kind.port, probe.timeout)
         self._closed(probe, result)
         # A port that has never accepted may be in an address family that the agent's pod lacks.
-        if probe.target.proven or not self.monitor.table.cluster.proven:
+        if probe.target.ever_accepted or not self.monitor.table.cluster.ever_accepted:
             self.local_errors.record(result, self._clock.monotonic())
         return result, rtt
 
@@ -113,7 +113,7 @@ class Sender:
         return Result.LOCAL_ERROR, seconds
 
 
-def _leaves_time(probe: Probe, own: Result) -> bool:
+def _can_wait_for_standby(probe: Probe, own: Result) -> bool:
     """Whether the leader, which has its result, can afford to wait for the standby's.
 
     It can if that delays neither a verdict nor a recovery.

@@ -462,7 +462,7 @@ class Decisions:
         effects = self._subscriptions.stop(remote)
         for session in self._sessions.values():
             session.enquiries.discard(origin)
-            session.untold.discard(origin)
+            session.pending_adverts.discard(origin)
         del self._remotes[origin]
         if remote.known:
             self.wiped.add(origin)

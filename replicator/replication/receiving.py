@@ -44,7 +44,7 @@ class PendingChanges:
 
     def committed(self, remote: RemoteOrigin) -> None:
         """Track ``remote`` if its latest commit left notifications pending."""
-        if remote.untold:
+        if remote.unreported:
             self._pending[remote.origin] = remote
 
     def more(self) -> list[Effect]:
@@ -58,8 +58,8 @@ class PendingChanges:
         if self._remotes.get(origin) is not remote:
             del self._pending[origin]
             return []
-        changes = remote.tell()
-        if not remote.untold:
+        changes = remote.next_unreported()
+        if not remote.unreported:
             del self._pending[origin]
         if not changes:
             return []

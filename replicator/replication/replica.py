@@ -224,7 +224,7 @@ class Replica:
             effects += self._close(surplus, _NORMAL, "duplicate_link", now)
         if session.closing:
             return effects
-        session.untold = {self.own.origin, *self.remotes}
+        session.pending_adverts = {self.own.origin, *self.remotes}
         self.announcements.tell(session, always=True)
         effects += self.decisions.tell(session)
         for remote in self.remotes.values():

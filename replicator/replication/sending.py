@@ -225,14 +225,16 @@ class Announcements:
         remote = self._remotes.get(origin)
         source = None if remote is None else self._sessions.get(remote.source or 0)
         if source is not None and source is not session and origin in session.cursors:
-            source.untold.add(origin)
+            source.pending_adverts.add(origin)
 
     def tell(self, session: Session, *, always: bool = False) -> None:
         """Send the session's pending adverts, starting with the peer's own origin."""
-        order = sorted(session.untold, key=lambda origin: (origin != session.cluster, origin))
+        order = sorted(
+            session.pending_adverts, key=lambda origin: (origin != session.cluster, origin)
+        )
         found = [advert for advert in map(self._advert, order) if advert is not None]
         adverts = [self._with_reach(advert, session) for advert in found]
-        session.untold -= {advert.origin for advert in adverts}
+        session.pending_adverts -= {advert.origin for advert in adverts}
         starts = range(0, len(adverts), _ADVERTS) or [0] * always
         for start in starts:
             session.say(m.Heads(tuple(adverts[start : start + _ADVERTS])))
@@ -250,7 +252,7 @@ class Announcements:
             if session.peer is None:
                 continue
             if news:
-                session.untold.add(origin)
+                session.pending_adverts.add(origin)
             if origin in session.cursors:
                 session.ready[origin] = None
                 effects.append(Wake(number))

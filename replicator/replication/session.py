@@ -64,7 +64,7 @@ class Session:
         """Origins that this replica subscribes to from the peer."""
         self.enquiries: set[Origin] = set()
         """Origins for which only the signed head was requested from the peer."""
-        self.untold: set[Origin] = set()
+        self.pending_adverts: set[Origin] = set()
         """Origins whose committed version has not been advertised to the peer yet."""
         self.records_sent: dict[Origin, m.Record] = {}
         """The last record sent for each origin since the peer's latest Want."""

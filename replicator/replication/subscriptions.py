@@ -135,7 +135,7 @@ class Subscriptions:
         remote.supply.progressed(now)
         others = (s for n, s in self._sessions.items() if n != number)
         if any(remote.origin in session.cursors for session in others):
-            self._sessions[number].untold.add(remote.origin)  # report downstream progress
+            self._sessions[number].pending_adverts.add(remote.origin)  # report downstream progress
         return [*effects, *self.ask(remote)]
 
     def stop(self, remote: RemoteOrigin) -> list[Effect]:

@@ -49,7 +49,7 @@ class Heartbeats:
         self._stale_after = stale_after
         self._records = {cluster: _Record() for cluster in stored}
 
-    def look(self, now: float) -> None:
+    def note_running(self, now: float) -> None:
         """Note that this agent is running, to detect its own pauses. Call it on every tick."""
         if now - self._last_tick > _STOPPED_SECONDS:
             self._start = now
@@ -88,7 +88,7 @@ class Heartbeats:
     def clusters(self) -> list[str]:
         return sorted(self._records)
 
-    def standing(self, cluster: str, limit: float, now: float) -> Liveness:
+    def liveness(self, cluster: str, limit: float, now: float) -> Liveness:
         """Return a cluster's liveness: silent after ``limit`` seconds, ``HEARD`` if untracked."""
         record = self._records.get(cluster)
         if record is None:
@@ -97,7 +97,7 @@ class Heartbeats:
             return Liveness.SILENT
         return Liveness.UNSURE if record.heard_at == record.back_at else Liveness.HEARD
 
-    def steady(self, cluster: str, seconds: float, now: float) -> bool:
+    def is_steady(self, cluster: str, seconds: float, now: float) -> bool:
         """Return whether ``cluster`` has been live for ``seconds`` since its last silence.
 
         A stored cluster that is not seen soon after startup counts as having been silent, because

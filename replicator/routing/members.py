@@ -100,7 +100,9 @@ def with_members(inputs: Inputs, route: Route, previous: Summary | None, now: fl
         kept_lossy={n: why for n, why in route.summary.kept_lossy.items() if n not in unmovable},
         members=tuple(sorted(unmovable)),
         failing_members=tuple(
-            name for name, part in kept.items() if _fail(inputs.conditions.get(name, HEALTHY), part)
+            name
+            for name, part in kept.items()
+            if _has_failing_member(inputs.conditions.get(name, HEALTHY), part)
         ),
     )
     if unmovable.issuperset(route.summary.active):
@@ -126,7 +128,7 @@ def _restored(inputs: Inputs, name: str, part: ClusterRoute) -> ClusterRoute:
     return replace(part, endpoints=endpoints, members=count, keeps_members=count > 0)
 
 
-def _fail(condition: Condition, part: ClusterRoute) -> bool:
+def _has_failing_member(condition: Condition, part: ClusterRoute) -> bool:
     """Whether any ready pod with its own DNS name is unreachable or behind a lossy path."""
     if condition.unreachable or condition.service_unreachable or condition.lossy:
         return True

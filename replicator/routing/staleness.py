@@ -112,15 +112,15 @@ class Staleness:
         self, cluster: str, heard: float | None, now: float, *, current: bool
     ) -> dict[Policy, bool | None]:
         rule = self.rule
-        standing = self.silence.standing(cluster, min(rule.after, rule.withdraw_after), now)
-        if standing is Liveness.SILENT and current:
+        liveness = self.silence.liveness(cluster, min(rule.after, rule.withdraw_after), now)
+        if liveness is Liveness.SILENT and current:
             self.silent_since.setdefault(cluster, self.silence.began(cluster))
             self._heard_while_stale[cluster] = heard
-        elif standing is Liveness.HEARD and heard != self._heard_while_stale.get(cluster):
+        elif liveness is Liveness.HEARD and heard != self._heard_while_stale.get(cluster):
             # A pause of this agent restarts the silence, but only a heartbeat ends staleness.
             self._resume(cluster)
         since = self.silent_since.get(cluster)
-        otherwise = None if heard is None or standing is Liveness.UNSURE else False
+        otherwise = None if heard is None or liveness is Liveness.UNSURE else False
         return {
             policy: (since is not None and now - since >= rule.limit(policy)) or otherwise
             for policy in (Policy.NOT_READY, Policy.WITHDRAW)

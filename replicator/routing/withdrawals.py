@@ -112,7 +112,7 @@ class Withdrawals:
     def is_unstable(self, cluster: str) -> bool:
         """Whether a cluster was stale so recently that its mass endpoint removals must wait."""
         wait = self._guard.fresh_for
-        return wait > 0 and not self._silence.steady(cluster, wait, self._now)  # rule silence
+        return wait > 0 and not self._silence.is_steady(cluster, wait, self._now)  # rule silence
 
     def _written(self, written: Sequence[Manifest]) -> dict[str, set[str]]:
         """Return the addresses in our EndpointSlices for each cluster that was recently stale."""

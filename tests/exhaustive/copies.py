@@ -19,7 +19,8 @@ _EXCLUDED = frozenset(
     (
         # derived values
         *("index", "_digest", "_rows", "_outflow"),
-        *("draft", "waiting", "_prepared", "_received", "untold", "_verdicts"),
+        *("draft", "waiting", "_prepared", "_received", "_verdicts"),
+        *("pending_adverts", "unreported"),
         *("stated", "stated_mark", "decided", "_former"),
         *("truth", "_ledger", "_waiting", "signer", "verifier"),
         # statistics

@@ -31,33 +31,33 @@ def test_the_first_dial_after_a_slow_link_allows_for_its_round_trip() -> None:
 def test_a_successful_link_resets_the_timeout_and_the_backoff() -> None:
     redial = Redial(0.0)
     for _ in range(3):
-        redial.refused(0.5, None)
+        redial.delay_after_rejection(0.5, None)
         redial.failed(5.0)
     redial.linked(900.0)
     assert redial.timeout == 1.0
-    assert redial.refused(0.999, None) < 2.0
+    assert redial.delay_after_rejection(0.999, None) < 2.0
 
 
 @pytest.mark.covers("EC54")
 def test_an_unanswered_dial_is_retried_every_second_with_jitter() -> None:
-    assert (Redial.unanswered(0.0), Redial.unanswered(0.5)) == (0.5, 1.0)
-    assert Redial.unanswered(0.999) < 1.5
-    assert 0 <= Redial.lost(0.0) <= Redial.lost(0.999) < 0.25
+    assert (Redial.delay_after_no_answer(0.0), Redial.delay_after_no_answer(0.5)) == (0.5, 1.0)
+    assert Redial.delay_after_no_answer(0.999) < 1.5
+    assert 0 <= Redial.delay_after_lost_link(0.0) <= Redial.delay_after_lost_link(0.999) < 0.25
 
 
 def test_backoff_after_rejections_doubles_up_to_a_minute() -> None:
     redial = Redial(0.0)
-    bounds = [redial.refused(1.0, None) for _ in range(8)]
+    bounds = [redial.delay_after_rejection(1.0, None) for _ in range(8)]
     assert bounds == [2.0, 4.0, 8.0, 16.0, 32.0, 60.0, 60.0, 60.0]
-    assert redial.refused(0.0, None) == 1.0
+    assert redial.delay_after_rejection(0.0, None) == 1.0
 
 
 def test_retry_after_is_a_minimum_delay_capped_at_five_minutes() -> None:
     redial = Redial(0.0)
-    assert redial.refused(0.0, 10.0) == 10.0
-    assert redial.refused(0.5, 10.0) == 15.0
-    assert redial.refused(1.0, 1.0) == 8.0
-    assert redial.refused(0.0, 1e9) == 300.0
+    assert redial.delay_after_rejection(0.0, 10.0) == 10.0
+    assert redial.delay_after_rejection(0.5, 10.0) == 15.0
+    assert redial.delay_after_rejection(1.0, 1.0) == 8.0
+    assert redial.delay_after_rejection(0.0, 1e9) == 300.0
 
 
 @pytest.mark.covers("P42")
@@ -72,11 +72,15 @@ def test_agents_do_not_redial_in_lockstep_after_a_partition(
     tries: list[float] = []
     for number in range(AGENTS):
         rng, redial, at = random.Random(number), Redial(0.0), 0.0
-        at += redial.lost(rng.random())
+        at += redial.delay_after_lost_link(rng.random())
         while at < heal:
             tries.append(at)
-            share = rng.random()
-            at += redial.refused(share, asked) if refused else redial.unanswered(share)
+            jitter = rng.random()
+            at += (
+                redial.delay_after_rejection(jitter, asked)
+                if refused
+                else redial.delay_after_no_answer(jitter)
+            )
         firsts.append(at - heal)
     spread = 60.0 if refused else 1.5
     assert max(firsts) <= spread

@@ -88,7 +88,7 @@ class Pipeline:
         chunk = Transfer("fjord", 1, start == 0, start, to, sealed.entries, sealed.head)
         record = Record("fjord", SIGNER.key_id, SIGNER.chain)
         assert self.remote.take(chunk, FakeVerifier(), record).outcome is ChunkOutcome.COMMITTED
-        self.remote.tell()
+        self.remote.next_unreported()
 
     async def count(self, name: str, work: Callable[[], Awaitable[object] | None]) -> None:
         """Run one stage and record its number of calls."""

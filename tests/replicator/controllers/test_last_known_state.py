@@ -125,7 +125,7 @@ def test_a_cluster_stays_stale_across_a_pause_and_a_new_leader():
     east = exporting(settings={"stale": Rule(Policy.NOT_READY)})
     east.heard["west"] = east.clock.monotonic()
     assert east.active_clusters(60) == {"north"}
-    east.planner.inventory.staleness.silence.look(east.clock.monotonic())
+    east.planner.inventory.staleness.silence.note_running(east.clock.monotonic())
     assert east.settle(1) == []
     since = east.router.stale_since()
     east.replace_agent()

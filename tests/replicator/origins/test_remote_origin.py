@@ -135,24 +135,24 @@ def test_large_snapshot_is_visible_at_once_and_reported_in_batches() -> None:
     assert len(pair.remote.index.visible(CART)) == count
     assert (taken.entries, taken.replaced, taken.services) == (None, True, {CART})
     told = [taken.changes]
-    while pair.remote.untold:
-        told.append(pair.remote.tell())
+    while pair.remote.unreported:
+        told.append(pair.remote.next_unreported())
     assert [len(some) for some in told] == [SLICE, SLICE, 101]
     assert {c.element: c.after for some in told for c in some} == live(pair.remote.elements)
-    assert pair.remote.tell() == []
+    assert pair.remote.next_unreported() == []
 
 
 def test_second_large_snapshot_reports_only_the_differences() -> None:
     pair = OriginAndReplica()
     pair.author.publish(*addresses(SLICE + 300))
     pair.committed()
-    while pair.remote.untold:
-        pair.remote.tell()
+    while pair.remote.unreported:
+        pair.remote.next_unreported()
     pair.author.publish(*addresses(SLICE), "10.99.0.1")
     taken = pair.committed()
     told = [*taken.changes]
-    while pair.remote.untold:
-        told += pair.remote.tell()
+    while pair.remote.unreported:
+        told += pair.remote.next_unreported()
     assert sum(change.before is None for change in told) == 1
     assert sum(change.after is None for change in told) == 300
     assert len(told) == 301

@@ -28,7 +28,7 @@ def states_of(path):
         "`b` is in doubt": path.monitor.schedule.is_in_doubt(zone, path.now),
         "`b` has a failure": zone.seen.failures,
         "`b` is set aside": zone.status.avoided,
-        "`b2` is masked": node.masked,
+        "`b2` is under the zone's outage": node.under_wider_outage,
         "`b` is recovering": recovering,
         "`b2` is on probation": node.on_probation,
         "`b2` is set aside": node.status.avoided,
