@@ -164,7 +164,8 @@ Code = Literal[
     "unmatched_setting",  # Warning: a setting names no known cluster, key or operator.
     "cannot_listen", "listen_failed",  # A listen address is in use or is not local.
     "bad_manifest",  # A Kubernetes manifest is invalid.
-    "annotation_ignored",  # Warning: `replicator.dev/global` or `replicator.dev/export` is misspelled, has an invalid value or is set as a label. The first five cases are shown.
+    "annotation_ignored",  # Warning: `replicator.dev/global` or `replicator.dev/export` is misspelled, has an invalid value, is set as a label or is on the wrong object. The first five cases are shown.
+    "export_ignored",  # Warning: a ServiceExport has no Service, the Service has the type ExternalName, or `source.export` expects the other way to export.
     "file_ignored",  # Warning: a file or link in the source directory is not read. Check its name.
     "target_unwritable", "bad_name",  # The target directory is not writable, or an object has no valid file name.
     "exists", "not_written",  # An output file already exists or cannot be written.

@@ -57,7 +57,7 @@ class FailedOptIns:
         for item in service.skipped:
             if item.reason not in REASONS:
                 continue
-            code: Code = "annotation_ignored"
+            code: Code = "annotation_ignored" if item.reason == BAD_ANNOTATION else "export_ignored"
             message, _, cure = f"{item.object}: {item.detail}".rpartition("; ")
             is_missing = service.standing is ExportValidity.NO_SERVICE
             if is_missing and (meant := self._meant(service.key)):

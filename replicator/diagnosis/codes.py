@@ -135,7 +135,7 @@ DECLARED: dict[tuple[Code, ...], Rule] = {
     ("fallback_undecided",): Rule(Trait.WARNING | Trait.API_EFFECT),
     # Other warnings
     ("addresses_not_exported", "addresses_not_imported", "imports_waiting"): Rule(Trait.WARNING),
-    ("annotation_ignored",): Rule(Trait.WARNING | Trait.OWN_ENTRY),
+    ("annotation_ignored", "export_ignored"): Rule(Trait.WARNING | Trait.OWN_ENTRY),
     ("file_ignored", "unmatched_setting"): Rule(Trait.WARNING),
     ("certificate_id_refused", "xds_unknown_resource"): Rule(Trait.WARNING),
     ("fallback_on_cilium", "node_not_covered"): Rule(Trait.WARNING),

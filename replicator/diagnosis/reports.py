@@ -9,6 +9,7 @@ from typing import NamedTuple
 from replicator.diagnosis.finding import Finding, Sample
 from replicator.diagnosis.findings import assess, findings_of, notices_of
 from replicator.diagnosis.services import unexported_of
+from replicator.diagnosis.steps import Trace
 from replicator.diagnosis.tls_causes import differing_bundles
 from replicator.diagnosis.tls_facts import TlsFacts, tls_facts
 from replicator.errors import ReplicatorError
@@ -43,8 +44,8 @@ class Diagnosis:
     """The reached clusters in which some pods are known to have no failing verdict."""
     relayed: frozenset[str] = frozenset()
     """The clusters that it hears from, but is not meant to connect to."""
-    unexported: Mapping[str, str] | None = None
-    """How to export each of its Services that only others export; None if it is too old."""
+    unexported: Mapping[str, Trace | None] | None = None
+    """Why it does not export each service that only others export; None if it is too old."""
     tls: TlsFacts = field(default_factory=TlsFacts)
     drain_leaves: Mapping[str, Remainder] = field(default_factory=dict)
     """The worst case for each cluster whose drain would leave a service too few endpoints."""

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
-from typing import Any
 
 from clusters.problem import Code
 from replicator.diagnosis.compat import unserved_of
@@ -15,7 +14,7 @@ from replicator.formats.traces import MAX_TRACED
 
 TRACED_WARNINGS = frozenset({"SomeClientsHaveNoEndpoints", "SomeClientsCannotFailOver"})
 """The Event reasons for which an agent with traces reports the cause instead."""
-Unexported = Mapping[str, Mapping[str, Any]]
+Unexported = Mapping[str, Mapping[str, Trace | None]]
 """By cluster and service: why it is not exported. Clusters that cannot tell are left out."""
 
 
@@ -53,7 +52,7 @@ def _unserved(found: Trace, services: Sample, since_ns: int) -> Finding:
     return Symptom(code, message, found.cure, int(found.fault), facts=facts)
 
 
-def unexported_of(status: Json) -> dict[str, Any] | None:
+def unexported_of(status: Json) -> dict[str, Trace | None] | None:
     """Return why each of a cluster's Services is not exported; None for an older agent."""
     if not (traces := status.get("traces")):
         return None

@@ -131,7 +131,7 @@ async def test_the_service_that_an_export_misses_is_explained_with_that_export(f
         await agents.settle()
         explained = await agents.command("explain", "shop/cart-svc", "-o", "json")
         [row] = explained.document["failed_opt_ins"]
-        assert (row["cluster"], row["code"]) == ("mesa", "annotation_ignored")
+        assert (row["cluster"], row["code"]) == ("mesa", "export_ignored")
         assert row["services"] == ["shop/cart"]
         remote = await agents.command("explain", "shop/cart", "--at=fjord", at="mesa")
         assert "the ServiceExport in mesa has no Service of its name" in remote.out
