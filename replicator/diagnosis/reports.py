@@ -27,7 +27,7 @@ class Remainder(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Diagnosis:
-    """The view of one cluster's agent."""
+    """What one cluster's agent reports: its findings, and which clusters it reaches and uses."""
 
     version: str
     findings: list[Finding]
@@ -58,10 +58,11 @@ Reports = Mapping[str, Diagnosis | ReplicatorError]
 
 
 def diagnosis_of(status: Json) -> Diagnosis:
-    """Read a status document. A malformed one raises here, and not while views are compared.
+    """Extract the findings and the connectivity of one agent from its status document.
 
-    The document is assessed again, because the agent's own findings lack their facts. Those with
-    other codes, which a newer agent may report, are kept.
+    A malformed document raises here, and not while agents are compared. It is assessed again,
+    because the agent's own findings lack their facts. Those with other codes, which a newer agent
+    may report, are kept.
     """
     version, reported, found = str(status["agent"]["version"]), findings_of(status), assess(status)
     codes = {one.code for one in found}
@@ -95,7 +96,7 @@ def diagnosis_of(status: Json) -> Diagnosis:
 
 
 def answered(reports: Reports) -> dict[str, Diagnosis]:
-    """Return the views that are not missing."""
+    """Return the reports of the agents that answered the query, by cluster."""
     return {name: one for name, one in reports.items() if isinstance(one, Diagnosis)}
 
 
