@@ -41,6 +41,7 @@ nav:
   - Guides:
       - guides/global-services.md
       - guides/service-export.md
+      - guides/databases.md
       - guides/failover-policy.md
       - guides/drain-and-weight.md
       - guides/evacuation.md

@@ -187,6 +187,7 @@ class Node:
 
     def _corefile(self) -> str:
         # The image's nslookup ignores responses without the recursion-available flag.
+        # The reverse zones do not fall through: NXDOMAIN stands in for an upstream reply.
         return f"""
 .:53 {{
   bind {self.addresses[0].node}
@@ -194,7 +195,7 @@ class Node:
   header {{
     response set ra
   }}
-  kubernetes cluster.local clusterset.local {{
+  kubernetes cluster.local clusterset.local in-addr.arpa ip6.arpa {{
     kubeconfig {self.kubeconfig} e2e
     multicluster clusterset.local
     ttl 1

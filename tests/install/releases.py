@@ -17,6 +17,7 @@ COMMITS = {
     "1.3": "fd328b95",
     "1.4": "b0fcd177",
     "1.5": "2ac9c78a",
+    "1.6": "069e6751",
 }
 WITHOUT_AUTO_FALLBACK = {COMMITS[version] for version in ("1.0", "1.1", "1.2", "1.3")}
 OURS = "--selector=endpointslice.kubernetes.io/managed-by=crdt-replicator"

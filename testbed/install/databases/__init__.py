@@ -1,0 +1,1 @@
+"""Real databases with a member in each cluster, and clients that write to them."""

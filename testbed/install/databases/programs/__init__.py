@@ -1,0 +1,1 @@
+"""Programs that run in the pods of the database image, whose libraries they use."""
