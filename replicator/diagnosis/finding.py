@@ -56,7 +56,7 @@ class Harm(IntEnum):
 
 
 class Sample(NamedTuple):
-    """A number of services, addresses or places, and some of their names."""
+    """A count of services, addresses, zones or nodes, with the first few of their names."""
 
     size: int = 0
     names: tuple[str, ...] = ()

@@ -303,7 +303,7 @@ def _of_restrictions(routing: Json) -> Iterator[Finding]:
 
 
 def notices_of(status: Json) -> list[Finding]:
-    """Return rerouting that no fault causes, drains and weights, and unused safeguards."""
+    """Return notes that are not faults: planned reroutes, drains, and failover that is off."""
     routing = status.get("routing") or {}
     found = list(_of_routes(routing, fault=False))
     if omitted := routing.get("affected_omitted"):

@@ -101,7 +101,7 @@ def answered(reports: Reports) -> dict[str, Diagnosis]:
 
 
 def unchecked(reports: Reports) -> list[str]:
-    """Return the clusters that cannot be asked by design: behind a hub, or in an overlay."""
+    """Return the clusters that ``doctor`` cannot query, because only relays connect to them."""
     asker, views = next(iter(reports), ""), answered(reports)
     names = views[asker].relayed.intersection(reports) - views.keys() if asker in views else set()
     # A cluster that used to dial in stays fresh for a while, although nothing relays it.

@@ -66,7 +66,7 @@ class Trace(NamedTuple):
         )
 
     def row(self, services: Iterable[object]) -> TraceRow:
-        """Return the JSON for the services that have this trace."""
+        """Return this cause as JSON for the status document, with the services that it affects."""
         return {
             "step": str(self.step),
             "clusters": list(self.clusters),

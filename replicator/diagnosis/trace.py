@@ -92,7 +92,7 @@ def _has_unready(offer: Offer, missing: set[Use]) -> bool:
 
 
 def _obstacles(facts: ServiceFacts, offer: Offer, missing: set[Use]) -> Iterator[Trace]:
-    """Yield what keeps clients from a cluster's ready pods. Only the first result is valid."""
+    """Yield why clients cannot use a cluster's ready pods. Callers may take only the first."""
     here, there = facts.cluster, offer.cluster
     if not offer.listed:
         yield _not_listed(facts, [there])

@@ -26,10 +26,11 @@ _DEFAULT_HOPS = -1
 
 
 class SynExpiredError(TimeoutError):
-    """The server answered, but the SYN that the kernel then resent expired at the first router.
+    """A probe must be repeated, because its own TTL of 1 kept a resent SYN from the server.
 
     A server that still has a socket for the source port, as behind a NAT that reuses ports early,
-    answers with a bare ACK. Linux resets that socket and resends the SYN within milliseconds.
+    answers with a bare ACK. Linux resets that socket and resends the SYN within milliseconds, but
+    that SYN expires at the first router.
     """
 
 
@@ -83,9 +84,10 @@ def _withhold_ack(sock: socket.socket) -> bool:
 
 @contextmanager
 def _confined(sock: socket.socket) -> Iterator[None]:
-    """Let the socket's packets expire at the first router, which is usually the pod's own node.
+    """Set the socket's TTL to 1, so that the handshake's last ACK cannot reach the server.
 
-    No option keeps the kernel from sending the ACK if this process stalls for over 200 ms.
+    It expires at the first router, which is usually the pod's own node. No option keeps the kernel
+    from sending the ACK if this process stalls for over 200 ms.
     """
     level, option = socket.IPPROTO_IP, socket.IP_TTL
     if sock.family == socket.AF_INET6:

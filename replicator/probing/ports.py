@@ -15,7 +15,10 @@ def may_probe(port: Port) -> bool:
 
 @lru_cache(maxsize=1024)
 def probed_numbers(ports: PortSet) -> tuple[int, ...]:
-    """Return the port numbers to probe. A number with several names must pass under each."""
+    """Return the TCP port numbers of an endpoint that may be probed.
+
+    A number that is listed under several names is skipped if any of them must be.
+    """
     tcp = [one for one in ports or () if one.protocol == "TCP"]
     skipped = {one.port for one in tcp if not may_probe(one)}
     return tuple(dict.fromkeys(one.port for one in tcp if one.port and one.port not in skipped))

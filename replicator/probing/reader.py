@@ -37,7 +37,7 @@ class Reader:
         self._idle_since: OrderedDict[Group, float] = OrderedDict()
 
     def changed(self, keys: Collection[ServiceKey]) -> None:
-        """Note services whose endpoints may have changed."""
+        """Queue services whose endpoints may have changed, to update their probe targets."""
         self._unread.update(dict.fromkeys(keys))
 
     @property
@@ -58,7 +58,7 @@ class Reader:
         return target.published
 
     def read(self, key: ServiceKey) -> int:
-        """Bring one service up to date, if it has changed. Return its number of endpoints."""
+        """Update one service's probe targets if it has changed. Return the endpoints read."""
         if key not in self._unread:
             return 0
         del self._unread[key]

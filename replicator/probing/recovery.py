@@ -73,7 +73,7 @@ class Status:
 
     @property
     def verdict(self) -> Verdict:
-        """The form in which routing and the checkpoint get this status."""
+        """This state as the reachable or unreachable result that routing and checkpoints get."""
         if self.phase is Phase.DOWN:
             return Verdict(Reachability.UNREACHABLE, self.down_ns, withheld=True)
         state = Reachability.UNREACHABLE if self.avoided else Reachability.REACHABLE
@@ -81,7 +81,7 @@ class Status:
         return Verdict(state, self.since_ns, self.outages, recovering=recovering)
 
     def fail(self, wall_ns: int) -> None:
-        """Begin an outage, or return to it from a recovery."""
+        """Mark the start of an outage, or a relapse during the recovery delay."""
         self.phase = Phase.SET_ASIDE if self.avoided else Phase.DOWN
         self.down_ns, self.delay = wall_ns, RECOVERY_SECONDS
 

@@ -102,7 +102,7 @@ class SecondOpinion:
         return now - self._blamed_at < _MEMORY_SECONDS
 
     def expire(self, now: float) -> None:
-        """Forget old results. Call it about once a second."""
+        """Forget old comparisons of the leader's and standby's probes. Call it every second."""
         self._resting_until = {key: end for key, end in self._resting_until.items() if end > now}
         self._tallies = {
             key: tally

@@ -27,7 +27,7 @@ class Usage:
         self.in_use: dict[Service, None] = {}
 
     def update(self, now: float) -> list[Service]:
-        """Update ``in_use``. Return the services in which a recovery must be noticed quickly."""
+        """Refresh which services get traffic. Return the failing ones that clients need now."""
         table, services = self._table, list(self._table.changed)
         if now - self._checked_at >= _ROUND_SECONDS:
             self._checked_at = now

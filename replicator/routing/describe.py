@@ -29,7 +29,7 @@ def _unreachable(noun: str, cluster: str, names: Sequence[str]) -> str:
 
 
 def zone_states(part: ClusterRoute) -> dict[str, str]:
-    """Return active, fallback, standby or excluded for each zone of a cluster, sorted."""
+    """Return whether each zone of a cluster is active, fallback, standby or excluded."""
     states: dict[str, str] = {}
     # Terminating endpoints get traffic only while the cluster has no ready one.
     terminating = part.state is State.ACTIVE and not part.endpoints.ready

@@ -36,7 +36,7 @@ def without(inputs: Inputs, cluster: str) -> Inputs:
 
 
 def is_needed(cluster: str, working: set[str], providers: Iterable[tuple[str, ...]]) -> bool:
-    """Whether the other ``working`` clusters lack a port or family that ``cluster`` serves."""
+    """Whether a service needs ``cluster``, as no other working one serves some port or family."""
     others = working - {cluster}
     return not others or any(cluster in names and others.isdisjoint(names) for names in providers)
 

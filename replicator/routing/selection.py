@@ -127,7 +127,7 @@ def tiers_of(inputs: Inputs) -> list[list[str]]:
 def select(
     tiers: list[list[str]], candidates: Collection[str], ready: Mapping[str, int], min_ready: int
 ) -> set[str]:
-    """Take the ``candidates`` tier by tier until they have ``min_ready`` ready endpoints."""
+    """Choose clusters in failover order until they have ``min_ready`` ready endpoints together."""
     selected: set[str] = set()
     total = 0
     for tier in tiers:

@@ -19,7 +19,7 @@ class RouteSource(Protocol):
 
     @property
     def loaded(self) -> bool:
-        """Whether the local cluster and the decisions are known, even if a peer is missing."""
+        """Whether the local services, drains and weights are known, even if a peer is missing."""
         ...
 
     def services(self) -> Collection[ServiceKey]:

@@ -84,7 +84,7 @@ class Withdrawals:
         written: Sequence[Manifest],
         exempt: Collection[str],
     ) -> frozenset[str]:
-        """Return the clusters whose written addresses for ``key`` must not be removed yet.
+        """Return the clusters whose addresses must stay in a service's EndpointSlices for now.
 
         ``stated`` holds the committed endpoints and ``written`` the existing managed objects.
         Removals by the ``exempt`` clusters are never deferred.

@@ -73,7 +73,7 @@ def _within(scope: Scope, ports: Iterable[ServicePort]) -> Iterable[ServicePort]
 def _describe(
     blocked: frozenset[Blocked], writer: RuleWriter
 ) -> tuple[_Names, _Names, _Names, Json]:
-    """Return the services, those that are failing, the remote clusters and the rule to add."""
+    """Summarise blocked endpoints: services, failing services, clusters, and the rule to add."""
     endpoints = [endpoint for one in blocked for endpoint in one.endpoints]
     failing = {one.service for one in blocked if any(to.in_use for to in one.endpoints)}
     return (

@@ -21,7 +21,7 @@ _VERSIONS = {"IPv4": 4, "IPv6": 6}
 
 
 class Slice(NamedTuple):
-    """The parts of an EndpointSlice that the check needs."""
+    """The parts of an EndpointSlice that the NetworkPolicy check needs."""
 
     service: str
     cluster: str
@@ -35,7 +35,7 @@ class Slice(NamedTuple):
 
 
 class Service(NamedTuple):
-    """The parts of a Service or ServiceImport that the check needs."""
+    """The parts of a Service or ServiceImport that the NetworkPolicy check needs."""
 
     annotations: Mapping[str, str] = {}
     selector: Mapping[str, str] = {}
