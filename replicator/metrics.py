@@ -272,6 +272,11 @@ class Metrics(Registry):
         self.leader_node_impaired = self._gauge(
             "leader_node_impaired", "1 if the leader keeps missing pods that its standby reaches."
         )
+        self.leader_probes_alone = self._gauge(
+            "leader_probes_alone",
+            "1 if no standby has been connected for two minutes, or only one on the leader's node "
+            "although the cluster has others.",
+        )
         self.probes_not_sent = self._gauge(
             "probes_not_sent", "1 if the leader's probes keep failing with local errors."
         )

@@ -80,6 +80,7 @@ DECLARED: dict[tuple[Code, ...], Rule] = {
     ("path_mtu", "link_mtu"): Rule(Trait.MOVES_NOTHING, Kind.MTU),
     ("node_without_route",): Rule(Trait.CLIENT_NODE | Trait.MOVES_NOTHING),
     ("leader_node_impaired",): Rule(Trait.CLIENT_NODE),
+    ("leader_probes_alone",): Rule(Trait.WARNING | Trait.LASTING | Trait.OWN_ENTRY),
     # Peers
     ("never_connected",): Rule(
         Trait.GONE, Kind.LINK, "check its address, the firewall, and that its agent is running"

@@ -8,7 +8,13 @@ from dataclasses import dataclass
 from replicator.diagnosis.codes import Kind, Trait
 from replicator.diagnosis.finding import Finding, Harm
 from replicator.diagnosis.grouping import PLACES, Group, group, union_of
-from replicator.diagnosis.impact import Impact, impact_of, stranded_by_drain, unable_to_write
+from replicator.diagnosis.impact import (
+    Impact,
+    impact_of,
+    left_by_drain,
+    stranded_by_drain,
+    unable_to_write,
+)
 from replicator.diagnosis.reports import Diagnosis, Reports
 from replicator.diagnosis.services import may_be_intended
 from replicator.diagnosis.wording import MAX_NAMES, names_of, words_of
@@ -185,4 +191,6 @@ def _drain_advice(cause: Group, groups: list[Group], reports: Reports, cure: str
     others = (one for one in groups if one is not cause and one.kind in _BETWEEN_CLUSTERS)
     if stranded is None or any(m.finding.exit_status for one in others for m in one.members):
         return f"{cure}; `replicator impact {cluster}` shows where its traffic could go"
+    if cause.kind in {Kind.LOSS, Kind.MTU} and (left := left_by_drain(cluster, reports)):
+        cure, when = f"{cure}; {left}", "if those can take the load"
     return f"{cure}; {when}, run `replicator drain {cluster}`"

@@ -131,8 +131,11 @@ def _loss(group: Group) -> Words:
     if overloaded := [seen for seen in group.evidence if seen.facts.overloaded]:
         services = union_of(overloaded, "services").listed(MAX_NAMES)
         message = f"probes time out, and {services} may be overloaded"
-        detail += "; traffic stays, because the pods that would take it time out too"
+        detail += "; traffic stays, because the pods that would take it timed out too"
         cure = overloaded[0].finding.cure
+    elif kept := [seen for seen in group.evidence if seen.facts.kept]:
+        services = union_of(kept, "services").listed(MAX_NAMES)
+        detail += f"; for lack of other endpoints, those paths stay in use for {services}"
     elif all(one.facts.parts.size for one in group.evidence):
         detail += f", measured only at {union_of(group.evidence, 'parts').listed(MAX_NAMES)}"
         cure += ", and whether those pods are overloaded"

@@ -4,13 +4,14 @@ import asyncio
 import re
 from random import Random
 
+import orjson
 import pytest
 from structlog.testing import capture_logs
 
 from replicator.transport.certificate_authority import issue
 from testbed.virtual.virtual_loop import in_virtual_time
 from testbed.waiting import eventually
-from tests.integration.probed_clusterset import ProbedClusterset, probed_clusterset
+from tests.integration.probed_clusterset import NODES, ProbedClusterset, probed_clusterset
 from tests.integration.test_agent_certificate_rotation import TlsClusterset
 from tests.replicator.cli.command import run
 from tests.support.certificates import now
@@ -107,6 +108,26 @@ async def test_timeouts_at_local_pods_too_are_reported_as_overload(folder, capsy
         out = await short_output(agents, "oslo")
         assert "shop/pay, shop/web may be overloaded" in out.splitlines()[0]
         assert ("add pods" in out, "drain" in out) == (True, False)
+
+
+@in_virtual_time
+async def test_a_lossy_cluster_with_most_pods_is_reported_as_still_in_use(folder, capsys):
+    async with ProbedClusterset(folder, THREE, capsys) as agents:
+        for service in ("web", "pay"):
+            for name, nodes in zip(THREE, (NODES[:2], NODES[2:], NODES * 5), strict=True):
+                agents.run_service(name, service, nodes)
+        await agents.settle()
+        agents.drop_uplink("c3", 0.5)
+        await agents.clock.sleep(25)
+        (cause,) = await agents.causes("c1")
+        assert (cause["clusters"], cause["services"]["at_risk"]) == (["c3"], 2)
+        assert "stay in use for shop/pay, shop/web" in cause["details"][0]
+        assert cause["cure"].endswith(
+            "a drain would leave shop/pay 4 of its 24 endpoints for clients in c1; "
+            "if those can take the load, run `replicator drain c3`"
+        )
+        explained = orjson.dumps(await agents.query("c1", "explain", "shop", "web", None)).decode()
+        assert "c3 loses packets but stays in use: the others have 4 of 24 endpoints" in explained
 
 
 @in_virtual_time

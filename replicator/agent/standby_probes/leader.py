@@ -73,7 +73,8 @@ class StandbyDial(RemoteDial):
     ) -> None:
         """``node`` is the leader's. ``cluster_of`` finds the owner of a probed address and port."""
         self._clock, self._tls = clock, tls
-        self._node = node
+        self.node = node
+        self._accompanied_at = clock.monotonic()
         self._cluster_of = cluster_of
         self._standbys: list[_Standby] = []
         self._numbers = count()
@@ -85,11 +86,16 @@ class StandbyDial(RemoteDial):
         standby = self._choose()
         return None if standby is None else standby.node
 
+    @property
+    def seconds_alone(self) -> float:
+        """The time since a standby was last heard that is not known to be on the leader's node."""
+        return self._clock.monotonic() - self._accompanied_at
+
     def _choose(self) -> _Standby | None:
         """Prefer another node, then the steadiest standby, so that results come from one place."""
         return min(
             (standby for standby in self._standbys if standby.responsive_since < inf),
-            key=lambda standby: (standby.node == self._node, standby.responsive_since),
+            key=lambda standby: (standby.node == self.node, standby.responsive_since),
             default=None,
         )
 
@@ -149,6 +155,8 @@ class StandbyDial(RemoteDial):
                         if standby.hang_timer is None:
                             _log.info("standby_connected", node=heartbeat.node)
                         standby.heard(heartbeat, clock)
+                        if not heartbeat.node or heartbeat.node != self.node:
+                            self._accompanied_at = clock.monotonic()
                         deadline.move(clock.monotonic() + _GONE_SECONDS)
                     case Reply() as reply:
                         if reply.refusal:

@@ -72,7 +72,7 @@ class Views:
             target["resources"] = [row for row in resources if row["name"] == "target"]
         routing = self.explanations.routing.status()
         routing["probe_visit_seconds"] = round(self.health.failover.prober.visit_seconds, 1)
-        problems = self.health.problems()
+        problems, standby = self.health.problems(), self.health.failover.standby
         return {
             "agent": self._agent(),
             "converged": converged(peers),
@@ -91,6 +91,7 @@ class Views:
             "problems": problem_rows(problems),
             "warnings": problem_rows(problems, warnings=True),
             "node_agents": self.census.has_node_agents,
+            "standby": None if standby is None else standby.row(),
         }
 
     def _agent(self) -> AgentRow:

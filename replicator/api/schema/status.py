@@ -141,8 +141,21 @@ class Difference(TypedDict):
     reason: str
 
 
+class StandbyRow(TypedDict):
+    """The standby that repeats the leader's failed probes.
+
+    ``state`` is connected, same_node if it runs on the leader's node, or not_connected.
+    """
+
+    state: str
+    node: str | None
+
+
 class Status(TypedDict):
-    """The agent's status and its view of the clusterset."""
+    """The agent's status and its view of the clusterset.
+
+    ``standby`` is null without leader election or probes.
+    """
 
     agent: AgentRow
     converged: bool | None
@@ -159,6 +172,7 @@ class Status(TypedDict):
     tls: NotRequired[TlsRow]
     mtu: NotRequired[list[MtuRow]]
     node_agents: NotRequired[bool]
+    standby: NotRequired[StandbyRow | None]
     problems: list[ErrorText]
     warnings: NotRequired[list[ErrorText]]
 

@@ -220,6 +220,23 @@ def test_a_drain_is_advised_only_if_every_view_shows_an_alternative(paths_of_d, 
     assert any("replicator drain" in one.cure for one in found) is advised
 
 
+@pytest.mark.parametrize(("overloaded", "advised"), [((), True), (("shop/web",), False)])
+def test_no_drain_is_advised_for_a_blamed_cluster_under_overload(overloaded, advised):
+    path = {"packet_loss": loss() | {"overloaded": sample(*overloaded)}}
+    (entry,) = entries(**{name: view(name, paths={"c": path}) for name in "abc"})
+    assert (entry.clusters, "drain" in entry.cure) == (["c"], advised)
+
+
+def test_drain_advice_gives_the_smallest_share_of_endpoints_that_any_cluster_would_keep():
+    def leaving(endpoints):
+        return {
+            "c": LOSSY | {"drain_leaves": {"service": "shop/web", "endpoints": endpoints, "of": 16}}
+        }
+
+    (entry,) = entries(a=view("a", paths=leaving(6)), b=view("b", paths=leaving(4)), c=view("c"))
+    assert "would leave shop/web 4 of its 16 endpoints for clients in b; if those" in entry.cure
+
+
 def test_only_heavy_loss_explains_failing_services():
     for percent, count in ((20, 2), (50, 1)):
         path = failing("unreachable", "shop/web") | {"packet_loss": loss(percent)}
