@@ -117,7 +117,9 @@ class Agents(AgentHarness):
             ),
         )
         listen = partial(self.listener, name)
-        environ = {"POD_NAME": candidate.pod, "NODE_NAME": node_name(network.leader_node[name])}
+        environ = {"POD_NAME": candidate.pod}
+        if schedule.standby:
+            environ["NODE_NAME"] = node_name(network.leader_node[name])
         work = running.lifecycle.run(listen, self.dialer(name), running.stop, environ)
         running.task = asyncio.create_task(work, context=_context_of(name))
         if schedule.standby and name in schedule.clients:
