@@ -13,7 +13,10 @@ from clusters.problem import Code
 
 
 class Kind(StrEnum):
-    """The kind of a cause. Of two kinds on the same paths, the earlier explains the later."""
+    """The kind of root cause behind a finding, such as packet loss or an unreachable zone.
+
+    Of two kinds on the same paths, the earlier explains the later.
+    """
 
     REJECTED = "rejected"
     DARK = "dark"
@@ -33,7 +36,7 @@ class Kind(StrEnum):
 
 
 class Trait(Flag):
-    """A property that several codes share."""
+    """Flags that decide how ``doctor`` ranks, groups and shows the findings with a code."""
 
     NONE = 0
     WARNING = auto()  # It may be intended, so it never changes the exit status.
@@ -53,7 +56,7 @@ class Trait(Flag):
 
 
 class Rule(NamedTuple):
-    """How the findings with one code are treated."""
+    """The flags, kind of root cause and default advice for the findings with one code."""
 
     traits: Trait = Trait.NONE
     kind: Kind = Kind.OTHER
@@ -160,10 +163,10 @@ _RULES = {code: rule for codes, rule in DECLARED.items() for code in codes}
 
 
 def rule_of(code: Code) -> Rule:
-    """Return the rule of any code."""
+    """Return how findings with this code are treated; an undeclared code is a plain fault."""
     return _RULES.get(code, Rule())
 
 
 def codes_of(*kinds: Kind) -> list[Code]:
-    """Return the codes that are evidence of these kinds of cause, the most telling first."""
+    """Return the finding codes that show these kinds of root cause, the most telling first."""
     return [code for code, rule in _RULES.items() if rule.kind in kinds]

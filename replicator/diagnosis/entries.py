@@ -1,4 +1,4 @@
-"""Builds one entry per cause, ordered by harm to clients."""
+"""Builds the entries that ``doctor`` prints: one per root cause, ordered by harm to clients."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ class Entry:
 
 
 def entries_of(reports: Reports, found: Mapping[Finding, list[str]], now_ns: int) -> list[Entry]:
-    """Return the causes of the ``found`` findings, the most harmful to clients first."""
+    """Group the ``found`` findings into root causes, the most harmful to clients first."""
     groups = group(reports, found)
     unwritten = unable_to_write(groups)
     positions = {one.key or one: number for number, one in enumerate(found)}
@@ -100,7 +100,7 @@ def entries_of(reports: Reports, found: Mapping[Finding, list[str]], now_ns: int
 
 
 def _rank(cause: Group, impact: Impact, status: int) -> tuple[int, ...]:
-    """Put faults before warnings, and order each by its harm to clients."""
+    """Return a root cause's sort key: faults before warnings, and each by harm to clients."""
     # A lost API server and an impaired leader's node harm clients, but name no service.
     unnamed = Harm.OUTDATED if cause.kind is Kind.API_SERVER else Harm.NONE
     if cause.evidence[0].code == "leader_node_impaired":
@@ -135,7 +135,10 @@ def _parts(cause: Group) -> list[str]:
 
 
 def _since(cause: Group, now_ns: int) -> str | None:
-    """Return the earliest time in the evidence. A quoted finding has its own."""
+    """Return when a root cause began, from the earliest time in its findings.
+
+    Return None for a finding that is quoted whole, because its message has its own time.
+    """
     if cause.kind is Kind.OTHER:
         return None
     facts = [one.facts for one in cause.evidence]
@@ -180,7 +183,7 @@ def _drain_candidate(cause: Group, reports: Reports) -> tuple[str, str] | None:
 
 
 def _drain_advice(cause: Group, groups: list[Group], reports: Reports, cure: str) -> str:
-    """Add a drain to the next step if every service is known to have another cluster."""
+    """Add a drain to the advice in ``cure``, if that would help clients and is known to be safe."""
     if (candidate := _drain_candidate(cause, reports)) is None:
         return cure
     cluster, when = candidate

@@ -1,4 +1,4 @@
-"""Says what is wrong, and what to do next, for each kind of cause."""
+"""Says what is wrong, and what to do next, for each kind of root cause that ``doctor`` shows."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _COMPARE = "`replicator doctor` in another cluster shows the other side"
 
 
 class Words(NamedTuple):
-    """The text of an entry, apart from its time and its effect on clients."""
+    """The text of a ``doctor`` entry, apart from its time and its effect on clients."""
 
     subject: str
     message: str
@@ -35,7 +35,7 @@ def names_of(names: Iterable[str]) -> str:
 
 
 def _subject(suspect: Suspect) -> str:
-    """Name the cluster at fault, or else the paths."""
+    """Return an entry's subject: the cluster at fault, or else the failing paths."""
     if suspect.blamed:
         return f"cluster {suspect.blamed}"
     sources, targets = (sorted({path[end] for path in suspect.paths}) for end in (0, 1))
@@ -179,7 +179,10 @@ def _counted(noun: str, sample: Sample) -> str:
 
 
 def _until_repaired(group: Group, cure: str) -> str:
-    """Say that a verdict outlasts the repair. A withheld verdict has its own next step."""
+    """Add to the advice for a zone or node that traffic returns some time after the repair.
+
+    If routing never avoided it, the finding's own advice is returned instead.
+    """
     if all(one.facts.harm for one in group.evidence):
         return group.evidence[0].finding.cure
     return f"{cure}; {RETURNS}"
@@ -234,7 +237,7 @@ def _unverified(group: Group) -> Words:
 
 
 def _other(group: Group) -> Words:
-    """Quote the first findings, which need no comparison of views."""
+    """Describe a root cause that has no wording of its own, by quoting its first findings."""
     lead = group.evidence[0].finding
     texts: dict[str, list[str]] = {}
     for one in group.evidence:
@@ -327,6 +330,6 @@ def _consequences(group: Group) -> Iterator[str]:
 
 
 def words_of(group: Group) -> Words:
-    """Describe a cause."""
+    """Return the subject, message, advice and details that ``doctor`` shows for a root cause."""
     words = _WORDS.get(group.kind, _other)(group)
     return words._replace(details=tuple(filter(None, (*words.details, *_consequences(group)))))
