@@ -7,7 +7,7 @@ from contextlib import suppress
 from clusters.problem import Problem
 from replicator.console.output import connect, say
 from replicator.diagnosis.findings import LATE_SECONDS
-from replicator.diagnosis.steps import Trace, completed, not_exported
+from replicator.diagnosis.steps import Trace, not_exported, with_export_cause
 from replicator.errors import ReplicatorError
 from replicator.formats import Json
 
@@ -28,7 +28,7 @@ def complete_cause(agent: str, document: Json) -> None:
             for cluster, answer in answers.items()
             if "export_cure" in answer
         }
-        document["cause"] = completed(Trace.of(row), exports).row(row["services"])
+        document["cause"] = with_export_cause(Trace.of(row), exports).row(row["services"])
 
 
 def _explanations(agent: str, document: Json) -> dict[str, Json]:

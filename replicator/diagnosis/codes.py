@@ -19,7 +19,7 @@ class Kind(StrEnum):
     """
 
     REJECTED = "rejected"
-    DARK = "dark"
+    PODS_UNREACHABLE = "pods_unreachable"
     MTU = "mtu"
     LOSS = "loss"
     LINK = "link"
@@ -72,7 +72,9 @@ _ROUTES = "and the routes and firewalls to its endpoints"
 # Within a kind or trait, the most telling code comes first.
 DECLARED: dict[tuple[Code, ...], Rule] = {
     # Probes
-    ("cluster_unreachable",): Rule(kind=Kind.DARK, step="check the nodes of {}, " + _ROUTES),
+    ("cluster_unreachable",): Rule(
+        kind=Kind.PODS_UNREACHABLE, step="check the nodes of {}, " + _ROUTES
+    ),
     ("zone_unreachable",): Rule(kind=Kind.ZONE, step=f"check that zone's nodes, {_ROUTES}"),
     ("node_unreachable",): Rule(kind=Kind.NODE),
     ("service_unreachable", "service_port_unreachable"): Rule(kind=Kind.SERVICE),

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from replicator.diagnosis.codes import Kind, Trait
 from replicator.diagnosis.finding import Finding, Harm
-from replicator.diagnosis.grouping import PLACES, Group, group, union_of
+from replicator.diagnosis.grouping import group
 from replicator.diagnosis.impact import (
     Impact,
     impact_of,
@@ -16,11 +16,19 @@ from replicator.diagnosis.impact import (
     unable_to_write,
 )
 from replicator.diagnosis.reports import Diagnosis, Reports
+from replicator.diagnosis.root_causes import PLACES, RootCause, union_of
 from replicator.diagnosis.services import may_be_intended
 from replicator.diagnosis.wording import MAX_NAMES, names_of, words_of
 from replicator.units import moment, plural
 
-_BETWEEN_CLUSTERS = (Kind.REJECTED, Kind.DARK, Kind.MTU, Kind.LOSS, Kind.LINK, Kind.BLOCKED)
+_BETWEEN_CLUSTERS = (
+    Kind.REJECTED,
+    Kind.PODS_UNREACHABLE,
+    Kind.MTU,
+    Kind.LOSS,
+    Kind.LINK,
+    Kind.BLOCKED,
+)
 _HARMS = {
     Harm.FAILING: "failing",
     Harm.AT_RISK: "possibly failing",
@@ -99,7 +107,7 @@ def entries_of(reports: Reports, found: Mapping[Finding, list[str]], now_ns: int
     return [entry for _, entry in sorted(ranked, key=lambda pair: pair[0], reverse=True)]
 
 
-def _rank(cause: Group, impact: Impact, status: int) -> tuple[int, ...]:
+def _rank(cause: RootCause, impact: Impact, status: int) -> tuple[int, ...]:
     """Return a root cause's sort key: faults before warnings, and each by harm to clients."""
     # A lost API server and an impaired leader's node harm clients, but name no service.
     unnamed = Harm.OUTDATED if cause.kind is Kind.API_SERVER else Harm.NONE
@@ -112,7 +120,7 @@ def _rank(cause: Group, impact: Impact, status: int) -> tuple[int, ...]:
     return bool(status), is_urgent, harm, size, status, bool(cause.traces)
 
 
-def _place(cause: Group) -> tuple[str, list[str]]:
+def _place(cause: RootCause) -> tuple[str, list[str]]:
     blamed = cause.suspect.blamed
     if cause.kind in _BETWEEN_CLUSTERS:
         return ("cluster", [blamed]) if blamed else ("path", cause.suspect.clusters)
@@ -126,7 +134,7 @@ def _place(cause: Group) -> tuple[str, list[str]]:
     return scope, sorted({one.observer for one in cause.evidence})
 
 
-def _parts(cause: Group) -> list[str]:
+def _parts(cause: RootCause) -> list[str]:
     if cause.traces:
         return list(union_of(cause.evidence, "services").names)
     is_client = cause.evidence[0].finding.has(Trait.CLIENT_NODE)
@@ -134,7 +142,7 @@ def _parts(cause: Group) -> list[str]:
     return list(union_of(cause.evidence, place).names) if place else []
 
 
-def _since(cause: Group, now_ns: int) -> str | None:
+def _since(cause: RootCause, now_ns: int) -> str | None:
     """Return when a root cause began, from the earliest time in its findings.
 
     Return None for a finding that is quoted whole, because its message has its own time.
@@ -147,7 +155,7 @@ def _since(cause: Group, now_ns: int) -> str | None:
     return str(min(times)) if times else None
 
 
-def _impact_text(cause: Group, impact: Impact) -> str:
+def _impact_text(cause: RootCause, impact: Impact) -> str:
     if not impact:
         known = cause.kind in _BETWEEN_CLUSTERS or cause.kind in PLACES
         if not known or any(one.facts.harm for one in cause.members):
@@ -161,7 +169,7 @@ def _impact_text(cause: Group, impact: Impact) -> str:
     )
 
 
-def _drain_candidate(cause: Group, reports: Reports) -> tuple[str, str] | None:
+def _drain_candidate(cause: RootCause, reports: Reports) -> tuple[str, str] | None:
     """Return a cluster that keeps traffic which it may not serve, and when to drain it."""
     blamed = cause.suspect.blamed
     if any(seen.facts.overloaded for seen in cause.members):
@@ -182,7 +190,7 @@ def _drain_candidate(cause: Group, reports: Reports) -> tuple[str, str] | None:
     return None
 
 
-def _drain_advice(cause: Group, groups: list[Group], reports: Reports, cure: str) -> str:
+def _drain_advice(cause: RootCause, groups: list[RootCause], reports: Reports, cure: str) -> str:
     """Add a drain to the advice in ``cure``, if that would help clients and is known to be safe."""
     if (candidate := _drain_candidate(cause, reports)) is None:
         return cure

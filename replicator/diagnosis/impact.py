@@ -8,8 +8,8 @@ from typing import NamedTuple
 
 from replicator.diagnosis.codes import Trait
 from replicator.diagnosis.finding import Harm, Sample
-from replicator.diagnosis.grouping import Group, Seen
 from replicator.diagnosis.reports import Diagnosis, Reports, answered
+from replicator.diagnosis.root_causes import Observation, RootCause
 
 
 class Affected(NamedTuple):
@@ -23,19 +23,19 @@ Impact = dict[Harm, Affected]
 """The affected services by their worst harm in any cluster, worst first."""
 
 
-def unable_to_write(groups: Collection[Group]) -> set[str]:
+def unable_to_write(groups: Collection[RootCause]) -> set[str]:
     """Return the clusters whose agents report failing writes."""
-    members = (one for group in groups for one in group.members)
+    members = (one for cause in groups for one in cause.members)
     return {one.observer for one in members if one.finding.has(Trait.BLOCKS_WRITES)}
 
 
-def impact_of(group: Group, unwritten: Collection[str]) -> Impact:
+def impact_of(cause: RootCause, unwritten: Collection[str]) -> Impact:
     """Return the services that a root cause affects, each counted once under its worst harm.
 
     The agents of the ``unwritten`` clusters cannot write, so their clients may not have moved.
     """
-    levels = defaultdict[Harm, list[Seen]](list)
-    for one in group.members:
+    levels = defaultdict[Harm, list[Observation]](list)
+    for one in cause.members:
         harm = one.facts.harm
         if harm and one.facts.services.size:
             stuck = harm is Harm.SERVED and one.observer in unwritten
@@ -55,7 +55,7 @@ def impact_of(group: Group, unwritten: Collection[str]) -> Impact:
     return impact
 
 
-def _services(members: list[Seen]) -> Iterator[Sample]:
+def _services(members: list[Observation]) -> Iterator[Sample]:
     """Yield the sets of services that these findings affect.
 
     An agent's groups of routes of one output do not overlap, so their sizes are added up.

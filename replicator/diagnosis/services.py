@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from clusters.problem import Code
 from replicator.diagnosis.compat import unserved_of
 from replicator.diagnosis.finding import Facts, Finding, Harm, Sample, Symptom
-from replicator.diagnosis.steps import Step, Trace, completed, not_exported
+from replicator.diagnosis.steps import Step, Trace, not_exported, with_export_cause
 from replicator.formats import Json
 from replicator.formats.traces import MAX_TRACED
 
@@ -62,7 +62,9 @@ def unexported_of(status: Json) -> dict[str, Trace | None] | None:
     }
 
 
-def continued(found: Trace, services: Sample, unexported: Unexported) -> dict[Trace, Sample]:
+def split_by_export_cause(
+    found: Trace, services: Sample, unexported: Unexported
+) -> dict[Trace, Sample]:
     """Refine why services have no endpoint, with other clusters' reasons for not exporting.
 
     The services are returned grouped by their refined cause.
@@ -76,7 +78,7 @@ def continued(found: Trace, services: Sample, unexported: Unexported) -> dict[Tr
             for cluster, causes in unexported.items()
             if service in causes or len(causes) < MAX_TRACED
         }
-        names[completed(found, answers)].append(service)
+        names[with_export_cause(found, answers)].append(service)
     return {cause: Sample(len(some), tuple(some), services.exact) for cause, some in names.items()}
 
 

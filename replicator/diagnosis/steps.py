@@ -103,7 +103,7 @@ def not_exported(cluster: str, cure: object, cause: object = None) -> Trace | No
     return Trace(Step.NOT_EXPORTED, (cluster,), message, f"in {cluster}, {cure}", fault=False)
 
 
-def completed(found: Trace, answers: Mapping[str, Trace | None]) -> Trace:
+def with_export_cause(found: Trace, answers: Mapping[str, Trace | None]) -> Trace:
     """Refine why a service has no endpoint, with other clusters' reasons for not exporting it.
 
     ``answers`` has each cluster whose agent could tell: the result of :func:`not_exported`.

@@ -8,9 +8,9 @@ from typing import NamedTuple
 from replicator.diagnosis.attribution import Suspect
 from replicator.diagnosis.codes import RETURNS, Kind, Trait, rule_of
 from replicator.diagnosis.finding import Sample
-from replicator.diagnosis.grouping import Group, has_expired, union_of
 from replicator.diagnosis.member_findings import members_cure
 from replicator.diagnosis.probe_findings import NODE_PORT_HINT
+from replicator.diagnosis.root_causes import RootCause, has_expired, union_of
 from replicator.diagnosis.steps import Step
 from replicator.units import listed, plural
 
@@ -49,51 +49,51 @@ def _subject(suspect: Suspect) -> str:
     return f"paths between {names_of(suspect.clusters)}"
 
 
-def _others(group: Group) -> str:
+def _others(cause: RootCause) -> str:
     """Name the clusters at the other ends of a blamed cluster's faulty paths."""
-    ends = {name for one in group.evidence for name in one.path}
-    return names_of(sorted(ends - {group.suspect.blamed, ""}))
+    ends = {name for one in cause.evidence for name in one.path}
+    return names_of(sorted(ends - {cause.suspect.blamed, ""}))
 
 
-def _is_self_reported(group: Group) -> bool:
+def _is_self_reported(cause: RootCause) -> bool:
     """Whether only the blamed cluster sees the fault, so that all others may have failed."""
-    return {one.observer for one in group.evidence} == {group.suspect.blamed}
+    return {one.observer for one in cause.evidence} == {cause.suspect.blamed}
 
 
-def _lost_links(group: Group) -> bool:
-    return any(one.finding.has(Trait.GONE) and one.finding.exit_status for one in group.effects)
+def _lost_links(cause: RootCause) -> bool:
+    return any(one.finding.has(Trait.GONE) and one.finding.exit_status for one in cause.effects)
 
 
-def _rejected(group: Group) -> Words:
-    if cause := group.tls:
-        return Words(_subject(group.suspect), cause.message, cause.cure, (cause.detail,))
-    lead = next((one for one in group.evidence if has_expired(one)), group.evidence[0])
+def _rejected(cause: RootCause) -> Words:
+    if tls := cause.tls:
+        return Words(_subject(cause.suspect), tls.message, tls.cure, (tls.detail,))
+    lead = next((one for one in cause.evidence if has_expired(one)), cause.evidence[0])
     holder = lead.observer if lead.code == "certificate_ends" else lead.path[1]
     quoted = (f"{lead.observer}: {lead.finding.message}",)
-    if has_expired(lead) and group.suspect.blamed == holder:
+    if has_expired(lead) and cause.suspect.blamed == holder:
         message = "its agent's certificate has expired, so peers reject it"
         cure = f"issue {holder} a new certificate, which its agent reloads without a restart; "
         cure += "if it should still be valid, check the clocks"
         return Words(f"cluster {holder}", message, cure, quoted)
     message = "the agents reject each other"
-    if group.suspect.blamed:
-        rejects = all(one.path[0] == group.suspect.blamed for one in group.evidence)
-        message = f"its agent's links to {_others(group)} are rejected"
+    if cause.suspect.blamed:
+        rejects = all(one.path[0] == cause.suspect.blamed for one in cause.evidence)
+        message = f"its agent's links to {_others(cause)} are rejected"
         if rejects and lead.code in {"untrusted_peer", "certificate_refused"}:
-            cure = f"check the trust bundle and the clock of {group.suspect.blamed}, and that any "
+            cure = f"check the trust bundle and the clock of {cause.suspect.blamed}, and that any "
             cure += "load balancer before its peers uses TLS passthrough"
-            message = f"its agent rejects the certificates of {_others(group)}"
-            return Words(_subject(group.suspect), message, cure, quoted)
-    return Words(_subject(group.suspect), message, lead.finding.cure, quoted)
+            message = f"its agent rejects the certificates of {_others(cause)}"
+            return Words(_subject(cause.suspect), message, cure, quoted)
+    return Words(_subject(cause.suspect), message, lead.finding.cure, quoted)
 
 
-def _dark(group: Group) -> Words:
-    blamed = group.suspect.blamed
-    lead = next((one for one in group.evidence if one.facts.cluster == blamed), group.evidence[0])
+def _pods_unreachable(cause: RootCause) -> Words:
+    blamed = cause.suspect.blamed
+    lead = next((one for one in cause.evidence if one.facts.cluster == blamed), cause.evidence[0])
     message, links = "pods unreachable", "the agents' link is down too"
     cure = "check the nodes at both ends, and the routes and firewalls between them"
-    if blamed and _is_self_reported(group):
-        message = f"cannot reach the pods of any other cluster ({_others(group)})"
+    if blamed and _is_self_reported(cause):
+        message = f"cannot reach the pods of any other cluster ({_others(cause)})"
         cure = f"check the uplink of {blamed} and its leader's node; {_COMPARE}"
         links = "its agent has lost its links too"
     elif blamed:
@@ -101,74 +101,74 @@ def _dark(group: Group) -> Words:
         cure = rule_of(lead.code).step.format(blamed)
     if lead.finding.reason == "refused":
         cure += f"; {NODE_PORT_HINT}"
-    if all(one.facts.recovering for one in group.evidence):
+    if all(one.facts.recovering for one in cause.evidence):
         cure = lead.finding.cure
-    details = [lead.facts.detail, *([links] if _lost_links(group) else [])]
-    return Words(_subject(group.suspect), message, cure, ("; ".join(filter(None, details)),))
+    details = [lead.facts.detail, *([links] if _lost_links(cause) else [])]
+    return Words(_subject(cause.suspect), message, cure, ("; ".join(filter(None, details)),))
 
 
-def _mtu(group: Group) -> Words:
-    lead = max(group.evidence, key=lambda one: (one.finding.exit_status, one.code == "path_mtu"))
-    where = f" on its paths to {_others(group)}" if group.suspect.blamed else ""
+def _mtu(cause: RootCause) -> Words:
+    lead = max(cause.evidence, key=lambda one: (one.finding.exit_status, one.code == "path_mtu"))
+    where = f" on its paths to {_others(cause)}" if cause.suspect.blamed else ""
     message = f"full-size packets are dropped{where} (MTU black hole)"
-    if _lost_links(group):
+    if _lost_links(cause):
         message += ", and the agents' link is down"
     cure = lead.finding.cure
-    if blamed := group.suspect.blamed:
+    if blamed := cause.suspect.blamed:
         cure = f"lower the MTU or clamp the TCP MSS on the tunnel or gateway of {blamed}"
     quoted = (f"{lead.observer}: {lead.finding.message}",)
-    return Words(_subject(group.suspect), message, cure, quoted)
+    return Words(_subject(cause.suspect), message, cure, quoted)
 
 
-def _loss(group: Group) -> Words:
-    blamed = group.suspect.blamed
-    message = f"packet loss on its paths to {_others(group)}" if blamed else "packet loss"
-    percent = max(one.facts.percent for one in group.evidence)
+def _loss(cause: RootCause) -> Words:
+    blamed = cause.suspect.blamed
+    message = f"packet loss on its paths to {_others(cause)}" if blamed else "packet loss"
+    percent = max(one.facts.percent for one in cause.evidence)
     detail = f"up to {percent}% of the probes time out"
     cure = "check the links between them, and the load and conntrack tables of the nodes"
     if blamed:
         cure = f"check the uplink of {blamed}, and the load and conntrack tables of its nodes"
-    if overloaded := [seen for seen in group.evidence if seen.facts.overloaded]:
+    if overloaded := [seen for seen in cause.evidence if seen.facts.overloaded]:
         services = union_of(overloaded, "services").listed(MAX_NAMES)
         message = f"probes time out, and {services} may be overloaded"
         detail += "; traffic stays, because the pods that would take it timed out too"
         cure = overloaded[0].finding.cure
-    elif kept := [seen for seen in group.evidence if seen.facts.kept]:
+    elif kept := [seen for seen in cause.evidence if seen.facts.kept]:
         services = union_of(kept, "services").listed(MAX_NAMES)
         detail += f"; for lack of other endpoints, those paths stay in use for {services}"
-    elif all(one.facts.parts.size for one in group.evidence):
-        detail += f", measured only at {union_of(group.evidence, 'parts').listed(MAX_NAMES)}"
+    elif all(one.facts.parts.size for one in cause.evidence):
+        detail += f", measured only at {union_of(cause.evidence, 'parts').listed(MAX_NAMES)}"
         cure += ", and whether those pods are overloaded"
-    if _lost_links(group):
+    if _lost_links(cause):
         detail += "; the agents' link is down too"
-    return Words(_subject(group.suspect), message, cure, (detail,))
+    return Words(_subject(cause.suspect), message, cure, (detail,))
 
 
-def _link(group: Group) -> Words:
-    blamed = group.suspect.blamed
-    lead = max(group.evidence, key=lambda one: (bool(one.facts.detail), one.finding.exit_status))
+def _link(cause: RootCause) -> Words:
+    blamed = cause.suspect.blamed
+    lead = max(cause.evidence, key=lambda one: (bool(one.facts.detail), one.finding.exit_status))
     message, cure = "the agents are not connected", lead.finding.cure
-    if not any(one.finding.exit_status for one in group.evidence):
+    if not any(one.finding.exit_status for one in cause.evidence):
         message = "heartbeats are late"
-    elif blamed and _is_self_reported(group):
-        message = f"its agent has no link to any other cluster ({_others(group)})"
+    elif blamed and _is_self_reported(cause):
+        message = f"its agent has no link to any other cluster ({_others(cause)})"
         cure = f"check the network of the agent in {blamed}; {_COMPARE}"
     elif blamed:
         message = "its agents are down or disconnected"
         cure = f"check the agent pods in {blamed}, and the network to their peer port"
-    both_ways = group.suspect.paths | {(target, source) for source, target in group.suspect.paths}
+    both_ways = cause.suspect.paths | {(target, source) for source, target in cause.suspect.paths}
     quoted = (f"{lead.observer}: {lead.finding.message}",)
-    return Words(_subject(group.suspect._replace(paths=both_ways)), message, cure, quoted)
+    return Words(_subject(cause.suspect._replace(paths=both_ways)), message, cure, quoted)
 
 
-def _blocked(group: Group) -> Words:
-    blamed = group.suspect.blamed
-    message, cure = "no probe has been accepted", group.evidence[0].finding.cure
-    if blamed and _is_self_reported(group):
-        message = f"no other cluster has accepted its probes ({_others(group)})"
+def _blocked(cause: RootCause) -> Words:
+    blamed = cause.suspect.blamed
+    message, cure = "no probe has been accepted", cause.evidence[0].finding.cure
+    if blamed and _is_self_reported(cause):
+        message = f"no other cluster has accepted its probes ({_others(cause)})"
     elif blamed:
-        cure = next((o.finding.cure for o in group.evidence if o.facts.cluster == blamed), cure)
-    return Words(_subject(group.suspect), f"{message}, so automatic failover is off", cure)
+        cure = next((o.finding.cure for o in cause.evidence if o.facts.cluster == blamed), cure)
+    return Words(_subject(cause.suspect), f"{message}, so automatic failover is off", cure)
 
 
 def _counted(noun: str, sample: Sample) -> str:
@@ -178,37 +178,37 @@ def _counted(noun: str, sample: Sample) -> str:
     return f"{noun if sample.size == 1 else noun + 's'} {sample.listed()}"
 
 
-def _until_repaired(group: Group, cure: str) -> str:
+def _until_repaired(cause: RootCause, cure: str) -> str:
     """Add to the advice for a zone or node that traffic returns some time after the repair.
 
     If routing never avoided it, the finding's own advice is returned instead.
     """
-    if all(one.facts.harm for one in group.evidence):
-        return group.evidence[0].finding.cure
+    if all(one.facts.harm for one in cause.evidence):
+        return cause.evidence[0].finding.cure
     return f"{cure}; {RETURNS}"
 
 
-def _zone(group: Group) -> Words:
-    zones = _counted("zone", union_of(group.evidence, "zones"))
-    nodes = union_of((one for one in group.effects if one.code == "node_unreachable"), "nodes")
+def _zone(cause: RootCause) -> Words:
+    zones = _counted("zone", union_of(cause.evidence, "zones"))
+    nodes = union_of((one for one in cause.effects if one.code == "node_unreachable"), "nodes")
     details = (f"{_counted('node', nodes)} there",) if nodes.size else ()
-    cure = _until_repaired(group, rule_of("zone_unreachable").step)
-    return Words(_subject(group.suspect), f"{zones} unreachable", cure, details)
+    cure = _until_repaired(cause, rule_of("zone_unreachable").step)
+    return Words(_subject(cause.suspect), f"{zones} unreachable", cure, details)
 
 
-def _node(group: Group) -> Words:
-    nodes, zones = union_of(group.evidence, "nodes"), union_of(group.evidence, "zones")
+def _node(cause: RootCause) -> Words:
+    nodes, zones = union_of(cause.evidence, "nodes"), union_of(cause.evidence, "zones")
     message = f"{_counted('node', nodes)} unreachable"
     if zones.size == 1 and (zone := _counted("zone", zones)):
         message = f"{_counted('node', nodes)} in {zone} unreachable"
     cure = "check that node, and the routes and firewalls to its pod CIDR"
     if nodes.size > 1:
         cure = "check those nodes, and the routes and firewalls to their pod CIDRs"
-    return Words(_subject(group.suspect), message, _until_repaired(group, cure))
+    return Words(_subject(cause.suspect), message, _until_repaired(cause, cure))
 
 
-def _service(group: Group) -> Words:
-    evidence = group.evidence
+def _service(cause: RootCause) -> Words:
+    evidence = cause.evidence
     services, parts = union_of(evidence, "services"), union_of(evidence, "parts")
     names = services.listed(MAX_NAMES)
     which = f" ({parts.listed(MAX_NAMES)})" if parts.size else ""
@@ -222,12 +222,12 @@ def _service(group: Group) -> Words:
     if nodes.size == 1 and (node := _counted("node", nodes)):
         message += f" on {node}"
         cure = f"check that the pods listen, the route to {node}, and NetworkPolicies"
-    return Words(_subject(group.suspect), message, cure)
+    return Words(_subject(cause.suspect), message, cure)
 
 
-def _unverified(group: Group) -> Words:
-    services = union_of(group.evidence, "services")
-    clusters = sorted({one.facts.cluster for one in group.evidence})
+def _unverified(cause: RootCause) -> Words:
+    services = union_of(cause.evidence, "services")
+    clusters = sorted({one.facts.cluster for one in cause.evidence})
     count = f"{'' if services.exact else 'at least '}{plural(services.size, 'service')}"
     message = f"{count} never accepted a probe there and cannot fail over alone: "
     message += services.listed(MAX_NAMES)
@@ -236,53 +236,53 @@ def _unverified(group: Group) -> Words:
     return Words(f"cluster{'s' * (len(clusters) > 1)} {names_of(clusters)}", message, cure)
 
 
-def _other(group: Group) -> Words:
+def _other(cause: RootCause) -> Words:
     """Describe a root cause that has no wording of its own, by quoting its first findings."""
-    lead = group.evidence[0].finding
+    lead = cause.evidence[0].finding
     texts: dict[str, list[str]] = {}
-    for one in group.evidence:
+    for one in cause.evidence:
         texts.setdefault(one.finding.message, []).append(one.observer)
     first, *rest = ((names_of(observers), text) for text, observers in texts.items())
     details = [text if who == first[0] else f"{who}: {text}" for who, text in rest[:_MAX_QUOTED]]
-    counts = {seen.finding.message: seen.finding.count for seen in group.evidence}
+    counts = {seen.finding.message: seen.finding.count for seen in cause.evidence}
     if more := sum(counts[text] for _, text in rest[_MAX_QUOTED:]):
         details[-1] += f" (and {more} more)"
     return Words(*first, lead.cure, tuple(details))
 
 
-def _traced_services(group: Group) -> str:
-    services = union_of(group.evidence, "services")
+def _traced_services(cause: RootCause) -> str:
+    services = union_of(cause.evidence, "services")
     names = services.listed(MAX_NAMES)
     return names if services.exact or services.size <= MAX_NAMES else f"at least {names}"
 
 
-def _unserved(group: Group) -> Words:
-    found, clients = group.traces[0], names_of(seen.observer for seen in group.evidence)
-    if len({other.clusters for other in group.traces}) > 1:  # Only idle services share an entry.
-        places = names_of(sorted(name for other in group.traces for name in other.clusters))
+def _unserved(cause: RootCause) -> Words:
+    found, clients = cause.traces[0], names_of(seen.observer for seen in cause.evidence)
+    if len({other.clusters for other in cause.traces}) > 1:  # Only idle services share an entry.
+        places = names_of(sorted(name for other in cause.traces for name in other.clusters))
         cure = f"{found.cure}; `replicator explain` shows where each is exported"
         found = found._replace(message=f"their Services select no pod in {places}", cure=cure)
         found = found._replace(details=())
-    errors = [seen.finding.message for seen in group.effects if seen.finding.exit_status]
+    errors = [seen.finding.message for seen in cause.effects if seen.finding.exit_status]
     details = (*found.details, *errors[:1])
-    return Words(_traced_services(group), found.sentence(clients), found.cure, details)
+    return Words(_traced_services(cause), found.sentence(clients), found.cure, details)
 
 
-def _unprotected(group: Group) -> Words:
+def _unprotected(cause: RootCause) -> Words:
     # A refusing port also fails its own cluster's clients, whose agent may not probe it.
-    first, *others = sorted(group.traces, key=lambda found: found.step != Step.REFUSED)
+    first, *others = sorted(cause.traces, key=lambda found: found.step != Step.REFUSED)
     detail = ""
     if first.step == Step.REFUSED:
         detail = f"clients in {names_of(first.clusters)} may be failing already"
     clients = f" for {first.clients}" if first.clients else ""
     message = f"a failover cannot work{clients}{', for example' if others else ''} because "
     more = "; `replicator doctor -o wide` lists each cause" if others else ""
-    return Words(_traced_services(group), message + first.message, first.cure + more, (detail,))
+    return Words(_traced_services(cause), message + first.message, first.cure + more, (detail,))
 
 
-_WORDS: dict[Kind, Callable[[Group], Words]] = {
+_WORDS: dict[Kind, Callable[[RootCause], Words]] = {
     Kind.REJECTED: _rejected,
-    Kind.DARK: _dark,
+    Kind.PODS_UNREACHABLE: _pods_unreachable,
     Kind.MTU: _mtu,
     Kind.LOSS: _loss,
     Kind.LINK: _link,
@@ -296,16 +296,18 @@ _WORDS: dict[Kind, Callable[[Group], Words]] = {
 }
 
 
-def _consequences(group: Group) -> Iterator[str]:
+def _consequences(cause: RootCause) -> Iterator[str]:
     """Mention the effects that an operator would not expect from the cause alone."""
-    effects = group.effects
-    dark = names_of(seen.facts.cluster for seen in effects if seen.kind is Kind.DARK)
-    if dark and group.kind is Kind.REJECTED:
+    effects = cause.effects
+    unreachable = names_of(
+        seen.facts.cluster for seen in effects if seen.kind is Kind.PODS_UNREACHABLE
+    )
+    if unreachable and cause.kind is Kind.REJECTED:
         yield (
-            f"the last known pods of {dark} fail probes, and may have been replaced; "
+            f"the last known pods of {unreachable} fail probes, and may have been replaced; "
             "if that outlasts the repair, check the nodes, routes and firewalls"
         )
-    if group.kind not in {Kind.DARK, Kind.ZONE, Kind.NODE, Kind.SERVICE}:
+    if cause.kind not in {Kind.PODS_UNREACHABLE, Kind.ZONE, Kind.NODE, Kind.SERVICE}:
         failing = [one for one in effects if one.kind is Kind.SERVICE]
         if failing:
             parts = union_of(failing, "parts")
@@ -329,7 +331,7 @@ def _consequences(group: Group) -> Iterator[str]:
         yield f"{listed.facts.detail}; to move clients sooner, use replicator.dev/backend"
 
 
-def words_of(group: Group) -> Words:
+def words_of(cause: RootCause) -> Words:
     """Return the subject, message, advice and details that ``doctor`` shows for a root cause."""
-    words = _WORDS.get(group.kind, _other)(group)
-    return words._replace(details=tuple(filter(None, (*words.details, *_consequences(group)))))
+    words = _WORDS.get(cause.kind, _other)(cause)
+    return words._replace(details=tuple(filter(None, (*words.details, *_consequences(cause)))))

@@ -1,0 +1,79 @@
+"""The types in which findings are grouped: each agent's observations, and their root causes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from clusters.problem import Code
+from replicator.diagnosis.attribution import Path, Suspect
+from replicator.diagnosis.codes import Kind, rule_of
+from replicator.diagnosis.finding import Facts, Finding, Sample
+from replicator.diagnosis.findings import REFUSED
+from replicator.diagnosis.steps import Trace
+from replicator.diagnosis.tls_causes import TlsCause
+
+PLACES = {Kind.ZONE: "zones", Kind.NODE: "nodes", Kind.SERVICE: "services"}
+"""The facts that name the failing parts of a cluster, the widest first."""
+
+
+class Observation(NamedTuple):
+    """A finding, with the cluster whose agent reported it."""
+
+    observer: str
+    finding: Finding
+    facts: Facts
+
+    @property
+    def code(self) -> Code:
+        """The code of the finding."""
+        return self.finding.code
+
+    @property
+    def kind(self) -> Kind:
+        """The kind of cause that the finding is evidence of."""
+        return Kind.REJECTED if self.finding.exit_status == REFUSED else rule_of(self.code).kind
+
+    @property
+    def path(self) -> Path:
+        """The reporting cluster, and the cluster that the finding is about.
+
+        For a rejected certificate, the path always leads to the cluster that is rejected.
+        """
+        if self.code == "certificate_refused":
+            return self.facts.cluster, self.observer
+        return self.observer, self.facts.cluster
+
+
+@dataclass(slots=True, eq=False)
+class RootCause:
+    """One fault, with the findings that show it and those that follow from it."""
+
+    kind: Kind
+    suspect: Suspect
+    evidence: list[Observation] = field(default_factory=list)
+    """The findings that show the cause."""
+    effects: list[Observation] = field(default_factory=list)
+    """The findings that follow from it."""
+    tls: TlsCause | None = None
+
+    @property
+    def traces(self) -> list[Trace]:
+        """The distinct reasons in the evidence why services have no endpoint."""
+        return list(dict.fromkeys(seen.facts.trace for seen in self.evidence if seen.facts.trace))
+
+    @property
+    def members(self) -> list[Observation]:
+        """All findings of this cause: its evidence and its effects."""
+        return [*self.evidence, *self.effects]
+
+
+def has_expired(one: Observation) -> bool:
+    """Whether a finding reports an expired certificate. The codes also cover other faults."""
+    return one.finding.reason == "expired"
+
+
+def union_of(members: Iterable[Observation], fact: str) -> Sample:
+    """Merge the ``services``, ``zones``, ``nodes`` or ``parts`` that several findings name."""
+    return Sample.union(getattr(seen.facts, fact) for seen in members)
