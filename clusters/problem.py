@@ -6,6 +6,7 @@ unknown one cannot stop an agent, and the list is never imported.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import KW_ONLY, asdict, dataclass
 from typing import TYPE_CHECKING, Any, NewType
 
@@ -42,7 +43,7 @@ class Problem:
     reason: str = ""
 
     @staticmethod
-    def from_json(row: dict[str, Any]) -> Problem:
+    def from_json(row: Mapping[str, Any]) -> Problem:
         """Parse a problem that an agent of any release reported. Missing fields are empty."""
         return Problem(
             ForeignCode(str(row.get("code") or "")),

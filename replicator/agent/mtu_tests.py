@@ -8,10 +8,10 @@ from random import Random
 
 from clusters.clock import Clock
 from replicator.agent.links import Links
-from replicator.api.schema.mtu import MtuRow
 from replicator.config import Peer
 from replicator.controllers.probe_source import ProbeSource
 from replicator.controllers.router import Router
+from replicator.formats.mtu import MtuRow
 from replicator.mtu.echo import Packets
 from replicator.mtu.peer_paths import PeerPaths
 from replicator.mtu.pod_paths import PodPaths

@@ -10,6 +10,7 @@ import orjson
 from replicator.api.schema.common import Rows
 from replicator.api.views import AgentViews
 from replicator.diagnosis.codes import Trait
+from replicator.diagnosis.document import as_status
 from replicator.diagnosis.entries import Entry, entries_of
 from replicator.diagnosis.findings import with_findings
 from replicator.diagnosis.reports import Diagnosis, diagnosis_of, examine
@@ -22,7 +23,7 @@ _TIMEOUT_SECONDS = 2.0
 async def causes(views: AgentViews) -> Rows[Entry]:
     """List the causes of the findings of this agent and its connected peers, worst first."""
     status = views.status()
-    own = diagnosis_of(with_findings(status))
+    own = diagnosis_of(as_status(with_findings(status)))
     names = sorted(own.linked - {one.about for one in own.findings if one.has(Trait.GONE)})
     remote = await asyncio.gather(*(_ask(views, name) for name in names))
     reports = {status["agent"]["cluster"]: own, **dict(zip(names, remote, strict=True))}

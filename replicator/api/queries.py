@@ -26,7 +26,7 @@ from replicator.api.schema.decisions import DecisionRow, FormerDecision
 from replicator.api.schema.endpoints import ServiceRow, StatedChanges
 from replicator.api.schema.explain import Explanation
 from replicator.api.schema.impact import OUTAGE, SCENARIOS, DrainProgress, Impact, WhatIf
-from replicator.api.schema.status import AssessedStatus, ClusterRow, Difference, PeerRow
+from replicator.api.schema.status import AssessedStatus
 from replicator.api.views import AgentViews, Selection
 from replicator.diagnosis.findings import with_findings
 from replicator.errors import (
@@ -39,6 +39,7 @@ from replicator.errors import (
 from replicator.formats import Json
 from replicator.formats.items import EndpointItem
 from replicator.formats.snapshot import SnapshotDocument
+from replicator.formats.status import ClusterRow, Difference, PeerRow
 from replicator.protocol.codec import ANSWER_LIMIT
 
 _MAX_REMOTE_ROWS = ANSWER_LIMIT // 100

@@ -18,19 +18,14 @@ if TYPE_CHECKING:  # keeps CLI startup fast
     from replicator.api.event_buffer import EventBuffer
     from replicator.api.schema.common import Page
     from replicator.api.schema.connections import ConnectionCount
-    from replicator.api.schema.decisions import (
-        DecisionRow,
-        FormerDecision,
-        TakenDecision,
-        Withdrawn,
-    )
+    from replicator.api.schema.decisions import DecisionRow, FormerDecision, TakenDecision
     from replicator.api.schema.endpoints import ServiceRow, StatedChanges
     from replicator.api.schema.explain import Explanation
     from replicator.api.schema.explain_probe import ProbeReport
     from replicator.api.schema.impact import DrainProgress, Impact, WhatIf
-    from replicator.api.schema.status import ClusterRow, Difference, PeerRow, Status
     from replicator.formats.items import EndpointItem
     from replicator.formats.snapshot import SnapshotDocument
+    from replicator.formats.status import ClusterRow, Difference, PeerRow, Status, Withdrawn
     from replicator.origins.decisions import Decision
 
 

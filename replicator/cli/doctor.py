@@ -31,6 +31,7 @@ from replicator.console.policy_check import (
     policies_json,
 )
 from replicator.diagnosis.codes import Trait
+from replicator.diagnosis.document import as_status
 from replicator.diagnosis.entries import Entry, entries_of
 from replicator.diagnosis.findings import Finding, exit_status
 from replicator.diagnosis.policies.report import PolicyReport
@@ -54,10 +55,10 @@ _MAX_BESIDE_FAULTS = 3
 
 def _diagnose_all(agent: str) -> dict[str, Diagnosis | ReplicatorError]:
     """Diagnose every cluster, or only the local one if its agent is too old to forward queries."""
-    statuses = query_all(agent, lambda client: diagnosis_of(client.status()))
+    statuses = query_all(agent, lambda client: diagnosis_of(as_status(client.status())))
     if statuses and not any(isinstance(one, Diagnosis) for one in statuses.values()):
         with suppress(ReplicatorError, LookupError, TypeError, ValueError):  # Reported already.
-            direct = diagnosis_of(connect(agent).status())
+            direct = diagnosis_of(as_status(connect(agent).status()))
             if any(one.code == "agent_outdated" for one in direct.findings):
                 return {next(iter(statuses)): direct}
     return statuses

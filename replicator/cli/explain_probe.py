@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from itertools import groupby
 from operator import itemgetter
+from typing import TYPE_CHECKING, cast
 
 from replicator.api.address import TcpAddress
 from replicator.console import tables as c
@@ -13,6 +14,10 @@ from replicator.diagnosis.mtu_findings import black_hole, mtu_cure
 from replicator.diagnosis.probe_findings import NODE_PORT_HINT
 from replicator.errors import CheckFailedError
 from replicator.formats import Json
+
+if TYPE_CHECKING:
+    from replicator.formats.mtu import MtuResult
+
 
 _ACCEPTED = "accepted"
 _ZONES = (
@@ -56,7 +61,8 @@ def _mtu_line(test: Json) -> str:
     start, size = f"MTU to {test['cluster']}:", test["size"]
     if test["result"] == "black_hole":
         node = f" on node {test['node']}" if test["node"] else ""
-        return f"{start} black hole at {test['address']}{node}: {black_hole(test)}."
+        sizes = black_hole(cast("MtuResult", test))
+        return f"{start} black hole at {test['address']}{node}: {sizes}."
     if test["result"] == "ok":
         return f"{start} full-size packets ({size} bytes) pass in both directions."
     if test["result"] == "outbound_ok":

@@ -29,6 +29,7 @@ from replicator.console.output import (
     show_rows,
 )
 from replicator.diagnosis.codes import Trait
+from replicator.diagnosis.document import as_status
 from replicator.diagnosis.findings import (
     Finding,
     exit_status,
@@ -78,8 +79,9 @@ def _traffic_lines(status: Json) -> list[tuple[str, str]]:
         return []
     counts = [f"{n} {name.replace('_', ' ')}" for name, n in routing["outcomes"].items() if n]
     omitted = Trait.RESTRICTION | Trait.SUGGESTION  # shown under DECIDED, and by `doctor`
-    notices = [one for one in notices_of(status) if not one.has(omitted)]
-    impact = [one for one in (*findings_of(status), *notices) if one.has(Trait.CLIENT_IMPACT)]
+    typed = as_status(status)
+    notices = [one for one in notices_of(typed) if not one.has(omitted)]
+    impact = [one for one in (*findings_of(typed), *notices) if one.has(Trait.CLIENT_IMPACT)]
     return [
         ("routes", ", ".join(counts) or "none"),
         *(("impact", one.message) for one in impact),
@@ -176,7 +178,7 @@ def status(
 
     def poll() -> None:
         document = client.status()
-        findings[:] = findings_of(document)
+        findings[:] = findings_of(as_status(document))
         if output in PEOPLE:
             standby = (document.get("agent") or {}).get("role") == "standby"
             _show(document, [] if standby else client.items("decisions"), output)

@@ -12,12 +12,12 @@ from clusters.clock import Clock, give_way, race
 from clusters.errors import ClusterError
 from clusters.model import ServiceKey
 from replicator.api.schema.connections import ConnectionCount, OpenConnections, Uncounted
-from replicator.api.schema.routing import ServiceSample
 from replicator.connections.coverage import Coverage
 from replicator.connections.dispatcher import Dispatcher
 from replicator.connections.nodes import EXCLUDED, NO_TOKEN
 from replicator.connections.tally import Tally
 from replicator.controllers.router import Router
+from replicator.formats.routing import ServiceSample
 from replicator.node_agent.flows import Socket
 from replicator.node_agent.report import Report
 from replicator.probing.result import Result

@@ -6,12 +6,19 @@ Only this module parses the sentences in their messages.
 from __future__ import annotations
 
 import re
+from typing import TYPE_CHECKING
 
 from clusters.problem import Problem
 from replicator.diagnosis.codes import Trait, rule_of
 from replicator.diagnosis.steps import Step, Trace
 from replicator.formats import Json
 from replicator.routing.reasons import wording_of
+
+if TYPE_CHECKING:
+    from replicator.formats.errors import ErrorText
+    from replicator.formats.routing import RouteSummary
+    from replicator.formats.status import Status
+
 
 _RELEASED_IN_PROBLEMS = {
     *("addresses_not_exported", "addresses_not_imported", "annotation_ignored", "file_ignored"),
@@ -41,7 +48,7 @@ def is_new_warning(problem: Problem) -> bool:
     return is_warning and problem.code not in _RELEASED_IN_PROBLEMS
 
 
-def unserved_of(route: Json) -> Trace:
+def unserved_of(route: RouteSummary) -> Trace:
     """Explain why a service has no endpoint, for an older agent that reports no cause."""
     causes = {str(name): str(reason) for name, reason in route["causes"].items()}
     states = (f"{name} {wording_of(reason).state}" for name, reason in causes.items())
@@ -55,9 +62,9 @@ def unserved_of(route: Json) -> Trace:
     return Trace(step, tuple(causes), message, cure, bool(route["fault"]))
 
 
-def problem_of(row: Json, status: Json) -> Problem:
+def problem_of(row: ErrorText | None, status: Status) -> Problem:
     """Parse a problem, adding the fields that an older agent's ``status`` has only in sentences."""
-    problem = Problem.from_json(row)
+    problem = Problem.from_json(row or {})
     fields: Json = {}
     if "warnings" not in status:
         if names := re.match(_NAMES.get(problem.code, ""), problem.message):
@@ -67,4 +74,4 @@ def problem_of(row: Json, status: Json) -> Problem:
             fields["count"] = summary[1]
     if "tls" not in status and re.search(r"certificate (has )?expired|expired at", problem.message):
         fields["reason"] = "expired"
-    return Problem.from_json(fields | row)
+    return Problem.from_json({**fields, **(row or {})})

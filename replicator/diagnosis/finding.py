@@ -5,13 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from enum import IntEnum
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from clusters.problem import Problem
 from replicator.diagnosis.codes import Trait, rule_of
 from replicator.diagnosis.steps import Trace
 from replicator.formats import Json
 from replicator.units import listed
+
+if TYPE_CHECKING:
+    from replicator.formats.routing import ServiceSample
+
 
 CHECK_FAILED = 1
 
@@ -64,7 +68,7 @@ class Sample(NamedTuple):
     """False if ``size`` is a lower bound."""
 
     @classmethod
-    def of(cls, row: Json | None) -> Sample:
+    def of(cls, row: ServiceSample | None) -> Sample:
         """Parse a ``count`` and ``names`` from a status document; empty if an agent sent none."""
         return cls(int(row["count"]), tuple(map(str, row["names"]))) if row else cls()
 
@@ -132,6 +136,6 @@ class Symptom(Finding):
         return {name: value for name, value in Finding.to_json(self).items() if name != "facts"}
 
 
-def named(services: Json) -> str:
+def named(services: ServiceSample) -> str:
     """Format the names of a status document's list of services, and count those omitted."""
     return Sample.of(services).listed(len(services["names"]))

@@ -7,13 +7,14 @@ documents from older agents can be assessed.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from dataclasses import asdict, replace
-from typing import Any
+from typing import TYPE_CHECKING
 
 from clusters.problem import Code, Problem
 from replicator.diagnosis.codes import Trait, rule_of
 from replicator.diagnosis.compat import problem_of
+from replicator.diagnosis.document import as_status, routing_of
 from replicator.diagnosis.finding import CHECK_FAILED, Facts, Harm, Sample, Symptom, named
 from replicator.diagnosis.finding import Finding as Finding  # noqa: PLC0414 - re-exported
 from replicator.diagnosis.member_findings import of_members
@@ -23,6 +24,12 @@ from replicator.diagnosis.services import TRACED_WARNINGS, of_traces
 from replicator.formats import Json
 from replicator.routing.reasons import UNREACHABLE_REASONS, wording_of
 from replicator.units import moment, spoken
+
+if TYPE_CHECKING:
+    from replicator.diagnosis.document import StatusResponse
+    from replicator.formats.routing import AffectedServices, Restriction, RoutingStatus
+    from replicator.formats.status import AgentRow, ClusterRow, PeerRow, SideRow, Status
+
 
 REFUSED = 4
 
@@ -51,9 +58,9 @@ def exit_status(findings: list[Finding]) -> int:
     return max((finding.exit_status for finding in findings), default=0)
 
 
-def _of_agent(agent: Json, explained: set[object]) -> Iterator[Finding]:
+def _of_agent(agent: AgentRow | None, explained: set[object]) -> Iterator[Finding]:
     """Report why the agent is not ready, except for reasons that are already ``explained``."""
-    if agent.get("ready") is not False:
+    if not agent or agent.get("ready") is not False:
         return
     reasons = agent.get("reasons") or ["the agent gives no reason"]
     for reason in reasons:
@@ -61,7 +68,7 @@ def _of_agent(agent: Json, explained: set[object]) -> Iterator[Finding]:
             yield Finding("not_ready", f"not ready: {reason}", _NOT_READY_HINTS.get(reason, ""))
 
 
-def _of_link(peer: Json, error: Problem) -> Iterator[Finding]:
+def _of_link(peer: PeerRow, error: Problem) -> Iterator[Finding]:
     """Report a missing, rejected or silent peer connection."""
     name, state = peer.get("cluster"), peer.get("state")
     silent = peer.get("last_beat_age_seconds") or 0
@@ -92,18 +99,17 @@ def _of_link(peer: Json, error: Problem) -> Iterator[Finding]:
         )
 
 
-def _of_peer(peer: Json) -> Iterator[Finding]:
+def _of_peer(peer: PeerRow) -> Iterator[Finding]:
     """Report a connected peer whose state differs or lags."""
     name = peer.get("cluster")
     if peer.get("digest_equal") is False:
         yield Finding("digests_differ", f"peer {name}: digests differ")
-    transit = peer.get("in_transit") or {}
-    if transit.get("late"):
+    if (transit := peer.get("in_transit")) and transit.get("late"):
         delay = f"changes from {transit.get('cluster')} in transit for {spoken(transit['seconds'])}"
         yield Finding("late", f"peer {name}: {delay}")
 
 
-def _of_cluster(cluster: Json, explained: set[object]) -> Iterator[Finding]:
+def _of_cluster(cluster: ClusterRow, explained: set[object]) -> Iterator[Finding]:
     name, state = cluster.get("cluster"), cluster.get("state")
     if cluster.get("self"):
         return
@@ -111,7 +117,7 @@ def _of_cluster(cluster: Json, explained: set[object]) -> Iterator[Finding]:
         age = cluster.get("staleness_seconds")
         since = "" if age is None else f", no heartbeat for {age:.0f} s"
         cure = rule_of("stale").step
-        if effect := _STALE_EFFECTS.get(cluster.get("policy", "")):
+        if effect := _STALE_EFFECTS.get(cluster.get("policy") or ""):
             cure += f"; stale.policy is {cluster['policy']}, so by default {effect}"
         facts = Facts(str(name), seconds=float(age or 0))
         yield Symptom("stale", f"cluster {name}: stale{since}", cure, facts=facts)
@@ -119,12 +125,12 @@ def _of_cluster(cluster: Json, explained: set[object]) -> Iterator[Finding]:
         yield Finding("nothing_received", f"cluster {name}: nothing received yet")
 
 
-def _of_side(side: Json, role: str, code: Code) -> Iterator[Finding]:
+def _of_side(side: SideRow | None, role: str, code: Code) -> Iterator[Finding]:
     """Report the Kubernetes resources or directories that the agent fails to read or write.
 
     A silent watch arrives as an error, because only the agent knows its timeout.
     """
-    for resource in side.get("resources") or []:
+    for resource in (side.get("resources") if side else None) or []:
         name = str(resource.get("name"))
         name = name if name in _DIRECTORIES else f"{role} {name}"
         if resource.get("error"):
@@ -134,13 +140,13 @@ def _of_side(side: Json, role: str, code: Code) -> Iterator[Finding]:
             yield Finding("not_synced", f"{name}: the initial list is incomplete")
 
 
-def _all(status: Json) -> Iterator[Finding]:
+def _all(status: Status) -> Iterator[Finding]:
     problems = status.get("problems") or []
-    yield from _of_agent(status.get("agent") or {}, {error.get("code") for error in problems})
+    yield from _of_agent(status.get("agent"), {error.get("code") for error in problems})
     explained: set[object] = set()
     named = False
     for peer in status.get("peers") or []:
-        error = problem_of(peer.get("last_error") or {}, status)
+        error = problem_of(peer.get("last_error"), status)
         for finding in tuple(_of_link(peer, error)) or _of_peer(peer):
             explained.add(peer.get("cluster"))
             named = named or finding.code in {"digests_differ", "late", "silent"}
@@ -150,15 +156,16 @@ def _all(status: Json) -> Iterator[Finding]:
             yield replace(finding, about=cluster.get("cluster"))
     if status.get("converged") is False and not named:
         yield Finding("digests_differ", "digests differ between connected clusters")
-    yield from _of_side(status.get("source") or {}, "source", "source_error")
-    yield from _of_side(status.get("target") or {}, "target", "target_error")
+    yield from _of_side(status.get("source"), "source", "source_error")
+    yield from _of_side(status.get("target"), "target", "target_error")
     yield from _of_problems(status)
 
 
-def _of_problems(status: Json) -> Iterator[Finding]:
+def _of_problems(status: Status) -> Iterator[Finding]:
     """Report the agent's own problems. A newer agent knows warnings that this release does not."""
     warnings = status.get("warnings") or []
-    assessed = (row for row in status.get("findings") or [] if row.get("exit_status") == 0)
+    reported = as_status(status).get("findings") or []
+    assessed = (row for row in reported if row.get("exit_status") == 0)
     harmless = {(row.get("code"), row.get("message")) for row in (*warnings, *assessed)}
     for row in (*(status.get("problems") or []), *warnings):
         problem = problem_of(row, status)
@@ -168,7 +175,7 @@ def _of_problems(status: Json) -> Iterator[Finding]:
         )
 
 
-def _route_facts(group: Json, *, complete: bool) -> Facts:
+def _route_facts(group: AffectedServices, *, complete: bool) -> Facts:
     reasons = tuple((str(name), str(reason)) for name, reason in group["causes"].items())
     harm = Harm.SERVED
     if group.get("still_listed"):
@@ -186,7 +193,7 @@ def _route_facts(group: Json, *, complete: bool) -> Facts:
     )
 
 
-def _of_routes(routing: Json, *, fault: bool) -> Iterator[Finding]:
+def _of_routes(routing: RoutingStatus, *, fault: bool) -> Iterator[Finding]:
     """Report services with abnormal routing: those that a ``fault`` causes, or the others."""
     groups = routing.get("affected") or []
     for group in groups:
@@ -198,8 +205,9 @@ def _of_routes(routing: Json, *, fault: bool) -> Iterator[Finding]:
         subject = f"{names}: {text[:1].lower()}{text[1:]}"
         lost = (name for name, cause in group["causes"].items() if wording_of(cause).lost)
         about, cure = next(lost, None), ""
-        partly = group["causes"].get(about) == "zone_unreachable"
-        what = (wording_of(group["causes"].get(about)).lost or "{}").format(about)
+        reason = "" if about is None else group["causes"][about]
+        partly = reason == "zone_unreachable"
+        what = (wording_of(reason).lost or "{}").format(about)
         if group.get("still_listed"):
             cure = f"restore {what}, or wait until Kubernetes marks its pods unready; to avoid "
             cure += "this wait, replace the Service's selector with replicator.dev/backend"
@@ -215,7 +223,7 @@ def _of_routes(routing: Json, *, fault: bool) -> Iterator[Finding]:
         yield Symptom("services_affected", message, cure, int(fault), about, subject, facts)
 
 
-def _of_paths(routing: Json, silent: set[str | None]) -> Iterator[Finding]:
+def _of_paths(routing: RoutingStatus, silent: set[str | None]) -> Iterator[Finding]:
     for path in routing.get("paths") or []:
         name, state = path["cluster"], path["state"]
         if name in silent and path["serves"]["count"]:
@@ -233,7 +241,7 @@ def _of_paths(routing: Json, silent: set[str | None]) -> Iterator[Finding]:
     yield from of_members(routing, silent)
 
 
-def _still_heard(status: Json) -> Iterator[str | None]:
+def _still_heard(status: Status) -> Iterator[str | None]:
     """Yield the clusters whose heartbeats still arrive, possibly through another peer."""
     down = {one.get("cluster"): one.get("unreachable_seconds") for one in status.get("peers") or []}
     for row in status.get("clusters") or []:
@@ -244,8 +252,8 @@ def _still_heard(status: Json) -> Iterator[str | None]:
             yield name
 
 
-def _of_routing(status: Json, others: list[Finding]) -> Iterator[Finding]:
-    routing = status.get("routing") or {}
+def _of_routing(status: Status, others: list[Finding]) -> Iterator[Finding]:
+    routing = routing_of(status)
     silent = {one.about for one in others if one.exit_status}.difference(_still_heard(status))
     yield from of_traces(status)
     yield from _of_routes(routing, fault=True)
@@ -269,14 +277,14 @@ def _keyed(finding: Finding) -> Finding:
     return replace(finding, key=f"{kind} {finding.key or finding.about or finding.message}")
 
 
-def assess(status: Json) -> list[Finding]:
+def assess(status: Status) -> list[Finding]:
     """Return the distinct findings of a ``/v1/status`` document, most severe first."""
     others = list(_all(status))
     found = {one.message: _keyed(one) for one in (*_of_routing(status, others), *others)}
     return sorted(found.values(), key=lambda finding: -finding.exit_status)
 
 
-def _of_restriction(row: Json) -> Finding:
+def _of_restriction(row: Restriction) -> Finding:
     cluster, service, setting = row["cluster"], row["service"], row["setting"]
     state = "is evacuated" if row["kind"] == "evacuate" else "is drained"
     undo = f"undrain {cluster}"
@@ -295,16 +303,16 @@ def _of_restriction(row: Json) -> Finding:
     return Finding("cluster_excluded", message, cure, about=cluster, key=message)
 
 
-def _of_restrictions(routing: Json) -> Iterator[Finding]:
+def _of_restrictions(routing: RoutingStatus) -> Iterator[Finding]:
     yield from map(_of_restriction, routing.get("restrictions") or [])
     if omitted := routing.get("restrictions_omitted"):
         message = f"drains and weights that are not listed: {omitted}"
         yield Finding("restrictions_omitted", message)
 
 
-def notices_of(status: Json) -> list[Finding]:
+def notices_of(status: Status) -> list[Finding]:
     """Return notes that are not faults: planned reroutes, drains, and failover that is off."""
-    routing = status.get("routing") or {}
+    routing = routing_of(status)
     found = list(_of_routes(routing, fault=False))
     if omitted := routing.get("affected_omitted"):
         message = f"affected services that are not listed: {omitted}"
@@ -339,16 +347,16 @@ def notices_of(status: Json) -> list[Finding]:
     return [_keyed(one) for one in found]
 
 
-def with_findings(status: Mapping[str, Any]) -> Json:
+def with_findings(status: Status) -> Json:
     """Add the findings and notices to a status document."""
-    document = {**status}
-    return document | {
-        "findings": [one.to_json() for one in assess(document)],
-        "notices": [one.to_json() for one in notices_of(document)],
+    return {
+        **status,
+        "findings": [one.to_json() for one in assess(status)],
+        "notices": [one.to_json() for one in notices_of(status)],
     }
 
 
-def findings_of(document: Json) -> list[Finding]:
+def findings_of(document: StatusResponse) -> list[Finding]:
     """Parse the findings of a status response, ignoring keys that newer agents add."""
     if "findings" not in document and "agent" in document:  # release 0.1
         message = "this agent runs an old release that cannot connect to current agents"

@@ -4,17 +4,21 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Collection, Iterator
+from typing import TYPE_CHECKING
 
 from replicator.diagnosis.finding import Facts, Finding, Harm, Sample, Symptom
-from replicator.formats import Json
+
+if TYPE_CHECKING:
+    from replicator.formats.routing import RoutingStatus
 
 
-def of_members(routing: Json, silent: Collection[str | None]) -> Iterator[Finding]:
+def of_members(routing: RoutingStatus, silent: Collection[str | None]) -> Iterator[Finding]:
     """Report pods that keep their DNS names while they fail probes or their cluster is silent."""
     paths = {path["cluster"]: path for path in routing.get("paths") or []}
     for row in routing.get("members") or []:
-        name, path = str(row["cluster"]), paths.get(row["cluster"], {})
-        may_be_down = path.get("suspect") or (name in silent and path.get("state") != "reachable")
+        name, path = str(row["cluster"]), paths.get(row["cluster"])
+        suspect, state = (path.get("suspect"), path.get("state")) if path else (False, None)
+        may_be_down = suspect or (name in silent and state != "reachable")
         if (services := Sample.of(row["services" if may_be_down else "failing"])).size:
             message = f"{services.listed()}: the members in {name} keep their DNS names, "
             message += "so clients of the shared name still get addresses that may be dead"

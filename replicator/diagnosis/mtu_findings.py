@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import TYPE_CHECKING
 
 from replicator.diagnosis.finding import Facts, Finding, Symptom
-from replicator.formats import Json
 from replicator.units import moment
 
+if TYPE_CHECKING:
+    from replicator.formats.mtu import MtuResult
+    from replicator.formats.status import Status
 
-def black_hole(row: Json) -> str:
+
+def black_hole(row: MtuResult) -> str:
     """Describe an MTU black hole: which packet size is dropped, and which gets through."""
     passes = f"those of {row['passes']} bytes" if row["passes"] else "small ones"
     return f"packets of {row['size']} bytes are dropped silently, while {passes} pass"
@@ -21,7 +25,7 @@ def mtu_cure(passes: int | None) -> str:
     return f"clamp the TCP MSS on the tunnel to fit {mtu}, or let its ICMP too-big messages through"
 
 
-def of_mtu(status: Json) -> Iterator[Finding]:
+def of_mtu(status: Status) -> Iterator[Finding]:
     """Report the MTU black holes on the paths to other clusters' agents and pods."""
     for row in status.get("mtu") or []:
         if row["result"] != "black_hole":
@@ -41,7 +45,7 @@ def of_mtu(status: Json) -> Iterator[Finding]:
             yield Symptom("path_mtu", message, cure, about=name, facts=facts)
 
 
-def untested_mtu(status: Json) -> Iterator[Finding]:
+def untested_mtu(status: Status) -> Iterator[Finding]:
     """Yield a notice for each reason why the path MTU to some clusters could not be tested."""
     rows = status.get("mtu") or []
     reported = {row["cluster"] for row in rows if row["result"] == "black_hole"}

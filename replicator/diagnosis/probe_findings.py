@@ -3,12 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import TYPE_CHECKING
 
 from clusters.problem import Code
 from replicator.diagnosis.codes import RETURNS, rule_of
 from replicator.diagnosis.finding import CHECK_FAILED, Facts, Finding, Harm, Sample, Symptom, named
-from replicator.formats import Json
 from replicator.units import moment
+
+if TYPE_CHECKING:
+    from replicator.formats.routing import (
+        FailingServices,
+        PacketLoss,
+        PathRow,
+        RoutingStatus,
+        ServiceSample,
+        UnreachableNodes,
+        UnreachableZone,
+    )
+
 
 NODE_PORT_HINT = (
     "with node ports, check the firewall, masquerading, and that kube-proxy's nodePortAddresses "
@@ -23,7 +35,7 @@ _SERVICE_FAULTS: dict[str, tuple[Code, str]] = {
 """The code and the description, by the state of a group of services."""
 
 
-def _of_zone(cluster: str, row: Json) -> Finding:
+def _of_zone(cluster: str, row: UnreachableZone) -> Finding:
     subject = f"cluster {cluster}: zone {row['zone']} unreachable"
     message = f"{subject} since {moment(int(row['since']))}: "
     message += "its pods failed probes while another zone accepted them"
@@ -38,7 +50,7 @@ def _of_zone(cluster: str, row: Json) -> Finding:
     return Symptom("zone_unreachable", message, cure, about=cluster, key=subject, facts=facts)
 
 
-def _of_nodes(cluster: str, row: Json) -> Finding:
+def _of_nodes(cluster: str, row: UnreachableNodes) -> Finding:
     nodes = Sample.of(row)
     noun, its = ("node", "its") if nodes.size == 1 else ("nodes", "their")
     subject = f"cluster {cluster}: {noun} {nodes.listed()} unreachable"
@@ -63,7 +75,7 @@ def _of_nodes(cluster: str, row: Json) -> Finding:
     return Symptom("node_unreachable", message, cure, about=cluster, key=subject, facts=facts)
 
 
-def of_services(cluster: str, row: Json) -> Finding:
+def of_services(cluster: str, row: FailingServices) -> Finding:
     """Report services that fail probes in a cluster.
 
     It is a fault if they accepted probes before and clients need them there.
@@ -106,7 +118,7 @@ def of_services(cluster: str, row: Json) -> Finding:
     return Symptom(code, message, cure, status, key=f"{subject} {status}", facts=facts)
 
 
-def of_packet_loss(cluster: str, loss: Json, serves: Json | None = None) -> Finding:
+def of_packet_loss(cluster: str, loss: PacketLoss, serves: ServiceSample | None = None) -> Finding:
     """Report packet loss to a cluster. ``serves`` are the services that still use it."""
     subject = f"cluster {cluster}: packet loss"
     whose = f"of {named(loss['only'])} " if loss["only"]["count"] else ""
@@ -141,7 +153,7 @@ def of_packet_loss(cluster: str, loss: Json, serves: Json | None = None) -> Find
     return Symptom("packet_loss", message, cure, key=subject, facts=facts)
 
 
-def _of_blocked_path(path: Json) -> Finding:
+def _of_blocked_path(path: PathRow) -> Finding:
     """Report a cluster that no probe has reached.
 
     A NetworkPolicy that blocks only the agent looks the same as a missing route, so this is a fault
@@ -163,7 +175,7 @@ def _of_blocked_path(path: Json) -> Finding:
     return Symptom("path_unverified", message, cure, facts=Facts(name))
 
 
-def _of_unreachable_path(path: Json) -> Finding:
+def _of_unreachable_path(path: PathRow) -> Finding:
     name = path["cluster"]
     since = f" since {moment(int(path['since']))}" if path["since"] else ""
     message = f"cluster {name}: pods unreachable{since}: {path['detail']}"
@@ -186,7 +198,7 @@ def _of_unprobed(cluster: str, services: Sample) -> Finding:
     return Symptom("traffic_to_suspect_cluster", message, cure, key=message, facts=facts)
 
 
-def of_path(path: Json) -> Iterator[Finding]:
+def of_path(path: PathRow) -> Iterator[Finding]:
     """Report what probes found in a remote cluster: outages, packet loss and blocked pods."""
     if path["state"] == "unreachable":
         yield _of_unreachable_path(path)
@@ -202,7 +214,7 @@ def of_path(path: Json) -> Iterator[Finding]:
     yield from (of_services(path["cluster"], row) for row in path.get("failing_services") or [])
 
 
-def of_local_cluster(routing: Json) -> Iterator[Finding]:
+def of_local_cluster(routing: RoutingStatus) -> Iterator[Finding]:
     """Report the unreachable zones, nodes and endpoints of the agent's own cluster."""
     yield from (_of_zone(row["cluster"], row) for row in routing.get("local_zones") or [])
     yield from (_of_nodes(row["cluster"], row) for row in routing.get("local_nodes") or [])

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
+from replicator.diagnosis.document import routing_of
 from replicator.diagnosis.finding import Finding, Sample
 from replicator.diagnosis.findings import assess, findings_of, notices_of
 from replicator.diagnosis.services import unexported_of
@@ -13,8 +14,10 @@ from replicator.diagnosis.steps import Trace
 from replicator.diagnosis.tls_causes import differing_bundles
 from replicator.diagnosis.tls_facts import TlsFacts, tls_facts
 from replicator.errors import ReplicatorError
-from replicator.formats import Json
 from replicator.units import listed
+
+if TYPE_CHECKING:
+    from replicator.diagnosis.document import StatusResponse
 
 
 class Remainder(NamedTuple):
@@ -57,7 +60,7 @@ Reports = Mapping[str, Diagnosis | ReplicatorError]
 """Each cluster's view, or why it is missing. The first cluster has queried the others."""
 
 
-def diagnosis_of(status: Json) -> Diagnosis:
+def diagnosis_of(status: StatusResponse) -> Diagnosis:
     """Extract the findings and the connectivity of one agent from its status document.
 
     A malformed document raises here, and not while agents are compared. It is assessed again,
@@ -66,8 +69,8 @@ def diagnosis_of(status: Json) -> Diagnosis:
     """
     version, reported, found = str(status["agent"]["version"]), findings_of(status), assess(status)
     codes = {one.code for one in found}
-    paths = {str(row["cluster"]): row for row in (status.get("routing") or {}).get("paths") or []}
-    peers, members = status.get("peers") or [], (status.get("routing") or {}).get("members") or []
+    paths = {str(row["cluster"]): row for row in routing_of(status).get("paths") or []}
+    peers, members = status.get("peers") or [], routing_of(status).get("members") or []
     reached = frozenset(name for name, row in paths.items() if row["state"] == "reachable")
     fresh = (row for row in status.get("clusters") or [] if row.get("state") == "fresh")
     chosen = {row.get("cluster") for row in peers if row.get("state") != "not_chosen"}

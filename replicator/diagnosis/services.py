@@ -4,13 +4,18 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
+from typing import TYPE_CHECKING
 
 from clusters.problem import Code
 from replicator.diagnosis.compat import unserved_of
+from replicator.diagnosis.document import routing_of
 from replicator.diagnosis.finding import Facts, Finding, Harm, Sample, Symptom
 from replicator.diagnosis.steps import Step, Trace, not_exported, with_export_cause
-from replicator.formats import Json
-from replicator.formats.traces import MAX_TRACED
+from replicator.formats.traces import MAX_TRACED, TraceRow
+
+if TYPE_CHECKING:
+    from replicator.formats.status import Status
+
 
 TRACED_WARNINGS = frozenset({"SomeClientsHaveNoEndpoints", "SomeClientsCannotFailOver"})
 """The Event reasons for which an agent with traces reports the cause instead."""
@@ -18,9 +23,9 @@ Unexported = Mapping[str, Mapping[str, Trace | None]]
 """By cluster and service: why it is not exported. Clusters that cannot tell are left out."""
 
 
-def of_traces(status: Json) -> Iterator[Finding]:
+def of_traces(status: Status) -> Iterator[Finding]:
     """Report the services whose clients have no endpoint, or that cannot fail over."""
-    routes = (status.get("routing") or {}).get("affected") or []
+    routes = routing_of(status).get("affected") or []
     empty = [route for route in routes if route["outcome"] == "no_endpoints"]
     if not (traces := status.get("traces")):
         for route in empty:
@@ -41,7 +46,7 @@ def of_traces(status: Json) -> Iterator[Finding]:
         yield Finding("service_warning", message, "`replicator explain` traces any one of them")
 
 
-def _services(row: Json) -> Sample:
+def _services(row: TraceRow) -> Sample:
     return Sample(len(row["services"]), tuple(map(str, row["services"])))
 
 
@@ -52,7 +57,7 @@ def _unserved(found: Trace, services: Sample, since_ns: int) -> Finding:
     return Symptom(code, message, found.cure, int(found.fault), facts=facts)
 
 
-def unexported_of(status: Json) -> dict[str, Trace | None] | None:
+def unexported_of(status: Status) -> dict[str, Trace | None] | None:
     """Return why each of a cluster's Services is not exported; None for an older agent."""
     if not (traces := status.get("traces")):
         return None

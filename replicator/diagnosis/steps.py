@@ -9,7 +9,6 @@ from collections.abc import Iterable, Mapping
 from enum import StrEnum
 from typing import NamedTuple
 
-from replicator.formats import Json
 from replicator.formats.traces import TraceRow
 from replicator.units import listed
 
@@ -52,7 +51,7 @@ class Trace(NamedTuple):
     details: tuple[str, ...] = ()
 
     @classmethod
-    def of(cls, row: Json) -> Trace:
+    def of(cls, row: TraceRow) -> Trace:
         """Parse a trace from a status document. A newer agent may name an unknown step."""
         return cls(
             str(row["step"]),

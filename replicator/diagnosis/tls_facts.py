@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, cast
 
-from replicator.formats import Json
 from replicator.units import moment
+
+if TYPE_CHECKING:
+    from replicator.formats.status import Status
+    from replicator.formats.tls import HandshakeRow, TlsRow
 
 
 class Validity(NamedTuple):
@@ -49,7 +52,7 @@ class TlsFacts:
     """The clusters that it should hear from, but does not."""
 
 
-def tls_facts(status: Json) -> TlsFacts:
+def tls_facts(status: Status) -> TlsFacts:
     """Extract the TLS and clock details from a status document. A malformed one raises."""
     if not (tls := status.get("tls")):
         return TlsFacts()
@@ -72,10 +75,10 @@ def tls_facts(status: Json) -> TlsFacts:
     return facts
 
 
-def _unheard(status: Json) -> frozenset[str]:
-    rows = [row for row in status["peers"] if row["state"] in {"never_connected", "unreachable"}]
-    rows += [row for row in status["clusters"] if row["state"] in {"stale", "unknown"}]
-    return frozenset(str(row["cluster"]) for row in rows)
+def _unheard(status: Status) -> frozenset[str]:
+    peers = [row for row in status["peers"] if row["state"] in {"never_connected", "unreachable"}]
+    clusters = [row for row in status["clusters"] if row["state"] in {"stale", "unknown"}]
+    return frozenset(str(row["cluster"]) for rows in (peers, clusters) for row in rows)
 
 
 def _time(text: str) -> int:
@@ -83,11 +86,15 @@ def _time(text: str) -> int:
     return int(text)
 
 
-def _validity(row: Json) -> Validity | None:
-    return Validity(_time(row["not_before"]), _time(row["not_after"])) if row["not_after"] else None
+def _validity(row: TlsRow | HandshakeRow) -> Validity | None:
+    if not row["not_after"]:
+        return None
+    return Validity(_time(cast("str", row["not_before"])), _time(row["not_after"]))
 
 
-def _read_handshake(facts: TlsFacts, name: str, peer: str, row: Json, own: Validity | None) -> None:
+def _read_handshake(
+    facts: TlsFacts, name: str, peer: str, row: HandshakeRow, own: Validity | None
+) -> None:
     if row["server"] == "foreign":
         facts.foreign[peer] = str(row["subject"] or "")
         return

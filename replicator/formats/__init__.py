@@ -1,4 +1,4 @@
-"""The JSON formats that the API and the file commands share. No I/O."""
+"""The JSON formats that the API shares with diagnosis and the file commands. No I/O."""
 
 from typing import Any
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from clusters.model import Endpoint
-from replicator.api.schema.mtu import MtuResult
+from replicator.formats.mtu import MtuResult
 from replicator.mtu.echo import Method, Packets, Reply
 
 _CONNECT_SECONDS = 3.5

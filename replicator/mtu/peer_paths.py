@@ -14,8 +14,8 @@ from typing import Protocol
 import structlog
 
 from clusters.clock import Clock
-from replicator.api.schema.mtu import MtuRow
 from replicator.config import Peer
+from replicator.formats.mtu import MtuRow
 from replicator.mtu.path_test import Outcome
 from replicator.transport.segments import SMALLEST_SEGMENT, Exchange
 

@@ -10,7 +10,7 @@ from random import Random
 import structlog
 
 from clusters.clock import Clock
-from replicator.api.schema.mtu import MtuRow
+from replicator.formats.mtu import MtuRow
 from replicator.mtu.echo import Packets, packets_with_handshake
 from replicator.mtu.path_test import Measurement, Outcome, measure
 from replicator.mtu.turns import SMALL_ROUND, Path, Target, Turns, path_of

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from clusters.base import Cluster
 from clusters.problem import Problem
 from replicator.agent.standby_probes.leader import StandbyDial
-from replicator.api.schema.status import StandbyRow
+from replicator.formats.status import StandbyRow
 from replicator.probing.prober import Scope
 
 QUIET_SECONDS = 120.0

@@ -18,13 +18,13 @@ from crdt.entries import REMOVE
 from replicator.api.eds import priorities
 from replicator.api.schema.common import Page
 from replicator.api.schema.endpoints import Offer, ServiceRow, StatedChange, StatedChanges
-from replicator.api.schema.status import ClusterRow, HeadRow
 from replicator.api.views import Selection
 from replicator.config import Config
 from replicator.controllers.remote_view import RemoteView
 from replicator.errors import NotFoundError, UnreachableError
 from replicator.formats.items import EndpointItem, item_of
 from replicator.formats.snapshot import OriginSnapshot, SnapshotDocument, build
+from replicator.formats.status import ClusterRow, HeadRow
 from replicator.origins.elements import place_of
 from replicator.origins.own_origin import OwnOrigin
 from replicator.origins.remote_origin import RemoteOrigin

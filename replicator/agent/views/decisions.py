@@ -22,11 +22,11 @@ from replicator.api.schema.decisions import (
     FormerDecision,
     SignedDecision,
     TakenDecision,
-    Withdrawn,
 )
 from replicator.controllers.remote_view import RemoteView
 from replicator.controllers.service_planner import ServicePlanner
 from replicator.errors import CheckFailedError, ReplicatorError
+from replicator.formats.status import Withdrawn
 from replicator.origins.decisions import (
     ADMITTED,
     DRAIN,

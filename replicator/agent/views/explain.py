@@ -27,11 +27,11 @@ from replicator.agent.views.service_facts import FactReader
 from replicator.agent.views.traces import failover_obstacle, trace_of
 from replicator.api.schema.explain import ExplainedEndpoint, Explanation
 from replicator.api.schema.explain_probe import ProbeReport
-from replicator.api.schema.status import Difference
 from replicator.api.watch import Feed, Removed
 from replicator.config import Config
 from replicator.controllers.shadow import OURS, ShadowDifference
 from replicator.formats.items import item_of
+from replicator.formats.status import Difference
 from replicator.origins.elements import (
     address_of,
     elements_at,

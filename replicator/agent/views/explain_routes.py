@@ -90,9 +90,9 @@ class ServiceRoutes:
                 yield text
             routes = ((self.key, one.summary) for one in self.routes.values())
             if loss := self._report.packet_loss(name, routes):
-                yield f"{of_packet_loss(name, dict(loss))}."
+                yield f"{of_packet_loss(name, loss)}."
             for row in self._report.failing_services(name, self.key):
-                yield f"{of_services(name, dict(row))}."
+                yield f"{of_services(name, row)}."
         yield from dict.fromkeys(one.message for one in self._warnings)
 
     def silence(self, cluster: str) -> str:

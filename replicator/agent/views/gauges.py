@@ -11,8 +11,8 @@ from replicator.agent.links import Links
 from replicator.agent.local_cluster import LocalCluster
 from replicator.agent.views.health import Health
 from replicator.agent.views.routing_report import RoutingReport
-from replicator.api.schema.status import ClusterRow
 from replicator.controllers.remote_view import RemoteView
+from replicator.formats.status import ClusterRow
 from replicator.metrics import Metrics
 from replicator.replication.replica import Replica
 from replicator.replication.session import clock_offsets

@@ -17,8 +17,8 @@ from replicator.agent.links import Links
 from replicator.agent.local_cluster import LocalCluster
 from replicator.agent.publisher import Publisher
 from replicator.agent.recorder import Recorder
-from replicator.api.schema.common import ErrorText
 from replicator.diagnosis.compat import is_new_warning
+from replicator.formats.errors import ErrorText
 from replicator.origins.quota import OVER_QUOTA
 from replicator.replication.clocks import clock_problems
 from replicator.replication.receiving import mismatch_problems

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from clusters.model import ServiceKey
-from replicator.api.schema.routing import Remainder
+from replicator.formats.routing import Remainder
 from replicator.routing.model import KeptLossy, Summary
 
 Routes = Iterable[tuple[ServiceKey, Summary]]

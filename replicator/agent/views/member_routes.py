@@ -12,7 +12,7 @@ from replicator.routing.model import Summary
 
 @dataclass(slots=True)
 class ClusterMembers:
-    """The fields of :class:`~replicator.api.schema.routing.Members` for one cluster."""
+    """The fields of :class:`~replicator.formats.routing.Members` for one cluster."""
 
     services: set[ServiceKey] = field(default_factory=set)
     failing: set[ServiceKey] = field(default_factory=set)

@@ -13,9 +13,9 @@ from replicator.agent.links import Links
 from replicator.agent.views.clusters import milliseconds
 from replicator.agent.views.remote_query import RemoteQueries
 from replicator.agent.views.tls import handshake_row
-from replicator.api.schema.common import ErrorText
-from replicator.api.schema.status import LinkRow, PeerRow
 from replicator.controllers.remote_view import RemoteView
+from replicator.formats.errors import ErrorText
+from replicator.formats.status import LinkRow, PeerRow
 from replicator.replication.agreement import Agreement
 from replicator.replication.replica import Replica
 from replicator.replication.session import Session

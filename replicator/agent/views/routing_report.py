@@ -13,7 +13,9 @@ from clusters.policy import GLOBAL_DEFAULT, Affinity, read_policy
 from replicator.agent.views.dependence import overloaded, unprobed_on_suspect, without_alternative
 from replicator.agent.views.lossy_routes import Routes, kept_on, smallest_remainders
 from replicator.agent.views.member_routes import members_by_cluster
-from replicator.api.schema.routing import (
+from replicator.controllers.probe_source import ProbeSource
+from replicator.controllers.service_planner import ServicePlanner
+from replicator.formats.routing import (
     FailingServices,
     LocalEndpoints,
     LocalNodes,
@@ -29,8 +31,6 @@ from replicator.api.schema.routing import (
     ServiceWarning,
     UnreachableNodes,
 )
-from replicator.controllers.probe_source import ProbeSource
-from replicator.controllers.service_planner import ServicePlanner
 from replicator.origins.decisions import DRAIN, EVACUATE, WEIGHT, Decision, Subject
 from replicator.replication.decisions import Decisions
 from replicator.routing.applicability import allows_fallback

@@ -15,7 +15,6 @@ from clusters.reading.opt_in import BAD_ANNOTATION, EXPORT_ANNOTATION, GLOBAL_AN
 from clusters.settings import ExportMode
 from replicator.agent.failed_opt_ins import REASONS, FailedOptIns
 from replicator.agent.local_cluster import LocalCluster
-from replicator.api.schema.common import ErrorText
 from replicator.api.schema.explain import OptInKeys
 from replicator.config import Config
 from replicator.controllers.coverage_gaps import uses_of
@@ -24,6 +23,7 @@ from replicator.controllers.router import Preview
 from replicator.controllers.service_view import ServiceView
 from replicator.diagnosis.steps import Step, Trace
 from replicator.diagnosis.trace import Offer, ServiceFacts
+from replicator.formats.errors import ErrorText
 from replicator.probing.groups import ServicePort
 from replicator.probing.prober import Prober
 from replicator.probing.refusals import refusing_ports

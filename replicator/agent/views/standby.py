@@ -11,9 +11,9 @@ from replicator.agent.leader_election import Leadership
 from replicator.agent.leader_labels import STANDBY
 from replicator.agent.views.gauges import set_certificate
 from replicator.agent.views.health import problem_rows
-from replicator.api.schema.status import SideRow, Status
 from replicator.config import Config
 from replicator.errors import CheckFailedError
+from replicator.formats.status import SideRow, Status
 from replicator.metrics import Metrics
 from replicator.transport.tls import LiveTls
 

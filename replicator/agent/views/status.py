@@ -20,18 +20,18 @@ from replicator.agent.views.health import Health, problem_rows
 from replicator.agent.views.peers import PeerViews, converged
 from replicator.agent.views.tls import tls_row
 from replicator.agent.views.traces import traces
-from replicator.api.schema.decisions import Withdrawn
-from replicator.api.schema.status import (
+from replicator.api.views import CensusQueries
+from replicator.api.watch import Feed
+from replicator.config import Config
+from replicator.formats import Json
+from replicator.formats.status import (
     AgentRow,
     ResourceRow,
     ShadowRow,
     SideRow,
     Status,
+    Withdrawn,
 )
-from replicator.api.views import CensusQueries
-from replicator.api.watch import Feed
-from replicator.config import Config
-from replicator.formats import Json
 from replicator.replication.replica import Replica
 from replicator.routing.withdrawals import described
 

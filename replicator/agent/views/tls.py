@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from replicator.api.schema.tls import HandshakeRow, TlsRow
+from replicator.formats.tls import HandshakeRow, TlsRow
 from replicator.protocol.identity import PeerIdentity
 from replicator.protocol.revocation import fingerprint
 from replicator.protocol.signatures import Period

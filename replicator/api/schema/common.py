@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Generic, NotRequired, TypeVar
+from typing import Generic, TypeVar
 
 from typing_extensions import TypedDict
+
+from replicator.formats.errors import ErrorText
 
 T = TypeVar("T")
 
@@ -19,19 +21,6 @@ class Page(Rows[T]):
     """One page of a list, with the total number of items."""
 
     total: int
-
-
-class ErrorText(TypedDict):
-    """An error code and message. ``cure`` is the suggested remediation."""
-
-    code: str
-    message: str
-    cure: str
-    clusters: NotRequired[list[str]]
-    nodes: NotRequired[list[str]]
-    services: NotRequired[list[str]]
-    count: NotRequired[int]
-    reason: NotRequired[str]
 
 
 class Failure(TypedDict):

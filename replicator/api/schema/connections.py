@@ -6,7 +6,7 @@ from typing import NotRequired
 
 from typing_extensions import TypedDict
 
-from replicator.api.schema.routing import ServiceSample
+from replicator.formats.routing import ServiceSample
 
 
 class OpenConnections(TypedDict):

@@ -4,14 +4,7 @@ from __future__ import annotations
 
 from typing_extensions import TypedDict
 
-
-class Withdrawn(TypedDict):
-    """A deferred or released removal of one cluster's addresses from a service."""
-
-    service: str
-    cluster: str
-    removed: int
-    written: int
+from replicator.formats.status import Withdrawn
 
 
 class SignedDecision(TypedDict):

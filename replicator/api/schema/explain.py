@@ -6,9 +6,9 @@ from typing import NotRequired
 
 from typing_extensions import TypedDict
 
-from replicator.api.schema.common import ErrorText
-from replicator.api.schema.routing import RouteSummary
+from replicator.formats.errors import ErrorText
 from replicator.formats.items import EndpointItem
+from replicator.formats.routing import RouteSummary
 from replicator.formats.traces import TraceRow
 
 

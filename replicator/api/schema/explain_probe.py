@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing_extensions import TypedDict
 
-from replicator.api.schema.mtu import MtuResult
+from replicator.formats.mtu import MtuResult
 
 
 class ProbeRequest(TypedDict):

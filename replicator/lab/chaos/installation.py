@@ -21,6 +21,7 @@ from clusters.reading.opt_in import GLOBAL_ANNOTATION
 from replicator.console.cluster_access import AGENTS
 from replicator.console.output import warn
 from replicator.diagnosis.codes import Trait
+from replicator.diagnosis.document import as_status
 from replicator.diagnosis.findings import findings_of
 from replicator.errors import UnreachableError
 from replicator.lab.chaos.cluster import Cluster
@@ -163,7 +164,7 @@ class Installation:
         if status is None:
             troubles.append(f"{region} does not respond")
         else:
-            found = (one for one in findings_of(status) if not one.has(Trait.LASTING))
+            found = (one for one in findings_of(as_status(status)) if not one.has(Trait.LASTING))
             troubles += [f"{region}: {one.message}" for one in found if not one.is_about_workload]
         return View(tuple(troubles), None if slices is None else shown(slices["items"]))
 

@@ -19,6 +19,7 @@ from typing import Any
 
 from clusters.clock import Clock
 from replicator.api.client import AgentClient
+from replicator.diagnosis.document import as_status
 from replicator.diagnosis.findings import findings_of
 from replicator.errors import CheckFailedError
 from replicator.lab.chaos.folders import Target, manifest, replace
@@ -111,7 +112,7 @@ class ChaosWorld(World):
     def _troubles(self, region: str, status: dict[str, Any] | None) -> tuple[str, ...]:
         if status is None:
             return (f"{region} does not respond",)
-        found = (one for one in findings_of(status) if one.about not in self._lost)
+        found = (one for one in findings_of(as_status(status)) if one.about not in self._lost)
         found = (finding for finding in found if not finding.is_about_workload)
         here = f"{self._folder}/"  # deleted before the report is read
         return tuple(f"{region}: {one.message.replace(here, '')}" for one in found)

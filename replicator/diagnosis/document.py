@@ -1,0 +1,38 @@
+"""Gives typed access to the status document of an agent of any release.
+
+The types describe what this release sends. An older agent omits keys, even required ones, so read
+those that it may lack with ``get``. Nothing is validated: a malformed document raises where it is
+read. Diagnosis imports the types only for type checking, which keeps the CLI's start-up short.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any, NotRequired, cast
+
+if TYPE_CHECKING:
+    from replicator.formats.errors import ErrorText
+    from replicator.formats.routing import RoutingStatus
+    from replicator.formats.status import Status
+
+    class FindingRow(ErrorText):
+        """A finding as an agent sends it."""
+
+        exit_status: int
+        about: str | None
+        key: str
+
+    class StatusResponse(Status):
+        """A status with the findings that its agent has derived. Release 0.1 sends none."""
+
+        findings: NotRequired[list[FindingRow]]
+
+
+def as_status(document: Mapping[str, Any]) -> StatusResponse:
+    """Declare that a decoded JSON object is a response of ``/v1/status``."""
+    return cast("StatusResponse", document)
+
+
+def routing_of(status: Status) -> RoutingStatus:
+    """Return the ``routing`` section. It has no keys if a standby or an old agent sent none."""
+    return status.get("routing") or cast("RoutingStatus", {})

@@ -1,0 +1,20 @@
+"""The JSON of an error or problem."""
+
+from __future__ import annotations
+
+from typing import NotRequired
+
+from typing_extensions import TypedDict
+
+
+class ErrorText(TypedDict):
+    """An error code and message. ``cure`` is the suggested remediation."""
+
+    code: str
+    message: str
+    cure: str
+    clusters: NotRequired[list[str]]
+    nodes: NotRequired[list[str]]
+    services: NotRequired[list[str]]
+    count: NotRequired[int]
+    reason: NotRequired[str]
