@@ -1,61 +1,52 @@
-"""Measures how often the CRDT test kit finds each deep planted bug.
+"""Measures how often the CRDT test kit finds each deep planted bug, and what a check costs.
 
-``python -m bench.kit`` prints the results, and ``--docs`` also writes them to the manual. The
-baseline is a plain Hypothesis state machine. All times are CPU time, so other load matters little.
-``--deltas`` measures only the delta protocols, and keeps the rest of the page.
+``python -m bench.kit --against CHECKOUT`` prints the results, and ``--docs`` also writes them to
+the manual. The baselines are a plain random loop and the kit of an earlier checkout. All times are
+CPU time. ``--deltas`` measures the delta protocols instead, and keeps the rest of the page.
 """
 
 from __future__ import annotations
 
 import argparse
+import os
 import sys
 import tomllib
-from collections.abc import Callable, Sequence
-from contextlib import suppress
+from collections.abc import Sequence
 from importlib.metadata import version
 from pathlib import Path
 from statistics import median
-from time import process_time
-from typing import Any, NamedTuple
-
-from hypothesis import HealthCheck, Phase, Verbosity, seed, settings
-from hypothesis import strategies as st
-from hypothesis.stateful import RuleBasedStateMachine, rule, run_state_machine_as_test
+from typing import NamedTuple
 
 from bench import machine
-from crdt.testing import Budget, Crdt, Event, Network, Sync, examine, ours
-from crdt.testing.check import first_breach
-from crdt.testing.network import by_deltas
+from bench.kit_loop import RUNS, STEPS, plain_loop
+from bench.kit_worker import ROOT, Kit, Make, Result, running
 from crdt.testing.planted import PLANTED
-from crdt.testing.run_laws import specification, validity
-from crdt.testing.schedule import operations, optional_events, pairs
 from testbed.specimens import deep
 from testbed.specimens.delta_protocols import PROTOCOLS
+from testbed.specimens.three_writers import THREE_WRITERS
 
-_ROOT = Path(__file__).parent.parent
-_KIT = tomllib.loads((_ROOT / "pyproject.toml").read_text("utf-8"))["project"]["version"]
-_PAGE = _ROOT / "docs" / "crdt-kit" / "detection.md"
-_LEAST_SECONDS = 0.3
+_PAGE = ROOT / "docs" / "crdt-kit" / "detection.md"
+_DEEP = (*deep.TUNED, *deep.UNTUNED, *deep.HELD_OUT)
 _HEAD = """# Detection rate of the test kit
 
-`python -m bench.kit --docs` writes this page. It ran with kit {kit}, Python {python} and
-Hypothesis {hypothesis} on {cpu}.
+`python -m bench.kit --against CHECKOUT --seeds {seeds} --every {every} --docs` writes this page in
+one run. It ran with Python {python} and Hypothesis {hypothesis} on {cpu}, at a load
+average of {load:.0f} on {cores} cores. Other load raises CPU times, and makes them vary.
 
-Each type in `testbed/specimens` has one bug that needs at least four events, and a
-correct twin. The table counts the seeds, out of {seeds}, on which each search found the bug.
+Each type in `testbed/specimens` has one bug that needs at least four events, and a correct twin.
+The tables count the seeds, out of {seeds}, on which each search found the bug.
 
 - **Kit** is the default `Budget`, stopped at the first violation and without shrinking.
-- **Machine** is a Hypothesis `RuleBasedStateMachine` with three replicas and one rule each for
-  operations and syncs, plus the events that the type opts into. It checks the same meaning and
-  invariant after every step, and convergence at the end. A sync uses deltas if the type has them.
-  The machine has no delayed states or deltas and no merge laws. On every seed it gets the
-  **CPU time** of the kit's slowest seed for that bug, and at least {least} s to cover its startup.
-- **Twin** is the CPU time of a full default check of the correct type, with seed 0.
+- **Loop** makes {runs:,} runs of {steps} steps on three replicas. In each step a random replica
+  performs an operation or receives all that a random peer has, as deltas if the type has them.
+  Inserted values are distinct if the strategy has enough. The loop compares views and checks the
+  invariant at the end. It has no meaning, delays, restarts or merge laws.
+- **{earlier}** is the kit of that release.
+- **Twin** is the CPU time of a full default check of the correct type, with seed 0, and **Ratio**
+  divides it by that of {earlier}. The two checks run one after the other.
 
-The bugs have the same authors as the search, and all but the last four influenced its design, so
-rates for other bugs may be lower.
-
-{summary}
+The bugs have the same authors as the search, and most influenced its design, so rates for other
+bugs may be lower.
 """
 _DELTAS = "## Delta protocols"
 _DELTAS_HEAD = """
@@ -72,159 +63,124 @@ of the search for transfers. Each has a correct twin, which the slow tests check
 
 
 class Row(NamedTuple):
-    """The results for one bug; times are CPU seconds."""
+    """The results for one bug; ``twins`` has this kit's check and the earlier kit's, or neither."""
 
-    story: str
+    make: Make
     kit: int
-    baseline: int
-    slowest: float
-    twin: float
-    alarms: int
+    loop: int
+    earlier: int | None
+    twins: tuple[Result, ...]
+
+    @property
+    def ratio(self) -> float:
+        """The cost of a check of the twin, relative to the earlier kit's."""
+        return self.twins[0].seconds / self.twins[1].seconds
+
+    def line(self) -> str:
+        """Format the results as a row of a Markdown table."""
+        counts = [self.kit, self.loop, *([] if self.earlier is None else [self.earlier])]
+        times = [f"{self.twins[0].seconds:.1f} s", f"{self.ratio:.2f}"] if self.twins else ["", ""]
+        story = f"`{self.make.__name__}`: {self.make.__doc__}"
+        return f"| {' | '.join([story, *map(str, counts), *times])} |"
 
 
-class _Stop(KeyboardInterrupt):
-    """Ends the baseline at once; Hypothesis would replay any other exception."""
+def _version(checkout: Path) -> str:
+    project = tomllib.loads((checkout / "pyproject.toml").read_text("utf-8"))["project"]
+    return str(project["version"])
 
 
-def baseline(crdt: Crdt[Any], start: int, seconds: float) -> bool:
-    """Return whether a plain state machine finds a violation within ``seconds`` of CPU time."""
-    deadline, found = process_time() + seconds, []
-    syncs = pairs(3).map(lambda pair: Sync(*pair))
-
-    class Plain(RuleBasedStateMachine):
-        def __init__(self) -> None:
-            super().__init__()
-            self.network = Network(by_deltas(crdt), ("a", "b", "c"))
-            self.watches = [specification(self.network), validity(self.network)]
-
-        def step(self, event: Event) -> None:
-            self.network.step(event)
-            self.judge(ok=not any(watch(at) for watch in self.watches for at in range(3)))
-
-        def judge(self, *, ok: bool) -> None:
-            if not ok:
-                found.append(True)
-            if found or process_time() > deadline:
-                raise _Stop
-
-        @rule(event=operations(crdt, 3))
-        def operate(self, event: Event) -> None:
-            self.step(event)
-
-        @rule(event=st.one_of(syncs, *optional_events(crdt, 3)))
-        def exchange(self, event: Event) -> None:
-            self.step(event)
-
-        def teardown(self) -> None:
-            self.network.settle()
-            first, *others = self.network.states
-            agree = all(crdt.agree(first, state) for state in others)
-            self.judge(ok=agree and not any(watch(0) for watch in self.watches))
-
-    unlimited = settings(
-        max_examples=10**9,
-        database=None,
-        deadline=None,
-        phases=[Phase.generate],
-        suppress_health_check=list(HealthCheck),
-        verbosity=Verbosity.quiet,
-    )
-    with suppress(_Stop):
-        run_state_machine_as_test(seed(start)(Plain), settings=unlimited)
-    return bool(found)
+def measure(kit: Kit, earlier: Kit, seeds: int, every: int) -> list[Row]:
+    """Return a row for each bug; only one in ``every`` has its twin checked."""
+    makes = (*THREE_WRITERS, *_DEEP)
+    rows, timed = [], makes[::every]
+    for make in makes:
+        found = kit.searched(make, seeds).found
+        loop = sum(plain_loop(make(), start) for start in range(seeds))
+        before = earlier.searched(make, seeds).found if make in THREE_WRITERS else None
+        twins = tuple(one.checked(make, bug=False) for one in (kit, earlier) if make in timed)
+        rows.append(Row(make, found, loop, before, twins))
+        print(rows[-1].line(), file=sys.stderr, flush=True)
+    return rows
 
 
-def searched(make: Callable[[], Crdt[Any]], seeds: int) -> tuple[int, float]:
-    """Return on how many seeds the kit finds a bug, and the time of its slowest seed."""
-    found, slowest = 0, 0.0
-    for start in range(seeds):
-        began = process_time()
-        found += first_breach(make(), Budget(seed=start)) is not None
-        slowest = max(slowest, process_time() - began)
-    print(f"{make.__name__}: kit {found}, {slowest:.2f} s", file=sys.stderr, flush=True)
-    return found, slowest
-
-
-def checked(crdt: Crdt[Any]) -> tuple[float, int]:
-    """Return the time of a default check of a correct type, and its false alarms."""
-    began = process_time()
-    alarms = sum(not finding.held for finding in examine(crdt))
-    seconds = process_time() - began
-    print(f"{crdt.name}: {alarms} alarms, {seconds:.1f} s", file=sys.stderr, flush=True)
-    return seconds, alarms
-
-
-def measure(seeds: int) -> tuple[list[Row], str]:
-    """Return each deep bug's row, and a summary of the shallow bugs and this library's types."""
-    makes = (*deep.TUNED, *deep.UNTUNED, *deep.HELD_OUT)
-    kit = {make: searched(make, seeds) for make in makes}
-    shallow = [searched(one.make, seeds)[0] for one in PLANTED]
-    own = {crdt.name: checked(crdt) for crdt in (ours.origin_sets(), ours.lww_element_set())}
-    twins = {make: checked(make(bug=False)) for make in makes}
-    rows = {}
-    for make, (found, slowest) in kit.items():
-        seconds = max(slowest, _LEAST_SECONDS)
-        plain = sum(baseline(make(), start, seconds) for start in range(seeds))
-        print(f"{make.__name__}: machine {plain}", file=sys.stderr, flush=True)
-        rows[make] = Row(f"`{make.__name__}`: {make.__doc__}", found, plain, slowest, *twins[make])
-    times = " and ".join(f"`{name}` took {one[0]:.1f} s" for name, one in own.items())
-    others = (
-        f"The kit found the {len(shallow)} shallower bugs of `crdt.testing.planted` in "
-        f"{sum(shallow)} of {seeds * len(shallow)} runs. A default check of {times}, with "
-        f"{sum(alarms for _, alarms in own.values())} false alarms."
-    )
-    return list(rows.values()), others
-
-
-def page(rows: list[Row], others: str, seeds: int) -> str:
-    """Format the results as Markdown."""
-    twins, about = [row.twin for row in rows], machine.describe()
-    summary = (
+def _summary(rows: list[Row], seeds: int, earlier: str) -> str:
+    timed = [row for row in rows if row.twins]
+    ratios = [row.ratio for row in timed]
+    now, before = (sum(row.twins[at].seconds for row in timed) for at in (0, 1))
+    behind = ", ".join(f"`{row.make.__name__}`" for row in rows if row.kit < row.loop) or "no bug"
+    return (
         f"The kit found the bug in {sum(row.kit for row in rows)} of {seeds * len(rows)} runs, and "
-        f"the machine in {sum(row.baseline for row in rows)}. The {len(rows)} twins caused "
-        f"{sum(row.alarms for row in rows)} false alarms. A check of a twin took "
-        f"{median(twins):.1f} s in the median and at most {max(twins):.1f} s."
+        f"the loop in {sum(row.loop for row in rows)}. The loop did better on {behind}.\n\n"
+        f"The {len(timed)} checked twins caused {sum(row.twins[0].found for row in timed)} false "
+        f"alarms. Together they took {now / before:.2f} times the CPU time of {earlier}. The "
+        f"ratios range from {min(ratios):.2f} to {max(ratios):.2f}, with a median of "
+        f"{median(ratios):.2f}."
     )
+
+
+def page(kit: Kit, against: Path, seeds: int, every: int) -> str:
+    """Measure the bugs, and format the results as Markdown."""
+    with running(against) as other:
+        rows = measure(kit, other, seeds, every)
+    shallow = sum(kit.searched(one.make, seeds).found for one in PLANTED)
+    planted = f"`crdt.testing.planted` in {shallow} of {seeds * len(PLANTED)} runs"
+    about, earlier = machine.describe(), _version(against)
     head = _HEAD.format(
-        kit=_KIT,
         python=about["versions"]["python"],
         hypothesis=version("hypothesis"),
         cpu=about["machine"]["cpu"],
+        load=os.getloadavg()[2],
+        cores=os.cpu_count(),
         seeds=seeds,
-        least=_LEAST_SECONDS,
-        summary=f"{summary}\n\n{others}",
+        every=every,
+        runs=RUNS,
+        steps=STEPS,
+        earlier=earlier,
     )
     lines = [
         head,
-        "| Bug | Kit | Machine | CPU time | Twin |",
+        _summary(rows, seeds, earlier),
+        f"\nThe kit found the {len(PLANTED)} shallower bugs of {planted}.",
+        "\n## Lists and trees with three writers\n",
+        f"| Bug | Kit | Loop | {earlier} | Twin | Ratio |",
+        "| --- | ---: | ---: | ---: | ---: | ---: |",
+        *(row.line() for row in rows if row.earlier is not None),
+        "\n## Other deep bugs\n",
+        "| Bug | Kit | Loop | Twin | Ratio |",
         "| --- | ---: | ---: | ---: | ---: |",
+        *(row.line() for row in rows if row.earlier is None),
     ]
-    lines += [
-        f"| {row.story} | {row.kit} | {row.baseline} | {row.slowest:.2f} s | {row.twin:.1f} s |"
-        for row in rows
-    ]
-    return "\n".join(lines) + "\n"
+    return "\n".join(lines) + "\n\n"
 
 
-def delta_section(seeds: int) -> str:
+def delta_section(kit: Kit, seeds: int) -> str:
     """Measure the delta protocols, and format the results as Markdown."""
-    rows = [f"| `{m.__name__}`: {m.__doc__} | {searched(m, seeds)[0]} |\n" for m in PROTOCOLS]
-    head = _DELTAS_HEAD.format(kit=_KIT, seeds=seeds)
-    return _DELTAS + head + "".join(rows)
+    rows = (
+        f"| `{m.__name__}`: {m.__doc__} | {kit.searched(m, seeds).found} |\n" for m in PROTOCOLS
+    )
+    return _DELTAS + _DELTAS_HEAD.format(kit=_version(ROOT), seeds=seeds) + "".join(rows)
 
 
 def main(argv: Sequence[str] | None = None) -> None:
     """Run the benchmark and print its page."""
     parser = argparse.ArgumentParser(prog="python -m bench.kit", description=__doc__)
+    part = parser.add_mutually_exclusive_group(required=True)
+    part.add_argument("--against", type=Path, help="the checkout of an earlier release")
+    part.add_argument("--deltas", action="store_true", help="measure the delta protocols")
     parser.add_argument("--seeds", type=int, default=20, help="seeds per bug (default: 20)")
+    parser.add_argument("--every", type=int, default=1, help="check one in this many twins")
     parser.add_argument("--docs", action="store_true", help="update docs/crdt-kit/detection.md")
-    parser.add_argument("--deltas", action="store_true", help="measure only the delta protocols")
     options = parser.parse_args(argv)
-    if options.deltas:
-        text = _PAGE.read_text("utf-8").partition(_DELTAS)[0]
-    else:
-        text = page(*measure(options.seeds), options.seeds)
-    text = f"{text.rstrip()}\n\n{delta_section(options.seeds)}"
+    if min(options.seeds, options.every) < 1:
+        parser.error("--seeds and --every must be at least 1")
+    if options.against and not (options.against / "crdt" / "testing").is_dir():
+        parser.error(f"{options.against} has no crdt/testing; pass the top of a checkout")
+    bugs, _, deltas = _PAGE.read_text("utf-8").partition(_DELTAS)
+    with running(ROOT) as kit:
+        if options.deltas:
+            text = bugs + delta_section(kit, options.seeds)
+        else:
+            text = page(kit, options.against, options.seeds, options.every) + _DELTAS + deltas
     print(text)
     if options.docs:
         _PAGE.write_text(text, encoding="utf-8")

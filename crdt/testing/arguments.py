@@ -15,7 +15,7 @@ from typing import TypeVar, cast
 
 from hypothesis import HealthCheck, Phase, Verbosity, given, seed, settings
 from hypothesis.control import current_build_context
-from hypothesis.errors import Flaky, Unsatisfiable
+from hypothesis.errors import Flaky, StopTest, Unsatisfiable
 from hypothesis.strategies import DataObject, SearchStrategy, tuples
 
 from crdt.testing.laws import Contrast
@@ -42,6 +42,10 @@ class Unpooled(list[object]):
 
 class _Found(Exception):  # noqa: N818 - never leaves this module
     """Signals a counterexample so that Hypothesis shrinks it."""
+
+
+class _Escape(BaseException):
+    """Carries an exit or a test timeout past Hypothesis, which would replay it as a failure."""
 
 
 def search(
@@ -72,7 +76,12 @@ def search(
     )
     @given(cases)
     def attempt(case: T) -> None:
-        mismatch = judge(case)
+        try:
+            mismatch = judge(case)
+        except BaseException as error:
+            if isinstance(error, Exception | StopTest):
+                raise
+            raise _Escape(error) from None
         if mismatch is not None:
             found.append((case, mismatch))
             raise _Found
@@ -83,6 +92,8 @@ def search(
         if not found:
             raise
         return found[-1]
+    except _Escape as escape:
+        raise escape.args[0] from None
     return None
 
 
@@ -177,6 +188,23 @@ def drawn(crdt: Crdt[S], size: int, start: int) -> Pools:
 def is_pooled(pools: Pools) -> bool:
     """Return whether schedules can take all their arguments from ``pools``."""
     return not any(isinstance(pool, Unpooled) for lists in pools.values() for pool in lists)
+
+
+def refilled(crdt: Crdt[S], data: DataObject, pools: Pools, size: int) -> Pools:
+    """Return ``pools`` with new draws for ``size`` operations, where values must not be reused."""
+    fresh: dict[int, list[object]] = {}
+    for name, lists in pools.items():
+        for pool, strategy in zip(lists, crdt.operations[name].arguments, strict=True):
+            if isinstance(pool, Unpooled) and id(pool) not in fresh:
+                uses = max(sum(one is pool for one in other) for other in pools.values())
+                fresh[id(pool)] = Unpooled(data.draw(strategy) for _ in range(size * uses))
+    return {name: [fresh.get(id(one), one) for one in lists] for name, lists in pools.items()}
+
+
+def are_plain(pools: Pools) -> bool:
+    """Return whether several schedules can use the draws in ``pools``, because none can change."""
+    drawn_pools = (pool for lists in pools.values() for pool in lists if isinstance(pool, Unpooled))
+    return all(_is_plain(value) for pool in drawn_pools for value in pool)
 
 
 def redrawn(crdt: Crdt[S], pools: Pools, schedule: Schedule, data: DataObject) -> Schedule:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TypeVar
 
 from crdt.testing import laws
@@ -138,9 +139,8 @@ def run_laws(crdt: Crdt[S]) -> list[RunLaw[S]]:
         words = "merging with an earlier state does not undo an operation"
         found.append(RunLaw("inflation", words, runs.inflation))
         words = "all replicas have the same view after a full exchange"
-        found.append(
-            RunLaw("convergence", words, runs.convergence, settles=True, watch=runs.agreement)
-        )
+        law = RunLaw[S]("convergence", words, runs.convergence, settles=True)
+        found.append(replace(law, watch=runs.agreement, end=runs.settled))
     if crdt.delta is not None:
         words = "exchanging deltas produces the same views as exchanging full states"
         found.append(
@@ -148,14 +148,13 @@ def run_laws(crdt: Crdt[S]) -> list[RunLaw[S]]:
         )
     if crdt.meaning is not None:
         words = "each view matches the specified result of the operations it includes"
-        found.append(RunLaw("meaning", words, runs.meaning, settles=True, watch=runs.specification))
+        law = RunLaw[S]("meaning", words, runs.meaning, settles=True)
+        found.append(replace(law, watch=runs.specification, end=runs.specified))
     if crdt.effect is not None:
         delivery = describe_delivery(crdt.delivery, duplicates=crdt.duplicates)
         words = f"replicas that applied the same messages have the same view ({delivery})"
-        holds = runs.operation_convergence
-        found.append(
-            RunLaw("operation convergence", words, holds, drains=True, watch=runs.agreement)
-        )
+        law = RunLaw[S]("operation convergence", words, runs.operation_convergence, drains=True)
+        found.append(replace(law, watch=runs.agreement, end=runs.drained))
     if crdt.invariant is not None:
         words = "every reachable state satisfies the invariant"
         found.append(RunLaw("invariant", words, runs.invariant, settles=True, watch=runs.validity))

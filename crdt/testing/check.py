@@ -8,7 +8,9 @@ and no clock. A law that "held" had no counterexample within the budget, which i
 from __future__ import annotations
 
 import sys
+import warnings
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import takewhile
@@ -27,13 +29,23 @@ from crdt.testing.catalogue import (
     skipped_laws,
     state_laws,
 )
+from crdt.testing.failures import Stopped
 from crdt.testing.generator import generated
-from crdt.testing.laws import Contrast, Law, StateLaw, Statement, ends_with_drain, guard
+from crdt.testing.laws import Contrast, Law, StateLaw, Statement, ends_with_drain, guard, raised
+from crdt.testing.lifetimes import check_released, scope, tracked
+from crdt.testing.long_runs import LongRuns
 from crdt.testing.render import short
-from crdt.testing.report import Report, combined, reported, reported_states
+from crdt.testing.report import (
+    STOPPED,
+    Report,
+    combined,
+    reported,
+    reported_states,
+    reported_unreplayed,
+)
 from crdt.testing.schedule import NAMES as REPLICAS
 from crdt.testing.schedule import Schedule
-from crdt.testing.search import Breach, breaches, evaluate, replayed
+from crdt.testing.search import Breach, breaches, checked, recurring, replayed
 from crdt.testing.shrink import simplified
 from crdt.testing.subject import DELIVERIES, Crdt, Delivery
 from crdt.testing.transfers import Transfers
@@ -47,6 +59,10 @@ EXAMPLES = 200
 """Default number of triples of states that :func:`examine_states` draws."""
 _RESTART_AFTER = 50
 """Hypothesis mutates earlier examples, so several short searches find more than one long one."""
+_UNSTEADY = (
+    "this history passed when it was replayed for the views above, so the type may depend on "
+    "random values, a clock or earlier runs"
+)
 
 
 class LawBroken(AssertionError):  # noqa: N818 - public name
@@ -83,6 +99,7 @@ class Finding:
 class Budget:
     """The number of schedules, their most replicas (2 to 8) and events, and the search's seed.
 
+    A similar number of long schedules follow, each of ``longest`` steps and checked at its end.
     A type with ``delta`` also gets interrupted transfers, in proportion to ``examples``. Some
     follow a run of up to four times ``longest`` operations.
     """
@@ -112,6 +129,27 @@ def _check_call(crdt: object, budget: object = _DEFAULT_BUDGET) -> None:
         raise TypeError(f"`budget` is {short(budget, 32)}; pass Budget(examples=...)")
 
 
+@contextmanager
+def checking(crdt: Crdt[S], laws: Sequence[Law[S]] = ()) -> Iterator[Crdt[S]]:
+    """Yield the description that a check runs, and release its remaining states afterwards.
+
+    Raises :class:`LawBroken` for each of ``laws`` if the type stops working.
+    """
+    subject = tracked(crdt)
+    with warnings.catch_warnings(), scope(subject):
+        # Most operations run outside a Hypothesis example.
+        warnings.filterwarnings("ignore", "Using `(assume|reject)` outside")
+        try:
+            yield subject
+        except Stopped as stopped:
+            raise LawBroken(_stopped(crdt, laws, stopped)) from stopped.error
+
+
+def _stopped(crdt: Crdt[S], laws: Sequence[Law[S]], stopped: Stopped) -> list[Report]:
+    found = raised(stopped.error)
+    return [reported_unreplayed(crdt, law, stopped.schedule, found) for law in laws]
+
+
 def _check_effect(crdt: Crdt[S]) -> None:
     if crdt.effect is None:
         raise ValueError(
@@ -139,9 +177,8 @@ def prepared(
 ) -> tuple[Pools, dict[str, Report]]:
     """Draw the operations' arguments and check the description; return both results.
 
-    Raises TypeError for a malformed operation, and ValueError if the operations would test nothing.
+    Raises ValueError if the operations would test nothing.
     """
-    wiring.check_operations(crdt)
     pools = drawn(crdt, max(30, budget.examples // 5), budget.seed)
     mistakes = _mistakes(crdt, laws, pools)
     if not mistakes:
@@ -152,10 +189,11 @@ def prepared(
 def first_breach(crdt: Crdt[S], budget: Budget) -> Breach[S] | None:
     """Return the first violation that :func:`examine` would find, without shrinking it."""
     laws: list[Law[S]] = [*state_laws(crdt), *run_laws(crdt)]
-    pools, mistakes = prepared(crdt, laws, budget)
-    if mistakes:
-        raise LawBroken(list(mistakes.values()))
-    return next(_search(crdt, laws, pools, budget), None)
+    with checking(crdt, laws) as subject:
+        pools, mistakes = prepared(subject, laws, budget)
+        if mistakes:
+            raise LawBroken(list(mistakes.values()))
+        return next(_search(subject, laws, pools, budget), None)
 
 
 def _search(
@@ -163,14 +201,18 @@ def _search(
 ) -> Iterator[Breach[S]]:
     cases = generated(crdt, pools, budget.replicas, budget.longest, budget.seed)
     transfers = Transfers(crdt, pools, budget.replicas, budget.longest, budget.seed)
-    return breaches(crdt, laws, cases, pools, budget.examples, transfers=transfers)
+    long = LongRuns(crdt, pools, budget.replicas, budget.longest, budget.seed)
+    return breaches(crdt, laws, cases, pools, budget.examples, transfers=transfers, long=long)
 
 
-def _shrunk(crdt: Crdt[S], breach: Breach[S], pools: Pools) -> Report:
+def shrunk(crdt: Crdt[S], breach: Breach[S], pools: Pools) -> Report:
+    """Report the shortest schedule found that violates the same law as ``breach``."""
     law, schedule, found, fast = breach
+    if recurring(crdt, law, schedule, found) is None:
+        return replace(reported(crdt, law, schedule, found), remark=_UNSTEADY)
     judge = partial(replayed, fast, law)
     shortest = simplified(fast, schedule, judge, pools, drains=ends_with_drain(crdt, law))
-    again = replayed(crdt, law, shortest)
+    again = recurring(crdt, law, shortest)
     return reported(crdt, law, shortest if again else schedule, again or found)
 
 
@@ -188,20 +230,62 @@ def examine(
     function that ``crdt`` does not provide. If a function in ``crdt`` is wired wrongly, the report
     of each affected law explains that mistake.
     """
+    return _examined(crdt, schedule, laws, budget)[0]
+
+
+def _examined(
+    crdt: Crdt[S], schedule: Schedule | None, laws: Iterable[str] | None, budget: Budget
+) -> tuple[list[Finding], list[str]]:
+    """Return the results of :func:`examine`, and notes about what weakened its checks."""
     _check_call(crdt, budget)
     wiring.check_operations(crdt)
     known: list[Law[S]] = [*state_laws(crdt), *run_laws(crdt)]
     chosen = _select(known, laws, skipped_laws(crdt))
-    pools, reports = prepared(crdt, chosen, replace(budget, examples=1) if schedule else budget)
-    pending = [law for law in chosen if law.name not in reports]
-    if schedule is not None:
-        for law in pending:
-            if (found := guard(evaluate, crdt, law, schedule)) is not None:
-                reports[law.name] = reported(crdt, law, schedule, found)
-    else:
-        for breach in _search(crdt, pending, pools, budget):
-            reports[breach.law.name] = replace(_shrunk(crdt, breach, pools), seed=budget.seed)
-    return [Finding(law.name, law.words, reports.get(law.name)) for law in chosen]
+    reports: dict[str, Report] = {}
+    notes: list[str] = []
+    with checking(crdt) as subject:
+        try:
+            sampled = replace(budget, examples=1) if schedule else budget
+            pools, reports = prepared(subject, chosen, sampled)
+            pending = [law for law in chosen if law.name not in reports]
+            notes = _randomness(subject, pending, pools)
+            for report in _violations(subject, pending, pools, schedule or budget):
+                reports[report.law] = report
+        except Stopped as stopped:
+            for report in _stopped(crdt, chosen, stopped):
+                reports.setdefault(
+                    report.law, replace(report, seed=None if schedule else budget.seed)
+                )
+    if not reports:
+        check_released(subject)
+    return [Finding(law.name, law.words, reports.get(law.name)) for law in chosen], notes
+
+
+def _randomness(crdt: Crdt[S], laws: Sequence[Law[S]], pools: Pools) -> list[str]:
+    if all(law.name != "round trip" for law in laws):
+        return []
+    return [
+        f"  the operation {name!r} gives two copies different states, as random tags do, so "
+        "round trip compares only what is repeatable after it"
+        for name in wiring.random_operations(crdt, pools)
+    ]
+
+
+def _violations(
+    crdt: Crdt[S], laws: Sequence[Law[S]], pools: Pools, within: Schedule | Budget
+) -> Iterator[Report]:
+    """Yield reports from one schedule or from a search."""
+    if isinstance(within, Schedule):
+        for law in laws:
+            if (found := checked(crdt, law, within)) is not None:
+                yield reported(crdt, law, within, found)
+        return
+    for breach in _search(crdt, laws, pools, within):
+        try:
+            yield replace(shrunk(crdt, breach, pools), seed=within.seed)
+        except Stopped:
+            yield replace(reported_unreplayed(crdt, *breach[:3]), seed=within.seed)
+            raise
 
 
 def examine_states(
@@ -219,10 +303,22 @@ def examine_states(
         raise ValueError(f"{crdt.name} has no `merge`, so it needs operations instead of states")
     reports = _mistakes(crdt, chosen, None)
     pending = [law for law in chosen if law.name not in reports]
+    with checking(crdt) as subject:
+        reports |= _state_violations(subject, pending, states, examples, seed)
+    if not reports:
+        check_released(subject)
+    return [Finding(law.name, law.words, reports.get(law.name)) for law in chosen]
+
+
+def _state_violations(
+    crdt: Crdt[S], pending: list[StateLaw[S]], states: SearchStrategy[S], examples: int, seed: int
+) -> dict[str, Report]:
+    reports: dict[str, Report] = {}
     broken: dict[str, tuple[tuple[S, S, S], Contrast]] = {}
 
     def judge(law: StateLaw[S], three: tuple[S, S, S]) -> Contrast | None:
-        return guard(law.holds, crdt, three, Schedule(3))
+        with scope(crdt):
+            return guard(law.holds, crdt, three, Schedule(3))
 
     def check_all(three: tuple[S, S, S]) -> Contrast | None:
         for law in pending:
@@ -239,7 +335,7 @@ def examine_states(
         if law.name in broken:
             three, found = search(cases, partial(judge, law), examples) or broken[law.name]
             reports[law.name] = replace(reported_states(crdt, law, three, found), seed=seed)
-    return [Finding(law.name, law.words, reports.get(law.name)) for law in chosen]
+    return reports
 
 
 def weakest_delivery(
@@ -254,16 +350,22 @@ def weakest_delivery(
     _check_call(crdt, budget)
     _check_effect(crdt)
     laws = _select(run_laws(crdt), ["operation convergence"], skipped_laws(crdt))
-    pools, mistakes = prepared(crdt, laws, budget)
-    if mistakes:
-        raise LawBroken(list(mistakes.values()))
+    wiring.check_operations(crdt)
 
     def converges(delivery: Delivery, *, duplicates: bool = False) -> bool:
-        variant = replace(crdt, delivery=delivery, duplicates=duplicates)
-        return next(_search(variant, laws, pools, budget), None) is None
+        variant = replace(subject, delivery=delivery, duplicates=duplicates)
+        with checking(variant, laws):
+            return next(_search(variant, laws, pools, budget), None) is None
 
+    with checking(crdt, laws) as subject:
+        pools, mistakes = prepared(subject, laws, budget)
+    if mistakes:
+        raise LawBroken(list(mistakes.values()))
     held = list(takewhile(converges, DELIVERIES))
-    return (held[-1], converges(held[-1], duplicates=True)) if held else None
+    if not held:
+        return None
+    check_released(subject)
+    return held[-1], converges(held[-1], duplicates=True)
 
 
 def _weakest(crdt: Crdt[S], budget: Budget) -> str:
@@ -295,15 +397,17 @@ def check_laws(
         raise TypeError("pass the budget by keyword: check_laws(crdt, budget=Budget(...))")
     if weakest:
         _check_effect(crdt)
+    notes: list[str] = []
     if states is None or isinstance(states, Schedule):
-        findings = examine(crdt, states, laws=laws, budget=budget)
+        findings, notes = _examined(crdt, states, laws, budget)
     else:
         examples = EXAMPLES if budget is _DEFAULT_BUDGET else budget.examples
         findings = examine_states(crdt, states, laws=laws, examples=examples, seed=budget.seed)
     reports = [finding.report for finding in findings if finding.report is not None]
     if any(report.recording is None and not report.states for report in reports):
         raise LawBroken(reports)  # a mistake in the description needs no summary
-    notes = [_weakest(crdt, budget)] if weakest else []
+    if weakest and not any(report.remark == STOPPED for report in reports):
+        notes.append(_weakest(crdt, budget))
     if laws is None and not isinstance(states, Schedule):
         notes += coverage(crdt, operations=states is None)
     if notes:

@@ -39,8 +39,10 @@ class _LocalPickler(pickle.Pickler):
 
 def _dumps(value: object) -> bytes:
     if id(type(value)) not in _CODE:
-        with suppress(pickle.PicklingError, AttributeError):
+        try:  # `suppress` would cost as much as the pickling
             return pickle.dumps(value)
+        except (pickle.PicklingError, AttributeError):
+            pass
     data = BytesIO()
     _LocalPickler(data).dump(value)
     return data.getvalue()
@@ -52,14 +54,24 @@ class _Frozen(bytes):
     __slots__ = ()
 
 
+class _Sealed(_Frozen):
+    """A pickled message, with a copy that keeps the functions in it alive."""
+
+    copy: object
+
+
 def frozen(value: T) -> T:
     """Capture ``value`` for repeated copying; only :func:`clone` can read the result.
 
     The value is pickled once, which saves more than half the cost of each copy.
     """
-    if type(value) not in _ATOMS and not hasattr(value, "__deepcopy__"):
-        with suppress(Exception):  # a type's own pickling code may raise anything
+    if type(value) in _ATOMS:
+        return value
+    if not hasattr(value, "__deepcopy__"):
+        try:
             return cast("T", _Frozen(_dumps(value)))
+        except Exception:  # noqa: BLE001, S110 - a type's own pickling code may raise anything
+            pass
     return deepcopy(value)
 
 
@@ -70,15 +82,30 @@ def clone(value: T) -> T:
     if isinstance(value, _Frozen):
         return cast("T", pickle.loads(value))  # noqa: S301 - see the module docstring
     if not hasattr(value, "__deepcopy__"):
-        with suppress(Exception):  # a type's own pickling code may raise anything
-            copy: T = pickle.loads(_dumps(value))  # noqa: S301 - see the module docstring
-            return copy
+        try:
+            return cast("T", pickle.loads(_dumps(value)))  # noqa: S301 - see the module docstring
+        except Exception:  # noqa: BLE001, S110 - a type's own pickling code may raise anything
+            pass
     return deepcopy(value)
+
+
+def sealed(message: T) -> T:
+    """Like :func:`frozen`, but for a message, which may be a closure or fail to unpickle."""
+    if type(message) in _ATOMS or hasattr(message, "__deepcopy__"):
+        return clone(message)
+    try:
+        result = _Sealed(_dumps(message))
+        result.copy = pickle.loads(result)  # noqa: S301 - see the module docstring
+    except Exception:  # noqa: BLE001 - a type's own pickling code may raise anything
+        return deepcopy(message)
+    return cast("T", result)
 
 
 def containers_copied(value: Any) -> object:  # noqa: ANN401 - any argument of an operation
     """Copy nested lists, dicts and sets, but keep other objects, which may compare by identity."""
     kind = type(value)
+    if kind in _ATOMS:
+        return value
     if kind is list or kind is tuple:
         return kind(map(containers_copied, value))
     if kind is dict:
@@ -88,7 +115,7 @@ def containers_copied(value: Any) -> object:  # noqa: ANN401 - any argument of a
 
 def snapshot(view: object) -> object:
     """Return a copy of ``view`` that equals it, or :data:`UNKNOWN`."""
-    if type(view) is frozenset:
+    if type(view) in {frozenset, str, int}:
         return view
     with suppress(Exception):  # views need not be copyable
         copy = clone(view)

@@ -17,13 +17,12 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterator
-from dataclasses import replace
 from itertools import count, cycle, permutations
 from random import Random
-from typing import Generic, NamedTuple, TypeVar
+from typing import Any, Generic, NamedTuple, TypeVar
 
 from crdt.testing.arguments import Pools
-from crdt.testing.network import may_receive, needed
+from crdt.testing.network import needed
 from crdt.testing.phases import Plan, plans
 from crdt.testing.schedule import (
     TICKS,
@@ -54,6 +53,18 @@ _WARM_UP = 10
 """The number of initial schedules that are short, because those shrink fastest."""
 
 
+class _Random(Random):
+    """A generator with a faster ``choice``, of which a schedule makes about a hundred."""
+
+    def choice(self, seq: Any) -> Any:  # noqa: ANN401 - as generic as in the base class
+        size = len(seq)
+        if not size:
+            raise IndexError("cannot choose from an empty sequence")
+        while (index := self.getrandbits(size.bit_length())) >= size:
+            pass
+        return seq[index]
+
+
 class Case(NamedTuple):
     """A schedule; it ``pushes`` operations instead of states, and may follow a symmetric plan."""
 
@@ -71,7 +82,8 @@ class _Builder(Generic[S]):
         self.crdt, self.random, self.pushes = crdt, random, pushes
         self.events: list[Event] = []
         self.replicas = range(replicas)
-        self.seen = [frozenset[int]() for _ in self.replicas]
+        self.pairs = list(permutations(self.replicas, 2))
+        self.seen: list[frozenset[int]] = [frozenset()] * replicas
         self.saved = list(self.seen)
         self.clocks = [0 for _ in self.replicas]
         self.operations: list[tuple[int, frozenset[int]]] = []
@@ -289,9 +301,9 @@ class _Builder(Generic[S]):
         self.operations.append((replica, needs))
 
     def _pair(self) -> tuple[int, int]:
-        pairs = list(permutations(self.replicas, 2))
+        pairs, seen = self.pairs, self.seen
         if self.random.random() < self.news:
-            pairs = [(a, b) for a, b in pairs if not self.seen[a] <= self.seen[b]] or pairs
+            pairs = [pair for pair in pairs if not seen[pair[0]] <= seen[pair[1]]] or pairs
         if self.random.random() < self.focus:
             pairs = [pair for pair in pairs if pair[0] == self.active] or pairs
         return self.random.choice(pairs)
@@ -333,10 +345,10 @@ class _Builder(Generic[S]):
 
     def _deliverable(self, replica: int) -> list[int]:
         seen = self.seen[replica]
+        if len(seen) == len(self.operations):
+            return []
         return [
-            number
-            for number, (_, needs) in enumerate(self.operations)
-            if number not in seen and may_receive(self.crdt, seen, number, needs)
+            n for n, (_, needs) in enumerate(self.operations) if n not in seen and needs <= seen
         ]
 
     def _receive(self, replica: int, numbers: list[int]) -> None:
@@ -377,14 +389,15 @@ def _last_writers_first(schedule: Schedule) -> Schedule:
     writers = [event.replica for event in reversed(schedule.events) if isinstance(event, Do)]
     order = dict.fromkeys([*writers, *range(schedule.replicas)])
     place = {replica: at for at, replica in enumerate(order)}
-    return replace(schedule, events=tuple(remapped(event, place) for event in schedule.events))
+    events = tuple(remapped(event, place) for event in schedule.events)
+    return Schedule(schedule.replicas, events, schedule.stepwise)
 
 
 def generated(
     crdt: Crdt[S], pools: Pools, replicas: int, longest: int, seed: int
 ) -> Iterator[Case]:
     """Yield schedules without end."""
-    random = Random(seed)  # noqa: S311 - a reproducible search
+    random: Random = _Random(seed)
     modes = [False] * crdt.merges + [True] * (crdt.effect is not None)
     planned = {pushes: plans(crdt, pools, random) for pushes in modes}
     for number in count():

@@ -18,7 +18,10 @@ from itertools import combinations, permutations
 from traceback import walk_tb
 from typing import Generic, TypeVar
 
+from hypothesis.errors import UnsatisfiedAssumption
+
 from crdt.testing.copies import clone, fingerprint
+from crdt.testing.failures import is_failure
 from crdt.testing.network import Network, delta_rounds
 from crdt.testing.render import call, detail, differing, short
 from crdt.testing.schedule import Do, Schedule
@@ -42,7 +45,7 @@ class Contrast:
     found: str
     right: str
     wanted: str
-    error: Exception | None = field(default=None, compare=False)
+    error: BaseException | None = field(default=None, compare=False)
     then: tuple[str, ...] = field(default=(), compare=False, repr=False)
     early: bool = field(default=False, compare=False, repr=False)
     deltas: bool = field(default=False, compare=False, repr=False)
@@ -74,7 +77,8 @@ class RunLaw(Statement, Generic[S]):
     """A law about a run of a schedule.
 
     ``settles``, ``deltas`` and ``drains`` say how the network is run, so that a report can show the
-    same run. ``watch`` creates the part of the law that applies after each step.
+    same run. ``watch`` creates the part of the law that applies after each step. If the law has
+    only one other part, ``end`` checks that on a network that has run the schedule.
     """
 
     holds: Callable[[Crdt[S], Schedule], Contrast | None]
@@ -82,6 +86,7 @@ class RunLaw(Statement, Generic[S]):
     deltas: bool = False
     drains: bool = False
     watch: Callable[[Network[S]], Watch] | None = None
+    end: Callable[[Network[S], Schedule], Contrast | None] | None = None
 
 
 Law = StateLaw[S] | RunLaw[S]
@@ -92,22 +97,31 @@ def ends_with_drain(crdt: Crdt[S], law: Law[S]) -> bool:
     return isinstance(law, RunLaw) and (law.drains or (law.settles and not crdt.merges))
 
 
-def _hint(error: Exception) -> str:
+def _hint(error: BaseException) -> str:
     """Return a hint for exceptions that a mistake in the ``Crdt`` description often causes."""
     if any(frame.f_code is deepcopy.__code__ for frame, _ in walk_tb(error.__traceback__)):
         return " (if deepcopy cannot copy the state, provide `copy`)"
+    if isinstance(error, UnsatisfiedAssumption):
+        return " (`assume` can skip only an operation)"
     if "NoneType" in str(error):
         return " (if a function mutates its argument and returns None, wrap it in `in_place`)"
     return ""
 
 
+def raised(error: BaseException) -> Contrast:
+    """Describe an exception of the type as a violation."""
+    what = f"raised {type(error).__name__}: {error}"
+    return Contrast("the call", what, "expected", f"no exception{_hint(error)}", error)
+
+
 def guard(law: Callable[..., Contrast | None], *case: object) -> Contrast | None:
-    """Evaluate ``law`` on a case and treat any exception as a violation."""
+    """Evaluate ``law`` on a case and treat any failure of the type as a violation."""
     try:
         return law(*case)
-    except Exception as error:  # noqa: BLE001 - the type under test may raise anything
-        what = f"raised {type(error).__name__}: {error}"
-        return Contrast("the call", what, "expected", f"no exception{_hint(error)}", error)
+    except BaseException as error:
+        if not is_failure(error):
+            raise
+        return raised(error)
 
 
 def contrast(crdt: Crdt[S], left: str, found: S, right: str, wanted: S) -> Contrast | None:

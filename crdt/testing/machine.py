@@ -7,8 +7,7 @@ is shrunk and reported as a law violation. Callers can override the machine's Hy
 
 from __future__ import annotations
 
-from functools import partial
-from typing import TypeVar
+from typing import Generic, TypeVar
 
 from hypothesis import HealthCheck, Phase, settings
 from hypothesis import strategies as st
@@ -16,9 +15,9 @@ from hypothesis.stateful import RuleBasedStateMachine, precondition, rule
 
 from crdt.testing.arguments import Pools
 from crdt.testing.catalogue import run_laws
-from crdt.testing.check import Budget, LawBroken, prepared
-from crdt.testing.laws import Contrast, RunLaw, ends_with_drain, guard
-from crdt.testing.report import reported
+from crdt.testing.check import Budget, LawBroken, checking, prepared, shrunk
+from crdt.testing.laws import RunLaw
+from crdt.testing.lifetimes import check_released
 from crdt.testing.schedule import (
     Deliver,
     Event,
@@ -32,8 +31,9 @@ from crdt.testing.schedule import (
     optional_events,
     pairs,
 )
-from crdt.testing.shrink import simplified
+from crdt.testing.search import Breach, checked
 from crdt.testing.subject import Crdt
+from crdt.testing.wiring import check_operations
 
 S = TypeVar("S")
 
@@ -99,13 +99,32 @@ class ConvergenceMachine(RuleBasedStateMachine):
             raise broken
 
 
-def _report(crdt: Crdt[S], law: RunLaw[S], schedule: Schedule, pools: Pools) -> LawBroken:
-    judge = partial(guard, law.holds, crdt)
-    shortest = simplified(crdt, schedule, judge, pools, drains=ends_with_drain(crdt, law))
-    found = guard(law.holds, crdt, shortest) or Contrast(
-        "this run", "failed", "its replay", "passed"
-    )
-    return LawBroken([reported(crdt, law, shortest, found)])
+class _Judge(Generic[S]):
+    """Checks schedules, and keeps each report, because Hypothesis replays a failure."""
+
+    def __init__(self, crdt: Crdt[S], laws: list[RunLaw[S]], pools: Pools) -> None:
+        self.crdt, self.laws, self.pools = crdt, laws, pools
+        self.failures: dict[str, LawBroken] = {}
+        self.stopped: LawBroken | None = None
+
+    def breach(self, schedule: Schedule) -> LawBroken | None:
+        if self.stopped is None:
+            try:
+                with checking(self.crdt, self.laws):
+                    return self._first(schedule)
+            except LawBroken as stopped:
+                self.stopped = stopped
+        return self.stopped
+
+    def _first(self, schedule: Schedule) -> LawBroken | None:
+        for law in self.laws:
+            if (found := checked(self.crdt, law, schedule)) is not None:
+                if law.name not in self.failures:
+                    report = shrunk(self.crdt, Breach(law, schedule, found, self.crdt), self.pools)
+                    self.failures[law.name] = LawBroken([report])
+                return self.failures[law.name]
+        check_released(self.crdt)
+        return None
 
 
 def convergence_machine(crdt: Crdt[S], replicas: int = 3) -> type[ConvergenceMachine]:
@@ -113,16 +132,17 @@ def convergence_machine(crdt: Crdt[S], replicas: int = 3) -> type[ConvergenceMac
 
     Raises ValueError if ``replicas`` is out of range or no operation changes the type's view.
     """
-    checked = run_laws(crdt)
-    pools, mistakes = prepared(crdt, checked, Budget(examples=1, replicas=replicas))
+    laws, budget = run_laws(crdt), Budget(examples=1, replicas=replicas)
+    check_operations(crdt)
+    with checking(crdt, laws) as subject:
+        pools, mistakes = prepared(subject, laws, budget)
     any_event = st.one_of(operations(crdt, replicas), *optional_events(crdt, replicas))
     if crdt.delta is not None:
         any_event |= pairs(replicas).flatmap(
             lambda pair: st.builds(Pull, *map(st.just, pair), st.booleans())
         )
 
-    # Cache each report: it is already minimal, but Hypothesis replays the failure.
-    failures: dict[str, LawBroken] = {}
+    judge = _Judge(subject, laws, pools)
 
     class Machine(ConvergenceMachine):
         @rule(events=st.lists(any_event, min_size=1, max_size=3))
@@ -130,14 +150,7 @@ def convergence_machine(crdt: Crdt[S], replicas: int = 3) -> type[ConvergenceMac
             self.events += events
 
         def breach(self, schedule: Schedule) -> LawBroken | None:
-            if mistakes:
-                return LawBroken(list(mistakes.values()))
-            for law in checked:
-                if guard(law.holds, crdt, schedule) is not None:
-                    if law.name not in failures:
-                        failures[law.name] = _report(crdt, law, schedule, pools)
-                    return failures[law.name]
-            return None
+            return LawBroken(list(mistakes.values())) if mistakes else judge.breach(schedule)
 
     Machine.replicas = replicas
     Machine.TestCase.settings = _SETTINGS

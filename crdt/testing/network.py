@@ -34,7 +34,7 @@ from crdt.testing.schedule import (
     Split,
     Sync,
 )
-from crdt.testing.subject import At, Crdt, Delta, Did, Transfer
+from crdt.testing.subject import SKIPPED, At, Crdt, Delta, Did, Transfer, emitted
 
 S = TypeVar("S")
 
@@ -97,6 +97,8 @@ class Network(Generic[S]):
         """The replica whose state the last event may have changed."""
         self._broadcast: list[tuple[object, frozenset[int]]] = []
         self._frozen: dict[int, S] = {}
+        self._skipped: set[int] = set()
+        """The operations whose ``assume`` failed; they keep their numbers, and nobody sees them."""
         self._in_order = True
         self._restarts = [0 for _ in names]
         self._saved: dict[int, tuple[Any, frozenset[int]]] = {}
@@ -112,9 +114,14 @@ class Network(Generic[S]):
         self.touched, happened = None, True
         match event:
             case Do():
-                self._do(event)
-            case Sync(source, target):
-                happened = self._send(source, target) and self._deliver(len(self.messages) - 1)
+                happened = self._do(event)
+            case Receive():
+                count = len(self._broadcast)
+                happened = count > 0 and self._receive(event.replica, event.operation % count)
+            case Sync():
+                happened = self._send(event.source, event.target) and self._deliver(
+                    len(self.messages) - 1
+                )
             case Send(source, target):
                 happened = self._send(source, target)
             case Pull(source, target, delayed):
@@ -123,8 +130,6 @@ class Network(Generic[S]):
                 )
             case Deliver(number):
                 happened = bool(self.messages) and self._deliver(number % len(self.messages))
-            case Receive(replica, number):
-                happened = bool(self._broadcast) and self._receive(replica, number % len(self.done))
             case Split(replica):
                 self.apart = replica
             case Heal():
@@ -143,6 +148,9 @@ class Network(Generic[S]):
         self.touched = replica
         self._frozen.pop(replica, None)
 
+    def _view(self, replica: int) -> object:
+        return self.crdt.view(self.states[replica])
+
     def _captured(self, replica: int) -> S:
         """Return the current state of ``replica`` in a form that only ``crdt.copy`` may read."""
         if self.crdt.copy is not clone:
@@ -155,25 +163,29 @@ class Network(Generic[S]):
         self.clocks[replica] += ticks
         return At(self.names[replica], self.clocks[replica], self._restarts[replica])
 
-    def _do(self, event: Do) -> None:
+    def _do(self, event: Do) -> bool:
         crdt, replica = self.crdt, event.replica
         at, seen, state = self._at(replica, event.ticks), self.seen[replica], self.states[replica]
-        view = None if crdt.meaning is None else snapshot(crdt.view(state))
-        self.states[replica], message = crdt.emit(event.operation, state, at, event.arguments)
+        view = None if crdt.meaning is None else snapshot(self._view(replica))
+        self.states[replica], message = emitted(crdt, event.operation, state, at, event.arguments)
         if crdt.effect is not None:
             self._in_order = self.is_causal(replica)
             needs = needed(crdt, seen, lambda number: self.done[number].at.replica == at.replica)
             self._broadcast.append((message, needs))
         did = Did(len(self.done), at, event.operation, event.arguments, seen, view)
         self.done.append(did)
+        if message is SKIPPED:
+            self._skipped.add(did.number)
+            return False
         self.seen[replica] |= {did.number}
         self._touch(replica)
+        return True
 
     def _receive(self, replica: int, number: int) -> bool:
         message, needs = self._broadcast[number]
         seen = self.seen[replica]
         echo = number in seen and self.done[number].at.replica == self.names[replica]
-        if echo or not may_receive(self.crdt, seen, number, needs):
+        if echo or message is SKIPPED or not may_receive(self.crdt, seen, number, needs):
             return False
         if message is not None and self.crdt.effect is not None:
             self.states[replica] = self.crdt.effect(self.states[replica], clone(message))
@@ -316,8 +328,30 @@ def remaining(network: Network[S]) -> list[Receive]:
         Receive(replica, did.number)
         for replica, seen in enumerate(network.seen)
         for did in broadcast
-        if did.number not in seen
+        if did.number not in seen and did.number not in network._skipped  # noqa: SLF001 - same module
     ]
+
+
+def view_of(network: Network[S], replica: int) -> object:
+    """Return the current view of ``replica``."""
+    return network._view(replica)  # noqa: SLF001 - same module
+
+
+class Watched(Network[S]):
+    """A network that computes a replica's view once after each event that touches the replica."""
+
+    def __init__(self, crdt: Crdt[S], names: tuple[str, ...]) -> None:
+        super().__init__(crdt, names)
+        self._views: dict[int, object] = {}
+
+    def _touch(self, replica: int) -> None:
+        super()._touch(replica)
+        self._views.pop(replica, None)
+
+    def _view(self, replica: int) -> object:
+        if replica not in self._views:
+            self._views[replica] = super()._view(replica)
+        return self._views[replica]
 
 
 def forked(network: Network[S], changing: Iterable[int] | None = None) -> Network[S]:

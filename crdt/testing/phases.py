@@ -10,13 +10,14 @@ likely ones tend to come first.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import suppress
 from itertools import count
 from random import Random
 from typing import Literal, NamedTuple, TypeVar
 
 from crdt.testing.arguments import Pools
+from crdt.testing.schedule import Do
 from crdt.testing.subject import At, Crdt
+from crdt.testing.trials import trial
 
 S = TypeVar("S")
 
@@ -55,11 +56,14 @@ class Plan(NamedTuple):
 
 def _starts(crdt: Crdt[S], pools: Pools, name: str) -> bool:
     """Return whether an operation can change the view of a new replica, as a remove cannot."""
-    with suppress(Exception):  # the search reports the type's own exceptions with a history
-        calls = ([pool[at % len(pool)] for pool in pools[name]] for at in (0, 1, -1))
-        states = (crdt.perform(name, crdt.new("a"), At("a", 1), call) for call in calls)
-        return not all(crdt.agree(crdt.new("a"), state) for state in states)
-    return True
+    for at in (0, 1, -1):
+        call, unchanged = tuple(pool[at % len(pool)] for pool in pools[name]), False
+        with trial(crdt, [Do(0, name, call)]):
+            state = crdt.perform(name, crdt.new("a"), At("a", 1), call)
+            unchanged = crdt.agree(crdt.new("a"), state)
+        if not unchanged:
+            return True
+    return False
 
 
 def starters(crdt: Crdt[S], pools: Pools) -> list[str]:

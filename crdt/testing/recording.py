@@ -12,7 +12,9 @@ from enum import Enum
 from itertools import groupby
 from typing import TypeVar, assert_never
 
+from crdt.testing.failures import Caught
 from crdt.testing.laws import logged, packet
+from crdt.testing.lifetimes import scope, tracked
 from crdt.testing.network import DeltaPayload, Network, remaining
 from crdt.testing.render import call, detail, short
 from crdt.testing.schedule import (
@@ -30,7 +32,7 @@ from crdt.testing.schedule import (
     Split,
     Sync,
 )
-from crdt.testing.subject import Crdt, Transfer
+from crdt.testing.subject import Crdt, Operation, Transfer
 
 S = TypeVar("S")
 
@@ -255,7 +257,7 @@ def record(
     ``settles`` appends a full exchange between replicas, and ``drains`` appends one step for each
     remaining message of an operation.
     """
-    names = schedule.names
+    crdt, names = tracked(crdt), schedule.names
     steps: list[Step] = []
     doing: Drawn = Band("start")
     log: list[str] = []
@@ -269,7 +271,8 @@ def record(
         if drains or (settles and not crdt.merges):
             yield from remaining(network)
 
-    try:
+    states: tuple[str, ...] = ()
+    with scope(crdt), Caught() as caught:
         network = _Observed(crdt, names, deltas=deltas)
         log = network.log
         keep(_views(network))
@@ -285,11 +288,31 @@ def record(
             doing = EXCHANGE
             network.settle(briefly=schedule.stepwise)
             keep(_views(network))
-    except Exception as error:  # noqa: BLE001 - the type under test may raise anything
+        states = tuple(map(detail, network.states)) if crdt.has_view else ()
+    if (error := caught.error) is not None:
         keep(steps[-1].views if steps else ("",) * len(names))
         return Recording(names, tuple(steps), f"{steps[-1].words}: {type(error).__name__}: {error}")
-    states = tuple(map(detail, network.states)) if crdt.has_view else ()
     return Recording(names, tuple(steps), states=states)
+
+
+def outline(crdt: Crdt[S], schedule: Schedule) -> Recording:
+    """Record the events of ``schedule`` without views, and without calling the type."""
+
+    def nothing(*_: object) -> None:
+        """Stand in for each function of the type."""
+
+    stand_in = Crdt[None](
+        name=crdt.name,
+        new=nothing,
+        operations=dict.fromkeys(crdt.operations, Operation(nothing)),
+        effect=nothing,
+        delivery=crdt.delivery,
+        duplicates=crdt.duplicates,
+    )
+    if crdt.merges:
+        stand_in = replace(stand_in, merge=nothing, effect=crdt.effect and nothing)
+    steps = (replace(step, views=()) for step in record(stand_in, schedule).steps)
+    return Recording(schedule.names, tuple(steps))
 
 
 def folded(recording: Recording) -> list[tuple[int, Step]]:

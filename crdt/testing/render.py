@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from collections.abc import Set as AbstractSet
-from contextlib import suppress
 from dataclasses import fields, is_dataclass
 from os.path import commonprefix
 from typing import Any
+
+from crdt.testing.failures import Caught
 
 LIMIT = 72
 _DETAIL = 200
@@ -75,7 +76,7 @@ def _opened(value: Any, depth: int = 6) -> object:  # noqa: ANN401 - any state
 
 
 def _whole(value: object) -> str:
-    with suppress(Exception):  # a type's own `repr` may raise anything
+    with Caught():  # a type's own `repr` may raise anything
         return render(_opened(value))
     return f"{type(value).__name__}(...)"
 

@@ -13,9 +13,11 @@ from typing import TypeVar
 
 from crdt.testing.catalogue import laws_of
 from crdt.testing.diagram import svg_diagram, text_diagram
+from crdt.testing.failures import Caught
 from crdt.testing.laws import Contrast, Law, RunLaw, StateLaw, guard, logged
+from crdt.testing.lifetimes import scope
 from crdt.testing.network import by_deltas, played
-from crdt.testing.recording import EXCHANGE, FOLDED, Recording, folded, record
+from crdt.testing.recording import EXCHANGE, FOLDED, Recording, folded, outline, record
 from crdt.testing.render import short
 from crdt.testing.schedule import Schedule
 from crdt.testing.subject import Crdt
@@ -24,6 +26,10 @@ from crdt.testing.wiring import culprit
 S = TypeVar("S")
 
 _SAME_OPERATIONS = "states that include the same operations have the same view"
+STOPPED = (
+    "the type has stopped working, as if its process had died, so this history is not shrunk;\n"
+    "to get a shorter one with views, let `new` start the process again"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +39,8 @@ class Report:
     For a run, ``recording`` holds the history, and passing ``schedule`` to
     :func:`~crdt.testing.check.check_laws` replays it. For states drawn from a strategy, ``states``
     holds their views. ``seed`` is the seed of the search. ``headline`` replaces the name of the law
-    if the type raised an exception or its description has a mistake.
+    if the type raised an exception or its description has a mistake. ``remark`` says why the
+    history is not shrunk or may not replay, if so.
     """
 
     name: str
@@ -45,6 +52,7 @@ class Report:
     schedule: Schedule | None = None
     seed: int | None = None
     headline: str = ""
+    remark: str = ""
 
     @property
     def history(self) -> tuple[str, ...]:
@@ -65,14 +73,19 @@ class Report:
         else:
             steps = len(self.recording.steps) - 1
             length = "1 step" if steps == 1 else f"{steps} steps"
-            lines += [f"shortest history found ({length})", text_diagram(self.recording), ""]
-            lines += ["views after each step", view_table(self.recording)]
+            viewed = any(step.views for step in self.recording.steps)
+            title = "shortest history found" if viewed else "history"
+            lines += [f"{title} ({length})", text_diagram(self.recording)]
+            if viewed:
+                lines += ["", "views after each step", view_table(self.recording)]
             lines += _exchange_order(self.recording) + _packets(self.recording)
         if self.contrast.packets:
             lines += ["", "then the law requests", *_listed(self.contrast.packets, "  ")]
         if self.contrast.then:
             lines += ["", "then the law performs", *(f"  {line}" for line in self.contrast.then)]
         lines += ["", *self._contrast(), *self._states()]
+        if self.remark:
+            lines += ["", self.remark]
         if self.seed is not None:
             lines += ["", f"found with Budget(seed={self.seed})"]
         if self.schedule is not None:
@@ -220,18 +233,30 @@ def reported(crdt: Crdt[S], law: Law[S], schedule: Schedule, contrast: Contrast)
     subject = by_deltas(crdt) if contrast.early and law.name == "delta convergence" else crdt
     recording = record(subject, schedule, settles=settles, deltas=deltas, drains=drains)
     if isinstance(law, StateLaw) and law.name in laws_of("delta") and not recording.broke:
-        states = played(crdt, schedule).states
-        contrast = replace(contrast, packets=_requested(crdt, law, states, schedule))
+        with scope(crdt), Caught():
+            states = played(crdt, schedule).states
+            contrast = replace(contrast, packets=_requested(crdt, law, states, schedule))
     words = _SAME_OPERATIONS if contrast.early and law.name == "convergence" else law.words
     headline = _headline(crdt, contrast)
     return Report(crdt.name, law.name, words, contrast, recording, (), schedule, None, headline)
+
+
+def reported_unreplayed(
+    crdt: Crdt[S], law: Law[S], schedule: Schedule, contrast: Contrast
+) -> Report:
+    """Build the report of a schedule that cannot be replayed, because the type no longer runs."""
+    recording, headline = outline(crdt, schedule), _headline(crdt, contrast)
+    report = Report(crdt.name, law.name, law.words, contrast, recording, schedule=schedule)
+    return replace(report, headline=headline, remark=STOPPED)
 
 
 def reported_states(
     crdt: Crdt[S], law: StateLaw[S], states: Sequence[S], contrast: Contrast
 ) -> Report:
     """Build the report for states that violate ``law``."""
-    texts = tuple(short(crdt.view(state)) for state in states)
+    texts = ("?",) * len(states)
+    with Caught():  # the violation may be an exception of `view`
+        texts = tuple(short(crdt.view(state)) for state in states)
     contrast = replace(contrast, packets=_requested(crdt, law, states, Schedule(3)))
     headline = _headline(crdt, contrast)
     return Report(crdt.name, law.name, law.words, contrast, states=texts, headline=headline)

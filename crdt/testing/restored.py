@@ -6,8 +6,9 @@ A stepwise check therefore lets each restored replica carry on beside the origin
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
+from itertools import islice
 from typing import TypeVar
 
 from crdt.testing.copies import fingerprint
@@ -19,6 +20,9 @@ from crdt.testing.schedule import Deliver, Do, Event, Heal, Receive, Schedule, S
 from crdt.testing.subject import Crdt, Form
 
 S = TypeVar("S")
+
+_REPEATS = range(12)
+"""A difference after operations counts if it recurs this often, as one by chance does not."""
 
 
 def _reloaded(crdt: Crdt[S], form: Form[S], state: S) -> S:
@@ -91,10 +95,39 @@ def _carried_on(crdt: Crdt[S], form: Form[S], schedule: Schedule) -> Contrast | 
         for updates in (does[-1:], does):  # later operations can mask the damage of the first
             events = [replace(do, replica=replica) for do in updates]
             events += _messages(network, replica, len(does) + len(updates))
-            found = _beside(network, form, replica, events)
+            case = network, form, replica, events
+            found = _beside(*case)
             # A replica that loads with a new writer ID may break ties differently.
-            if found and _is_repeatable(network, form, replica, events):
+            if found and _is_repeatable(*case) and all(_beside(*case) == found for _ in _REPEATS):
                 return found
+    return None
+
+
+def _updated(crdt: Crdt[S], form: Form[S], state: S, schedule: Schedule) -> Contrast | None:
+    """Perform the same operations on a reloaded state and on a copy, and compare the results.
+
+    If the operations make random tags, two plain copies differ too. Then only views are compared.
+    """
+
+    def after(steps: int, start: S) -> S:
+        return next(islice(continued(crdt, start, schedule), steps - 1, None))
+
+    def recurs(same: Callable[[S, S], bool], steps: int, read: S, kept: S) -> bool:
+        return all(
+            same(kept, after(steps, crdt.copy(state)))
+            and same(read, after(steps, _reloaded(crdt, form, state)))
+            for _ in _REPEATS
+        )
+
+    comparisons = [crdt.same, crdt.agree] if crdt.equal and crdt.has_view else [crdt.same]
+    starts = _reloaded(crdt, form, state), crdt.copy(state)
+    runs = zip(*(continued(crdt, start, schedule) for start in starts), strict=True)
+    for steps, (read, kept) in enumerate(runs, 1):
+        while comparisons and not comparisons[0](read, kept):
+            if recurs(comparisons.pop(0), steps, read, kept):
+                labels = "load(dump(a)), after updates", "a, after updates"
+                found = contrast(crdt, labels[0], read, labels[1], kept)
+                return found and after_operations(found, schedule, steps)
     return None
 
 
@@ -108,15 +141,9 @@ def round_trip(crdt: Crdt[S], states: States[S], schedule: Schedule) -> Contrast
     if found is None and crdt.merges:
         left, right = crdt.merged(b, _reloaded(crdt, form, a)), crdt.merged(b, a)
         found = contrast(crdt, "merge(b, load(dump(a)))", left, "merge(b, a)", right)
-    if found is not None:
+    found = found or _updated(crdt, form, a, schedule)
+    if found is not None or not schedule.stepwise:
         return found
-    read, kept = (continued(crdt, s, schedule) for s in (_reloaded(crdt, form, a), crdt.copy(a)))
-    for steps, (left, right) in enumerate(zip(read, kept, strict=True), 1):
-        found = contrast(crdt, "load(dump(a)), after updates", left, "a, after updates", right)
-        if found is not None:
-            return after_operations(found, schedule, steps)
-    if not schedule.stepwise:
-        return None
     found = _carried_on(crdt, form, schedule)
     if found is not None or crdt.delta is None:
         return found

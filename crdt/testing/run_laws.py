@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 
 from crdt.testing.copies import UNKNOWN, snapshot
 from crdt.testing.laws import Contrast, Watch, contrast, guard, with_states
-from crdt.testing.network import Network, by_deltas
+from crdt.testing.network import Network, by_deltas, view_of
 from crdt.testing.render import render, short
 from crdt.testing.schedule import Do, Restart, Schedule
 from crdt.testing.subject import Allowed, Crdt
@@ -70,10 +70,11 @@ def agreement(network: Network[S]) -> Watch:
     def watch(replica: int) -> Contrast | None:
         state, seen = network.states[replica], network.seen[replica]
         if seen not in first:
-            first[seen] = replica, snapshot(crdt.view(state)) if crdt.has_view else crdt.copy(state)
+            kept = snapshot(view_of(network, replica)) if crdt.has_view else crdt.copy(state)
+            first[seen] = replica, kept
             return None
         other, wanted = first[seen]
-        found = crdt.view(state)
+        found = view_of(network, replica)
         if wanted is UNKNOWN or (found == wanted if crdt.has_view else crdt.same(state, wanted)):
             return None
         whose = "its earlier view" if other == replica else f"that of {network.names[other]}"
@@ -90,8 +91,13 @@ def convergence(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
     found = _watched(network, schedule, agreement(network) if schedule.stepwise else lambda _: None)
     if found is not None:
         return found
+    return settled(network, schedule)
+
+
+def settled(network: Network[S], schedule: Schedule) -> Contrast | None:
+    """End the check of :func:`convergence` on a network that has run ``schedule``."""
     network.settle(briefly=schedule.stepwise)
-    return _converged(crdt, network)
+    return _converged(network.crdt, network)
 
 
 def operation_convergence(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
@@ -100,8 +106,13 @@ def operation_convergence(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
     found = _watched(network, schedule, agreement(network))
     if found is not None:
         return found
+    return drained(network, schedule)
+
+
+def drained(network: Network[S], _: Schedule) -> Contrast | None:
+    """End the check of :func:`operation_convergence` on a network that has run a schedule."""
     network.drain()
-    return _converged(crdt, network)
+    return _converged(network.crdt, network)
 
 
 def _complete_transfers(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
@@ -163,7 +174,7 @@ def specification(network: Network[S]) -> Watch:
     def watch(replica: int) -> Contrast | None:
         if crdt.meaning is None or not network.is_causal(replica):
             return None
-        found, seen = crdt.view(network.states[replica]), network.seen[replica]
+        found, seen = view_of(network, replica), network.seen[replica]
         if seen not in expected:
             expected[seen] = crdt.meaning(network.visible(replica))
         wanted = expected[seen]
@@ -178,12 +189,16 @@ def specification(network: Network[S]) -> Watch:
 def meaning(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
     """Check every view against the type's specification after every step."""
     network = Network(crdt, schedule.names)
-    watch = specification(network)
-    found = _watched(network, schedule, watch)
+    found = _watched(network, schedule, specification(network))
     if found is not None:
         return replace(found, early=not crdt.merges)
+    return specified(network, schedule)
+
+
+def specified(network: Network[S], schedule: Schedule) -> Contrast | None:
+    """End the check of :func:`meaning` on a network that has run ``schedule``."""
     network.settle(briefly=schedule.stepwise)
-    return watch(0)
+    return specification(network)(0)
 
 
 def validity(network: Network[S]) -> Watch:

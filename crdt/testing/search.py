@@ -3,16 +3,16 @@
 A schedule runs once. The watches of all laws check every step of that run. The other checks copy
 many states, so the laws take turns, and laws about states check selected points in the run. The
 run uses a faster copy than ``deepcopy``. Each suspect is confirmed with the type's own description,
-as a replay would check it. For a type with deltas, :mod:`crdt.testing.transfers` adds suspects.
+as a replay would check it. :mod:`crdt.testing.long_runs` adds suspects, and so does
+:mod:`crdt.testing.transfers` for a type with deltas.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from copy import deepcopy
 from dataclasses import replace
-from functools import partial
-from itertools import islice, starmap
+from itertools import chain, count, islice
 from random import Random
 from typing import Generic, NamedTuple, TypeVar
 
@@ -22,15 +22,20 @@ from hypothesis.errors import Frozen, InvalidState
 from crdt.testing.arguments import Pools, is_pooled, redrawn, search
 from crdt.testing.catalogue import laws_of
 from crdt.testing.copies import clone
+from crdt.testing.failures import Stopped
 from crdt.testing.generator import Case
 from crdt.testing.histories import History
-from crdt.testing.laws import Contrast, Law, RunLaw, StateLaw, guard
-from crdt.testing.network import Network, operands, played
+from crdt.testing.laws import Contrast, Law, RunLaw, StateLaw, guard, raised
+from crdt.testing.lifetimes import scope
+from crdt.testing.long_runs import LongRuns
+from crdt.testing.network import Watched, operands, played
 from crdt.testing.schedule import Do, Schedule
 from crdt.testing.subject import Crdt
 from crdt.testing.transfers import Transfers
+from crdt.testing.trials import check_running
 
 S = TypeVar("S")
+T = TypeVar("T")
 
 _THOROUGH = 30
 """The number of initial schedules on which every law has a turn."""
@@ -54,6 +59,8 @@ _PUSHED = laws_of("effect") | laws_of("meaning") | laws_of("invariant") | laws_o
 """The laws that apply to a type with a merge while it exchanges operations."""
 _TRANSFERRED = frozenset({"delta is state", "delta convergence", "invariant"})
 """The laws that judge a suspect transfer."""
+_RETRIES = 10
+"""The replays of a suspect schedule, because a type's random IDs may hide its failure."""
 
 
 class Breach(NamedTuple, Generic[S]):
@@ -76,76 +83,113 @@ def evaluate(crdt: Crdt[S], law: Law[S], schedule: Schedule) -> Contrast | None:
     return law.holds(crdt, _three(played(crdt, schedule).states), schedule)
 
 
+def checked(crdt: Crdt[S], law: Law[S], schedule: Schedule) -> Contrast | None:
+    """Like :func:`evaluate`, but treat an exception as a violation, and release the states.
+
+    Raises :class:`~crdt.testing.failures.Stopped` if the type no longer runs after an exception.
+    """
+    with scope(crdt):
+        found = guard(evaluate, crdt, law, schedule)
+    check_running(crdt, schedule, found.error if found else None)
+    return found
+
+
 def replayed(
     crdt: Crdt[S], law: Law[S], schedule: Schedule, expired: Contrast | None = None
 ) -> Contrast | None:
-    """Like :func:`evaluate`, but treat an exception of the type as a violation.
+    """Like :func:`checked`, but for a schedule whose Hypothesis example may have ended.
 
-    Returns ``expired`` if an argument works only inside its Hypothesis example, as ``data()`` does.
+    Returns ``expired`` if an argument works only inside its example, as ``data()`` does.
     """
-    found = guard(evaluate, crdt, law, schedule)
+    found = checked(crdt, law, schedule)
     return expired if found and isinstance(found.error, Frozen | InvalidState) else found
 
 
-def _stepped(
-    crdt: Crdt[S],
-    laws: Sequence[Law[S]],
-    turns: Sequence[Law[S]],
-    schedule: Schedule,
-    cuts: set[int],
-) -> Iterator[tuple[Law[S], int, Contrast | None]]:
-    """Run ``schedule`` once and yield the result of each check, with the number of its events."""
-    network = Network(crdt, schedule.names)
-    watches = [(law, law.watch(network)) for law in laws if type(law) is RunLaw and law.watch]
-    idle = not watches and all(isinstance(law, RunLaw) for law in turns)
-    for steps, event in enumerate(() if idle else schedule.events, 1):
-        network.step(event)
-        if network.touched is not None:
-            for law, watch in watches:
-                yield law, steps, guard(watch, network.touched)
-        if steps in cuts:
-            prefix = _prefix(schedule, steps)
-            for one in turns:
-                if isinstance(one, StateLaw):
-                    states = operands(network) if one.name in _MERGES_ONLY else network.states
-                    yield one, steps, guard(one.holds, crdt, _three(states), prefix)
-    for one in turns:
-        if isinstance(one, RunLaw):
-            # Many schedules end with all replicas up to date, so half the exchanges start earlier.
-            steps = max(cuts) if one.settles and max(cuts) % 2 else len(schedule.events)
-            yield one, steps, guard(one.holds, crdt, _prefix(schedule, steps))
+def recurring(
+    crdt: Crdt[S], law: Law[S], schedule: Schedule, expired: Contrast | None = None
+) -> Contrast | None:
+    """Like :func:`replayed`, but try several times if the schedule passes."""
+    return next(
+        filter(None, (replayed(crdt, law, schedule, expired) for _ in range(_RETRIES))), None
+    )
 
 
 def _prefix(schedule: Schedule, steps: int) -> Schedule:
-    return replace(schedule, events=schedule.events[:steps])
+    return Schedule(schedule.replicas, schedule.events[:steps], schedule.stepwise)
 
 
-def _suspects(
-    crdt: Crdt[S],
-    laws: Sequence[Law[S]],
-    turns: Sequence[Law[S]],
-    schedule: Schedule,
-    cuts: set[int],
-) -> list[Breach[S]]:
-    """Return the first apparent violation of each law in one schedule."""
-    suspects: dict[str, Breach[S]] = {}
+class _Pass(Generic[S]):
+    """One run of a schedule, which finds the first apparent violation of each law."""
 
-    def collect(results: Iterable[tuple[Law[S], int, Contrast | None]]) -> None:
-        for law, steps, found in results:
-            if found is not None:
-                suspects.setdefault(law.name, Breach(law, _prefix(schedule, steps), found, crdt))
+    def __init__(
+        self, crdt: Crdt[S], laws: Sequence[Law[S]], schedule: Schedule, *, thorough: bool
+    ) -> None:
+        self.crdt, self.laws, self.schedule, self.thorough = crdt, laws, schedule, thorough
+        self.found: dict[str, Breach[S]] = {}
+        self.steps = 0
+        """The number of events that the current check has seen."""
+        self.blamed = laws[0]
+        """The law whose check runs, or ran last."""
 
-    if guard(collect, _stepped(crdt, laws, turns, schedule, cuts)) is not None:
-        # The run itself raised, which violates most laws.
-        collect((law, len(schedule.events), guard(evaluate, crdt, law, schedule)) for law in laws)
-    return list(suspects.values())
+    def suspects(self, turns: Sequence[Law[S]], cuts: set[int]) -> list[Breach[S]]:
+        """Watch all laws, and check ``turns`` in full; those about states after ``cuts`` events."""
+        with scope(self.crdt):
+            failed = guard(self._run, turns, cuts)
+        if failed is not None:  # the states may be damaged, so each law gets new ones
+            prefix = _prefix(self.schedule, self.steps)
+            check_running(self.crdt, prefix, failed.error)
+            for law in self.laws:
+                self._keep(law, checked(self.crdt, law, prefix))
+            self._keep(self.blamed, None if self.found else failed)
+        return list(self.found.values())
+
+    def _keep(self, law: Law[S], found: Contrast | None) -> None:
+        if found is not None and law.name not in self.found:
+            self.found[law.name] = Breach(law, _prefix(self.schedule, self.steps), found, self.crdt)
+
+    def _run(self, turns: Sequence[Law[S]], cuts: set[int]) -> None:
+        crdt, schedule = self.crdt, self.schedule
+        network = Watched(crdt, schedule.names)
+        watches = [(w, w.watch(network)) for w in self.laws if type(w) is RunLaw and w.watch]
+        runs = [law for law in turns if isinstance(law, RunLaw)]
+        idle = not watches and len(runs) == len(turns)
+        for self.steps, event in enumerate(() if idle else schedule.events, 1):
+            network.step(event)
+            if network.touched is not None:
+                for law, watch in watches:
+                    if (found := watch(network.touched)) is not None:
+                        self._keep(law, found)
+            if self.steps in cuts:
+                self._check_states(network, turns)
+        for one in runs:
+            # Many schedules end with all replicas up to date, so half the exchanges start earlier.
+            self.steps = max(cuts) if one.settles and max(cuts) % 2 else len(schedule.events)
+            self.blamed, prefix = one, _prefix(schedule, self.steps)
+            with scope(crdt):
+                if one.end is None or self.thorough or len(runs) > 1:
+                    self._keep(one, one.holds(crdt, prefix))
+                else:  # its watch has checked each step
+                    whole = self.steps == len(schedule.events)
+                    self._keep(one, one.end(network if whole else played(crdt, prefix), prefix))
+
+    def _check_states(self, network: Watched[S], turns: Sequence[Law[S]]) -> None:
+        prefix = _prefix(self.schedule, self.steps)
+        for law in turns:
+            if isinstance(law, StateLaw):
+                self.blamed = law
+                states = operands(network) if law.name in _MERGES_ONLY else network.states
+                with scope(self.crdt):
+                    self._keep(law, law.holds(self.crdt, _three(states), prefix))
 
 
-def _cut(schedule: Schedule, random: Random) -> int:
+def _cuts(schedule: Schedule, random: Random, most: int) -> set[int]:
     """Choose when to check the laws about states: mostly after an operation, when states differ."""
-    does = [at for at, event in enumerate(schedule.events, 1) if isinstance(event, Do)]
-    anywhere = random.randint(1, len(schedule.events))
-    return random.choice((does[-1], does[-1], random.choice(does[len(does) // 2 :]), anywhere))
+    does = [at for at, event in enumerate(schedule.events, 1) if type(event) is Do]
+    late, cuts = does[len(does) // 2 :], set()
+    for _ in range(most):
+        anywhere = random.randint(1, len(schedule.events))
+        cuts.add(random.choice((does[-1], does[-1], random.choice(late), anywhere)))
+    return cuts
 
 
 def _turns(laws: list[Law[S]], random: Random) -> list[Law[S]]:
@@ -167,9 +211,15 @@ class _Round(NamedTuple):
 class _Search(Generic[S]):
     """The laws that have not been violated yet, and the description that checks them."""
 
-    def __init__(self, crdt: Crdt[S], laws: Sequence[Law[S]], transfers: Transfers[S]) -> None:
-        self.crdt, self.pending, self.transfers = crdt, list(laws), transfers
-        self.fast = replace(crdt, copy=clone) if crdt.copy is deepcopy else crdt
+    def __init__(
+        self, crdt: Crdt[S], laws: Sequence[Law[S]], transfers: Transfers[S], long: LongRuns[S]
+    ) -> None:
+        self.crdt, self.pending, self.transfers, self.long = crdt, list(laws), transfers, long
+        copies = crdt.merges or crdt.form or crdt.restarts or not crdt.has_view
+        self.fast = replace(crdt, copy=clone) if copies and crdt.copy is deepcopy else crdt
+        self.hasty = True
+        """Whether the shortcuts of the long schedules have caused no false suspect."""
+        self.previous = Schedule(2)
         self.cuts = max(1, _CUTS // max(1, len(laws)))
 
     def rounds(self, cases: Iterator[Case]) -> Iterator[_Round]:
@@ -178,14 +228,41 @@ class _Search(Generic[S]):
             wanted = self.crdt.delta and any(law.name in _TRANSFERRED for law in self.pending)
             yield _Round(number, case, self.transfers.due() if wanted else [])
 
-    def suspects(
-        self, one: _Round, redraw: Callable[[Schedule], Schedule] = lambda same: same
-    ) -> list[Breach[S]]:
-        """Return the apparent violations of one round; ``redraw`` may replace its arguments."""
-        found = self._scheduled(one.number, one.case._replace(schedule=redraw(one.case.schedule)))
-        for history in one.histories:
-            found = found or self._transferred(history._replace(calls=redraw(history.calls)))
+    def suspects(self, one: _Round, data: st.DataObject | None) -> list[Breach[S]]:
+        """Return the apparent violations of one round; ``data`` draws its unpooled arguments."""
+
+        def redraw(old: Schedule) -> Schedule:
+            return old if data is None else redrawn(self.crdt, self.long.pools, old, data)
+
+        schedule = redraw(one.case.schedule)
+        try:
+            found = self._scheduled(one.number, one.case._replace(schedule=schedule))
+            self.previous = schedule
+            for history in one.histories:
+                found = found or self._transferred(history._replace(calls=redraw(history.calls)))
+        except Stopped as stopped:
+            if not stopped.schedule.events:  # it stopped unnoticed, after its last reply
+                stopped.schedule = self.previous
+            raise
         return found
+
+    def long_suspects(self, batch: int, data: st.DataObject | None) -> list[Breach[S]]:
+        """Like :meth:`suspects`, but for a batch of long schedules."""
+        names = {law.name for law in self.pending}
+        hasty = self.hasty and ("pure" in names or self.crdt.only_deltas)
+        suspect = self.long.suspect(self.fast, names, batch, data, hasty=hasty)
+        if suspect is None:
+            return []
+        laws = [law for law in self.pending if law.name in {suspect.way, "meaning", "invariant"}]
+        for _ in range(_RETRIES):
+            results = ((law, checked(self.fast, law, suspect.schedule)) for law in laws)
+            if found := [Breach(w, suspect.schedule, one, self.fast) for w, one in results if one]:
+                return found
+        if hasty and self.crdt.merges:
+            self.hasty = False
+        elif suspect.error is not None and not isinstance(suspect.error, RecursionError):
+            return [Breach(laws[0], suspect.schedule, raised(suspect.error), self.fast)]
+        return []
 
     def _transferred(self, history: History) -> list[Breach[S]]:
         suspect = self.transfers.suspect(self.fast, history)
@@ -194,7 +271,7 @@ class _Search(Generic[S]):
         found = []
         for law in (law for law in self.pending if law.name in _TRANSFERRED):
             schedule = suspect.before if isinstance(law, StateLaw) else suspect.schedule
-            mismatch = guard(evaluate, self.fast, law, schedule)
+            mismatch = checked(self.fast, law, schedule)
             # A long history can nest a correct state more deeply than Python can copy.
             if mismatch and not (history.long and isinstance(mismatch.error, RecursionError)):
                 found.append(Breach(law, schedule, mismatch, self.fast))
@@ -216,43 +293,56 @@ class _Search(Generic[S]):
         deltas = [law for law in apply if law.name == "delta convergence"]
         if deltas and number >= _THOROUGH and (deltas == apply or random.random() < _DELTA_SHARE):
             apply = turns = deltas
-        cuts = {_cut(schedule, random) for _ in range(self.cuts)}
-        found = _suspects(self.fast, apply, turns, schedule, cuts)
+        run = _Pass(self.fast, apply, schedule, thorough=number < _THOROUGH)
+        found = run.suspects(turns, _cuts(schedule, random, self.cuts))
         short = not any(isinstance(event, Do) for event in schedule.events[_SHORT:])
         for law in deltas if planned and short else ():
-            mismatch = guard(evaluate, self.fast, law, schedule)
+            mismatch = checked(self.fast, law, schedule)
             if mismatch is not None and all(one.law is not law for one in found):
                 found.append(Breach(law, schedule, mismatch, self.fast))
         return found
 
-    def redrawn_suspects(
-        self, cases: Iterator[_Round], pools: Pools, examples: int, start: int
-    ) -> list[Breach[S]]:
-        """Run each schedule in a Hypothesis example that draws its arguments, until one fails."""
-        suspects: list[Breach[S]] = []
-        assigned: dict[bytes, _Round | None] = {}
-
-        def judge(data: st.DataObject) -> Contrast | None:
-            # Hypothesis requires that equal draws lead to equal draws, so a draw selects the case.
-            token = data.draw(st.binary(min_size=8, max_size=8))
-            if token not in assigned:
-                assigned[token] = next(cases, None)
-            if not suspects and (case := assigned[token]) is not None:
-                suspects.extend(self.suspects(case, partial(redrawn, self.crdt, pools, data=data)))
-            return suspects[0].contrast if suspects else None
-
-        search(st.data(), judge, examples, start, shrink=False)
-        return suspects
-
     def confirmed(self, suspects: list[Breach[S]]) -> Iterator[Breach[S]]:
         """Yield the suspects that are not an effect of the faster copy."""
         for law, prefix, found, used in suspects:
-            confirmed = replayed(self.crdt, law, prefix, found)
+            confirmed = recurring(self.crdt, law, prefix, found)
             if confirmed is None and used is not self.crdt:
                 self.fast = self.crdt  # the faster copy may be unfaithful to this type
                 continue
             self.pending.remove(law)
             yield Breach(law, prefix, confirmed or found, used)
+
+
+Suspects = Callable[[T, st.DataObject | None], list[Breach[S]]]
+
+
+def _pooled(run: Suspects[T, S], cases: Iterator[T], examples: int) -> Iterator[list[Breach[S]]]:
+    return (run(case, None) for case in islice(cases, examples))
+
+
+def _redrawing(run: Suspects[T, S], cases: Iterator[T], examples: int) -> Iterator[list[Breach[S]]]:
+    for start in range(0, examples, _BATCH):
+        yield _in_examples(run, cases, min(_BATCH, examples - start), start)
+
+
+def _in_examples(
+    run: Suspects[T, S], cases: Iterator[T], examples: int, start: int
+) -> list[Breach[S]]:
+    """Run each case in a Hypothesis example that draws its arguments, until one fails."""
+    suspects: list[Breach[S]] = []
+    assigned: dict[bytes, T | None] = {}
+
+    def judge(data: st.DataObject) -> Contrast | None:
+        # Hypothesis requires that equal draws lead to equal draws, so a draw selects the case.
+        token = data.draw(st.binary(min_size=8, max_size=8))
+        if token not in assigned:
+            assigned[token] = next(cases, None)
+        if not suspects and (case := assigned[token]) is not None:
+            suspects.extend(run(case, data))
+        return suspects[0].contrast if suspects else None
+
+    search(st.data(), judge, examples, start, shrink=False)
+    return suspects
 
 
 def breaches(
@@ -263,17 +353,14 @@ def breaches(
     examples: int,
     *,
     transfers: Transfers[S],
+    long: LongRuns[S],
 ) -> Iterator[Breach[S]]:
     """Yield the first violation of each law in ``examples`` schedules, without shrinking it."""
-    state = _Search(crdt, laws, transfers)
-    numbered = state.rounds(cases)
-    rounds: Iterator[list[Breach[S]]]
-    if is_pooled(pools):
-        rounds = map(state.suspects, islice(numbered, examples))
-    else:
-        batches = (
-            (numbered, pools, min(_BATCH, examples - n), n) for n in range(0, examples, _BATCH)
-        )
-        rounds = starmap(state.redrawn_suspects, batches)
+    state = _Search(crdt, laws, transfers, long)
+    searched = _pooled if is_pooled(pools) else _redrawing
+    rounds: Iterator[list[Breach[S]]] = chain(  # long failures take longer to shrink
+        searched(state.suspects, state.rounds(cases), examples),
+        searched(state.long_suspects, count(), long.batches(examples)),
+    )
     while state.pending and (suspects := next(rounds, None)) is not None:
         yield from state.confirmed(suspects)

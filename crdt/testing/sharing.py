@@ -10,8 +10,9 @@ import gc
 from collections.abc import Iterator
 from dataclasses import replace
 from enum import Enum
+from functools import lru_cache
 from types import BuiltinFunctionType, FunctionType, ModuleType
-from typing import Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
 from crdt.testing.laws import Contrast, States, after_operations, continued, contrast, later
 from crdt.testing.render import call
@@ -25,6 +26,11 @@ _CODE = (FunctionType, BuiltinFunctionType, ModuleType)
 _SKIPPED = _LEAVES + _CODE
 
 
+@lru_cache(maxsize=256)
+def _has_data(kind: Any) -> bool:  # noqa: ANN401 - mypy takes a class for unhashable
+    return not issubclass(kind, _SKIPPED)
+
+
 def _is_mutable(value: object) -> bool:
     if isinstance(value, tuple | frozenset):
         return False
@@ -36,7 +42,7 @@ def _reachable(state: object) -> dict[int, object]:
     found: dict[int, object] = {}
     layer = [state]
     while layer:
-        fresh = {id(v): v for v in layer if not isinstance(v, _SKIPPED) and id(v) not in found}
+        fresh = {id(v): v for v in layer if _has_data(type(v)) and id(v) not in found}
         found |= fresh
         layer = gc.get_referents(*fresh.values())
     return found

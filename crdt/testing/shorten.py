@@ -161,9 +161,15 @@ def _participants(event: Event) -> tuple[int, ...]:
 def remapped(event: Event, place: Mapping[int, int]) -> Event:
     """Return ``event`` with each replica replaced by its ``place``."""
     match event:
-        case Do() | Split() | Receive() | Save() | Restart() | Rewind():
+        case Do():  # `replace` is slow, and these are the frequent events
+            return Do(place[event.replica], event.operation, event.arguments, event.ticks)
+        case Receive():
+            return Receive(place[event.replica], event.operation)
+        case Sync() | Send():
+            return type(event)(place[event.source], place[event.target])
+        case Split() | Save() | Restart() | Rewind():
             return replace(event, replica=place[event.replica])
-        case Sync() | Send() | Pull():
+        case Pull():
             return replace(event, source=place[event.source], target=place[event.target])
         case Deliver() | Heal():
             return event

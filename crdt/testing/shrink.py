@@ -27,6 +27,7 @@ from crdt.testing.render import render
 from crdt.testing.schedule import Do, Event, Pull, Receive, Schedule, Sync, alike
 from crdt.testing.shorten import is_long, shorten, without
 from crdt.testing.subject import Crdt
+from crdt.testing.trials import trial
 
 S = TypeVar("S")
 Breaks = Callable[[Schedule], bool]
@@ -161,8 +162,9 @@ def _searched_again(crdt: Crdt[S], schedule: Schedule, breaks: Breaks, pools: Po
 
 def _occurrences(crdt: Crdt[S], schedule: Schedule, at: int, value: object) -> int:
     """Count ``value`` in the writer's view after the operation at index ``at``."""
-    with suppress(Exception):  # the failure may be an exception of the type
-        network = played(crdt, replace(schedule, events=schedule.events[: at + 1]))
+    events = schedule.events[: at + 1]
+    with trial(crdt, events, schedule.replicas):  # the failure may be an exception of the type
+        network = played(crdt, replace(schedule, events=events))
         text = render(value)[1:-1] if isinstance(value, str) else render(value)
         if text and network.touched is not None:
             return render(crdt.view(network.states[network.touched])).count(text)
@@ -234,9 +236,9 @@ def simplified(
     schedule = _searched_again(crdt, schedule, breaks, pools)
     schedule = shorten(_with_plain_arguments(crdt, schedule, judge, pools), breaks)
     if drains:
-        with suppress(Exception):  # the failure may be an exception of the type
-            events = (*schedule.events, *remaining(played(crdt, schedule)))
-            if breaks_early(spelled_out := replace(schedule, events=events)):
-                schedule = shorten(spelled_out, breaks_early)
-                return _distinguished(crdt, schedule, breaks_early, pools)
+        events = schedule.events
+        with trial(crdt, events, schedule.replicas):  # the failure may be an exception of the type
+            events += tuple(remaining(played(crdt, schedule)))
+        if breaks_early(spelled_out := replace(schedule, events=events)):
+            return _distinguished(crdt, shorten(spelled_out, breaks_early), breaks_early, pools)
     return _distinguished(crdt, schedule, breaks, pools)

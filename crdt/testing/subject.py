@@ -15,9 +15,10 @@ from copy import deepcopy
 from dataclasses import dataclass, field
 from typing import Any, Generic, Literal, TypeVar
 
+from hypothesis.errors import UnsatisfiedAssumption
 from hypothesis.strategies import SearchStrategy
 
-from crdt.testing.copies import clone, containers_copied, fingerprint
+from crdt.testing.copies import clone, containers_copied, fingerprint, sealed
 
 S = TypeVar("S")
 
@@ -29,6 +30,8 @@ earlier messages. ``any``: in any order.
 """
 DELIVERIES: tuple[Delivery, ...] = ("causal", "fifo", "any")
 """From the strongest guarantee to the weakest."""
+SKIPPED = object()
+"""The message of an operation whose ``assume`` failed."""
 _LONG_TRANSFER = 32
 _ENDLESS = 4096
 
@@ -50,6 +53,8 @@ class InPlace:
     def result(self, state: object, *rest: object) -> object:
         """Mutate ``state`` and return the function's own result."""
         result = self.change(state, *rest)
+        if result is None or type(result) in {bytes, tuple, dict}:  # the checks below are slow
+            return result
         if isinstance(result, Coroutine):
             result.close()
         if isinstance(result, Awaitable):
@@ -80,7 +85,8 @@ class At:
 class Operation(Generic[S]):
     """An update to the type: ``run(state, at, *arguments)`` returns the next state.
 
-    If the type has an ``effect``, ``run`` returns a message instead.
+    If the type has an ``effect``, ``run`` returns a message instead. To skip the operation, call
+    ``hypothesis.assume`` before it changes the state.
     """
 
     run: Callable[..., S]
@@ -203,6 +209,9 @@ class Crdt(Generic[S]):
     ``restarts`` lets a replica return to an earlier saved state, through ``form`` if there is one.
     Pass a function ``(saved, at)`` instead of True to run recovery code, which must keep the view.
     ``clock_steps`` lets ``at.time`` step back.
+
+    ``release(state)`` frees what a state holds outside Python, such as a database. A check calls it
+    once for each state that one of these functions returned, when it no longer needs that state.
     """
 
     name: str
@@ -222,6 +231,7 @@ class Crdt(Generic[S]):
     duplicates: bool = False
     restarts: bool | Callable[[S, At], S] = False
     clock_steps: bool = False
+    release: Callable[[S], object] | None = None
 
     def __post_init__(self) -> None:
         """Reject a description that cannot replicate, or whose options would be ignored."""
@@ -284,16 +294,27 @@ class Crdt(Generic[S]):
 
     def perform(self, name: str, state: S, at: At, arguments: Sequence[object]) -> S:
         """Apply the operation ``name`` to ``state`` without copying it."""
-        return self.emit(name, state, at, arguments)[0]
+        return emitted(self, name, state, at, arguments)[0]
 
     def emit(self, name: str, state: S, at: At, arguments: Sequence[object]) -> tuple[S, object]:
         """Like :meth:`perform`, but also return the operation's message, if any."""
-        run = self.operations[name].run
-        # The type may store an argument and mutate it later, and schedules share their arguments.
-        given = list(map(containers_copied, arguments))
-        if self.effect is None:
+        state, message = emitted(self, name, state, at, arguments)
+        return state, None if message is SKIPPED else clone(message)
+
+
+def emitted(
+    crdt: Crdt[S], name: str, state: S, at: At, arguments: Sequence[object]
+) -> tuple[S, object]:
+    """Perform an operation; return the state, and :data:`SKIPPED` or a message for ``clone``."""
+    run = crdt.operations[name].run
+    # The type may store an argument and mutate it later, and schedules share their arguments.
+    given = map(containers_copied, arguments)
+    try:
+        if crdt.effect is None:
             return run(state, at, *given), None
         if isinstance(run, InPlace):
-            return state, clone(run.result(state, at, *given))
-        message = clone(run(state, at, *given))
-        return (state if message is None else self.effect(state, clone(message))), message
+            return state, sealed(run.result(state, at, *given))
+        message = sealed(run(state, at, *given))
+    except UnsatisfiedAssumption:
+        return state, SKIPPED
+    return (state if message is None else crdt.effect(state, clone(message))), message

@@ -23,11 +23,13 @@ from crdt.testing.arguments import Pools
 from crdt.testing.copies import fingerprint
 from crdt.testing.histories import SPARE, History, histories
 from crdt.testing.laws import Contrast, guard
+from crdt.testing.lifetimes import scope
 from crdt.testing.network import DeltaPayload, Network, delta_rounds, forked
 from crdt.testing.run_laws import validity
 from crdt.testing.schedule import NAMES, Deliver, Do, Event, Pull, Restart, Save, Schedule
 from crdt.testing.shorten import without
 from crdt.testing.subject import Crdt
+from crdt.testing.trials import check_running
 
 S = TypeVar("S")
 
@@ -329,8 +331,11 @@ class Transfers(Generic[S]):
     def suspect(self, crdt: Crdt[S], history: History) -> Suspect | None:
         """Return the first suspect schedule of a history, if it has one."""
         search = _Interruptions(crdt, history, self._replicas)
-        found: Contrast | None = guard(search.search)
+        with scope(crdt):
+            found: Contrast | None = guard(search.search)
         run = search.last
+        if found is not None and not isinstance(found.error, _SuspectError):
+            check_running(crdt, run.schedule() if run else Schedule(2), found.error)
         if found is not None and run is not None:
             search.charge(_JUDGED * len(run.events))
         self._credit[history.long] -= search.work

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import suppress
 from copy import deepcopy
 from functools import partial
 from itertools import count, product
@@ -17,16 +16,20 @@ from random import Random
 from traceback import walk_tb
 from typing import Any, Generic, NamedTuple, TypeVar, cast
 
+from hypothesis.errors import UnsatisfiedAssumption
 from hypothesis.strategies import SearchStrategy, lists
 
 from crdt.testing.arguments import Pools, is_pooled, search
 from crdt.testing.catalogue import NAMES, laws_of
 from crdt.testing.copies import UNKNOWN, clone, containers_copied, snapshot
-from crdt.testing.laws import Contrast, guard
+from crdt.testing.failures import Caught, is_failure
+from crdt.testing.laws import Contrast
+from crdt.testing.lifetimes import is_handle, untracked
 from crdt.testing.render import short
-from crdt.testing.schedule import Do, Event
+from crdt.testing.schedule import Do, Event, Receive, Sync
 from crdt.testing.schedule import operations as any_operation
-from crdt.testing.subject import At, Crdt, InPlace, Operation
+from crdt.testing.subject import At, Crdt, InPlace, Operation, emitted
+from crdt.testing.trials import trial
 
 S = TypeVar("S")
 T = TypeVar("T")
@@ -45,7 +48,7 @@ class Mistake(NamedTuple):
 
     text: str
     laws: frozenset[str] = _ALL
-    error: Exception | None = None
+    error: BaseException | None = None
 
 
 class _Function(NamedTuple):
@@ -60,7 +63,7 @@ class _MistakeError(Exception):
 
 
 def _unwrapped(function: object) -> Any:  # noqa: ANN401 - whatever the user passed
-    return function.change if isinstance(function, InPlace) else function
+    return function.change if isinstance(function, InPlace) else untracked(function)
 
 
 def _delta_laws(crdt: Crdt[S]) -> frozenset[str]:
@@ -81,6 +84,7 @@ def _functions(crdt: Crdt[S], *, operations: bool = True) -> Iterator[_Function]
         _Function("`equal`", crdt.equal, ("a", "b")),
         _Function("`effect`", crdt.effect, ("state", "message")),
         _Function("`restarts`", callable(crdt.restarts) and crdt.restarts, ("saved", "at")),
+        _Function("`release`", crdt.release, ("state",)),
         _Function("`order`", crdt.order, ("a", "b"), laws_of("order")),
         _Function("`meaning`", crdt.meaning, ("done",), laws_of("meaning")),
         _Function("`invariant`", crdt.invariant, ("state",), laws_of("invariant")),
@@ -93,13 +97,13 @@ def _functions(crdt: Crdt[S], *, operations: bool = True) -> Iterator[_Function]
     yield from (one for one in optional if one.function)
 
 
-def culprit(crdt: Crdt[S], error: Exception) -> str:
+def culprit(crdt: Crdt[S], error: BaseException) -> str:
     """Name the function of the description in which ``error`` was raised."""
     labels: dict[object, str] = {}
     for label, function, _, _ in _functions(crdt):
         labels.setdefault(getattr(_unwrapped(function), "__code__", None), label)
     for frame, _ in walk_tb(error.__traceback__):
-        if frame.f_code is Crdt.emit.__code__:  # operations often share their code
+        if frame.f_code is emitted.__code__:  # operations often share their code
             return f"the operation {frame.f_locals['name']!r}"
         if frame.f_code in labels:
             return labels[frame.f_code]
@@ -138,21 +142,23 @@ def _may_change(crdt: Crdt[S], pools: Pools) -> bool:
         return Do(0, name, tuple(random.choice(pool) for pool in pools[name]))
 
     def changes(events: Iterable[Event]) -> Contrast | None:
-        idle, busy = crdt.new("a"), crdt.new("a")
-        for time, do in enumerate((event for event in events if isinstance(event, Do)), 1):
-            busy = crdt.perform(do.operation, busy, At("a", time), do.arguments)
-            if not crdt.agree(idle, busy):
-                return Contrast("a", "changed", "a", "new")
-        return None
+        done: list[Do] = []
+        with trial(crdt, done):
+            idle, busy = crdt.new("a"), crdt.new("a")
+            for do in (event for event in events if isinstance(event, Do)):
+                done.append(do)
+                busy = crdt.perform(do.operation, busy, At("a", len(done)), do.arguments)
+                if not crdt.agree(idle, busy):
+                    break
+            else:
+                return None
+        return Contrast("a", "changed or failed", "a", "new")
 
-    with suppress(Exception):  # the search reports the type's own exceptions with a history
-        if is_pooled(pools):
-            changed = any(changes(sampled() for _ in range(_STEPS)) for _ in range(_RUNS))
-        else:
-            runs = lists(any_operation(crdt, 1), min_size=1, max_size=_STEPS)
-            changed = search(runs, partial(guard, changes), _RUNS, shrink=False) is not None
-        if not changed:
-            return False
+    if is_pooled(pools):
+        return any(changes(sampled() for _ in range(_STEPS)) for _ in range(_RUNS))
+    with Caught():  # the arguments of a whole run may exceed Hypothesis's limits
+        runs = lists(any_operation(crdt, 1), min_size=1, max_size=_STEPS)
+        return search(runs, changes, _RUNS, shrink=False) is not None
     return True
 
 
@@ -161,6 +167,7 @@ def check_changes(crdt: Crdt[S], pools: Pools) -> None:
     if _may_change(crdt, pools):
         return
     fix = "check that `view` returns a value and that `new` creates independent states"
+    fix += ", and that `assume`, if any, lets an operation run on a new replica"
     runs = (one.run for one in crdt.operations.values())
     if crdt.effect is not None and any(isinstance(run, InPlace) for run in runs):
         fix += "; remove `in_place` from an operation that only returns its message"
@@ -197,6 +204,11 @@ class _Trial(Generic[S]):
     def __init__(self, crdt: Crdt[S], pools: Pools) -> None:
         self.crdt, self.pools = crdt, pools
         self.copies = crdt.merges or (bool(crdt.restarts) and not crdt.form) or not crdt.has_view
+        self.events: list[Event] = []
+        """The history of the current trial."""
+
+    def _sent(self, number: int) -> None:
+        self.events.append(Sync(0, 1) if self.crdt.merges else Receive(1, number))
 
     def basics(self) -> None:
         crdt = self.crdt
@@ -237,9 +249,11 @@ class _Trial(Generic[S]):
             return
         for first, second, at in product(self.pools, self.pools, (0, -1)):
             writer, reader = crdt.new("a"), crdt.new("b")
-            for name in (first, second):
+            self.events.clear()
+            for number, name in enumerate((first, second)):
                 before = snapshot(crdt.view(reader))
                 arguments = [pool[at] for pool in self.pools[name]]
+                self.events.append(Do(0, name, tuple(arguments)))
                 writer, message = crdt.emit(name, writer, At("a", next(clock)), arguments)
                 changed = before is not UNKNOWN and crdt.view(reader) != before
                 if changed and _may_change(crdt, self.pools):  # else `check_changes` explains it
@@ -248,21 +262,63 @@ class _Trial(Generic[S]):
                         "independent states, without mutable class attributes or default arguments"
                     )
                     raise _MistakeError(Mistake(text))
+                self._sent(number)
                 if crdt.merges:
                     reader = crdt.merge(reader, crdt.copy(writer))
                 elif crdt.effect is not None and message is not None:
                     reader = crdt.effect(reader, clone(message))
 
+    def separate(self) -> None:
+        """Detect a copy that follows its original, as the ``deepcopy`` of a handle does."""
+        crdt, random = self.crdt, Random(0)  # noqa: S311 - reproducible
+        if not self.copies and crdt.form is None:
+            return
+        state = crdt.new("a")
+        for time, name in enumerate(list(self.pools) * max(2, _STEPS // len(self.pools)), 1):
+            arguments = tuple(map(random.choice, self.pools[name]))
+            copy = crdt.copy(state)
+            before = snapshot(crdt.view(copy))
+            self.events.append(Do(0, name, arguments))
+            state = crdt.perform(name, state, At("a", time), arguments)
+            if (
+                before is not UNKNOWN
+                and crdt.view(copy) != before
+                and _may_change(crdt, self.pools)
+            ):
+                raise _MistakeError(self._shallow(name))
+
+    def _shallow(self, name: str) -> Mistake:
+        text = f"the operation {name!r} also changed a copy of the state; `copy` must be deep"
+        if untracked(self.crdt.copy) is deepcopy:
+            text += ": deepcopy copies only a handle, so pass a `copy` that duplicates its replica"
+        return Mistake(text, _ALL if self.copies else laws_of("form"))
+
+    def handles(self) -> None:
+        """Detect a comparison of handles, which differ for any two replicas."""
+        crdt = self.crdt
+        one, other = crdt.new("a"), crdt.new("a")
+        if not is_handle(one) or one == other:
+            return
+        if not crdt.has_view and not crdt.same(one, other):
+            text = "`new` returns a different handle each time; pass a `view` that reads its data"
+            raise _MistakeError(Mistake(text))
+        if crdt.equal and (crdt.merges or crdt.form) and not crdt.same(one, crdt.copy(one)):
+            text = "`equal` is false for a copy of a handle; compare the data that it refers to"
+            raise _MistakeError(Mistake(text, _ALL if crdt.merges else laws_of("form")))
+
     def _required(self, label: str, fix: str, function: Callable[[Any], T], given: object) -> T:
         try:
             return function(given)
-        except Exception as error:
+        except BaseException as error:
+            if not is_failure(error):
+                raise
             text = f"{label} raised {type(error).__name__} ({str(error)[:100]}){fix}"
             raise _MistakeError(Mistake(text, _ALL, error)) from error
 
     def _copied(self, state: S) -> S:
         fix = "; if deepcopy cannot copy the state, provide `copy`"
-        copy = self._required("`copy`", fix * (self.crdt.copy is deepcopy), self.crdt.copy, state)
+        fix *= untracked(self.crdt.copy) is deepcopy
+        copy = self._required("`copy`", fix, self.crdt.copy, state)
         if copy is None and state is not None:
             raise _MistakeError(Mistake("`copy` returned None; return an independent state"))
         return copy
@@ -301,7 +357,7 @@ class _Trial(Generic[S]):
         return cast("S", result)
 
     def _synchronous(self, one: str, function: Callable[..., Any], *given: object) -> object:
-        result = _unwrapped(function)(*given)
+        result = (function.change if isinstance(function, InPlace) else function)(*given)
         if inspect.iscoroutine(result):
             result.close()
             text = f"{one}: the kit cannot run an async function; pass a synchronous wrapper"
@@ -312,7 +368,7 @@ class _Trial(Generic[S]):
         """Return whether a result of another type than ``state`` can be a state."""
         if isinstance(result, type(None) | bool) and not isinstance(state, _IMMUTABLE):
             return False
-        with suppress(Exception):  # the view may raise anything on a wrong type
+        with Caught():  # the view may raise anything on a wrong type
             self.crdt.view(result)
             return True
         return isinstance(result, type(state))
@@ -335,20 +391,32 @@ class _Trial(Generic[S]):
             state = self._next("`effect`", crdt.effect, state, clone(message))
         return state, message
 
+    def _assuming(self, name: str, state: S, arguments: list[object]) -> tuple[S, object]:
+        """Perform a first operation, which ``assume`` may skip unless it has changed the state."""
+        before = snapshot(self.crdt.view(state))
+        self.events.append(Do(0, name, tuple(map(containers_copied, arguments))))
+        try:
+            return self._emit(name, state, At("a", 1), arguments)
+        except UnsatisfiedAssumption:
+            if before is UNKNOWN or self.crdt.view(state) == before:
+                return state, None
+        text = f"the operation {name!r} changed the state before `assume` failed; assume first"
+        raise _MistakeError(Mistake(text))
+
     def operate(self, name: str, choose: Callable[[list[object]], object]) -> None:
         """Perform one operation at a new replica and send the result to another."""
         crdt = self.crdt
         arguments = [containers_copied(choose(pool)) for pool in self.pools[name]]
         state = crdt.new("a")
-        copies = self.copies and crdt.copy is not deepcopy
+        copies = self.copies and untracked(crdt.copy) is not deepcopy  # see `separate` for that
         copy = crdt.copy(state) if copies else state
         before = snapshot(crdt.view(copy)) if copies else UNKNOWN
-        state, message = self._emit(name, state, At("a", 1), arguments)
+        state, message = self._assuming(name, state, arguments)
         if before is not UNKNOWN and crdt.view(copy) != before:
-            text = f"the operation {name!r} also changed a copy of the state; `copy` must be deep"
-            raise _MistakeError(Mistake(text))
+            raise _MistakeError(self._shallow(name))
         if self.copies:
             self._comparable(state, self._copied(state))
+        self._sent(0)
         if crdt.effect is not None and message is not None:
             self._next("`effect`", crdt.effect, crdt.new("b"), message)
         if crdt.merges and not crdt.only_deltas:
@@ -371,13 +439,28 @@ def mistakes(crdt: Crdt[S], pools: Pools | None) -> Iterator[Mistake]:
             yield Mistake(text, one.laws)
     if pools is None:
         return
-    trial = _Trial(crdt, pools)
-    steps: list[Callable[[], None]] = [trial.basics, trial.start, trial.load]
-    steps += [partial(trial.operate, name, itemgetter(at)) for name in pools for at in (0, -1)]
-    steps.append(trial.independent)
-    for step in steps:
-        with suppress(Exception):  # the search reports the type's own exceptions with a history
+    calls = _Trial(crdt, pools)
+    steps: list[Callable[[], None]] = [calls.basics, calls.start, calls.handles, calls.load]
+    steps += [partial(calls.operate, name, itemgetter(at)) for name in pools for at in (0, -1)]
+    for step in (*steps, calls.independent, calls.separate):
+        found: list[Mistake] = []
+        calls.events.clear()
+        with trial(crdt, calls.events):
             try:
                 step()
             except _MistakeError as error:
-                yield error.args[0]
+                found += error.args
+        yield from found
+
+
+def random_operations(crdt: Crdt[S], pools: Pools) -> list[str]:
+    """Return the operations that turn two copies of one state into different states."""
+    found = []
+    for name, values in pools.items():
+        call = tuple(pool[0] for pool in values)
+        with trial(crdt, [Do(0, name, call)]):
+            state = crdt.new("a")
+            one, other = (crdt.perform(name, crdt.copy(state), At("a", 1), call) for _ in range(2))
+            if not crdt.same(one, other):
+                found.append(name)
+    return found

@@ -67,7 +67,7 @@ def shrunk(crdt, law, seed=0):
     return examine(crdt, laws=[law], budget=Budget(seed=seed))[0].report
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", [0, *(pytest.param(n, marks=pytest.mark.slow) for n in (1, 2))])
 @pytest.mark.parametrize("bits", [3, pytest.param(8, marks=pytest.mark.slow)])
 def test_a_list_failure_shrinks_to_the_inserts_that_fill_one_gap(bits, seed):
     report = shrunk(single_writer(bisected_list(bits)), "invariant", seed)
@@ -90,7 +90,9 @@ def test_values_stay_equal_if_the_failure_needs_that():
     assert len({event.arguments for event in events if isinstance(event, Do)}) == 1
 
 
-@pytest.mark.parametrize("make", [overtaking_remove, short_memory])
+@pytest.mark.parametrize(
+    "make", [overtaking_remove, pytest.param(short_memory, marks=pytest.mark.slow)]
+)
 def test_each_delivery_of_a_failure_is_a_step_with_its_index_in_the_schedule(make):
     report = shrunk(make(), "operation convergence")
     assert len(report.history) == len(report.schedule.events)

@@ -11,11 +11,12 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from crdt.testing import check
+from crdt.testing import Budget, check, examine
 from crdt.testing.generator import generated
+from crdt.testing.long_runs import LongRuns
 
 ROOT = Path(__file__).parents[3]
-PAGES = [ROOT / "docs" / "crdt-kit" / "guide.md", ROOT / "kit" / "README.md"]
+PAGES = [ROOT / "docs/crdt-kit/guide.md", ROOT / "kit/README.md", ROOT / "docs/crdt-kit/stores.md"]
 _BLOCK = re.compile(
     r"(?:<!-- needs (?P<needs>\w+) -->\n)?```python\n(?P<code>.*?)```\n"
     r"(?:\n```text\n(?P<out>.*?)```)?",
@@ -35,6 +36,7 @@ BLOCKS = [
     for found in _BLOCK.finditer(page.read_text("utf-8"))
 ]
 IDS = ["own", "mutable", "operations", "pushed", "deltas", "broken", "machine", "readme"]
+IDS += ["sqlite", "async", "subprocess"]
 
 
 def test_every_example_has_a_test_id() -> None:
@@ -44,7 +46,12 @@ def test_every_example_has_a_test_id() -> None:
 @pytest.mark.parametrize("block", BLOCKS, ids=IDS)
 @pytest.mark.parametrize("most", [30, pytest.param(None, marks=pytest.mark.slow)])
 def test_an_example_runs_and_prints_the_documented_output(block: Block, most, monkeypatch) -> None:
-    most = most and most * (8 if block.printed else 1)
+    if most and "release=" in block.code:
+        most = 2
+    elif most and block.printed:
+        most *= 8
+    if most:
+        monkeypatch.setattr(LongRuns, "batches", lambda *_: 0)
     monkeypatch.setattr(check, "generated", lambda *given: islice(generated(*given), most))
     if block.needs is not None:
         pytest.importorskip(
@@ -55,3 +62,17 @@ def test_an_example_runs_and_prints_the_documented_output(block: Block, most, mo
     with contextlib.redirect_stdout(printed):
         exec(compile(block.code, "page", "exec"), space)  # noqa: S102 - our own page
     assert printed.getvalue() == block.printed
+
+
+@pytest.mark.slow
+def test_the_subprocess_example_restarts_a_crashed_worker_so_that_the_crash_is_shrunk() -> None:
+    code = BLOCKS[IDS.index("subprocess")].code.partition("try:\n    check_laws")[0]
+    crashing = code.replace(".add(item)\n", ".add(item); len(sets[handle]) < 2 or sys.exit(3)\n")
+    space: dict[str, Any] = {"__name__": "page"}
+    exec(crashing, space)  # noqa: S102 - our own page
+    try:
+        (finding,) = examine(space["remote_set"], laws="meaning", budget=Budget(examples=20))
+    finally:
+        space["worker"].stop()
+    assert finding.report.contrast.found == "raised RuntimeError: the worker exited with status 3"
+    assert len(finding.report.schedule.events) == 2

@@ -82,7 +82,7 @@ ADOPTING = [adopted_log, adopted_entry, adopted_cell, adopted_when_large]
 
 
 @pytest.mark.parametrize("make", ADOPTING)
-@pytest.mark.parametrize("seeds", [5, pytest.param(30, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("seeds", [1, pytest.param(30, marks=pytest.mark.slow)])
 def test_a_merge_that_shares_mutable_data_breaks_pure_on_every_seed(make, seeds):
     found = [first_breach(make(lambda part: part), Budget(seed=seed)) for seed in range(seeds)]
     assert [breach and breach.law.name for breach in found] == ["pure"] * seeds

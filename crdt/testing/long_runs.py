@@ -1,0 +1,316 @@
+"""Searches long schedules cheaply, for bugs that need many concurrent operations.
+
+In each step a replica performs an operation, or receives what a peer has. Few such schedules reach
+a given bug, so there must be many: they run without a :class:`~crdt.testing.network.Network`, and
+only their final states are checked. A wrong result only makes a schedule *suspect*. The laws then
+judge it, and it is shrunk like any other.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Sequence
+from itertools import cycle, pairwise, repeat
+from random import Random
+from typing import Any, Generic, Literal, NamedTuple, TypeVar
+
+from hypothesis.strategies import DataObject
+
+from crdt.testing.arguments import Pools, Unpooled, are_plain, refilled
+from crdt.testing.copies import clone, snapshot
+from crdt.testing.failures import Caught
+from crdt.testing.lifetimes import scope
+from crdt.testing.network import by_deltas
+from crdt.testing.phases import starters
+from crdt.testing.schedule import NAMES, TICKS, Do, Receive, Schedule, Sync
+from crdt.testing.subject import SKIPPED, Allowed, At, Crdt, Did, Transfer, emitted
+from crdt.testing.trials import check_running, trial
+
+S = TypeVar("S")
+
+Way = Literal["convergence", "operation convergence", "delta convergence"]
+"""Replicas exchange states, messages or deltas; each way has the name of its law."""
+Call = tuple[str, tuple[object, ...]]
+Step = tuple[Any, ...]
+"""The class of an event and its fields, which is much cheaper to create than the event."""
+
+_BATCH = 20
+"""The number of long schedules that share a style."""
+_FEWEST = 50
+"""A smaller budget is a smoke test, and gets no long schedules."""
+_DRAWING = 4
+"""The size of a batch if each schedule needs objects of its own, which are slow to draw."""
+_MESSAGES_ONLY = 0.7
+"""The long schedules per ordinary one for a type without merge laws, whose check costs less."""
+_WRITING = (0.5, 0.5, 0.6, 0.7)
+"""The shares of steps that are operations."""
+_MANY = 6
+"""An argument with fewer values than this takes any of them at random."""
+
+
+class Suspect(NamedTuple):
+    """A long schedule with a wrong result, its way of exchange, and the type's exception."""
+
+    schedule: Schedule
+    way: Way
+    error: BaseException | None
+
+
+def _content(crdt: Crdt[S], pools: Pools, name: str) -> int | None:
+    """Return the position of the last argument that a new replica shows, as it does no index."""
+    calls: list[Do] = []
+
+    def performed(arguments: list[object]) -> S:
+        calls[:] = [Do(0, name, tuple(arguments))]
+        return crdt.perform(name, crdt.new("a"), At("a", 1), arguments)
+
+    for position, pool in reversed(list(enumerate(pools[name]))):
+        one = [values[0] for values in pools[name]]
+        other = [*one[:position], pool[-1], *one[position + 1 :]]
+        with trial(crdt, calls):
+            if len(pool) >= _MANY and not crdt.agree(performed(one), performed(other)):
+                return position
+    return None
+
+
+class _Style(Generic[S]):
+    """Plans the schedules of one batch."""
+
+    def __init__(self, runs: LongRuns[S], pools: Pools, random: Random, way: Way) -> None:
+        crdt, choice = runs.crdt, random.choice
+        self.pools, self.random, self.contents = pools, random, runs.contents
+        self.steps, self.pushes = runs.longest, way == "operation convergence"
+        self.replicas = choice(
+            (runs.replicas, random.randint(min(3, runs.replicas), runs.replicas))
+        )
+        self.writing = choice(_WRITING)
+        self.names = list(pools) + runs.starters * choice((0, 1, 3))
+        self.clock = choice(("equal", "skewed", "synchronized"))
+        self.width = choice((None, None, 2, 3))
+        """How many values an index or a key takes in one schedule; None for all."""
+        self.partial = self.pushes and random.randrange(3) == 0
+        """Whether a replica may receive only some of the messages that its peer has."""
+        self.delivery = choice((crdt.delivery, crdt.delivery, "causal"))
+        self.duplicates = self.pushes and crdt.duplicates and choice((True, False))
+        self.causal = not (self.partial and self.delivery != "causal")
+        """Whether each writer has every cause of what it has seen, as a meaning requires."""
+
+    def _calls(self) -> Iterator[Call]:
+        """Return operations whose contents differ as far as their strategies allow."""
+        random, steps = self.random, self.steps
+        distinct: dict[int, Iterator[object]] = {}
+        palettes: dict[int, Sequence[object]] = {}
+        for name, position in self.contents.items():
+            if position is not None and id(pool := self.pools[name][position]) not in palettes:
+                palettes[id(pool)] = random.sample(pool, min(len(pool), steps * 2 // 3 + 1))
+                distinct[id(pool)] = cycle(palettes[id(pool)])
+
+        def values(pool: list[object], *, content: bool) -> Iterator[object]:
+            if isinstance(pool, Unpooled):
+                return distinct.setdefault(id(pool), iter(pool))
+            if content:
+                return distinct[id(pool)]
+            if id(pool) not in palettes:
+                palettes[id(pool)] = pool
+                if self.width is not None and len(pool) >= _MANY:
+                    among = random.choice((pool, pool[:_MANY]))
+                    palettes[id(pool)] = random.sample(among, self.width)
+            return iter(random.choices(palettes[id(pool)], k=steps))
+
+        arguments: dict[str, Iterator[tuple[object, ...]]] = {}
+        for name, lists in self.pools.items():
+            each = [values(one, content=n == self.contents[name]) for n, one in enumerate(lists)]
+            arguments[name] = zip(*each, strict=False) if each else repeat(())
+        return ((name, next(arguments[name])) for name in random.choices(self.names, k=steps))
+
+    def plan(self) -> list[Step]:
+        """Return the steps of a schedule, at whose end every replica has every operation."""
+        chance, count = self.random.random, self.replicas
+        plan: list[Step] = []
+        seen: list[dict[int, int]] = [{} for _ in range(count)]
+        """The operations of each replica in the order of their arrival, with their origins."""
+        clocks, calls, number = [0] * count, self._calls(), 0
+        for _ in range(self.steps):
+            replica = int(chance() * count)
+            if chance() >= self.writing:
+                peer = (replica + 1 + int(chance() * (count - 1))) % count
+                self._transfer(plan, seen, peer, replica, partial=self.partial)
+                continue
+            ticks = TICKS[int(chance() * len(TICKS))] if self.clock == "skewed" else 1
+            if self.clock == "synchronized":
+                ticks += max(clocks) - clocks[replica]
+            clocks[replica] += ticks
+            name, arguments = next(calls)
+            plan.append((Do, replica, name, arguments, ticks))
+            seen[replica][number] = replica
+            number += 1
+        order = self.random.sample(range(count), count) * 2
+        for source, target in pairwise(order[:-1]):
+            self._transfer(plan, seen, source, target, partial=False)
+        return plan
+
+    def _transfer(
+        self,
+        plan: list[Step],
+        seen: list[dict[int, int]],
+        source: int,
+        target: int,
+        *,
+        partial: bool,
+    ) -> None:
+        theirs, mine, random = seen[source], seen[target], self.random
+        if not self.pushes:
+            if not theirs.keys() <= mine.keys():
+                plan.append((Sync, source, target))
+                mine.update(theirs)
+            return
+        news = [number for number in theirs if number not in mine]
+        if self.delivery == "any":
+            random.shuffle(news)
+        elif self.delivery == "fifo":
+            news.sort(key=lambda number: (theirs[number] - source) % self.replicas)
+        if partial and news:
+            del news[random.randint(1, len(news)) :]
+        for number in news:
+            plan.append((Receive, target, number))
+            mine[number] = theirs[number]
+        if self.duplicates and (old := [n for n, origin in mine.items() if origin != target]):
+            plan.append((Receive, target, random.choice(old)))
+
+
+def _merge(crdt: Crdt[S], *, hasty: bool) -> Callable[[S, S], S]:
+    """Return the function that gives one replica what another has."""
+    if not hasty:
+        return lambda mine, theirs: crdt.merge(mine, crdt.copy(theirs))
+    if not isinstance(crdt.merge, Transfer):
+        return crdt.merge
+    delta = crdt.merge.delta
+    return lambda mine, theirs: delta.apply(mine, clone(delta.make(theirs, delta.summary(mine))))
+
+
+class _Run(Generic[S]):
+    """Performs the steps of one plan as a network would, and checks the final states."""
+
+    def __init__(
+        self, crdt: Crdt[S], merge: Callable[[S, S], S], replicas: int, laws: Collection[str]
+    ) -> None:
+        self.crdt, self.merge, self.replicas, self.laws = crdt, merge, replicas, laws
+        self.steps = 0
+        """The number of steps that have begun."""
+
+    def is_right(self, plan: Sequence[Step], way: Way) -> bool:
+        crdt, effect = self.crdt, self.crdt.effect
+        states = [crdt.new(name) for name in NAMES[: self.replicas]]
+        clocks = [0] * self.replicas
+        messages: list[object] = []
+        done: list[Did] | None = [] if "meaning" in self.laws else None
+        seen: list[set[int]] = [set() for _ in states]
+        for self.steps, step in enumerate(plan, 1):
+            if step[0] is Do:
+                _, replica, name, arguments, ticks = step
+                clocks[replica] += ticks
+                at = At(NAMES[replica], clocks[replica])
+                view = None if done is None else snapshot(crdt.view(states[replica]))
+                states[replica], message = emitted(crdt, name, states[replica], at, arguments)
+                if done is not None and message is not SKIPPED:
+                    number = len(messages)
+                    done.append(Did(number, at, name, arguments, frozenset(seen[replica]), view))
+                    seen[replica].add(number)
+                messages.append(message)
+            elif step[0] is Sync:
+                _, source, target = step
+                states[target] = self.merge(states[target], states[source])
+                seen[target] |= seen[source]
+            elif (message := messages[step[2]]) is not SKIPPED:
+                _, replica, number = step
+                if message is not None and effect is not None:
+                    states[replica] = effect(states[replica], clone(message))
+                seen[replica].add(number)
+        return self._ends_well(states, done, way)
+
+    def _ends_well(self, states: list[S], done: list[Did] | None, way: Way) -> bool:
+        crdt = self.crdt
+        if way in self.laws and not all(crdt.agree(states[0], state) for state in states[1:]):
+            return False
+        if crdt.invariant is not None and "invariant" in self.laws:
+            results = map(crdt.invariant, states)
+            if not all(result is None or result for result in results):
+                return False
+        if done is None or crdt.meaning is None:
+            return True
+        found, wanted = crdt.view(states[0]), crdt.meaning(done)
+        return wanted.accepts(found) if isinstance(wanted, Allowed) else bool(found == wanted)
+
+
+def _schedule(replicas: int, plan: Sequence[Step]) -> Schedule:
+    return Schedule(replicas, tuple(kind(*fields) for kind, *fields in plan), stepwise=True)
+
+
+class LongRuns(Generic[S]):
+    """Searches batches of long schedules, each of up to ``longest`` steps and a final exchange."""
+
+    def __init__(self, crdt: Crdt[S], pools: Pools, replicas: int, longest: int, seed: int) -> None:
+        self.crdt, self.pools = crdt, pools
+        self.replicas, self.longest, self.seed = replicas, longest, seed
+        self.starters: list[str] = []
+        self.contents: dict[str, int | None] = {}
+        """The position of the argument that each operation inserts, if it has one."""
+        self._previous: tuple[int, Sequence[Step]] = (replicas, ())
+
+    def batches(self, examples: int) -> int:
+        """Return the number of batches that go with ``examples`` ordinary schedules."""
+        if examples < _FEWEST:
+            return 0
+        crdt = self.crdt
+        share = 1.0 if crdt.merges else _MESSAGES_ONLY
+        both = crdt.delta is not None and not crdt.only_deltas  # states and deltas
+        return round(examples * share * (2 if both else 1) / _BATCH)
+
+    def _ways(self, laws: Collection[str]) -> list[Way]:
+        crdt = self.crdt
+        ways: list[Way] = ["convergence"] if crdt.merges else []
+        if crdt.effect is not None:
+            ways.append("operation convergence")
+        if crdt.delta is not None and not (crdt.only_deltas and "convergence" in laws):
+            ways.append("delta convergence")
+        alone = "meaning" in laws or "invariant" in laws
+        return [way for way in ways if way in laws] or ways[:1] * alone
+
+    def suspect(
+        self,
+        crdt: Crdt[S],
+        laws: Collection[str],
+        number: int,
+        data: DataObject | None,
+        *,
+        hasty: bool,
+    ) -> Suspect | None:
+        """Return the first schedule of the batch ``number`` that seems to break one of ``laws``.
+
+        ``data`` draws the values that must not be reused. If ``hasty``, a merge receives the
+        sender's own state, and one delta counts as a complete transfer.
+        """
+        if not (ways := self._ways(laws)):
+            return None
+        if not self.contents:
+            self.starters = starters(self.crdt, self.pools)
+            self.contents = {name: _content(self.crdt, self.pools, name) for name in self.pools}
+        way = ways[number % len(ways)]
+        random = Random(f"{self.seed} {number}")  # noqa: S311 - a reproducible search
+        pools = self.pools if data is None else refilled(crdt, data, self.pools, self.longest)
+        style = _Style(self, pools, random, way)
+        merge = _merge(by_deltas(crdt) if way == "delta convergence" else crdt, hasty=hasty)
+        run = _Run(crdt, merge, style.replicas, laws if style.causal else {*laws} - {"meaning"})
+        shared = are_plain(pools)
+        for place in range(_BATCH if shared else _DRAWING):
+            if place and not shared and data is not None:
+                style.pools = refilled(crdt, data, self.pools, self.longest)
+            plan, run.steps = style.plan(), 0
+            with scope(crdt), Caught() as caught:
+                if run.is_right(plan, way):
+                    self._previous = style.replicas, plan
+                    continue
+            schedule = _schedule(style.replicas, plan[: run.steps])
+            # A type that fails at the start has stopped unnoticed, after its last reply.
+            check_running(crdt, schedule if run.steps else _schedule(*self._previous), caught.error)
+            return Suspect(schedule, way, caught.error)
+        return None
