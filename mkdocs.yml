@@ -89,6 +89,7 @@ nav:
       - reference/compatibility.md
   - CRDT test kit:
       - crdt-kit/guide.md
+      - crdt-kit/stores.md
       - crdt-kit/api.md
       - crdt-kit/detection.md
   - Development:
