@@ -7,12 +7,12 @@ selects the merges that are worth probing; a violation is a change that reaches 
 from __future__ import annotations
 
 import gc
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from enum import Enum
 from functools import lru_cache
 from types import BuiltinFunctionType, FunctionType, ModuleType
-from typing import Any, Generic, TypeVar
+from typing import Generic, TypeVar
 
 from crdt.testing.laws import Contrast, States, after_operations, continued, contrast, later
 from crdt.testing.render import call
@@ -26,9 +26,11 @@ _CODE = (FunctionType, BuiltinFunctionType, ModuleType)
 _SKIPPED = _LEAVES + _CODE
 
 
-@lru_cache(maxsize=256)
-def _has_data(kind: Any) -> bool:  # noqa: ANN401 - mypy takes a class for unhashable
+def _holds_data(kind: type) -> bool:
     return not issubclass(kind, _SKIPPED)
+
+
+_has_data: Callable[[type], bool] = lru_cache(maxsize=256)(_holds_data)
 
 
 def _is_mutable(value: object) -> bool:
