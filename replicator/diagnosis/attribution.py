@@ -12,27 +12,31 @@ _WITNESSES = 2
 
 
 class Suspect(NamedTuple):
-    """Failing paths between clusters that have one cause, and the cluster at fault if known."""
+    """Where a fault lies: the failing connections between clusters, and the cluster to blame.
+
+    Each of ``paths`` is a pair of a source and a target cluster. ``blamed`` is empty if unknown.
+    """
 
     paths: frozenset[Path]
     blamed: str = ""
-    """The cluster at fault, or empty if the views cannot tell."""
+    """The cluster at fault, or empty if the agents' reports do not show it."""
 
     @property
     def clusters(self) -> list[str]:
-        """The clusters at the ends of the paths, sorted."""
+        """The sorted names of all clusters at either end of the failing connections."""
         return sorted({name for path in self.paths for name in path})
 
     def joins(self, one: str, other: str) -> bool:
-        """Whether a path between two clusters, in either direction, is among the faulty ones."""
+        """Whether the failing connections include one between two clusters, in either direction."""
         return (one, other) in self.paths or (other, one) in self.paths
 
 
 def attribute(faulty: Collection[Path], working: Collection[Path]) -> Iterator[Suspect]:
-    """Group failing paths between clusters by cause, and blame a cluster where possible.
+    """Group failing connections between clusters by cause, and blame a cluster where possible.
 
-    A cluster is blamed if nobody reaches it, or if it has a fault with each of its partners. Paths
-    that nobody has measured are in neither argument.
+    Both arguments hold (source, target) pairs of clusters, and omit pairs that no agent has
+    measured. A cluster is blamed if no other reaches it, or if it has a fault with every cluster
+    that it was measured against.
     """
     left = set(faulty)
     clusters = Suspect(frozenset(left)).clusters
@@ -65,9 +69,11 @@ def _partners(cluster: str, paths: Collection[Path]) -> set[str]:
 
 
 def _most_common(left: set[Path], faulty: Collection[Path], working: Collection[Path]) -> Suspect:
-    """Return the failing paths of the cluster that has the most failing partners.
+    """Return the failing connections of the cluster that has faults with the most other clusters.
 
-    That cluster is blamed only if it has more than each of them, and no partner without a fault.
+    ``left`` are the (source, target) pairs that have no cause yet. The cluster is blamed only if it
+    has faults with more clusters than each of those has, and with every cluster that it was
+    measured against.
     """
     counts = {name: len(_partners(name, left)) for name in Suspect(frozenset(left)).clusters}
     common = max(counts, key=counts.__getitem__)

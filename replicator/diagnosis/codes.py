@@ -15,7 +15,7 @@ from clusters.problem import Code
 class Kind(StrEnum):
     """The kind of root cause behind a finding, such as packet loss or an unreachable zone.
 
-    Of two kinds on the same paths, the earlier explains the later.
+    If two kinds occur between the same clusters, the one listed earlier explains the later one.
     """
 
     REJECTED = "rejected"
@@ -56,7 +56,7 @@ class Trait(Flag):
 
 
 class Rule(NamedTuple):
-    """The flags, kind of root cause and default advice for the findings with one code."""
+    """How ``doctor`` treats the findings with one code: flags, kind of cause and default advice."""
 
     traits: Trait = Trait.NONE
     kind: Kind = Kind.OTHER
@@ -170,5 +170,5 @@ def rule_of(code: Code) -> Rule:
 
 
 def codes_of(*kinds: Kind) -> list[Code]:
-    """Return the finding codes that show these kinds of root cause, the most telling first."""
+    """Return the codes of the findings that indicate these kinds of cause, best evidence first."""
     return [code for code, rule in _RULES.items() if rule.kind in kinds]

@@ -43,7 +43,10 @@ _NAMES = {
 
 
 def is_new_warning(problem: Problem) -> bool:
-    """Whether a warning must stay out of the status's ``problems``, as 1.5 would see a fault."""
+    """Whether a problem is a warning that release 1.5 does not know and would take for a fault.
+
+    The status document must keep such a warning out of its ``problems`` list.
+    """
     is_warning = Trait.WARNING in rule_of(problem.code).traits
     return is_warning and problem.code not in _RELEASED_IN_PROBLEMS
 
@@ -63,7 +66,11 @@ def unserved_of(route: RouteSummary) -> Trace:
 
 
 def problem_of(row: ErrorText | None, status: Status) -> Problem:
-    """Parse a problem, adding the fields that an older agent's ``status`` has only in sentences."""
+    """Parse an error or warning from an agent's status document.
+
+    Older agents give some details, such as node names, only in the message text. Those details are
+    extracted into fields.
+    """
     problem = Problem.from_json(row or {})
     fields: Json = {}
     if "warnings" not in status:

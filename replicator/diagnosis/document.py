@@ -34,5 +34,5 @@ def as_status(document: Mapping[str, Any]) -> StatusResponse:
 
 
 def routing_of(status: Status) -> RoutingStatus:
-    """Return the ``routing`` section. It has no keys if a standby or an old agent sent none."""
+    """Return a status document's ``routing`` section; empty if a standby or old agent sent none."""
     return status.get("routing") or cast("RoutingStatus", {})

@@ -75,7 +75,11 @@ class Entry:
 
 
 def entries_of(reports: Reports, found: Mapping[Finding, list[str]], now_ns: int) -> list[Entry]:
-    """Group the ``found`` findings into root causes, the most harmful to clients first."""
+    """Build the report of ``doctor``: one entry per root cause, the most harmful to clients first.
+
+    ``reports`` has each cluster's answer, and ``found`` maps each finding to the clusters that
+    report it.
+    """
     groups = group(reports, found)
     unwritten = unable_to_write(groups)
     positions = {one.key or one: number for number, one in enumerate(found)}
@@ -143,9 +147,10 @@ def _parts(cause: RootCause) -> list[str]:
 
 
 def _since(cause: RootCause, now_ns: int) -> str | None:
-    """Return when a root cause began, from the earliest time in its findings.
+    """Return when a root cause began, in Unix nanoseconds, from the earliest time in its findings.
 
-    Return None for a finding that is quoted whole, because its message has its own time.
+    Return None if no time is known, or if ``doctor`` quotes the finding's message, which states its
+    own time.
     """
     if cause.kind is Kind.OTHER:
         return None
@@ -170,7 +175,11 @@ def _impact_text(cause: RootCause, impact: Impact) -> str:
 
 
 def _drain_candidate(cause: RootCause, reports: Reports) -> tuple[str, str] | None:
-    """Return a cluster that keeps traffic which it may not serve, and when to drain it."""
+    """Return a cluster that ``doctor`` could advise draining because of this fault, or None.
+
+    Such a cluster still receives client traffic although requests to it are at risk of failing. The
+    second value is a phrase for the advice, such as "if east is down".
+    """
     blamed = cause.suspect.blamed
     if any(seen.facts.overloaded for seen in cause.members):
         return None
@@ -191,7 +200,11 @@ def _drain_candidate(cause: RootCause, reports: Reports) -> tuple[str, str] | No
 
 
 def _drain_advice(cause: RootCause, groups: list[RootCause], reports: Reports, cure: str) -> str:
-    """Add a drain to the advice in ``cure``, if that would help clients and is known to be safe."""
+    """Extend the advice in ``cure`` with ``replicator drain``, to move clients off a bad cluster.
+
+    The command is suggested only if the clients are known to have somewhere else to go. Otherwise
+    the advice names the services that do not, or suggests ``replicator impact``.
+    """
     if (candidate := _drain_candidate(cause, reports)) is None:
         return cure
     cluster, when = candidate

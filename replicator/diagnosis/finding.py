@@ -31,7 +31,7 @@ class Finding(Problem):
     """Equal across agents that report the same fault, so that it is displayed once."""
 
     def __post_init__(self) -> None:
-        """Apply the severity and the default next step that the code declares."""
+        """Set the exit status to 0 if the code is a warning, and fill in the default advice."""
         if self.has(Trait.WARNING):
             object.__setattr__(self, "exit_status", 0)
         if not self.cure:
@@ -39,7 +39,7 @@ class Finding(Problem):
 
     @property
     def is_about_workload(self) -> bool:
-        """Whether it reports a service that lacks endpoints through no fault of replication."""
+        """Whether the finding says that a service lacks endpoints, with no replication fault."""
         return self.has(Trait.CLIENT_IMPACT) and not self.exit_status
 
     def has(self, traits: Trait) -> bool:
@@ -60,7 +60,7 @@ class Harm(IntEnum):
 
 
 class Sample(NamedTuple):
-    """A count of services, addresses, zones or nodes, with the first few of their names."""
+    """An abbreviated list of services, addresses, zones or nodes: a count and the first names."""
 
     size: int = 0
     names: tuple[str, ...] = ()
@@ -74,9 +74,9 @@ class Sample(NamedTuple):
 
     @classmethod
     def union(cls, samples: Iterable[Sample]) -> Sample:
-        """Merge lists of names that may be truncated and may overlap, and estimate the total.
+        """Merge abbreviated lists of names, which can overlap, and estimate the total count.
 
-        Equal samples are assumed to be of the same set.
+        Lists with the same count and the same names are assumed to describe the same set.
         """
         distinct = {one for one in samples if one.size}
         names = tuple(sorted({name for one in distinct for name in one.names}))
@@ -85,7 +85,7 @@ class Sample(NamedTuple):
         return cls(size, names, complete and all(one.exact for one in distinct))
 
     def within(self, other: Sample) -> bool:
-        """Whether all of these names are known, and all are among those of ``other``."""
+        """Whether this list is non-empty and not abbreviated, and ``other`` has all its names."""
         return 0 < self.size == len(self.names) and set(self.names) <= set(other.names)
 
     def listed(self, most: int = 5) -> str:
@@ -97,7 +97,7 @@ class Facts(NamedTuple):
     """A finding's cluster, time and affected services as data, to compare across agents."""
 
     cluster: str = ""
-    """Where the fault appears; for a verdict on local pods, the agent's own cluster."""
+    """Where the fault appears; for local pods that fail probes, the agent's own cluster."""
     since_ns: int = 0
     seconds: float = 0.0
     """How long it has lasted, if the agent gives no time."""
@@ -126,7 +126,7 @@ class Facts(NamedTuple):
 class Symptom(Finding):
     """A finding with the structured facts by which ``doctor`` finds its root cause.
 
-    The facts are not sent: each reader derives them from the status.
+    The facts are left out of the JSON: whoever reads an agent's status derives them again.
     """
 
     facts: Facts = field(default_factory=Facts)

@@ -69,7 +69,7 @@ def _of_agent(agent: AgentRow | None, explained: set[object]) -> Iterator[Findin
 
 
 def _of_link(peer: PeerRow, error: Problem) -> Iterator[Finding]:
-    """Report a missing, rejected or silent peer connection."""
+    """Report that the connection to another cluster's agent is down, rejected or silent."""
     name, state = peer.get("cluster"), peer.get("state")
     silent = peer.get("last_beat_age_seconds") or 0
     gone = peer.get("unreachable_seconds") or 0
@@ -100,7 +100,7 @@ def _of_link(peer: PeerRow, error: Problem) -> Iterator[Finding]:
 
 
 def _of_peer(peer: PeerRow) -> Iterator[Finding]:
-    """Report a connected peer whose state differs or lags."""
+    """Report a connected agent whose replicated state differs from this one's, or is late."""
     name = peer.get("cluster")
     if peer.get("digest_equal") is False:
         yield Finding("digests_differ", f"peer {name}: digests differ")
@@ -128,7 +128,8 @@ def _of_cluster(cluster: ClusterRow, explained: set[object]) -> Iterator[Finding
 def _of_side(side: SideRow | None, role: str, code: Code) -> Iterator[Finding]:
     """Report the Kubernetes resources or directories that the agent fails to read or write.
 
-    A silent watch arrives as an error, because only the agent knows its timeout.
+    ``role`` is ``source`` for what the agent reads, and ``target`` for what it writes. A watch that
+    has stopped delivering events is among the errors, because only the agent knows its timeout.
     """
     for resource in (side.get("resources") if side else None) or []:
         name = str(resource.get("name"))
@@ -162,7 +163,10 @@ def _all(status: Status) -> Iterator[Finding]:
 
 
 def _of_problems(status: Status) -> Iterator[Finding]:
-    """Report the agent's own problems. A newer agent knows warnings that this release does not."""
+    """Report the problems and warnings that an agent lists about itself in its status.
+
+    A problem that the agent rates as a warning stays one, even if this release lacks its code.
+    """
     warnings = status.get("warnings") or []
     reported = as_status(status).get("findings") or []
     assessed = (row for row in reported if row.get("exit_status") == 0)
@@ -194,7 +198,11 @@ def _route_facts(group: AffectedServices, *, complete: bool) -> Facts:
 
 
 def _of_routes(routing: RoutingStatus, *, fault: bool) -> Iterator[Finding]:
-    """Report services with abnormal routing: those that a ``fault`` causes, or the others."""
+    """Report services whose traffic is not routed as usual, for example after a failover.
+
+    ``fault`` selects either the changes that a failure caused, or the others, such as after a
+    drain. Services with no endpoint at all are reported elsewhere.
+    """
     groups = routing.get("affected") or []
     for group in groups:
         if group["fault"] != fault or group["outcome"] == "no_endpoints":
@@ -242,7 +250,7 @@ def _of_paths(routing: RoutingStatus, silent: set[str | None]) -> Iterator[Findi
 
 
 def _still_heard(status: Status) -> Iterator[str | None]:
-    """Yield the clusters whose heartbeats still arrive, possibly through another peer."""
+    """Yield the clusters whose heartbeats still arrive, directly or through another cluster."""
     down = {one.get("cluster"): one.get("unreachable_seconds") for one in status.get("peers") or []}
     for row in status.get("clusters") or []:
         name, age = row.get("cluster"), row.get("staleness_seconds") or 0
@@ -278,7 +286,7 @@ def _keyed(finding: Finding) -> Finding:
 
 
 def assess(status: Status) -> list[Finding]:
-    """Return the distinct findings of a ``/v1/status`` document, most severe first."""
+    """Return the distinct faults and warnings in a ``/v1/status`` document, most severe first."""
     others = list(_all(status))
     found = {one.message: _keyed(one) for one in (*_of_routing(status, others), *others)}
     return sorted(found.values(), key=lambda finding: -finding.exit_status)

@@ -35,11 +35,11 @@ _HEAVY_LOSS = 30
 
 
 def group(reports: Reports, found: Mapping[Finding, list[str]]) -> list[RootCause]:
-    """Group the agents' findings, and the others in ``found``, by root cause.
+    """Group the findings of all clusters by root cause, so that ``doctor`` shows each fault once.
 
-    Each step claims findings, which later steps no longer see, and can assign them only to causes
-    that exist by then. Wide causes therefore come before the narrow ones that they may explain.
-    Each finding ends up in at least one cause.
+    ``found`` adds findings that no agent reports, such as failed queries. Each pass takes findings,
+    which later passes no longer see, and can assign them only to causes that exist by then. Wide
+    causes therefore come before the narrow ones that they can explain. No finding is dropped.
     """
     views = answered(reports)
     reported = [(name, finding) for name in views for finding in views[name].findings]
@@ -92,7 +92,7 @@ def _path_kind(one: Observation) -> Kind | None:
 
 
 def _repeats(other: Observation, traced: Observation, found: Trace) -> bool:
-    """Whether a finding only repeats why the same agent says that a service has no endpoint."""
+    """Whether ``other`` only repeats why, as the same agent says, a service has no endpoint."""
     if other.observer != traced.observer:
         return False
     if found.step == Step.NOT_WRITTEN:
@@ -118,7 +118,7 @@ def _blaming(cluster: str) -> Suspect:
 
 
 class _Grouper:
-    """The state that the steps of :func:`group` share: unassigned findings, and causes so far."""
+    """Sorts findings into root causes for :func:`group`, and holds those not yet assigned."""
 
     def __init__(self, views: Mapping[str, Diagnosis], seen: list[Observation]) -> None:
         self._views, self._unassigned = views, seen
@@ -146,7 +146,11 @@ class _Grouper:
         return [one for one in self.causes if one.kind in kinds]
 
     def _cause_on_path(self, path: Path, kinds: Collection[Kind]) -> RootCause | None:
-        """Return a cause of these kinds on a path: at its target, on it, or at its source."""
+        """Return a known cause of these kinds for a failure from one cluster to another.
+
+        A fault of the target cluster is preferred, then one between the two, then one of the
+        source.
+        """
         groups, (source, target) = self._of_kind(kinds), path
         matches = (
             *(one for one in groups if one.suspect.blamed == target),
@@ -168,7 +172,11 @@ class _Grouper:
                 self.causes.append(RootCause(Kind.REJECTED, cause.suspect, evidence, tls=cause))
 
     def add_expired_certificates(self) -> None:
-        """Blame the holder of an expired certificate, unless one agent finds several expired."""
+        """Create a cause for each cluster whose agent has an expired certificate.
+
+        An agent that finds several peers' certificates expired blames none: its clock could be
+        wrong.
+        """
         rejections = [one for one in self._unassigned if _path_kind(one) is Kind.REJECTED]
         expired = {one.path for one in rejections if has_expired(one)}
         # If an agent's own clock is wrong, the certificates of all its peers seem expired.
@@ -185,7 +193,7 @@ class _Grouper:
                 ).evidence += evidence
 
     def _working(self, kind: Kind, seen: list[Observation]) -> set[Path]:
-        """Return the paths between clusters that are known to be free of this kind of fault."""
+        """Return the (source, target) pairs of clusters known to be free of this kind of fault."""
         views = self._views
         if kind in _LINKS or all(one.code == "link_mtu" for one in seen):
             links = {(name, peer) for name in views for peer in views[name].linked}
@@ -195,7 +203,7 @@ class _Grouper:
         return {(name, other) for name in views for other in views[name].reached}
 
     def add_path_faults(self, kind: Kind) -> None:
-        """Group failing paths of one kind by the cluster at fault, or under a wider cause."""
+        """Assign one kind of failure between clusters to a known wider cause, or to a new one."""
         seen = self._take(one for one in self._unassigned if _path_kind(one) is kind)
         for suspect in attribute({one.path for one in seen}, self._working(kind, seen)):
             members = [one for one in seen if one.path in suspect.paths]
@@ -206,10 +214,9 @@ class _Grouper:
                 self._cause_named((kind, suspect), kind, suspect).evidence += members
 
     def _absorbs(self, cause: RootCause, suspect: Suspect, kind: Kind) -> bool:
-        """Whether a known cause also explains these failing paths.
+        """Whether ``cause`` also explains the failing cluster-to-cluster paths in ``suspect``.
 
-        If lost agent links show which end of its paths is at fault, the cause is updated to blame
-        it.
+        If lost agent connections show which cluster is at fault, ``cause`` is updated to blame it.
         """
         known, blamed = cause.suspect, suspect.blamed
         if known.blamed:
@@ -242,7 +249,7 @@ class _Grouper:
             cause.effects += self._take(one for one in own if one.finding.has(Trait.API_EFFECT))
 
     def assign_link_effects(self) -> None:
-        """Assign stale clusters, late changes and unmoved traffic to the lost link behind them."""
+        """Assign missing or late updates from a cluster to the fault that cuts off its agent."""
         effects = (
             s for s in self._unassigned if s.finding.has(Trait.LINK_EFFECT) and s.facts.cluster
         )
@@ -257,9 +264,9 @@ class _Grouper:
                 ).evidence += self._take([seen])
 
     def assign_failed_queries(self, asker: str) -> None:
-        """Assign each failed status query to a lost link, or create a cause for it.
+        """Assign each failed status query to a lost connection between agents, or to a new cause.
 
-        A query can fail before an agent reports the lost link.
+        The agent of ``asker`` sent the queries. One can fail before any agent reports the loss.
         """
         unlinked = []
         for one in [one for one in self._unassigned if one.observer not in self._views]:
@@ -278,7 +285,7 @@ class _Grouper:
                 self._cause_named((Kind.LINK, suspect), Kind.LINK, suspect).evidence += members
 
     def _cause_of_silence(self, one: Observation) -> RootCause | None:
-        """Return why an agent does not hear from a cluster, whose state may come by a relay."""
+        """Return the known cause that stops a cluster's direct or relayed updates to an agent."""
         cause = self._cause_on_path(one.path, _BREAK_LINKS)
         cause = cause or self._named.get((Kind.API_SERVER, one.facts.cluster))
         if cause or not one.finding.has(Trait.UNHEARD):
@@ -347,9 +354,9 @@ class _Grouper:
             self._cause_named(Kind.UNVERIFIED, Kind.UNVERIFIED, _blaming("")).evidence.append(one)
 
     def _unreachable_path_behind(self, seen: Observation) -> RootCause | None:
-        """Return the outage between clusters that may explain a zone's, node's or pod's failure.
+        """Return the outage between clusters that would explain a failing zone, node or pod.
 
-        The path may be down in only one direction.
+        The outage can be in one direction only.
         """
         view = self._views.get(seen.observer)
         if view and seen.facts.cluster in view.answering:
@@ -361,7 +368,7 @@ class _Grouper:
         return self._cause_on_path(seen.path, [Kind.PODS_UNREACHABLE])
 
     def _wider_cause(self, one: Observation) -> RootCause | None:
-        """Return the wider cause that makes a part of a cluster fail its probes."""
+        """Return a known cause that explains a failing zone, node or service, such as an outage."""
         facts = one.facts
         if cause := self._unreachable_path_behind(one):
             return cause
@@ -426,9 +433,9 @@ class _Grouper:
                 ).evidence.append(one)
 
     def merge_outdated_pods(self) -> None:
-        """Merge unreachable pods into a rejected agent link that keeps their list from updating.
+        """Treat a cluster's unreachable pods as an effect of a rejected connection to its agent.
 
-        The link's far end answers, and may have replaced those pods.
+        That agent is running but cannot send updates, so the probed addresses could be outdated.
         """
         for unreachable in self._of_kind([Kind.PODS_UNREACHABLE]):
             for cause in self._of_kind([Kind.REJECTED]):

@@ -13,7 +13,7 @@ from replicator.diagnosis.root_causes import Observation, RootCause
 
 
 class Affected(NamedTuple):
-    """Services, and the clusters in which their clients suffer one kind of harm."""
+    """The services that a fault harms to one degree, and the clusters of the harmed clients."""
 
     services: Sample
     clients: list[str]
@@ -24,7 +24,7 @@ Impact = dict[Harm, Affected]
 
 
 def unable_to_write(groups: Collection[RootCause]) -> set[str]:
-    """Return the clusters whose agents report failing writes."""
+    """Return the clusters whose agents report failing writes, such as of EndpointSlices."""
     members = (one for cause in groups for one in cause.members)
     return {one.observer for one in members if one.finding.has(Trait.BLOCKS_WRITES)}
 
@@ -32,7 +32,8 @@ def unable_to_write(groups: Collection[RootCause]) -> set[str]:
 def impact_of(cause: RootCause, unwritten: Collection[str]) -> Impact:
     """Return the services that a root cause affects, each counted once under its worst harm.
 
-    The agents of the ``unwritten`` clusters cannot write, so their clients may not have moved.
+    The agents of the ``unwritten`` clusters cannot update EndpointSlices, so a service that they
+    have rerouted counts as at risk instead of served.
     """
     levels = defaultdict[Harm, list[Observation]](list)
     for one in cause.members:
@@ -56,9 +57,10 @@ def impact_of(cause: RootCause, unwritten: Collection[str]) -> Impact:
 
 
 def _services(members: list[Observation]) -> Iterator[Sample]:
-    """Yield the sets of services that these findings affect.
+    """Yield the lists of services that these findings affect, for merging into one count.
 
-    An agent's groups of routes of one output do not overlap, so their sizes are added up.
+    One agent's findings about rerouted services of the same output, such as global Services, never
+    share a service, so their counts are added up.
     """
     routes = defaultdict[tuple[str, str], list[Sample]](list)
     for one in members:
@@ -72,7 +74,10 @@ def _services(members: list[Observation]) -> Iterator[Sample]:
 
 
 def stranded_by_drain(cluster: str, reports: Reports) -> Sample | None:
-    """Return the services that only this cluster can serve; None if that is unknown."""
+    """Return the services whose clients would have nowhere to go if this cluster were drained.
+
+    Return None if another cluster's agent did not answer or cannot tell.
+    """
     samples = []
     for name, view in reports.items():
         if name == cluster:
@@ -85,9 +90,9 @@ def stranded_by_drain(cluster: str, reports: Reports) -> Sample | None:
 
 
 def left_by_drain(cluster: str, reports: Reports) -> str:
-    """Warn that draining a cluster would leave a service under half of its endpoints.
+    """Return a warning if draining a cluster would leave a service under half of its endpoints.
 
-    Return an empty string if it would not.
+    Otherwise return an empty string.
     """
     cases = [
         (left.endpoints / max(left.total, 1), name, left)

@@ -13,7 +13,11 @@ if TYPE_CHECKING:
 
 
 def of_members(routing: RoutingStatus, silent: Collection[str | None]) -> Iterator[Finding]:
-    """Report pods that keep their DNS names while they fail probes or their cluster is silent."""
+    """Report StatefulSet pods that could be down but stay in a headless Service's DNS records.
+
+    Such pods fail probes, or their cluster seems down. ``silent`` are the clusters whose heartbeats
+    have stopped.
+    """
     paths = {path["cluster"]: path for path in routing.get("paths") or []}
     for row in routing.get("members") or []:
         name, path = str(row["cluster"]), paths.get(row["cluster"])
@@ -30,7 +34,7 @@ def of_members(routing: RoutingStatus, silent: Collection[str | None]) -> Iterat
 def members_cure(cluster: str, services: Sample) -> str:
     """Return advice on keeping clients from dead pods that stay in a headless Service's DNS.
 
-    A drain of their whole cluster would not do that.
+    The advice drains the one Service, because draining the whole cluster leaves those DNS records.
     """
     service = services.names[0] if services.size == 1 else "NAMESPACE/SERVICE"
     command = shlex.join(("replicator", "drain", cluster, "--service", service))

@@ -76,9 +76,9 @@ def _of_nodes(cluster: str, row: UnreachableNodes) -> Finding:
 
 
 def of_services(cluster: str, row: FailingServices) -> Finding:
-    """Report services that fail probes in a cluster.
+    """Report services whose pods in ``cluster`` fail the agent's connection probes.
 
-    It is a fault if they accepted probes before and clients need them there.
+    The finding is a fault if the pods accepted probes before and clients need them, else a warning.
     """
     code, fault = _SERVICE_FAULTS.get(row["state"], _SERVICE_FAULTS["unreachable"])
     subject = f"{named(row['services'])}: {fault.format(cluster)}"
@@ -119,7 +119,7 @@ def of_services(cluster: str, row: FailingServices) -> Finding:
 
 
 def of_packet_loss(cluster: str, loss: PacketLoss, serves: ServiceSample | None = None) -> Finding:
-    """Report packet loss to a cluster. ``serves`` are the services that still use it."""
+    """Report packet loss to a cluster. ``serves`` are the services whose clients still go there."""
     subject = f"cluster {cluster}: packet loss"
     whose = f"of {named(loss['only'])} " if loss["only"]["count"] else ""
     message = f"{subject} since {moment(int(loss['since']))}: about {loss['percent']}% of the "
@@ -154,10 +154,10 @@ def of_packet_loss(cluster: str, loss: PacketLoss, serves: ServiceSample | None 
 
 
 def _of_blocked_path(path: PathRow) -> Finding:
-    """Report a cluster that no probe has reached.
+    """Report a remote cluster in which no pod has ever accepted a probe from this agent.
 
-    A NetworkPolicy that blocks only the agent looks the same as a missing route, so this is a fault
-    only while some clients have nowhere else to go.
+    A NetworkPolicy that blocks only the agent looks the same as a missing route, so the finding is
+    a fault only while some clients have nowhere else to go.
     """
     name, at_risk = path["cluster"], path.get("at_risk")
     cure = (

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class Remainder(NamedTuple):
-    """The endpoints that a service would use after a drain, and how many it uses now."""
+    """How many ``endpoints`` a service would keep after a cluster's drain, of its ``total`` now."""
 
     service: str
     endpoints: int
@@ -44,7 +44,7 @@ class Diagnosis:
     without_alternative: Mapping[str, Sample | None] = field(default_factory=dict)
     """Those that could go nowhere else; None if the agent is too old to say."""
     answering: frozenset[str] = frozenset()
-    """The reached clusters in which some pods are known to have no failing verdict."""
+    """The reached clusters in which some pods are known not to be failing their probes."""
     relayed: frozenset[str] = frozenset()
     """The clusters that it hears from, but is not meant to connect to."""
     unexported: Mapping[str, Trace | None] | None = None
@@ -57,15 +57,15 @@ class Diagnosis:
 
 
 Reports = Mapping[str, Diagnosis | ReplicatorError]
-"""Each cluster's view, or why it is missing. The first cluster has queried the others."""
+"""Each cluster's report, or why it is missing. The first cluster has queried the others."""
 
 
 def diagnosis_of(status: StatusResponse) -> Diagnosis:
     """Extract the findings and the connectivity of one agent from its status document.
 
-    A malformed document raises here, and not while agents are compared. It is assessed again,
-    because the agent's own findings lack their facts. Those with other codes, which a newer agent
-    may report, are kept.
+    A malformed document raises here, and not later while agents are compared. The findings are
+    derived again, because their JSON lacks the details that grouping by cause needs. Reported
+    findings with other codes, as from a newer agent, are kept.
     """
     version, reported, found = str(status["agent"]["version"]), findings_of(status), assess(status)
     codes = {one.code for one in found}
@@ -99,12 +99,12 @@ def diagnosis_of(status: StatusResponse) -> Diagnosis:
 
 
 def answered(reports: Reports) -> dict[str, Diagnosis]:
-    """Return the reports of the agents that answered the query, by cluster."""
+    """Return the reports of the agents that answered the status query of ``doctor``, by cluster."""
     return {name: one for name, one in reports.items() if isinstance(one, Diagnosis)}
 
 
 def unchecked(reports: Reports) -> list[str]:
-    """Return the clusters that ``doctor`` cannot query, because only relays connect to them."""
+    """Return the clusters that ``doctor`` cannot query, as its agent hears them only via others."""
     asker, views = next(iter(reports), ""), answered(reports)
     names = views[asker].relayed.intersection(reports) - views.keys() if asker in views else set()
     # A cluster that used to dial in stays fresh for a while, although nothing relays it.
@@ -112,7 +112,7 @@ def unchecked(reports: Reports) -> list[str]:
 
 
 def notices_in(reports: Reports) -> dict[Finding, list[str]]:
-    """Return each distinct notice with the clusters that report it."""
+    """Return each distinct informational note, such as a drain, with the clusters reporting it."""
     notices = merge({name: view.notices for name, view in answered(reports).items()})
     if names := unchecked(reports):
         message = f"not checked, because only relays connect them to this cluster: {listed(names)}"
@@ -121,7 +121,10 @@ def notices_in(reports: Reports) -> dict[Finding, list[str]]:
 
 
 def merge(reported: Mapping[str, list[Finding]]) -> dict[Finding, list[str]]:
-    """Merge findings with equal keys, keeping the highest exit status."""
+    """Merge the findings in which clusters report the same fault, and list those clusters.
+
+    Such findings have equal keys. The merged finding has the highest of their exit statuses.
+    """
     merged: dict[str, tuple[Finding, list[str]]] = {}
     for cluster, findings in reported.items():
         for finding in findings:
@@ -132,9 +135,9 @@ def merge(reported: Mapping[str, list[Finding]]) -> dict[Finding, list[str]]:
 
 
 def examine(reports: Reports) -> dict[Finding, list[str]]:
-    """Return each distinct finding with the clusters that report it.
+    """Return each distinct fault or warning of all agents, with the clusters that report it.
 
-    A failed query is a finding only if no other finding is about that cluster.
+    An agent's failure to answer is included only if no other finding is about its cluster.
     """
     views = answered(reports)
     versions: dict[str, list[str]] = {}

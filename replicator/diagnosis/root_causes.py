@@ -39,7 +39,8 @@ class Observation(NamedTuple):
     def path(self) -> Path:
         """The reporting cluster, and the cluster that the finding is about.
 
-        For a rejected certificate, the path always leads to the cluster that is rejected.
+        If a peer rejects the reporter's certificate, the two are swapped, so that the rejected
+        cluster is always second.
         """
         if self.code == "certificate_refused":
             return self.facts.cluster, self.observer
@@ -60,7 +61,7 @@ class RootCause:
 
     @property
     def traces(self) -> list[Trace]:
-        """The distinct reasons in the evidence why services have no endpoint."""
+        """The distinct explanations in this cause's findings of why services lack endpoints."""
         return list(dict.fromkeys(seen.facts.trace for seen in self.evidence if seen.facts.trace))
 
     @property
@@ -70,10 +71,10 @@ class RootCause:
 
 
 def has_expired(one: Observation) -> bool:
-    """Whether a finding reports an expired certificate. The codes also cover other faults."""
+    """Whether a finding reports an expired certificate, which its code alone does not tell."""
     return one.finding.reason == "expired"
 
 
 def union_of(members: Iterable[Observation], fact: str) -> Sample:
-    """Merge the ``services``, ``zones``, ``nodes`` or ``parts`` that several findings name."""
+    """Merge the names that several findings list in the field ``fact``, such as ``nodes``."""
     return Sample.union(getattr(seen.facts, fact) for seen in members)

@@ -70,9 +70,10 @@ def unexported_of(status: Status) -> dict[str, Trace | None] | None:
 def split_by_export_cause(
     found: Trace, services: Sample, unexported: Unexported
 ) -> dict[Trace, Sample]:
-    """Refine why services have no endpoint, with other clusters' reasons for not exporting.
+    """Group services that lack endpoints by cause, using other clusters' reasons not to export.
 
-    The services are returned grouped by their refined cause.
+    ``found`` is the cause that the clients' agent gave for all ``services``. ``unexported`` says,
+    by cluster and service, why a Service is not exported.
     """
     if not found.not_exporting:
         return {found: services}
@@ -93,5 +94,9 @@ def is_idle(found: Trace) -> bool:
 
 
 def may_be_intended(found: Trace) -> bool:
-    """Whether a service may be scaled to zero, or declare a port that no client needs."""
+    """Whether a service's lack of working endpoints could be deliberate.
+
+    That is so if the service has no pods, as when it is scaled to zero, or if only some of its
+    ports refuse connections, because clients might not need those.
+    """
     return is_idle(found) or (not found.fault and found.step == Step.REFUSED)

@@ -14,7 +14,7 @@ from replicator.units import listed
 
 
 class Step(StrEnum):
-    """The reasons why clients cannot use a pod, in the order of the checks."""
+    """The reasons why a service's clients cannot use its pods, in the order they are checked."""
 
     NOT_OPTED_IN = "not_opted_in"
     NOT_IMPORTED = "not_imported"
@@ -52,7 +52,10 @@ class Trace(NamedTuple):
 
     @classmethod
     def of(cls, row: TraceRow) -> Trace:
-        """Parse a trace from a status document. A newer agent may name an unknown step."""
+        """Parse from a status document why a service has no endpoint.
+
+        ``step`` stays a string, because a newer agent can name a check that this release lacks.
+        """
         return cls(
             str(row["step"]),
             tuple(map(str, row["clusters"])),
@@ -92,9 +95,9 @@ class Trace(NamedTuple):
 
 
 def not_exported(cluster: str, cure: object, cause: object = None) -> Trace | None:
-    """Report that a cluster should export a service but does not; None without a ``cure``.
+    """Explain that ``cluster`` does not export a service; None if no fix (``cure``) is given.
 
-    By default, the cause is a Service that has ready pods but is not exported.
+    The default ``cause`` is that the Service has ready pods but is not exported.
     """
     if not cure:
         return None
@@ -105,8 +108,9 @@ def not_exported(cluster: str, cure: object, cause: object = None) -> Trace | No
 def with_export_cause(found: Trace, answers: Mapping[str, Trace | None]) -> Trace:
     """Refine why a service has no endpoint, with other clusters' reasons for not exporting it.
 
-    ``answers`` has each cluster whose agent could tell: the result of :func:`not_exported`.
-    An excluded namespace gives the same answer as a missing Service.
+    ``found`` is the cause that the clients' agent gave. ``answers`` has the result of
+    :func:`not_exported` for each cluster whose agent could tell. None there means that no such
+    Service has ready pods, or that its namespace is excluded.
     """
     for cluster in found.not_exporting:
         if answer := answers.get(cluster):

@@ -35,7 +35,7 @@ class TlsCause(NamedTuple):
 
 
 def tls_causes(views: Views) -> list[TlsCause]:
-    """Return the reasons why TLS handshakes fail, from all agents' reports."""
+    """Return why TLS handshakes between agents fail, given each cluster's TLS status."""
     rejections = [rejection for view in views.values() for rejection in view.rejections]
     causes = [
         *_proxies(views),
@@ -132,10 +132,10 @@ def _bundles(views: Views, paths: frozenset[Path]) -> Iterator[TlsCause]:
 
 
 def _dates(views: Views, rejections: list[Rejection]) -> Iterator[TlsCause]:
-    """Decide whether a certificate is really out of date, or the verifier's clock is wrong.
+    """Decide whether a rejected certificate is out of date, or the rejecting clock is wrong.
 
-    The clusters' clocks vote. The clock of the machine that runs this has no vote, because it is
-    often that of the agent in question.
+    The majority of the clusters' clocks decides. The clock of the machine that runs this code is
+    not counted, because that machine is often the agent in question.
     """
     clocks = {name: time for view in views.values() for name, time in view.clocks.items()}
     own_clocks = {name: view.clocks[name] for name, view in views.items() if name in view.clocks}
@@ -220,7 +220,7 @@ def _unexplained(paths: frozenset[Path]) -> Iterator[TlsCause]:
 
 
 def _callers(views: Views) -> Iterator[TlsCause]:
-    """Explain missing peers by the client certificates that an agent has rejected.
+    """Explain why an agent does not hear from peers, by the client certificates it has rejected.
 
     An agent that cannot dial its peers sees only their incoming connections.
     """

@@ -26,7 +26,10 @@ class Validity(NamedTuple):
 
 
 class Rejection(NamedTuple):
-    """One cluster's refusal of a cluster's certificate, which may be its own."""
+    """A certificate of cluster ``holder`` that the agent of cluster ``verifier`` finds invalid.
+
+    Both are the same cluster if an agent finds its own certificate out of date.
+    """
 
     verifier: str
     holder: str
@@ -36,7 +39,10 @@ class Rejection(NamedTuple):
 
 @dataclass(slots=True)
 class TlsFacts:
-    """One agent's trust bundle, failed handshakes and peer clocks. Empty up to release 1.5."""
+    """What one agent reports for diagnosing TLS: trusted CAs, failed handshakes and clocks.
+
+    All fields are empty for agents up to release 1.5.
+    """
 
     bundle: frozenset[str] = frozenset()
     issuers: tuple[str, ...] = ()

@@ -1,7 +1,7 @@
-"""Finds the first broken step between the clients of a service and its pods.
+"""Finds the first check that fails on the way from the clients of a service to its pods.
 
 ``doctor``, ``explain`` and the status page all show the result of :func:`trace`. Its sentences do
-not name the service, so that services with the same cause have equal traces.
+not name the service, so that services with the same cause have equal results.
 """
 
 from __future__ import annotations
@@ -17,7 +17,10 @@ from replicator.routing.uses import Use, named_uses, served_uses
 
 @dataclass(frozen=True, slots=True)
 class Offer:
-    """One cluster's endpoints for a service, as the clients' agent knows them."""
+    """The endpoints that one cluster has for a service, and what keeps clients from using them.
+
+    The fields hold what the agent in the clients' cluster knows.
+    """
 
     cluster: str
     published: Endpoints
@@ -57,7 +60,7 @@ class ServiceFacts:
 
 
 def trace(facts: ServiceFacts) -> Trace | None:
-    """Return why some clients have no working endpoint, or None if all have one."""
+    """Return why some clients of a service have no working endpoint, or None if all have one."""
     missing = facts.uses - facts.served
     if not missing:
         return _failing_probes(facts)
@@ -80,9 +83,9 @@ def trace(facts: ServiceFacts) -> Trace | None:
 
 
 def _progress(found: Trace) -> tuple[bool, int]:
-    """Return a sort key that is highest for the cluster that is closest to serving clients.
+    """Return a key for choosing which cluster's obstacle to report: the highest is easiest to fix.
 
-    Of the clusters that answer, the one that passes the most checks needs the fewest repairs.
+    An obstacle ranks higher the later its check comes, except that unreachable pods rank lowest.
     """
     return found.step != Step.UNREACHABLE, list(Step).index(Step(found.step))
 
@@ -92,7 +95,10 @@ def _has_unready(offer: Offer, missing: set[Use]) -> bool:
 
 
 def _obstacles(facts: ServiceFacts, offer: Offer, missing: set[Use]) -> Iterator[Trace]:
-    """Yield why clients cannot use a cluster's ready pods. Callers may take only the first."""
+    """Yield why clients cannot use one cluster's ready pods; only the first reason is reliable.
+
+    ``missing`` are the IP families and ports for which the clients have no endpoint.
+    """
     here, there = facts.cluster, offer.cluster
     if not offer.listed:
         yield _not_listed(facts, [there])
@@ -168,7 +174,11 @@ def _unreachable(clusters: list[str]) -> Trace:
 
 
 def _without_ready_pods(facts: ServiceFacts, unlisted: list[str], starting: list[Offer]) -> Trace:
-    """Explain a service for which no permitted cluster publishes a ready pod."""
+    """Explain why no cluster that a service's failover list allows has a ready pod for it.
+
+    ``unlisted`` are the clusters outside that list that have ready pods. ``starting`` are those on
+    the list whose pods are not ready.
+    """
     permitted = [offer for offer in facts.offers if offer.listed]
     unheard = [offer.cluster for offer in permitted if not offer.heard]
     unready = [offer for offer in starting if offer.heard]
@@ -212,7 +222,7 @@ def _not_ready(offers: list[Offer]) -> Trace:
 
 
 def _failing_probes(facts: ServiceFacts) -> Trace | None:
-    """Return why the endpoints that clients have do not work, as far as probes show."""
+    """Return why a service's ready endpoints do not work, as far as probes show, or None."""
     used = [offer for offer in facts.offers if offer.routed.ready]
     refused: dict[Use, list[Offer]] = {}
     for use in facts.uses:

@@ -35,7 +35,7 @@ def names_of(names: Iterable[str]) -> str:
 
 
 def _subject(suspect: Suspect) -> str:
-    """Return an entry's subject: the cluster at fault, or else the failing paths."""
+    """Return the heading of a ``doctor`` entry: the cluster at fault, or the paths that fail."""
     if suspect.blamed:
         return f"cluster {suspect.blamed}"
     sources, targets = (sorted({path[end] for path in suspect.paths}) for end in (0, 1))
@@ -50,13 +50,13 @@ def _subject(suspect: Suspect) -> str:
 
 
 def _others(cause: RootCause) -> str:
-    """Name the clusters at the other ends of a blamed cluster's faulty paths."""
+    """Name the clusters to or from which the cluster at fault has failing connections."""
     ends = {name for one in cause.evidence for name in one.path}
     return names_of(sorted(ends - {cause.suspect.blamed, ""}))
 
 
 def _is_self_reported(cause: RootCause) -> bool:
-    """Whether only the blamed cluster sees the fault, so that all others may have failed."""
+    """Whether only the blamed cluster reports the fault, so the others could be down instead."""
     return {one.observer for one in cause.evidence} == {cause.suspect.blamed}
 
 
@@ -172,16 +172,16 @@ def _blocked(cause: RootCause) -> Words:
 
 
 def _counted(noun: str, sample: Sample) -> str:
-    """Name zones or nodes, as in ``nodes a, b``. Return nothing if one of them is unknown."""
+    """Name zones or nodes, as in ``nodes a, b``; empty if there are none or one has no name."""
     if not sample.size or "" in sample.names:
         return ""
     return f"{noun if sample.size == 1 else noun + 's'} {sample.listed()}"
 
 
 def _until_repaired(cause: RootCause, cure: str) -> str:
-    """Add to the advice for a zone or node that traffic returns some time after the repair.
+    """Add to the advice for a failing zone or node that traffic returns after the repair.
 
-    If routing never avoided it, the finding's own advice is returned instead.
+    If traffic never moved away from the zone or node, return the finding's own advice instead.
     """
     if all(one.facts.harm for one in cause.evidence):
         return cause.evidence[0].finding.cure
@@ -297,7 +297,7 @@ _WORDS: dict[Kind, Callable[[RootCause], Words]] = {
 
 
 def _consequences(cause: RootCause) -> Iterator[str]:
-    """Mention the effects that an operator would not expect from the cause alone."""
+    """Yield notes on a root cause's side effects, such as dead pods that remain in DNS."""
     effects = cause.effects
     unreachable = names_of(
         seen.facts.cluster for seen in effects if seen.kind is Kind.PODS_UNREACHABLE
