@@ -38,7 +38,11 @@ _NO_HOSTNAMES = Remark(
 
 
 def moves_local_clients(local: LocalService, output: Output) -> bool:
-    """Whether the agent lists the local pods for these clients, and so can turn them off."""
+    """Whether routing can move a service's clients off the pods in their own cluster.
+
+    ``output`` is how the clients find endpoints. Routing cannot move them if Kubernetes lists the
+    local pods itself, as for a Service with a selector, or if the agent writes only remote slices.
+    """
     if output is Output.GLOBAL:
         return local.joined is not None and not local.joined.selects
     return output is not Output.SLICES
@@ -57,9 +61,10 @@ def allows_fallback(local: LocalService, output: Output) -> bool:
 def applicable_policy(
     policy: ServicePolicy, local: LocalService, output: Output, *, headless: bool
 ) -> tuple[ServicePolicy, list[Remark]]:
-    """Return a service's policy without any affinity that cannot work here, and warnings.
+    """Return a service's routing policy without an affinity that cannot work, and user warnings.
 
-    ``headless`` describes the ServiceImport.
+    What works depends on the local Service and on ``output``, which is how clients find endpoints.
+    ``headless`` says whether the ServiceImport is headless.
     """
     warnings = []
     is_written = output in {Output.GLOBAL, Output.IMPORT}
@@ -75,10 +80,10 @@ def applicable_policy(
 
 
 def local_condition(local: LocalService, output: Output, traffic: Traffic) -> Condition:
-    """Return how a drain or weight of the local cluster affects that cluster's own clients.
+    """Return the drain and weight of the local cluster that apply to clients in that cluster.
 
-    A drain moves the clients of REST EDS, ``http_sd`` and ``/v1/routed``; the others move only on
-    an evacuation.
+    An ordinary drain moves only the local clients of REST EDS, ``http_sd`` and ``/v1/routed``.
+    Other local clients move only on an evacuation, which is a drain extended to include them.
     """
     if traffic == UNTOUCHED or not moves_local_clients(local, output):
         return HEALTHY

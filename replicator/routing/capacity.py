@@ -31,10 +31,11 @@ _RECOVERING_PERCENT = 50
 
 
 def waivers(inputs: Inputs) -> Iterator[Inputs]:
-    """Yield more lenient routing inputs: without recovery delays, then without packet loss too.
+    """Yield routing inputs that ignore more and more faults, for when healthy pods are too few.
 
-    A step that changes nothing is skipped. Delays go first, because a recovering endpoint serves
-    its clients better than a lossy one.
+    The first step ignores recovery delays, the wait before pods that answer probes again get
+    traffic. The second also ignores packet loss, which hurts clients more. A step that changes
+    nothing is skipped.
     """
     for waive in (_without_delays, _without_loss):
         waived = {name: waive(condition) for name, condition in inputs.conditions.items()}
@@ -44,9 +45,10 @@ def waivers(inputs: Inputs) -> Iterator[Inputs]:
 
 
 def still_waived(inputs: Inputs, waived: Waived) -> Inputs:
-    """Return the inputs without the recovery delays that the previous route already skipped.
+    """Return routing inputs in which recovering pods that already get traffic count as healthy.
 
-    Working endpoints would otherwise be turned on and off.
+    After an outage, pods normally wait out a recovery delay. ``waived`` lists the delays that the
+    previous route skipped for lack of capacity. Applying them again would make working pods flap.
     """
     if not waived:
         return inputs
@@ -58,7 +60,11 @@ def still_waived(inputs: Inputs, waived: Waived) -> Inputs:
 
 
 def waived_delays(inputs: Inputs, applied: Inputs) -> Waived:
-    """Return the recovery delays that routing skipped: those in ``inputs`` but not ``applied``."""
+    """Return, by cluster, the recovering parts that get traffic early for lack of capacity.
+
+    A part, such as a zone or node, normally waits out a delay after an outage. ``inputs`` has all
+    running delays, and ``applied`` has those that routing kept.
+    """
     return {
         name: scopes
         for name, condition in inputs.conditions.items()
@@ -69,9 +75,11 @@ def waived_delays(inputs: Inputs, applied: Inputs) -> Waived:
 def can_take_load(
     inputs: Inputs, tiers: list[list[str]], remaining: Counts, answering: Counts
 ) -> bool:
-    """Whether the ``remaining`` endpoints have capacity if lossy or recovering ones are off.
+    """Whether a port has enough endpoints without those that lose packets or just recovered.
 
-    ``answering`` counts the endpoints that would be in use with those.
+    ``remaining`` counts each cluster's endpoints in use without the impaired ones, and
+    ``answering`` with them. ``tiers`` lists the clusters in failover order. Half of the full
+    capacity is enough.
     """
     left = {name: max(count - remaining.get(name, 0), 0) for name, count in answering.items()}
     if not any(left.values()):
@@ -89,10 +97,11 @@ def _delivered_percent(inputs: Inputs, cluster: str) -> int:
 
 
 def _with_room(inputs: Inputs, tiers: list[list[str]], remaining: Counts) -> int:
-    """Count the endpoints that can take more traffic.
+    """Count the ``remaining`` endpoints that are not overloaded and so can take more traffic.
 
-    Endpoints in use get equal shares, so a congested cluster shows that its tier and the earlier
-    ones are full. Only a later tier relieves them.
+    ``tiers`` lists sets of clusters in failover order. Endpoints in use get equal shares, so if
+    pods time out in one cluster, the clusters in the same and all earlier sets count as overloaded
+    too.
     """
     count = 0
     for tier in tiers:
@@ -105,7 +114,8 @@ def _with_room(inputs: Inputs, tiers: list[list[str]], remaining: Counts) -> int
 def kept_despite_loss(inputs: Inputs, serving: Serving) -> dict[str, KeptLossy]:
     """Return the clusters that get traffic despite severe packet loss, each with the reason.
 
-    The reason is that of the port with the fewest other endpoints.
+    The reason gives the endpoint counts of the port that has the fewest endpoints in other
+    clusters.
     """
     lossy = {name for name, condition in inputs.conditions.items() if condition.lossy}
     kept: dict[str, KeptLossy] = {}
@@ -123,7 +133,8 @@ def majority_of(
 ) -> Majority | None:
     """Return the remote cluster whose drain would leave a port under half of its endpoints.
 
-    ``usable`` are the endpoints of every cluster that could take over.
+    ``in_use`` counts the endpoints that get the port's traffic now, and ``usable`` those that could
+    take over, by cluster. ``tiers`` lists the clusters in failover order.
     """
     total = sum(in_use.values())
     for name, count in in_use.items():
@@ -135,9 +146,10 @@ def majority_of(
 
 
 def _without_delays(condition: Condition) -> Condition:
-    """Return a cluster's condition as if its recovery delays were over.
+    """Return a cluster's health with the parts that answer probes again counted as reachable.
 
-    A delay stays where probes are still retesting the pods, some of which may be dead.
+    This skips the delay that normally follows an outage. The delay stays where probes are still
+    retesting the pods, because some of those could be dead.
     """
     return _recovered(condition, condition.recovering)
 

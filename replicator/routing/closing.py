@@ -27,7 +27,7 @@ _PLANNED = frozenset({Reason.DRAINED, Reason.ZERO_WEIGHT, Reason.NOT_NEEDED, Rea
 
 
 class Backend(NamedTuple):
-    """One port of one endpoint."""
+    """An endpoint's address and one of its ports: a destination of client connections."""
 
     address: str
     port: Port
@@ -39,12 +39,12 @@ class Backend(NamedTuple):
 
     @property
     def socket(self) -> tuple[str, int | None, str]:
-        """The address, port number and protocol, which several clusters may publish."""
+        """The address, port number and protocol, to recognize one destination in two clusters."""
         return self.address, self.port.port, self.port.protocol
 
 
 class Stay(StrEnum):
-    """Why the connections to a backend stay open. The values are sentence fragments."""
+    """Why open connections to an endpoint's port are not closed, as a sentence fragment."""
 
     IN_USE = "the route uses the endpoint"
     EXEMPT = "replicator.dev/close-connections-after is never or invalid"
@@ -57,7 +57,7 @@ class Stay(StrEnum):
 
 
 class Closing(NamedTuple):
-    """The decision to close the connections to a backend."""
+    """A decision to close open connections to an endpoint's port, so that clients reconnect."""
 
     after: float
     """Seconds from the time at which the endpoint was turned off."""
@@ -70,7 +70,7 @@ class Closing(NamedTuple):
 
     @property
     def parts(self) -> tuple[Closing, ...]:
-        """This closing, and a drain's delayed one if any. Nodes get an order for each."""
+        """The separate close orders to send to nodes: this one, and a later one for a drain."""
         return (self,) if self.drain_after is None else (self, Closing(self.drain_after))
 
 
@@ -79,12 +79,16 @@ Verdicts = dict[str, dict[Backend, Closing | Stay]]
 
 
 def backends_of(endpoint: Endpoint) -> Iterator[Backend]:
-    """Yield the ports of an endpoint that kube-proxy can translate to."""
+    """Yield an endpoint's address with each numbered port, as kube-proxy forwards to them."""
     return (Backend(endpoint.address, port) for port in endpoint.ports or () if port.port)
 
 
 def usable_backends(inputs: Inputs, route: Route) -> set[Backend]:
-    """Return the backends that take new connections, other than as a last resort."""
+    """Return the addresses and ports that clients can reconnect to if a connection is closed.
+
+    Faulty or drained endpoints that get traffic only for lack of better ones are left out. Packet
+    loss alone does not exclude an endpoint.
+    """
     return {
         backend
         for name, part in route.clusters.items()
@@ -99,7 +103,8 @@ def usable_backends(inputs: Inputs, route: Route) -> set[Backend]:
 def verdicts(inputs: Inputs, route: Route, usable: set[Backend]) -> Verdicts:
     """Decide for each endpoint and port of a route whether to close its open connections.
 
-    ``usable`` is the part of :func:`usable_backends` that is already written.
+    ``usable`` is where clients can reconnect: the results of :func:`usable_backends` that are
+    already written to EndpointSlices.
     """
     served = {backend.purpose for backend in usable}
     in_use = {
@@ -131,7 +136,10 @@ def verdicts(inputs: Inputs, route: Route, usable: set[Backend]) -> Verdicts:
 def _rule(
     inputs: Inputs, condition: Condition, part: ClusterRoute, published: Endpoint, *, risky: bool
 ) -> Closing | Stay:
-    """Return what happens to the TCP connections of an endpoint that is turned off."""
+    """Decide whether and when to close TCP connections to an endpoint that gets no new ones.
+
+    ``risky`` means that a client could reconnect to an endpoint that fails probes or loses packets.
+    """
     if inputs.policy.keeps_connections:
         return Stay.EXEMPT
     if condition.unreachable or published.zone in condition.unreachable_zones:
@@ -170,9 +178,10 @@ def _planned_rule(
 
 
 def _for_protocol(rule: Closing | Stay, backend: Backend, routed: Endpoint) -> Closing | Stay:
-    """Adapt the decision to close TCP connections to the backend's own protocol.
+    """Adapt ``rule``, a decision about closing TCP connections, to a port's actual protocol.
 
-    kube-proxy ends UDP flows by itself, unless they go to a fallback endpoint.
+    kube-proxy ends UDP flows to an unused endpoint by itself, unless the endpoint is listed as
+    serving and terminating to act as a fallback.
     """
     if backend.port.protocol == "TCP":
         return rule

@@ -16,7 +16,7 @@ from replicator.routing.weights import share
 
 
 class Group(NamedTuple):
-    """A cluster's endpoints with the same IP family and ports, turned on and off together."""
+    """Identifies a cluster's endpoints with one IP family and port set, routed as a unit."""
 
     cluster: str
     family: str
@@ -37,7 +37,7 @@ class Demand:
     ready_by_family: dict[tuple[str, str], int] = field(default_factory=dict)
 
     def add(self, group: Group, ready: int) -> None:
-        """Add a group of endpoints that serves this port, of which ``ready`` are ready."""
+        """Record endpoints of one cluster that serve this port, of which ``ready`` are ready."""
         self.groups.append(group)
         if ready:
             place = group.cluster, group.family
@@ -46,7 +46,7 @@ class Demand:
 
 
 def groups_of(inputs: Inputs) -> dict[Group, int]:
-    """Count a service's ready endpoints by cluster, IP family and ports, after weights."""
+    """Count a service's ready endpoints by cluster, IP family and ports, scaled by weight."""
     found: dict[Group, int] = {}
     for cluster, endpoints in inputs.endpoints.items():
         # A cluster with weight 0 is only used as a last resort, and then in full.
@@ -60,9 +60,10 @@ def groups_of(inputs: Inputs) -> dict[Group, int]:
 
 
 def demands_of(inputs: Inputs, groups: dict[Group, int]) -> tuple[list[Demand], list[Group]]:
-    """Sort endpoint groups by the port and IP family that they serve for clients.
+    """List each port and IP family that clients use, with the endpoints that can serve it.
 
-    Also return the groups that clients ignore because of their family or ports.
+    ``groups`` counts ready endpoints by cluster, family and ports. The second result has the
+    entries whose family or ports no client uses.
     """
     demands: dict[tuple[str, ...], Demand] = {}
     unused = []

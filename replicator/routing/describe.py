@@ -29,7 +29,11 @@ def _unreachable(noun: str, cluster: str, names: Sequence[str]) -> str:
 
 
 def zone_states(part: ClusterRoute) -> dict[str, str]:
-    """Return whether each zone of a cluster is active, fallback, standby or excluded."""
+    """Return, for display, whether each zone of a cluster gets a service's traffic.
+
+    A zone is active (in use), fallback (used by kube-proxy if no local pod is ready), standby (not
+    needed) or excluded (faulty, drained or forbidden).
+    """
     states: dict[str, str] = {}
     # Terminating endpoints get traffic only while the cluster has no ready one.
     terminating = part.state is State.ACTIVE and not part.endpoints.ready

@@ -38,37 +38,49 @@ class _Record:
 
 
 class Heartbeats:
-    """The heartbeat history of all remote clusters."""
+    """Tracks the heartbeats of remote clusters' agents, to tell which are silent or just back."""
 
     def __init__(self, start: float, stale_after: float, stored: Iterable[str] = ()) -> None:
-        """Start tracking at time ``start``, with the clusters that are ``stored`` in the journal.
+        """Start tracking heartbeats at monotonic time ``start``.
 
-        A gap between heartbeats that is under ``stale_after`` is not a silence.
+        ``stored`` names the clusters known from state saved before a restart. A cluster counts as
+        having been away if its heartbeats are ``stale_after`` seconds or more apart.
         """
         self._start = self._last_tick = start
         self._stale_after = stale_after
         self._records = {cluster: _Record() for cluster in stored}
 
     def note_running(self, now: float) -> None:
-        """Note that this agent is running, to detect its own pauses. Call it on every tick."""
+        """Note that this agent is running, so that its pauses are not blamed on remote clusters.
+
+        Call this on every tick of the agent's loop. After a long gap, the wait for heartbeats
+        restarts.
+        """
         if now - self._last_tick > _STOPPED_SECONDS:
             self._start = now
         self._last_tick = now
 
     def expect(self, clusters: Iterable[str]) -> None:
-        """Track these clusters as not yet heard, so that each needs two heartbeats to be live.
+        """Start tracking clusters that must send two heartbeats before they count as live.
 
-        The first may be an old one that a relay kept.
+        One is not enough, because a relay could have cached an old heartbeat.
         """
         for cluster in clusters:
             self._records.setdefault(cluster, _Record())
 
     def began(self, cluster: str) -> float:
-        """Return when a cluster's silence began: at its last heartbeat, or our start or pause."""
+        """Return the time from which a cluster's lack of heartbeats is measured.
+
+        That is its last heartbeat, or this agent's start or resumption from a pause if that is
+        later.
+        """
         return max(self._start, self._records[cluster].heard_at or self._start)
 
     def note(self, fresh_at: Mapping[str, float | None]) -> None:
-        """Record last-seen times (None: not since startup) and drop the clusters not listed."""
+        """Record the time of each cluster's last heartbeat, and forget the clusters not listed.
+
+        A time of None means that no heartbeat has arrived since this agent started.
+        """
         for cluster in self._records.keys() - fresh_at.keys():
             del self._records[cluster]
         for cluster, heard in fresh_at.items():
@@ -89,7 +101,11 @@ class Heartbeats:
         return sorted(self._records)
 
     def liveness(self, cluster: str, limit: float, now: float) -> Liveness:
-        """Return a cluster's liveness: silent after ``limit`` seconds, ``HEARD`` if untracked."""
+        """Return whether a cluster is sending heartbeats, is silent, or is not yet confirmed.
+
+        A cluster is silent after ``limit`` seconds without one. An untracked cluster counts as
+        ``HEARD``.
+        """
         record = self._records.get(cluster)
         if record is None:
             return Liveness.HEARD
@@ -98,10 +114,10 @@ class Heartbeats:
         return Liveness.UNSURE if record.heard_at == record.back_at else Liveness.HEARD
 
     def is_steady(self, cluster: str, seconds: float, now: float) -> bool:
-        """Return whether ``cluster`` has been live for ``seconds`` since its last silence.
+        """Whether a cluster has sent heartbeats for ``seconds`` since their last long gap, if any.
 
-        A stored cluster that is not seen soon after startup counts as having been silent, because
-        the length of its absence is unknown.
+        A cluster known from before a restart that is not heard soon after startup counts as having
+        had such a gap, because the length of its absence is unknown.
         """
         record = self._records.get(cluster)
         if record is None:

@@ -15,7 +15,7 @@ _SET_ASIDE = _FAILING | {Reason.ZERO_WEIGHT, Reason.DRAINED, Reason.STALE}
 
 
 class Effect(StrEnum):
-    """The effect on a service's clients in one cluster, from worst to mildest."""
+    """What a cluster's loss, drain or lower weight would do to a service's clients, worst first."""
 
     LOST = "lost"
     """No working endpoint would be left, at least for one port or address family."""
@@ -36,13 +36,21 @@ def without(inputs: Inputs, cluster: str) -> Inputs:
 
 
 def is_needed(cluster: str, working: set[str], providers: Iterable[tuple[str, ...]]) -> bool:
-    """Whether a service needs ``cluster``, as no other working one serves some port or family."""
+    """Whether losing ``cluster`` would leave a port or IP family of a service without endpoints.
+
+    ``working`` names the clusters that can serve. ``providers`` lists, for each port and family,
+    the clusters with ready endpoints.
+    """
     others = working - {cluster}
     return not others or any(cluster in names and others.isdisjoint(names) for names in providers)
 
 
 def effect_of(cluster: str, inputs: Inputs, before: Route, after: Route) -> Effect | None:
-    """Return what a cluster's loss or drain does to clients; None if they do not use it."""
+    """Return what a cluster's loss or drain does to a service's clients.
+
+    ``before`` and ``after`` are the routes without and with that change. The result is None if the
+    clients do not use the cluster.
+    """
     if cluster not in before.active:
         return None
     if cluster in after.active:
@@ -55,7 +63,7 @@ def effect_of(cluster: str, inputs: Inputs, before: Route, after: Route) -> Effe
 
 
 def effect_of_weight(cluster: str, inputs: Inputs, before: Route, after: Route) -> Effect | None:
-    """Return what lowering a cluster's weight does to clients; None if they do not use it."""
+    """Return what lowering a cluster's weight does to a service's clients; None if unaffected."""
     if cluster not in before.active:
         return None
     if after.active == (cluster,):

@@ -56,7 +56,8 @@ def clusters_with_members(
 ) -> frozenset[str]:
     """Return the clusters whose pods have their own DNS names in a headless service.
 
-    ``cluster`` is the agent's own.
+    Failovers leave such pods ready, so that their names keep resolving. ``cluster`` names the local
+    cluster, and ``output`` is how clients find endpoints.
     """
     named: Iterable[str] = ()
     if (output is Output.IMPORT and headless_import) or names_remote_pods(local, output):
@@ -69,7 +70,11 @@ def clusters_with_members(
 def with_unmatched_members(
     matched: Sequence[Endpoint], published: Sequence[Endpoint]
 ) -> Sequence[Endpoint]:
-    """Add the named pods that have none of the Service's ports, because DNS needs no port."""
+    """Return ``matched`` plus the pods with a hostname that match none of the Service's ports.
+
+    Those pods come from ``published``. They are listed without ports, so that their DNS names
+    resolve.
+    """
     addresses = {one.address for one in matched}
     missing = {e.address: e for e in published if e.address not in addresses and has_name(e)}
     if not missing:
@@ -78,12 +83,16 @@ def with_unmatched_members(
 
 
 def are_all_members(endpoints: Endpoints) -> bool:
-    """Whether every ready endpoint has its own DNS name, so that routing turns none off."""
+    """Whether every ready endpoint has a hostname, so that a failover must leave them all ready."""
     return all(has_name(one) for one in endpoints if one.ready)
 
 
 def with_members(inputs: Inputs, route: Route, previous: Summary | None, now: float) -> Route:
-    """Return a route with the pods that have DNS names turned back on, and a new summary."""
+    """Amend a route so that pods with their own DNS names, as in a StatefulSet, stay ready.
+
+    A failover marks endpoints not ready, which would remove the DNS names by which database peers
+    find each other. The route's summary is updated to match.
+    """
     clusters = dict(route.clusters)
     for name in inputs.members & clusters.keys():
         clusters[name] = _restored(inputs, name, clusters[name])
@@ -112,10 +121,11 @@ def with_members(inputs: Inputs, route: Route, previous: Summary | None, now: fl
 
 
 def _restored(inputs: Inputs, name: str, part: ClusterRoute) -> ClusterRoute:
-    """Return a cluster's part of a route with the pods that have DNS names turned back on.
+    """Amend one cluster's routed endpoints so that pods with their own DNS names stay resolvable.
 
-    They stay off after a drain of the service or a withdrawal, or if the failover list forbids the
-    cluster.
+    Those pods get back the readiness that their cluster published. The exceptions are a drain of
+    this service, a failover list that forbids the cluster, and a cluster that stopped sending
+    heartbeats under the ``withdraw`` policy.
     """
     count = len({one.hostname for one in part.published if one.ready and has_name(one)})
     forbidden = name != inputs.local and not inputs.policy.failover.permits(name)
@@ -129,7 +139,7 @@ def _restored(inputs: Inputs, name: str, part: ClusterRoute) -> ClusterRoute:
 
 
 def _has_failing_member(condition: Condition, part: ClusterRoute) -> bool:
-    """Whether any ready pod with its own DNS name is unreachable or behind a lossy path."""
+    """Whether any ready pod with its own DNS name is unreachable or suffers severe packet loss."""
     if condition.unreachable or condition.service_unreachable or condition.lossy:
         return True
     return part.partly_unreachable and any(
@@ -142,7 +152,10 @@ def _has_failing_member(condition: Condition, part: ClusterRoute) -> bool:
 
 
 def _without_failover(summary: Summary, unmovable: set[str]) -> Summary:
-    """Correct a summary that reports a failover, although pods with DNS names never move."""
+    """Remove the ``unmovable`` clusters from the failover that a route summary reports.
+
+    All their ready pods have their own DNS names and so stay ready: no traffic has left them.
+    """
     if summary.outcome is not RouteOutcome.FAILOVER:
         return summary
     causes = {name: cause for name, cause in summary.causes.items() if name not in unmovable}

@@ -15,7 +15,10 @@ from replicator.routing.reasons import Reason as Reason  # noqa: PLC0414 - re-ex
 
 
 class Output(StrEnum):
-    """The way clients reach a service. It determines whether local clients can be moved."""
+    """How clients find a service's endpoints: through a kind of EndpointSlice, xDS or HTTP.
+
+    Each has its own route, because not all of them let routing move clients off local pods.
+    """
 
     GLOBAL = "global"
     """EndpointSlices of a global Service."""
@@ -39,7 +42,7 @@ class State(StrEnum):
 
 
 class RouteOutcome(StrEnum):
-    """The effect of a route on clients, from best to worst."""
+    """Whether a service's traffic is normal, failed over or worse, ordered from best to worst."""
 
     NORMAL = "normal"
     FAILOVER = "failover"
@@ -61,7 +64,7 @@ class Reachability(StrEnum):
 
 
 class Cause(StrEnum):
-    """Why a cluster is unreachable or unverified."""
+    """Why probes find a cluster's pods unreachable, or cannot tell whether they are reachable."""
 
     NONE = "none"
     TIMEOUT = "timeout"
@@ -126,7 +129,7 @@ class Verdict:
 
     @property
     def unreachable(self) -> bool:
-        """Whether the pods accepted probes before and fail them now."""
+        """Whether the probed pods used to accept connections and no longer do."""
         return self.state is Reachability.UNREACHABLE
 
 
@@ -146,9 +149,9 @@ class Loss:
 
     @property
     def highest(self) -> int:
-        """The peak percentage of a severe packet loss; 0 if the loss is not severe.
+        """The peak percentage of the current severe packet loss; 0 if the loss is not severe.
 
-        Routing uses the peak because it is steady.
+        Routing uses the peak because the current percentage fluctuates.
         """
         return (self.peak or self.percent) if self.severe else 0
 
@@ -182,7 +185,7 @@ class DataPath:
     def set_aside(self) -> frozenset[VerdictScope]:
         """The unreachable cluster, zones, nodes, services and endpoints that routing avoids.
 
-        An unreachable port is only reported.
+        A single unreachable port is reported to users but does not move traffic.
         """
         parts = (
             scope
@@ -193,7 +196,10 @@ class DataPath:
         return frozenset((*whole, *parts))
 
     def since(self, scope: VerdictScope) -> int:
-        """Return when a scope's reachability last changed, in Unix nanoseconds; 0 if unknown."""
+        """Return when the cluster, or a part such as a zone, last changed its reachability.
+
+        The time is in Unix nanoseconds, and 0 if unknown.
+        """
         if scope == VerdictScope():
             return self.since_ns
         return self.verdicts[scope].since_ns if scope in self.verdicts else 0
@@ -245,7 +251,7 @@ Waived = Mapping[str, frozenset[VerdictScope]]
 
 @immutable
 class Inputs:
-    """Everything that the route of one service depends on, apart from its history."""
+    """The endpoints, policy and cluster health from which one service's route is computed."""
 
     key: ServiceKey
     local: str
@@ -275,7 +281,7 @@ class Inputs:
 
 
 class KeptLossy(NamedTuple):
-    """Why a cluster with severe packet loss stays in use."""
+    """Why a cluster with severe packet loss still gets traffic: what the other clusters offer."""
 
     others: int
     """The ready endpoints in use in clusters without such loss."""
@@ -297,7 +303,7 @@ class Majority(NamedTuple):
 class Summary:
     """Which clusters get a service's traffic and why: a route without its endpoints.
 
-    It is the history for the next route, and input to diagnostics.
+    Diagnostics show it, and the next routing decision reads it to avoid flapping.
     """
 
     outcome: RouteOutcome = RouteOutcome.NORMAL
@@ -333,7 +339,7 @@ class Summary:
 
     @property
     def review_at(self) -> float:
-        """When a failback delay ends and the route must be recomputed; infinite if none runs."""
+        """When to recompute the route to end a failover; infinite if no failback delay runs."""
         return min(self.holds.values(), default=inf)
 
 
@@ -364,7 +370,7 @@ class ClusterRoute:
 
     @property
     def partly_unreachable(self) -> bool:
-        """Whether any of its endpoints is unreachable, alone or with its node or zone."""
+        """Whether any endpoint in the cluster is unreachable, alone or with its node or zone."""
         return bool(self.unreachable_zones or self.unreachable_nodes or self.unreachable_addresses)
 
 
@@ -387,7 +393,7 @@ class DeclaredPorts:
 
 @immutable
 class Route:
-    """Where the clients of one cluster go for one service."""
+    """The routing decision for one service: which endpoints, in any cluster, local clients use."""
 
     key: ServiceKey
     local: str

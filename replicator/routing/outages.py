@@ -14,7 +14,11 @@ from replicator.routing.selection import NO_OUTAGE, Outage, Rank, outage_of
 
 
 class Outages:
-    """The unreachable zones, nodes and pods that affect one service, and what they leave."""
+    """Takes a service's endpoints in unreachable zones, nodes and pods out of routing's choice.
+
+    Such an endpoint remains a candidate only if its cluster has no better one in the same IP
+    family.
+    """
 
     def __init__(self, inputs: Inputs) -> None:
         self.inputs = inputs
@@ -75,9 +79,9 @@ class Outages:
 
 
 def _preference(endpoint: Endpoint, outage: Outage) -> tuple[bool, bool, int]:
-    """Return a sort key that puts the endpoints first that are most likely to serve clients.
+    """Return a sort key that puts first the endpoints that are most likely to serve clients.
 
-    A terminating pod that serves comes after a ready one, unless that one does not answer.
+    A terminating pod that still serves comes after a ready pod, unless the ready pod fails probes.
     """
     return outage.rank > Rank.RECOVERING, not endpoint.ready, outage.rank
 
@@ -93,5 +97,8 @@ def _is_usable(inputs: Inputs, endpoint: Endpoint) -> bool:
 
 
 def family_of(inputs: Inputs, family: str) -> str:
-    """Return the IP family that fails over as a unit; empty if clients mix the families."""
+    """Return the key under which an IP family's endpoints fail over together.
+
+    The key is the family itself, or empty if clients get IPv4 and IPv6 addresses in one list.
+    """
     return "" if inputs.mixes_families else family

@@ -34,7 +34,7 @@ def tcp_names(ports: set[Port] | tuple[Port, ...]) -> set[str]:
 
 
 def first_port(route: Route) -> str:
-    """Return the name of the port that sorts first, which is the default of REST EDS."""
+    """Return the service's port name that sorts first, for REST EDS requests that name no port."""
     ports = route.ports.own or home_ports(route) or served_ports(route)
     return min((port.name for port in ports), default="")
 
@@ -54,9 +54,10 @@ def only_port(route: Route) -> set[str]:
 
 
 def numbered(route: Route, number: int) -> Iterator[set[str]]:
-    """Yield the names of the TCP ports that a client may mean by a number, best match first.
+    """Yield sets of TCP port names that a client could mean by a port number, best match first.
 
-    The last set comes from other clusters' pods.
+    The number is matched against the pods behind the defining Service, that Service's ports, the
+    ServiceImport's ports, and last the pods of all clusters.
     """
 
     def having(ports: set[Port] | tuple[Port, ...]) -> set[str]:

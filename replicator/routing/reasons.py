@@ -9,9 +9,10 @@ from clusters.problem import Code
 
 
 class Reason(StrEnum):
-    """Why a cluster is active, on standby or excluded for a service.
+    """Why a cluster does or does not get a service's traffic.
 
-    An active cluster with the reason for an exclusion is a last resort: routing failed open.
+    If a cluster gets traffic although its reason is a fault or a drain, no better cluster was
+    available.
     """
 
     LOCAL = "local"
@@ -64,7 +65,10 @@ UNREACHABLE_REASONS = frozenset(
 
 
 class Wording(NamedTuple):
-    """The text and finding codes that explain a routing reason. ``{}`` stands for the cluster."""
+    """The text and diagnosis codes that tell users why a cluster does or does not get traffic.
+
+    In the text, ``{}`` stands for the cluster's name.
+    """
 
     state: str = ""
     """Follows the name of a cluster that has this reason."""
@@ -123,5 +127,8 @@ WORDING: dict[str, Wording] = {
 
 
 def wording_of(reason: str) -> Wording:
-    """Return the explanation of a routing reason; empty for one that only newer agents know."""
+    """Return the text for why a cluster does or does not get traffic.
+
+    The text is empty for a ``reason`` that only newer agents know.
+    """
     return WORDING.get(reason, Wording())

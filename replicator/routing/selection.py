@@ -13,10 +13,10 @@ from replicator.routing.model import HEALTHY, Condition, Inputs, Reason, Verdict
 
 
 class Rank(IntEnum):
-    """How unfit a cluster is for traffic. Routing uses the clusters with the lowest rank.
+    """A score of how unfit a cluster is for traffic. Routing uses the lowest-scoring clusters.
 
-    A cluster's rank is the sum of its faults, so a drain also counts among unreachable clusters.
-    Below ``STALE``, a cluster is expected to answer.
+    A cluster's score is the sum of its faults, so of two unreachable clusters the undrained one
+    wins. A cluster that scores below ``STALE`` is expected to answer.
     """
 
     USABLE = 0
@@ -35,14 +35,17 @@ class Rank(IntEnum):
 
 
 class Outage(NamedTuple):
-    """How far an outage demotes the endpoints that it covers, and the reason to report."""
+    """The penalty that routing gives to unreachable endpoints, and the reason to report."""
 
     rank: Rank
     reason: Reason
 
     @staticmethod
     def of(scope: VerdictScope, condition: Condition) -> Outage:
-        """Return the rank and reason for an unreachable cluster, zone, node, service or pod."""
+        """Return the penalty and reason for an unreachable cluster, zone, node, service or pod.
+
+        The penalty is lower if that part already answers probes again.
+        """
         silent = _OUTAGES[scope.kind]
         return Outage(Rank.RECOVERING, silent.reason) if scope in condition.recovering else silent
 
@@ -69,9 +72,10 @@ def outage_of(key: ServiceKey, condition: Condition) -> Outage:
 def rank_of(
     inputs: Inputs, cluster: str, outage: Outage | None = None
 ) -> tuple[int, Reason | None]:
-    """Return how unfit a cluster is for a service's traffic, and its worst fault if any.
+    """Score how unfit a cluster is for a service's traffic (0 is healthy); name its worst fault.
 
-    ``outage`` is that of its best endpoints, if they differ.
+    If only part of the cluster is unreachable, pass the ``outage`` that affects its healthiest
+    endpoints.
     """
     if cluster != inputs.local and not inputs.policy.failover.permits(cluster):
         return Rank.FORBIDDEN, Reason.NOT_LISTED
@@ -108,7 +112,7 @@ def spread(key: ServiceKey, cluster: str) -> bytes:
 
 
 def tiers_of(inputs: Inputs) -> list[list[str]]:
-    """Group the clusters in the policy's order of preference. A tier becomes active as a whole."""
+    """Return a service's clusters in failover order, as sets that get traffic together."""
     failover, local = inputs.policy.failover, [inputs.local]
     remote = [name for name in inputs.endpoints if name != inputs.local and failover.permits(name)]
     if inputs.policy.affinity is Affinity.NONE:
@@ -127,7 +131,11 @@ def tiers_of(inputs: Inputs) -> list[list[str]]:
 def select(
     tiers: list[list[str]], candidates: Collection[str], ready: Mapping[str, int], min_ready: int
 ) -> set[str]:
-    """Choose clusters in failover order until they have ``min_ready`` ready endpoints together."""
+    """Choose clusters in failover order until they have ``min_ready`` ready endpoints together.
+
+    Each list in ``tiers`` holds equally preferred clusters, whose ``candidates`` are all taken at
+    once.
+    """
     selected: set[str] = set()
     total = 0
     for tier in tiers:

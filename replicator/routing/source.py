@@ -10,16 +10,16 @@ from replicator.routing.model import DataPath, Output, Route
 
 
 class RouteSource(Protocol):
-    """Gives the current route of each service, and announces changes."""
+    """Tells consumers such as xDS where each service's traffic goes, and when that changes."""
 
     @property
     def current(self) -> bool:
-        """Whether routes may be served. False after startup while inputs are still missing."""
+        """Whether routes are fit to give to clients; false until startup has loaded all inputs."""
         ...
 
     @property
     def loaded(self) -> bool:
-        """Whether the local services, drains and weights are known, even if a peer is missing."""
+        """Whether local services, drains and weights are known, even if remote state is missing."""
         ...
 
     def services(self) -> Collection[ServiceKey]:
@@ -27,13 +27,17 @@ class RouteSource(Protocol):
         ...
 
     def route(self, key: ServiceKey, output: Output) -> Route:
-        """Return the current route. The route of an unknown service has no clusters."""
+        """Return which endpoints get a service's traffic from clients of the kind ``output``.
+
+        The route of an unknown service has no clusters.
+        """
         ...
 
     def subscribe(self, changed: Callable[[Collection[ServiceKey]], None]) -> None:
-        """Call ``changed`` with services whose routes may have changed. It must not block.
+        """Register a callback that receives the services whose routes have possibly changed.
 
-        It is also called, possibly with no services, when :attr:`current` becomes true.
+        The callback must not block. It also runs, possibly with no services, when :attr:`current`
+        becomes true.
         """
         ...
 
@@ -47,18 +51,18 @@ class ProbeTargets(Protocol):
         ...
 
     def in_use(self, cluster: str, key: ServiceKey) -> bool:
-        """Whether clients of a service go to a cluster, or would if it had no fault.
+        """Whether clients of a service go to a cluster, or would if that cluster had no fault.
 
-        The local cluster counts only where routing can turn its endpoints off.
+        The local cluster counts only where routing can move clients off its pods.
         """
         ...
 
     def last_resorts(self, key: ServiceKey) -> int:
-        """Return how many faulty clusters a service uses for lack of healthy ones; else 0."""
+        """Count the faulty clusters of a service that has no healthy one to use; else 0."""
         ...
 
     def remote_clusters(self) -> Collection[str]:
-        """Return the remote clusters, including those known only from our own slices."""
+        """Return the remote clusters, even those known only from EndpointSlices that we wrote."""
         ...
 
     def services_of(self, cluster: str) -> Collection[ServiceKey]:
@@ -70,9 +74,10 @@ class ProbeTargets(Protocol):
         ...
 
     def probeable(self, cluster: str, key: ServiceKey) -> Sequence[Endpoint]:
-        """Return a service's endpoints in a cluster that may be probed, with the imported ports.
+        """Return the endpoints of a service in one cluster that probes are allowed to connect to.
 
-        They are the permitted ones, as published. The result is empty if the service is not
+        They have the imported ports, and the readiness that their cluster published. Addresses that
+        are not permitted for import are left out. The result is empty if the service is not
         imported or has opted out of probes.
         """
         ...
@@ -82,5 +87,8 @@ class ProbeTargets(Protocol):
         ...
 
     def set_paths(self, paths: Mapping[str, DataPath]) -> None:
-        """Replace all probe results. A cluster that is left out is unverified."""
+        """Give routing the latest probe results by cluster, in place of all earlier ones.
+
+        The reachability of a cluster that is left out counts as unknown.
+        """
         ...

@@ -39,7 +39,7 @@ class Rule:
     """With `withdraw`: also delete the last ready endpoints of a service."""
 
     def limit(self, policy: Policy) -> float:
-        """Return the seconds of silence after which ``policy`` takes effect."""
+        """Return the seconds without a heartbeat after which ``policy`` applies to a cluster."""
         return self.withdraw_after if policy is Policy.WITHDRAW else self.after
 
 
@@ -47,7 +47,10 @@ class Staleness:
     """Tracks which remote clusters are stale, because their agents send no heartbeats."""
 
     def __init__(self, rule: Rule, start: float, stored: Iterable[str] = ()) -> None:
-        """Start tracking at monotonic time ``start``. ``stored`` are the journal's clusters."""
+        """Start watching for missing heartbeats at monotonic time ``start``.
+
+        ``stored`` names the clusters known from state saved before a restart.
+        """
         self.rule = rule
         self.silence = Heartbeats(start, rule.after, stored)
         self._wait_until = start + STATIC_SECONDS
@@ -63,16 +66,23 @@ class Staleness:
 
     @property
     def doubtful(self) -> frozenset[str]:
-        """Clusters whose cached state is in use although they were not heard since startup."""
+        """Clusters whose saved endpoints are in use although no heartbeat came since startup."""
         return self.silence.unheard - self.unconfirmed
 
     def restore(self, silent_since: Mapping[str, float]) -> None:
-        """Load since when clusters are stale from the previous leader, before the first review."""
+        """Take over the previous leader's record of when each silent cluster was last heard.
+
+        Call this before the first :meth:`review`, so that a change of leader does not restart the
+        timeouts.
+        """
         self.silent_since.update(silent_since)
         self.silence.expect(silent_since)
 
     def is_stale(self, cluster: str, policy: Policy) -> bool | None:
-        """Whether a cluster has been silent long enough for ``policy``; None if not yet known."""
+        """Whether a cluster has sent no heartbeat for so long that ``policy`` applies to it.
+
+        The result is None if that is not yet known, and always false for ``keep``.
+        """
         if policy is Policy.KEEP or cluster not in self._verdicts:
             return False
         return self._verdicts[cluster].get(policy)
@@ -85,10 +95,11 @@ class Staleness:
         *,
         current: bool,
     ) -> list[str]:
-        """Update which clusters are stale, and return those whose routes may have changed.
+        """Update which clusters have stopped sending heartbeats; return those to route anew.
 
-        ``heard_at`` lists every remote cluster, and ``policies`` are those in use. No cluster
-        becomes stale before the replica is ``current``.
+        ``heard_at`` has every remote cluster's last heartbeat, and ``policies`` are those that
+        services use. No cluster is declared stale until ``current`` says that this agent's
+        replicated state has caught up.
         """
         self.silence.note(heard_at)
         unheard = self.silence.unheard

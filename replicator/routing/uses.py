@@ -15,7 +15,10 @@ ANY_USE: Use = ("", None)
 def served_uses(
     uses: Collection[Use], parts: Iterable[Endpoints], *, ready: bool = True
 ) -> set[Use]:
-    """Return the IP families and ports in ``uses`` that have an endpoint of this readiness."""
+    """Return the pairs of IP family and port in ``uses`` that some endpoint in ``parts`` offers.
+
+    Only ready endpoints count, or only those that are not ready if ``ready`` is false.
+    """
     return {
         (family, name)
         for endpoints in parts

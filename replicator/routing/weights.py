@@ -10,16 +10,18 @@ from replicator.origins.decisions import FULL_WEIGHT
 
 
 def share(count: int, weight: int) -> int:
-    """Return how many of ``count`` ready endpoints stay ready under ``weight``, rounded up."""
+    """Return how many of ``count`` endpoints get traffic at ``weight`` percent, rounded up."""
     return -(-count * weight // FULL_WEIGHT)
 
 
 def chosen(
     key: ServiceKey, cluster: str, endpoints: Sequence[Endpoint], weight: int
 ) -> frozenset[str]:
-    """Choose which ready addresses stay ready under a weight, in each IP family and port set.
+    """Choose the addresses that stay ready so that a cluster gets ``weight`` percent of its share.
 
-    Addresses are ranked by hash, so adding or removing one moves at most one other.
+    EndpointSlices have no weights, so that fraction of the ready endpoints is kept in each IP
+    family and port set. Addresses are ordered by hash, so adding or removing one changes the choice
+    for at most one other.
     """
     groups: dict[object, list[str]] = {}
     for endpoint in endpoints:

@@ -36,7 +36,7 @@ class Guard:
 
 
 class Withdrawal(NamedTuple):
-    """A deferred removal of one service's addresses in one cluster."""
+    """A postponed removal of many of a service's endpoints, by a cluster that just reconnected."""
 
     key: ServiceKey
     cluster: str
@@ -47,13 +47,16 @@ class Withdrawal(NamedTuple):
 
 
 def described(one: Withdrawal) -> dict[str, object]:
-    """Return a deferred removal of endpoints as JSON."""
+    """Return a postponed removal of a remote cluster's endpoints as a JSON object."""
     counts = {"removed": one.removed, "written": one.written}
     return {"service": str(one.key), "cluster": one.cluster, **counts}
 
 
 class Withdrawals:
-    """Holds back mass removals of endpoints until their cluster has been live for a while."""
+    """Postpones mass endpoint removals by a remote cluster whose heartbeats only just resumed.
+
+    Such a cluster can wrongly report that its pods are gone, for example if it lost its API server.
+    """
 
     def __init__(self, guard: Guard, silence: Heartbeats) -> None:
         self._guard = guard
@@ -68,7 +71,10 @@ class Withdrawals:
         return sorted(one for by in self._held.values() for one in by.values())
 
     def review(self, now: float) -> list[ServiceKey]:
-        """Return the services whose removals can proceed because a cluster is stable again."""
+        """Return the services whose postponed endpoint removals can proceed at time ``now``.
+
+        A removal proceeds once its cluster has sent heartbeats for long enough.
+        """
         self._now = now
         self._released = {pair for pair in self._released if self.is_unstable(pair[1])}
         clusters = {cluster for by in self._held.values() for cluster in by}
@@ -84,10 +90,10 @@ class Withdrawals:
         written: Sequence[Manifest],
         exempt: Collection[str],
     ) -> frozenset[str]:
-        """Return the clusters whose addresses must stay in a service's EndpointSlices for now.
+        """Return the clusters whose mass removal of a service's endpoints must be postponed.
 
-        ``stated`` holds the committed endpoints and ``written`` the existing managed objects.
-        Removals by the ``exempt`` clusters are never deferred.
+        ``stated`` has the endpoints that each cluster now reports, and ``written`` the objects that
+        the agent has already written. Removals by the ``exempt`` clusters are never postponed.
         """
         found, held = [], self._held.pop(key, {})
         for cluster, addresses in self._written(written).items():
@@ -110,12 +116,12 @@ class Withdrawals:
         return most or one.removed == one.written  # rule mass
 
     def is_unstable(self, cluster: str) -> bool:
-        """Whether a cluster was stale so recently that its mass endpoint removals must wait."""
+        """Whether a cluster's mass endpoint removals must wait until its heartbeats are steady."""
         wait = self._guard.fresh_for
         return wait > 0 and not self._silence.is_steady(cluster, wait, self._now)  # rule silence
 
     def _written(self, written: Sequence[Manifest]) -> dict[str, set[str]]:
-        """Return the addresses in our EndpointSlices for each cluster that was recently stale."""
+        """Return the addresses in our EndpointSlices, for clusters without steady heartbeats."""
         found: dict[str, set[str]] = {}
         sources = list(map(source_cluster_of, written))
         unstable = {cluster for cluster in set(sources) if cluster and self.is_unstable(cluster)}
@@ -125,7 +131,10 @@ class Withdrawals:
         return found
 
     def release(self, cluster: str | None, key: ServiceKey | None) -> list[Withdrawal]:
-        """Let the held removals of a cluster and service proceed; return them. None matches all."""
+        """Let postponed endpoint removals proceed at an operator's request, and return them.
+
+        ``cluster`` and ``key`` select the removals by cluster and service; None matches all.
+        """
         released = [
             one
             for one in self.held
