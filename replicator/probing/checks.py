@@ -22,9 +22,10 @@ Verdicts can take over 5 s, because ``noise`` counts the outage's own timeouts f
 
 
 def end_checks(table: Table, eligibility: Eligibility, now: float) -> None:
-    """Finish the retest of each recovering group whose parts all answer or are marked down.
+    """End the retest of a recovering cluster, zone, node or service once results are in.
 
-    The group is then removed from ``table.unchecked``.
+    The retest waits until its nodes and pods answer probes or are marked unreachable. Its entry
+    then leaves ``table.unchecked``, which allows routing to send traffic back early.
     """
     if not table.unchecked:
         return
@@ -51,8 +52,8 @@ def _is_unknown(group: Group, now: float) -> bool:
 
 
 def _has_only_paused(group: Group, answered_at: float) -> bool:
-    """Whether a cluster's outage was so brief that its pods need no retest.
+    """Whether ``group`` is a cluster whose outage was so brief that its pods need no retest.
 
-    A cluster hardly loses single pods in that time.
+    A cluster rarely loses single pods in so short a time.
     """
     return group.level is CLUSTER and answered_at - group.outage_began < PAUSE_SECONDS

@@ -32,9 +32,10 @@ _MOST_ANSWERS = 64
 
 @dataclass(slots=True)
 class Congestion:
-    """The probe timeouts of one service during one period of possible overload.
+    """Counts one service's probe timeouts, to tell overloaded pods from dead ones.
 
-    The period lasts from a timeout until answers have offset all timeouts or time has passed.
+    An instance covers one period of suspected overload: from a timeout until successful probes have
+    offset all timeouts, or none has occurred for a while.
     """
 
     _timeouts: float = 0.0
@@ -51,14 +52,14 @@ class Congestion:
 
     @property
     def sick_pod(self) -> str | None:
-        """The pod at which all recent timeouts were, if the service has others."""
+        """The one pod, of a service with several, that had all recent probe timeouts; else None."""
         return self._pod if self._pod_at - self._other_pod_at > _SHARED_SECONDS else None
 
     def timed_out(self, pod: str | None, count: int, began: float, ended: float) -> None:
-        """Record ``count`` consecutive timeouts at a pod that has since accepted a probe.
+        """Record ``count`` consecutive probe timeouts at a pod that has since accepted a probe.
 
-        ``began`` and ``ended`` are the start times of the first of them and of that success.
-        ``pod`` is None if it is the service's only one.
+        ``began`` is when the first of those probes started, and ``ended`` when the successful one
+        did. ``pod`` is None if the service has only one pod.
         """
         if pod != self._pod:
             self._pod, self._other_pod_at = pod, self._pod_at
@@ -78,27 +79,27 @@ class Congestion:
             self._answers, self._timeouts = self._answers / 2, self._timeouts / 2
 
     def has_ended(self, now: float) -> bool:
-        """Whether the overload is over, because probes succeed or none has timed out lately.
+        """Whether a service's overload is over, as probes succeed or none has timed out lately.
 
-        A single burst of timeouts is forgotten before it could delay the verdict on a dead pod.
+        A single burst of timeouts is forgotten before it could delay marking a dead pod down.
         """
         return self._excess <= 0 or now - self._burst_ended_at >= self._bursts * ENDPOINT.outage
 
     @property
     def is_evident(self) -> bool:
-        """Whether the timeouts show that the service is overloaded.
+        """Whether the probe timeouts show that the service is overloaded.
 
-        Chance, a brief outage and a single sick pod are ruled out.
+        Random packet loss, a brief outage and timeouts at only one of several pods are ruled out.
         """
         is_lasting = self._excess >= _EVIDENT_EXCESS and self._bursts >= _EVIDENT_BURSTS
         return is_lasting and self.sick_pod is None
 
     @property
     def required_failures(self) -> int:
-        """How many consecutive timeouts show that a pod is dead rather than overloaded.
+        """How many consecutive probe timeouts show that a pod is dead rather than overloaded.
 
-        Each timeout of the run raises the estimated share for the next. A few samples, as at the
-        start of a surge, therefore demand a longer run than many samples with the same share.
+        Each timeout raises the estimated chance of the next. With few samples, as at the start of a
+        surge, the number is therefore higher than with many samples at the same timeout rate.
         """
         if self._required is None:
             run, chance = 0, 1.0

@@ -38,7 +38,7 @@ _CLOSE_TIMEOUTS = 2
 
 
 class RemoteDial(ABC):
-    """A :data:`Dial` that has another process, such as the standby replica, send the probe."""
+    """A probe function that has another process, such as the standby replica, do the connect."""
 
     @abstractmethod
     async def __call__(
@@ -50,15 +50,17 @@ class RemoteDial(ABC):
 def longest_seconds(seconds: float, *, thoroughly: bool) -> float:
     """Return the longest time that a probe with a timeout of ``seconds`` can take.
 
-    This leaves out the repeat after a :class:`SynExpiredError`, which adds under a second.
+    ``thoroughly`` adds the wait for the pod to acknowledge a FIN. The repeat after a
+    :class:`SynExpiredError`, which takes under a second, is left out.
     """
     return seconds * (1 + _CLOSE_TIMEOUTS) if thoroughly else seconds
 
 
 def thorough(dial: Dial) -> Dial:
-    """Return a dialer that also waits for the pod to acknowledge the connection's FIN.
+    """Return a probe function that also waits for the pod to acknowledge the connection's FIN.
 
-    A SYN proxy in front of a dead pod cannot satisfy it. A simulated dialer stays as it is.
+    A SYN proxy in front of a dead pod cannot pass such a probe. A simulated ``dial`` is returned
+    unchanged.
     """
     if isinstance(dial, RemoteDial):
         return partial(dial, thoroughly=True)
@@ -66,9 +68,10 @@ def thorough(dial: Dial) -> Dial:
 
 
 def with_handshake(dial: Dial, *, full: bool) -> Dial:
-    """Return a dialer that completes the TCP handshake if ``probes.full_handshake`` is set.
+    """Return a probe function that completes the TCP handshake if ``full`` is set.
 
-    A remote dialer follows its own process's settings.
+    ``full`` is the setting ``probes.full_handshake``. A ``dial`` that probes from another process
+    is returned unchanged, because that process follows its own settings.
     """
     return partial(dial_tcp, full_handshake=True) if full and dial is dial_tcp else dial
 
@@ -115,7 +118,10 @@ async def _dial(
 
 
 async def _acknowledges_close(sock: socket.socket, deadline: float) -> bool:
-    """Whether a FIN is acknowledged. A SYN proxy leaves that to the pod behind it."""
+    """Send a FIN, and return whether the peer acknowledges it by ``deadline``.
+
+    A SYN proxy leaves that to the pod behind it, so the acknowledgement shows a live pod.
+    """
     if sys.platform == "linux":
         with suppress(OSError):  # The peer has reset the connection.
             sock.shutdown(socket.SHUT_WR)

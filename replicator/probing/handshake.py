@@ -43,10 +43,11 @@ async def connect(
     full_handshake: bool,
     confine: bool = True,
 ) -> None:
-    """Wait for the server's SYN-ACK, or raise OSError, which includes TimeoutError.
+    """Start a TCP connection and await the SYN-ACK, or raise OSError, such as TimeoutError.
 
-    Without ``full_handshake``, the caller must close the socket before it awaits anything else.
-    Without ``confine``, all packets keep their TTL, and :class:`SynExpiredError` is never raised.
+    Without ``full_handshake``, the connection stays half-open, and the caller must close the socket
+    before awaiting anything else. ``confine`` allows a TTL of 1 after the SYN, so that the last ACK
+    cannot reach the server. Only then can :class:`SynExpiredError` be raised.
     """
     sock.setblocking(False)  # noqa: FBT003 - positional only
     half_open = not full_handshake and _withhold_ack(sock)
@@ -86,8 +87,8 @@ def _withhold_ack(sock: socket.socket) -> bool:
 def _confined(sock: socket.socket) -> Iterator[None]:
     """Set the socket's TTL to 1, so that the handshake's last ACK cannot reach the server.
 
-    It expires at the first router, which is usually the pod's own node. No option keeps the kernel
-    from sending the ACK if this process stalls for over 200 ms.
+    The ACK expires at the first router, which is usually the sending pod's own node. No socket
+    option keeps the kernel from sending that ACK if this process stalls for over 200 ms.
     """
     level, option = socket.IPPROTO_IP, socket.IP_TTL
     if sock.family == socket.AF_INET6:

@@ -43,8 +43,8 @@ class Headroom:
     def accepted(self, target: Target, started: float, *, slower: bool) -> None:
         """Record a successful probe, and count the pod's preceding timeouts as overload.
 
-        Call it before the table records the success. ``slower`` says that the path has become
-        slower, which explains those timeouts instead.
+        Call this before ``Table.accepted``, which resets the pod's failures. ``slower`` says that
+        the network path has become slower, which explains those timeouts instead.
         """
         seen = target.seen
         if seen.failures and target.result is Result.TIMEOUT and not slower:
@@ -53,9 +53,9 @@ class Headroom:
             congestion.accepted()
 
     def timed_out(self, target: Target, probe: Probe) -> None:
-        """Count a timeout as overload if the pod has already accepted a later probe.
+        """Count a probe's timeout as overload if the pod has already accepted a later probe.
 
-        Otherwise :meth:`accepted` counts it at the pod's next success.
+        Otherwise :meth:`accepted` counts the timeout at the pod's next success.
         """
         if probe.started <= target.seen.accepted_at and target.seen.rtt < probe.timeout:
             self._count(target, 1, probe.started, target.seen.accepted_at)
@@ -77,7 +77,8 @@ class Headroom:
     def review(self, now: float, meter: LossMeter) -> None:
         """Update :attr:`congested`, the overloaded services, and forget overloads that ended.
 
-        Among many services, timeouts throughout the cluster count for all of them.
+        If the cluster has too many services to measure each, and ``meter`` shows timeouts
+        throughout the cluster, all services count as overloaded.
         """
         if self._reviewed_at == -inf:
             self._evident_at = dict.fromkeys(self.congested, now)
@@ -94,7 +95,7 @@ class Headroom:
             self.congested = frozenset(self._evident_at)
 
     def wanted(self, now: float) -> Iterator[Group]:
-        """Yield the groups to probe for spare capacity before a failover to this cluster."""
+        """Yield the services and ports to probe for overload before traffic fails over to them."""
         table = self._table
         if not self.may_get_traffic:
             return

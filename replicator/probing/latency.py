@@ -49,17 +49,20 @@ class Latency:
 
     @property
     def timeout(self) -> float:
-        """Seconds after which a connect is overdue."""
+        """The seconds after which the answer to a probe of this cluster counts as late."""
         rtt = self.expected
         return 0.75 if rtt is None else answer_seconds(rtt)
 
     def forget(self) -> None:
-        """Drop the samples after an outage, because the path may be another one now."""
+        """Drop the round-trip times after an outage, as the network path might have changed."""
         self._samples.clear()
         self.rtt = None
 
     def add(self, seconds: float, now: float) -> None:
-        """Record a round-trip time. The latency band changes only on a clear, lasting shift."""
+        """Record a probe's round-trip time to the cluster.
+
+        The cluster's latency range (``band``) changes only on a clear, lasting shift.
+        """
         self._samples.append(seconds)
         self.rtt = rtt = min(self._samples)
         if self.band is None:

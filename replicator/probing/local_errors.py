@@ -15,7 +15,10 @@ _IDLE_SECONDS = 60.0
 
 
 class LocalErrors:
-    """Tracks the share of probes that the leader could not send, in ten-second windows."""
+    """Detects that the leader keeps failing to send probes, for example for lack of sockets.
+
+    It tracks the share of unsent probes in ten-second windows.
+    """
 
     def __init__(self) -> None:
         self._window_began = -inf
@@ -31,5 +34,5 @@ class LocalErrors:
         self._errors += result is Result.LOCAL_ERROR
 
     def are_lasting(self, now: float) -> bool:
-        """Whether local errors have hit so many probes for so long that it must be reported."""
+        """Whether the leader has been unable to send many probes for long enough to report that."""
         return self._bad_windows >= _LASTING_WINDOWS and now - self._window_began < _IDLE_SECONDS

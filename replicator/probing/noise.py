@@ -24,8 +24,8 @@ _LEAST_RETRIES = 3
 class ShortTermLoss:
     """Estimates short-term packet loss, so that lost probes are not taken for an outage.
 
-    It counts the probes that went unanswered at targets that then accepted one. Dead targets never
-    do so, and therefore do not delay the verdicts on each other.
+    It counts the unanswered probes of pods that then accepted one. Dead pods never accept, so they
+    do not raise the estimate, which would delay marking other dead pods down.
     """
 
     def __init__(self) -> None:

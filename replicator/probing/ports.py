@@ -9,15 +9,15 @@ from clusters.skipped_ports import blocks_probers
 
 
 def may_probe(port: Port) -> bool:
-    """Whether a connection that sends nothing is possible and harmless on this port."""
+    """Whether a probe, a TCP connect that sends no data, is possible and harmless on this port."""
     return port.protocol == "TCP" and bool(port.port) and not blocks_probers(port)
 
 
 @lru_cache(maxsize=1024)
 def probed_numbers(ports: PortSet) -> tuple[int, ...]:
-    """Return the TCP port numbers of an endpoint that may be probed.
+    """Return the TCP port numbers of an endpoint that are safe to probe.
 
-    A number that is listed under several names is skipped if any of them must be.
+    A number that is listed under several names is left out if any of those entries is unsafe.
     """
     tcp = [one for one in ports or () if one.protocol == "TCP"]
     skipped = {one.port for one in tcp if not may_probe(one)}
@@ -26,5 +26,5 @@ def probed_numbers(ports: PortSet) -> tuple[int, ...]:
 
 @lru_cache(maxsize=1024)
 def skips_port(ports: PortSet) -> bool:
-    """Whether one of these ports is not probed."""
+    """Whether an endpoint has a port that probes cannot test, such as a UDP port."""
     return not all(map(may_probe, ports or ()))

@@ -30,7 +30,11 @@ class _Sample:
 
 
 class ProxyCheck:
-    """Chooses the probes that must get past a SYN proxy, during one silence of a remote agent."""
+    """Detects a dead cluster behind a SYN proxy, which answers ordinary probes for dead pods.
+
+    It chooses the probes that must prove that the pod itself answers. An instance lasts for one
+    period in which heartbeats from that cluster's agent are missing.
+    """
 
     def __init__(self, silent_since: float) -> None:
         self._silent_since = silent_since
@@ -53,9 +57,9 @@ class ProxyCheck:
         return probe.started >= sample.late_at
 
     def dial_for(self, probe: Probe, dial: Dial) -> Dial:
-        """Return a dialer that only the pod itself can satisfy, and no SYN proxy.
+        """Return a probe function that succeeds only if the pod itself answers, not a SYN proxy.
 
-        Its success postpones the next such check in the probe's zone.
+        A success postpones the next such check in the pod's zone.
         """
 
         async def dial_thoroughly(address: str, port: int, seconds: float) -> tuple[Result, float]:

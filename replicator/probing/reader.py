@@ -27,7 +27,10 @@ MOST_ZONES = 16
 
 
 class Reader:
-    """Turns a cluster's changed services into probe targets, a bounded number per tick."""
+    """Keeps the list of pod ports to probe in step with one cluster's endpoints.
+
+    Changed services are queued, and each pass of the probe loop reads a bounded number.
+    """
 
     def __init__(self, cluster: str, source: ProbeTargets, table: Table) -> None:
         self._name, self._source, self._table = cluster, source, table
@@ -37,28 +40,31 @@ class Reader:
         self._idle_since: OrderedDict[Group, float] = OrderedDict()
 
     def changed(self, keys: Collection[ServiceKey]) -> None:
-        """Queue services whose endpoints may have changed, to update their probe targets."""
+        """Queue services whose endpoints might have changed, to update which pods are probed."""
         self._unread.update(dict.fromkeys(keys))
 
     @property
     def is_complete(self) -> bool:
-        """Whether all endpoint changes have been applied to the probe targets."""
+        """Whether the list of pods to probe reflects all endpoint changes so far."""
         return not self._unread
 
     def refresh(self) -> None:
-        """Update the probe targets of as many changed services as one tick allows."""
+        """Update the pods to probe for as many changed services as one call's work limit allows."""
         budget = _READ_COST if self.loaded else _FIRST_READ_COST
         while self._unread and budget > 0:
             budget -= _SERVICE_COST + self.read(next(iter(self._unread)))
         self.loaded = self.loaded or not self._unread
 
     def is_current(self, target: Target) -> bool:
-        """Whether a target still exists and may be probed, after rereading its service."""
+        """Whether a pod's port still exists and is to be probed, after rereading its service."""
         self.read(target.kind.service)
         return target.published
 
     def read(self, key: ServiceKey) -> int:
-        """Update one service's probe targets if it has changed. Return the endpoints read."""
+        """Update the pod ports to probe for a changed service; return its number of endpoints.
+
+        The result is 0 if the service has not changed.
+        """
         if key not in self._unread:
             return 0
         del self._unread[key]
@@ -107,7 +113,8 @@ class Reader:
     ) -> None:
         """Forget the failures of pods that are gone, and of a service that opted out of probes.
 
-        An IP family without endpoints keeps its verdicts, because its Service may be recreated.
+        An IP family without endpoints keeps its pods marked unreachable, because its Service might
+        be recreated.
         """
         publication = self._table.publications.get(key)
         if publication is not None and publication.unprobeable:
@@ -154,10 +161,10 @@ class Reader:
         return zone in zones or len(zones) < MOST_ZONES
 
     def note(self, group: Group, now: float) -> None:
-        """Start or cancel the countdown after which an empty or recovered group is forgotten.
+        """Start or cancel the countdown to dropping a node's, service's, port's or pod's state.
 
-        A group without targets is remembered for a while, with its verdict. So is an endpoint that
-        has recovered, in case it flaps. A zone is remembered until another needs its place.
+        One that has no endpoints left is remembered for a while, even as unreachable. So is a pod
+        that has recovered, in case it flaps. A zone is remembered until a new zone needs its slot.
         """
         works = (
             group.status.phase is Phase.UP and not group.seen.failures and not group.on_probation
@@ -171,7 +178,10 @@ class Reader:
             self._idle_since.pop(group, None)
 
     def expire(self, now: float) -> None:
-        """Forget the groups that have been empty, or healthy again, for ``FLAP_SECONDS``."""
+        """Drop the probe state of nodes, services, ports and pods that no longer need it.
+
+        Those have had no endpoints, or are pods that have been healthy again, for ``FLAP_SECONDS``.
+        """
         idle = self._idle_since
         while idle and now - idle[group := next(iter(idle))] >= FLAP_SECONDS:
             del idle[group]
@@ -181,9 +191,9 @@ class Reader:
                 self._forget(group)
 
     def _holds_verdict(self, group: Group) -> bool:
-        """Whether a port that a service no longer has must be kept, as the service is down.
+        """Whether to keep the probe state of a removed port, because its service is marked down.
 
-        It is kept until the service accepts a probe on its new ports.
+        The state is kept until the service accepts a probe on its new ports.
         """
         service = self._table.services.get(group.scope.service) if group.scope.service else None
         return (

@@ -57,23 +57,23 @@ class Status:
 
     @classmethod
     def restored(cls, verdict: Verdict) -> Status:
-        """Build the state from a previous leader's checkpoint. A recovery delay starts over."""
+        """Build an outage state from a previous leader's checkpoint; a recovery starts over."""
         phase = Phase.SET_ASIDE if verdict.unreachable else Phase.UP
         return cls(phase, verdict.since_ns, verdict.since_ns, verdict.outages)
 
     @property
     def down(self) -> bool:
-        """Whether probes have found an outage, and none has been accepted since."""
+        """Whether probes have found an outage, and no probe has succeeded since."""
         return self.phase is Phase.DOWN or self.phase is Phase.SET_ASIDE
 
     @property
     def avoided(self) -> bool:
-        """Whether routing keeps traffic away, because of an outage or its recovery delay."""
+        """Whether routing keeps traffic away, during an outage or the wait that follows it."""
         return self.phase is Phase.SET_ASIDE or self.phase is Phase.RECOVERING
 
     @property
     def verdict(self) -> Verdict:
-        """This state as the reachable or unreachable result that routing and checkpoints get."""
+        """This outage state as routing and the checkpoint get it: reachable or unreachable."""
         if self.phase is Phase.DOWN:
             return Verdict(Reachability.UNREACHABLE, self.down_ns, withheld=True)
         state = Reachability.UNREACHABLE if self.avoided else Reachability.REACHABLE
@@ -81,18 +81,21 @@ class Status:
         return Verdict(state, self.since_ns, self.outages, recovering=recovering)
 
     def fail(self, wall_ns: int) -> None:
-        """Mark the start of an outage, or a relapse during the recovery delay."""
+        """Mark the start of an outage, or a relapse while traffic is still waiting to return."""
         self.phase = Phase.SET_ASIDE if self.avoided else Phase.DOWN
         self.down_ns, self.delay = wall_ns, RECOVERY_SECONDS
 
     def set_aside(self, wall_ns: int) -> None:
-        """Tell routing to avoid what is down, and count the outage for flap damping."""
+        """Have routing avoid this failed cluster, zone, node, service or pod.
+
+        The outage is also counted, so that traffic returns later to something that flaps.
+        """
         flapping = wall_ns - self.since_ns < FLAP_SECONDS * 1e9
         self.outages = self.outages + 1 if flapping else 1
         self.phase, self.since_ns = Phase.SET_ASIDE, wall_ns
 
     def end_outage(self, wall_ns: int) -> None:
-        """End an outage as probes succeed again; start a recovery delay if traffic had moved."""
+        """End an outage as probes succeed again. Traffic that was moved returns after a delay."""
         self.phase = Phase.RECOVERING if self.avoided else Phase.UP
         doubled = RECOVERY_SECONDS * 2 ** min(self.outages - 1, _MAX_DOUBLINGS)
         in_proportion = _PROPORTION * (wall_ns - self.down_ns) * 1e-9
@@ -100,20 +103,20 @@ class Status:
             self.delay = max(RECOVERY_SECONDS, min(doubled, in_proportion))
 
     def waive_delay(self) -> None:
-        """Let this outage end without a recovery delay, because its pods were only starting."""
+        """Let traffic return as soon as this outage ends, because its pods were only starting."""
         self.outages, self.delay = 0, 0.0
 
     def advance_recovery(self, seconds: float, wall_ns: int) -> None:
-        """End the recovery delay if probes have succeeded for long enough, given in ``seconds``."""
+        """Let traffic return after an outage, if ``seconds`` of successful probes are enough."""
         if seconds >= self.delay:
             self.phase, self.since_ns = Phase.UP, wall_ns
 
     def reset_backoff(self) -> None:
-        """Reset the flap backoff, so that new pods do not inherit it from those they replace."""
+        """Forget earlier outages, so that new pods do not inherit a longer wait for traffic."""
         self.outages, self.delay = int(self.avoided), RECOVERY_SECONDS
 
     def expire(self, wall_ns: int) -> None:
-        """Return to ``UP`` without a recovery delay, as the evidence of the outage is gone."""
+        """End an outage and let traffic return at once, because the evidence for it is gone."""
         if self.avoided:
             self.since_ns, self.outages = wall_ns, 0
         self.phase = Phase.UP

@@ -10,9 +10,10 @@ _REFUSALS = 3
 
 
 def refusing_ports(table: Table) -> set[ServicePort]:
-    """Return the ports of a cluster that refuse probes and have never accepted one.
+    """Return a cluster's service ports that refuse probes and have never accepted one.
 
-    If several services fail and none has accepted, a firewall is the more likely cause.
+    That suggests a wrong ``targetPort``. Nothing is returned if several services refuse and no
+    probe of the cluster has ever succeeded, because a firewall is then the likelier cause.
     """
     found = {
         port

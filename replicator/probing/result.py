@@ -6,7 +6,7 @@ from enum import StrEnum
 
 
 class Result(StrEnum):
-    """The outcome of one connect."""
+    """The outcome of one probe, which is a TCP connect to a pod's port."""
 
     ACCEPTED = "accepted"
     TIMEOUT = "timeout"

@@ -45,7 +45,7 @@ class PathState:
 def capture(table: Table, path: DataPath) -> PathState:
     """Return one cluster's probe results to save for the next leader.
 
-    Outages that routing did not act on are left out: they say nothing to a leader on another node.
+    Outages that moved no traffic are left out, because they tell a leader on another node nothing.
     """
     nodes = (one for one in table.nodes.values() if one.status.avoided)
     places = (*(one for one in table.zones.values() if one.ever_accepted), *nodes)

@@ -41,7 +41,10 @@ _Key = tuple[str, str]
 
 @dataclass(slots=True)
 class _Tally:
-    """How often the leader or the standby alone has reached a target, node, zone or cluster."""
+    """Scores the probes that succeeded from only one of the leader and the standby replica.
+
+    There is one score for each pod port, node, zone and cluster that both have probed.
+    """
 
     kept_at: float = -inf
     leader_won: bool = False
@@ -78,9 +81,9 @@ class _Tally:
 
 
 class SecondOpinion:
-    """Decides which probes the standby replica sends too, and whose result counts.
+    """Uses the standby replica's probes to tell a fault of the leader's node from dead pods.
 
-    It also notices when the leader's own node is at fault.
+    It decides which probes the standby sends too, and whose result counts.
     """
 
     def __init__(self) -> None:
@@ -94,11 +97,11 @@ class SecondOpinion:
 
     @property
     def trusts_standby(self) -> bool:
-        """Whether the standby's result counts when both replicas next send the same probe."""
+        """Whether the standby replica's result counts, not the leader's, when both send a probe."""
         return self._lead <= 0
 
     def blames_leader(self, now: float) -> bool:
-        """Whether the leader's node keeps missing pods that the standby reaches."""
+        """Whether the leader's probes keep failing at pods that the standby replica reaches."""
         return now - self._blamed_at < _MEMORY_SECONDS
 
     def expire(self, now: float) -> None:
@@ -111,10 +114,11 @@ class SecondOpinion:
         }
 
     def wants_pair(self, probe: Probe) -> bool:
-        """Whether the leader and the standby should both send this probe.
+        """Whether the leader and the standby replica should both send this probe.
 
-        They do where the standby lately connected and the leader did not. The narrowest of the
-        target, its node, zone and cluster at which their results differed decides.
+        They should where the standby recently connected and the leader did not. The most specific
+        recent difference decides: at this pod port, else on its node, in its zone or in its
+        cluster.
         """
         if self._standby_gone or not self._tallies:
             return False
@@ -127,16 +131,19 @@ class SecondOpinion:
         return next((not tally.leader_won for tally in deciding), False)
 
     def without_standby(self, own: Result, now: float) -> Result:
-        """Return the result to record when the standby has declined to send a probe too.
+        """Return the result to record for a probe that the standby replica declined to send too.
 
-        That is the leader's ``own``, unless the leader's node is known to be at fault. A standby at
-        its rate limit must not turn the failures of an impaired leader into loss.
+        That is the leader's result, ``own``. But if the leader's node is known to be at fault, a
+        failure becomes ``LOCAL_ERROR``, so that it does not count as packet loss.
         """
         outvoted = self.blames_leader(now) and now - self._won_at < _SILENCE_SECONDS
         return Result.LOCAL_ERROR if outvoted and own is not Result.ACCEPTED else own
 
     def end_pair(self, probe: Probe, own: Result, second: Result, now: float) -> None:
-        """Compare the leader's and the standby's results of a probe that both have sent."""
+        """Compare the leader's (``own``) and the standby replica's results of the same probe.
+
+        The comparison decides whose results count later, and whether the leader's node is at fault.
+        """
         self._note_results(probe.target, own, second, now)
         if Result.LOCAL_ERROR in {own, second}:
             return
@@ -153,7 +160,10 @@ class SecondOpinion:
                     self._blamed_at = now
 
     def begin_repeat(self, target: Target, now: float) -> bool:
-        """Decide whether the standby retries a failed probe. If so, call :meth:`end_repeat`."""
+        """Decide whether the standby replica retries a probe that failed from the leader.
+
+        If so, the caller must pass the results to :meth:`end_repeat`.
+        """
         address, host, *_ = _keys(target)
         if self._repeats >= MOST_REPEATS or now < self._resting_until.get(address, -inf):
             return False
@@ -193,10 +203,11 @@ class SecondOpinion:
 
 
 def needs_any_success(target: Target) -> bool:
-    """Whether to record a successful probe from either replica, even the less trusted one.
+    """Whether a probe of this pod port counts as successful if either replica connects.
 
-    That is so on a port that has never accepted, and after several failures, where a success
-    disproves an outage. After fewer failures it would only hide packet loss and overload.
+    Normally only one result counts, the leader's or the standby's. Either success counts on a port
+    that has never accepted a probe, and after several failures, where it disproves an outage. After
+    fewer failures it would only hide packet loss and overload.
     """
     return not target.ever_accepted or any(
         group.seen.failures >= BREAK_FAILURES for group in target.groups
@@ -204,7 +215,7 @@ def needs_any_success(target: Target) -> bool:
 
 
 def _keys(target: Target) -> tuple[_Key, ...]:
-    """Return the keys of a target and of its node, zone and cluster, in that order."""
+    """Return the keys under which to score a pod's port and its node, zone and cluster."""
     return (
         ("target", f"{target.address} {target.kind.port}"),
         ("node", target.host),

@@ -28,18 +28,18 @@ _Outcome = tuple[Result, float]
 
 
 class Sender:
-    """Sends one cluster's probes, and passes the results to its monitor.
+    """Sends one cluster's probes, and records the results in that cluster's ``PathMonitor``.
 
-    If both replicas send a probe, the monitor gets one result, and any success that disproves an
-    outage.
+    If both the leader and the standby replica send a probe, one result is recorded. The other is
+    added only if it is a success that disproves an outage.
     """
 
     def __init__(
         self, monitor: PathMonitor, clock: Clock, closed: Callable[[Probe, Result], None]
     ) -> None:
-        """Create the sender for the cluster that ``monitor`` watches.
+        """Create the sender of one cluster's probes, whose results go to ``monitor``.
 
-        ``closed`` gets the leader's own result as soon as its socket is free.
+        ``closed`` is called with the leader's own result as soon as the probe's socket is free.
         """
         self.monitor, self._clock, self._closed = monitor, clock, closed
         self.opinion, self.local_errors = SecondOpinion(), LocalErrors()
@@ -47,7 +47,7 @@ class Sender:
         """Set while the cluster's agent is silent."""
 
     async def send(self, probe: Probe, dial: Dial, second_dial: Dial | None) -> None:
-        """Send one probe with ``dial``, and if needed from the standby with ``second_dial``."""
+        """Send a probe with ``dial``, and if needed from the standby replica (``second_dial``)."""
         if second_dial is not None and self.opinion.wants_pair(probe):
             await self._pair(probe, dial, second_dial)
             return
@@ -78,7 +78,7 @@ class Sender:
     async def _preferred_outcome(
         self, probe: Probe, own: asyncio.Task[_Outcome], second: asyncio.Task[_Outcome]
     ) -> _Outcome:
-        """Return the standby's outcome if it comes within the timeout, or else the leader's."""
+        """Return the standby replica's probe result if it comes in time, or else the leader's."""
         await asyncio.wait((own, second), return_when=asyncio.FIRST_COMPLETED)
         if not second.done() and _can_wait_for_standby(probe, own.result()[0]):
             with suppress(TimeoutError):
@@ -114,9 +114,9 @@ class Sender:
 
 
 def _can_wait_for_standby(probe: Probe, own: Result) -> bool:
-    """Whether the leader, which has its result, can afford to wait for the standby's.
+    """Whether the leader, which has its own probe result, can wait for the standby replica's.
 
-    It can if that delays neither a verdict nor a recovery.
+    It can if waiting delays neither the detection of an outage nor a recovery.
     """
     if own is Result.ACCEPTED:
         return probe.timeout < LONGEST_TIMEOUT

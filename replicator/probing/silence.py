@@ -14,7 +14,7 @@ _SUCCESSOR_SECONDS = 8.0
 
 
 class Silence:
-    """Tracks the heartbeats of one remote agent, to tell an outage from a restart."""
+    """Tracks a remote agent's heartbeats, to tell its cluster's outage from its own restart."""
 
     def __init__(self) -> None:
         self._heard: float | None = None
@@ -22,16 +22,20 @@ class Silence:
         self._linked, self._closed_at = False, -inf
 
     def note_link(self, now: float, *, linked: bool) -> None:
-        """Record whether the direct connection to the agent is open.
+        """Record whether the direct connection to the remote agent is open.
 
-        An agent that exits closes it at once; a lost network does not.
+        An agent that exits closes the connection at once, whereas a network outage leaves it open.
         """
         if self._linked and not linked:
             self._closed_at = now
         self._linked = linked
 
     def note(self, heard: float | None, now: float) -> None:
-        """Record the time of the last heartbeat. Without any, the silence counts from ``now``."""
+        """Record when the remote agent's last heartbeat came.
+
+        If none has ever come (``heard`` is None), the wait for one starts at the first call's
+        ``now``.
+        """
         if self._heard is None:
             self._heard = now if heard is None else heard
         elif heard is not None and heard > self._heard:
@@ -39,15 +43,16 @@ class Silence:
             self._heard = heard
 
     def is_overdue(self, now: float) -> bool:
-        """Whether a heartbeat has been missed."""
+        """Whether the remote agent's next heartbeat is overdue."""
         usual = max((_DIRECT_SECONDS, *self._intervals))
         return self._heard is not None and now - self._heard >= usual + _MARGIN_SECONDS
 
     def confirms(self, failing_since: float, now: float) -> bool:
-        """Whether the agent's silence confirms an outage whose probes fail since that time.
+        """Whether a remote agent's missing heartbeats confirm an outage that probes suggest.
 
-        A heartbeat must be overdue, and either none came during the failures or the silence is
-        long. A short silence that begins later, or with a closed link, is more likely a restart.
+        The probes have failed since ``failing_since``. A heartbeat must be overdue, and either none
+        came during the failures or none has come for a long time. A short gap that begins later, or
+        with a closed connection, is more likely a restart of the agent.
         """
         if self._heard is None:
             return False

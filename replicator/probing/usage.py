@@ -15,9 +15,9 @@ _ROUND_SECONDS, _ROUND_SIZE = 1.0, 256
 
 
 class Usage:
-    """Asks routing which of a cluster's services get traffic.
+    """Tracks which of a cluster's services get traffic, because those are probed more often.
 
-    Changed services are checked at once, and a bounded number of others in turn.
+    It asks routing about changed services at once, and about a bounded number of others in turn.
     """
 
     def __init__(self, cluster: str, source: ProbeTargets, table: Table) -> None:
@@ -49,9 +49,10 @@ class Usage:
         return some
 
     def _is_needed(self, service: Service) -> bool:
-        """Whether clients urgently need this failing service to recover here.
+        """Whether clients urgently need this failing service to recover in this cluster.
 
-        They do if all their endpoints are last resorts, unless they use only its single pod here.
+        They do if routing has only unhealthy endpoints left for them, in any cluster. The exception
+        is when they already use the service's single pod here, and nothing else.
         """
         clusters = self._source.last_resorts(service.key)
         return clusters > 1 or (clusters == 1 and (service.size > 1 or not service.in_use))
