@@ -1,6 +1,7 @@
 """Long schedules find the bugs that need three writers, in types of every kind."""
 
 from dataclasses import replace
+from functools import partial
 from itertools import count
 from operator import or_
 
@@ -13,7 +14,7 @@ from crdt.testing.arguments import drawn
 from crdt.testing.check import first_breach
 from crdt.testing.meanings import everything_added
 from crdt.testing.network import Network
-from testbed.specimens import deep_messages, deep_untuned
+from testbed.specimens import deep_messages, deep_untuned, three_writers
 from testbed.specimens.three_writers import (
     THREE_WRITERS,
     early_stop,
@@ -78,6 +79,20 @@ def test_long_schedules_alone_find_a_bug_that_their_schedule_replays(make, law):
     breach = next(check._search(crdt, laws, pools, Budget()))
     assert breach.law.holds(crdt, breach.schedule) is not None
     assert breach.law.holds(make(bug=False), breach.schedule) is None
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(2))
+def test_a_list_bug_that_the_ordinary_schedules_miss_is_found_by_default(seed):
+    place = partial(three_writers._woot, sides=lambda passes: (passes != 3,) * 2)
+    crdt = three_writers._list("inserts only", place)
+    insert = crdt.operations["insert"]
+
+    def anywhere(text, at, index, value):
+        return insert.run(text, at, index % (len(text[0]) + 1), value)
+
+    crdt = replace(crdt, operations={"insert": replace(insert, run=anywhere)})
+    assert first_breach(crdt, Budget(seed=seed)).law.name == "operation convergence"
 
 
 def plans(crdt, way, replicas=3, longest=40):

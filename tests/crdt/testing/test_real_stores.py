@@ -29,6 +29,7 @@ from crdt.testing import (
     record,
     weakest_delivery,
 )
+from crdt.testing.copies import clone, frozen, sealed
 from crdt.testing.correct import ELEMENTS, g_set
 from crdt.testing.meanings import everything_added, total
 
@@ -244,3 +245,18 @@ def test_a_message_that_is_a_closure_reaches_every_replica():
         meaning=everything_added,
     )
     check_laws(crdt, budget=FEW)
+
+
+def test_a_value_that_only_deepcopy_can_copy_is_copied_as_a_state_and_as_a_message():
+    class Opaque(list):
+        def __reduce_ex__(self, protocol):
+            raise TypeError("cannot pickle")
+
+        def __deepcopy__(self, memo):
+            return Opaque(self)
+
+    value = [Opaque("x")]
+    for copy in (clone(value), clone(frozen(value)), clone(sealed(value))):
+        assert copy == value
+        assert copy[0] is not value[0]
+    assert frozen(1) == 1
