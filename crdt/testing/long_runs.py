@@ -19,6 +19,7 @@ from crdt.testing.arguments import Pools, Unpooled, are_plain, refilled
 from crdt.testing.copies import clone, snapshot
 from crdt.testing.failures import Caught
 from crdt.testing.lifetimes import scope
+from crdt.testing.meanings import reads_views
 from crdt.testing.network import by_deltas
 from crdt.testing.phases import starters
 from crdt.testing.schedule import NAMES, TICKS, Do, Receive, Schedule, Sync
@@ -203,13 +204,14 @@ class _Run(Generic[S]):
         clocks = [0] * self.replicas
         messages: list[object] = []
         done: list[Did] | None = [] if "meaning" in self.laws else None
+        viewed = done is not None and reads_views(crdt.meaning)
         seen: list[set[int]] = [set() for _ in states]
         for self.steps, step in enumerate(plan, 1):
             if step[0] is Do:
                 _, replica, name, arguments, ticks = step
                 clocks[replica] += ticks
                 at = At(NAMES[replica], clocks[replica])
-                view = None if done is None else snapshot(crdt.view(states[replica]))
+                view = snapshot(crdt.view(states[replica])) if viewed else None
                 states[replica], message = emitted(crdt, name, states[replica], at, arguments)
                 if done is not None and message is not SKIPPED:
                     number = len(messages)

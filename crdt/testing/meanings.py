@@ -202,6 +202,11 @@ _KNOWN: tuple[tuple[Meaning, tuple[str, ...]], ...] = (
 )
 
 
+def reads_views(meaning: Meaning | None) -> bool:
+    """Return whether ``meaning`` may read the view that a writer had before an operation."""
+    return meaning is sequence or all(meaning is not known for known, _ in _KNOWN)
+
+
 def ignored_operations(crdt: Crdt[S]) -> list[str]:
     """Return the operations of ``crdt`` that its built-in meaning does not recognize."""
     known = (names for meaning, names in _KNOWN if crdt.meaning is meaning)
