@@ -5,11 +5,13 @@ The check uses the user's kubectl credentials, so the agent needs no access to p
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+import gc
+import json
+import re
+from collections.abc import Collection, Generator, Iterator
 from functools import partial
 from urllib.parse import urlencode
 
-import orjson
 import typer
 
 from replicator.console.cluster_access import kubectl
@@ -31,6 +33,9 @@ _PATHS = {
 """The paths of each resource, the preferred API version first."""
 _PAGE = 5000
 """Objects per request. Each request starts kubectl, and each page is held in memory."""
+_ITEMS = re.compile(r'"items":\s*\[\s*')
+_MANAGED_FIELDS = re.compile(r',"managedFields":\[[^\]]*+(?<=\})\](?=\})')
+"""Half of a typical object, which is faster to cut out than to parse."""
 _WITHOUT_SLICES = ("shadow", "directory", "none")
 NEEDS_CONTEXT = "the command has no --context for that cluster"
 
@@ -63,12 +68,17 @@ def _check(context: str | None, config: Json, scope: set[tuple[str, str]] | None
     from replicator.diagnosis.policies.check import check  # noqa: PLC0415 - slow to import
 
     cluster, mode = str(config["cluster"]), (config.get("target") or {}).get("mode")
+    was_collecting = gc.isenabled()
+    gc.disable()  # The check keeps what it builds, so collections would only add CPU time.
     try:
         report = check(cluster, partial(_objects, context), config.get("networks") or {}, scope)
     except UnreachableError as error:
         return PolicyReport(cluster, unchecked=error.message)
     except (ValueError, LookupError, TypeError) as error:
         return PolicyReport(cluster, unchecked=f"an object cannot be parsed: {error!r:.200}")
+    finally:
+        if was_collecting:
+            gc.enable()
     if report.restricts_egress and mode in _WITHOUT_SLICES:
         why = f"the check needs imported EndpointSlices, and target.mode is {mode}"
         return report._replace(unchecked=why)
@@ -81,15 +91,31 @@ def _objects(context: str | None, resource: str) -> Iterator[Json]:
     while True:
         try:
             url = f"{paths[0]}?{urlencode(query)}"
-            page = orjson.loads(kubectl(context, "get", "--raw", url, "--request-timeout=30s"))
+            text = kubectl(context, "get", "--raw", url, "--request-timeout=30s")
         except UnreachableError:
             if not (paths := paths[1:]):
                 raise
             continue
-        yield from page["items"] or ()
+        page = yield from _items(text)
         if not (token := page["metadata"].get("continue")):
             return
         paths, query["continue"] = paths[:1], token
+
+
+def _items(text: str) -> Generator[Json, None, Json]:
+    """Yield the items of a list, and return the rest. Only one item is in memory at a time."""
+    text = _MANAGED_FIELDS.sub("", text)
+    if (start := _ITEMS.search(text)) is None:  # The items are null.
+        page: Json = json.loads(text)
+        return page
+    decode, position = json.JSONDecoder().raw_decode, start.end()
+    while text[position] != "]":
+        item, position = decode(text, position)
+        yield item
+        while text[position] in ", \t\r\n":
+            position += 1
+    page = json.loads(text[: start.end()] + text[position:])
+    return page
 
 
 def policies_json(report: PolicyReport | None) -> Json:

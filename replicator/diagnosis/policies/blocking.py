@@ -8,15 +8,16 @@ endpoint. Pods and policies repeat the same few rules, so each step is cached by
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cache
 
 from replicator.diagnosis.policies.destinations import Local, Remote, ServicePort
 from replicator.diagnosis.policies.pods import Pod, PodIndex
-from replicator.diagnosis.policies.rules import Address, IpBlock, Policy, Port, Rule
+from replicator.diagnosis.policies.rules import IpBlock, Policy, Port, Rule
 
 _Rules = frozenset[Rule]
+_Endpoint = tuple[ServicePort, Local]
 _Sources = tuple[int, _Rules | None]
 """An IP version, and the ingress rules that admit a client; None if every client is admitted."""
 
@@ -27,6 +28,8 @@ class Blocked:
 
     service: str
     endpoints: tuple[Remote, ...]
+    clusters: frozenset[str]
+    in_use: bool
 
 
 @dataclass(slots=True)
@@ -38,7 +41,7 @@ class Gap:
 
 
 def gaps(
-    policies: Sequence[Policy], pods: PodIndex, ports: Iterable[ServicePort]
+    policies: Sequence[Policy], pods: PodIndex, ports: Sequence[ServicePort]
 ) -> dict[str, Gap]:
     """Return the clients and remote endpoints that each NetworkPolicy blocks, by its name."""
     evaluator, found = _Evaluator(policies, pods, ports), defaultdict[str, Gap](Gap)
@@ -50,7 +53,7 @@ def gaps(
 
 class _Evaluator:
     def __init__(
-        self, policies: Sequence[Policy], pods: PodIndex, ports: Iterable[ServicePort]
+        self, policies: Sequence[Policy], pods: PodIndex, ports: Sequence[ServicePort]
     ) -> None:
         self._policies, self._pods = policies, pods
         self._matching = cache(pods.matching)
@@ -58,18 +61,18 @@ class _Evaluator:
         for policy in policies:
             for pod in () if policy.ingress is None else pods.selected(policy.selects):
                 self._ingress.setdefault(pod, []).extend(policy.ingress or ())
-        self._served: dict[int, dict[Pod | None, list[tuple[ServicePort, Local]]]] = {4: {}, 6: {}}
-        """The local endpoints by IP version and pod."""
-        remote = set[Address]()
+        self._served: dict[tuple[int, Port], dict[Pod | None, list[_Endpoint]]] = {}
+        """The local endpoints by IP version and port, and then by pod."""
         for port in ports:
-            remote.update(one.address for one in port.remote)
             for local in port.local:
-                self._served[port.version].setdefault(local.pod, []).append((port, local))
-        self._remote = sorted(remote)
+                by_pod = self._served.setdefault((port.version, local.port), {})
+                by_pod.setdefault(local.pod, []).append((port, local))
+        self._remote = sorted({one.address for port in ports for one in port.remote})
         self._leads_out = cache(self._has_remote_address)
         self._sources = cache(self._admitting)
         self._admitted = cache(self._admitted_by)
         self._missing = cache(self._unreachable)
+        self._opening = cache(_rules_with_port)
         self._cut_off = cache(self._cut_off_from)
 
     def blocked(self) -> Iterator[tuple[str, frozenset[Pod], frozenset[Blocked]]]:
@@ -84,7 +87,7 @@ class _Evaluator:
             )
             by_version = {
                 version: frozenset(pod for pod in pods if _may_use(pod, version))
-                for version in self._served
+                for version in (4, 6)
             }
             for policy in policies:
                 for rule in policy.egress or ():
@@ -124,23 +127,29 @@ class _Evaluator:
                 found[port.version, self._sources(local.pod, local.port)].add(blocked)
         return [(sources, frozenset(blocked)) for sources, blocked in found.items()]
 
-    def _reached(self, rule: Rule) -> Iterator[tuple[ServicePort, Local]]:
-        for version, served in self._served.items():
-            pods = self._matching(rule, version) if served else ()
-            endpoints = [one for pod in pods for one in served.get(pod, ())]
-            for port, host in served.get(None, ()):
+    def _reached(self, rule: Rule) -> Iterator[_Endpoint]:
+        for (version, port), served in self._served.items():
+            if not rule.has_port(port):
+                continue
+            pods = self._matching(rule, version)
+            for pod in pods if len(pods) < len(served) else pods & served.keys():
+                yield from served.get(pod, ())
+            for service_port, host in served.get(None, ()):
                 if host.address and rule.has_remote(host.address):
-                    endpoints.append((port, host))
-            yield from (one for one in endpoints if rule.has_port(one[1].port))
+                    yield service_port, host
 
     def _unreachable(self, port: ServicePort, outward: _Rules) -> Blocked | None:
-        missing, rules = [], dict[Port, list[Rule]]()
+        missing = []
         for one in port.remote:
-            if one.port not in rules:
-                rules[one.port] = [rule for rule in outward if rule.has_port(one.port)]
-            if not any(rule.has_remote(one.address) for rule in rules[one.port]):
+            for rule in self._opening(outward, one.port):
+                if rule.has_remote(one.address):
+                    break
+            else:
                 missing.append(one)
-        return Blocked(port.service, tuple(missing)) if missing else None
+        if not missing:
+            return None
+        clusters = frozenset(one.cluster for one in missing)
+        return Blocked(port.service, tuple(missing), clusters, any(one.in_use for one in missing))
 
     def _admitting(self, pod: Pod | None, port: Port) -> _Rules | None:
         """Return the ingress rules for a port of a local pod, or None if it is not isolated."""
@@ -148,11 +157,15 @@ class _Evaluator:
             return None
         if not pod.name and not self._ingress[pod]:
             return None  # Under default deny, nobody writes rules for pods that run elsewhere.
-        return frozenset(rule for rule in self._ingress[pod] if rule.has_port(port))
+        return self._opening(frozenset(self._ingress[pod]), port)
 
     def _admitted_by(self, version: int, rules: _Rules) -> frozenset[Pod]:
         sets = [self._matching(rule, version) for rule in rules]
         return sets[0] if len(sets) == 1 else frozenset[Pod]().union(*sets)
+
+
+def _rules_with_port(rules: _Rules, port: Port) -> _Rules:
+    return frozenset(rule for rule in rules if rule.has_port(port))
 
 
 def _may_use(pod: Pod, version: int) -> bool:

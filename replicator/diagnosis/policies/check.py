@@ -16,7 +16,7 @@ from replicator.diagnosis.policies.destinations import (
 )
 from replicator.diagnosis.policies.pods import PodIndex, pod_of
 from replicator.diagnosis.policies.report import MAX_CLIENTS, BlockingPolicy, PolicyReport
-from replicator.diagnosis.policies.rules import policy_of
+from replicator.diagnosis.policies.rules import NAME_LABEL, Policy, policy_of
 from replicator.diagnosis.policies.suggestion import RuleWriter
 from replicator.formats import Json
 
@@ -48,9 +48,9 @@ def check(
     imports = dict(map(service_of, read("serviceimports"))) if has_imports else {}
     ports = list(Destinations(cluster, pods, services, imports).ports(slices))
     expected = {one.pod for port in ports for one in port.local if one.pod and not one.pod.name}
-    metadata = (one["metadata"] for one in read("namespaces"))
-    index = PodIndex([*pods, *expected], {one["name"]: one.get("labels") or {} for one in metadata})
-    found = gaps(policies, index, ports if scope is None else _within(scope, ports))
+    pods += expected
+    index = PodIndex(pods, _namespaces(read, policies, {pod.namespace for pod in pods}))
+    found = gaps(policies, index, ports if scope is None else list(_within(scope, ports)))
     if not found:
         return PolicyReport(cluster, restricts_egress=True)
     writer = RuleWriter((one for port in ports for one in port.remote), networks, index)
@@ -64,6 +64,16 @@ def check(
     return PolicyReport(cluster, tuple(rows), restricts_egress=True)
 
 
+def _namespaces(
+    read: Lister, policies: list[Policy], names: set[str]
+) -> dict[str, Mapping[str, str]]:
+    """Return the labels of each namespace. Most policies select namespaces only by name."""
+    if all(policy.namespace_labels() <= {NAME_LABEL} for policy in policies):
+        return {name: {NAME_LABEL: name} for name in names}
+    metadata = (one["metadata"] for one in read("namespaces"))
+    return {one["name"]: one.get("labels") or {} for one in metadata}
+
+
 def _within(scope: Scope, ports: Iterable[ServicePort]) -> Iterable[ServicePort]:
     for port in ports:
         if remote := [one for one in port.remote if (port.service, one.cluster) in scope]:
@@ -74,11 +84,9 @@ def _describe(
     blocked: frozenset[Blocked], writer: RuleWriter
 ) -> tuple[_Names, _Names, _Names, Json]:
     """Summarise blocked endpoints: services, failing services, clusters, and the rule to add."""
-    endpoints = [endpoint for one in blocked for endpoint in one.endpoints]
-    failing = {one.service for one in blocked if any(to.in_use for to in one.endpoints)}
     return (
         tuple(sorted({one.service for one in blocked})),
-        tuple(sorted(failing)),
-        tuple(sorted({one.cluster for one in endpoints})),
-        writer.rule(endpoints),
+        tuple(sorted({one.service for one in blocked if one.in_use})),
+        tuple(sorted({cluster for one in blocked for cluster in one.clusters})),
+        writer.rule(blocked),
     )

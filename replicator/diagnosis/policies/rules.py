@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
+from functools import cache
 from ipaddress import ip_network
 from typing import NamedTuple
 
@@ -10,6 +11,8 @@ from replicator.formats import Json
 
 Address = tuple[int, int]
 """The IP version, and the address as a number."""
+NAME_LABEL = "kubernetes.io/metadata.name"
+"""The label that the API server gives each namespace."""
 ALL_PORTS = 0
 """The port number of an endpoint that declares no port."""
 _MAX_PORT = 65535
@@ -41,6 +44,7 @@ class IpRange(NamedTuple):
     last: Address
 
     @classmethod
+    @cache
     def of(cls, cidr: str) -> IpRange:
         """Parse a CIDR, ignoring host bits. Raises ValueError if it is invalid."""
         network = ip_network(cidr, strict=False)
@@ -65,7 +69,9 @@ class IpBlock(NamedTuple):
 
     def has(self, address: Address) -> bool:
         """Whether the block contains an address."""
-        return self.cidr.has(address) and not any(one.has(address) for one in self.exceptions)
+        if not self.cidr.has(address):
+            return False
+        return not self.exceptions or not any(one.has(address) for one in self.exceptions)
 
 
 class PortRange(NamedTuple):
@@ -118,6 +124,12 @@ class Policy(NamedTuple):
     selects: PodPeer
     ingress: tuple[Rule, ...] | None
     egress: tuple[Rule, ...] | None
+
+    def namespace_labels(self) -> set[str]:
+        """Return the keys of the namespace labels that the rules look at."""
+        rules = (*(self.ingress or ()), *(self.egress or ()))
+        selectors = (peer.namespaces for rule in rules for peer in rule.pods)
+        return {one.key for found in selectors if not isinstance(found, str) for one in found}
 
 
 def policy_of(manifest: Json) -> Policy:

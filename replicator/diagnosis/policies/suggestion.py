@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cache
 from ipaddress import IPv4Address, IPv4Network, IPv6Network
 
+from replicator.diagnosis.policies.blocking import Blocked
 from replicator.diagnosis.policies.destinations import Remote
 from replicator.diagnosis.policies.pods import PodIndex
 from replicator.diagnosis.policies.rules import ALL_PORTS, Address, IpRange, Port
@@ -35,17 +36,24 @@ class RuleWriter:
         for cluster, (version, number), _, _ in endpoints:
             self._neighbours[cluster, version, number >> _WIDEST[version]].append(number)
         self._bits = cache(self._common_bits)
-        self._range = cache(self._range_around)
+        self._needs = cache(self._ranges_and_ports)
         self._is_local = cache(lambda cidr: bool(local.addresses_in(cidr)))
 
-    def rule(self, endpoints: Collection[Remote]) -> Json:
+    def rule(self, blocked: Iterable[Blocked]) -> Json:
         """Return an entry for a NetworkPolicy's ``spec.egress`` that admits these endpoints."""
-        ranges = {self._range(one.cluster, one.address) for one in endpoints}
+        ranges, ports = set[IpRange](), set[Port]()
+        for more_ranges, more_ports in map(self._needs, blocked):
+            ranges |= more_ranges
+            ports |= more_ports
         rule: Json = {"to": [{"ipBlock": {"cidr": cidr}} for cidr in _outermost(ranges)]}
-        ports = {one.port for one in endpoints}
         if all(port.number != ALL_PORTS for port in ports):
             rule["ports"] = list(_port_entries(ports))
         return rule
+
+    def _ranges_and_ports(self, blocked: Blocked) -> tuple[set[IpRange], set[Port]]:
+        endpoints = blocked.endpoints
+        ranges = {self._range_around(one.cluster, one.address) for one in endpoints}
+        return ranges, {one.port for one in endpoints}
 
     def _range_around(self, cluster: str, address: Address) -> IpRange:
         """Return the CIDR to allow for a remote address: a declared one, or else an estimate.
@@ -57,9 +65,9 @@ class RuleWriter:
                 return declared
         version, number = address
         bits = self._bits(cluster, version, number >> _WIDEST[version])
-        while bits and self._is_local(_around(address, bits)):
+        while self._is_local(found := _around(address, bits)) and bits:
             bits -= 1
-        return _around(address, bits)
+        return found
 
     def _common_bits(self, cluster: str, version: int, prefix: int) -> int:
         numbers = self._neighbours[cluster, version, prefix]
