@@ -134,3 +134,18 @@ async def test_an_object_that_cannot_be_parsed_or_shadow_mode_leaves_the_policie
         assert "not checked: the check needs imported" in (await kubectl.run("doctor")).out
         kubectl.rules.append({"to": [{"ipBlock": {"cidr": "010.0.0.0/8"}}]})
         assert "not checked: an object cannot be parsed" in (await kubectl.run("doctor")).out
+
+
+@pytest.mark.parametrize("fields", [{"f:spec": {}}, {'v:["a"]': {}}], ids=["plain", "brackets"])
+@pytest.mark.parametrize("layout", [{"separators": (",", ":")}, {"indent": 2}], ids=str)
+@pytest.mark.parametrize("count", [None, 0, 2])
+def test_a_list_yields_its_objects_with_all_that_the_check_reads(
+    monkeypatch, count, layout, fields
+):
+    annotations = {"applied": '{"a":1,"managedFields":[{}]},"items":[1]'}
+    metadata = {"annotations": annotations, "managedFields": [{"fieldsV1": fields}]}
+    items = None if count is None else [{"metadata": metadata, "spec": {"a": [{}]}}] * count
+    text = json.dumps({"metadata": {}, "items": items}, **layout)
+    monkeypatch.setattr(policy_check, "kubectl", lambda *_: text)
+    found = [(o["metadata"]["annotations"], o["spec"]) for o in policy_check._objects("", "pods")]
+    assert found == [(annotations, {"a": [{}]})] * (count or 0)
