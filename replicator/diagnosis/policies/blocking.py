@@ -24,7 +24,7 @@ _Sources = tuple[int, _Rules | None]
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Blocked:
-    """The remote endpoints of a service port that a client cannot reach."""
+    """The remote endpoints of a service port that NetworkPolicies keep a client pod from."""
 
     service: str
     endpoints: tuple[Remote, ...]
@@ -76,7 +76,7 @@ class _Evaluator:
         self._cut_off = cache(self._cut_off_from)
 
     def blocked(self) -> Iterator[tuple[str, frozenset[Pod], frozenset[Blocked]]]:
-        """Yield a policy's name, some of its pods, and what each of these cannot reach."""
+        """Yield a NetworkPolicy's name, client pods that it selects, and what they cannot reach."""
         for selecting, pods in self._by_policies().items():
             policies = [self._policies[number] for number in selecting]
             rules = (rule for policy in policies for rule in policy.egress or ())
@@ -152,7 +152,7 @@ class _Evaluator:
         return Blocked(port.service, tuple(missing), clusters, any(one.in_use for one in missing))
 
     def _admitting(self, pod: Pod | None, port: Port) -> _Rules | None:
-        """Return the ingress rules for a port of a local pod, or None if it is not isolated."""
+        """Return the ingress rules for a local pod's port; None if no policy restricts ingress."""
         if pod is None or pod not in self._ingress:
             return None
         if not pod.name and not self._ingress[pod]:
@@ -173,9 +173,9 @@ def _may_use(pod: Pod, version: int) -> bool:
 
 
 def _is_agent(pod: Pod) -> bool:
-    """Whether a pod is a Replicator agent, which does not count as a client.
+    """Whether a pod is a Replicator agent, which the NetworkPolicy check ignores as a client.
 
-    Its own probes show what a policy keeps from it.
+    The agent's own probes already show which endpoints a policy keeps it from reaching.
     """
     is_named = pod.labels.get("app.kubernetes.io/name") == "crdt-replicator"
     return is_named or pod.labels.get("replicator.dev/agent") == "true"

@@ -44,7 +44,11 @@ class Service(NamedTuple):
 
 
 class Local(NamedTuple):
-    """A local endpoint. A pod that does not exist yet has no address, and a host has no pod."""
+    """A Service endpoint in this cluster, as a destination for the NetworkPolicy check.
+
+    ``address`` is None for a pod that does not exist yet. ``pod`` is None for an address that
+    belongs to no pod on the pod network.
+    """
 
     pod: Pod | None
     address: Address | None
@@ -52,7 +56,7 @@ class Local(NamedTuple):
 
 
 class Remote(NamedTuple):
-    """An endpoint in another cluster. Behind node ports, it is a node and a node port."""
+    """An endpoint in another cluster: a pod's address and port, or a node's and a node port."""
 
     cluster: str
     address: Address
@@ -119,10 +123,11 @@ class Destinations:
         self._pods = {address: pod for pod in pods for address in pod.addresses}
 
     def ports(self, slices: Iterable[Slice]) -> Iterator[ServicePort]:
-        """Yield each service port with its endpoints, assuming a local pod if there is none.
+        """Yield each service port that has remote endpoints, with its local and remote endpoints.
 
-        A service's local pods may have just failed, or may only ever run elsewhere. In both cases
-        the policies that would admit such a pod show who its clients are.
+        A service has no local pod if its pods have just failed, or run only elsewhere. A stand-in
+        pod is then assumed, because the policies that would admit it show who the service's clients
+        are.
         """
         by_service = defaultdict[str, list[Slice]](list)
         for one in slices:

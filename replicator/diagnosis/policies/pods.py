@@ -19,7 +19,10 @@ NamedPorts = tuple[tuple[str, str, int], ...]
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Pod:
-    """A pod on the pod network. One without a ``name`` stands for a Service's future pods."""
+    """A pod as NetworkPolicies see it: its namespace, labels, addresses and named ports.
+
+    A pod without a ``name`` stands in for the future pods of a Service that has none here.
+    """
 
     namespace: str
     name: str
@@ -105,9 +108,9 @@ class PodIndex:
         return frozenset(pod for name in names for pod in self._by_namespace[name])
 
     def _in_block(self, block: IpBlock) -> frozenset[Pod]:
-        """Return the pods whose addresses are in an ``ipBlock``.
+        """Return the pods whose addresses are in a NetworkPolicy's ``ipBlock``.
 
-        A pod without an address is expected in a block that has all the other pods.
+        Pods that have no address yet are included if the block contains every pod that has one.
         """
         inside = set(self.addresses_in(block.cidr))
         inside.difference_update(*map(self.addresses_in, block.exceptions))

@@ -75,7 +75,7 @@ class IpBlock(NamedTuple):
 
 
 class PortRange(NamedTuple):
-    """An entry of a rule's ``ports``. It has either a ``name`` or numbers."""
+    """An entry of a NetworkPolicy rule's ``ports``: a named port, or a range of numbers."""
 
     protocol: str
     first: int
@@ -117,7 +117,7 @@ class Rule(NamedTuple):
 
 
 class Policy(NamedTuple):
-    """A NetworkPolicy. A direction is None if the policy does not restrict it."""
+    """A parsed NetworkPolicy. ``ingress`` or ``egress`` is None if it is not restricted."""
 
     name: str
     """``NAMESPACE/NAME``."""

@@ -56,9 +56,9 @@ class RuleWriter:
         return ranges, {one.port for one in endpoints}
 
     def _range_around(self, cluster: str, address: Address) -> IpRange:
-        """Return the CIDR to allow for a remote address: a declared one, or else an estimate.
+        """Return the CIDR to allow for a remote address: one from ``networks``, or an estimate.
 
-        It never contains a local pod.
+        The CIDR is chosen to contain no local pod.
         """
         for declared in self._declared.get(cluster, ()):
             if declared.has(address) and not self._is_local(declared):
