@@ -99,7 +99,7 @@ class Finding:
 class Budget:
     """The number of schedules, their most replicas (2 to 8) and events, and the search's seed.
 
-    A similar number of long schedules follow, each of ``longest`` steps and checked at its end.
+    Two long schedules follow for every three, each of ``longest`` steps and checked at its end.
     A type with ``delta`` also gets interrupted transfers, in proportion to ``examples``. Some
     follow a run of up to four times ``longest`` operations.
     """

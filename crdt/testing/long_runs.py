@@ -40,8 +40,8 @@ _FEWEST = 50
 """A smaller budget is a smoke test, and gets no long schedules."""
 _DRAWING = 4
 """The size of a batch if each schedule needs objects of its own, which are slow to draw."""
-_MESSAGES_ONLY = 0.7
-"""The long schedules per ordinary one for a type without merge laws, whose check costs less."""
+_SHARE = 0.65
+"""The long schedules per ordinary one; twice as many if a type has both a merge and deltas."""
 _WRITING = (0.5, 0.5, 0.6, 0.7)
 """The shares of steps that are operations."""
 _MANY = 6
@@ -263,9 +263,8 @@ class LongRuns(Generic[S]):
         if examples < _FEWEST:
             return 0
         crdt = self.crdt
-        share = 1.0 if crdt.merges else _MESSAGES_ONLY
-        both = crdt.delta is not None and not crdt.only_deltas  # states and deltas
-        return round(examples * share * (2 if both else 1) / _BATCH)
+        both = crdt.delta is not None and not crdt.only_deltas
+        return round(examples * _SHARE * (2 if both else 1) / _BATCH)
 
     def _ways(self, laws: Collection[str]) -> list[Way]:
         crdt = self.crdt
