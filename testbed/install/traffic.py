@@ -16,7 +16,7 @@ from testbed.waiting import wait_for
 
 from . import http_load, load, workload, xds
 from .additions import PRIMARY
-from .clusters import Cluster
+from .clusters import ROOT, Cluster
 from .load import FAILED
 
 WINDOW = 2.5
@@ -130,12 +130,12 @@ def sending(cluster: Cluster, services: Iterable[str], limit: float = 1800) -> I
     ]
     enter = workload.in_client_network(cluster)
     slot = len(_targets_in_use)
-    program = http_load if PRIMARY in services else load
-    command = [*enter, sys.executable, "-I", program.__file__, str(limit), str(slot), *targets]
+    program = ("-m", http_load.__name__) if PRIMARY in services else ("-I", load.__file__)
+    command = [*enter, sys.executable, *program, str(limit), str(slot), *targets]
     traffic = Traffic()
     with (
         xds.proxy(cluster) if xds.NAME in services else nullcontext(),
-        subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as client,
+        subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, text=True) as client,
     ):
         reader = threading.Thread(target=traffic.read, args=(client.stdout,))
         reader.start()
