@@ -178,7 +178,8 @@ def lost_name_notes(rows: list[Json], cluster: str) -> list[str]:
     if not (services := sorted({service_name(row) for row in rows})):
         return []
     members = f"the members of {', '.join(services)} in {cluster}"
-    return [f"{members} lose their DNS names, so their peers cannot reconnect to them"]
+    effect = "lose their DNS names, so their peers cannot reconnect to them"
+    return [f"{members} {effect}; remove them from their database first"]
 
 
 def losing_names(found: Json) -> list[Json]:

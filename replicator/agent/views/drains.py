@@ -34,8 +34,8 @@ PAGE = 100
 _SELECTOR = "they use the Service's own selector; see replicator.dev/backend"
 _SHADOW = "the agent is in shadow mode and writes nothing"
 _MEMBERS = (
-    "StatefulSet members keep their DNS names; give clients a second Service, "
-    "or remove the names with drain --service"
+    "StatefulSet members keep their DNS names, which their peers need; "
+    "other clients move if they use a second Service"
 )
 _LOCAL_MEMBERS = "local StatefulSet members keep their DNS names; give clients a second Service"
 
