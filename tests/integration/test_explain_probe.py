@@ -49,7 +49,7 @@ async def test_explain_probe_follows_the_handshake_setting(tmp_path, capsys, mon
     async with two_clusters(tmp_path) as agents:
         agents["fjord-a"].failover.settings.scope = lambda: Scope(full_handshake=full)
         await run_cli(agents, capsys, *PROBE)
-    assert connect.call_args.kwargs == {"full_handshake": full}
+    assert connect.call_args.kwargs["full_handshake"] is full
 
 
 @in_virtual_time

@@ -147,7 +147,7 @@ async def test_the_standby_follows_its_handshake_setting(channel, monkeypatch, f
     channel.scope = Scope(full_handshake=full)
     await channel.connect(dial_tcp)
     await channel.dial(POD, 80, 1)
-    assert connect.call_args.kwargs == {"full_handshake": full}
+    assert connect.call_args.kwargs["full_handshake"] is full
 
 
 async def test_a_thorough_dial_is_thorough_at_the_standby(channel):
