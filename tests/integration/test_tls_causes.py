@@ -114,6 +114,7 @@ async def test_a_gateway_that_answers_for_a_stopped_agent_is_not_blamed(mesh, ki
         return next(r for r in mesh[name].views.connections.peers() if r["cluster"] == "tundra")
 
     await mesh.until(lambda: all(tundra_at(n)["last_beat_age_seconds"] for n in PAIR), 30)
+    await mesh.until(lambda: all(mesh[name].views.health.ready()[0] for name in PAIR), 30)
     await mesh.stop("tundra")
     with ExitStack() as stack:
         add_balancer(stack, mesh, "tundra", kind, mesh.ports["tundra"])
