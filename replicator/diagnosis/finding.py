@@ -126,7 +126,7 @@ class Facts(NamedTuple):
 class Symptom(Finding):
     """A finding with the structured facts by which ``doctor`` finds its root cause.
 
-    The facts are left out of the JSON: whoever reads an agent's status derives them again.
+    The JSON omits the facts, because the reader derives them from the agent's status.
     """
 
     facts: Facts = field(default_factory=Facts)

@@ -30,7 +30,7 @@ class Remainder(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Diagnosis:
-    """What one cluster's agent reports: its findings, and which clusters it reaches and uses."""
+    """One agent's report: its findings, and the clusters that it reaches and routes to."""
 
     version: str
     findings: list[Finding]

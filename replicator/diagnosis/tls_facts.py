@@ -39,7 +39,7 @@ class Rejection(NamedTuple):
 
 @dataclass(slots=True)
 class TlsFacts:
-    """What one agent reports for diagnosing TLS: trusted CAs, failed handshakes and clocks.
+    """One agent's TLS state: its trusted CAs, failed handshakes and clock readings.
 
     All fields are empty for agents up to release 1.5.
     """

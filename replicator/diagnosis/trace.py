@@ -45,7 +45,7 @@ class Offer:
 
 @dataclass(frozen=True, slots=True)
 class ServiceFacts:
-    """What is needed to explain why one service's clients in a cluster have no endpoint."""
+    """The state that explains why a service has no endpoint for one cluster's clients."""
 
     cluster: str
     uses: set[Use]
