@@ -42,3 +42,12 @@ def test_a_remote_policy_that_omits_the_agents_counts_as_blocked_probes():
     """)
     assert play(schedule, excused=excused) == {}
     assert excused == {Shortfall.BLOCKED_PROBES: 15}
+
+
+def test_long_pauses_count_as_an_exception_only_if_the_rest_is_too_small():
+    history = HISTORIES["long-pauses-with-a-tiny-backup"].read_text()
+    busy, idle = Counter(), Counter()
+    assert play(Schedule.parse(history), excused=busy) == {}
+    assert play(Schedule.parse(history.replace("db 4.4", "db 0.5")), excused=idle) == {}
+    assert busy[Shortfall.PAUSING_CLUSTER] > 0
+    assert idle[Shortfall.PAUSING_CLUSTER] == 0

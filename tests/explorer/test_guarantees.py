@@ -20,11 +20,12 @@ ONE_QUICK_SEED_PER_STYLE = [
 KNOWN = yaml.safe_load(Path(__file__).with_name("known_violations.yaml").read_text()) or {}
 
 
-def _assert_only_known_violations(schedule, name, options=""):
+def _assert_only_known_violations(schedule, name, options="", *, own_seed=True):
     violations, known = play(schedule), set(KNOWN.get(name, ()))
     replay = f"replay: python -m tests.explorer {name}{options} --trace"
     assert {rule: one for rule, one in violations.items() if rule not in known} == {}, replay
-    assert known <= violations.keys(), "remove what no longer occurs from known_violations.yaml"
+    if own_seed:
+        assert known <= violations.keys(), "remove what no longer occurs from known_violations.yaml"
 
 
 @pytest.mark.parametrize(
@@ -34,7 +35,8 @@ def _assert_only_known_violations(schedule, name, options=""):
 def test_a_history_that_once_failed_violates_no_guarantee(name, offset):
     schedule = Schedule.parse(HISTORIES[name].read_text())
     seed = schedule.seed + offset
-    _assert_only_known_violations(replace(schedule, seed=seed), name, f" --seeds {seed}")
+    schedule = replace(schedule, seed=seed)
+    _assert_only_known_violations(schedule, name, f" --seeds {seed}", own_seed=offset == 0)
 
 
 @pytest.mark.parametrize("seed", ONE_QUICK_SEED_PER_STYLE)

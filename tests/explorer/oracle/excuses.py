@@ -30,6 +30,7 @@ class Shortfall(StrEnum):
     BLOCKED_PROBES = "blocked-probes"
     STALE_ROUTE = "stale-route"
     EXCUSED_POD = "excused-pod"
+    PAUSING_CLUSTER = "pausing-cluster"
     PARTIAL_LOSS = "partial-loss"
     RETRY_WAIT = "retry-wait"
     SMALL_REST = "small-rest"

@@ -68,7 +68,9 @@ class Goodput:
             avoiding = attainable
         else:
             avoiding += ([pod] for pod in evident if truth.is_listed_by_kubernetes(pod))
+        unpaused = [pod for pod in pods if not self._impairments.is_in_long_pause(pod)]
         return {
+            "leaving-pauses": route(truth, service, unpaused or pods),
             "no-probes": route(truth, service, pods),
             "ideal": route(truth, service, alive or pods),
             "attainable": attainable,
@@ -122,6 +124,8 @@ class Goodput:
             return MET
         if exception:
             return exception
+        if points["leaving-pauses"] <= reached < points["no-probes"]:
+            return Shortfall.PAUSING_CLUSTER
         if reached < max(points["no-probes"], points["attainable"]):
             rule = "below-no-probes" if reached < points["no-probes"] else "below-ideal"
         elif not stays:

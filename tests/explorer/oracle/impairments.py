@@ -7,6 +7,9 @@ from tests.explorer.oracle.truth import LIGHT_LOSS
 
 _RECOVERING = 0.5
 """What a pod counts for while its cluster keeps failing and returning."""
+_LONG_PAUSE_SECONDS = 3
+_LEAVING_SECONDS, _RETURNING_SECONDS = 2, 1
+"""How soon routing may leave a cluster that goes dark, and how late it may return to it."""
 
 
 class Impairments:
@@ -18,10 +21,22 @@ class Impairments:
 
     def _flaps(self, pod):
         """Whether a pod's cluster has gone dark more than once in the present condition."""
+        return len(self._pauses(pod)) > 1
+
+    def _pauses(self, pod):
         truth = self._truth
         faults = (one for one in truth.faults(pod.cluster) if one.covers(truth.name, pod))
         pauses = (one for one in faults if (one.effect, one.scope) == ("drop", "all"))
-        return sum(one.began_at >= truth.world.condition_since for one in pauses) > 1
+        return [one for one in pauses if one.began_at >= truth.world.condition_since]
+
+    def is_in_long_pause(self, pod):
+        """Whether a pod's cluster now looks dead, although its earlier long pauses have ended."""
+        now, pauses = self._truth.clock.now, self._pauses(pod)
+        lengths = (one.ended_at - one.began_at for one in pauses if one.ended_at <= now)
+        return any(round(length) > _LONG_PAUSE_SECONDS for length in lengths) and any(
+            one.began_at + _LEAVING_SECONDS <= now < one.ended_at + _RETURNING_SECONDS
+            for one in pauses
+        )
 
     def cluster_loss(self, pod):
         """Return the loss of a pod's whole cluster, if it has no other fault; otherwise 0."""
