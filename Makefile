@@ -53,11 +53,12 @@ demo: $(STAMP) ## Watch clients fail over between five local regions (ARGS=--kee
 unit: $(STAMP) ## Run the unit tests only, for use while editing
 	$(PY) -m pytest -n 2 --dist worksteal --part=quick -m "not hypothesis" $(UNIT) $(ARGS)
 
-test: $(STAMP) ## Run the quick tests
+test: $(STAMP) ## Run the quick tests (ARGS=--part=extended adds the explorer and more)
 ifeq ($(COVERAGE),)
 	$(PY) -m pytest -n auto --dist worksteal --part=quick $(ARGS)
 else
-	COVERAGE_CORE=sysmon $(PY) -m pytest -n auto --dist worksteal --part=quick --cov --cov-report= $(ARGS)
+	COVERAGE_CORE=sysmon $(PY) -m pytest -n auto --dist worksteal --part=quick --part=extended \
+	  --cov --cov-report= $(ARGS)
 	$(PY) -m coverage json --quiet -o coverage.json
 	$(PY) tests/support/coverage_gate.py coverage.json
 endif
@@ -65,7 +66,7 @@ endif
 test-all: $(STAMP) ## Run all tests except e2e, with more examples and long simulations
 	$(PY) -m pytest -n auto -m "not e2e" --hypothesis-profile=thorough $(ARGS)
 
-coverage: ## Run the quick tests and enforce coverage (fastest on Python 3.13)
+coverage: ## Run the quick and extended tests, and enforce coverage (fastest on Python 3.13)
 	$(MAKE) test COVERAGE=yes
 
 check: $(STAMP) ## Check style, types and import layers
@@ -134,12 +135,12 @@ manifests: $(STAMP) ## Regenerate the chart's values schema and deploy/manifests
 	$(PY) -m testbed.kube.helm template replicator deploy/chart --include-crds \
 	  --namespace replicator-system --values deploy/example.yaml > deploy/manifests.yaml
 
-lowest: ## Run the quick tests with the oldest supported dependencies
+lowest: ## Run the quick and extended tests with the oldest supported dependencies
 	$(MAKE) VENV="$(OLD)" "$(OLD)/.made"
 	"$(OLD)/bin/python" -m pip install --quiet --disable-pip-version-check "uv>=0.5"
 	PATH="$(OLD)/bin:$$PATH" $(LOCK) --resolution lowest-direct --output-file "$(OLD)/lowest.txt"
 	"$(OLD)/bin/python" -m pip install --quiet --disable-pip-version-check --no-deps --requirement "$(OLD)/lowest.txt"
-	"$(OLD)/bin/python" -m pytest -n auto --part=quick $(ARGS)
+	"$(OLD)/bin/python" -m pytest -n auto --part=quick --part=extended $(ARGS)
 
 release-check: $(STAMP) ## Run or resume all tests that CI leaves out (ARGS=--help)
 	$(PY) -m tests.gate $(ARGS)

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import HealthCheck, Phase, settings
 
 from clusters import immutable
-from tests.gate.parts import IN_CI, IN_RELEASE_CHECK, parts_of_item
+from tests.gate.parts import IN_CI, IN_RELEASE_CHECK, is_extended, parts_of_item
 
 immutable.FROZEN = True  # Before any value type is imported.
 
@@ -44,12 +44,26 @@ gc.set_threshold(20_000, 10, 10)
 
 def pytest_addoption(parser):
     parser.addoption("--covers", metavar="ID", help="run only the tests of a requirement, as P24")
-    parser.addoption("--part", choices=[*IN_CI, *IN_RELEASE_CHECK], help="run only this part")
+    parser.addoption(
+        "--part", action="append", choices=[*IN_CI, *IN_RELEASE_CHECK], help="run only these parts"
+    )
+
+
+def _selected_parts(config):
+    """Return the parts to run. A run that names its tests gets the extended ones among them too."""
+    parts = set(config.getoption("part") or ())
+    is_narrowed = any(map(config.getoption, ("file_or_dir", "keyword", "covers")))
+    return parts | {"extended"} if "quick" in parts and is_narrowed else parts
+
+
+def pytest_ignore_collect(collection_path, config):
+    """Spare each worker of ``make test`` the import of files that it would deselect."""
+    return (_selected_parts(config) == {"quick"} and is_extended(collection_path)) or None
 
 
 def pytest_collection_modifyitems(config, items):
-    if part := config.getoption("part"):
-        items[:] = [item for item in items if part in parts_of_item(item)]
+    if parts := _selected_parts(config):
+        items[:] = [item for item in items if parts & parts_of_item(item)]
     if wanted := config.getoption("covers"):
         items[:] = [x for x in items if any(wanted in m.args for m in x.iter_markers("covers"))]
 

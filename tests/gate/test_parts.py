@@ -5,7 +5,15 @@ from itertools import combinations
 
 import pytest
 
-from tests.gate.parts import IN_CI, IN_RELEASE_CHECK, MARKERS, TESTS, parts_of
+from tests.gate.parts import (
+    ALWAYS_QUICK,
+    EXTENDED,
+    IN_CI,
+    IN_RELEASE_CHECK,
+    MARKERS,
+    TESTS,
+    parts_of,
+)
 
 ROOT = TESTS.parent
 DIRECTORIES = ("bench", "clusters", "crdt", "deploy", "examples", "replicator", "testbed", "tests")
@@ -32,6 +40,18 @@ def test_ci_runs_its_parts_without_a_selection_of_its_own():
     assert re.findall(r"""[ "'](-m|-k|--deselect|--ignore)\b""", commands) == []
 
 
+@pytest.mark.parametrize("pattern", [*EXTENDED, *ALWAYS_QUICK])
+def test_each_listed_pattern_matches_a_file(pattern):
+    assert list(TESTS.glob(pattern))
+
+
+def test_every_package_with_its_own_tests_keeps_a_quick_test_file():
+    packages = ("clusters", "crdt", "replicator")
+    files = [path for name in packages for path in (TESTS / name).rglob("test_*.py")]
+    quick = [path for path in files if parts_of(path, set()) == {"quick"}]
+    assert {path.parent for path in quick} == {path.parent for path in files}
+
+
 def test_the_scheduled_workflow_runs_every_part_of_the_release_check():
     workflow = (ROOT / ".github/workflows/release-check.yaml").read_text()
     assert f"part: [{', '.join(IN_RELEASE_CHECK)}]" in workflow
@@ -41,6 +61,9 @@ def test_the_scheduled_workflow_runs_every_part_of_the_release_check():
     ("file", "markers", "parts"),
     [
         ("test_mutants.py", {"covers"}, {"quick"}),
+        ("explorer/test_blame.py", set(), {"extended"}),
+        ("explorer/test_blame.py", {"slow"}, {"slow"}),
+        ("integration/test_agents.py", set(), {"quick"}),
         ("test_mutants.py", {"sim"}, {"slow"}),
         ("test_mutants.py", {"e2e"}, {"slow-e2e"}),
         ("e2e/test_upgrade.py", {"e2e"}, {"quick-e2e"}),

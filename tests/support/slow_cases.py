@@ -4,6 +4,6 @@ import pytest
 
 
 def slow_after_first(cases):
-    """Return parameters for ``parametrize``, of which only the first is a quick test."""
+    """Return parameters for ``parametrize``, of which only the first runs in CI."""
     first, *others = (case if isinstance(case, tuple) else (case,) for case in cases)
     return [pytest.param(*first), *(pytest.param(*case, marks=pytest.mark.slow) for case in others)]
