@@ -65,14 +65,14 @@ class Statement:
     words: str
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class StateLaw(Statement, Generic[S]):
     """A law about any three reachable states."""
 
     holds: Callable[[Crdt[S], States[S], Schedule], Contrast | None]
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class RunLaw(Statement, Generic[S]):
     """A law about a run of a schedule.
 

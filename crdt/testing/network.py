@@ -60,7 +60,7 @@ def needed(crdt: Crdt[S], seen: frozenset[int], own: Callable[[int], bool]) -> f
     return frozenset(filter(own, seen) if crdt.delivery == "fifo" else ())
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class DeltaPayload(Generic[S]):
     """A ``delta`` for the summary ``asked``, with the sender's own ``summary``."""
 
@@ -70,7 +70,7 @@ class DeltaPayload(Generic[S]):
     summary: object
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Message(Generic[S]):
     """A message in transit: a full state, or a delta with the sender's summary."""
 

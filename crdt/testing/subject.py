@@ -81,7 +81,7 @@ class At:
     restarts: int = field(default=0, repr=False)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Operation(Generic[S]):
     """An update to the type: ``run(state, at, *arguments)`` returns the next state.
 
@@ -136,7 +136,7 @@ def _no_merge(_mine: S, _theirs: S) -> S:
     raise TypeError("the type has no `merge`")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Delta(Generic[S]):
     """Describes how a type replicates by deltas.
 
@@ -154,7 +154,7 @@ class Delta(Generic[S]):
     summary: Callable[[S], object] = _itself
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Transfer(Generic[S]):
     """A merge that requests deltas until the summary repeats.
 
@@ -181,7 +181,7 @@ class Transfer(Generic[S]):
         return self.fallback(mine, theirs)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Form(Generic[S]):
     """Describes how a state is serialized and deserialized."""
 
@@ -189,7 +189,7 @@ class Form(Generic[S]):
     load: Callable[[Any], S]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class Crdt(Generic[S]):
     """A type under test, which replicates by ``merge``, ``delta``, ``effect`` or several of them.
 

@@ -1,0 +1,41 @@
+"""Calls such as ``Crdt[int](...)``, which early releases of Python 3.11 and 3.12 can break.
+
+``typing`` sets ``__orig_class__`` on the new object, and there ignores only an AttributeError.
+A frozen dataclass with slots raises a TypeError instead.
+"""
+
+import importlib
+import pkgutil
+from dataclasses import is_dataclass
+
+import crdt
+from crdt.testing import Crdt, operation
+
+
+def generic_dataclasses():
+    names = [module.name for module in pkgutil.walk_packages(crdt.__path__, "crdt.")]
+    return {
+        value
+        for name in names
+        if not name.endswith("__main__")
+        for value in vars(importlib.import_module(name)).values()
+        if isinstance(value, type) and is_dataclass(value) and getattr(value, "__parameters__", ())
+    }
+
+
+def test_a_crdt_can_be_declared_with_its_state_type():
+    counter = Crdt[int](
+        name="counter",
+        new=lambda replica: 0,
+        operations={"increment": operation(lambda count, at: count + 1)},
+        merge=max,
+        view=int,
+    )
+    assert counter.name == "counter"
+
+
+def test_no_generic_dataclass_is_both_frozen_and_slotted():
+    """This also fails on the interpreters that tolerate such a class."""
+    frozen = {one for one in generic_dataclasses() if one.__dataclass_params__.frozen}
+    assert Crdt in frozen
+    assert not [one for one in frozen if "__slots__" in vars(one)]
