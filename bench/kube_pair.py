@@ -116,6 +116,14 @@ class Pair:
             self.agents[name] = agent_of(name, config, probe)
             stack.push_async_callback(self.agents[name].stop)
 
+    async def replace_agent(self, name: str, checkout: Path) -> None:
+        """Restart an agent with the code of a checkout, and without its journal."""
+        await self.forget_state(name)
+        config = self.folder / "agents" / name / "agent.yaml"
+        self.agents[name] = agent_of(name, config, self._probes[name], checkout)
+        self._exits.push_async_callback(self.agents[name].stop)
+        await self.agents[name].start()
+
     async def move_into_pods(self) -> None:
         """Restart both agents as in a pod, with a service account instead of a kubeconfig."""
         for name in self.planes:
@@ -157,7 +165,8 @@ class Pair:
     async def forget_state(self, name: str) -> None:
         """Stop an agent and delete its journal, so that it next starts without state."""
         await self.agents[name].stop()
-        shutil.rmtree(self.folder / "agents" / name / "state")
+        if (state := self.folder / "agents" / name / "state").exists():
+            shutil.rmtree(state)
 
     async def metrics(self, name: str) -> dict[str, float]:
         """Return every sample of an agent's metrics, by its name with labels."""

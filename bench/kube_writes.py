@@ -47,7 +47,7 @@ _LIVE_PER_SECOND = 20
 _IDLE_CORES = 0.02
 
 
-class _Run:
+class BulkServices:
     """One pair of clusters with a given number of global Services."""
 
     def __init__(self, pair: Pair, views: Views, target: Api, services: int) -> None:
@@ -216,7 +216,7 @@ async def _measure(services: int, directory: Path) -> dict[str, Any]:
         watching(pair) as views,
         await pair.planes[TARGET].service_account_api(*ACCOUNT) as target,
     ):
-        run = _Run(pair, views, target, services)
+        run = BulkServices(pair, views, target, services)
         await run.prepare()
         agent, bare = await run.agent(), await run.bare()
     ours, theirs = (side["sync"]["live_ms"]["p99"] for side in (agent, bare))

@@ -118,12 +118,13 @@ def change_config(config: Path, changes: Mapping[str, Any]) -> None:
     config.write_text(yaml.safe_dump({**settings, **changes}), encoding="utf-8")
 
 
-def agent_of(name: str, config: Path, probe: Api) -> Program:
+def agent_of(name: str, config: Path, probe: Api, checkout: Path = ROOT) -> Program:
     """Return an agent that is not started yet. Its readiness check is ``/readyz``."""
     return Program(
         f"agent of {name}",
         [*COMMAND, "agent", "--config", str(config)],
         log=config.parent / "logs" / f"{name}-agent.log",
         ready=lambda: probe.answers_ok("/readyz"),
-        environment=ENVIRONMENT,
+        # Without a safe path, the working directory would take precedence over the checkout.
+        environment=ENVIRONMENT | {"PYTHONPATH": str(checkout), "PYTHONSAFEPATH": "1"},
     )
