@@ -22,6 +22,8 @@ _OPENING = """# Missed targets
 A miss stays open, even if later runs meet the target, until a named change fixes its cause. The raw
 results of each benchmark also keep the fixed ones.
 """
+_UNRECORDED = "## Other measurements\n"
+"""From this heading on, the page is edited directly, for runs that have no raw results."""
 
 
 def page(directory: Path) -> str:
@@ -35,6 +37,10 @@ def page(directory: Path) -> str:
             results = cost_report.with_growth_miss(results)
         if table := misses.table(results):
             sections.append(f"## {title}\n\nSee the [method and results]({name}.md).\n\n{table}")
+    if (current := directory / "misses.md").is_file():
+        _, heading, rest = current.read_text(encoding="utf-8").partition(_UNRECORDED)
+        if heading:
+            sections.append(heading + rest)
     return "\n".join([_OPENING, *(sections or ["No miss is open.\n"])])
 
 
