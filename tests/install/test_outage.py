@@ -122,6 +122,10 @@ def test_one_dead_pod_does_not_take_its_zone_or_region_out(traffic, east, west):
         wait_for(lambda: all_remote_pods_are_ready(east), "the pod's return", RECOVERY)
 
 
+def has_unverified_clusters(east):
+    return "has accepted a probe" in east.replicator("doctor", "-o", "wide", statuses=(0, 1))
+
+
 def test_probes_that_are_blocked_from_the_start_move_no_traffic(traffic, east, north):
     [client] = pod_status(east, "client", "podIP")
     probes = f"{faults.leaving(east.addresses.index)} ip saddr != {client} tcp dport 8080"
@@ -130,7 +134,9 @@ def test_probes_that_are_blocked_from_the_start_move_no_traffic(traffic, east, n
             outages.delete_checkpoint(east)
             stack.enter_context(faults.dropped(probes))
         traffic.holds(HEALTHY, QUIET)
-        assert "has accepted a probe" in east.replicator("doctor", "-o", "wide", statuses=(0, 1))
+        assert has_unverified_clusters(east)
+    # Until then, the next test's outage could not be detected.
+    wait_for(lambda: not has_unverified_clusters(east), "the first accepted probes")
 
 
 def test_traffic_does_not_return_to_a_cluster_while_its_path_flaps(traffic, east, north):
