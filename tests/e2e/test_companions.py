@@ -57,11 +57,21 @@ def edge(members, hub):
     return members[1]
 
 
+async def deploy_with_pod(hub, name, **spec):
+    """Create a Service, and start its pod on n1 once the Service has an EndpointSlice.
+
+    Otherwise the Endpoints object could list the pod first, and the empty slice briefly hide it.
+    """
+    await hub.deploy(name, **spec)
+    query = {"labelSelector": f"kubernetes.io/service-name={name}"}
+    await hub.api.wait_for(SLICES, bool, what=f"{name} has a slice", query=query)
+    await hub.run_pod(f"{name}-0", name, "n1", "10.244.1.1")
+
+
 async def offer(hub, edge, name, **spec):
     """Export a global Service with one pod on n1, and wait until edge has its node port."""
     await join(edge.api, name)
-    await hub.deploy(name, **spec)
-    await hub.run_pod(f"{name}-0", name, "n1", "10.244.1.1")
+    await deploy_with_pod(hub, name, **spec)
     companion = await hub.companion(name)
     await edge.imports(name, {N1: "rs"}, {"http": node_ports(companion)["http"]})
     return companion
@@ -407,8 +417,7 @@ async def test_switching_between_pod_and_node_addresses_always_leaves_a_ready_en
     await hub.restart(advertise="pods")
     await join(edge.api, name)
     await join(edge.api, node_companion_name(name))
-    await hub.deploy(name)
-    await hub.run_pod(f"{name}-0", name, "n1", "10.244.1.1")
+    await deploy_with_pod(hub, name)
     await edge.imports(name, {"10.244.1.1": "rs"})
     async with edge.recording(name) as seen:
         await hub.restart(advertise="nodes")
