@@ -74,17 +74,6 @@ def _ranges(found: Results) -> Iterator[str]:
     yield ""
 
 
-def _paired(paired: Results) -> Iterator[str]:
-    """Render the runs that compare a miss with the previous release. They are stored by hand."""
-    yield f"To compare the misses, two releases took turns running `{paired['command']}`.\n"
-    rows = [
-        [release, *(", ".join(number(run["ratio"][phase]) for run in runs) for phase in _PHASES)]
-        for release, runs in paired["runs"].items()
-    ]
-    yield from markdown(("Ratio in each run", *_PHASES.values()), rows)
-    yield ""
-
-
 def _range(runs: Sequence[Results], phase: str) -> str:
     ratios = [run[phase] for run in runs]
     return f"{number(min(ratios))} to {number(max(ratios))}"
@@ -99,6 +88,5 @@ def page(results: Results) -> str:
             lines.append(f"The run used {versions}, {number(found['one_way_ms'])} ms apart.\n")
         if part == "writes" and (found := results["rows"].get(part)):
             lines += _ranges(found)
-            if paired := results["taken"][part].get("paired"):
-                lines += _paired(paired)
+            lines.append("See also the [CPU time of a drain](footprint.md#cpu-time-of-a-drain).\n")
     return "\n".join([*lines, *conditions(results, _METHOD)])
