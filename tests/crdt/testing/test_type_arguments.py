@@ -26,8 +26,8 @@ def generic_dataclasses():
 def test_a_crdt_can_be_declared_with_its_state_type():
     counter = Crdt[int](
         name="counter",
-        new=lambda replica: 0,
-        operations={"increment": operation(lambda count, at: count + 1)},
+        new=lambda _replica: 0,
+        operations={"increment": operation(lambda count, _at: count + 1)},
         merge=max,
         view=int,
     )
