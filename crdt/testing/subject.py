@@ -19,6 +19,7 @@ from hypothesis.errors import UnsatisfiedAssumption
 from hypothesis.strategies import SearchStrategy
 
 from crdt.testing.copies import clone, containers_copied, fingerprint, sealed
+from crdt.testing.generics import accepts_type_arguments
 
 S = TypeVar("S")
 
@@ -81,7 +82,8 @@ class At:
     restarts: int = field(default=0, repr=False)
 
 
-@dataclass(frozen=True)
+@accepts_type_arguments
+@dataclass(frozen=True, slots=True)
 class Operation(Generic[S]):
     """An update to the type: ``run(state, at, *arguments)`` returns the next state.
 
@@ -136,7 +138,8 @@ def _no_merge(_mine: S, _theirs: S) -> S:
     raise TypeError("the type has no `merge`")
 
 
-@dataclass(frozen=True)
+@accepts_type_arguments
+@dataclass(frozen=True, slots=True)
 class Delta(Generic[S]):
     """Describes how a type replicates by deltas.
 
@@ -154,7 +157,8 @@ class Delta(Generic[S]):
     summary: Callable[[S], object] = _itself
 
 
-@dataclass(frozen=True)
+@accepts_type_arguments
+@dataclass(frozen=True, slots=True)
 class Transfer(Generic[S]):
     """A merge that requests deltas until the summary repeats.
 
@@ -181,7 +185,8 @@ class Transfer(Generic[S]):
         return self.fallback(mine, theirs)
 
 
-@dataclass(frozen=True)
+@accepts_type_arguments
+@dataclass(frozen=True, slots=True)
 class Form(Generic[S]):
     """Describes how a state is serialized and deserialized."""
 
@@ -189,7 +194,8 @@ class Form(Generic[S]):
     load: Callable[[Any], S]
 
 
-@dataclass(frozen=True, kw_only=True)
+@accepts_type_arguments
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Crdt(Generic[S]):
     """A type under test, which replicates by ``merge``, ``delta``, ``effect`` or several of them.
 

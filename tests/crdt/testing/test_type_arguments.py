@@ -8,6 +8,8 @@ import importlib
 import pkgutil
 from dataclasses import is_dataclass
 
+import pytest
+
 import crdt
 from crdt.testing import Crdt, operation
 
@@ -34,8 +36,10 @@ def test_a_crdt_can_be_declared_with_its_state_type():
     assert counter.name == "counter"
 
 
-def test_no_generic_dataclass_is_both_frozen_and_slotted():
-    """This also fails on the interpreters that tolerate such a class."""
+def test_frozen_generic_dataclasses_raise_the_error_that_typing_ignores():
+    """This also fails on the interpreters that ignore a TypeError too."""
     frozen = {one for one in generic_dataclasses() if one.__dataclass_params__.frozen}
     assert Crdt in frozen
-    assert not [one for one in frozen if "__slots__" in vars(one)]
+    for one in frozen:
+        with pytest.raises(AttributeError):
+            object.__new__(one).__orig_class__ = one
