@@ -122,7 +122,7 @@ def test_cluster_that_is_slow_from_the_start_is_verified_and_left_when_it_goes_d
     assert path.fail().run(6 + 3 * rtt).state == "unreachable"
 
 
-@pytest.mark.parametrize(
+each_slow_part = pytest.mark.parametrize(
     "is_slow",
     [
         in_zones("a"),
@@ -132,11 +132,43 @@ def test_cluster_that_is_slow_from_the_start_is_verified_and_left_when_it_goes_d
     ],
     ids=["zone", "node", "service", "pod"],
 )
+
+
+@each_slow_part
 def test_slow_part_of_a_cluster_returns_and_stays(is_slow):
     path = started(fleet(10)).run(10)
     path.slow = lambda target: 1.5 * is_slow(target)
     path.run(45)
     assert not any(path.run(1).monitor.path.set_aside for _ in range(60))
+
+
+@each_slow_part
+@pytest.mark.parametrize("seconds", [0.5, 1.5])
+def test_slow_part_of_a_cluster_stays_through_brief_pauses(is_slow, seconds):
+    path = started(fleet(10)).run(10)
+    path.slow = lambda target: 1.5 * is_slow(target)
+    path.run(45)
+    for _ in range(6):
+        path.fail(is_slow).run(seconds).heal()
+        assert not any(path.run(1).monitor.path.set_aside for _ in range(21))
+
+
+@pytest.mark.parametrize(("answered_for", "waits"), [(5, False), (15, True)])
+def test_probes_wait_for_a_slow_pod_after_a_failure_only_if_it_had_recovered(answered_for, waits):
+    """A pod that drops SYNs looks slow, because the kernel sends them again after a second."""
+
+    def is_sick(target):
+        return target.address == "10.1.0.1"
+
+    path = started({CART: pods(3)}).run(10).fail(is_sick).run(30).heal()
+    seen = next(probe.target.seen for probe in path.probes if is_sick(probe.target))
+    path.slow = lambda target: 1.0 * is_sick(target)
+    assert any(path.run(0.25) and not seen.failures for _ in range(120))
+    path.run(answered_for).fail(is_sick)
+    assert any(path.run(0.05) and seen.failures for _ in range(600))
+    path.probes.clear()
+    retry = next(probe for probe in path.run(2).probes if is_sick(probe.target))
+    assert (retry.timeout > 1) is waits
 
 
 class Nat:
