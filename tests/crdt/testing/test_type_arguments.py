@@ -6,12 +6,12 @@ A frozen dataclass with slots raises a TypeError instead.
 
 import importlib
 import pkgutil
-from dataclasses import is_dataclass
+from dataclasses import FrozenInstanceError, is_dataclass
 
 import pytest
 
 import crdt
-from crdt.testing import Crdt, operation
+from crdt.testing import Crdt, Form, operation
 
 
 def generic_dataclasses():
@@ -43,3 +43,8 @@ def test_frozen_generic_dataclasses_raise_the_error_that_typing_ignores():
     for one in frozen:
         with pytest.raises(AttributeError):
             object.__new__(one).__orig_class__ = one
+
+
+def test_a_class_that_accepts_type_arguments_stays_frozen():
+    with pytest.raises(FrozenInstanceError, match="dump"):
+        Form[int](str, int).dump = repr
