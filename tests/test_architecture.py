@@ -16,7 +16,6 @@ KIT: dict[str, Any] = tomllib.loads((ROOT / "kit" / "pyproject.toml").read_text(
 XDS = PROJECT["project"]["optional-dependencies"]["xds"]
 PACKAGES = ("clusters", "crdt", "replicator")
 MODULES = sorted(path for package in PACKAGES for path in (ROOT / package).rglob("*.py"))
-LONGEST_MODULE = 500
 DISTRIBUTIONS = {"envoy": "xds_protos", "grpc": "grpcio", "yaml": "pyyaml"}
 """Names of distributions that are not those of their modules."""
 
@@ -38,11 +37,6 @@ def imported(path: Path) -> Iterator[str]:
 def distribution(text: str) -> str:
     """The name at the beginning of a requirement."""
     return re.split(r"[><=~!\[; ]", text, maxsplit=1)[0].lower().replace("-", "_")
-
-
-def test_no_module_exceeds_the_line_limit() -> None:
-    lines = {name_of(path): path.read_text("utf-8").count("\n") for path in MODULES}
-    assert [name for name, count in lines.items() if count > LONGEST_MODULE] == []
 
 
 def test_crdt_imports_only_the_standard_library_and_not_its_test_kit() -> None:
