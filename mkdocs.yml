@@ -55,6 +55,7 @@ nav:
       - guides/certificates.md
       - guides/add-remove-cluster.md
       - guides/migrate.md
+      - guides/inspect-state.md
       - guides/directory-mode.md
       - guides/chaos.md
   - Operations:

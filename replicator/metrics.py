@@ -149,7 +149,7 @@ class Metrics(Registry):
         self.epoch = self._gauge("epoch", "Highest epoch of the local origin known to this agent.")
         self.convergence_seconds = self._histogram(
             "convergence_seconds",
-            "Latency from a change at its origin to the local commit, corrected for clock offset.",
+            "Replication latency of the oldest change in each commit, corrected for clock offset.",
             _WIDE,
             origin=(),
         )

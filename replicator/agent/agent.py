@@ -22,7 +22,7 @@ from replicator.agent.local_cluster import LocalCluster
 from replicator.agent.publisher import Publisher
 from replicator.agent.recorder import Recorder
 from replicator.agent.views.remote_query import Answering, RemoteQueries
-from replicator.api.watch import Feed
+from replicator.api.feed import Feed
 from replicator.metrics import Metrics
 from replicator.origins.decisions import Decision
 from replicator.replication.agreement import Agreement
@@ -159,9 +159,17 @@ class Agent:
         self._local.imports.committed(effect.origin, effect.services, bulk=effect.seconds is None)
         if effect.origin != self.replica.own.origin:
             self._metrics.changes.labels(origin=effect.origin).inc(len(effect.changes))
-            if effect.seconds is not None:
-                self._metrics.observe_convergence(effect.origin, effect.seconds)
-        self.feed.tell(effect.origin, effect.changes, effect.seconds)
+            if effect.delay is not None:
+                self._metrics.observe_convergence(effect.origin, effect.delay.longest)
+        remote = self.replica.remotes.get(effect.origin)
+        self.feed.tell(
+            effect.origin,
+            effect.changes,
+            effect.seconds,
+            delay=effect.delay,
+            elements=None if remote is None else remote.elements,
+            forgotten=effect.forgotten,
+        )
 
     def review(self, services: frozenset[ServiceKey]) -> None:
         self._local.imports.decided(services)

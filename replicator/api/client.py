@@ -158,6 +158,20 @@ class AgentClient:
         query |= {} if address is None else {"address": address}
         return self._get(f"explain?{urlencode(query)}")
 
+    def endpoint_history(self, namespace: str, service: str, address: str | None) -> Json:
+        """Return the ``/v1/endpoint-history`` document."""
+        query = {"namespace": namespace, "service": service}
+        query |= {} if address is None else {"address": address}
+        try:
+            return self._get(f"endpoint-history?{urlencode(query)}")
+        except (InputError, RefusedError) as error:
+            if error.code not in {"not_found", "not_abroad"}:
+                raise
+            self.items("clusters")  # Raises instead if the cluster is what was not found.
+            message = "an agent is too old to list the changes of an endpoint"
+            cure = "upgrade it to 1.8 or later, or query another cluster"
+            raise CheckFailedError(message, cure=cure, code="agent_outdated") from error
+
     def probe(self, namespace: str, service: str, address: str | None) -> Json:
         """Have the agent connect to a service's remote endpoints (``POST /v1/probe``)."""
         wanted = {"namespace": namespace, "service": service, "address": address}

@@ -20,10 +20,11 @@ from clusters.model import ServiceKey
 from clusters.names import DNS_LABEL, DNS_SUBDOMAIN, LONGEST_NAME, is_dns_label, is_dns_name
 from clusters.problem import Code, Problem
 from replicator.api import compat
+from replicator.api.endpoint_history import endpoint_history
 from replicator.api.schema.common import Page, Rows
 from replicator.api.schema.connections import ConnectionCount
 from replicator.api.schema.decisions import DecisionRow, FormerDecision
-from replicator.api.schema.endpoints import ServiceRow, StatedChanges
+from replicator.api.schema.endpoints import EndpointHistory, ServiceRow, StatedChanges
 from replicator.api.schema.explain import Explanation
 from replicator.api.schema.impact import OUTAGE, SCENARIOS, DrainProgress, Impact, WhatIf
 from replicator.api.schema.status import AssessedStatus
@@ -234,8 +235,17 @@ def _explain(views: AgentViews, params: Params) -> Explanation:
 
 
 def _changes(views: AgentViews, params: Params) -> StatedChanges:
-    """List a cluster's locally committed changes after a timestamp."""
+    """List the latest change to each of a cluster's elements after a timestamp.
+
+    `complete` is false if more pages follow, or if removals may have been collected (`collected`).
+    """
     return views.state.changes(params["cluster"], int(params["after"]))
+
+
+def _endpoint_history(views: AgentViews, params: Params) -> EndpointHistory:
+    """List the latest 500 changes to a service's endpoints, and the decisions that affect them."""
+    address = str(ip_address(params["address"])) if "address" in params else None
+    return endpoint_history(views, ServiceKey(params["namespace"], params["service"]), address)
 
 
 def _decisions(views: AgentViews, _: Params) -> Rows[DecisionRow]:
@@ -315,6 +325,15 @@ QUERIES = {
         (
             Parameter("cluster", LABEL, "The cluster that made the changes.", needed=True),
             Parameter("after", _NUMBER, "A timestamp in Unix nanoseconds.", needed=True),
+        ),
+        remote_allowed=True,
+    ),
+    "endpoint-history": Query(
+        _endpoint_history,
+        (
+            Parameter("namespace", LABEL, "The namespace of the service.", needed=True),
+            Parameter("service", _NAME, "The name of the service.", needed=True),
+            Parameter("address", _ADDRESS, "Only this address. The default is all."),
         ),
         remote_allowed=True,
     ),

@@ -9,13 +9,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from replicator.formats import Json
 
 if TYPE_CHECKING:  # keeps CLI startup fast
     from clusters.model import ServiceKey
-    from replicator.api.event_buffer import EventBuffer
+    from replicator.api.feed import Feed
     from replicator.api.schema.common import Page
     from replicator.api.schema.connections import ConnectionCount
     from replicator.api.schema.decisions import DecisionRow, FormerDecision, TakenDecision
@@ -133,4 +133,4 @@ class AgentViews(HealthViews, Protocol):
     @property
     def operations(self) -> DecisionOperations: ...
     @property
-    def feed(self) -> EventBuffer[Any]: ...
+    def feed(self) -> Feed: ...

@@ -15,17 +15,11 @@ from typing import Any
 import orjson
 from aiohttp import web
 
-from clusters.addresses import ANYWHERE, AllowLists
-from clusters.clock import Clock, race
-from clusters.model import ServiceKey
-from crdt import Change, Origin, Stamp
-from replicator.api.event_buffer import DEFAULT_LIMIT, EventBuffer
+from clusters.clock import race
+from replicator.api.event_buffer import EventBuffer
 from replicator.api.views import Selection
 from replicator.errors import LaggedError
 from replicator.formats import Json
-from replicator.formats.items import item_of
-from replicator.origins.elements import endpoint_of, may_be_visible, place_of
-from replicator.origins.schema import ENDPOINT
 
 PLACE = "Last-Event-ID"
 """The header that carries an event ID in requests and responses."""
@@ -120,61 +114,3 @@ class EventStream:
 
 def _data(document: Json) -> str:
     return f"data: {orjson.dumps(document, option=orjson.OPT_SORT_KEYS).decode()}\n"
-
-
-Removed = dict[tuple[ServiceKey, str], dict[Origin, int]]
-"""Removal timestamps by service and address, then by cluster."""
-
-
-_Committed = tuple[Origin, Change, int, float | None]
-"""Origin, change, local commit time and latency. It is rendered as an event only when read."""
-
-
-def _size(event: _Committed) -> int:
-    change = event[1]
-    return len(change.element) + len(change.before or b"") + len(change.after or b"")
-
-
-class Feed(EventBuffer[_Committed]):
-    """The latest changes to visible endpoints."""
-
-    def __init__(
-        self, clock: Clock, allowed: AllowLists = ANYWHERE, *, limit: int = DEFAULT_LIMIT
-    ) -> None:
-        """Keep up to ``limit`` changes, and hide endpoints that are not ``allowed``."""
-        super().__init__(str(clock.wall_ns()), self._event, limit=limit, size=_size)
-        self._clock = clock
-        self._allowed = allowed
-
-    def tell(self, origin: Origin, changes: tuple[Change, ...], seconds: float | None) -> None:
-        """Record an origin's changes; ``seconds`` is their replication latency."""
-        now = self._clock.wall_ns()
-        latest = changes[-self._limit :]
-        self.publish([(origin, change, now, seconds) for change in latest], len(changes))
-
-    def removed(self) -> Removed:
-        """Return the endpoint removals that are still in the buffer."""
-        found = Removed()
-        for origin, (element, _, after, stamp), _, _ in self._kept:
-            kind, key, address = place_of(element)
-            if after is None and kind == ENDPOINT and key is not None:
-                found.setdefault((key, address), {})[origin] = stamp
-        return found
-
-    def _event(self, event: _Committed) -> Json | None:
-        origin, (element, before, after, stamp), committed_ns, seconds = event
-        kind, key, _ = place_of(element)
-        value = before if after is None else after
-        if key is None or value is None or kind != ENDPOINT:
-            return None
-        endpoint, allowed = endpoint_of(element, value), self._allowed.of(origin)
-        seen = may_be_visible(endpoint.address, allowed.networks)
-        if not seen or not allowed.offers_in(key.namespace):
-            return None
-        return {
-            "op": "remove" if after is None else "add",
-            "item": item_of(key, endpoint, Stamp(stamp, origin)) | {"cluster": origin},
-            "origin": origin,
-            "committed_at": str(committed_ns),
-            "convergence_ms": None if seconds is None else round(seconds * 1e3, 3),
-        }

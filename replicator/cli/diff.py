@@ -1,22 +1,20 @@
-"""``replicator diff``: compare the replicated state of two clusters or snapshot files.
-
-A side with an older version lacks changes that are in transit or late. Two different states with
-the same version indicate a fault, because each cluster is the only writer of its state.
-"""
+"""``replicator diff``: compare the replicated state of two clusters or files."""
 
 from __future__ import annotations
 
+import json
 import time
-from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
-from typing import Annotated, Protocol
+from typing import Annotated
 
 import typer
 
 from clusters.names import is_dns_label
-from crdt import Stamp
-from replicator.api.client import AgentClient
+from replicator.cli.agent_state import read_entries, read_heads
+from replicator.cli.state_files import read_documents
 from replicator.console import tables as c
+from replicator.console.changes import value_text
 from replicator.console.output import (
     DEFAULT_ADDRESS,
     PEOPLE,
@@ -26,139 +24,110 @@ from replicator.console.output import (
     connect,
     say,
     show_document,
+    show_note,
     show_rows,
 )
-from replicator.errors import InputError, ProtocolError
-from replicator.formats import Json
+from replicator.offline.compare import IN_TRANSIT, Comparison, Side
+from replicator.offline.merge import combine
+from replicator.offline.state import read_state
 
-_LATE_SECONDS = 5.0
-Side = Annotated[str, typer.Argument(metavar="CLUSTER|FILE", help="Cluster name or snapshot file.")]
-_ROWS = (
-    c.field("ORIGIN", "cluster"),
-    c.field("BEHIND", "behind"),
-    c.field("CHANGE", "op"),
+SideArgument = Annotated[
+    str,
+    typer.Argument(
+        metavar="CLUSTER|FILE", help="Cluster name, snapshot, or output of encode or merge."
+    ),
+]
+
+
+def _subject(row: c.Row) -> str:
+    match row.get("kind"), row.get("element"):
+        case "decision", [_, kind, *_]:
+            return f"({kind})"
+        case "element", element:
+            return json.dumps(element)
+        case kind, _:
+            return c.text(row.get("address") or f"({kind or row['verdict']})")
+
+
+def _value_column(title: str, key: str, other_key: str) -> c.Column:
+    def cell(row: c.Row) -> str:
+        if row.get(key) is None:
+            return c.NONE
+        other = row[other_key] and row[other_key]["value"]
+        text = value_text(row["kind"], row[key]["value"], other)
+        match row["element"]:
+            case ["endpoint", *_, list(ports)] if other is None:
+                numbers = [port[1] for port in ports if isinstance(port, list) and port[1:]]
+                return f"{text} on {','.join(map(c.text, numbers))}"
+            case _:
+                return text
+
+    return c.Column(title, cell)
+
+
+_CHANGE = (
+    c.field("CHANGE", "change"),
+    c.field("CLUSTER", "cluster"),
     c.field("SERVICE", "service"),
-    c.field("ADDRESS", "address"),
+    c.Column("ELEMENT", _subject),
+    _value_column("FIRST", "before", "after"),
+    _value_column("SECOND", "after", "before"),
+    c.field("FIRST STAMP", "before.stamp", wide=True),
+    c.field("SECOND STAMP", "after.stamp", wide=True),
+)
+_DELAY = (
+    c.field("BEHIND", "behind"),
     c.field("AGE", "seconds", c.seconds),
     c.field("VERDICT", "verdict"),
 )
 
 
-class _State(Protocol):
-    """The replicated state on one side of the comparison."""
-
-    def heads(self) -> dict[str, Json]:
-        """Return the committed head of each cluster."""
-        ...
-
-    def after(self, cluster: str, stamp: int) -> list[Json]:
-        """Return the changes that ``cluster`` published after ``stamp``."""
-        ...
-
-
-class _AgentState:
-    """State read from a running agent."""
-
-    def __init__(self, client: AgentClient) -> None:
-        self._client = client
-
-    def heads(self) -> dict[str, Json]:
-        rows = self._client.items("clusters")
-        return {row["cluster"]: row["head"] for row in rows if row["head"] is not None}
-
-    def after(self, cluster: str, stamp: int) -> list[Json]:
-        rows: list[Json] = []
-        while True:
-            part = self._client.changes(cluster, stamp)
-            rows += part["items"]
-            if part["complete"]:
-                return rows
-            stamp = int(part["to"])
-
-
-class _FileState:
-    """State read from a snapshot file."""
-
-    def __init__(self, heads: dict[str, Json], entries: list[Json]) -> None:
-        self._heads, self._entries = heads, entries
-
-    def heads(self) -> dict[str, Json]:
-        return self._heads
-
-    def after(self, cluster: str, stamp: int) -> list[Json]:
-        newer = []
-        for entry in self._entries:
-            tag, (kind, _, *about) = Stamp.parse(entry["tag"]), entry["element"]
-            if tag.cluster == cluster and tag.nanotime > stamp and kind in {"endpoint", "export"}:
-                named = dict(zip(("namespace", "service", "address"), about, strict=False))
-                newer.append({"op": entry["op"], "tag": entry["tag"], **named})
-        return newer
-
-
-def differences(names: tuple[str, str], sides: tuple[_State, _State], now: int) -> Iterator[Json]:
-    """Yield each change that one side lacks, and each version with conflicting contents."""
-    heads = [side.heads() for side in sides]
-    for cluster in sorted({*heads[0], *heads[1]}):
-        pair = [one.get(cluster) for one in heads]
-        versions = [_version(one) for one in pair]
-        behind = 0 if versions[0] < versions[1] else 1
-        row = {"cluster": cluster, "behind": names[behind]}
-        if versions[0] != versions[1]:
-            for change in sides[1 - behind].after(cluster, versions[behind][1]):
-                seconds = max(0, now - Stamp.parse(change["tag"]).nanotime) * 1e-9
-                verdict = "late" if seconds > _LATE_SECONDS else "on its way"
-                service = f"{change['namespace']}/{change['service']}"
-                yield row | {
-                    "op": change["op"],
-                    "service": service,
-                    "address": change.get("address"),
-                    "seconds": round(seconds, 3),
-                    "verdict": verdict,
-                }
-        elif pair[0] is not None and pair[1] is not None and pair[0]["root"] != pair[1]["root"]:
-            yield row | {"behind": None, "verdict": "wrong: two states of one version"}
-
-
-def _version(head: Json | None) -> tuple[int, int]:
-    if head is None:
-        return 0, 0
-    return int(head["epoch"]), Stamp.parse(head["stamp"]).nanotime
-
-
-def _load_state(name: str, agent: str) -> _State:
+def _open(name: str, agent: str) -> Side:
     if is_dns_label(name) and not Path(name).is_file():
-        return _AgentState(connect(agent, name))
-    from replicator.cli.element_sets import read_snapshot  # noqa: PLC0415 - slow to import
-    from replicator.offline.verify import held_in  # noqa: PLC0415 - slow to import
+        return read_heads(name, connect(agent, name))
+    states = [read_state(*found, signed_bytes=True) for found in read_documents(name)]
+    return Side.of_file(name, combine(states))
 
-    snapshot = read_snapshot(name)[1]
-    try:
-        return _FileState(*held_in(snapshot))
-    except (ValueError, ProtocolError) as error:
-        message = f"{name} is damaged: {error}"
-        raise InputError(message, cure="run `replicator snapshot verify` for details") from error
+
+def _read_agents(first: Side, second: Side, agent: str) -> None:
+    """Fetch the entries of running agents, except for clusters on which two agents agree."""
+    agreed = set()
+    if first.is_agent and second.is_agent:
+        agreed = {name for name, head in first.heads.items() if head == second.heads.get(name)}
+    for side in (first, second):
+        for cluster in sorted(side.heads.keys() - agreed) if side.is_agent else ():
+            read_entries(side, connect(agent, side.name), cluster)
 
 
 def diff(
-    one: Side,
-    other: Side,
+    one: SideArgument,
+    other: SideArgument,
     agent: AgentOption = DEFAULT_ADDRESS,
     output: FormatOption = Format.TABLE,
 ) -> None:
     """Compare the state of two clusters or snapshot files.
 
-    Exits 1 if one side lacks a change older than 5 seconds, or if the states conflict.
+    Lists the elements and operator decisions that the second adds, removes or changes, with both
+    values. Exits 1 on any difference, except a change of the last 5 seconds that a running agent
+    has yet to receive.
     """
-    names = one, other
-    pair = [_load_state(name, agent) for name in names]
-    rows = list(differences(names, (pair[0], pair[1]), time.time_ns()))
+    began = time.time_ns()
+    first, second = _open(one, agent), _open(other, agent)
+    _read_agents(first, second, agent)
+    comparison = Comparison(first, second, began)
+    rows, limits = list(comparison.rows()), comparison.limits
     if output not in PEOPLE:
-        show_document({"items": rows}, output)
+        show_document({"items": rows, "complete": not limits, "notes": limits}, output)
     elif rows:
-        show_rows(_ROWS, rows, output)
+        has_file = not (first.is_agent and second.is_agent)
+        show_rows([*_CHANGE, *(replace(column, wide=has_file) for column in _DELAY)], rows, output)
+    elif limits:
+        say(f"{one} and {other} agree in the part that was compared.")
     else:
         say(f"{one} and {other} have the same state.")
-    if any(row["verdict"] != "on its way" for row in rows):
+    for limit in limits:
+        show_note(limit)
+    if any(row["verdict"] != IN_TRANSIT for row in rows):
         raise typer.Exit(1)
 
 

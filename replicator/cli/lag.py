@@ -1,4 +1,8 @@
-"""``replicator lag``: the replication latency between each pair of clusters."""
+"""``replicator lag``: the replication latency between each pair of clusters.
+
+Changes that arrive together count once, with the latency of the oldest. The figures cover each
+pair's last 1,000 arrivals since the receiving agent started.
+"""
 
 from __future__ import annotations
 

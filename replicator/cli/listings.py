@@ -52,21 +52,10 @@ def _unchanged(rows: Sequence[c.Row]) -> Sequence[c.Row]:
     return rows
 
 
-def _history_note(history: list[Json]) -> str:
-    """Say that the history has gaps. Their size is unknown, as whole subjects may be missing."""
-    if not c.has_gaps(history):
-        return ""
-    return (
-        "every decision in force is listed, but some earlier ones are missing: an agent keeps the "
-        "last 256 that it received, and a new pod discards those signed under a removed CA"
-    )
-
-
 def _list_command(
     name: str,
     columns: Sequence[c.Column],
     rows_of: Callable[[list[Json]], Sequence[c.Row]] = _unchanged,
-    note_on: Callable[[list[Json]], str] = lambda _: "",
 ) -> Callable[..., None]:
     def command(
         agent: AgentOption = DEFAULT_ADDRESS,
@@ -90,8 +79,6 @@ def _list_command(
             else:
                 line = watch and output is Format.JSON
                 show_document({"items": items}, output, line=line)
-            if note := note_on(items):
-                show_note(note)
 
         if watch:
             repeat(refresh, interval, count)
@@ -227,9 +214,6 @@ def register(app: typer.Typer) -> None:
     )
     for name, columns, rows_of, summary in commands:
         app.command(name, help=summary)(_list_command(name, columns, rows_of))
-    summary = "List operator decisions, oldest first, with their author, time, reason and expiry."
-    history = _list_command("history", c.DECISIONS, note_on=_history_note)
-    app.command("history", help=summary)(history)
     summary = "List the current drains, weights and stale policies. Deprecated: use history."
     app.command("policies", help=summary)(_list_command("policies", _POLICIES))
     app.command("endpoints")(endpoints)

@@ -51,7 +51,7 @@ GROUPS = {
         "services": ("cli.listings", "List services and the clusters that export them."),
         "endpoints": ("cli.listings", "List the endpoints visible to this cluster."),
         "watch": ("cli.listings", "Stream endpoint changes."),
-        "history": ("cli.listings", "List operator decisions, such as drains."),
+        "history": ("cli.history", "List operator decisions, or an endpoint's changes."),
         "policies": ("cli.listings", "List traffic policies (deprecated: use history)."),
     },
     "Troubleshoot": {

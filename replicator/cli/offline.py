@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import time
+from dataclasses import replace
 from enum import StrEnum
 from itertools import islice
 from pathlib import Path
@@ -12,17 +13,20 @@ from typing import Annotated
 import typer
 
 from clusters.errors import ManifestError
-from clusters.folder.manifests import Located, parse_documents, parse_manifests
+from clusters.folder.manifests import Located, parse_manifests
 from clusters.folder.validation import validation_errors
+from clusters.model import Manifest
 from clusters.problem import ForeignCode
 from crdt import Stamp, StampError
 from crdt.stamp import parse_nanotime
+from replicator.cli.state_files import merge_documents, read_documents
 from replicator.config import Config, parse_config
 from replicator.console.output import DocumentFormat, emit, read_file, shown_name, warn
 from replicator.errors import InputError
 from replicator.formats import Json
 from replicator.formats.plan_input import PlanInput
 from replicator.offline.encode import Encoder, StreamEncoder, encode_objects
+from replicator.offline.merge import document_of
 from replicator.offline.plan import Planned, needs_mcs, plan_objects
 
 _WARNINGS_PER_FILE = 20
@@ -40,6 +44,10 @@ def _first_stamp(at: str | None) -> int:
         ) from error
 
 
+def _is_state(document: Manifest) -> bool:
+    return "kind" not in document and ("entries" in document or "skipped" in document)
+
+
 def _objects(files: list[str], warnings: list[str]) -> list[Located]:
     """Read the objects in ``files``, and add their validation errors to ``warnings``."""
     found: list[Located] = []
@@ -49,6 +57,11 @@ def _objects(files: list[str], warnings: list[str]) -> list[Located]:
             objects = parse_manifests(data, shown_name(name))
         except ManifestError as error:
             raise InputError(error.message, cure=error.cure) from error
+        if not objects:
+            warnings.append(f"{shown_name(name)} has no Kubernetes objects")
+        elif any(_is_state(one.manifest) for one in objects):
+            message = f"{shown_name(name)} has replicated elements instead of Kubernetes objects"
+            raise InputError(message, cure="read it with `replicator snapshot show` or `plan`")
         # Finding a line parses the file again, so the number of warnings is limited.
         warnings += islice(validation_errors(objects, data), _WARNINGS_PER_FILE)
         found += objects
@@ -64,7 +77,10 @@ def _document(files: list[str], encoder: Encoder, *, events: bool) -> Json:
         return document
     stream = StreamEncoder(encoder)
     for name in files:
-        stream.feed(read_file(name), shown_name(name))
+        data = read_file(name)
+        if not data.strip():
+            warn(f"warning: {shown_name(name)} has no watch events")
+        stream.feed(data, shown_name(name))
     return stream.document()
 
 
@@ -110,20 +126,14 @@ class PlanMode(StrEnum):
 
 
 def _read_inputs(files: list[str]) -> PlanInput:
-    inputs = PlanInput()
-    for name in files:
-        source = shown_name(name)
-        try:
-            documents = parse_documents(read_file(name), source)
-        except ManifestError as error:
-            cure = "pass the output of `encode` or `snapshot export`"
-            raise InputError(error.message, cure=cure) from error
-        if not documents:
-            message = f"{source}: the file is empty"
-            raise InputError(message, cure="pass the output of `encode` or `snapshot export`")
-        for document, _ in documents:
-            inputs.read(document, source)
-    return inputs
+    """Return the files' merged state. A cluster that any file describes counts as known."""
+    documents, stated, merged = list(read_documents(*files)), PlanInput(), PlanInput()
+    for document, source in documents:
+        stated.read(document, source)
+    state = merge_documents(documents)
+    merged.read(document_of(state), "the merged input")
+    decisions = list(state.decisions().values())
+    return replace(stated, items=merged.items, exports=merged.exports, decisions=decisions)
 
 
 def _check(cluster: str) -> None:
@@ -145,7 +155,7 @@ def _settings(file: str, cluster: str) -> Config:
 def plan(
     files: Annotated[
         list[str],
-        typer.Argument(metavar="FILE", help="Output of encode or snapshot export; - is stdin."),
+        typer.Argument(metavar="FILE", help="Snapshots, or output of encode or merge; - is stdin."),
     ],
     cluster: Annotated[
         str, typer.Option("--cluster", metavar="ID", help="The cluster to plan for.")
@@ -179,7 +189,8 @@ def plan(
     """Preview the Kubernetes objects that an agent would write in a cluster.
 
     The agent's own routing runs on the input, including the drains and weights in a snapshot.
-    Global Services and their policies come from --existing.
+    Several files are merged as by `snapshot merge`. Global Services and their policies come from
+    --existing.
 
     The preview cannot know probe verdicts, latencies or stale clusters, so every cluster counts as
     healthy. It shows the state after all delays, assumes that the ServiceImport CRD is installed,

@@ -10,8 +10,9 @@ from typing import Annotated
 
 import typer
 
+from clusters.json_values import mapping
 from replicator.cli.diff import diff
-from replicator.cli.element_sets import Merge, parse_json, read_snapshot
+from replicator.cli.state_files import merge_documents, read_documents
 from replicator.console import tables as c
 from replicator.console.output import (
     DEFAULT_ADDRESS,
@@ -31,7 +32,11 @@ from replicator.console.output import (
     shown_name,
 )
 from replicator.errors import InputError, PkiError
-from replicator.formats.snapshot import Snapshot
+from replicator.formats.items import item_of
+from replicator.formats.plan_input import checked_document
+from replicator.formats.snapshot import Snapshot, parse
+from replicator.offline.merge import combine, document_of, origin_row
+from replicator.offline.state import read_state
 from replicator.offline.verify import Verdict, verify
 from replicator.protocol.signatures import TrustStore
 from replicator.transport.pem import parse_certificates
@@ -95,21 +100,56 @@ def export(
         _write(render(document, output.value), file)
 
 
+def _parsed(document: object, source: str) -> Snapshot:
+    try:
+        return parse(document)
+    except InputError as error:
+        raise InputError(f"{source}: {error.message}", cure=error.cure, code=error.code) from error
+
+
+def _signed_snapshot(file: str) -> Snapshot:
+    (document, source), *others = read_documents(file)
+    if others:
+        message = f"{source} has {len(others) + 1} documents"
+        cure = "verify each separately, or combine them with `replicator snapshot merge`"
+        raise InputError(message, cure=cure, code="bad_snapshot")
+    fields = mapping(document)
+    if "format" not in fields and fields.keys() & {"items", "entries", "apiVersion"}:
+        checked_document(document, source)
+        message = f"{source}: not a snapshot: it has unsigned elements, which cannot be verified"
+        cure = "read it with `replicator snapshot show`, or verify a file from `snapshot export`"
+        raise InputError(message, cure=cure, code="bad_snapshot")
+    return _parsed(document, source)
+
+
+def _title(document: object, source: str) -> str:
+    if "format" not in mapping(document):
+        return f"ELEMENTS  in {source}, not a signed snapshot"
+    snapshot = _parsed(document, source)
+    origin = f"of {snapshot.cluster}" if snapshot.cluster else "merged"
+    return f"SNAPSHOT  {origin} in {snapshot.clusterset}, {snapshot.taken_at}"
+
+
 def show(file: FileArgument, output: FormatOption = Format.TABLE) -> None:
-    """Show a snapshot's contents without verifying them."""
-    document, snapshot = read_snapshot(file)
+    """Show a snapshot, or the output of encode or merge, without verifying it."""
+    documents = list(read_documents(file))
+    document, source = documents[0]
+    if len(documents) > 1:
+        document = document_of(merge_documents(documents))
+    title, state = _title(document, source), combine([read_state(document, source)])
     if output not in PEOPLE:
         show_document(document, output)
         return
-    entries = plural(len(snapshot.entries), "entry", "entries")
-    items = plural(len(snapshot.items), "visible endpoint")
-    say(f"SNAPSHOT  of {snapshot.cluster} in {snapshot.clusterset}, {snapshot.taken_at}")
-    say(f"CONTENTS  {entries}, {items}; not verified")
+    entries = plural(sum(1 for _ in state.entries()), "entry", "entries")
+    items = [item_of(*item) for item in state.items()]
+    say(title)
+    say(f"CONTENTS  {entries}, {plural(len(items), 'visible endpoint')}; not verified")
     say("")
-    show_rows(_ORIGINS, [origin.readable for origin in snapshot.origins], output)
+    origins = [origin_row(copy) | {"count": len(copy.entries)} for copy in state.copies.values()]
+    show_rows(_ORIGINS, origins, output)
     if output is Format.WIDE:
         say("")
-        show_rows(c.ENDPOINTS, snapshot.items, output)
+        show_rows(c.ENDPOINTS, items, output)
 
 
 def _trust(bundle: str | None, snapshot: Snapshot) -> TrustStore | None:
@@ -133,6 +173,7 @@ def _show_verdicts(verdicts: list[Verdict], output: Format) -> None:
     rows = [verdict.to_json() for verdict in verdicts]
     if output in PEOPLE:
         show_rows(_VERDICTS, rows, output)
+        say("The list of clusters is not signed; check that none is missing.")
     else:
         show_document({"items": rows}, output)
     for verdict in verdicts:
@@ -151,8 +192,9 @@ def check(
     """Verify a snapshot's entries, hashes and signatures.
 
     Exits 1 on any mismatch. Without --trust-bundle, this detects corruption but not forgery.
+    The list of clusters is not signed, so check that the output names all of yours.
     """
-    _, snapshot = read_snapshot(file)
+    snapshot = _signed_snapshot(file)
     trust = _trust(trust_bundle, snapshot)
     verdicts = verify(snapshot, trust)
     _show_verdicts(verdicts, output)
@@ -163,21 +205,21 @@ def check(
 
 
 def merge(
-    files: Annotated[list[str], typer.Argument(metavar="FILE", help="Element sets; - is stdin.")],
+    files: Annotated[
+        list[str],
+        typer.Argument(
+            metavar="FILE", help="Snapshots, element sets or output of encode; - is stdin."
+        ),
+    ],
     output: DocumentOption = DocumentFormat.JSON,
 ) -> None:
-    """Merge element sets using LWW-Element-Set rules.
+    """Merge files into the state that an agent would hold.
 
-    The order of the files and any duplicates do not affect the result.
+    Each cluster's newest state replaces its older ones, and a forgotten cluster is left out. Plain
+    element sets merge by LWW-Element-Set rules. The order of the files and any duplicates do not
+    affect the result. Signatures are kept for `snapshot verify`, but are not checked.
     """
-    result = Merge()
-    for name in files:
-        shown = shown_name(name)
-        result.fold(parse_json(read_file(name), shown), shown)
-    show_document(result.document(), output)
-    if result.same_tag_conflicts:
-        count = result.same_tag_conflicts
-        show_note(f"found {plural(count, 'tag')} with conflicting entries; kept the greater entry")
+    show_document(document_of(merge_documents(read_documents(*files))), output)
 
 
 def register(app: typer.Typer) -> None:

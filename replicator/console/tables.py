@@ -166,7 +166,7 @@ CLUSTERS: tuple[Column, ...] = (
     field("HEAD AGE", "head_age_seconds", seconds),
     field("CLOCK", "clock_offset_ms", milliseconds, wide=True),
     field("EPOCH", "head.epoch", wide=True, right=True),
-    field("HEAD", "head.stamp", wide=True),
+    field("STAMP", "head.stamp", wide=True),
     Column("ROOT", lambda row: text(str((row.get("head") or {}).get("root", ""))[:12]), wide=True),
 )
 
@@ -253,7 +253,7 @@ ENDPOINTS: tuple[Column, ...] = (
     field("NODE", "node", wide=True),
     field("POD", "pod", wide=True),
     field("HOSTNAME", "hostname", wide=True),
-    field("TAG", "tag", wide=True),
+    field("STAMP", "tag", wide=True),
 )
 
 

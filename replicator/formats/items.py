@@ -110,7 +110,7 @@ def parse_tag(value: object, where: str) -> Stamp:
         return Stamp.parse(value)
     except StampError as error:
         message = f"{where}: {error}"
-        cure = "write tags as strings of the form cluster:nanotime"
+        cure = "write stamps as strings of the form cluster:nanotime"
         raise InputError(message, cure=cure, code=ForeignCode(error.code)) from error
 
 

@@ -20,7 +20,7 @@ from replicator.formats.items import Item, parse_endpoint, parse_item, parse_tag
 from replicator.formats.snapshot import check_format, decode_raw
 from replicator.origins.decisions import Decision, decision_of
 
-_CURE = "pass the output of `encode` or `snapshot export`"
+CURE = "pass the output of `encode`, `snapshot export` or `snapshot merge`"
 _ELEMENT_FIELDS = 4
 """Length of the prefix of a service's elements: kind, cluster, namespace and service."""
 
@@ -54,20 +54,10 @@ class PlanInput:
         A snapshot's ``items`` omit the addresses of opt-in ranges, so ``entries`` supplies those.
         Raises :class:`InputError` with the location; see :func:`parse_item` for the codes.
         """
-        if not isinstance(document, dict):
-            message = f"{source}: the document is not a JSON object"
-            raise InputError(message, cure=_CURE)
-        if "format" in document:
-            try:
-                check_format(document)
-            except InputError as error:
-                raise InputError(f"{source}: {error.message}", cure=_CURE) from error
+        document = checked_document(document, source)
         items, entries = document.get("items"), document.get("entries")
-        if not isinstance(items, list) and not isinstance(entries, list):
-            message = f"{source}: the document has no list of items"
-            raise InputError(message, cure=_CURE)
         if isinstance(items, list):
-            self.items += _items(items, source)
+            self.items += parse_items(items, source)
         if isinstance(entries, list):
             self._read_entries(entries, source, endpoints=not isinstance(items, list))
         self._complete.append(_complete_clusters(document))
@@ -91,12 +81,33 @@ class PlanInput:
         self.items += (item for item in found if (item.stamp.cluster, item.key) in exported)
 
 
+def checked_document(document: object, source: str) -> Json:
+    """Return a document that holds replicated state, or raise :class:`InputError`."""
+    if not isinstance(document, dict):
+        message = f"{source}: the document is not a JSON object"
+        raise InputError(message, cure=CURE, code="bad_element_set")
+    if "format" in document:
+        try:
+            check_format(document)
+        except InputError as error:
+            raise InputError(f"{source}: {error.message}", cure=CURE, code=error.code) from error
+    if "apiVersion" in document:
+        message = f"{source}: the document is a Kubernetes object or a list of them, not elements"
+        raise InputError(
+            message, cure="run `replicator encode` on it first", code="bad_element_set"
+        )
+    if not any(isinstance(document.get(name), list) for name in ("items", "entries")):
+        message = f"{source}: the document has no list of items or entries"
+        raise InputError(message, cure=CURE, code="bad_element_set")
+    return document
+
+
 def _is_opt_in(element: list[Any]) -> bool:
     address = element[_ELEMENT_FIELDS] if len(element) > _ELEMENT_FIELDS else None
     return isinstance(address, str) and bool(opt_in_range(address))
 
 
-def _items(rows: list[Any], source: str) -> Iterator[Item]:
+def parse_items(rows: list[Any], source: str) -> Iterator[Item]:
     """Yield the endpoints, skipping other kinds, which a newer version may have added."""
     for index, row in enumerate(rows):
         where, fields = f"{source}: items[{index}]", mapping(row)
@@ -121,7 +132,7 @@ def _entry_export(value: Json, where: str) -> ExportedService:
     properties, created_at = value.get("properties", {}), value.get("created_at")
     if not isinstance(properties, dict) or not isinstance(created_at, str | None):
         message = f"{where}: the value is not a valid export state"
-        raise InputError(message, cure=_CURE)
+        raise InputError(message, cure=CURE)
     return ExportedService(created_at, tuple(sorted(properties.items())))
 
 
@@ -130,7 +141,7 @@ def _entry_decision(row: Json, where: str) -> Decision | None:
     try:
         element, _, _, value = decode_raw(str(row.get("raw")))
     except ValueError as error:
-        raise InputError(f"{where}: raw is not a valid entry", cure=_CURE) from error
+        raise InputError(f"{where}: raw is not a valid entry", cure=CURE) from error
     return decision_of(element, value)
 
 
@@ -138,7 +149,7 @@ def _entry(row: object, where: str) -> tuple[Stamp, list[Any]]:
     element = row.get("element") if isinstance(row, dict) else None
     if not isinstance(row, dict) or not isinstance(element, list) or not element:
         message = f"{where}: element is not a list"
-        raise InputError(message, cure=_CURE)
+        raise InputError(message, cure=CURE)
     return parse_tag(row.get("tag"), where), element
 
 
@@ -147,7 +158,7 @@ def _entry_key(element: list[Any], where: str) -> ServiceKey:
         isinstance(item, str) for item in element[:_ELEMENT_FIELDS]
     ):
         message = f"{where}: element does not identify a service"
-        raise InputError(message, cure=_CURE)
+        raise InputError(message, cure=CURE)
     return ServiceKey(element[2], element[3])
 
 

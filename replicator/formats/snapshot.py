@@ -37,6 +37,8 @@ from replicator.protocol.compat import decode_stored_head
 from replicator.protocol.messages import Record
 
 FORMAT = "replicator.snapshot/1"
+KEPT_DECISIONS = "kept_decisions"
+"""The key under which ``snapshot merge`` lists decisions that only a forgotten cluster held."""
 _OPS = {ADD: "add", REMOVE: "remove"}
 
 
@@ -89,6 +91,11 @@ def _value_json(kind: int, element: bytes, value: bytes) -> Any:  # noqa: ANN401
     return plain(unpack(value))
 
 
+def encode_raw(entry: Entry) -> str:
+    """Return an entry's canonical bytes in base64."""
+    return b64encode(entry_bytes(*entry)).decode()
+
+
 def entry_json(entry: Entry) -> Json:
     """Return the readable form of an entry, with its canonical bytes as ``raw``."""
     element, stamp, op, value = entry
@@ -97,7 +104,7 @@ def entry_json(entry: Entry) -> Json:
     return {
         "element": [name, cluster, *plain(key)],
         "op": _OPS[op],
-        "raw": b64encode(entry_bytes(element, stamp, op, value)).decode(),
+        "raw": encode_raw(entry),
         "tag": str(Stamp(stamp, cluster)),
         "value": None if op == REMOVE else _value_json(kind, element, value),
     }
@@ -213,10 +220,12 @@ class Snapshot:
     clusterset: str
     trust_domain: str
     cluster: str
+    """The cluster that exported the snapshot; empty for the output of ``snapshot merge``."""
     taken_at: str
     origins: tuple[StatedOrigin, ...]
     entries: tuple[Json, ...]
     items: tuple[Json, ...]
+    kept_decisions: tuple[Json, ...] = ()
     legacy: bool = False
     """Written by release 0.1, in which the clusterset name was the trust domain."""
 
@@ -306,6 +315,7 @@ def parse(document: object) -> Snapshot:
         origins=tuple(_parse_origin(row, f"origins[{index}]") for index, row in enumerate(origins)),
         entries=tuple(entries),
         items=_items(document),
+        kept_decisions=tuple(_objects({KEPT_DECISIONS: [], **document}, KEPT_DECISIONS)),
         legacy=legacy,
     )
 

@@ -1,1 +1,1 @@
-"""Commands that work on files without a running agent: encode, plan and verify."""
+"""Commands that work on files without a running agent: encode, plan, merge, diff and verify."""

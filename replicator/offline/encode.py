@@ -78,7 +78,7 @@ class Encoder:
         except StampError as error:
             raise InputError(str(error), code=ForeignCode(error.code)) from error
         self.cluster = cluster
-        self._next = first
+        self._first = self._next = first
         self._catalog = ServiceCatalog(
             cluster=cluster,
             export=ExportMode.ALL,
@@ -133,6 +133,11 @@ class Encoder:
             raise InputError(str(error), cure=cure, code=ForeignCode(error.code)) from error
         self._next += 1
         return stamp
+
+    @property
+    def stamp(self) -> str:
+        """The stamp of the whole state, which orders even an empty one among other files."""
+        return str(Stamp(max(self._first, self._next - 1), self.cluster))
 
     def services(self) -> frozenset[ServiceKey]:
         return self._catalog.services()
@@ -198,7 +203,12 @@ def encode_objects(encoder: Encoder, objects: Iterable[Located]) -> Json:
             message = f"{item.place}: {error.message}"
             raise InputError(message, cure=error.cure) from error
     encoder.settle(encoder.services())
-    return {"cluster": encoder.cluster, "items": encoder.items(), "skipped": encoder.skipped()}
+    return {
+        "cluster": encoder.cluster,
+        "stamp": encoder.stamp,
+        "items": encoder.items(),
+        "skipped": encoder.skipped(),
+    }
 
 
 class StreamEncoder:
@@ -236,6 +246,7 @@ class StreamEncoder:
         """Return the output document for the events applied so far."""
         return {
             "cluster": self._encoder.cluster,
+            "stamp": self._encoder.stamp,
             "items": self._encoder.items(),
             "skipped": [*self._encoder.skipped(), *self._skipped],
             "changes": self._changes,

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -20,6 +20,7 @@ from crdt.stamp import is_label
 from replicator.errors import ProtocolError
 from replicator.formats import Json
 from replicator.formats.snapshot import (
+    KEPT_DECISIONS,
     Snapshot,
     StatedOrigin,
     decode_origin,
@@ -29,6 +30,7 @@ from replicator.formats.snapshot import (
     readable_head,
     visible_items,
 )
+from replicator.origins.decisions import decision_of
 from replicator.origins.schema import check_entry, unpack
 from replicator.protocol.messages import Record
 from replicator.protocol.signatures import Verifier, check_key_id, check_signature, read_chain
@@ -80,7 +82,10 @@ class _Claim:
             self.valid = False
             self.problems.append(Problem(error.code, f"entries[{index}]: {error.message}"))
             return
-        different = _different(legacy_entry_json(entry) if legacy else entry_json(entry), row)
+        expected = legacy_entry_json(entry) if legacy else entry_json(entry)
+        if "present" in row:
+            expected["present"] = expected["op"] == "add"
+        different = _different(expected, row)
         if different:
             message = f"entries[{index}]: {different} does not match the raw bytes"
             self.problems.append(Problem("readable_differs", message))
@@ -122,17 +127,20 @@ def _owner(entry: Entry) -> str:
             raise ValueError(message)
 
 
-def held_in(snapshot: Snapshot) -> tuple[dict[str, Json], list[Json]]:
-    """Decode a snapshot's raw bytes into readable heads (by cluster) and entries.
+def readable_entry(raw: str) -> Json:
+    """Decode an entry's ``raw`` field. Raises ValueError or ``ProtocolError`` if it is invalid."""
+    element, _, op, value = entry = decode_raw(raw)
+    check_entry(_owner(entry), element, op, value)
+    return entry_json(entry)
+
+
+def held_in(snapshot: Snapshot) -> tuple[list[Json], list[Json]]:
+    """Decode a snapshot's raw bytes into readable heads and entries.
 
     Does not check signatures. Raises ValueError or ``ProtocolError`` for undecodable data.
     """
-    heads = [decode_origin(stated)[0] for stated in snapshot.origins]
-    entries = [decode_raw(row["raw"]) for row in snapshot.entries]
-    for entry in entries:
-        element, _, op, value = entry
-        check_entry(_owner(entry), element, op, value)
-    return {head.origin: readable_head(head) for head in heads}, [*map(entry_json, entries)]
+    heads = [readable_head(decode_origin(stated)[0]) for stated in snapshot.origins]
+    return heads, [readable_entry(row["raw"]) for row in snapshot.entries]
 
 
 def _claims(snapshot: Snapshot) -> dict[str, _Claim]:
@@ -244,7 +252,7 @@ def verify(snapshot: Snapshot, verifier: Verifier | None) -> list[Verdict]:
 
     Without ``verifier``, signatures are checked against the embedded keys, which detects corruption
     but not forgery. Verdicts for entries without a head and for mismatched items come last. An
-    origin that was removed with all its entries cannot be detected.
+    origin that was removed with all its entries is detected only if it exported the snapshot.
     """
     claims = _claims(snapshot)
     verdicts, items, complete = [], [], True
@@ -260,6 +268,31 @@ def verify(snapshot: Snapshot, verifier: Verifier | None) -> list[Verdict]:
         items.extend(visible_items(stated.cluster, elements) if elements is not None else [])
     verdicts.extend(_without_head(cluster, claim) for cluster, claim in sorted(claims.items()))
     wrong = _items_problem(snapshot, items) if complete else None
-    if wrong is not None:
-        verdicts.append(Verdict("", len(snapshot.items), "unread", (wrong,)))
+    problems = [] if wrong is None else [wrong]
+    problems += _missing_origin(snapshot, {verdict.cluster for verdict in verdicts})
+    problems += _kept_decision_problems(snapshot, verifier)
+    if problems:
+        verdicts.append(Verdict("", len(snapshot.items), "unread", tuple(problems)))
     return verdicts
+
+
+def _missing_origin(snapshot: Snapshot, clusters: set[str]) -> Iterator[Problem]:
+    if not clusters:
+        yield Problem("no_head", "it has no signed state, so there is nothing to verify")
+    elif snapshot.cluster and snapshot.cluster not in clusters:
+        yield Problem("no_head", f"it lacks the state of {snapshot.cluster}, which exported it")
+
+
+def _kept_decision_problems(snapshot: Snapshot, verifier: Verifier | None) -> Iterator[Problem]:
+    """Check the decisions that no head covers against their operators' signatures."""
+    for index, row in enumerate(snapshot.kept_decisions):
+        try:
+            element, _, _, value = decode_raw(str(row.get("raw")))
+            if (decision := decision_of(element, value)) is None:
+                yield Problem("bad_entry", f"{KEPT_DECISIONS}[{index}] is not a decision")
+            elif verifier is None:
+                check_signature(read_chain(decision.chain)[0], decision.signature, decision.content)
+            else:
+                verifier.verify_operator(decision.word)
+        except (ValueError, ProtocolError) as error:
+            yield Problem("bad_entry", f"{KEPT_DECISIONS}[{index}]: {error}")

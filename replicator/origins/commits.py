@@ -11,6 +11,24 @@ from typing import NamedTuple
 _KEPT = 1000
 
 
+class Delay(NamedTuple):
+    """The times of one commit, in Unix nanoseconds on the origin's clock."""
+
+    oldest: int
+    """The stamp of the oldest change that the commit delivered."""
+    observed_at: int
+    """When the origin observed its newest batch. After a crash, stamps can be ahead of this."""
+    arrived_at: int
+
+    def of(self, stamp: int) -> float:
+        """Return the replication latency of the change at ``stamp``, in seconds."""
+        return max(0, self.arrived_at - min(stamp, self.observed_at)) * 1e-9
+
+    @property
+    def longest(self) -> float:
+        return self.of(self.oldest)
+
+
 class Commit(NamedTuple):
     """One local commit of an origin's state."""
 
@@ -19,7 +37,8 @@ class Commit(NamedTuple):
     at: int
     """Commit time; 0 for state restored from disk at startup."""
     seconds: float | None
-    """Latency from observation at the origin to this commit; None for a snapshot."""
+    """The latency of its oldest change; None for an origin's first state."""
+    delay: Delay | None = None
 
 
 class Commits:

@@ -85,6 +85,8 @@ class Taken(NamedTuple):
     """The Services affected by :attr:`changes`."""
     decided: bool = False
     """Whether the origin's operator decisions changed."""
+    former_stamp: int = 0
+    """The stamp of the state before the commit; 0 if there was none."""
 
 
 def _first_verified(head: Head, verifier: Verifier, offers: Sequence[Record]) -> Record:
@@ -273,6 +275,7 @@ class RemoteOrigin:
             replaced=staging.replaces,
             services=services,
             decided=self.index.decisions_moved > moved,
+            former_stamp=before,
         )
 
     def _surely_fits(self, entries: int, *, replaces: bool) -> bool:

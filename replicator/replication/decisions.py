@@ -469,7 +469,7 @@ class Decisions:
             gone = sorted(remote.elements.live())
             changes = tuple(Change(element, value, None, stamp) for element, stamp, value in gone)
             services = frozenset(remote.index.all_services())
-            effects += [Drop(origin), Changed(origin, services, changes, None)]
+            effects += [Drop(origin), Changed(origin, services, changes, None, forgotten=True)]
         return effects
 
     # ---- affected Services ----------------------------------------------------------------------

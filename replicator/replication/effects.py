@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 
 from clusters.model import ServiceKey
 from crdt import Change, Entry, Origin
+from replicator.origins.commits import Delay
 from replicator.protocol.messages import Talk
 
 
@@ -41,6 +42,10 @@ class Changed:
     seconds: float | None
     """Latency from observation at the origin to this commit; None for a snapshot, and for the
     later batches of a large commit."""
+    delay: Delay | None = None
+    """Gives the latency of each change, also for a snapshot that replaces a known state."""
+    forgotten: bool = False
+    """Whether a membership decision dropped the elements, which their origin did not remove."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,9 +11,9 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import assert_never
 
 from clusters.problem import Problem
-from crdt import Entry, Origin
+from crdt import Entry, Head, Origin, OriginSet
 from replicator.errors import ProtocolError
-from replicator.origins.commits import Commit
+from replicator.origins.commits import Commit, Delay
 from replicator.origins.own_origin import OwnOrigin
 from replicator.origins.quota import OVER_QUOTA
 from replicator.origins.remote_origin import ChunkOutcome, RemoteOrigin, Taken
@@ -194,13 +194,19 @@ class Receiving:
         self._rejected.pop(remote.origin, None)
         head = remote.head
         assert head is not None  # noqa: S101 - a commit sets it
-        seconds = None
-        if not taken.replaced:
-            seconds = convergence(self._sessions.values(), remote.origin, head.observed_at, wall_ns)
-        remote.commits.add(Commit(head.stamp, wall_ns, seconds))
+        arrived_at = wall_ns + _clock_offset(self._sessions.values(), remote.origin)
+        delay = _delay(remote.elements, taken, head, arrived_at)
+        seconds = None if delay is None else delay.longest
+        remote.commits.add(Commit(head.stamp, wall_ns, seconds, delay))
         remote.changes += len(taken.changes)
         self.pending_changes.committed(remote)
-        changed = Changed(remote.origin, taken.services, tuple(taken.changes), seconds)
+        changed = Changed(
+            remote.origin,
+            taken.services,
+            tuple(taken.changes),
+            None if taken.replaced else seconds,
+            delay,
+        )
         for session in self._sessions.values():
             session.committed(now)
         store = stored(remote, taken.entries, replace=taken.replaced)
@@ -229,13 +235,21 @@ def confirm(session: Session, remotes: Mapping[Origin, RemoteOrigin], now: float
         remote.fresh_at = now
 
 
-def convergence(sessions: Iterable[Session], cluster: str, observed_at: int, wall_ns: int) -> float:
-    """Return the replication latency in seconds, corrected for clock offset and at least 0."""
+def _clock_offset(sessions: Iterable[Session], cluster: str) -> int:
+    """Return how far a directly connected cluster's clock is ahead, in nanoseconds."""
     offset = 0
     for session in sessions:
         if session.cluster == cluster and session.peer is not None:
             offset = session.offset_ns
-    return max(0, wall_ns + offset - observed_at) * 1e-9
+    return offset
+
+
+def _delay(elements: OriginSet, taken: Taken, head: Head, arrived_at: int) -> Delay | None:
+    """Time a commit, unless it is a first state or a snapshot without a newer entry."""
+    first = elements.since(taken.former_stamp, budget=0).entries
+    if taken.replaced and not (taken.former_stamp and first):
+        return None
+    return Delay(first[0][1] if first else head.stamp, head.observed_at, arrived_at)
 
 
 def mismatch_problems(remotes: Mapping[Origin, RemoteOrigin]) -> list[Problem]:

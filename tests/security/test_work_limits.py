@@ -37,8 +37,8 @@ from crdt.entries import ADD, REMOVE
 from replicator.agent.views.explain import of_service
 from replicator.agent.views.gauges import Gauges
 from replicator.agent.views.remote_query import RemoteQueries
+from replicator.api.feed import Feed
 from replicator.api.queries import Queries
-from replicator.api.watch import Feed
 from replicator.errors import LaggedError, ProtocolError
 from replicator.metrics import Metrics
 from replicator.origins.copy_on_write import BLOCK, Blocks, put, taken

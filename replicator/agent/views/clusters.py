@@ -23,7 +23,7 @@ from replicator.config import Config
 from replicator.controllers.remote_view import RemoteView
 from replicator.errors import NotFoundError, UnreachableError
 from replicator.formats.items import EndpointItem, item_of
-from replicator.formats.snapshot import OriginSnapshot, SnapshotDocument, build
+from replicator.formats.snapshot import OriginSnapshot, SnapshotDocument, build, encode_raw
 from replicator.formats.status import ClusterRow, HeadRow
 from replicator.origins.elements import place_of
 from replicator.origins.own_origin import OwnOrigin
@@ -231,7 +231,15 @@ class ClusterViews:
         chunk = one.elements.since(after, _CHANGES_BYTES)
         rows = [_change(cluster, element, stamp, op) for element, stamp, op, _ in chunk.entries]
         items = [row for row in rows if row is not None]
-        return {"items": items, "to": str(chunk.to), "complete": chunk.complete}
+        collected = after < _removals_known_after(one.elements)
+        return {
+            "items": items,
+            "to": str(chunk.to),
+            "complete": chunk.complete and not collected,
+            "collected": collected,
+            "head": None if one.head is None else _head(one.head),
+            "raw": [encode_raw(entry) for entry in chunk.entries],
+        }
 
     # ---- snapshot ------------------------------------------------------------------------------
 
@@ -265,6 +273,15 @@ def _sorted_items(key: ServiceKey, rows: Iterable[_Row]) -> list[EndpointItem]:
     """Return a service's endpoint items, sorted by address and tag."""
     items = [item_of(key, one, stamp) | {"cluster": stamp.cluster} for one, stamp in rows]
     return sorted(items, key=_ITEM_ORDER)
+
+
+def _removals_known_after(elements: OriginSet) -> int:
+    """Return the stamp after which every removal has a tombstone.
+
+    A later epoch may have started from an empty set, without tombstones for the earlier elements.
+    """
+    oldest = elements.since(0, budget=0).entries if elements.version.epoch > 1 else []
+    return max(elements.floor, oldest[0][1] if oldest else 0)
 
 
 def _change(cluster: str, element: bytes, stamp: int, op: int) -> StatedChange | None:

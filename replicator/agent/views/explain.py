@@ -25,9 +25,9 @@ from replicator.agent.views.explain_routes import ServiceRoutes
 from replicator.agent.views.routing_report import RoutingReport
 from replicator.agent.views.service_facts import FactReader
 from replicator.agent.views.traces import failover_obstacle, trace_of
+from replicator.api.feed import Committed, Feed, Removed
 from replicator.api.schema.explain import ExplainedEndpoint, Explanation
 from replicator.api.schema.explain_probe import ProbeReport
-from replicator.api.watch import Feed, Removed
 from replicator.config import Config
 from replicator.controllers.shadow import OURS, ShadowDifference
 from replicator.formats.items import item_of
@@ -216,6 +216,7 @@ class Explanations:
             "told": [
                 f"{endpoint.address} belongs to {one.origin}; last reported: {_state(endpoint)}.",
                 f"It was published {self._at(stamp)}{_signature(one)}.",
+                f"Its stamp is {Stamp(stamp, one.origin)}.",
                 delivery,
                 *_commit_status(regions),
                 *self._write_status(written, endpoint, why, shadowed=self._is_shadowed(key)),
@@ -250,9 +251,7 @@ class Explanations:
         commit = one.commits.of(stamp)
         if commit is None:
             return None, f"{path}; this endpoint is older than the agent's commit history."
-        after = (
-            "" if commit.seconds is None else f", {1e3 * commit.seconds:.0f} ms after the change"
-        )
+        after = f", {1e3 * commit.delay.of(stamp):.0f} ms after the change" if commit.delay else ""
         return str(commit.at), f"{path}; this one was committed here at {moment(commit.at)}{after}."
 
     def _committed_in(self, origin: str, version: Version) -> dict[str, bool | None]:
@@ -394,8 +393,8 @@ class Explanations:
     def _missing(self, key: ServiceKey, address: str | None, removed: Removed) -> Iterator[str]:
         """Say why no endpoint is known: it was removed, never exported, or not received yet."""
         subject = str(key) if address is None else f"{address} of {key}"
-        for origin, stamp in removed.get((key, str(address)), {}).items():
-            yield f"{origin} removed {subject} {self._at(stamp)}"
+        for event in removed.get((key, str(address)), {}).values():
+            yield self._removal(subject, event)
         exporters = [one.origin for one in self._origins() if one.index.export(key) is not None]
         if address is None and exporters:
             yield f"{subject} is exported by {', '.join(exporters)} but has no endpoints"
@@ -408,6 +407,17 @@ class Explanations:
         for cluster, remote in sorted(self.replica.remotes.items()):
             if not remote.known:
                 yield f"nothing has been received from {cluster} yet"
+        for cluster in self.replica.decisions.all_forgotten():
+            if cluster != self.config.cluster:
+                yield f"{cluster} is forgotten, so none of its endpoints are known here"
+
+    def _removal(self, subject: str, event: Committed) -> str:
+        origin, stamp = event.origin, event.change.stamp
+        if event.cause == "forgotten":
+            return f"{subject} was dropped {self._at(event.at)}, because {origin} was forgotten"
+        if event.cause == "resynced":
+            return f"{origin} no longer had {subject} in a resync {self._at(event.at)}"
+        return f"{origin} removed {subject} {self._at(stamp)} (stamp {Stamp(stamp, origin)})"
 
 
 def of_service(one: _Origin, key: ServiceKey, address: str | None) -> Iterator[bytes]:

@@ -20,8 +20,8 @@ from replicator.agent.views.health import Health, problem_rows
 from replicator.agent.views.peers import PeerViews, converged
 from replicator.agent.views.tls import tls_row
 from replicator.agent.views.traces import traces
+from replicator.api.feed import Feed
 from replicator.api.views import CensusQueries
-from replicator.api.watch import Feed
 from replicator.config import Config
 from replicator.formats import Json
 from replicator.formats.status import (

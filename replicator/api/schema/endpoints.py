@@ -1,13 +1,17 @@
-"""The JSON of ``/v1/services``, ``/v1/changes`` and ``/v1/watch``."""
+"""The JSON of ``/v1/services``, ``/v1/changes``, ``/v1/endpoint-history`` and ``/v1/watch``."""
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import Any, Literal
 
 from typing_extensions import TypedDict
 
 from replicator.api.schema.common import Rows
+from replicator.api.schema.decisions import FormerDecision
 from replicator.formats.items import EndpointItem
+from replicator.formats.status import HeadRow
+
+Cause = Literal["published", "resynced", "forgotten"]
 
 
 class ChangeEvent(TypedDict):
@@ -18,6 +22,30 @@ class ChangeEvent(TypedDict):
     origin: str
     committed_at: str
     convergence_ms: float | None
+
+
+class PastChange(ChangeEvent):
+    """A change to an endpoint, as this agent received it."""
+
+    change: Literal["added", "changed", "removed"]
+    before: dict[str, Any]
+    """The earlier values of the fields that changed."""
+    cause: Cause
+    """`resynced`: the cluster's whole state arrived without the endpoint or its tombstone."""
+    stamp: str | None
+    """The `cluster:nanotime` of a published change."""
+
+
+class EndpointHistory(Rows[PastChange]):
+    """The changes that arrived after ``since``, oldest first."""
+
+    unchanged: list[EndpointItem]
+    """Up to 100 current endpoints that have no listed change."""
+    unchanged_total: int
+    decisions: list[FormerDecision]
+    since: str
+    truncated: bool
+    """Whether earlier changes are left out. Otherwise `since` is the agent's start."""
 
 
 class Offer(TypedDict):
@@ -49,7 +77,12 @@ class StatedChange(TypedDict):
 
 
 class StatedChanges(Rows[StatedChange]):
-    """Changes up to timestamp ``to``. More remain unless ``complete`` is true."""
+    """Changes up to timestamp ``to``. Continue from there until ``complete`` is true."""
 
     to: str
     complete: bool
+    collected: bool
+    """Whether removals after the requested timestamp may be missing. If so, list the state anew."""
+    head: HeadRow | None
+    raw: list[str]
+    """The page's entries of every kind, encoded like `raw` in a snapshot."""

@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from clusters.model import Endpoint, ExportedService, LocalService, Port, ServiceKey
 from crdt import Entry, Head, OriginSet, Version, pack
 from crdt.entries import ADD, NIL, REMOVE
-from replicator.cli.element_sets import parse_json
+from replicator.formats.documents import parse_json
 from replicator.formats.snapshot import OriginSnapshot, build
 from replicator.origins.elements import ClusterInfo, cluster_element, elements_of, endpoint_element
 from replicator.protocol import codec

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from clusters.model import ServiceKey
 from crdt import OriginSet, Stamp, StampClock
-from replicator.api.watch import Feed
+from replicator.api.feed import Feed
 from replicator.errors import LaggedError
 from replicator.formats import Json
 from replicator.formats.items import item_of

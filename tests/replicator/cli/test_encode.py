@@ -61,7 +61,7 @@ def test_manifests_encode_to_the_expected_items_in_every_input_format(
     for number, text in enumerate(forms):
         path = write(tmp_path, f"{number}.yaml", text)
         found = run_json(capsys, "encode", path, "--cluster", "fjord", "--at", str(AT))
-        assert set(found) == {"cluster", "items", "skipped"}
+        assert set(found) == {"cluster", "items", "skipped", "stamp"}
         assert [row(item) for item in found["items"]] == case["items"]
         assert [item["tag"] for item in found["items"]] == [
             f"fjord:{AT + number}" for number in range(len(case["items"]))
@@ -150,6 +150,7 @@ def test_output_has_exactly_the_documented_fields(tmp_path: Path, capsys: Captur
             }
         ],
         "skipped": [],
+        "stamp": f"fjord:{AT}",
     }
     as_yaml = run(capsys, "encode", path, "--cluster", "fjord", "--at", str(AT), "-o", "yaml")
     assert yaml.safe_load(as_yaml) == json.loads(text)
@@ -210,9 +211,9 @@ def test_an_edited_object_with_an_unchanged_resource_version_is_applied(
 
 def test_an_empty_file_has_no_items(tmp_path: Path, capsys: Capture) -> None:
     path = write(tmp_path, "a.yaml", "")
-    expected: dict[str, Any] = {"cluster": "fjord", "items": [], "skipped": []}
-    assert run_json(capsys, "encode", path, "--cluster", "fjord") == expected
-    streamed = run_json(capsys, "encode", path, "--cluster", "fjord", "--events")
+    expected: dict[str, Any] = {"cluster": "fjord", "items": [], "skipped": [], "stamp": "fjord:7"}
+    assert run_json(capsys, "encode", path, "--cluster", "fjord", "--at", "7") == expected
+    streamed = run_json(capsys, "encode", path, "--cluster", "fjord", "--at", "7", "--events")
     assert streamed == {**expected, "changes": []}
 
 

@@ -141,7 +141,7 @@ def test_slices_of_clusters_absent_from_the_input_are_not_deleted(
 
 @pytest.mark.covers("M7")
 def test_an_invalid_service_name_is_skipped_with_a_warning(tmp_path: Path, capsys: Capture) -> None:
-    for name in ("Bad_Name", "\ud800"):
+    for name in ("Bad_Name", "caf\u00e9"):
         element = ["export", "mesa", "shop", name]
         stated = {"element": element, "op": "add", "tag": "mesa:1", "value": {"created_at": None}}
         path = write(tmp_path, "e.json", {"entries": [stated]})
@@ -325,7 +325,9 @@ def test_kubernetes_objects_are_rejected_with_a_hint_to_run_encode(
 ) -> None:
     raw = {"apiVersion": "v1", "kind": "List", "items": [slice_of("cart-1", entry("10.40.1.4"))]}
     for mode in ([], ["--mode", "mcs"]):
-        with pytest.raises(InputError, match=r"items\[0\] is a Kubernetes object") as caught:
+        with pytest.raises(
+            InputError, match=r"is a Kubernetes object.*replicator encode"
+        ) as caught:
             run_json(capsys, "plan", write(tmp_path, "raw.json", raw), "--cluster", "fjord", *mode)
         assert "replicator encode" in caught.value.cure
 

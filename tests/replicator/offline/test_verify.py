@@ -116,11 +116,12 @@ def test_verdict_json_lists_the_origin_and_its_problems(document: Json) -> None:
     assert bad["good"] is False
 
 
-def test_snapshot_without_origins_has_no_verdicts() -> None:
+def test_snapshot_without_origins_fails() -> None:
     names = {"clusterset": "prod", "trust_domain": "prod", "cluster": "mesa"}
     empty = {"format": "replicator.snapshot/1", **names}
     lists: Json = {"entries": [], "items": [], "origins": []}
-    assert verdicts_of({**empty, **lists, "taken_at": "now"}) == []
+    (verdict,) = verdicts_of({**empty, **lists, "taken_at": "now"})
+    assert [problem.code for problem in verdict.problems] == ["no_head"]
 
 
 def test_head_signed_with_a_p384_key_verifies(fleet: SignedClusterset) -> None:
@@ -176,7 +177,7 @@ def flipped(data: bytes, bit: int) -> bytes:
 
 
 def test_flipped_bit_in_a_head_is_detected(document: Json) -> None:
-    part = only(document, "tundra")
+    part = only(document, "tundra") | {"cluster": "tundra"}
     head = b64decode(origin(part, "tundra")["head"])
     for bit in range(8 * len(head)):
         found = codes(with_head(part, "tundra", flipped(head, bit)))

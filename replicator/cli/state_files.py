@@ -1,0 +1,28 @@
+"""Opens the files of ``diff``, ``plan`` and the ``snapshot`` commands."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable, Iterator
+
+from replicator.console.output import read_file, show_note, shown_name
+from replicator.formats.documents import parse_file
+from replicator.offline.merge import merge, merge_notes
+from replicator.offline.state import State, read_state
+
+
+def read_documents(*names: str) -> Iterator[tuple[object, str]]:
+    """Yield each JSON or YAML document in the files, with its file's name for messages."""
+    for name in names:
+        source = shown_name(name)
+        for document in parse_file(read_file(name), source):
+            yield document, source
+
+
+def merge_documents(documents: Iterable[tuple[object, str]]) -> State:
+    """Return the state that an agent would hold, and print notes on the input that it omits."""
+    states = [read_state(document, source) for document, source in documents]
+    result = merge(states, time.time_ns())
+    for note in dict.fromkeys(merge_notes(states, result)):
+        show_note(note)
+    return result

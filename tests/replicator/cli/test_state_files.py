@@ -1,0 +1,121 @@
+"""The file commands on each other's output, and on files that hold less than a snapshot."""
+
+import json
+
+import pytest
+
+from testbed.virtual.agent_harness import manifest
+from tests.compat.test_stored import FIXTURES, RELEASES
+from tests.replicator.api.signed_snapshots import STAMP, SignedClusterset
+from tests.replicator.cli.command import run
+
+
+@pytest.fixture
+def save(tmp_path):
+    def write(content):
+        path = tmp_path / f"{len([*tmp_path.iterdir()])}.txt"
+        path.write_text(content if isinstance(content, str) else json.dumps(content))
+        return path
+
+    return write
+
+
+@pytest.fixture
+def encode(capsys, save):
+    def write(at, *addresses):
+        source = save(manifest(*addresses))
+        return save(run(capsys, "encode", source, "--cluster", "mesa", "--at", at).out)
+
+    return write
+
+
+def addresses_of_mesa(done):
+    return [item["address"] for item in done.document["items"] if item["tag"].startswith("mesa:")]
+
+
+@pytest.mark.parametrize("form", ["json", "yaml"])
+@pytest.mark.parametrize("inputs", ["snapshot", "encoded", "snapshot encoded"])
+def test_every_file_command_reads_the_output_of_merge(inputs, form, capsys, save, encode):
+    files = {"snapshot": save(SignedClusterset().document())}
+    files["encoded"] = encode(STAMP + 99, "10.40.0.1")
+    first = run(capsys, "snapshot", "merge", *map(files.get, inputs.split()), "-o", form)
+    merged = save(first.out)
+    assert run(capsys, "snapshot", "merge", merged, merged, "-o", form).out == first.out
+    assert "10.40.0.1" in run(capsys, "snapshot", "show", merged, "-o", "wide").out
+    assert "10.40.0.1" in run(capsys, "plan", merged, "--cluster", "visitor").out
+    assert "same state" in run(capsys, "diff", merged, files[inputs.split()[0]]).out
+    verified = run(capsys, "snapshot", "verify", merged)
+    is_signed = inputs == "snapshot"
+    assert verified.status == (0 if is_signed else 2)
+    assert is_signed or "snapshot show" in verified.err
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_the_merge_of_an_earlier_releases_snapshot_verifies(release, capsys, save):
+    merged = save(run(capsys, "snapshot", "merge", FIXTURES / release / "snapshot.json").out)
+    bundle = FIXTURES / release / "ca.crt"
+    assert run(capsys, "snapshot", "verify", merged, "--trust-bundle", bundle).status == 0
+
+
+@pytest.mark.parametrize(("at", "kept"), [(STAMP + 2, "10.40.0.1"), (STAMP + 3, "10.40.0.2")])
+def test_encoded_endpoints_replace_a_snapshots_only_if_newer(at, kept, capsys, save, encode):
+    files = save(SignedClusterset().document()), encode(at, "10.40.0.2")
+    for order in (files, files[::-1]):
+        done = run(capsys, "snapshot", "merge", *order)
+        assert addresses_of_mesa(done) == [kept]
+        assert "the endpoints of mesa in " in done.error
+
+
+@pytest.mark.parametrize(("at", "kept"), [(9, []), (10, ["10.40.0.1"])])
+def test_a_loose_entry_survives_only_if_newer_than_its_clusters_copy(
+    at, kept, capsys, save, encode
+):
+    loose = save({"items": json.loads(encode(at, "10.40.0.1").read_text())["items"]})
+    assert addresses_of_mesa(run(capsys, "snapshot", "merge", loose, encode(9))) == kept
+
+
+def test_diff_of_a_snapshot_and_encoded_endpoints_says_that_it_is_partial(capsys, save, encode):
+    files = save(SignedClusterset().document()), encode(1, "10.40.0.1")
+    done = run(capsys, "diff", *files)
+    assert "same state" not in done.out
+    assert done.error.startswith("only endpoints of mesa are compared")
+    assert run(capsys, "diff", *files, "-o", "json").document["complete"] is False
+
+
+def test_encode_of_its_own_output_names_the_commands_that_read_it(capsys, encode):
+    assert "snapshot show" in run(capsys, "encode", encode(1), "--cluster", "mesa").error
+
+
+def test_merge_rejects_snapshots_of_different_clustersets(capsys, save):
+    document = SignedClusterset().document()
+    done = run(capsys, "snapshot", "merge", save(document), save(document | {"clusterset": "b"}))
+    assert done.status == 2
+    assert "different clustersets" in done.error
+
+
+@pytest.mark.parametrize("command", ["show", "verify", "merge"])
+def test_kubernetes_objects_get_an_error_that_names_encode(command, capsys, save):
+    assert "replicator encode" in run(capsys, "snapshot", command, save(manifest("10.1.0.1"))).error
+
+
+@pytest.mark.parametrize(("kept", "problem"), [((), "no signed state"), (("tundra",), "of mesa")])
+def test_verify_fails_without_the_exporting_clusters_state(kept, problem, capsys, save):
+    document = SignedClusterset().document() | {"entries": [], "items": []}
+    document["origins"] = [row for row in document["origins"] if row["cluster"] in kept]
+    done = run(capsys, "snapshot", "verify", save(document))
+    assert done.status == 1
+    assert problem in done.err
+
+
+@pytest.mark.parametrize(
+    ("content", "options", "warning"),
+    [
+        ("", (), "no Kubernetes objects"),
+        ("# nothing\n---\n", (), "no Kubernetes objects"),
+        ("\n", ("--events",), "no watch events"),
+    ],
+)
+def test_encode_warns_about_a_file_without_objects(content, options, warning, capsys, save):
+    done = run(capsys, "encode", save(content), "--cluster", "mesa", *options)
+    assert (done.status, done.document["items"]) == (0, [])
+    assert warning in done.err
