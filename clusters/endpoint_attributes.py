@@ -1,7 +1,7 @@
 """The optional text attributes of an endpoint, derived from the fields of ``Endpoint``.
 
 Readers, validation, the wire format and the JSON forms all use this list. Field order is wire
-order, so append new fields and never reorder or remove one.
+order, so add new fields just before ``target_ref``, and never reorder or remove one.
 """
 
 from __future__ import annotations

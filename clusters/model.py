@@ -63,6 +63,20 @@ PortSet = tuple[Port, ...] | None
 """Unique ports sorted by :meth:`Port.sort_key`, or None for all ports."""
 
 
+class TargetRef(NamedTuple):
+    """The object behind an endpoint, usually a pod, without its ``resourceVersion``."""
+
+    kind: str | None = None
+    namespace: str | None = None
+    name: str | None = None
+    uid: str | None = None
+    api_version: str | None = None
+    field_path: str | None = None
+
+
+NO_TARGET_REF = TargetRef()
+
+
 @immutable
 class Endpoint:
     """One address and port set of a service, with its conditions and attributes.
@@ -79,6 +93,8 @@ class Endpoint:
     zone: str | None = None
     node: str | None = None
     pod: str | None = None
+    target_ref: TargetRef = NO_TARGET_REF
+    """Not replicated, because the object exists only in the endpoint's own cluster."""
 
     @property
     def family(self) -> str:

@@ -12,13 +12,17 @@ imported pod returns a name under this Service, and clients expect that name to 
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Sequence
+
 from clusters import names
 from clusters.errors import lacks_family
-from clusters.model import ChangeOp, Manifest, Port, ServiceKey, SliceChange
+from clusters.json_values import mapping
+from clusters.model import ChangeOp, Endpoint, Manifest, Port, ServiceKey, SliceChange
 from clusters.multicluster.merge import Merged
 from clusters.multicluster.offer import CLIENT_IP
 from clusters.multicluster.rejections import without_rejected
 from clusters.multicluster.service_import import NO_CLUSTER_IP, affinity, is_headless
+from clusters.multicluster.target_ports import with_target_ports
 from clusters.names import LABEL_SERVICE, label_value, owned_by, owners, texts
 
 _ALLOCATED = ("clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy")
@@ -28,11 +32,7 @@ _DUAL = "PreferDualStack"
 
 
 def _port(port: Port) -> Manifest:
-    entry: Manifest = {
-        "port": port.port,
-        "protocol": port.protocol,
-        "targetPort": port.port,
-    }
+    entry: Manifest = {"port": port.port, "protocol": port.protocol}
     if port.name:
         entry["name"] = port.name
     if port.app_protocol is not None:
@@ -77,14 +77,17 @@ def derived_change(
     observed: Manifest | None,
     owner: Manifest | None,
     refusal: str = "",
+    *,
+    endpoints: Iterable[Sequence[Endpoint]],
 ) -> SliceChange | None:
     """Return the write for the derived Service, or None if it is up to date.
 
     ``owner`` is the owner reference to the ServiceImport, or None if that does not exist yet.
-    ``refusal`` is the error from the previous write, or "".
+    ``refusal`` is the error from the previous write, or "". ``endpoints`` are those of the slices.
     """
     refusal = refusal if f"Service {key.namespace}/" in refusal else ""
     fresh, wanted = _fresh(key, owner), without_rejected(_spec(merged), refusal)
+    wanted = with_target_ports(wanted, endpoints, observed)
     if observed is None:
         spec = wanted if merged.headless else {**wanted, **_families(merged, refusal)}
         return SliceChange(ChangeOp.CREATE, {**fresh, "spec": spec})
@@ -112,13 +115,24 @@ def derived_change(
     return SliceChange(ChangeOp.UPDATE, {**observed, **fresh, "metadata": metadata, "spec": spec})
 
 
-def owner_change(observed: Manifest, owner: Manifest | None) -> SliceChange | None:
-    """Return the write that makes ``owner`` own the derived Service and changes nothing else."""
-    references = owned_by(observed, owner)
-    if references == owners(observed):
+def derived_repair(
+    observed: Manifest, owner: Manifest | None, endpoints: Iterable[Sequence[Endpoint]]
+) -> SliceChange | None:
+    """Return the write that corrects only the derived Service's owner and target ports."""
+    references, before = owned_by(observed, owner), mapping(observed.get("spec"))
+    spec = with_target_ports(before, endpoints, observed)
+    if references == owners(observed) and _normalized(spec) == _normalized(before):
         return None
     metadata = {**observed["metadata"], "ownerReferences": references}
-    return SliceChange(ChangeOp.UPDATE, {**observed, "metadata": metadata})
+    return SliceChange(ChangeOp.UPDATE, {**observed, "metadata": metadata, "spec": spec})
+
+
+def only_retargets(change: SliceChange | None, observed: Manifest | None) -> bool:
+    """Whether a write changes nothing in the derived Service's spec other than target ports."""
+    if change is None or observed is None or change.op is not ChangeOp.UPDATE:
+        return False
+    reverted = with_target_ports(change.manifest["spec"], (), observed)
+    return _normalized(reverted) == _normalized(mapping(observed.get("spec")))
 
 
 def _allocated(observed: Manifest, merged: Merged) -> Manifest:

@@ -7,7 +7,7 @@ spec is up to date. A pass over the final state plans no writes.
 Nothing is removed until the full state of its source cluster is known (rule M9). The ServiceImport
 and derived Service stay unchanged while any exporter named in the slices or the import's status is
 unknown. Status entries that name no clusterset member are ignored.
-The clusterset IP and the derived Service's owner reference are still repaired.
+The clusterset IP and the derived Service's owner reference and target ports are still repaired.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from dataclasses import dataclass
 
 from clusters import names
 from clusters.model import ChangeOp, Endpoint, Manifest, ServiceKey, SliceChange
-from clusters.multicluster.derived_service import derived_change, owner_change
+from clusters.multicluster.derived_service import derived_change, derived_repair, only_retargets
 from clusters.multicluster.held_import import as_written
 from clusters.multicluster.merge import Merged, carried_by_all
 from clusters.multicluster.service_import import (
@@ -65,6 +65,10 @@ class Circumstances:
     """True if the router supplied the endpoints, so the list is complete and its ports final."""
     last_valid: str = ""
     """See :attr:`~clusters.names.SliceOwner.last_valid`."""
+    local: str = ""
+    """The name of the local cluster."""
+    keep: bool = False
+    """Whether the ServiceImport and the derived Service stay if the service has no export."""
 
 
 def observed_of(key: ServiceKey, manifests: Iterable[Manifest]) -> Observed:
@@ -140,9 +144,12 @@ def _objects(
     if existing["metadata"].get("deletionTimestamp") is not None:
         return Plan()
     if held:
-        written = as_written(merged, existing, observed.slices)
-        rest = _slices(key, written, endpoints, observed, given)
-        return Plan((*rest.changes, *_repairs(key, observed)), rest.refused)
+        merged = as_written(merged, existing, observed.slices)
+    if not given.routed:
+        endpoints = carried_by_all(merged, endpoints)
+    if held:
+        rest = _slices(key, merged, endpoints, observed, given)
+        return Plan((*rest.changes, *_repairs(key, observed, endpoints)), rest.refused)
     main = import_change(key, merged, existing, observed.derived, given.refusal)
     rest = _dependents(key, merged, endpoints, observed, given)
     status = None
@@ -167,8 +174,10 @@ def _present(*changes: SliceChange | None) -> tuple[SliceChange, ...]:
     return tuple(change for change in changes if change is not None)
 
 
-def _repairs(key: ServiceKey, observed: Observed) -> tuple[SliceChange, ...]:
-    """Keep the clusterset IP of a held import working.
+def _repairs(
+    key: ServiceKey, observed: Observed, endpoints: Mapping[str, Sequence[Endpoint]]
+) -> tuple[SliceChange, ...]:
+    """Keep the clusterset IP of a held or kept import working.
 
     After a restore the derived Service may be missing, have a new IP, or name a stale owner UID,
     for which the garbage collector would delete it.
@@ -180,8 +189,11 @@ def _repairs(key: ServiceKey, observed: Observed) -> tuple[SliceChange, ...]:
     if described is None or not needs_derived(described):
         return ()
     if derived is None or is_headless(derived) != described.headless:
-        return _present(derived_change(key, described, derived, owner))
-    return _present(owner_change(derived, owner), address_change(existing, derived))
+        return _present(
+            derived_change(key, described, derived, owner, endpoints=endpoints.values())
+        )
+    repair = derived_repair(derived, owner, endpoints.values())
+    return _present(repair, address_change(existing, derived))
 
 
 def _dependents(
@@ -196,11 +208,14 @@ def _dependents(
     owner = None if existing is None else owner_of(existing)
     change = None
     if needs_derived(merged):
-        change = derived_change(key, merged, derived, owner, given.refusal)
+        change = derived_change(
+            key, merged, derived, owner, given.refusal, endpoints=endpoints.values()
+        )
     elif derived is not None:
         change = SliceChange(ChangeOp.DELETE, derived)
     slices = _slices(key, merged, endpoints, observed, given)
-    if merged.headless:  # Member names must not wait for a Service that a quota may reject.
+    # Member names and failovers must not wait for a write that a quota or a webhook may hold up.
+    if merged.headless or only_retargets(change, derived):
         return Plan(_present(*slices.changes, change), slices.refused)
     return Plan(_present(change, *slices.changes), slices.refused)
 
@@ -215,7 +230,7 @@ def _slices(
     existing = observed.service_import
     return slices_plan(
         key,
-        endpoints if given.routed else carried_by_all(merged, endpoints),
+        endpoints,
         observed.slices,
         # A headless import fills each slice up to the API server's maximum.
         limit=MOST_ENDPOINTS if merged.headless else ENDPOINTS,
@@ -224,6 +239,7 @@ def _slices(
             owner=None if existing is None else owner_of(existing),
             proxied=names.derived_name(key) if needs_ip(merged) else None,
             headless=merged.headless,
+            local=given.local,
             last_valid=given.last_valid,
         ),
         memory=given.memory,
@@ -266,11 +282,16 @@ def _removal(
             owner=None if existing is None else owner_of(existing),
             proxied=names.derived_name(key) if proxied else None,
             headless=headless,
+            local=given.local,
             last_valid=given.last_valid,
         ),
     )
     if held:
-        return Plan((*plan.changes, *_repairs(key, observed)), plan.refused)
+        return Plan((*plan.changes, *_repairs(key, observed, kept)), plan.refused)
+    if given.keep and existing is not None:
+        status = status_change(None, existing, refusal="", now=given.now)
+        rest = _repairs(key, observed, kept) or _present(status)
+        return Plan((*plan.changes, *rest), plan.refused)
     obsolete = [one for one in (derived, existing) if one is not None]
     deletes = (SliceChange(ChangeOp.DELETE, manifest) for manifest in obsolete)
     return Plan((*plan.changes, *deletes), plan.refused)

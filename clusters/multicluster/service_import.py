@@ -175,17 +175,18 @@ def address_change(observed: Manifest, derived: Manifest) -> SliceChange | None:
 
 
 def status_change(
-    merged: Merged, observed: Manifest, *, refusal: str, now: str
+    merged: Merged | None, observed: Manifest, *, refusal: str, now: str
 ) -> SliceChange | None:
     """Return the status update, if any, for a ServiceImport whose spec is up to date.
 
-    ``refusal`` is the error from writing the derived Service, or "".
+    ``merged`` is None if the service has no export. ``refusal`` is the error from writing the
+    derived Service, or "".
     """
     existing = observed.get("status")
     existing = existing if isinstance(existing, dict) else {}
     status = {
         **existing,
-        "clusters": [{"cluster": cluster} for cluster in merged.offers],
+        "clusters": [{"cluster": cluster} for cluster in (merged.offers if merged else ())],
         # Tells gateways that backends are found in EndpointSlices, even while there are none.
         "endpointSliceObjects": "Present",
         "conditions": merge_conditions(
@@ -200,7 +201,10 @@ def status_change(
     return SliceChange(ChangeOp.UPDATE, {**observed, "status": status}, subresource="status")
 
 
-def _ready(merged: Merged, observed: Manifest, refusal: str) -> Condition:
+def _ready(merged: Merged | None, observed: Manifest, refusal: str) -> Condition:
+    if merged is None:
+        message = "no cluster exports this service"
+        return Condition("Ready", status=False, reason="Pending", message=message)
     if merged.headless or _observed_spec(observed).get("ips"):
         return Condition("Ready", status=True, reason="Ready")
     if lacks_family(refusal):

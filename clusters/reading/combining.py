@@ -46,6 +46,7 @@ class _Candidate:
             not endpoint.terminating,
             -1 if self.trigger is None else self.trigger,
             *(text or "" for text in (self.claim.uid, *attributes_of(endpoint))),
+            *(text or "" for text in endpoint.target_ref),
         )
 
     def timed(self) -> tuple[object, ...]:

@@ -23,6 +23,18 @@ _PEERS_STAY_LOCAL = Remark(
     f'no others. Set {AFFINITY} to none, and {HOSTNAMES} to "true" if peers use each other\'s pod '
     f"names. If the pods should find only local peers, set {AFFINITY} to local.",
 )
+_TARGETS_PODS = Remark(
+    "LoadBalancerTargetsPods",
+    "Load balancer traffic cannot fail over: the load balancer targets local pods (AWS "
+    "target type ip or a GKE NEG), and remote endpoints can stop a NEG from syncing. Use "
+    "instance targets, or give the load balancer a Service that is not global.",
+)
+TARGETS_BACKEND_PODS = Remark(
+    _TARGETS_PODS.reason,
+    "Load balancer traffic cannot fail over: the load balancer targets local pods. With AWS target "
+    "type ip, an evacuation or affinity remote leaves it without targets, and a GKE NEG cannot use "
+    "this Service at all. Use instance targets, or point the load balancer at the backend Service.",
+)
 _ENDPOINTS_MANAGED_BY = "endpoints.kubernetes.io/managed-by"
 _AWS_TARGET_TYPES = (
     "service.beta.kubernetes.io/aws-load-balancer-nlb-target-type",
@@ -53,6 +65,8 @@ def read_global_service(
         message = f"Annotation {BACKEND} has the invalid value {backend[:80]!r}; set it to the name"
         remarks.append(Remark("InvalidBackend", f"{message} of another Service in this namespace."))
         backend = None if last is None else last.backend
+    if backend is not None and _TARGETS_PODS in remarks:
+        remarks[remarks.index(_TARGETS_PODS)] = TARGETS_BACKEND_PODS
     uid, families = manifest["metadata"].get("uid"), spec.get("ipFamilies")
     return GlobalService(
         uid=uid if isinstance(uid, str) else "",
@@ -85,12 +99,7 @@ def _obstacles(spec: Manifest, annotations: Mapping[str, str]) -> Iterator[Remar
     if spec.get("publishNotReadyAddresses") is True:
         yield publishes_not_ready("this Service")
     if _targets_pods(spec, annotations):
-        yield Remark(
-            "LoadBalancerTargetsPods",
-            "Load balancer traffic cannot fail over: the load balancer targets local pods (AWS "
-            "target type ip or a GKE NEG), and remote endpoints can stop a NEG from syncing. Use "
-            "instance targets, or give the load balancer a Service that is not global.",
-        )
+        yield _TARGETS_PODS
 
 
 def publishes_not_ready(service: str) -> Remark:

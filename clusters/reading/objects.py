@@ -20,8 +20,9 @@ from clusters.addresses import IPV4, IPV6, canonical, numeric_key
 from clusters.endpoint_attributes import MANIFEST_KEYS, AttributeValues, attributes_of
 from clusters.errors import AddressError
 from clusters.immutable import immutable
-from clusters.model import Endpoint, Manifest, Port, PortSet, Skipped
+from clusters.model import Endpoint, Manifest, Port, PortSet, Skipped, TargetRef
 from clusters.names import Reference, is_dns_label, is_dns_name, texts
+from clusters.target_ref import read_target_ref
 
 LABEL_SERVICE = "kubernetes.io/service-name"
 ANNOTATION_TRIGGER = "endpoints.kubernetes.io/last-change-trigger-time"
@@ -216,23 +217,26 @@ class _EntryFields(NamedTuple):
     conditions: tuple[bool, bool, bool]
     attributes: AttributeValues
     uid: str | None
+    target_ref: TargetRef
 
     def matches(self, claim: Claim) -> bool:
         one = claim.endpoint
         conditions = one.ready, one.serving, one.terminating
-        return self == (one.ports, conditions, attributes_of(one), claim.uid)
+        return self == (one.ports, conditions, attributes_of(one), claim.uid, one.target_ref)
 
     def claim(self, address: str) -> Claim:
-        endpoint = Endpoint(address, self.ports, *self.conditions, *self.attributes)
+        rest: tuple[Any, ...] = (*self.attributes, self.target_ref)
+        endpoint = Endpoint(address, self.ports, *self.conditions, *rest)
         return Claim(endpoint, self.uid, order_of(endpoint))
 
 
 def _entry_fields(
     value: Manifest, ports: PortSet, conditions: tuple[bool, bool, bool]
 ) -> _EntryFields:
-    uid, pod = _target(value.get("targetRef"))
+    target = value.get("targetRef")
+    uid, pod = _target(target)
     attributes = [_text(value.get(key)) if key else pod for key in MANIFEST_KEYS]
-    return _EntryFields(ports, conditions, tuple(attributes), uid)
+    return _EntryFields(ports, conditions, tuple(attributes), uid, read_target_ref(target))
 
 
 def _first_address(value: object) -> str | None:

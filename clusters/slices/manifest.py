@@ -17,6 +17,7 @@ from clusters.addresses import numeric_key
 from clusters.immutable import immutable
 from clusters.model import (
     MANAGED_BY,
+    NO_TARGET_REF,
     Conditions,
     Endpoint,
     Fallback,
@@ -25,6 +26,7 @@ from clusters.model import (
     Port,
     PortSet,
     ServiceKey,
+    TargetRef,
     TurnedOff,
 )
 from clusters.names import (
@@ -63,6 +65,7 @@ from clusters.slices.published import (
     ANNOTATION_ZONES,
     FALLBACK_CONDITIONS,
 )
+from clusters.target_ref import target_ref_manifest
 
 OWN_LABELS = (LABEL_MANAGED_BY, LABEL_SERVICE, LABEL_SOURCE_CLUSTER, LABEL_PROXIED, LABEL_HEADLESS)
 OWN_ANNOTATIONS = (
@@ -103,6 +106,7 @@ class Unit:
     """True if the entry is stored in that annotation, and also listed as a fallback."""
     zone: str | None = field(default=None, compare=False)
     """The zone in the source cluster. It is stored and compared as a slice annotation."""
+    target_ref: TargetRef = NO_TARGET_REF
     order: int = field(init=False, compare=False, repr=False)
     """The sort key within the slice: the first address as a number."""
 
@@ -131,6 +135,8 @@ class Unit:
         entry = self.manifest()
         if self.fallback:
             entry["conditions"] = dict(FALLBACK_CONDITIONS)
+        if self.target_ref != NO_TARGET_REF:
+            entry["targetRef"] = target_ref_manifest(self.target_ref)
         return entry
 
 
@@ -169,13 +175,18 @@ def is_qualified_name(text: str) -> bool:
 
 
 def units_of(
-    endpoints: Iterable[Endpoint], *, proxied: bool = False, hostnames: bool = True
+    endpoints: Iterable[Endpoint],
+    *,
+    proxied: bool = False,
+    hostnames: bool = True,
+    local: bool = False,
 ) -> tuple[Unit, ...]:
     """Convert the endpoints of one group to slice entries, sorted by address.
 
     Endpoints that share a hostname and differ only in address become one entry, as in the source.
     If ``proxied``, each address gets its own entry, because kube-proxy reads only the first. A
-    hostname that is not a DNS label is omitted, because the API server would reject it.
+    hostname that is not a DNS label is omitted, because the API server would reject it. Only
+    ``local`` endpoints keep their ``targetRef``.
     """
     alone: dict[str, Unit] = {}
     named: dict[Endpoint, list[Endpoint]] = {}
@@ -183,19 +194,22 @@ def units_of(
         if not proxied and one.hostname and is_dns_label(one.hostname):
             named.setdefault(replace(one, address="", ports=None), []).append(one)
         elif one.address not in alone:
-            alone[one.address] = _unit(one, (one.address,), hostnames=hostnames)
+            alone[one.address] = _unit(one, (one.address,), hostnames=hostnames, local=local)
     units = list(alone.values())
     for group in named.values():
         group.sort(key=lambda one: numeric_key(one.address))
         for start in range(0, len(group), MAX_ADDRESSES):
             addresses = dict.fromkeys(one.address for one in group[start : start + MAX_ADDRESSES])
-            units.append(_unit(group[start], tuple(addresses)))
+            units.append(_unit(group[start], tuple(addresses), local=local))
     return tuple(sorted(units, key=ORDER))
 
 
-def _unit(first: Endpoint, addresses: tuple[str, ...], *, hostnames: bool = True) -> Unit:
+def _unit(
+    first: Endpoint, addresses: tuple[str, ...], *, local: bool, hostnames: bool = True
+) -> Unit:
     """Build one entry for endpoints that differ from ``first`` only in address."""
     hostname = first.hostname
+    has_target = local and not isinstance(first, Omitted | Fallback)
     return Unit(
         addresses,
         first.ready,
@@ -207,6 +221,7 @@ def _unit(first: Endpoint, addresses: tuple[str, ...], *, hostnames: bool = True
         omitted=isinstance(first, Omitted),
         fallback=isinstance(first, Fallback),
         zone=first.zone,
+        target_ref=first.target_ref if has_target else NO_TARGET_REF,
     )
 
 
@@ -270,6 +285,8 @@ class Desired:
 
     def _format(self, *, has_zones: bool) -> str:
         """Return the oldest format that has all features of this slice."""
+        if any(unit.target_ref != NO_TARGET_REF for unit in self.units):
+            return published.FORMAT_1_8
         if self.belonging.proxied is None or self.belonging.remote_hostnames:
             return published.FORMAT_1_7
         if has_zones or any(unit.fallback for unit in self.units):

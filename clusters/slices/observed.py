@@ -24,6 +24,7 @@ from clusters.model import (
 )
 from clusters.names import (
     ANNOTATION_PODS,
+    LABEL_HEADLESS,
     LABEL_PROXIED,
     GroupKey,
     owners,
@@ -45,9 +46,10 @@ from clusters.slices.published import (
     ANNOTATION_PUBLISHED,
     ANNOTATION_ZONES,
 )
+from clusters.target_ref import read_target_ref
 
 _T = TypeVar("_T")
-_NEVER_WRITTEN = ("nodeName", "zone", "targetRef", "hints", "deprecatedTopology")
+_NEVER_WRITTEN = ("nodeName", "zone", "hints", "deprecatedTopology")
 _POD = attrgetter("pod")
 
 
@@ -86,6 +88,7 @@ class Observed:
                     hostname=unit.hostname,
                     zone=unit.zone,
                     pod=unit.pod,
+                    target_ref=unit.target_ref,
                 )
                 for address in unit.addresses
             ]
@@ -156,6 +159,7 @@ def _with_omitted(listed: list[Unit | None], omitted: list[Unit | None]) -> list
         if unit and is_fallback and unit.addresses in recorded:
             at, twin = recorded.pop(unit.addresses)
             broken = twin.needs_repair or unit.needs_repair or unit.hostname != twin.hostname
+            broken = broken or any(unit.target_ref)
             omitted[at] = replace(twin, omitted=False, fallback=True, needs_repair=broken)
         else:
             units.append(unit)
@@ -164,7 +168,8 @@ def _with_omitted(listed: list[Unit | None], omitted: list[Unit | None]) -> list
 
 def is_proxied(manifest: Manifest) -> bool:
     """Whether an imported slice was written for a derived Service with a ClusterIP."""
-    labelled = text_of(manifest, "labels", LABEL_PROXIED) is not None
+    labels = texts(manifest, "labels")
+    labelled = LABEL_PROXIED in labels and LABEL_HEADLESS not in labels
     return labelled and text_of(manifest, "annotations", ANNOTATION_FORMAT) != published.FORMAT_1_7
 
 
@@ -235,4 +240,5 @@ def _read_unit(
         published=None if ready or serving else published.decode(off.get(addresses[0])),
         omitted=omitted,
         zone=zones.get(addresses[0]),
+        target_ref=read_target_ref(entry.get("targetRef")),
     )

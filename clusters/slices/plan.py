@@ -8,8 +8,9 @@ endpoint costs one write, a rolling restart never repacks other slices, and plan
 fields.
 
 Endpoints that the API server would reject are reported instead of written (rule M7); an invalid
-hostname is simply omitted. Node, zone, targetRef and hints are never written (rule M4). No slice or
-endpoint is removed unless its source cluster is ``deletable`` (rule M9).
+hostname is simply omitted. Node, zone and hints are never written, and only local endpoints have a
+targetRef (rule M4). No slice or endpoint is removed unless its source cluster is ``deletable``
+(rule M9).
 
 This module does no I/O. An in-sync slice is skipped until it changes, one of its endpoints changes,
 or it receives a new one (:mod:`clusters.slices.plan_cache`).
@@ -162,6 +163,7 @@ def full_plan(
                 due,
                 proxied=belonging.proxied is not None,
                 hostnames=belonging.keeps_hostnames(group_key.cluster),
+                local=group_key.cluster == belonging.local,
             ),
             by_address={endpoint.address: endpoint for endpoint in due},
             observed=usable,

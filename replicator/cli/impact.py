@@ -10,7 +10,7 @@ from typing import Annotated
 import typer
 
 from replicator.api.client import nonsense
-from replicator.api.schema.impact import OUTAGE, WhatIf
+from replicator.api.schema.impact import LOAD_BALANCER, OUTAGE, WhatIf
 from replicator.cli.impact_policies import check_moves, show_moves
 from replicator.console.output import (
     DEFAULT_ADDRESS,
@@ -182,6 +182,16 @@ def lost_name_notes(rows: list[Json], cluster: str) -> list[str]:
     return [f"{members} {effect}; remove them from their database first"]
 
 
+def lost_target_notes(found: Json) -> list[str]:
+    """Name the services of a prediction whose load balancer is left without targets."""
+    services = [service_name(row) for row in found["items"] if row["output"] == LOAD_BALANCER]
+    if not services:
+        return []
+    effect = f"the evacuation leaves the load balancer of {', '.join(services)} without targets"
+    cure = "use instance targets, or point it at the backend Service"
+    return [f"{effect}, because it uses only local pods; {cure}"]
+
+
 def losing_names(found: Json) -> list[Json]:
     """Return the rows of a prediction whose members lose their DNS names."""
     return [row for row in found["items"] if row.get("members_lose_names")]
@@ -293,7 +303,7 @@ def _print(found: Json, output: Format) -> None:
 
 def _print_doubts(found: Json) -> None:
     cluster = found["cluster"]
-    for note in lost_name_notes(losing_names(found), cluster):
+    for note in lost_name_notes(losing_names(found), cluster) + lost_target_notes(found):
         say(f"Warning: {note}.")
     for note in _probe_notes(found["items"]):
         say(note)

@@ -155,13 +155,14 @@ class Inventory:
         observed = observed_of(view.key, objects)
         manifest, now = observed.service_import, instant(self._clock.wall_ns())
         effective = merged = merge(exports, exporters_since(manifest), now)
-        if (
-            merged is not None
-            and manifest
-            and is_held(observed, view.may_change_import, self.others.member)
-        ):
+        held = manifest is not None and is_held(
+            observed, view.may_change_import, self.others.member
+        )
+        if merged is not None and manifest and held:
             effective = as_written(merged, manifest, observed.slices)
-        return ImportView(manifest, merged, effective, view.unconfirmed.isdisjoint(published))
+        confirmed = view.unconfirmed.isdisjoint(published)
+        unexported = manifest is not None and merged is None and not held
+        return ImportView(manifest, merged, effective, confirmed, unexported)
 
     def stale_policy(self, key: ServiceKey) -> Policy:
         """Return a service's stale policy: an operator's decision, or else the setting."""

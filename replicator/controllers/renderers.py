@@ -34,6 +34,8 @@ class RoutedService:
     """Why the service's last write failed."""
     again: Callable[[], None] | None = None
     """Requests another plan, which lets this one defer some slices."""
+    keep_import: bool = False
+    """The ServiceImport stays although no cluster exports the service."""
 
     @property
     def key(self) -> ServiceKey:
@@ -131,6 +133,8 @@ class ObjectRenderer:
             memory=self._import_memories.of(routed.key, observed.slices, routed.again),
             routed=True,
             last_valid=_last_valid(routed, Output.IMPORT),
+            local=view.cluster,
+            keep=routed.keep_import,
         )
         plan = import_plan(routed.key, merged, _rendered(routed, Output.IMPORT), observed, given)
         writes = _ordered(routed, Output.IMPORT, plan.changes)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence
 
 from clusters.clock import Clock
-from clusters.model import ChangeOp, Priority, Remark, ServiceKey, SliceChange
+from clusters.model import Priority, Remark, ServiceKey, SliceChange
 from clusters.names import API_VERSION, IMPORT_KIND
 from clusters.problem import Problem
 from clusters.work_queue import WorkQueue
@@ -21,6 +21,7 @@ from replicator.controllers.service_warnings import (
     pod_cidr_warnings,
     service_warnings,
 )
+from replicator.controllers.unexported_imports import Retention, UnexportedImports
 from replicator.controllers.write_order import is_leaving
 from replicator.routing.model import Output, Route
 from replicator.routing.withdrawals import described
@@ -53,6 +54,7 @@ class ServicePlanner:
         self._clock = clock
         self._events = Events(clock)
         self._gaps = CoverageGaps()
+        self._unexported = UnexportedImports()
 
     def reroute(
         self, services: Collection[ServiceKey], whose: str = "", priority: Priority | None = None
@@ -66,9 +68,10 @@ class ServicePlanner:
             self._queue.add_all(written, whose, priority)
 
     def review(self) -> None:
-        """Queue the services whose routes or Events have become due."""
+        """Queue the services whose routes, Events or deletions have become due."""
         self.router.review()
-        self._queue.add_all([*self._events.due(), *self._gaps.due(self._clock.monotonic())])
+        now = self._clock.monotonic()
+        self._queue.add_all([*self._events.due(), *self._gaps.due(now), *self._unexported.due(now)])
 
     def plan(
         self, key: ServiceKey, refusal: str = "", again: Callable[[], None] | None = None
@@ -77,7 +80,9 @@ class ServicePlanner:
         view = self.router.read(key)
         results = {output: self.router.evaluate(view, output) for output in view.outputs}
         routes = {output: route for output, (route, _) in results.items()}
-        changes = self.renderer.render(RoutedService(view, routes, view.owned, refusal, again))
+        retention = self._unexported.retention(view, self._clock.monotonic())
+        routed = RoutedService(view, routes, view.owned, refusal, again, retention.keep)
+        changes = self.renderer.render(routed)
         moved = any(change.priority <= Priority.REROUTE for change in changes)
         leaving = (is_leaving(routes[output], view.slices_of(output)) for output in routes)
         if not moved and not (changes and any(leaving)):
@@ -88,10 +93,7 @@ class ServicePlanner:
         gaps = self._gaps.warnings(view, routes.items(), self._clock.monotonic())
         for output, gap in gaps.items():
             results[output] = routes[output], [*results[output][1], gap]
-        reports = self._reports(view, results)
-        if any(one.op is ChangeOp.DELETE and one.kind == IMPORT_KIND for one in changes):
-            # The last export was withdrawn on purpose, which is not an outage.
-            reports = [report for report in reports if report.kind != IMPORT_KIND]
+        reports = self._reports(view, results, retention)
         self.warn(key, "routes", [warning for report in reports for warning in report.warnings])
         events = self._events.plan(key, reports, moved=moved)
         return [*changes, *events] if self.renderer.writes(key) else changes
@@ -104,7 +106,10 @@ class ServicePlanner:
             self._warnings[key], self.warnings[key] = topics, list(dict.fromkeys(current))
 
     def _reports(
-        self, view: ServiceView, results: Mapping[Output, tuple[Route, list[Remark]]]
+        self,
+        view: ServiceView,
+        results: Mapping[Output, tuple[Route, list[Remark]]],
+        retention: Retention,
     ) -> list[ServiceReport]:
         """Describe the Service and the ServiceImport, as far as they exist and concern us."""
         addresses = list(address_warnings(view, self.inventory.others.rejected(view.key)))
@@ -116,14 +121,15 @@ class ServicePlanner:
             reports.append(ServiceReport("v1", "Service", view.local.uid, warnings, route.summary))
         elif own and view.local.uid:
             reports.append(ServiceReport("v1", "Service", view.local.uid, own, None))
-        manifest = view.imported.manifest if view.imported else None
-        if Output.IMPORT in results and manifest is not None:
+        if view.imported is None or (manifest := view.imported.manifest) is None:
+            return reports
+        version, uid = manifest.get("apiVersion", API_VERSION), manifest["metadata"].get("uid", "")
+        if view.imported.unexported:
+            # The last export was withdrawn on purpose, which is not an outage.
+            reports.append(ServiceReport(version, IMPORT_KIND, uid, retention.warnings, None))
+        elif Output.IMPORT in results:
             route, warnings = results[Output.IMPORT]
             warnings = [*import_warnings(view), *warnings, *addresses]
-            version, uid = (
-                manifest.get("apiVersion", API_VERSION),
-                manifest["metadata"].get("uid", ""),
-            )
             reports.append(ServiceReport(version, IMPORT_KIND, uid, warnings, route.summary))
         return reports
 

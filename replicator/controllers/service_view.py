@@ -38,6 +38,8 @@ class ImportView:
     """``merged``, or the import's current type and ports while it must not change."""
     confirmed: bool
     """Every exporting cluster is confirmed, so the local ServiceExport's status may be written."""
+    unexported: bool = False
+    """The import exists, and every cluster that exported the service is known to have stopped."""
 
     @property
     def spec(self) -> Manifest:

@@ -12,7 +12,7 @@ from typing import Literal, NamedTuple, NotRequired, cast
 from typing_extensions import TypedDict
 
 from clusters.endpoint_attributes import ATTRIBUTES
-from clusters.model import Endpoint, Port, PortSet, ServiceKey
+from clusters.model import NO_TARGET_REF, Endpoint, Port, PortSet, ServiceKey
 from clusters.problem import ForeignCode
 from crdt import Stamp, StampError
 from replicator.errors import InputError
@@ -126,6 +126,7 @@ def parse_endpoint(value: Json, where: str) -> Endpoint:
         ready=ready,
         serving=_boolean(value, "serving", where, default=ready),
         terminating=_boolean(value, "terminating", where, default=False),
+        target_ref=NO_TARGET_REF,
         **{name: _text(value, name, where) for name in ATTRIBUTES},
     )
 

@@ -16,18 +16,27 @@ from clusters.base import Cluster
 from clusters.clock import SystemClock
 from clusters.errors import ManifestError
 from clusters.folder.manifests import Located
-from clusters.model import ChangeOp, ExportedService, LocalService, Manifest, ServiceKey
+from clusters.model import (
+    NO_TARGET_REF,
+    ChangeOp,
+    Endpoint,
+    ExportedService,
+    LocalService,
+    Manifest,
+    ServiceKey,
+)
 from clusters.multicluster.plan import managed
 from clusters.reading.catalog import ServiceCatalog
 from clusters.reading.exports import SKIPPED_PORTS_PROPERTY
 from clusters.reading.objects import service_label
 from clusters.settings import ExportMode, NamespaceFilter
-from clusters.slices.observed import is_proxied
+from clusters.slices.observed import is_proxied, observe
 from replicator.config import Config
 from replicator.controllers.assembly import build_planner
 from replicator.controllers.inventory import Inventory, InventorySettings
 from replicator.controllers.service_planner import ServicePlanner
 from replicator.controllers.service_view import ServiceView
+from replicator.controllers.unexported_imports import GRACE_SECONDS
 from replicator.errors import InputError
 from replicator.formats import Json
 from replicator.formats.plan_input import PlanInput
@@ -108,10 +117,26 @@ class _FileCluster(ServiceCatalog):
         if published is None:
             return local
         if not self.lists_endpoints(local):
-            local = replace(local, endpoints=published.endpoints)
+            local = replace(local, endpoints=self._with_target_refs(published))
         properties = () if local.export is None else local.export.properties
         described = any(name != SKIPPED_PORTS_PROPERTY for name, _ in properties)
         return local if described else replace(local, export=published.export)
+
+    def _with_target_refs(self, published: LocalService) -> tuple[Endpoint, ...]:
+        """Take each ``targetRef`` from the written slices, because it is not published."""
+        slices = (
+            observe(one) for one in self.owned(published.key) if one["kind"] == "EndpointSlice"
+        )
+        written = {
+            (one.address, one.pod): one.target_ref
+            for found in slices
+            if found.cluster == self.cluster
+            for one in found.published_endpoints()
+        }
+        return tuple(
+            replace(one, target_ref=written.get((one.address, one.pod), NO_TARGET_REF))
+            for one in published.endpoints
+        )
 
     def lists_endpoints(self, local: LocalService) -> bool:
         """Return whether the objects say which endpoints a local service has."""
@@ -204,7 +229,7 @@ def _settle(
     found, warnings = target.service_import(key), list[str]()
     foreign = found is not None and not names.is_our_import(found)
     for number in range(_PASSES):
-        clock.elapsed += FAILBACK_SECONDS
+        clock.elapsed += max(FAILBACK_SECONDS, GRACE_SECONDS)
         changes = [one for one in planner.plan(key) if one.kind != "Event"]
         if foreign and any(one.kind == names.IMPORT_KIND for one in changes):
             warnings = [f"{key}: another controller manages the existing ServiceImport"]

@@ -8,7 +8,7 @@ from replicator.agent.import_pipeline import ImportPipeline
 from replicator.controllers.service_view import ServiceView
 from replicator.routing.model import Output
 
-_BYPASSES = frozenset({"LeftoverEndpoints", "SlicesOfOthers", "LoadBalancerTargetsPods"})
+_BYPASSES = frozenset({"LeftoverEndpoints", "SlicesOfOthers"})
 """The warnings about a global Service whose local endpoints are not all ours to turn off."""
 
 

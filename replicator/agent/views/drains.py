@@ -7,10 +7,12 @@ from dataclasses import dataclass
 from heapq import nsmallest
 
 from clusters.model import Endpoints, ServiceKey
+from clusters.reading.global_service import TARGETS_BACKEND_PODS
 from replicator.agent.import_pipeline import ImportPipeline
 from replicator.agent.views.drain_obstacles import is_shadowed, obstacle
 from replicator.api.schema.impact import (
     EVACUATE,
+    LOAD_BALANCER,
     OUTAGE,
     WEIGHT,
     DrainProgress,
@@ -85,6 +87,30 @@ class DrainViews:
                 yield row
         if what.cluster == view.cluster:
             yield from self._health_rows(what, key)
+            yield from self._load_balancer_rows(what, view)
+
+    def _load_balancer_rows(self, what: WhatIf, view: ServiceView) -> Iterator[ImpactRow]:
+        """Predict whether a load balancer that can only target local pods loses all of them."""
+        service = view.local.joined if Output.GLOBAL in view.outputs else None
+        if service is None or TARGETS_BACKEND_PODS not in service.remarks:
+            return
+        if what.scenario != EVACUATE or is_shadowed(self.imports, view.key, Output.GLOBAL):
+            return
+        _, changed = self._inputs(what, view, Output.GLOBAL)
+        part = route(changed).clusters.get(view.cluster)
+        if part is None or part.endpoints.ready or not part.published.ready:
+            return
+        if obstacle(self.imports, view, Output.GLOBAL, view.cluster) is None:
+            yield {
+                "namespace": view.key.namespace,
+                "service": view.key.name,
+                "output": LOAD_BALANCER,
+                "effect": Effect.LOST.value,
+                "before": [view.cluster],
+                "after": [],
+                "ready": 0,
+                "min_ready": 1,
+            }
 
     def _health_rows(self, what: WhatIf, key: ServiceKey) -> Iterator[ImpactRow]:
         """Predict where the clients go that follow this cluster's health Service."""

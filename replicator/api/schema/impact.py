@@ -9,6 +9,9 @@ from typing_extensions import TypedDict
 OUTAGE, DRAIN, EVACUATE, WEIGHT = SCENARIOS = "outage", "drain", "evacuate", "weight"
 
 
+LOAD_BALANCER = "load-balancer"
+
+
 class WhatIf(NamedTuple):
     """A hypothetical outage or drain, or the weight in force."""
 
@@ -27,7 +30,8 @@ class ImpactRow(TypedDict):
     health-service stands for the clients that follow a health Service. `failing_probes` are the
     remaining clusters in which the service, or one of its ports, fails probes. `members` counts
     the cluster's pods that have DNS names of their own, and `members_lose_names` means that the
-    change removes those names.
+    change removes those names. The output load-balancer stands for a load balancer that targets
+    the pods of a Service with a backend.
     """
 
     namespace: str

@@ -131,7 +131,7 @@ def test_the_import_and_derived_service_reflect_all_exported_properties() -> Non
                 "name": "http",
                 "protocol": "TCP",
                 "port": 80,
-                "targetPort": 80,
+                "targetPort": 8080,
                 "appProtocol": "http",
             },
         ],
@@ -319,7 +319,6 @@ def test_foreign_owners_and_server_defaults_cause_no_writes() -> None:
         item["metadata"]["labels"]["team"] = "blue"
     _service(server)["metadata"]["managedFields"] = [{}]
     _service(server)["spec"].update(futureDefault=True, selector=None)
-    del _service(server)["spec"]["ports"][0]["targetPort"]
     del _service(server)["spec"]["ports"][0]["protocol"]
     assert server.sync(EXPORTS, BOTH) == []
     _service(server)["spec"]["type"] = "NodePort"
@@ -521,7 +520,7 @@ def test_a_single_unnamed_port_is_written_to_the_import_derived_service_and_slic
     )
     assert server.of("ServiceImport")["spec"]["ports"] == [{"protocol": "TCP", "port": 80}]
     assert server.of("Service")["spec"]["ports"] == [
-        {"port": 80, "protocol": "TCP", "targetPort": 80}
+        {"port": 80, "protocol": "TCP", "targetPort": 8080}
     ]
     assert server.slices()[0]["ports"] == [{"name": "", "protocol": "TCP", "port": 8080}]
 

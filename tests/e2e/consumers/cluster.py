@@ -41,10 +41,13 @@ class Cluster:
         await self.api.create(SERVICES, manifest)
         self._services.append(name)
         for index, address in enumerate(addresses):
-            member = pod(f"{name}-{index}", name)
-            member["spec"] |= {"hostname": f"member-{index}", "subdomain": name}
-            await self.api.create(PODS, member)
-            await self.set_pod(f"{name}-{index}", address, ready=True)
+            await self.start_pod(name, index, address)
+
+    async def start_pod(self, name, index, address, hostname=None):
+        member = pod(f"{name}-{index}", name)
+        member["spec"] |= {"hostname": hostname or f"member-{index}", "subdomain": name}
+        await self.api.create(PODS, member)
+        await self.set_pod(f"{name}-{index}", address, ready=True)
 
     async def export(self, name, *addresses, **spec):
         await self.deploy(name, *addresses, affinity="", **spec)
@@ -80,11 +83,13 @@ class Cluster:
             text = " ".join(result[1].split())
             return all(w in text for w in words) and not any(w in text for w in without)
 
-        await eventually(lambda: self._cli("doctor", "--output=wide"), accept)
+        status, _ = await eventually(lambda: self._cli("doctor", "--output=wide"), accept)
+        return status
 
-    async def decide(self, *arguments):
+    async def decide(self, *arguments, exits=0):
         status, text = await self._cli(*arguments, f"--operator={self._operator}")
-        assert status == 0, text
+        assert status == exits, text
+        return " ".join(text.split())
 
     async def _cli(self, *arguments):
         address = yaml.safe_load(self.config.read_text())["operator"]

@@ -83,6 +83,7 @@ def test_a_new_agent_without_peers_fails_over_drains_and_forgets_using_existing_
     east.router.subscribe((touched := []).extend)
     east.others.dropped = lambda _: True
     east.settle()
+    east.settle(10)
     assert (east.catalog.owned(CART), set(touched)) == ((), {CART})
 
 
@@ -254,6 +255,7 @@ def test_an_import_outlasts_its_exporters_until_a_new_leader_has_heard_the_other
     assert {"ServiceImport", "Service"} <= {one["kind"] for one in east.catalog.owned(CART)}
     east.others.current = True
     east.settle()
+    east.settle(10)
     assert not east.catalog.owned(CART)
 
 

@@ -178,7 +178,8 @@ def test_a_removed_local_export_applies_at_once_but_a_remote_one_awaits_its_clus
     assert harness.plan() == []
     harness.known = {"mesa"}
     harness.settle()
-    assert harness.server.objects == {}
+    assert sources(harness) == []
+    assert harness.server.of("ServiceImport")["status"]["clusters"] == []
 
 
 def test_an_unknown_cluster_is_removed_from_the_service_import_status() -> None:

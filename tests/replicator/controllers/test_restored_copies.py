@@ -40,6 +40,8 @@ def test_every_kind_of_restored_object_is_deleted():
     east = restored()
     kinds = {one["kind"] for one in east.catalog.owned(COPY)}
     assert kinds == {"EndpointSlice", "Service", "ServiceImport"}
+    converge(east, COPY)
+    east.clock.advance(10)
     assert converge(east, COPY) == []
 
 

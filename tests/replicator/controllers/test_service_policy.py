@@ -213,6 +213,7 @@ def test_an_import_gets_an_event_when_it_loses_its_endpoints_but_not_when_it_is_
     east.settle(60)
     east.exports = {}
     east.settle(60)
+    east.settle(10)
     assert east.catalog.owned(CART) == ()
     assert east.reasons() == ["NoEndpoints", "Recovered"]
 
