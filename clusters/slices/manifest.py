@@ -285,7 +285,8 @@ class Desired:
 
     def _format(self, *, has_zones: bool) -> str:
         """Return the oldest format that has all features of this slice."""
-        if any(unit.target_ref != NO_TARGET_REF for unit in self.units):
+        has_targets = any(unit.target_ref != NO_TARGET_REF for unit in self.units)
+        if has_targets or self.belonging.name_holders:
             return published.FORMAT_1_8
         if self.belonging.proxied is None or self.belonging.remote_hostnames:
             return published.FORMAT_1_7

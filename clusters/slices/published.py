@@ -21,7 +21,7 @@ FORMAT_1_7 = "1.7"
 """The format of a slice that is labelled with a Service through which kube-proxy does not route
 it, or that may have remote hostnames under a global Service."""
 FORMAT_1_8 = "1.8"
-"""The format of a slice whose endpoints have a ``targetRef``."""
+"""The format of a slice whose endpoints have a ``targetRef``, or that records name holders."""
 ANNOTATION_PUBLISHED = "replicator.dev/published"
 """JSON object: the first address of each turned-off endpoint, and its published conditions."""
 ANNOTATION_OMITTED = "replicator.dev/omitted"

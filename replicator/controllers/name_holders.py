@@ -1,31 +1,35 @@
 """Gives each hostname of a headless global Service to one cluster, if several publish it.
 
 The local pod keeps its name. Among remote pods, the one that is written with the name keeps it.
-A clash is recorded in the slices, so that the other pod does not take the name while the holder's
-pod is being replaced, not even under a new agent.
+:mod:`replicator.routing.name_claims` reserves the names of twins. The reservations are recorded in
+the slices for the next agent, and a user who removes that record releases the withheld names.
 """
 
 from __future__ import annotations
 
 import json
 from collections import defaultdict
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
+from math import inf
 from typing import NamedTuple
 
-from clusters.model import Endpoints, Remark, ServiceKey
+from clusters.model import Endpoint, Endpoints, Remark, ServiceKey
 from clusters.names import ANNOTATION_NAME_HOLDERS, compact_json, is_dns_label, text_of
-from clusters.policy import HOSTNAMES, FailoverOrder
+from clusters.policy import FailoverOrder
 from replicator.controllers.inventory import Inventory
+from replicator.controllers.name_warnings import Denial, name_warnings
 from replicator.controllers.service_view import ServiceView
+from replicator.routing.applicability import local_condition
 from replicator.routing.members import has_name
 from replicator.routing.model import Output
-from replicator.units import listed
+from replicator.routing.name_claims import Listing, NameClaims
 
-Clashes = dict[str, tuple[str, ...]]
-"""By hostname: the cluster that holds it, and then the others that have published it."""
 _MOST_RECORDED = 256
-"""Limits the annotation to about 32 KiB. Further names stay with the pod that is written."""
+"""Limits the annotation to about 48 KiB. A new agent leaves further names as they are written."""
+_SETTLED = "names:"
+"""Starts the key of a cluster's other names. Version 1.7 skips keys that are not hostnames."""
 
 
 class Named(NamedTuple):
@@ -34,76 +38,84 @@ class Named(NamedTuple):
     endpoints: dict[str, Endpoints]
     record: str
     """The value of :data:`~clusters.names.ANNOTATION_NAME_HOLDERS`."""
+    review_at: float
     warnings: list[Remark]
 
 
 class NameHolders:
     """Remembers the clashes of each Service that has opted in to remote hostnames."""
 
-    def __init__(self, inventory: Inventory) -> None:
+    def __init__(self, inventory: Inventory, monotonic: Callable[[], float]) -> None:
         self._inventory = inventory
-        self._clashes: dict[ServiceKey, Clashes] = {}
+        self._monotonic = monotonic
+        self._services: dict[ServiceKey, tuple[NameClaims, set[str]]] = {}
+        """Each Service's claims, and the slices that were last seen with a record of them."""
 
     def forget(self, key: ServiceKey) -> None:
         """Drop the clashes of a Service that was deleted or has opted out."""
-        self._clashes.pop(key, None)
+        self._services.pop(key, None)
 
     def assign(
         self, view: ServiceView, endpoints: Mapping[str, Endpoints], failover: FailoverOrder
     ) -> Named:
         """Remove the hostname from each endpoint whose name another cluster holds."""
-
-        def competes(cluster: str) -> bool:
-            return cluster == view.cluster or (
-                failover.permits(cluster) and self._has_service(view, cluster)
-            )
-
-        known = _recorded(view) | self._clashes.pop(view.key, {})
-        clashes = {name: found for name, found in known.items() if competes(found[0])}
-        denied: dict[str, set[str]] = defaultdict(set)
-        warnings = []
-        for name, publishers in _publishers(endpoints, competes).items():
-            if len(publishers) == 1 and name not in clashes:
+        now, records = self._monotonic(), _records(view)
+        claims, marked = self._services.get(view.key) or (_decoded(records.values()), set[str]())
+        is_released = any(name in marked and not text for name, text in records.items())
+        listings = {
+            cluster: self._listing(view, cluster, endpoints.get(cluster, ()), now)
+            for cluster in sorted(set(endpoints).union(*claims.clashes.values()))
+            if cluster == view.cluster or failover.permits(cluster)
+            if cluster in endpoints or not self._inventory.others.dropped(cluster)
+        }
+        claims.begin(listings, now)
+        denials, denied = [], defaultdict[str, set[str]](set)
+        for name, publishers in _publishers(listings).items():
+            if len(publishers) == 1 and name not in claims.clashes:
                 continue
-            holder, *twins = clashes.pop(name, None) or (_first_holder(view, name, publishers),)
-            # A name may move to a cluster that never shared it.
-            if view.cluster in publishers or not publishers.keys() & {holder, *twins}:
-                holder, twins = _first_holder(view, name, publishers), [holder, *twins]
-            others = sorted(publishers.keys() - {holder})
-            for cluster in others:
+            if is_released:
+                claims.release(name)
+            holder = claims.holder(name, publishers, partial(_first_holder, view, name))
+            for cluster in set(publishers) - {holder}:
+                denials.append(Denial(name, holder, cluster))
                 denied[cluster].add(name)
-            # A pod that starts while the holder terminates is its successor, and no twin.
-            twins += others if publishers.get(holder, True) else ()
-            if rest := sorted(set(twins) - {holder}):
-                clashes[name] = holder, *rest
-            if others and rest:
-                warnings.append((name, holder, others, holder in publishers))
-        if clashes := dict(sorted(clashes.items())[:_MOST_RECORDED]):
-            self._clashes[view.key] = clashes
+        claims.end()
+        record = _encoded(claims)
+        if self._inventory.listed:  # Until then, the slices with the record may be missing.
+            self._services[view.key] = claims, {n for n in records if record and records[n]}
         unique = {cluster: _without(endpoints[cluster], denied[cluster]) for cluster in denied}
-        record = compact_json(clashes) if clashes else ""
-        return Named({**endpoints, **unique}, record, _clash_warning(warnings))
+        warnings = list(name_warnings(view, denials, claims, listings, now))
+        return Named({**endpoints, **unique}, record, claims.review_at, warnings)
 
-    def _has_service(self, view: ServiceView, cluster: str) -> bool:
-        """Whether a remote cluster still exports the Service, as far as the agent knows."""
-        if cluster in view.remote or not view.deletable(cluster):
-            return True
-        return cluster in self._inventory.others.exports(view.key)
+    def _listing(
+        self, view: ServiceView, cluster: str, endpoints: Iterable[Endpoint], now: float
+    ) -> Listing:
+        others, names = self._inventory.others, dict[str, bool]()
+        for one in filter(has_name, endpoints):
+            name = str(one.hostname)
+            names[name] = names.get(name, False) or not one.terminating
+        drain = others.rules.service_drain(cluster, view.key)
+        if cluster == view.cluster:
+            pinned = not local_condition(view.local, Output.GLOBAL, drain).drained
+            return Listing(names, now, exports=True, drained=drain.drained, pinned=pinned)
+        # The withdrawal guard and our own slices list pods that no heartbeat confirms.
+        heard_at = others.heard_at().get(cluster) if view.deletable(cluster) else None
+        if heard_at is None:
+            return Listing(names, -inf, exports=True, drained=drain.drained, pinned=False)
+        exports = cluster in view.remote or cluster in others.exports(view.key)
+        return Listing(names, heard_at, exports, drain.drained, pinned=False)
 
 
-def _publishers(
-    endpoints: Mapping[str, Endpoints], competes: Callable[[str], bool]
-) -> dict[str, dict[str, bool]]:
-    """Return the clusters that publish each hostname, and whether their pod is to stay."""
-    found: dict[str, dict[str, bool]] = defaultdict(dict)
-    for cluster in filter(competes, sorted(endpoints)):
-        for one in filter(has_name, endpoints[cluster]):
-            clusters = found[str(one.hostname)]
-            clusters[cluster] = clusters.get(cluster, False) or not one.terminating
+def _publishers(listings: Mapping[str, Listing]) -> dict[str, list[str]]:
+    """Return the clusters that publish each hostname."""
+    found = defaultdict[str, list[str]](list)
+    for cluster, listing in listings.items():
+        for name in listing.names:
+            found[name].append(cluster)
     return found
 
 
-def _first_holder(view: ServiceView, name: str, publishers: Mapping[str, bool]) -> str:
+def _first_holder(view: ServiceView, name: str, publishers: Sequence[str]) -> str:
     """Choose the local cluster, or else the one that is written with the name, or the first."""
     if view.cluster in publishers:
         return view.cluster
@@ -115,37 +127,40 @@ def _first_holder(view: ServiceView, name: str, publishers: Mapping[str, bool]) 
     return min(written, default=min(publishers))
 
 
-def _recorded(view: ServiceView) -> Clashes:
-    """Read the clashes from the slices, and skip whatever is malformed."""
-    manifests = (one.manifest for one in view.slices_of(Output.GLOBAL))
-    texts = (text_of(one, "annotations", ANNOTATION_NAME_HOLDERS) for one in manifests)
-    try:
-        found = json.loads(next(filter(None, texts), "{}"))
-    except (ValueError, RecursionError):
-        return {}
+def _records(view: ServiceView) -> dict[str, str | None]:
     return {
-        name: tuple(clusters)
-        for name, clusters in (found.items() if isinstance(found, dict) else ())
-        if isinstance(clusters, list) and clusters
-        if all(isinstance(text, str) and is_dns_label(text) for text in (name, *clusters))
+        one.name: text_of(one.manifest, "annotations", ANNOTATION_NAME_HOLDERS)
+        for one in view.slices_of(Output.GLOBAL)
     }
+
+
+def _encoded(claims: NameClaims) -> str:
+    record = dict(sorted(claims.clashes.items())[:_MOST_RECORDED])
+    if sum(map(len, claims.settled.values())) <= _MOST_RECORDED:
+        record |= {
+            _SETTLED + cluster: sorted(claims.settled[cluster])
+            for cluster in sorted(claims.settled)
+        }
+    return compact_json(record) if record else ""
+
+
+def _decoded(records: Iterable[str | None]) -> NameClaims:
+    """Read the first record, and skip whatever is malformed."""
+    try:
+        found = json.loads(next(filter(None, records), "{}"))
+    except (ValueError, RecursionError):
+        found = {}
+    lists = {
+        key: labels
+        for key, labels in (found.items() if isinstance(found, dict) else ())
+        if isinstance(labels, list) and labels
+        if all(isinstance(text, str) and is_dns_label(text) for text in labels)
+    }
+    return NameClaims(
+        {key: lists[key] for key in lists if is_dns_label(key)},
+        {key.removeprefix(_SETTLED): set(lists[key]) for key in lists if key.startswith(_SETTLED)},
+    )
 
 
 def _without(endpoints: Endpoints, names: set[str]) -> Endpoints:
     return Endpoints(replace(e, hostname=None) if e.hostname in names else e for e in endpoints)
-
-
-def _clash_warning(clashes: list[tuple[str, str, list[str], bool]]) -> list[Remark]:
-    """Describe each name, its holder, the other clusters, and whether the holder has a pod."""
-    if not clashes:
-        return []
-    parts = [
-        f"{name} belongs to {holder} and not to {' or '.join(others)}"
-        for name, holder, others, _ in sorted(clashes)
-    ]
-    message = f"Several clusters use the same pod names: {listed(parts, 3)}. "
-    message += "Give the StatefulSet a different name or ordinals.start in each cluster."
-    if not all(has_pod for *_, has_pod in clashes):
-        message += f" To release the name of a pod that will not return, remove {HOSTNAMES} "
-        message += "and set it again."
-    return [Remark("HostnameClash", message, topic="hostnames")]

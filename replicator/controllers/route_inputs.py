@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
 
@@ -45,7 +45,7 @@ _UNVERIFIED = DataPath()
 class RouteInputs:
     """Reads policies, health and decisions; remembers each service's last valid policy."""
 
-    def __init__(self, inventory: Inventory) -> None:
+    def __init__(self, inventory: Inventory, monotonic: Callable[[], float]) -> None:
         self._inventory = inventory
         self.paths: Mapping[str, DataPath] = {}
         self.results: dict[str, ProbeResults] = {}
@@ -54,7 +54,7 @@ class RouteInputs:
         """Distances measured between the agents, for clusters that probes have not measured."""
         self._policies: dict[tuple[ServiceKey, bool], tuple[str | None, ServicePolicy]] = {}
         """By service and whether it is global: the annotated object's UID and its policy."""
-        self._name_holders = NameHolders(inventory)
+        self._name_holders = NameHolders(inventory, monotonic)
 
     def set_paths(self, paths: Mapping[str, DataPath]) -> None:
         """Replace all probe results."""
@@ -89,7 +89,7 @@ class RouteInputs:
         warnings += overridden
         endpoints = view.endpoints(output)
         if names_remote_pods(view.local, output):
-            endpoints, view.name_holders, clashes = self._name_holders.assign(
+            endpoints, view.name_holders, view.names_review_at, clashes = self._name_holders.assign(
                 view, endpoints, policy.failover
             )
             warnings += clashes

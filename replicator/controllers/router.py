@@ -52,7 +52,7 @@ class Router:
     ) -> None:
         """``restored()`` says whether the checkpoint is applied. No route is served before that."""
         self.inventory = inventory
-        self.inputs = RouteInputs(inventory)
+        self.inputs = RouteInputs(inventory, clock.monotonic)
         self._clock = clock
         self._reroute = reroute
         self._serve_at = clock.monotonic() + STARTUP_SECONDS
@@ -121,8 +121,9 @@ class Router:
             self.summaries[key] = summaries
         if summaries.keys() & _PULLED == {output}:
             self._outdated.discard(key)
-        if result.summary.review_at < self._due.get(key, inf):
-            self._due[key] = result.summary.review_at
+        review_at = min(result.summary.review_at, view.names_review_at)
+        if review_at < self._due.get(key, inf):
+            self._due[key] = review_at
         if view.overlaps:
             self._overlaps.setdefault(key, set()).update(view.overlaps)
         return result, warnings

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
+from math import inf
 from operator import attrgetter
 
 from clusters.immutable import immutable
@@ -79,6 +80,8 @@ class ServiceView:
     """Addresses dropped by :meth:`endpoints`, with their remote cluster and the local pod."""
     name_holders: str = ""
     """The hostname clashes to record in the slices; it is set when the global Service is routed."""
+    names_review_at: float = inf
+    """When that record may change without any change to the service."""
     current: bool = True
     """Whether the initial sync is complete."""
 

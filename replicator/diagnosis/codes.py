@@ -116,6 +116,7 @@ DECLARED: dict[tuple[Code, ...], Rule] = {
     ("traffic_to_silent_cluster",): Rule(Trait.CLIENT_IMPACT | Trait.UNHEARD | Trait.LINK_EFFECT),
     ("traffic_to_suspect_cluster", "traffic_to_failing_members"): Rule(Trait.CLIENT_IMPACT),
     ("traffic_to_unverified_cluster",): Rule(Trait.CLIENT_IMPACT | Trait.LASTING, Kind.BLOCKED),
+    ("hostname_withheld",): Rule(Trait.OWN_ENTRY),
     ("service_warning",): Rule(Trait.WARNING | Trait.LASTING),
     ("network_policy_blocks",): Rule(Trait.WARNING | Trait.OWN_ENTRY),
     # The API server

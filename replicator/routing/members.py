@@ -1,6 +1,6 @@
 """Keeps the per-pod DNS names of database members, such as StatefulSet pods, in failovers.
 
-In a headless Service or ServiceImport, an endpoint that is written with a hostname is a *member*.
+In a headless Service or ServiceImport, a pod that is written with its own hostname is a *member*.
 Its peers know it by name, and CoreDNS serves that name only while the endpoint is ready. Turning a
 member off would therefore remove it from its database instead of moving traffic.
 
@@ -40,6 +40,20 @@ def has_name(endpoint: Endpoint) -> bool:
     return endpoint.hostname is not None and is_dns_label(endpoint.hostname)
 
 
+def member_names(endpoints: Iterable[Endpoint]) -> set[str]:
+    """Return the hostnames that identify a single pod among one cluster's endpoints.
+
+    The pods of a Deployment can share a hostname. A terminating pod and its successor count as one.
+    """
+    pods: dict[tuple[str, str, bool], str] = {}
+    shared = set()
+    for one in filter(has_name, filter(_HOSTNAME, endpoints)):
+        name, pod = str(one.hostname), one.pod or one.address
+        if pods.setdefault((name, one.family, one.terminating), pod) != pod:
+            shared.add(name)
+    return {name for name, _, _ in pods} - shared
+
+
 def names_remote_pods(local: LocalService, output: Output) -> bool:
     """Whether this is a headless global Service that gives remote pods their own DNS names."""
     service = local.joined if output is Output.GLOBAL else None
@@ -59,32 +73,63 @@ def clusters_with_members(
     Failovers leave such pods ready, so that their names keep resolving. ``cluster`` names the local
     cluster, and ``output`` is how clients find endpoints.
     """
+    service = local.joined
+    if service is not None and service.backend and not wants_hostnames(service.annotations):
+        return frozenset()  # Peers use the names under the backend, not these copies.
     named: Iterable[str] = ()
     if (output is Output.IMPORT and headless_import) or names_remote_pods(local, output):
         named = endpoints
-    elif output is Output.GLOBAL and local.joined is not None and local.joined.headless:
+    elif output is Output.GLOBAL and service is not None and service.headless:
         named = endpoints.keys() & {cluster}
-    return frozenset(name for name in named if any(map(_HOSTNAME, endpoints[name])))
+    return frozenset(name for name in named if member_names(endpoints[name]))
 
 
 def with_unmatched_members(
     matched: Sequence[Endpoint], published: Sequence[Endpoint]
 ) -> Sequence[Endpoint]:
-    """Return ``matched`` plus the pods with a hostname that match none of the Service's ports.
+    """Return ``matched`` plus the members that match none of the Service's ports.
 
     Those pods come from ``published``. They are listed without ports, so that their DNS names
     resolve.
     """
     addresses = {one.address for one in matched}
-    missing = {e.address: e for e in published if e.address not in addresses and has_name(e)}
+    unmatched = [one for one in published if one.address not in addresses]
+    names = member_names(published) if unmatched else ()
+    missing = {one.address: one for one in unmatched if one.hostname in names}
     if not missing:
         return matched
     return [*matched, *(replace(one, ports=None) for one in missing.values())]
 
 
 def are_all_members(endpoints: Endpoints) -> bool:
-    """Whether every ready endpoint has a hostname, so that a failover must leave them all ready."""
-    return all(has_name(one) for one in endpoints if one.ready)
+    """Whether every ready endpoint is a member, so that a failover must leave them all ready."""
+    names = member_names(endpoints)
+    return all(one.hostname in names for one in endpoints if one.ready)
+
+
+def without_removed_members(inputs: Inputs) -> Inputs:
+    """Keep drained and withdrawn members from becoming a last resort while other members stay.
+
+    A verdict turns no member off, so it leaves no gap that removed members would have to fill.
+    """
+    conditions = dict(inputs.conditions)
+    removed = [name for name in inputs.members if conditions.get(name, HEALTHY).removes_members]
+    if not removed:
+        return inputs
+    present = inputs.members & inputs.endpoints.keys()
+    staying = {n for n in present if _may_stay(inputs, n) and inputs.endpoints[n].ready}
+    for name in removed:
+        if conditions[name].drained and staying:
+            conditions[name] = replace(conditions[name], drain_last=True)
+        elif staying - {inputs.local}:  # A withdrawal never deletes the last remote slices.
+            conditions[name] = replace(conditions[name], withdraw_last=True)
+    return replace(inputs, conditions=conditions)
+
+
+def _may_stay(inputs: Inputs, cluster: str) -> bool:
+    """Whether the policy and the decisions leave a cluster's members in DNS."""
+    permitted = cluster == inputs.local or inputs.policy.failover.permits(cluster)
+    return permitted and not inputs.conditions.get(cluster, HEALTHY).removes_members
 
 
 def with_members(inputs: Inputs, route: Route, previous: Summary | None, now: float) -> Route:
@@ -127,14 +172,14 @@ def _restored(inputs: Inputs, name: str, part: ClusterRoute) -> ClusterRoute:
     this service, a failover list that forbids the cluster, and a cluster that stopped sending
     heartbeats under the ``withdraw`` policy.
     """
-    count = len({one.hostname for one in part.published if one.ready and has_name(one)})
-    forbidden = name != inputs.local and not inputs.policy.failover.permits(name)
-    if forbidden or inputs.conditions.get(name, HEALTHY).removes_members:
+    names = member_names(part.published)
+    count = len(names.intersection(one.hostname for one in part.published if one.ready))
+    if not _may_stay(inputs, name):
         return replace(part, members=count)
     endpoints = part.endpoints
     if endpoints is not part.published:
         pairs = zip(part.published, endpoints, strict=True)
-        endpoints = Endpoints(own if has_name(own) else routed for own, routed in pairs)
+        endpoints = Endpoints(own if own.hostname in names else routed for own, routed in pairs)
     return replace(part, endpoints=endpoints, members=count, keeps_members=count > 0)
 
 
@@ -142,12 +187,15 @@ def _has_failing_member(condition: Condition, part: ClusterRoute) -> bool:
     """Whether any ready pod with its own DNS name is unreachable or suffers severe packet loss."""
     if condition.unreachable or condition.service_unreachable or condition.lossy:
         return True
-    return part.partly_unreachable and any(
+    if not part.partly_unreachable:
+        return False
+    names = member_names(part.published)
+    return any(
         one.zone in part.unreachable_zones
         or one.node in part.unreachable_nodes
         or one.address in part.unreachable_addresses
         for one in part.published
-        if one.ready and has_name(one)
+        if one.ready and one.hostname in names
     )
 
 

@@ -12,7 +12,7 @@ from replicator.diagnosis.probe_findings import of_packet_loss, of_services
 from replicator.origins.decisions import DRAIN, FULL_WEIGHT, WEIGHT
 from replicator.replication.session import LAGGING_RELAYED_SECONDS
 from replicator.routing.describe import unreachable_nodes, unreachable_zones, why_kept, zone_states
-from replicator.routing.members import has_name
+from replicator.routing.members import member_names
 from replicator.routing.model import (
     HEALTHY,
     ClusterRoute,
@@ -109,7 +109,9 @@ class ServiceRoutes:
     def turned_off(self, cluster: str, endpoint: Endpoint | None = None) -> str | None:
         """Say why routing turns off ready endpoints in a cluster's slices, if it does."""
         for _, part in self._written(cluster):
-            if part.keeps_members and (endpoint is None or has_name(endpoint)):
+            if part.keeps_members and (
+                endpoint is None or endpoint.hostname in member_names(part.published)
+            ):
                 continue
             if endpoint is not None and (verdict := _verdict_on(endpoint, cluster, part)):
                 return verdict

@@ -11,7 +11,9 @@ pytestmark = pytest.mark.parametrize("known", [{}, {"fjord": export(2)}], ids=["
 
 def imported(**fields):
     server = ImportStore()
-    server.sync({"mesa": export(1, **fields)}, {"mesa": [Endpoint("10.2.0.1", (Port("http", 80),))]})
+    server.sync(
+        {"mesa": export(1, **fields)}, {"mesa": [Endpoint("10.2.0.1", (Port("http", 80),))]}
+    )
     return server
 
 

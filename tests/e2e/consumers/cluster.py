@@ -1,13 +1,17 @@
 """One cluster as its users see it: Services, pods, Events and the CLI."""
 
 import asyncio
+import os
 import subprocess
 
 import yaml
 
 from testbed.agent_programs import COMMAND, ENVIRONMENT
+from testbed.kube.control_plane import ControlPlane
 from testbed.objects import (
     NAMESPACE,
+    NODE,
+    NODES,
     PODS,
     SERVICE_LABEL,
     SERVICES,
@@ -18,10 +22,29 @@ from testbed.objects import (
     service,
 )
 from testbed.waiting import eventually
-from tests.e2e.multicluster import GROUP, export_of
+from tests.e2e.multicluster import GROUP, RBAC, MulticlusterMesh, apply_crds, export_of
+
+from . import INSIDE
 
 EVENTS = f"/api/v1/namespaces/{NAMESPACE}/events"
 EXPORTS = f"/apis/{GROUP}/v1alpha1/namespaces/{NAMESPACE}/serviceexports"
+
+
+async def start_mesh(stack, programs, crds, folder, *names):
+    """Start a control plane and an agent for each name. ``stack`` stops them."""
+    assert os.environ.get(INSIDE), "run these tests through tests/e2e/test_consumers.py"
+
+    async def start(index, name):
+        plane = ControlPlane(name, index, programs, folder / name)
+        await stack.enter_async_context(plane)
+        await plane.admin.create(NODES, {"metadata": {"name": NODE}})
+        await plane.create_namespace(NAMESPACE)
+        await plane.create_from(RBAC)
+        await apply_crds(plane, crds)
+        return name, plane
+
+    planes = dict(await asyncio.gather(*(start(*one) for one in enumerate(names))))
+    return await stack.enter_async_context(MulticlusterMesh(planes, folder / "agents"))
 
 
 class Cluster:

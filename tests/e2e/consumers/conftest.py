@@ -11,13 +11,10 @@ import pytest_asyncio
 from testbed.agent_programs import ROOT, change_config
 from testbed.kube import tools
 from testbed.kube.api import Api
-from testbed.kube.control_plane import ControlPlane
 from testbed.kube.processes import Program
-from testbed.objects import NAMESPACE, NODE, NODES
-from tests.e2e.multicluster import RBAC, MulticlusterMesh, apply_crds
 
 from . import INSIDE
-from .cluster import Cluster
+from .cluster import Cluster, start_mesh
 
 EXAMPLES = ROOT / "examples" / "coredns"
 collect_ignore_glob = [] if os.environ.get(INSIDE) else ["test_*.py"]
@@ -25,20 +22,8 @@ collect_ignore_glob = [] if os.environ.get(INSIDE) else ["test_*.py"]
 
 @pytest_asyncio.fixture(scope="session", loop_scope="session")
 async def shared_mesh(programs, crds, run_folder):
-    assert os.environ.get(INSIDE), "run these tests through tests/e2e/test_consumers.py"
-
-    async def start(name, index):
-        plane = ControlPlane(name, index, programs, run_folder / name)
-        await stack.enter_async_context(plane)
-        await plane.admin.create(NODES, {"metadata": {"name": NODE}})
-        await plane.create_namespace(NAMESPACE)
-        await plane.create_from(RBAC)
-        await apply_crds(plane, crds)
-        return name, plane
-
     async with AsyncExitStack() as stack:
-        planes = dict(await asyncio.gather(start("fjord", 0), start("mesa", 1)))
-        yield await stack.enter_async_context(MulticlusterMesh(planes, run_folder / "agents"))
+        yield await start_mesh(stack, programs, crds, run_folder, "fjord", "mesa")
 
 
 @pytest_asyncio.fixture(loop_scope="session")

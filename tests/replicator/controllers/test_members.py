@@ -1,5 +1,6 @@
 """The members of a database keep their DNS names, and other headless endpoints are routed."""
 
+from copy import deepcopy
 from dataclasses import replace
 
 import pytest
@@ -9,7 +10,7 @@ from clusters.names import LABEL_PROXIED, derived_name, source_cluster_of
 from replicator.origins.decisions import Subject
 from replicator.routing.model import DataPath, Loss, Output, Reachability, RouteOutcome
 from replicator.routing.staleness import Policy, Rule
-from tests.clusters.makers import CART, entry, slice_of
+from tests.clusters.makers import CART, entry, object_of, slice_of
 from tests.clusters.multicluster.import_store import export
 from tests.support.routing_harness import CONTROLLER, NETWORKS, WEB, RoutingHarness, unreachable_in
 
@@ -26,9 +27,9 @@ def publish(east, cluster, *hostnames, **fields):
     ]
 
 
-def run_locally(east, *hostnames):
+def run_locally(east, *hostnames, service="cart"):
     entries = [entry(f"10.1.0.{n}") | {"hostname": name} for n, name in enumerate(hostnames, 1)]
-    manifest = slice_of("cart-abc", *entries, service="cart")
+    manifest = slice_of("cart-abc", *entries, service=service)
     manifest["metadata"]["labels"] |= CONTROLLER
     east.store.put(manifest)
 
@@ -205,6 +206,59 @@ def test_pods_with_hostnames_behind_a_clusterset_ip_are_no_members():
     assert east.active_clusters(proxied=derived_name(CART)) == {"north"}
 
 
+@pytest.mark.parametrize("verdict", VERDICTS)
+@pytest.mark.parametrize("cause", ["drain", "withdrawal"])
+def test_removed_members_stay_off_after_a_verdict_on_the_remaining_ones(verdict, cause):
+    east = database("import", stale=Rule(Policy.WITHDRAW, after=5, withdraw_after=5))
+    if cause == "drain":
+        east.decide(("drain", WEST_CART, "drained"))
+    else:
+        east.heard["west"] = east.clock.monotonic()
+    for _ in range(10):
+        east.settle(1)
+    east.router.set_paths({"north": VERDICTS[verdict]})
+    assert names(east) == ONLY_NORTH
+    assert summary(east).active == ("north",)
+    publish(east, "north")
+    assert names(east).keys() == {"west-0", "west-1"}
+
+
+@pytest.mark.parametrize("hostnames", ["false", "true"])
+@pytest.mark.parametrize("cause", ["affinity", "evacuation"])
+def test_a_backends_hostnames_make_members_only_after_an_opt_in(cause, hostnames):
+    east = RoutingHarness()
+    affinity = "remote" if cause == "affinity" else "local"
+    east.service(
+        HEADLESS | {"selector": None}, backend="db", affinity=affinity, hostnames=hostnames
+    )
+    run_locally(east, "db-0", service="db")
+    if cause == "evacuation":
+        east.store.put(object_of("ServiceExport", "cart"))
+        east.exports = {"west": export(type="Headless")}
+        east.decide(
+            ("drain", Subject("east"), "drained"), ("evacuate", Subject("east"), "evacuated")
+        )
+    assert ("east" in east.active_clusters()) == (hostnames == "true")
+
+
+@pytest.mark.parametrize(
+    ("second", "stays"),
+    [
+        ({"pod": "api-b"}, False),
+        ({"pod": None}, False),
+        ({"pod": "api-b", "ready": False}, False),
+        ({"pod": "api-b", "terminating": True}, True),
+        ({"pod": "api-a"}, True),
+        ({"pod": None, "address": "fd00::2"}, True),
+    ],
+)
+def test_a_hostname_makes_a_member_only_if_one_pod_of_its_cluster_has_it(east, second, stays):
+    publish(east, "west", "api", "api", "west-2", pod="api-a")
+    east.remote["west"][1] = replace(east.remote["west"][1], **second)
+    east.decide(("drain", WEST, "drained"))
+    assert ("api" in names(east, 20), "west-2" in names(east)) == (stays, True)
+
+
 # ---- the annotation ----------------------------------------------------------------------------
 
 
@@ -289,7 +343,6 @@ def test_a_twin_takes_the_name_of_a_pod_that_is_gone_after_a_new_opt_in():
     east.settle()
     publish(east, "west")
     east.settle()
-    assert "remove replicator.dev/hostnames" in east.planner.warnings[CART][0].message
     east.service(HEADLESS, affinity="none")
     east.settle()
     east.service(HEADLESS, affinity="none", hostnames="true")
@@ -311,6 +364,159 @@ def test_a_cluster_that_the_failover_list_forbids_holds_no_name():
     east.settle()
     east.service(HEADLESS, affinity="none", hostnames="true", failover="north")
     assert names(east)["db-0"] == {"10.3.0.2"}
+
+
+# ---- the end of a reservation ------------------------------------------------------------------
+
+
+def run_holder(east, *hostnames, local=False):
+    if local:
+        run_locally(east, *hostnames)
+    else:
+        publish(east, "west", *hostnames)
+    east.settle()
+
+
+def warnings_of(east):
+    return {one.reason: one.message for one in east.planner.warnings.get(CART, ())}
+
+
+@pytest.mark.parametrize("local", [True, False])
+@pytest.mark.parametrize("between", [(), ("db-0", "db-1")], ids=["stops-first", "starts-first"])
+@pytest.mark.parametrize("new_agent", [False, True])
+def test_a_name_is_released_after_its_holders_cluster_has_renamed_the_pod(
+    local, between, new_agent
+):
+    east = clashing(local=local)
+    east.settle()
+    run_holder(east, *between, local=local)
+    if new_agent:
+        east.start()
+    run_holder(east, "db-1", local=local)
+    assert "db-0" not in names(east, 29)
+    assert names(east, 1)["db-0"] == {"10.3.0.2"}
+    assert "HostnameWithheld" not in warnings_of(east)
+
+
+@pytest.mark.parametrize(("seconds", "released"), [(299, True), (300, False)])
+def test_a_pod_from_an_earlier_scale_up_is_no_replacement_for_the_holder(seconds, released):
+    east = clashing(local=False)
+    east.settle()
+    run_holder(east, "db-0", "db-1")
+    east.settle(seconds)
+    run_holder(east)
+    east.start()
+    run_holder(east, "db-1")
+    assert ("db-0" in names(east, 600)) == released
+
+
+def test_a_name_can_move_to_a_cluster_that_has_renamed_its_twin():
+    east = clashing(local=False)
+    east.settle()
+    publish(east, "north", "db-2", "db-3")
+    east.settle()
+    east.settle(30)
+    run_holder(east)
+    publish(east, "north", "db-0")
+    assert names(east)["db-0"] == {"10.3.0.1"}
+
+
+def moved_during_silence():
+    """West's agent stops, and west-0 then starts in north."""
+    east = database("global")
+    east.heard["west"] = east.clock.monotonic()
+    east.settle(3)
+    publish(east, "north", "north-0", "west-0")
+    assert names(east)["west-0"] == {"10.2.0.1"}
+    return east
+
+
+@pytest.mark.parametrize(("listed_for", "is_twin"), [(0, False), (9, False), (10, True)])
+def test_a_pod_is_a_twin_only_if_the_holders_cluster_confirms_its_own(listed_for, is_twin):
+    east = moved_during_silence()
+    east.settle(10)
+    del east.heard["west"]
+    east.settle()
+    east.settle(listed_for)
+    east.remote["west"] = east.remote["west"][1:]
+    assert names(east).get("west-0") == (None if is_twin else {"10.3.0.2"})
+    assert ("HostnameClash" in east.reasons()) == is_twin
+
+
+def test_a_pod_that_moved_here_during_a_silence_can_move_back():
+    east = database("global")
+    east.heard["north"] = east.clock.monotonic()
+    run_locally(east, "north-0")
+    assert "north-0" not in names(east, 3)
+    del east.heard["north"]
+    publish(east, "north")
+    east.settle()
+    run_locally(east)
+    publish(east, "north", "north-0")
+    assert names(east) == EVERYONE
+
+
+@pytest.mark.parametrize("new_agent", [False, True])
+def test_the_advised_drain_gives_a_lost_clusters_name_to_the_restored_pod(new_agent):
+    east = moved_during_silence()
+    east.settle(21)
+    assert not warnings_of(east)
+    if new_agent:
+        del east.remote["west"]
+        east.start()
+    east.settle(1)
+    assert "`replicator drain west --service shop/cart`" in warnings_of(east)["HostnameWithheld"]
+    east.decide(("drain", WEST_CART, "drained"))
+    assert names(east) == ONLY_NORTH | {"west-0": {"10.3.0.2"}}
+    assert not warnings_of(east)
+    east.decide()
+    assert names(east)["west-0"] == {"10.3.0.2"}
+
+
+@pytest.mark.parametrize(("subject", "address"), [(WEST, "10.2.0.1"), (WEST_CART, "10.3.0.2")])
+def test_only_a_drain_of_the_service_gives_the_holders_name_to_its_twin(subject, address):
+    east = clashing(local=False)
+    east.settle()
+    east.decide(("drain", subject, "drained"))
+    assert names(east)["db-0"] == {address}
+
+
+def test_a_drained_twin_does_not_get_the_name_as_a_last_resort():
+    east = clashing(local=False)
+    east.settle()
+    east.decide(("drain", Subject("north", "shop", "cart"), "drained"))
+    publish(east, "west")
+    assert names(east).keys() == {None, "db-2"}
+
+
+def test_a_local_pod_keeps_its_name_in_a_drain_of_the_service_until_it_is_gone():
+    east = clashing(local=True)
+    east.decide(("drain", Subject("east", "shop", "cart"), "drained"))
+    assert "db-0" not in names(east)
+    run_locally(east)
+    assert len(names(east)["db-0"]) == 1
+
+
+def test_a_reservation_outlasts_a_short_gap_in_the_holders_export():
+    east = clashing(local=False)
+    east.settle()
+    east.others.view = lambda _: {"north": east.remote["north"]}
+    assert "db-0" not in names(east) | names(east, 9)
+    assert names(east, 1)["db-0"] == {"10.3.0.2"}
+
+
+def test_removing_the_record_releases_only_the_withheld_names():
+    east = database("global")
+    publish(east, "north", "north-0", "west-0", "west-1")
+    east.settle()
+    run_holder(east, "west-0")
+    assert "west-1 of north (reserved for west)" in warnings_of(east)["HostnameWithheld"]
+    manifest = deepcopy(east.slices()[0])
+    del manifest["metadata"]["annotations"]["replicator.dev/name-holders"]
+    east.store.put(manifest)
+    assert names(east) == EVERYONE | {"west-1": {"10.3.0.3"}}
+    run_holder(east)
+    assert "west-0" not in names(east, 600)
 
 
 # ---- advice ------------------------------------------------------------------------------------
