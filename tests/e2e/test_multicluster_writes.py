@@ -122,6 +122,7 @@ async def test_exporting_changing_and_unexporting_a_service_make_only_the_necess
         found = await writes(mcs, marks, cluster, name)
         assert found == {
             "delete endpointslices": 1,
+            "update serviceimports/status": 1,  # no exporter during the grace period
             "delete services": 1,
             "delete serviceimports": 1,
         }
