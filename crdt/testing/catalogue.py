@@ -7,8 +7,10 @@ from typing import TypeVar
 
 from crdt.testing import laws
 from crdt.testing import run_laws as runs
+from crdt.testing.batches import BATCH, batch, joins_messages, joins_replies
 from crdt.testing.laws import RunLaw, StateLaw
 from crdt.testing.meanings import check_names, ignored_operations
+from crdt.testing.mixed import MIXED, mixed_paths, paths
 from crdt.testing.restored import round_trip
 from crdt.testing.sharing import pure
 from crdt.testing.subject import Crdt, Delivery
@@ -33,6 +35,8 @@ NAMES = (
     "meaning",
     "operation convergence",
     "invariant",
+    MIXED,
+    BATCH,
 )
 """All laws, in the order in which they are checked."""
 
@@ -45,6 +49,8 @@ _FIELDS = {
     "meaning": "meaning",
     "operation convergence": "effect",
     "invariant": "invariant",
+    MIXED: "mixed",
+    BATCH: "batch",
 }
 """The field of a ``Crdt`` that enables each law; the other laws need ``merge``."""
 _OWN_MERGE = frozenset({"neutral", "pure", "delta is state"})
@@ -54,6 +60,17 @@ _OWN_MERGE = frozenset({"neutral", "pure", "delta is state"})
 def laws_of(field: str) -> frozenset[str]:
     """Return the laws that ``field`` enables."""
     return frozenset(name for name in NAMES if _FIELDS.get(name, "merge") == field)
+
+
+def _path_need(crdt: Crdt[S], law: str) -> str | None:
+    """Return what the description lacks if ``law`` is mixed paths or batch."""
+    if law == MIXED and len(paths(crdt)) == 1:
+        return "`effect`" if crdt.effect is None else "`merge`"
+    if law == MIXED and not crdt.mixed:
+        return "`mixed=True`"
+    if law == BATCH and not joins_messages(crdt) and not joins_replies(crdt):
+        return "`effect`" if crdt.effect is None and crdt.batch else "`batch`"
+    return None
 
 
 def skipped_laws(crdt: Crdt[S], *, operations: bool = True) -> dict[str, str]:
@@ -70,6 +87,8 @@ def skipped_laws(crdt: Crdt[S], *, operations: bool = True) -> dict[str, str]:
         given = crdt.merges if field == "merge" else getattr(crdt, field) is not None
         if crdt.only_deltas and name in _OWN_MERGE:
             skipped[name] = "`merge`"
+        elif need := _path_need(crdt, name):
+            skipped[name] = need
         elif name not in checked:
             skipped[name] = "operations instead of states" if given else f"`{field}`"
     return skipped
@@ -158,6 +177,12 @@ def run_laws(crdt: Crdt[S]) -> list[RunLaw[S]]:
     if crdt.invariant is not None:
         words = "every reachable state satisfies the invariant"
         found.append(RunLaw("invariant", words, runs.invariant, settles=True, watch=runs.validity))
+    if not _path_need(crdt, MIXED):
+        words = "the same operations give the same view, whichever paths they took"
+        found.append(RunLaw(MIXED, words, mixed_paths))
+    if not _path_need(crdt, BATCH):
+        words = "applying joined deltas equals applying them one by one"
+        found.append(RunLaw(BATCH, words, batch))
     return found
 
 

@@ -31,9 +31,11 @@ from crdt.testing.catalogue import (
 )
 from crdt.testing.failures import Stopped
 from crdt.testing.generator import generated
+from crdt.testing.interim import Interim
 from crdt.testing.laws import Contrast, Law, StateLaw, Statement, ends_with_drain, guard, raised
 from crdt.testing.lifetimes import check_released, scope, tracked
 from crdt.testing.long_runs import LongRuns
+from crdt.testing.path_schedules import PERIODS, PathSchedules, limits
 from crdt.testing.render import short
 from crdt.testing.report import (
     STOPPED,
@@ -59,6 +61,7 @@ EXAMPLES = 200
 """Default number of triples of states that :func:`examine_states` draws."""
 _RESTART_AFTER = 50
 """Hypothesis mutates earlier examples, so several short searches find more than one long one."""
+_UNSHRUNK = "the check ended before this history was shrunk"
 _UNSTEADY = (
     "this history passed when it was replayed for the views above, so the type may depend on "
     "random values, a clock or earlier runs"
@@ -202,7 +205,10 @@ def _search(
     cases = generated(crdt, pools, budget.replicas, budget.longest, budget.seed)
     transfers = Transfers(crdt, pools, budget.replicas, budget.longest, budget.seed)
     long = LongRuns(crdt, pools, budget.replicas, budget.longest, budget.seed)
-    return breaches(crdt, laws, cases, pools, budget.examples, transfers=transfers, long=long)
+    paths = PathSchedules(crdt, pools, budget.replicas, budget.longest, budget.seed)
+    return breaches(
+        crdt, laws, cases, pools, budget.examples, transfers=transfers, long=long, paths=paths
+    )
 
 
 def shrunk(crdt: Crdt[S], breach: Breach[S], pools: Pools) -> Report:
@@ -228,29 +234,38 @@ def examine(
     Runs only ``schedule`` if given, otherwise as many schedules as ``budget`` allows. For a type
     without operations, use :func:`examine_states`. Raises ValueError if a law is unknown or needs a
     function that ``crdt`` does not provide. If a function in ``crdt`` is wired wrongly, the report
-    of each affected law explains that mistake.
+    of each affected law explains that mistake. An interrupt or a timeout gets the violations found
+    so far as a note on its exception.
     """
-    return _examined(crdt, schedule, laws, budget)[0]
+    return _examined(crdt, schedule, laws, budget, Interim(prints=False))[0]
 
 
 def _examined(
-    crdt: Crdt[S], schedule: Schedule | None, laws: Iterable[str] | None, budget: Budget
+    crdt: Crdt[S],
+    schedule: Schedule | None,
+    laws: Iterable[str] | None,
+    budget: Budget,
+    interim: Interim,
 ) -> tuple[list[Finding], list[str]]:
     """Return the results of :func:`examine`, and notes about what weakened its checks."""
     _check_call(crdt, budget)
     wiring.check_operations(crdt)
     known: list[Law[S]] = [*state_laws(crdt), *run_laws(crdt)]
     chosen = _select(known, laws, skipped_laws(crdt))
-    reports: dict[str, Report] = {}
+    if schedule is not None and laws is None:
+        chosen = _replaying(crdt, chosen, schedule)
+    reports = interim.reports
     notes: list[str] = []
-    with checking(crdt) as subject:
+    with interim.attached(), checking(crdt) as subject:
         try:
             sampled = replace(budget, examples=1) if schedule else budget
-            pools, reports = prepared(subject, chosen, sampled)
+            pools, mistakes = prepared(subject, chosen, sampled)
+            reports |= mistakes
             pending = [law for law in chosen if law.name not in reports]
             notes = _randomness(subject, pending, pools)
-            for report in _violations(subject, pending, pools, schedule or budget):
-                reports[report.law] = report
+            if schedule is None:
+                notes += limits(subject, pools, [law.name for law in pending])
+            _find_violations(subject, pending, pools, schedule or budget, interim)
         except Stopped as stopped:
             for report in _stopped(crdt, chosen, stopped):
                 reports.setdefault(
@@ -259,6 +274,17 @@ def _examined(
     if not reports:
         check_released(subject)
     return [Finding(law.name, law.words, reports.get(law.name)) for law in chosen], notes
+
+
+def _replaying(crdt: Crdt[S], laws: Sequence[Law[S]], schedule: Schedule) -> list[Law[S]]:
+    """Return the laws that read the events of ``schedule`` as they are meant."""
+    found = [law for law in laws if (law.name in PERIODS) == schedule.mixed]
+    if not found:
+        raise ValueError(
+            f"{crdt.name} neither mixes paths nor joins deltas, so a schedule with `mixed=True` "
+            "would check nothing; remove that argument to check the other laws"
+        )
+    return found
 
 
 def _randomness(crdt: Crdt[S], laws: Sequence[Law[S]], pools: Pools) -> list[str]:
@@ -271,21 +297,24 @@ def _randomness(crdt: Crdt[S], laws: Sequence[Law[S]], pools: Pools) -> list[str
     ]
 
 
-def _violations(
-    crdt: Crdt[S], laws: Sequence[Law[S]], pools: Pools, within: Schedule | Budget
-) -> Iterator[Report]:
-    """Yield reports from one schedule or from a search."""
+def _find_violations(
+    crdt: Crdt[S], laws: Sequence[Law[S]], pools: Pools, within: Schedule | Budget, interim: Interim
+) -> None:
+    """Give ``interim`` the reports from one schedule or from a search."""
     if isinstance(within, Schedule):
         for law in laws:
             if (found := checked(crdt, law, within)) is not None:
-                yield reported(crdt, law, within, found)
+                interim.reports[law.name] = reported(crdt, law, within, found)
         return
-    for breach in _search(crdt, laws, pools, within):
+    for number, breach in enumerate(_search(crdt, laws, pools, within), 1):
         try:
-            yield replace(shrunk(crdt, breach, pools), seed=within.seed)
-        except Stopped:
-            yield replace(reported_unreplayed(crdt, *breach[:3]), seed=within.seed)
+            report = shrunk(crdt, breach, pools)
+        except BaseException as error:
+            remark = STOPPED if isinstance(error, Stopped) else _UNSHRUNK
+            report = reported_unreplayed(crdt, *breach[:3])
+            interim.add(replace(report, seed=within.seed, remark=remark), last=True)
             raise
+        interim.add(replace(report, seed=within.seed), last=number == len(laws))
 
 
 def examine_states(
@@ -297,14 +326,28 @@ def examine_states(
     seed: int = 0,
 ) -> list[Finding]:
     """Like :func:`examine`, but draw states from a strategy instead of running operations."""
+    return _examined_states(crdt, states, laws, examples, seed, interim=Interim(prints=False))
+
+
+def _examined_states(
+    crdt: Crdt[S],
+    states: SearchStrategy[S],
+    laws: Iterable[str] | None,
+    examples: int,
+    seed: int,
+    *,
+    interim: Interim,
+) -> list[Finding]:
     _check_call(crdt)
     chosen = _select(state_laws(crdt), laws, skipped_laws(crdt, operations=False))
     if not chosen:
         raise ValueError(f"{crdt.name} has no `merge`, so it needs operations instead of states")
-    reports = _mistakes(crdt, chosen, None)
+    reports = interim.reports
+    reports |= _mistakes(crdt, chosen, None)
     pending = [law for law in chosen if law.name not in reports]
-    with checking(crdt) as subject:
-        reports |= _state_violations(subject, pending, states, examples, seed)
+    with interim.attached(), checking(crdt) as subject:
+        for report in _state_violations(subject, pending, states, examples, seed):
+            interim.add(report, last=len(reports) + 1 == len(chosen))
     if not reports:
         check_released(subject)
     return [Finding(law.name, law.words, reports.get(law.name)) for law in chosen]
@@ -312,8 +355,7 @@ def examine_states(
 
 def _state_violations(
     crdt: Crdt[S], pending: list[StateLaw[S]], states: SearchStrategy[S], examples: int, seed: int
-) -> dict[str, Report]:
-    reports: dict[str, Report] = {}
+) -> Iterator[Report]:
     broken: dict[str, tuple[tuple[S, S, S], Contrast]] = {}
 
     def judge(law: StateLaw[S], three: tuple[S, S, S]) -> Contrast | None:
@@ -328,14 +370,14 @@ def _state_violations(
 
     cases = st.tuples(states, states, states)
     for start in range(0, examples, _RESTART_AFTER):
-        if len(broken) < len(pending):
-            few = min(_RESTART_AFTER, examples - start)
-            search(cases, check_all, few, start=seed * examples + start)
-    for law in pending:
-        if law.name in broken:
+        if not pending:
+            return
+        few = min(_RESTART_AFTER, examples - start)
+        search(cases, check_all, few, start=seed * examples + start)
+        for law in (law for law in pending if law.name in broken):
             three, found = search(cases, partial(judge, law), examples) or broken[law.name]
-            reports[law.name] = replace(reported_states(crdt, law, three, found), seed=seed)
-    return reports
+            yield replace(reported_states(crdt, law, three, found), seed=seed)
+        pending = [law for law in pending if law.name not in broken]
 
 
 def weakest_delivery(
@@ -389,6 +431,9 @@ def check_laws(
     States are produced by the type's operations or drawn from the strategy ``states``. To replay a
     failure, pass the schedule from its report as ``states``.
 
+    While the search continues for other laws, each violation goes to standard error as soon as it
+    is shrunk. An interrupt or a timeout also gets the violations as a note on its exception.
+
     A search of all laws ends with a summary of the skipped laws, in the exception or on standard
     error. ``weakest`` adds the result of :func:`weakest_delivery` to it.
     """
@@ -398,16 +443,18 @@ def check_laws(
     if weakest:
         _check_effect(crdt)
     notes: list[str] = []
+    interim = Interim(prints=True)
     if states is None or isinstance(states, Schedule):
-        findings, notes = _examined(crdt, states, laws, budget)
+        findings, notes = _examined(crdt, states, laws, budget, interim)
     else:
         examples = EXAMPLES if budget is _DEFAULT_BUDGET else budget.examples
-        findings = examine_states(crdt, states, laws=laws, examples=examples, seed=budget.seed)
+        findings = _examined_states(crdt, states, laws, examples, budget.seed, interim=interim)
     reports = [finding.report for finding in findings if finding.report is not None]
     if any(report.recording is None and not report.states for report in reports):
         raise LawBroken(reports)  # a mistake in the description needs no summary
     if weakest and not any(report.remark == STOPPED for report in reports):
-        notes.append(_weakest(crdt, budget))
+        with interim.attached():
+            notes.append(_weakest(crdt, budget))
     if laws is None and not isinstance(states, Schedule):
         notes += coverage(crdt, operations=states is None)
     if notes:

@@ -29,6 +29,7 @@ from crdt.testing.schedule import (
     Deliver,
     Do,
     Event,
+    Pull,
     Receive,
     Restart,
     Rewind,
@@ -73,7 +74,7 @@ class Case(NamedTuple):
     planned: bool
 
 
-class _Builder(Generic[S]):
+class Builder(Generic[S]):
     """Builds one schedule in a random style."""
 
     def __init__(
@@ -308,7 +309,7 @@ class _Builder(Generic[S]):
             pairs = [pair for pair in pairs if pair[0] == self.active] or pairs
         return self.random.choice(pairs)
 
-    def _post(self, event: Sync | Send) -> None:
+    def _post(self, event: Sync | Send | Pull) -> None:
         self.events.append(event)
         self.messages.append((event.target, self.seen[event.source]))
 
@@ -404,13 +405,13 @@ def generated(
         pushes = modes[number % len(modes)]
         follows = number >= _WARM_UP and number // len(modes) % _PLANNED == 0
         if follows:
-            builder = _Builder(crdt, pools, replicas, random, pushes=pushes)
+            builder = Builder(crdt, pools, replicas, random, pushes=pushes)
             events = builder.follow(next(planned[pushes]), longest)
         else:
             size = random.choice((replicas, replicas, replicas, random.randint(2, replicas)))
             share = 0 if number < _WARM_UP else random.choice(_LENGTHS)
             length = min(longest, max(_SHORTEST, round(longest * share)))
-            builder = _Builder(crdt, pools, size, random, pushes=pushes)
+            builder = Builder(crdt, pools, size, random, pushes=pushes)
             events = builder.build(length, longest)
         schedule = Schedule(len(builder.replicas), events, stepwise=True)
         if random.choice((True, False)):

@@ -74,6 +74,11 @@ def untracked(function: object) -> Any:  # noqa: ANN401 - whatever the user pass
     return function.function if isinstance(function, Creating | Ledger) else function
 
 
+def unwrapped(function: object) -> Any:  # noqa: ANN401 - whatever the user passed
+    """Like :func:`untracked`, but also without :func:`~crdt.testing.subject.in_place`."""
+    return function.change if isinstance(function, InPlace) else untracked(function)
+
+
 def tracked(crdt: Crdt[S]) -> Crdt[S]:
     """Return a description whose states :func:`scope` releases, or ``crdt`` without ``release``."""
     if crdt.release is None or isinstance(crdt.release, Ledger):

@@ -7,6 +7,8 @@ is shrunk and reported as a law violation. Callers can override the machine's Hy
 
 from __future__ import annotations
 
+from dataclasses import replace
+from itertools import product
 from typing import Generic, TypeVar
 
 from hypothesis import HealthCheck, Phase, settings
@@ -23,6 +25,7 @@ from crdt.testing.schedule import (
     Event,
     Heal,
     Pull,
+    Receive,
     Schedule,
     Send,
     Split,
@@ -99,6 +102,16 @@ class ConvergenceMachine(RuleBasedStateMachine):
             raise broken
 
 
+def _permitted(crdt: Crdt[S], schedule: Schedule) -> list[Schedule]:
+    """Return ``schedule``, or one for each path if the type does not mix messages with merges."""
+    if crdt.mixed or crdt.effect is None or not crdt.merges:
+        return [schedule]
+    return [
+        replace(schedule, events=tuple(e for e in schedule.events if not isinstance(e, other)))
+        for other in ((Receive,), (Sync, Send, Pull, Deliver))
+    ]
+
+
 class _Judge(Generic[S]):
     """Checks schedules, and keeps each report, because Hypothesis replays a failure."""
 
@@ -116,8 +129,8 @@ class _Judge(Generic[S]):
                 self.stopped = stopped
         return self.stopped
 
-    def _first(self, schedule: Schedule) -> LawBroken | None:
-        for law in self.laws:
+    def _first(self, drawn: Schedule) -> LawBroken | None:
+        for law, schedule in product(self.laws, _permitted(self.crdt, drawn)):
             if (found := checked(self.crdt, law, schedule)) is not None:
                 if law.name not in self.failures:
                     report = shrunk(self.crdt, Breach(law, schedule, found, self.crdt), self.pools)

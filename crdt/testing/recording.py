@@ -15,6 +15,7 @@ from typing import TypeVar, assert_never
 from crdt.testing.failures import Caught
 from crdt.testing.laws import logged, packet
 from crdt.testing.lifetimes import scope, tracked
+from crdt.testing.mixed import MixedNetwork
 from crdt.testing.network import DeltaPayload, Network, remaining
 from crdt.testing.render import call, detail, short
 from crdt.testing.schedule import (
@@ -127,6 +128,9 @@ class _Observed(Network[S]):
         self._settling = False
         super().__init__(crdt, names, deltas=deltas)
 
+    def carried(self, _: Event) -> str:
+        return self.carries
+
     def settle(self, *, briefly: bool = False) -> None:
         self._settling = True
         super().settle(briefly=briefly)
@@ -161,6 +165,23 @@ class _Observed(Network[S]):
         if seen() == before:
             self.log.pop()
         return delivered
+
+
+class _ObservedMix(MixedNetwork[S]):
+    """Like :class:`_Observed`, for a run that mixes paths."""
+
+    def __init__(self, crdt: Crdt[S], names: tuple[str, ...]) -> None:
+        self.log: list[str] = []
+        super().__init__(replace(crdt, delta=crdt.delta and logged(crdt.delta, self.log)), names)
+
+    def carried(self, event: Event) -> str:
+        if isinstance(event, Pull) and self.crdt.delta is not None:
+            return "delta" if event.delayed else "deltas"
+        if isinstance(event, Deliver):
+            message = self.messages[event.message % len(self.messages)]
+            if isinstance(message.content, DeltaPayload):
+                return "delta"
+        return "deltas" if self.crdt.only_deltas else "state"
 
 
 def _arrow(network: Network[S], event: Sync | Send | Pull | Deliver) -> Arrow | None:
@@ -273,13 +294,15 @@ def record(
 
     states: tuple[str, ...] = ()
     with scope(crdt), Caught() as caught:
-        network = _Observed(crdt, names, deltas=deltas)
+        network = (
+            _ObservedMix(crdt, names) if schedule.mixed else _Observed(crdt, names, deltas=deltas)
+        )
         log = network.log
         keep(_views(network))
         for event in events(network):
             drawn = _shape(network, event)
             if isinstance(drawn, Arrow) and not isinstance(event, Receive):
-                drawn = replace(drawn, carries=network.carries)
+                drawn = replace(drawn, carries=network.carried(event))
             doing = drawn or doing
             lost = isinstance(drawn, Arrow) and drawn.way is Way.LOST
             if network.step(event) or lost:

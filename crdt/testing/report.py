@@ -11,11 +11,13 @@ from dataclasses import dataclass, replace
 from itertools import groupby, permutations
 from typing import TypeVar
 
+from crdt.testing.batches import BATCH
 from crdt.testing.catalogue import laws_of
 from crdt.testing.diagram import svg_diagram, text_diagram
 from crdt.testing.failures import Caught
 from crdt.testing.laws import Contrast, Law, RunLaw, StateLaw, guard, logged
 from crdt.testing.lifetimes import scope
+from crdt.testing.mixed import MIXED, is_mixed
 from crdt.testing.network import by_deltas, played
 from crdt.testing.recording import EXCHANGE, FOLDED, Recording, folded, outline, record
 from crdt.testing.render import short
@@ -40,7 +42,7 @@ class Report:
     :func:`~crdt.testing.check.check_laws` replays it. For states drawn from a strategy, ``states``
     holds their views. ``seed`` is the seed of the search. ``headline`` replaces the name of the law
     if the type raised an exception or its description has a mistake. ``remark`` says why the
-    history is not shrunk or may not replay, if so.
+    history is not shrunk or may not replay, or which option rules it out.
     """
 
     name: str
@@ -231,6 +233,7 @@ def reported(crdt: Crdt[S], law: Law[S], schedule: Schedule, contrast: Contrast)
     if isinstance(law, RunLaw) and not contrast.early:
         settles, drains, deltas = law.settles, law.drains, deltas or law.deltas
     subject = by_deltas(crdt) if contrast.early and law.name == "delta convergence" else crdt
+    schedule = replace(schedule, mixed=law.name in {MIXED, BATCH})
     recording = record(subject, schedule, settles=settles, deltas=deltas, drains=drains)
     if isinstance(law, StateLaw) and law.name in laws_of("delta") and not recording.broke:
         with scope(crdt), Caught():
@@ -238,7 +241,17 @@ def reported(crdt: Crdt[S], law: Law[S], schedule: Schedule, contrast: Contrast)
             contrast = replace(contrast, packets=_requested(crdt, law, states, schedule))
     words = _SAME_OPERATIONS if contrast.early and law.name == "convergence" else law.words
     headline = _headline(crdt, contrast)
-    return Report(crdt.name, law.name, words, contrast, recording, (), schedule, None, headline)
+    report = Report(crdt.name, law.name, words, contrast, recording, (), schedule, None, headline)
+    return replace(report, remark=_exemption(law, schedule, contrast))
+
+
+def _exemption(law: Law[S], schedule: Schedule, contrast: Contrast) -> str:
+    """Name the option for a type whose protocol rules this history out."""
+    if law.name == MIXED and is_mixed(schedule):
+        return "if your replicas never use these paths together, pass Crdt(mixed=False)"
+    if law.name == BATCH and contrast.then:
+        return "if your replicas never join deltas with each other, pass Crdt(batch=False)"
+    return ""
 
 
 def reported_unreplayed(

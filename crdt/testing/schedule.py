@@ -130,16 +130,19 @@ class Schedule:
     """A sequence of events on ``replicas`` replicas, named a, b, c and so on.
 
     With ``stepwise``, the convergence laws also check intermediate states, and commutativity
-    covers all pairs of a, b and c.
+    covers all pairs of a, b and c. A ``mixed`` schedule belongs to the laws mixed paths and batch,
+    in which a sync carries a state and a pull carries deltas.
     """
 
     replicas: int
     events: tuple[Event, ...] = ()
     stepwise: bool = False
+    mixed: bool = False
 
     def __repr__(self) -> str:
         stepwise = ", stepwise=True" if self.stepwise else ""
-        return f"Schedule(replicas={self.replicas}, events={self.events!r}{stepwise})"
+        mixed = ", mixed=True" if self.mixed else ""
+        return f"Schedule(replicas={self.replicas}, events={self.events!r}{stepwise}{mixed})"
 
     @property
     def names(self) -> tuple[str, ...]:

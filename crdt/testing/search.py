@@ -4,7 +4,8 @@ A schedule runs once. The watches of all laws check every step of that run. The 
 many states, so the laws take turns, and laws about states check selected points in the run. The
 run uses a faster copy than ``deepcopy``. Each suspect is confirmed with the type's own description,
 as a replay would check it. :mod:`crdt.testing.long_runs` adds suspects, and so does
-:mod:`crdt.testing.transfers` for a type with deltas.
+:mod:`crdt.testing.transfers` for a type with deltas. The laws mixed paths and batch get their
+schedules from :mod:`crdt.testing.path_schedules`.
 """
 
 from __future__ import annotations
@@ -29,6 +30,7 @@ from crdt.testing.laws import Contrast, Law, RunLaw, StateLaw, guard, raised
 from crdt.testing.lifetimes import scope
 from crdt.testing.long_runs import LongRuns
 from crdt.testing.network import Watched, operands, played
+from crdt.testing.path_schedules import PERIODS, PathSchedules
 from crdt.testing.schedule import Do, Schedule
 from crdt.testing.subject import Crdt
 from crdt.testing.transfers import Transfers
@@ -206,6 +208,8 @@ class _Round(NamedTuple):
     number: int
     case: Case
     histories: list[History]
+    paths: dict[str, Schedule]
+    """The schedules of the laws that have their own."""
 
 
 class _Search(Generic[S]):
@@ -220,13 +224,21 @@ class _Search(Generic[S]):
         self.hasty = True
         """Whether the shortcuts of the long schedules have caused no false suspect."""
         self.previous = Schedule(2)
-        self.cuts = max(1, _CUTS // max(1, len(laws)))
+        ordinary = sum(law.name not in PERIODS for law in laws)
+        self.cuts = max(1, _CUTS // max(1, ordinary))
+        self.only_paths = not ordinary
 
-    def rounds(self, cases: Iterator[Case]) -> Iterator[_Round]:
+    def rounds(self, cases: Iterator[Case], paths: PathSchedules[S]) -> Iterator[_Round]:
         """Number the cases, and add histories while a law about deltas is pending."""
         for number, case in enumerate(cases):
             wanted = self.crdt.delta and any(law.name in _TRANSFERRED for law in self.pending)
-            yield _Round(number, case, self.transfers.due() if wanted else [])
+            own = {
+                law.name: schedule
+                for law in self.pending
+                if law.name in PERIODS
+                and (schedule := paths.due(law.name, number, alone=self.only_paths))
+            }
+            yield _Round(number, case, self.transfers.due() if wanted else [], own)
 
     def suspects(self, one: _Round, data: st.DataObject | None) -> list[Breach[S]]:
         """Return the apparent violations of one round; ``data`` draws its unpooled arguments."""
@@ -240,6 +252,11 @@ class _Search(Generic[S]):
             self.previous = schedule
             for history in one.histories:
                 found = found or self._transferred(history._replace(calls=redraw(history.calls)))
+            for law in (law for law in self.pending if law.name in one.paths):
+                schedule = redraw(one.paths[law.name])
+                if mismatch := checked(self.fast, law, schedule):
+                    found.append(Breach(law, schedule, mismatch, self.fast))
+                self.previous = schedule
         except Stopped as stopped:
             if not stopped.schedule.events:  # it stopped unnoticed, after its last reply
                 stopped.schedule = self.previous
@@ -281,9 +298,10 @@ class _Search(Generic[S]):
         """Run a schedule; its ``number`` decides which laws have a turn."""
         schedule, pushes, planned = case
         random = Random(number)  # noqa: S311 - a reproducible search
+        ordinary = (law for law in self.pending if law.name not in PERIODS)
         apply = [
             law
-            for law in self.pending
+            for law in ordinary
             if not self.crdt.merges
             or (law.name in _PUSHED if pushes else law.name != "operation convergence")
         ]
@@ -345,7 +363,7 @@ def _in_examples(
     return suspects
 
 
-def breaches(
+def breaches(  # noqa: PLR0913 - one argument per source of schedules
     crdt: Crdt[S],
     laws: Sequence[Law[S]],
     cases: Iterator[Case],
@@ -354,12 +372,13 @@ def breaches(
     *,
     transfers: Transfers[S],
     long: LongRuns[S],
+    paths: PathSchedules[S],
 ) -> Iterator[Breach[S]]:
     """Yield the first violation of each law in ``examples`` schedules, without shrinking it."""
     state = _Search(crdt, laws, transfers, long)
     searched = _pooled if is_pooled(pools) else _redrawing
     rounds: Iterator[list[Breach[S]]] = chain(  # long failures take longer to shrink
-        searched(state.suspects, state.rounds(cases), examples),
+        searched(state.suspects, state.rounds(cases, paths), examples),
         searched(state.long_suspects, count(), long.batches(examples)),
     )
     while state.pending and (suspects := next(rounds, None)) is not None:

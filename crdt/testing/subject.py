@@ -212,6 +212,10 @@ class Crdt(Generic[S]):
     other replicas receive it in an order that ``delivery`` permits, and repeatedly if
     ``duplicates`` is set. For pushed deltas, pass the join as both ``merge`` and ``effect``.
 
+    A type with several of these paths is also checked with all of them in one run, unless ``mixed``
+    is False. If ``merge`` is also ``effect`` or ``delta.apply``, it must join deltas into a batch,
+    unless ``batch`` is False. If messages have a join of their own, pass it as ``batch``.
+
     ``restarts`` lets a replica return to an earlier saved state, through ``form`` if there is one.
     Pass a function ``(saved, at)`` instead of True to run recovery code, which must keep the view.
     ``clock_steps`` lets ``at.time`` step back.
@@ -238,6 +242,8 @@ class Crdt(Generic[S]):
     restarts: bool | Callable[[S, At], S] = False
     clock_steps: bool = False
     release: Callable[[S], object] | None = None
+    mixed: bool = True
+    batch: bool | Callable[[Any, Any], object] = True
 
     def __post_init__(self) -> None:
         """Reject a description that cannot replicate, or whose options would be ignored."""
@@ -257,6 +263,8 @@ class Crdt(Generic[S]):
                 f"{self.name}: `delivery` and `duplicates` need `effect`; "
                 "states and requested deltas are always reordered and duplicated"
             )
+        if self.effect is None and callable(self.batch):
+            raise ValueError(f"{self.name}: `batch` joins pushed messages, so it needs `effect`")
         if not self.merges and self.order is not None:
             raise ValueError(f"{self.name}: `order` needs `merge` or `delta`")
         if self.delta and not hasattr(self.delta, "make"):

@@ -20,11 +20,13 @@ from hypothesis.errors import UnsatisfiedAssumption
 from hypothesis.strategies import SearchStrategy, lists
 
 from crdt.testing.arguments import Pools, is_pooled, search
+from crdt.testing.batches import BATCH
 from crdt.testing.catalogue import NAMES, laws_of
 from crdt.testing.copies import UNKNOWN, clone, containers_copied, snapshot
 from crdt.testing.failures import Caught, is_failure
 from crdt.testing.laws import Contrast
-from crdt.testing.lifetimes import is_handle, untracked
+from crdt.testing.lifetimes import is_handle, untracked, unwrapped
+from crdt.testing.mixed import MIXED
 from crdt.testing.render import short
 from crdt.testing.schedule import Do, Event, Receive, Sync
 from crdt.testing.schedule import operations as any_operation
@@ -35,7 +37,7 @@ S = TypeVar("S")
 T = TypeVar("T")
 
 _ALL = frozenset(NAMES)
-_SAME_START = frozenset({"neutral", "convergence", "meaning", "operation convergence"})
+_SAME_START = frozenset({"neutral", "convergence", "meaning", "operation convergence", MIXED})
 """The laws that require all new replicas to have the same view."""
 _IMMUTABLE = (type(None), int, float, str, bytes, tuple, frozenset)
 _RUNS = 50
@@ -62,12 +64,8 @@ class _MistakeError(Exception):
     """Ends a trial; its argument is the :class:`Mistake`."""
 
 
-def _unwrapped(function: object) -> Any:  # noqa: ANN401 - whatever the user passed
-    return function.change if isinstance(function, InPlace) else untracked(function)
-
-
 def _delta_laws(crdt: Crdt[S]) -> frozenset[str]:
-    return _ALL if crdt.only_deltas else laws_of("delta")
+    return _ALL if crdt.only_deltas else laws_of("delta") | {MIXED, BATCH}
 
 
 def _functions(crdt: Crdt[S], *, operations: bool = True) -> Iterator[_Function]:
@@ -84,10 +82,11 @@ def _functions(crdt: Crdt[S], *, operations: bool = True) -> Iterator[_Function]
         _Function("`equal`", crdt.equal, ("a", "b")),
         _Function("`effect`", crdt.effect, ("state", "message")),
         _Function("`restarts`", callable(crdt.restarts) and crdt.restarts, ("saved", "at")),
+        _Function("`batch`", callable(crdt.batch) and crdt.batch, ("a", "b"), laws_of("batch")),
         _Function("`release`", crdt.release, ("state",)),
         _Function("`order`", crdt.order, ("a", "b"), laws_of("order")),
-        _Function("`meaning`", crdt.meaning, ("done",), laws_of("meaning")),
-        _Function("`invariant`", crdt.invariant, ("state",), laws_of("invariant")),
+        _Function("`meaning`", crdt.meaning, ("done",), laws_of("meaning") | {MIXED}),
+        _Function("`invariant`", crdt.invariant, ("state",), laws_of("invariant") | {MIXED}),
         _Function("`delta.make`", delta and delta.make, ("state", "summary"), deltas),
         _Function("`delta.apply`", delta and delta.apply, ("state", "delta"), deltas),
         _Function("`delta.summary`", delta and delta.summary, ("state",), deltas),
@@ -101,7 +100,7 @@ def culprit(crdt: Crdt[S], error: BaseException) -> str:
     """Name the function of the description in which ``error`` was raised."""
     labels: dict[object, str] = {}
     for label, function, _, _ in _functions(crdt):
-        labels.setdefault(getattr(_unwrapped(function), "__code__", None), label)
+        labels.setdefault(getattr(unwrapped(function), "__code__", None), label)
     for frame, _ in walk_tb(error.__traceback__):
         if frame.f_code is emitted.__code__:  # operations often share their code
             return f"the operation {frame.f_locals['name']!r}"
@@ -178,7 +177,7 @@ def check_changes(crdt: Crdt[S], pools: Pools) -> None:
 
 
 def _signature_mistake(one: _Function) -> str | None:
-    function, wanted = _unwrapped(one.function), ", ".join(one.parameters)
+    function, wanted = unwrapped(one.function), ", ".join(one.parameters)
     if not callable(function):
         return f"{one.label} is {short(function, 32)}; pass a function of ({wanted})"
     if inspect.iscoroutinefunction(function):
@@ -204,6 +203,7 @@ class _Trial(Generic[S]):
     def __init__(self, crdt: Crdt[S], pools: Pools) -> None:
         self.crdt, self.pools = crdt, pools
         self.copies = crdt.merges or (bool(crdt.restarts) and not crdt.form) or not crdt.has_view
+        self.copies |= callable(crdt.batch)
         self.events: list[Event] = []
         """The history of the current trial."""
 
@@ -344,8 +344,8 @@ class _Trial(Generic[S]):
             same = before is not UNKNOWN and crdt.view(state) == before
             # An operation may return a lookup's result, but not a state that has more in it.
             made: Any = result
-            fresh = type(made) is type(state) and bool(crdt.view(made))
-            if same and fresh and not crdt.agree(state, made):
+            fresh = same and type(made) is type(state) and not self._may_be_handle(state)
+            if fresh and crdt.view(made) and not crdt.agree(state, made):
                 text = f"{one} returns a new state and leaves its argument alone; remove `in_place`"
                 raise _MistakeError(Mistake(text, laws))
             return state
@@ -355,6 +355,11 @@ class _Trial(Generic[S]):
                 Mistake(f"{one} returned {short(result, 32)}, not a state; {fix}", laws)
             )
         return cast("S", result)
+
+    def _may_be_handle(self, state: S) -> bool:
+        """Return whether a value of the same type as ``state`` may name no replica at all."""
+        plain = is_handle(state) or type(state) in {float, tuple, list, dict}
+        return plain and self.crdt.new("a") != self.crdt.new("a")
 
     def _synchronous(self, one: str, function: Callable[..., Any], *given: object) -> object:
         result = (function.change if isinstance(function, InPlace) else function)(*given)
@@ -368,6 +373,8 @@ class _Trial(Generic[S]):
         """Return whether a result of another type than ``state`` can be a state."""
         if isinstance(result, type(None) | bool) and not isinstance(state, _IMMUTABLE):
             return False
+        if is_handle(state) and self._may_be_handle(state):
+            return isinstance(result, type(state))
         with Caught():  # the view may raise anything on a wrong type
             self.crdt.view(result)
             return True

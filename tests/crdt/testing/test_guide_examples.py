@@ -45,7 +45,9 @@ def test_every_example_has_a_test_id() -> None:
 
 @pytest.mark.parametrize("block", BLOCKS, ids=IDS)
 @pytest.mark.parametrize("most", [30, pytest.param(None, marks=pytest.mark.slow)])
-def test_an_example_runs_and_prints_the_documented_output(block: Block, most, monkeypatch) -> None:
+def test_an_example_runs_and_prints_the_documented_output(
+    block: Block, most, monkeypatch, capfd
+) -> None:
     if most and "release=" in block.code:
         most = 2
     elif most and block.printed:
@@ -62,6 +64,7 @@ def test_an_example_runs_and_prints_the_documented_output(block: Block, most, mo
     with contextlib.redirect_stdout(printed):
         exec(compile(block.code, "page", "exec"), space)  # noqa: S102 - our own page
     assert printed.getvalue() == block.printed
+    assert "Traceback" not in capfd.readouterr().err
 
 
 @pytest.mark.slow

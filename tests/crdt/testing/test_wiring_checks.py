@@ -250,3 +250,26 @@ def test_the_summary_lists_the_operations_that_a_built_in_meaning_ignores():
     add = bag().operations["add"]
     with pytest.raises(LawBroken, match=r"does not recognize and ignores: put$"):
         check_laws(bag(operations={"add": add, "put": add}, meaning=everything_added), budget=FEW)
+
+
+@pytest.mark.parametrize("kind", [int, str, lambda number: (number,)], ids=["int", "str", "tuple"])
+def test_a_result_with_the_type_of_a_handle_is_never_viewed(kind):
+    sets, viewed = {}, set()
+
+    def new(_):
+        sets[handle := kind(100 + len(sets))] = set()
+        return handle
+
+    def add(handle, item):
+        sets[handle] |= {item} - {kind(0)}  # this item leaves the view unchanged
+        return item
+
+    def view(handle):
+        viewed.add(handle)
+        return set(sets[handle])
+
+    run = in_place(lambda handle, _, item: add(handle, item))
+    operations = {"add": operation(run, st.sampled_from([kind(0), kind(1)]))}
+    remote = Crdt(name="remote", new=new, operations=operations, effect=in_place(add), view=view)
+    check_laws(remote, budget=FEW)
+    assert viewed <= sets.keys()

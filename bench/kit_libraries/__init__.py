@@ -1,0 +1,1 @@
+"""Runs the CRDT test kit on published JavaScript libraries with known bugs."""

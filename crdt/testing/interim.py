@@ -1,0 +1,42 @@
+"""Keeps the violations of a running check, so that an interrupt or a timeout cannot lose them."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from crdt.testing.report import Report, combined
+
+
+class Interim:
+    """The reports so far, by law; with ``prints``, they also go to standard error."""
+
+    def __init__(self, *, prints: bool) -> None:
+        self.reports: dict[str, Report] = {}
+        self._prints = prints
+        self._printed = False
+
+    def add(self, report: Report, *, last: bool) -> None:
+        """Keep ``report``, and print it unless it is the ``last``, with which the search ends."""
+        self.reports[report.law] = report
+        if last or not self._prints:
+            return
+        if self._printed:
+            by = report.schedule or "; ".join(report.history)
+            sys.stderr.write(f"the law '{report.law}' is broken too: {by}\n")
+        else:
+            sys.stderr.write(f"{report.text()}\n\nthe search continues for the other laws\n")
+        sys.stderr.flush()
+        self._printed = True
+
+    @contextmanager
+    def attached(self) -> Iterator[None]:
+        """Add the reports as a note to any exception that ends the context."""
+        try:
+            yield
+        except BaseException as error:
+            if self.reports:
+                texts = combined(list(self.reports.values()))
+                error.add_note("\n\n".join(["the check ended early, after it found:", *texts]))
+            raise
