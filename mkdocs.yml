@@ -91,6 +91,7 @@ nav:
   - CRDT test kit:
       - crdt-kit/guide.md
       - crdt-kit/stores.md
+      - crdt-kit/library.md
       - crdt-kit/api.md
       - crdt-kit/detection.md
   - Development:

@@ -106,6 +106,8 @@ def _pack(value: object, depth: int) -> bytes:
     if isinstance(value, list | tuple):
         return _pack_list(value, depth - 1)
     message = f"{type(value).__name__} has no canonical form"
+    if hasattr(value, "to_bytes") and not isinstance(value, int):
+        message += "; encode it with its to_bytes()"
     raise CanonicalError(message)
 
 

@@ -61,3 +61,9 @@ class CanonicalError(CrdtError):
     """A value has no canonical form (type, depth or number out of range)."""
 
     code = "not_canonical"
+
+
+class DecodeError(CrdtError, ValueError):
+    """Bytes are not an encoded set; ``code`` is ``unknown_set_version`` for a newer format."""
+
+    code = "bad_set"

@@ -26,6 +26,7 @@ from dataclasses import dataclass, replace
 from typing import Generic, TypeVar
 
 from crdt.canonical import pack
+from crdt.lww_wire import decode, encode
 from crdt.stamp import Stamp
 
 E = TypeVar("E", bound=Hashable)
@@ -108,7 +109,8 @@ class LWWElementSet(AbstractSet[E], Generic[E]):
         if not hasattr(entry.stamp, "sort_key"):
             message = (
                 f"stamp must be a Stamp, not {type(entry.stamp).__name__}; "
-                "use Stamp(nanotime, cluster) or Stamp.parse('cluster:nanotime')"
+                "use Stamp(nanotime, cluster) or Stamp.parse('cluster:nanotime'), "
+                "or StampClock.stamp(cluster, wall_ns) instead of next()"
             )
             raise TypeError(message)
         known, theirs = self._entries.get(element), entry.order()
@@ -138,6 +140,23 @@ class LWWElementSet(AbstractSet[E], Generic[E]):
             theirs = known._entries.get(element)
             if theirs is None or theirs.order() < entry.order():
                 result._entries[element] = entry
+        return result
+
+    def to_bytes(self) -> bytes:
+        """Encode a set or a delta, with its stamps and tombstones, in the versioned wire form.
+
+        Raises :class:`~crdt.errors.CanonicalError` unless each element is a string, bytes, a
+        number, None or a tuple of these.
+        """
+        entries = self._entries.items()
+        return encode((element, one.stamp, one.removed, one.value) for element, one in entries)
+
+    @classmethod
+    def from_bytes(cls, data: bytes | bytearray | memoryview) -> LWWElementSet[E]:
+        """Decode the result of :meth:`to_bytes`, or raise :class:`~crdt.errors.DecodeError`."""
+        result = cls()
+        for element, stamp, removed, value in decode(data):
+            result._entries[element] = LWWEntry(stamp, removed, value)
         return result
 
     def entry(self, element: E) -> LWWEntry | None:

@@ -125,6 +125,11 @@ class StampClock:
         """The upper bound that must be persisted before the latest stamp is sent."""
         return self._ceiling
 
+    def stamp(self, cluster: str, wall_ns: int) -> Stamp:
+        """Like :meth:`next`, but return a :class:`Stamp` of ``cluster``, as an LWW set needs."""
+        Stamp(0, cluster)  # an invalid name must leave the clock unchanged
+        return Stamp(self.next(wall_ns), cluster)
+
     def next(self, wall_ns: int) -> int:
         """Issue the next nanotime; pass ``time.time_ns()`` as ``wall_ns``.
 

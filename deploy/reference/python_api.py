@@ -10,6 +10,7 @@ from deploy.reference.markdown import ROOT, prose
 
 _HIDDEN = frozenset({"__hash__", "__post_init__", "__repr__", "__slots__"})
 """Special members that callers do not use directly."""
+_INTERNAL_DECORATORS = frozenset({"@accepts_type_arguments"})
 
 
 def _name(node: ast.stmt) -> str:
@@ -28,6 +29,7 @@ def _outline(node: ast.stmt, lines: list[str], about: ast.stmt | None = None) ->
     if isinstance(node, ast.ClassDef | ast.FunctionDef):
         kept = (ast.expr if isinstance(node, ast.ClassDef) else ast.Name,)
         shown = [lines[x.lineno - 1] for x in node.decorator_list if isinstance(x, kept)]
+        shown = [line for line in shown if line.strip() not in _INTERNAL_DECORATORS]
         shown += lines[node.lineno - 1 : node.body[0].lineno - 1]
     match about:
         case ast.Expr(value=ast.Constant()):

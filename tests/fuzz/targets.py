@@ -19,7 +19,7 @@ from clusters.folder.validation import validation_errors
 from clusters.kubernetes.watch_decoder import ObjectEvent, WatchDecoder
 from clusters.reading.catalog import ServiceCatalog
 from clusters.settings import ExportMode, NamespaceFilter
-from crdt import Head
+from crdt import DecodeError, Head, LWWElementSet
 from crdt.entries import ADD
 from replicator.agent.standby_probes import messages as standby_messages
 from replicator.config import parse_config
@@ -129,7 +129,24 @@ def standby(data: bytes) -> None:
             may_be_visible(message.address, LOCAL.networks)
 
 
+def lww_set(data: bytes) -> None:
+    """Decode an LWW-Element-Set."""
+    with suppress(DecodeError):
+        assert LWWElementSet.from_bytes(data).to_bytes() == data
+
+
 TARGETS: dict[str, Callable[[bytes], None]] = {
     target.__name__: target
-    for target in (frame, head, certificate, decision, watch, manifest, config, orders, standby)
+    for target in (
+        frame,
+        head,
+        certificate,
+        decision,
+        watch,
+        manifest,
+        config,
+        orders,
+        standby,
+        lww_set,
+    )
 }
