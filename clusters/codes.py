@@ -199,6 +199,7 @@ Code = Literal[
     "readable_differs",  # A snapshot's readable fields differ from its signed bytes.
     "bad_tag", "tag_not_string",  # A stamp is not a string of the form `cluster:nanotime`.
     "not_canonical",  # A value has no canonical encoding.
+    "bad_set", "unknown_set_version",  # `LWWElementSet.from_bytes` got malformed bytes, or those of a newer release.
     "gap", "needs_snapshot",  # A delta skips data or requires a snapshot.
     "full",  # The set would exceed its size limit.
 ]
