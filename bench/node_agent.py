@@ -1,12 +1,14 @@
 """The cost of a node agent's closings, in network namespaces: ``python -m bench.node_agent``.
 
-Every other conntrack entry is a translated UDP flow, so the node agent must parse all of them.
+Half of the other conntrack entries are translated UDP flows, and half are direct TCP connections.
+``--against CHECKOUT`` alternates each closing with one by that checkout's node agent.
 Throughput is one TCP stream without segmentation offload, so that the rules see every packet. The
 benchmark needs root, nft, conntrack, ip and iperf3.
 """
 
 from __future__ import annotations
 
+import argparse
 import json
 import resource
 import select
@@ -21,12 +23,14 @@ from statistics import median
 
 from bench.machine import load
 from replicator.node_agent.flows import REMOVE_RULES, Flow, rules
-from testbed.lone_node import BACKEND_PORT, IPV4, OTHER_PORT, PORT, LoneNode, missing
+from testbed.lone_node import BACKEND_PORT, IPV4, PORT, LoneNode, missing
 
 _CONNECTIONS, _ENTRIES, _RUNS = 1_000, 100_000, 3
 _PAIRS, _STREAM_SECONDS, _STREAM_PORT = 7, 2, 5201
 _FILLER, _FIRST_PORT = IPV4.at(96, 6), 2_000
 _SERVICE = IPV4.service, PORT
+_ROOT = Path(__file__).parent.parent
+_KINDS = "UDP flows", "TCP connections", "dead TCP connections"
 
 
 def _node(stack: ExitStack) -> LoneNode:
@@ -43,14 +47,17 @@ def _node(stack: ExitStack) -> LoneNode:
 
 def _fill(net: LoneNode) -> None:
     net.node.set("netfilter/nf_conntrack_udp_timeout", 3600)
-    for _ in range(2):
-        sender = net.pod.socket(_FILLER, socket.SOCK_DGRAM)
-        for port in range((_ENTRIES - _CONNECTIONS) // 2):
-            sender.sendto(b"", (_FILLER, _FIRST_PORT + port))
+    ports = range(_FIRST_PORT, _FIRST_PORT + _ENTRIES // 2)
+    sender = net.pod.socket(_FILLER, socket.SOCK_DGRAM)
+    for port in ports:
+        sender.sendto(b"", (_FILLER, port))
+    entry = f"-I -p tcp -t 3600 --state ESTABLISHED -s {IPV4.at(1, 2)} -d {IPV4.spare} --dport 443"
+    script = "".join(f"{entry} --sport {port}\n" for port in ports)
+    net.node.run("conntrack", "--load-file", "-", script=script)
 
 
 def _close(
-    net: LoneNode, ends: Sequence[socket.socket], cause: str = "planned"
+    net: LoneNode, root: Path, ends: Sequence[socket.socket], cause: str = "planned"
 ) -> dict[str, float]:
     """Measure one closing, and count the sockets that are not yet reset when it returns."""
     if (entries := int(net.node.run("conntrack", "--count"))) < _ENTRIES:
@@ -59,7 +66,6 @@ def _close(
     for end in ends:
         poll.register(end, select.POLLERR)
     command = [sys.executable, "-m", "bench.node_agent_process", str(PORT), cause]
-    root = Path(__file__).parent.parent
     with (
         net.node.entered(),
         subprocess.Popen(command, stdout=subprocess.PIPE, cwd=root) as process,  # noqa: S603
@@ -73,27 +79,24 @@ def _close(
     return figures | {"missed": len(ends) - reset + len(left.splitlines())}
 
 
-def _closings() -> dict[str, list[dict[str, float]]]:
-    resets, outages, deletions = [], [], []
+def _open_and_close(net: LoneNode, root: Path, kind: str) -> dict[str, float]:
+    if kind == "UDP flows":
+        for _ in range(_CONNECTIONS):
+            net.pod.socket(IPV4.service, socket.SOCK_DGRAM).sendto(b"", _SERVICE)
+        return _close(net, root, ())
+    pairs = [net.connect(net.pod, _SERVICE) for _ in range(_CONNECTIONS)]
+    if kind == "TCP connections":
+        return _close(net, root, [end for pair in pairs for end in pair])
+    net.darken()
+    return _close(net, root, [client for client, _ in pairs], "outage")
+
+
+def _closing(root: Path, kind: str) -> dict[str, float]:
+    """Measure a closing by the node agent of the checkout ``root``, on a new node."""
     with ExitStack() as stack:
         net = _node(stack)
-        bystander, server = net.connect(net.pod, (IPV4.service, OTHER_PORT))
         _fill(net)
-        for _ in range(_RUNS):
-            for _ in range(_CONNECTIONS):
-                net.pod.socket(IPV4.service, socket.SOCK_DGRAM).sendto(b"", _SERVICE)
-            deletions.append(_close(net, ()))
-        for _ in range(_RUNS):
-            ends = [end for _ in range(_CONNECTIONS) for end in net.connect(net.pod, _SERVICE)]
-            resets.append(_close(net, ends))
-        for _ in range(_RUNS):
-            ends = [net.connect(net.pod, _SERVICE)[0] for _ in range(_CONNECTIONS)]
-            net.darken()
-            outages.append(_close(net, ends, "outage"))
-            net.backends.nft("delete table inet dark")
-        bystander.sendall(b".")
-        server.recv(1)
-    return {"TCP connections": resets, "dead TCP connections": outages, "UDP flows": deletions}
+        return _open_and_close(net, root, kind)
 
 
 def _throughput() -> tuple[list[float], list[float]]:
@@ -127,18 +130,28 @@ def _row(name: str, values: Sequence[float], unit: str, target: str = "", digits
 
 def main() -> None:
     """Print the results as a Markdown table."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--against", type=Path, help="another checkout to compare with")
+    against = parser.parse_args().against
+    roots = [_ROOT, against] if against else [_ROOT]
     if reason := missing() or (None if shutil.which("iperf3") else "iperf3 is not installed"):
         sys.exit(f"cannot measure: {reason}")
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
     print("| Measurement | Median | Range | Runs | Target |\n|---|---|---|---|---|")
-    for kind, runs in _closings().items():
+    for kind in _KINDS:
+        rounds = [[_closing(root, kind) for root in roots] for _ in range(_RUNS)]
+        runs = [ours for ours, *_ in rounds]
         name = f"Closing {_CONNECTIONS:,} {kind} among {_ENTRIES:,} entries"
         _row(name, [run["wall"] for run in runs], "s", "2 s")
         _row("Left open after that time", [run["missed"] for run in runs], "sockets", "0", 0)
         _row("CPU time, with programs and cleanup", [run["cpu"] for run in runs], "s")
         _row("Peak RSS, without programs", [run["peak"] for run in runs], "MiB", digits=1)
         _row("Growth of RSS", [run["growth"] for run in runs], "MiB", digits=1)
+        for key, title, target in (("cpu", "CPU time", "2.5"), ("peak", "Peak RSS", "about 1")):
+            if against:
+                ratios = [ours[key] / theirs[key] for ours, theirs in rounds]
+                _row(f"{title}, relative to the other checkout", ratios, "times", target)
     idle, closing = _throughput()
     _row("Throughput without rules, as with an idle node agent", idle, "Gbit/s")
     _row(f"Throughput with the rules that close {_CONNECTIONS:,} connections", closing, "Gbit/s")

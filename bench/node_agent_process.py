@@ -38,6 +38,7 @@ async def _close(port: int, *, outage: bool) -> None:
     async with aiohttp.ClientSession() as http:
         host = Host(KubeProxy(http))
         idle, cpu, began = _mebibytes("VmRSS"), _cpu_seconds(), time.monotonic()
+        host.clients()  # Each scan for direct connections reads the routes.
         found = await host.flows(lambda flow: flow.frontend[1] == port)
         if outage:
             results = await host.test(found, chances(len(found)))

@@ -25,7 +25,7 @@ from testbed.install.scenarios import timed
 from testbed.install.setups import SETUPS, installed_commit, kept_or_installed
 from testbed.install.stock import outages as stock_outages
 from testbed.install.stock import servers
-from testbed.install.stock.scenarios import SERVICE, Site
+from testbed.install.stock.scenarios import SERVICE, WAYS, Site
 from testbed.kube import build
 from testbed.nodes import faults
 
@@ -35,7 +35,7 @@ from .results import Results
 
 _AFTER_SECONDS = 3.0
 """How long the clients are watched after they have moved, for a second closing."""
-_CONDITIONS = "setup", "client", "ip_version", "node_agents", "tuned", "seconds"
+_CONDITIONS = "setup", "client", "ip_version", "via", "node_agents", "tuned", "seconds"
 """The options that all runs of one report share."""
 _ROUTED_ONLY = "firewall", "dead-pod"
 """Behind node ports, pods on one node share their address."""
@@ -91,7 +91,8 @@ def _run(site: Site, name: str, options: argparse.Namespace) -> dict[str, Any]:
 def _measure(
     clusters: Mapping[str, Cluster], options: argparse.Namespace, results: Results
 ) -> None:
-    site, everywhere = Site(clusters, options.client, options.ip_version), clusters.values()
+    site = Site(clusters, options.client, options.ip_version, options.via)
+    everywhere = clusters.values()
     about, logs = {"commit": installed_commit(site.local)}, partial(agent_logs, everywhere)
     in_parallel(workload.deploy, everywhere)
     with servers.deployed(everywhere), node_agents.switched(everywhere, on=options.node_agents):
@@ -117,6 +118,7 @@ def _options() -> argparse.Namespace:
     add("--setup", choices=SETUPS, default="routed", help="the pod network")
     add("--client", choices=["east", "west"], default="east", help="nftables or iptables mode")
     add("--ip-version", type=int, choices=[4, 6], default=4, help="6 needs shared-cidr-dual")
+    add("--via", choices=WAYS, default=WAYS[0], help="how the clients reach the Service")
     add("--node-agents", action=argparse.BooleanOptionalAction, default=True, help="run them")
     add("--tuned", action="store_true", help="use keepalives and a maximum connection age")
     add("--repetitions", type=int, default=5, help="runs of each fault")

@@ -37,6 +37,8 @@ FAULTS = {
     "drain": Fault("Drain", DELAY + 10, planned=True),
     "failback": Fault("Local pods return", FAILBACK_SECONDS + DELAY + 10, planned=True),
 }
+_DIRECT_SECONDS = {("ingress", "dark"): 15, ("ingress", "drain"): DELAY + 20}
+"""The targets of clients that bypass kube-proxy. In the other cases they only have to move."""
 FALSE_ALARMS: dict[str, tuple[str, outages.FalseAlarm]] = {
     "firewall": ("A firewall admits only the clients", outages.firewall_admits_only_clients),
     "new-connections": ("A path drops only new connections", outages.path_drops_new_connections),
@@ -92,11 +94,16 @@ def _survival_row(title: str, kind: str, runs: Sequence[Mapping[str, bool]]) -> 
     return Row(title, kind, measured, "none lost", all(outcomes))
 
 
-def _rows_of(name: str, runs: Sequence[Mapping[str, Any]], *, judged: bool) -> Iterator[Row]:
+def _rows_of(
+    name: str, runs: Sequence[Mapping[str, Any]], options: Mapping[str, Any]
+) -> Iterator[Row]:
     if name in FAULTS:
+        fault = FAULTS[name]
+        if options["via"] != "cluster-ip":
+            fault = Fault(fault.title, _DIRECT_SECONDS.get((options["via"], name)))
         for client in runs[0]["clients"]:
             seen = [run["clients"][client] for run in runs]
-            yield _row(FAULTS[name], client, seen, judged=judged)
+            yield _row(fault, client, seen, judged=options["node_agents"])
     else:
         for kind in ("busy", "idle"):
             yield _survival_row(FALSE_ALARMS[name][0], kind, [run[kind] for run in runs])
@@ -108,7 +115,7 @@ def _label(row: Row) -> str:
 
 def missed(options: Mapping[str, Any], name: str, run: Run) -> dict[str, str]:
     """Return what a run measured in each row whose target it missed."""
-    own = _rows_of(name, [run], judged=options["node_agents"])
+    own = _rows_of(name, [run], options)
     return {_label(row): row.measured for row in own if row.met is False}
 
 
@@ -116,7 +123,7 @@ def rows(results: Mapping[str, Any]) -> Iterator[Row]:
     """Compare the results with the targets."""
     for name, runs in results["runs"].items():
         latest = misses.latest(runs)
-        for row in _rows_of(name, latest, judged=results["options"]["node_agents"]):
+        for row in _rows_of(name, latest, results["options"]):
             measured, met = misses.with_kept(_label(row), runs, row.measured, met=row.met)
             yield row._replace(
                 measured=measured, met=met, runs=len(latest), commit=runs[-1]["commit"]
@@ -150,7 +157,8 @@ A failback begins {FAILBACK_SECONDS:g} s after the local pods return, which its 
 
 Node agents are {closing}. Connections have {settings}.
 The clients run in {options["client"]} of the setup `{options["setup"]}` and use \
-IPv{options["ip_version"]}. Each sends or receives five messages a second.
+IPv{options["ip_version"]}
+via `{options["via"]}`. Each sends or receives five messages a second.
 The idle clients are a gRPC channel, a PostgreSQL transaction and a Redis connection.
 Each move is watched for up to {options["seconds"]:g} s.
 Three clusters share {results["machine"]["cores"]} cores, with no added latency.

@@ -46,7 +46,7 @@ def test_a_closed_connection_counts_once_unless_the_client_dropped_it(client, li
 def test_a_client_meets_its_target_only_if_it_moves_in_time_and_stays(fault, lines, met):
     runs = {fault: [{"commit": "c", "clients": {"grpc": summarize(results(*lines), 100, "west")}}]}
     for node_agents, verdict in ((True, met), (False, None)):
-        [row] = rows({"options": {"node_agents": node_agents}, "runs": runs})
+        [row] = rows({"options": {"node_agents": node_agents, "via": "cluster-ip"}, "runs": runs})
         assert row.met is verdict
 
 
@@ -64,5 +64,5 @@ def test_a_client_meets_its_target_only_if_it_moves_in_time_and_stays(fault, lin
 def test_a_connection_survives_a_false_alarm_only_if_it_still_answers_at_the_end(lines, met):
     idle = {"http": survived(results(*lines, client="http"), until=102.5)}
     runs = {"firewall": [{"commit": "c", "busy": {"grpc": True}, "idle": idle}]}
-    report = rows({"options": {"node_agents": True}, "runs": runs})
+    report = rows({"options": {"node_agents": True, "via": "cluster-ip"}, "runs": runs})
     assert [row.met for row in report] == [True, met]

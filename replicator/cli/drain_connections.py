@@ -84,7 +84,8 @@ def _may_answer(found: Json) -> bool:
 
 def awaited(counts: Mapping[str, Json], *, delayed: bool) -> list[Json]:
     """Return the rows of the connections that a drain waits for."""
-    return [row for one in counts.values() for row in one["items"] if delayed or not row["stay"]]
+    rows = (row for one in counts.values() for row in one["items"] if row.get("awaited", True))
+    return [row for row in rows if delayed or not row["stay"]]
 
 
 def _remaining(rows: Sequence[Json]) -> str:

@@ -148,7 +148,8 @@ def _show_connections(found: Json, cluster: str) -> None:
         say(f"Only new connections follow a route in {cluster}, and open ones stay: {why}.")
         return
     if found["items"] or not found["uncounted"]:
-        say(f"Open connections: {open_connections.totals(found['items'], 'cluster') or 'none'}.")
+        none = "none on the covered nodes" if found.get("excluded_nodes") else "none"
+        say(f"Open connections: {open_connections.totals(found['items'], 'cluster') or none}.")
     for gap in open_connections.gaps(found, cluster):
         say(f"Note: {gap}.")
 

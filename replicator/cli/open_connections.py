@@ -14,6 +14,7 @@ from replicator.formats import Json
 
 NO_NODE_AGENTS = "it has no node agents"
 TOO_OLD = "its agent is too old to close connections"
+_NO_DIRECT = "its agent is too old to count those of ingress controllers and headless clients"
 _COUNT_SECONDS = 12.0
 """Allows for a running count and the next one, each with a node that times out."""
 _POLL_SECONDS = 0.1
@@ -42,13 +43,19 @@ def count(client: AgentClient, cluster: str = "", service: str = "") -> Json:
         if not found["node_agents"]:
             return _unknown(NO_NODE_AGENTS, node_agents=False)
         if found["age_seconds"] is not None and found["age_seconds"] <= time.monotonic() - began:
+            if not found.get("counts_direct"):
+                found["uncounted"].append(_gap(_NO_DIRECT))
             return found
         time.sleep(_POLL_SECONDS)
     return _unknown(f"its agent gave no count within {_COUNT_SECONDS:.0f} s", node_agents=True)
 
 
+def _gap(reason: str) -> Json:
+    return {"nodes": None, "services": None, "reason": reason}
+
+
 def _unknown(reason: str, *, node_agents: bool | None) -> Json:
-    gap = {"nodes": None, "services": None, "reason": reason}
+    gap = _gap(reason)
     return {"node_agents": node_agents, "age_seconds": None, "items": [], "uncounted": [gap]}
 
 

@@ -1,53 +1,86 @@
-"""Finds the Services that kube-proxy implements for a route, and decides on their backends."""
+"""Finds the ways in which clients reach a service, and decides on their backends."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
-from clusters.model import Frontend
+from clusters.model import Frontend, Port
 from clusters.names import derived_name
 from clusters.reading.frontends import frontends_of
 from replicator.controllers.own_slices import ready_addresses
 from replicator.controllers.router import Preview
 from replicator.controllers.service_view import ServiceView
 from replicator.routing.applicability import moves_local_clients
-from replicator.routing.closing import Backend, Closing, Stay, usable_backends, verdicts
+from replicator.routing.closing import (
+    Backend,
+    Closing,
+    Stay,
+    backends_of,
+    usable_backends,
+    verdicts,
+)
 from replicator.routing.model import Output
 
 Decided = dict[Backend, tuple[str, Closing | Stay]]
 """The cluster of each backend, and what happens to its connections."""
+_NO_PORT = Port(name="", protocol="TCP", port=None)
 
 
-class Proxied(NamedTuple):
-    """An output that kube-proxy implements."""
+class Outlet(NamedTuple):
+    """One output of a service, as node agents know it."""
 
     output: Output
     service: str
-    """The name of the global or the derived Service."""
-    frontends: tuple[Frontend, ...]
+    """See :attr:`replicator.node_agent.orders.Target.service`."""
+    frontends: tuple[Frontend, ...] = ()
+    """Empty if all clients dial the endpoints directly."""
 
 
-def proxied(view: ServiceView) -> Iterator[Proxied]:
-    """Yield the outputs of a service whose connections node agents can see."""
-    if Output.GLOBAL in view.outputs and view.local.joined and view.local.joined.frontends:
-        yield Proxied(Output.GLOBAL, view.key.name, view.local.joined.frontends)
-    for manifest in view.owned if Output.IMPORT in view.outputs else ():
-        name = manifest["metadata"]["name"]
-        derived = manifest["kind"] == "Service" and name == derived_name(view.key)
-        if derived and (frontends := frontends_of(manifest)):
-            yield Proxied(Output.IMPORT, name, frontends)
+def outlets(view: ServiceView, outputs: Iterable[Output]) -> Iterator[Outlet]:
+    """Yield the name and the frontends of each of a service's outputs."""
+    for output in outputs:
+        if output is Output.GLOBAL:
+            joined = view.local.joined
+            yield Outlet(output, view.key.name, joined.frontends if joined else ())
+        elif output is Output.IMPORT:
+            name = derived_name(view.key)
+            services = (one for one in view.owned if one["kind"] == "Service")
+            derived = next((one for one in services if one["metadata"]["name"] == name), {})
+            yield Outlet(output, name, frontends_of(derived))
+        else:
+            yield Outlet(output, f"{view.key.name}:{output}")
 
 
 def decide(view: ServiceView, output: Output, preview: Preview) -> Decided:
-    """Decide for each backend of an output, as far as its route is written."""
+    """Decide for each backend of an output, as far as its clients have the route.
+
+    An endpoint without ports serves any. It has a backend without a port number while it keeps its
+    connections.
+    """
     result, inputs, _ = preview
-    written = set[str]().union(*(ready_addresses(s.manifest) for s in view.slices_of(output)))
-    if not moves_local_clients(view.local, output):
-        written.update(one.address for one in view.local.endpoints if one.ready)
-    usable = {one for one in usable_backends(inputs, result) if one.address in written}
+    offered = _offered(view, output, preview)
+    usable = {one for one in usable_backends(inputs, result) if one.address in offered}
     found: Decided = {}
     for cluster, decided in verdicts(inputs, result, usable).items():
         for backend, verdict in decided.items():
-            found[backend] = cluster, Stay.IN_USE if backend.address in written else verdict
+            found[backend] = cluster, Stay.IN_USE if backend.address in offered else verdict
+        for one in result.clusters[cluster].endpoints:
+            if any(backends_of(one)):
+                continue
+            if one.ready or one.address in offered:
+                found[Backend(one.address, _NO_PORT)] = cluster, Stay.IN_USE
+            elif inputs.policy.keeps_connections:
+                found[Backend(one.address, _NO_PORT)] = cluster, Stay.EXEMPT
     return found
+
+
+def _offered(view: ServiceView, output: Output, preview: Preview) -> set[str]:
+    """Return the addresses that an output's clients see as ready."""
+    if output not in view.outputs:
+        parts = preview.route.clusters.values()
+        return {one.address for part in parts for one in part.endpoints if one.ready}
+    written = set[str]().union(*(ready_addresses(s.manifest) for s in view.slices_of(output)))
+    if not moves_local_clients(view.local, output):
+        written.update(one.address for one in view.local.endpoints if one.ready)
+    return written

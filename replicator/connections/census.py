@@ -10,16 +10,15 @@ from typing import Protocol
 
 from clusters.clock import Clock, give_way, race
 from clusters.errors import ClusterError
-from clusters.model import ServiceKey
 from replicator.api.schema.connections import ConnectionCount, OpenConnections, Uncounted
 from replicator.connections.coverage import Coverage
 from replicator.connections.dispatcher import Dispatcher
 from replicator.connections.nodes import EXCLUDED, NO_TOKEN
-from replicator.connections.tally import Tally
+from replicator.connections.tally import Group, Tally
 from replicator.controllers.router import Router
 from replicator.formats.routing import ServiceSample
 from replicator.node_agent.flows import Socket
-from replicator.node_agent.report import Report
+from replicator.node_agent.report import MAX_ROWS, Report
 from replicator.probing.result import Result
 
 _PAUSE_SECONDS = 1.0
@@ -29,11 +28,16 @@ _NODES_PER_SECOND = 20
 """The rate of requests that nobody asked for, which lengthens the intervals in large clusters."""
 _BATCH = 32
 _NAMES = 5
-_UNSEEN = "clients of headless Services, xDS and HTTP discovery do not use kube-proxy"
+_NO_DIRECT = (
+    "its node agent does not count the connections of ingress controllers and headless clients, "
+    f"because it is older than 1.8 or they lead to more than {MAX_ROWS} destinations"
+)
 
 
 class Nodes(Protocol):
     """The node agents; see :class:`~replicator.connections.nodes.NodeAgents`."""
+
+    agents: frozenset[str]
 
     async def ask(
         self, token: bytes, take: Callable[[str, Report], None], *, count: bool
@@ -47,10 +51,9 @@ class Nodes(Protocol):
 @dataclass(slots=True)
 class _Count:
     began: float
-    rows: list[OpenConnections] = field(default_factory=list)
+    groups: Counter[Group] = field(default_factory=Counter)
     uncounted: list[Uncounted] = field(default_factory=list)
     excluded: list[str] = field(default_factory=list)
-    unseen: Mapping[ServiceKey, set[str]] = field(default_factory=dict)
 
 
 class NoCensus:
@@ -86,19 +89,13 @@ class Census:
             self._wanted.set()
         if latest is None:
             return {"node_agents": True, "age_seconds": None, "items": [], "uncounted": []}
-        rows = [
-            row.copy()
-            for row in latest.rows
-            if cluster in {"", row["cluster"]} and service in {"", row["service"]}
-        ]
-        uncounted = list(latest.uncounted)
-        if unseen := [
-            str(key)
-            for key, clusters in latest.unseen.items()
-            if service in {"", str(key)} and (not cluster or cluster in clusters)
-        ]:
-            uncounted.append({"nodes": None, "services": _sample(unseen), "reason": _UNSEEN})
-        found = ConnectionCount(node_agents=True, age_seconds=age, items=rows, uncounted=uncounted)
+        found = ConnectionCount(
+            node_agents=True,
+            age_seconds=age,
+            items=_rows(latest.groups, cluster, service),
+            uncounted=list(latest.uncounted),
+            counts_direct=True,
+        )
         if latest.excluded:
             found["excluded_nodes"] = _sample(latest.excluded)
         return found
@@ -128,17 +125,17 @@ class Census:
     async def step(self) -> None:
         """Ask every node agent once, with a count if one is wanted."""
         counting, began = self._wanted.is_set(), self._clock.monotonic()
-        tally, reports = Tally(self._router), dict[str, Report]()
+        tally, reports = Tally(self._router, self._dispatcher.why_open), dict[str, Report]()
         for number, key in enumerate(list(self._router.services()) if counting else (), 1):
             tally.include(key)
             if number % _BATCH == 0:
                 await give_way()
 
         def take(node: str, report: Report) -> None:
-            tally.add(report.open)
+            tally.add(report)
             reports[node] = report._replace(open=())
 
-        count = _Count(began, unseen=tally.unseen)
+        count = _Count(began)
         try:
             silent = await self._nodes.ask(self._dispatcher.token, take, count=counting)
         except ClusterError as error:
@@ -148,17 +145,36 @@ class Census:
         else:
             count.excluded = [node for node, why in silent.items() if why == EXCLUDED]
             silent = {node: why for node, why in silent.items() if why != EXCLUDED}
-            count.uncounted += _by_reason(silent)
+            partial = {node: _NO_DIRECT for node, one in reports.items() if not one.direct}
+            count.uncounted += _by_reason(silent | partial)
+            self._dispatcher.spare(self._nodes.agents)
             self._coverage.update(reports, silent, began)
             self._dispatcher.nodes = self._coverage.nodes
             if NO_TOKEN in silent.values():
                 self._dispatcher.rewrite()
-        for key in tally.services:
-            count.rows += tally.rows(key, self._dispatcher.why_open)
-            await give_way()
+        for number, (group, connections) in enumerate(tally.groups(), 1):
+            count.groups[group] += connections
+            if number % _BATCH == 0:
+                await give_way()
         if counting:
             self._latest = count
             self._wanted.clear()  # A client that needs a later count asks again.
+
+
+def _rows(groups: Mapping[Group, int], cluster: str, service: str) -> list[OpenConnections]:
+    totals = Counter[tuple[str, str, str, bool]]()
+    for group, connections in groups.items():
+        name, stay = str(group.service), group.stay
+        if service in map(str, group.sharing):
+            name, stay = service, stay and f"shared with {name}: {stay}"
+        if cluster in {"", group.cluster} and service in {"", name}:
+            totals[name, group.cluster, stay, group.awaited] += connections
+    return [
+        OpenConnections(
+            service=name, cluster=to or None, connections=number, stay=stay or None, awaited=awaited
+        )
+        for (name, to, stay, awaited), number in sorted(totals.items())
+    ]
 
 
 def _by_reason(silent: Mapping[str, str]) -> list[Uncounted]:

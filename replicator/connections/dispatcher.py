@@ -65,7 +65,8 @@ class Dispatcher:
         """The secret that node agents require for their reports. The first leader's is kept."""
         self.nodes = 0
         """The number of node agents, which the census sets and the next write passes on."""
-        router.subscribe(self._note)
+        self._agents = frozenset[str]()
+        router.subscribe(self._note, first_requests=True)
 
     @property
     def has_new_orders(self) -> bool:
@@ -78,14 +79,19 @@ class Dispatcher:
         """Write the ConfigMap again, because something may have replaced it."""
         self._written = None
 
+    def spare(self, agents: frozenset[str]) -> None:
+        """Pass on the addresses of the agents' pods, whose probes node agents must leave alone."""
+        if agents != self._agents:
+            self._agents, self._written_at = agents, -inf
+
     def permit(self, endpoints: Collection[Socket]) -> bool:
         """List the endpoints that node agents may connect to; return whether a write is due."""
         self._permitted = connects.encode(endpoints)
         return self._permitted != self._permitted_written
 
-    def why_open(self, key: ServiceKey, address: str) -> str:
+    def why_open(self, keys: Collection[ServiceKey], address: str) -> str:
         """See :meth:`Ledger.why_open`."""
-        return self._ledger.why_open(key, address, self._clock.wall_ns()) if self._ledger else ""
+        return self._ledger.why_open(keys, address, self._clock.wall_ns()) if self._ledger else ""
 
     def _note(self, keys: Collection[ServiceKey]) -> None:
         self._changed.update(keys)
@@ -105,7 +111,9 @@ class Dispatcher:
                 if entries.get(TOKEN_KEY, b"").isalnum():
                     self.token = entries[TOKEN_KEY]
                 with suppress(ValueError):  # This leader replaces unreadable orders.
-                    self.nodes = self.nodes or orders.decode(entries).nodes
+                    previous = orders.decode(entries)
+                    self.nodes = self.nodes or previous.nodes
+                    self._agents = self._agents or previous.agents
                 self._ledger = Ledger(self._router, _timers_of(entries), _weights_of(entries))
                 self._note(self._router.services())
             changed = self._take_changed(self._ledger)
@@ -147,16 +155,17 @@ class Dispatcher:
         unchanged = (due, timers, weights) == self._written and permitted == self._permitted_written
         if unchanged and not expiring:
             return
-        entries, self._left_out = orders.encode_fitting(Document(wall_ns, tuple(due), self.nodes))
+        document = Document(wall_ns, tuple(due), self.nodes, self._agents)
+        entries, self._left_out = orders.encode_fitting(document)
         entries |= {
             TIMERS_KEY: _packed(timers, _MAX_TIMER_BYTES),
             WEIGHTS_KEY: _packed(weights, _MAX_WEIGHT_BYTES),
             TOKEN_KEY: self.token,
             connects.KEY: permitted,
         }
-        self._written = None
+        self._written, self._written_at = None, now
         if await self._store.write(entries):
-            self._written, self._written_at = (due, timers, weights), now
+            self._written = due, timers, weights
             self._permitted_written = permitted
         else:
             await self._store.read()

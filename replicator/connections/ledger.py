@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from clusters.model import Frontend, ServiceKey
-from replicator.connections import reweighting
-from replicator.connections.backends import Decided, decide, proxied
+from replicator.connections import direct, reweighting
+from replicator.connections.backends import Decided, decide, outlets
 from replicator.connections.reweighting import Weight
 from replicator.controllers.probe_source import ProbeSource
 from replicator.controllers.router import Preview, Router
 from replicator.controllers.service_view import ServiceView
+from replicator.node_agent.flows import Socket
 from replicator.node_agent.orders import Order, Target
 from replicator.probing.ports import probed_numbers
 from replicator.routing.closing import Backend, Closing, Stay
@@ -27,6 +28,7 @@ Weights = dict[str, dict[str, dict[str, Weight]]]
 """By service, the name of its global or derived Service, and cluster."""
 _EXPIRED = "their closing ended before a node agent carried it out"
 _DISPLACED = "other pods took the endpoint's place under an unchanged weight"
+_UNUSED = "the route has never used the endpoint"
 
 
 @dataclass(slots=True)
@@ -37,6 +39,8 @@ class _State:
     """The backends that may have connections. A pod that starts on standby has none."""
     displaced: set[str] = field(default_factory=set)
     """The addresses that get no planned order; see :mod:`.reweighting`."""
+    unused: set[str] = field(default_factory=set)
+    """The addresses that get no planned order because they are not :attr:`used`."""
     since: dict[Backend, int] = field(default_factory=dict)
     orders: list[tuple[int, Order]] = field(default_factory=list)
     """Each with the time at which it is due."""
@@ -60,6 +64,12 @@ class Ledger:
         self._restored_weights = weights or {}
         self._weights_lost = set(router.services() if weights is None else ())
         self._states: dict[ServiceKey, dict[str, _State]] = {}
+        self._kept: dict[ServiceKey, direct.Sockets] = {}
+        """The remote backends whose connections each service keeps open."""
+        self._unreviewed = set(router.services())
+        """Any of these services may need a direct connection that another one would close."""
+        self._last_due: tuple[list[Order], list[Order]] | None = None
+        """The due orders without and with their direct addresses, until the next review."""
         self.weights: Weights = {}
         """The partial weights of the Services with a closing delay, for the next leader."""
 
@@ -75,12 +85,17 @@ class Ledger:
     def review(self, key: ServiceKey, wall_ns: int) -> None:
         """Decide again for one service, from its route and its written slices."""
         view, before = self._router.read(key), self._states.pop(key, {})
-        outputs = list(proxied(view))
+        outputs = list(outlets(view, self._router.outputs(view)))
         previews = {one.service: self._router.preview(view, one.output) for one in outputs}
         self._follow_weights(key, previews)
+        kept: dict[int, set[str]] = {}
         for output, service, frontends in outputs:
             restored = self._restored.pop(f"{key.namespace}/{service}", {})
             decided = decide(view, output, previews[service])
+            weights = self.weights.get(str(key), {}).get(service, {})
+            displaced = reweighting.displaced(weights, previews[service].route)
+            for address, port in _kept(decided, displaced, view.cluster):
+                kept.setdefault(port, set()).add(address)
             closings = {b: one for b, one in decided.items() if isinstance(one[1], Closing)}
             if not closings:
                 continue
@@ -88,14 +103,19 @@ class Ledger:
             self._states.setdefault(key, {})[service] = state
             state.used &= decided.keys()
             state.used.update(b for b, (_, verdict) in decided.items() if verdict is Stay.IN_USE)
-            weights = self.weights.get(str(key), {}).get(service, {})
-            state.displaced = reweighting.displaced(weights, previews[service].route)
+            state.displaced = displaced
+            state.unused = {one.address for one in closings.keys() - state.used}
             state.since = {
                 one: state.since.get(one) or min(restored.get(_name(one), wall_ns), wall_ns)
                 for one, (_, verdict) in closings.items()
                 if state.closes(one, verdict)
             }
             self._order(view, service, state, closings, frontends, wall_ns)
+        if kept != self._kept.pop(key, {}) or before or key in self or key in self._unreviewed:
+            self._last_due = None
+        if kept:
+            self._kept[key] = kept
+        self._unreviewed.discard(key)
 
     def _follow_weights(self, key: ServiceKey, previews: Mapping[str, Preview]) -> None:
         lost = key in self._weights_lost
@@ -147,8 +167,11 @@ class Ledger:
             due = max(target.since_ns + int(after * 1e9), earliest)
             port_key = target.port_name, target.protocol
             own = tuple((f.address, f.port) for f in frontends if (f.name, f.protocol) == port_key)
-            if own:
+            if own or self._may_be_direct(target):
                 state.orders.append((due, Order(target, own, frozenset(addresses))))
+
+    def _may_be_direct(self, target: Target) -> bool:
+        return target.protocol == "TCP" and target.cluster != self._router.local_cluster
 
     def due(self, wall_ns: int) -> list[Order]:
         """Return the orders that node agents should have now, the widest outages first."""
@@ -159,11 +182,34 @@ class Ledger:
             for due, order in state.orders
             if due <= wall_ns and not _has_ended(order, due, wall_ns)
         ]
-        return sorted(found, key=lambda one: (not one.target.outage, one.target.narrow, one.target))
+        if self._last_due is None or self._last_due[0] != found:
+            self._last_due = found, sorted(self._with_direct(found, wall_ns), key=_urgency)
+        return self._last_due[1]
 
-    def why_open(self, key: ServiceKey, address: str, wall_ns: int) -> str:
-        """Return why no order is left for an address that could be closed; empty if one is."""
-        states = self._states.get(key, {}).values()
+    def _with_direct(self, orders: list[Order], wall_ns: int) -> Iterator[Order]:
+        """Add the direct addresses, and leave out the orders that would close nothing."""
+        closable = {}
+        if orders and not self._unreviewed:
+            by_output = (
+                [(due, order) for due, order in state.orders if self._may_be_direct(order.target)]
+                for states in self._states.values()
+                for state in states.values()
+            )
+            closable = direct.closable(by_output, self._kept.values(), wall_ns)
+        for order in orders:
+            addresses = order.addresses & closable.get(order.target, frozenset())
+            if order.frontends or addresses:
+                yield order._replace(direct=addresses)
+
+    def why_open(self, keys: Collection[ServiceKey], address: str, wall_ns: int) -> str:
+        """Return why no order is left for an address that these services could close.
+
+        The result is empty if an order is left.
+        """
+        states = [state for key in keys for state in self._states.get(key, {}).values()]
+        for state in states:
+            if address in state.displaced and all(one.address != address for one in state.since):
+                return _DISPLACED
         ended = [
             _has_ended(order, due, wall_ns)
             for state in states
@@ -172,7 +218,7 @@ class Ledger:
         ]
         if ended:
             return _EXPIRED if all(ended) else ""
-        return _DISPLACED if any(address in state.displaced for state in states) else ""
+        return _UNUSED if any(address in state.unused for state in states) else ""
 
     def timers(self, wall_ns: int) -> Timers:
         """Return the delays of the orders that have not ended, for the next leader."""
@@ -182,6 +228,18 @@ class Ledger:
             for service, state in states.items()
             if state.timers and any(wall_ns < due + ORDER_NS for due, _ in state.orders)
         }
+
+
+def _kept(decided: Decided, displaced: set[str], local: str) -> Iterator[Socket]:
+    """Yield the remote TCP backends whose connections an output keeps open."""
+    for (address, port), (cluster, verdict) in decided.items():
+        stays = isinstance(verdict, Stay) or (address in displaced and not verdict.outage)
+        if stays and cluster != local and port.protocol == "TCP":
+            yield address, port.port or direct.ANY_PORT
+
+
+def _urgency(order: Order) -> tuple[bool, bool, Target]:
+    return not order.target.outage, order.target.narrow, order.target
 
 
 def _has_ended(order: Order, due: int, wall_ns: int) -> bool:

@@ -30,6 +30,7 @@ LABEL = "replicator.dev/orders"
 NO_TOKEN = "its node agent has not read the ConfigMap with its orders"  # noqa: S105 - a message
 EXCLUDED = "the DaemonSet's placement excludes it"
 """The only reason for a missing report that is not a fault."""
+_AGENTS = "replicator.dev/agent=true"
 _NO_POD = "no node agent runs on it"
 _ALL_EXCLUDED = "nodeAgent.nodeSelector, affinity and tolerations exclude every node"
 _LONGEST_LABEL = 63
@@ -64,6 +65,8 @@ class NodeAgents:
         self._addresses: dict[str, TcpAddress | str] = {}
         self._listed_at = -inf
         self._parser = TypeAdapter(Report)
+        self.agents = frozenset[str]()
+        """The addresses of the agents' own pods, as of the last :meth:`ask`."""
 
     async def ask(
         self, token: bytes, take: Callable[[str, Report], None], *, count: bool
@@ -73,15 +76,17 @@ class NodeAgents:
         Raises a ``ClusterError`` if the nodes or pods cannot be listed.
         """
         if self._clock.monotonic() - self._listed_at > _LIST_SECONDS:
+            self.agents = await self._list_agents()
             self._addresses, self._listed_at = await self._list(), self._clock.monotonic()
         silent, slots = dict[str, str](), asyncio.Semaphore(_CONCURRENCY)
+        query = f"?count=1&{report.DIRECT}={','.join(sorted(self.agents))}" if count else ""
 
         async def ask_one(node: str, address: TcpAddress | str) -> None:
             if isinstance(address, str):
                 silent[node] = address
                 return
             async with slots:
-                found = await self._fetch(http, address, "?count=1" if count else "")
+                found = await self._fetch(http, address, query)
             if isinstance(found, str):
                 silent[node] = found
             else:
@@ -140,6 +145,15 @@ class NodeAgents:
         if all(one == EXCLUDED for one in found.values()):
             return dict.fromkeys(found, _ALL_EXCLUDED)
         return found
+
+    async def _list_agents(self) -> frozenset[str]:
+        """Return the addresses that only agents use. A finished pod's may have been reassigned."""
+        found, path = set[str](), f"/api/v1/namespaces/{self._namespace}/pods"
+        async for pod in self._cluster.list_objects(path, _AGENTS):
+            status = pod.get("status") or {}
+            if status.get("phase") in {"Pending", "Running"} and not pod["spec"].get("hostNetwork"):
+                found.update(one["ip"] for one in status.get("podIPs") or ())
+        return frozenset(found)
 
     def _labelled(self, api: str, resource: str) -> AsyncIterator[Manifest]:
         path = f"{api}/namespaces/{self._namespace}/{resource}"

@@ -3,87 +3,172 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterator
+from typing import NamedTuple
 
-from clusters.model import ServiceKey
-from replicator.api.schema.connections import OpenConnections
-from replicator.connections.backends import decide, proxied
+from clusters.model import Endpoint, ServiceKey
+from replicator.connections.backends import decide, outlets
+from replicator.connections.direct import ANY_PORT
 from replicator.controllers.router import Router
-from replicator.node_agent.report import Open
-from replicator.routing.closing import Stay
-from replicator.routing.model import Output
+from replicator.node_agent.flows import Socket
+from replicator.node_agent.report import CLIENTS_RETURN, Report
+from replicator.routing.closing import Closing, Stay
+from replicator.routing.members import member_names
+from replicator.routing.model import HEALTHY, Output
 
-_UNLISTED = "the endpoint was removed"
+_REMOVED = "the endpoint was removed"
+_MEMBER = "members of a database keep their connections"
+_UNLISTED_PORT = "no service lists their port"
+_LOCAL = "direct connections to local pods are not closed"
+_OTHER_ADDRESS = "they came through an external IP or another Service"
+_RETURNED = "their clients returned after every closing"
+
+WhyOpen = Callable[[Collection[ServiceKey], str], str]
+"""See :meth:`~replicator.connections.ledger.Ledger.why_open`."""
+
+
+class Group(NamedTuple):
+    """Connections to one cluster that stay open, or are closed, for the same reason."""
+
+    service: ServiceKey
+    """The service that decides."""
+    cluster: str
+    stay: str
+    sharing: frozenset[ServiceKey] = frozenset()
+    """The other services that list the endpoint, and to which a direct connection may belong."""
+    awaited: bool = True
+
+
+class _Listed(NamedTuple):
+    """An endpoint in one output of a service."""
+
+    key: ServiceKey
+    output: Output
+    name: str
+    """The name of the output in orders."""
+    cluster: str
+    endpoint: Endpoint
+
+    def has_port(self, port: int) -> bool:
+        ports = [one for one in self.endpoint.ports or () if one.port]
+        return not ports or any((one.port, one.protocol) == (port, "TCP") for one in ports)
+
+
+class _Decided(NamedTuple):
+    """The decisions of one output."""
+
+    backends: dict[Socket, tuple[str, Closing | Stay]]
+    members: dict[str, set[str]]
+    """By cluster: the hostnames that stay in DNS."""
 
 
 class Tally:
     """One count of a cluster's open connections."""
 
-    def __init__(self, router: Router) -> None:
-        self._router = router
-        self._owners: dict[tuple[str, int], tuple[ServiceKey, Output]] = {}
-        self._counts: dict[ServiceKey, Counter[tuple[Output, str, int]]] = {}
-        self.unseen: dict[ServiceKey, set[str]] = {}
-        """The services with clients that bypass kube-proxy, and the clusters that serve them."""
+    def __init__(self, router: Router, why_open: WhyOpen) -> None:
+        self._router, self._why_open = router, why_open
+        self._owners: dict[Socket, tuple[ServiceKey, Output]] = {}
+        self._listed: dict[str, list[_Listed]] = {}
+        self._decided: dict[tuple[ServiceKey, Output], _Decided] = {}
+        self._owned = Counter[tuple[ServiceKey, Output, Socket]]()
+        self._unowned = Counter[tuple[Socket, str]]()
+        """By backend, and by the reason to stay open that the node's report shows."""
 
     def include(self, key: ServiceKey) -> None:
-        """Learn the frontends of a service. This must precede :meth:`add`."""
+        """Learn the frontends and endpoints of a service. This must precede :meth:`add`."""
         view = self._router.inventory.read(key)
-        outputs = set(self._router.outputs(view))
-        for output, _, frontends in proxied(view):
-            outputs.discard(output)
+        for output, name, frontends in outlets(view, self._router.outputs(view)):
             for one in frontends:
                 if one.protocol == "TCP":
                     self._owners[one.address, one.port] = key, output
-        if outputs:
-            # No drain of their cluster ends the connections to members, so none waits for them.
-            routes = [self._router.preview(view, output).route for output in outputs]
-            clusters = {n for one in routes for n in one.clusters if n not in one.summary.members}
-            if clusters:
-                self.unseen[key] = clusters
+            for cluster, endpoints in view.endpoints(output).items():
+                for endpoint in endpoints:
+                    listed = _Listed(key, output, name, cluster, endpoint)
+                    self._listed.setdefault(endpoint.address, []).append(listed)
 
-    def add(self, reported: Iterable[Open]) -> None:
-        """Add the connections of one node, except those of Services that we do not route."""
-        for one in reported:
-            owner = self._owners.get((one.address, one.port))
+    def add(self, report: Report) -> None:
+        """Add the connections of one node that lead to the Services and endpoints that we route."""
+        returned = {
+            (one.namespace, one.service, one.cluster)
+            for one in report.kept
+            if one.reason == CLIENTS_RETURN
+        }
+        for one in report.open:
+            frontend, backend = (one.address, one.port), (one.backend, one.backend_port)
+            owner = self._owners.get(frontend)
             if owner is None and one.on_node:
                 owner = self._owners.get(("", one.port))
-            if owner is not None:
-                counts = self._counts.setdefault(owner[0], Counter())
-                counts[owner[1], one.backend, one.backend_port] += one.connections
+            listed = self._listed.get(one.backend, ())
+            if frontend == backend:
+                names = ((each.key.namespace, each.name, each.cluster) for each in listed)
+                stay = _RETURNED if returned and not returned.isdisjoint(names) else ""
+                if listed:
+                    self._unowned[backend, stay] += one.connections
+            elif owner is not None:
+                self._owned[*owner, backend] += one.connections
+            # Other clusters' clients reach local pods through the node ports of other Services.
+            elif any(each.cluster != self._router.local_cluster for each in listed):
+                self._unowned[backend, _OTHER_ADDRESS] += one.connections
 
-    @property
-    def services(self) -> list[ServiceKey]:
-        """The services that have connections."""
-        return sorted(self._counts)
+    def groups(self) -> Iterator[tuple[Group, int]]:
+        """Yield the connections of each backend with their group. A group can repeat."""
+        for (key, output, backend), number in self._owned.items():
+            yield self._group_of_owned(key, output, backend), number
+        for (backend, stay), number in self._unowned.items():
+            if group := self._group_of_unowned(backend, stay):
+                yield group, number
 
-    def rows(
-        self, key: ServiceKey, why_open: Callable[[ServiceKey, str], str]
-    ) -> Iterator[OpenConnections]:
-        """Total a service's connections by cluster and by what happens to them."""
-        view, counts = self._router.inventory.read(key), self._counts[key]
-        outputs = {output for output, _, _ in counts}
-        previews = {output: self._router.preview(view, output) for output in outputs}
-        decided = {
-            (output, backend.address, backend.port.port): verdict
-            for output, preview in previews.items()
-            for backend, verdict in decide(view, output, preview).items()
-            if backend.port.protocol == "TCP"
-        }
-        totals = Counter[tuple[str, str]]()
-        for backend, number in counts.items():
-            if backend not in decided:
-                totals["", _UNLISTED] += number
-                continue
-            cluster, verdict = decided[backend]
+    def _group_of_owned(self, key: ServiceKey, output: Output, backend: Socket) -> Group:
+        backends = self._decide(key, output).backends
+        if backend not in backends:
+            return Group(key, "", _REMOVED)
+        cluster, verdict = backends[backend]
+        stay = verdict.value if isinstance(verdict, Stay) else self._why_open((key,), backend[0])
+        return Group(key, cluster, stay)
+
+    def _group_of_unowned(self, backend: Socket, stay: str) -> Group | None:
+        address, port = backend
+        with_address = sorted(self._listed[address], key=lambda one: one.key)
+        with_port = [one for one in with_address if one.has_port(port)]
+        first = (with_port or with_address)[0]
+        keys = frozenset(one.key for one in with_port or with_address)
+        is_local = first.cluster == self._router.local_cluster
+
+        def group(one: _Listed, why: str, *, awaited: bool = True) -> Group:
+            return Group(one.key, one.cluster, why, keys - {one.key}, awaited)
+
+        if not with_port:
+            return None if is_local else group(first, _UNLISTED_PORT, awaited=False)
+        if stay == _OTHER_ADDRESS:
+            return group(first, stay)
+        decisions = [(one, self._decide(one.key, one.output)) for one in with_port]
+        for one, decided in decisions:
+            if one.endpoint.hostname in decided.members.get(one.cluster, ()):
+                return group(one, _MEMBER, awaited=False)
+        closed = False
+        for one, decided in decisions:
+            any_port = decided.backends.get((address, ANY_PORT), ("", None))
+            _, verdict = decided.backends.get(backend, any_port)
             if isinstance(verdict, Stay):
-                totals[cluster, verdict.value] += number
-            else:
-                totals[cluster, why_open(key, backend[1])] += number
-        for (cluster, stay), number in sorted(totals.items()):
-            yield {
-                "service": str(key),
-                "cluster": cluster or None,
-                "connections": number,
-                "stay": stay or None,
+                return group(one, verdict.value)
+            closed |= verdict is not None
+        if is_local or not closed:
+            return group(first, _LOCAL if is_local else _UNLISTED_PORT)
+        return group(first, stay or self._why_open(keys, address))
+
+    def _decide(self, key: ServiceKey, output: Output) -> _Decided:
+        if (key, output) not in self._decided:
+            view = self._router.inventory.read(key)
+            preview = self._router.preview(view, output)
+            backends = {
+                (backend.address, backend.port.port or ANY_PORT): verdict
+                for backend, verdict in decide(view, output, preview).items()
+                if backend.port.protocol == "TCP"
             }
+            members = {
+                name: member_names(preview.inputs.endpoints.get(name, ()))
+                for name in preview.inputs.members
+                if not preview.inputs.conditions.get(name, HEALTHY).removes_members
+            }
+            self._decided[key, output] = _Decided(backends, members)
+        return self._decided[key, output]

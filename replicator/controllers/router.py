@@ -62,6 +62,7 @@ class Router:
         """The latest route of every output that is written or was requested."""
         self.nodes = NodeIndex()
         self._subscribers: list[Callable[[Collection[ServiceKey]], None]] = []
+        self._request_subscribers: list[Callable[[Collection[ServiceKey]], None]] = []
         self._due: dict[ServiceKey, float] = {}
         self._outdated: set[ServiceKey] = set()
         self._overlaps: dict[ServiceKey, set[str]] = {}
@@ -112,11 +113,13 @@ class Router:
         key = view.key
         result, _, warnings = self.preview(view, output)
         summaries = self.summaries.pop(key, {})
-        summaries.pop(output, None)
+        is_new = summaries.pop(output, None) is None
         # Routes from incomplete inputs must not become history, or a restart would cause failovers.
         complete = output in view.outputs or self.current
         if complete and (result.clusters or output in {Output.GLOBAL, Output.IMPORT}):
             summaries[output] = result.summary
+            for changed in self._request_subscribers if is_new and output in _PULLED else ():
+                changed((key,))
         if summaries:
             self.summaries[key] = summaries
         if summaries.keys() & _PULLED == {output}:
@@ -128,9 +131,16 @@ class Router:
             self._overlaps.setdefault(key, set()).update(view.overlaps)
         return result, warnings
 
-    def subscribe(self, changed: Callable[[Collection[ServiceKey]], None]) -> None:
-        """Call ``changed`` with services whose routes may have changed."""
+    def subscribe(
+        self, changed: Callable[[Collection[ServiceKey]], None], *, first_requests: bool = False
+    ) -> None:
+        """Call ``changed`` with services whose routes may have changed.
+
+        ``first_requests`` adds those that an xDS or discovery client requests for the first time.
+        """
         self._subscribers.append(changed)
+        if first_requests:
+            self._request_subscribers.append(changed)
 
     def touch(self, keys: Collection[ServiceKey]) -> None:
         """Announce that inputs of these services changed."""

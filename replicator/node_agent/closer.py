@@ -2,14 +2,15 @@
 
 Each order is swept at growing intervals while it lasts. A sweep closes connections that began after
 the previous one only if kube-proxy has written its rules since, because they would otherwise
-reconnect to the same backend.
+reconnect to the same backend. Direct connections do not depend on kube-proxy, so :mod:`.repeats`
+and :mod:`.refusals` deal with their clients' return.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from math import inf
@@ -25,7 +26,10 @@ from replicator.node_agent.kube_proxy import Sync
 from replicator.node_agent.liveness import Liveness
 from replicator.node_agent.metrics import NodeMetrics
 from replicator.node_agent.orders import VALID_SECONDS, Document, Order, Target
-from replicator.node_agent.report import Kept
+from replicator.node_agent.refusals import Refused
+from replicator.node_agent.repeats import Repeats
+from replicator.node_agent.report import CLIENTS_RETURN, Kept
+from replicator.node_agent.scan import Scan
 from replicator.node_agent.silence import Silence, chances
 
 _PROXY_SECONDS = 1.1
@@ -41,6 +45,8 @@ _STEPS = 4
 """Planned closings are spread over this many steps, one second apart."""
 _READS_PER_SECOND, _LONGEST_SPREAD = 200, 60.0
 """The rate of API reads that all nodes together aim for, and the most that a node waits for it."""
+_REFUSAL_SECONDS = 120.0
+"""How long a direct client's handshakes are refused. It outlasts several DNS caches in a row."""
 _POLL_SECONDS = 0.25
 _log = structlog.get_logger()
 
@@ -55,6 +61,9 @@ class _Job:
     order: Order
     arrived: float
     next_at: float
+    repeats: Repeats
+    repeat_at: float = inf
+    """When the direct connections that the last scan held back may be closed."""
     interval: float = _FIRST_INTERVAL
     busy: bool = False
     cancelled: bool = False
@@ -87,6 +96,9 @@ class Closer:
         self._clock, self._rng, self._metrics = clock, rng, metrics
         self._jobs: dict[Target, _Job] = {}
         self._issued_ns = 0
+        self._agents = frozenset[str]()
+        self._reset_at: dict[tuple[tuple[str, str], Socket], float] = {}
+        """When a dead direct connection was last reset, by service, client address and port."""
         self._changed = asyncio.Event()
         self._reads = asyncio.Semaphore(8)
         self._turn = rng.random()
@@ -96,12 +108,12 @@ class Closer:
     def update(self, document: Document) -> None:
         """Replace the orders. One that is left out is cancelled, even during its sweep."""
         before, self._jobs, now = self._jobs, {}, self._clock.monotonic()
-        self._issued_ns = document.issued_ns
+        self._issued_ns, self._agents = document.issued_ns, document.agents
         planned = {_service(one.target) for one in document.orders if not one.target.outage}
         spread = min(document.nodes * len(planned) / _READS_PER_SECOND, _LONGEST_SPREAD)
         for order in document.orders:
             wait = 0.0 if order.target.outage else self._turn * spread
-            job = before.get(order.target) or _Job(order, now, now + wait)
+            job = before.get(order.target) or _Job(order, now, now + wait, Repeats(now))
             job.order, self._jobs[order.target] = order, job
         self._changed.set()
         self._report()
@@ -117,6 +129,8 @@ class Closer:
                 await self._await_orders()
                 with self._reporting_errors():
                     await self._start_sweeps(group)
+                with self._reporting_errors():
+                    await self._host.refuse(self._refused())
                 with self._reporting_errors():
                     await self._host.tidy()
                 await race(self._changed.wait(), self._clock.sleep(_POLL_SECONDS))
@@ -149,7 +163,8 @@ class Closer:
         due = [job for job in due if job not in early or now > job.arrived + _PATIENCE_SECONDS]
         for job in due:
             job.next_at = now + _FIRST_INTERVAL  # In case the scan fails.
-        found = await self._scan(due) if due else {}
+        orders = [job.order for job in due]
+        found = await Scan(self._host, orders, self._agents).run() if due else {}
         # Outages share one test, and the planned orders of a service share one read.
         sweeps: dict[tuple[str, str] | None, _Work] = {}
         for job in due:
@@ -161,37 +176,45 @@ class Closer:
             self._sweeps.add(task)
             task.add_done_callback(self._sweeps.discard)
 
-    async def _scan(self, jobs: Sequence[_Job]) -> dict[Target, list[Flow]]:
-        orders: dict[tuple[str, str, int], list[Order]] = {}
-        for job in jobs:
-            for frontend in job.order.frontends:
-                orders.setdefault((job.order.target.protocol, *frontend), []).append(job.order)
-
-        def targets_of(flow: Flow) -> Iterator[Target]:
-            (address, port), (backend, backend_port) = flow.frontend, flow.backend
-            for frontend in (address, ""):
-                for target, _, addresses in orders.get((flow.protocol, frontend, port), ()):
-                    matches = target.port == backend_port and backend in addresses
-                    if matches and (frontend or self._host.is_local(address)):
-                        yield target
-
-        found: dict[Target, list[Flow]] = {}
-        for flow in await self._host.flows(lambda one: any(targets_of(one))):
-            for target in dict.fromkeys(targets_of(flow)):
-                found.setdefault(target, []).append(flow)
-        return found
-
     def _unheld(self, job: _Job, flows: list[Flow], sync: Sync | None) -> list[Flow]:
         """Leave out the connections that are already reset, or would return to their backend."""
         job.closed.intersection_update(flows)
         left = [flow for flow in flows if not (flow.established and flow in job.closed)]
+        direct = self._unheld_direct(job, [flow for flow in left if flow.direct])
+        left = [flow for flow in left if not flow.direct]
         unheld = left if sync else []
         if sync:
             job.scanned = sync.mark, frozenset(map(_as_established, flows))
             if job.last_closing and job.last_closing[0] == sync.mark:
                 unheld = [flow for flow in left if _as_established(flow) in job.last_closing[1]]
         self._keep(job, "kube_proxy_behind", len(left) - len(unheld))
-        return unheld
+        return unheld + direct
+
+    def _unheld_direct(self, job: _Job, flows: list[Flow]) -> list[Flow]:
+        if job.order.target.outage:
+            return flows
+        now = self._clock.monotonic()
+        times = {flow: job.repeats.next_at(flow.backend[0]) for flow in flows}
+        held = [at for at in times.values() if at > now]
+        job.repeat_at = min(held, default=inf)
+        self._keep(job, CLIENTS_RETURN, held.count(inf))
+        return [flow for flow in flows if times[flow] <= now]
+
+    def _refused(self) -> Refused:
+        """Return the handshakes to refuse. A cached name lists all dead endpoints of a service."""
+        oldest = self._clock.monotonic() - _REFUSAL_SECONDS
+        self._reset_at = {key: at for key, at in self._reset_at.items() if at > oldest}
+        if not (self._reset_at and self._is_current):
+            return Refused()
+        services = {service for service, _ in self._reset_at}
+        endpoints = frozenset(
+            (address, target.port)
+            for target, job in self._jobs.items()
+            if target.outage and _service(target) in services
+            for address in job.order.direct
+        )
+        clients = frozenset(one for _, one in self._reset_at if one[0] not in self._agents)
+        return Refused(clients, endpoints) if endpoints else Refused()
 
     async def _sweep(self, service: tuple[str, str] | None, work: _Work) -> None:
         if service is None:
@@ -202,7 +225,7 @@ class Closer:
             job.kept, job.keeping = job.keeping, Counter()
             wait = min(job.interval, _HELD_INTERVAL) if _HELD & job.kept.keys() else job.interval
             job.interval = min(max(2 * job.interval, _FIRST_INTERVAL), _LONGEST_INTERVAL)
-            job.busy, job.next_at = False, self._clock.monotonic() + wait
+            job.busy, job.next_at = False, min(self._clock.monotonic() + wait, job.repeat_at)
         self._report()
 
     async def _move_handshakes(self, work: _Work) -> None:
@@ -248,22 +271,28 @@ class Closer:
     async def _close_planned(self, service: tuple[str, str], work: _Work) -> None:
         # A handshake with a live backend completes by itself, and the next sweep finds it.
         work = _only(work, lambda flow: not _is_handshake(flow))
+        if any(job.order.target.has_slices for job in work):
+            work = await self._confirmed(service, work)
         if not work:
             return
+        steps: list[_Work] = [{} for _ in range(_STEPS)]
+        for job, flows in work.items():
+            for flow in flows:
+                self._rng.choice(steps).setdefault(job, []).append(flow)
+        for number, step in enumerate(steps):
+            await self._clock.sleep(1.0 if number else 0.0)
+            await self._end(step)
+
+    async def _confirmed(self, service: tuple[str, str], work: _Work) -> _Work:
+        """Return the connections whose closing the service's EndpointSlices confirm."""
         try:
             async with self._reads:
                 ready = await self._ready(*service)
         except ClusterError:
             for job, flows in work.items():
                 self._keep(job, "api_unreachable", len(flows))
-            return
-        steps: list[_Work] = [{} for _ in range(_STEPS)]
-        for job, flows in work.items():
-            for flow in self._replaced(job, flows, ready):
-                self._rng.choice(steps).setdefault(job, []).append(flow)
-        for number, step in enumerate(steps):
-            await self._clock.sleep(1.0 if number else 0.0)
-            await self._end(step)
+            return {}
+        return {job: self._replaced(job, flows, ready) for job, flows in work.items()}
 
     def _replaced(self, job: _Job, flows: list[Flow], endpoints: ReadyEndpoints) -> list[Flow]:
         """Return the connections that have another ready endpoint now, even if no agent runs."""
@@ -282,7 +311,7 @@ class Closer:
     async def _end(self, work: _Work) -> None:
         """Close the connections that a current order still names."""
         ordered = {
-            job: [flow for flow in flows if flow.backend[0] in job.order.addresses]
+            job: [flow for flow in flows if _names(job.order, flow)]
             for job, flows in work.items()
             if self._jobs.get(job.order.target) is job and self._is_current
         }
@@ -292,11 +321,18 @@ class Closer:
                 await self._host.reset(established)
             await self._host.forget([flow for flow in flows if not flow.established])
             for job, some in ordered.items():
-                self._count_closed(job, set(some) - job.closed)
+                self._record_closed(job, set(some) - job.closed)
 
-    def _count_closed(self, job: _Job, new: set[Flow]) -> None:
+    def _record_closed(self, job: _Job, new: set[Flow]) -> None:
+        target, now = job.order.target, self._clock.monotonic()
+        for flow in new:
+            if not flow.direct:
+                job.last_closing = job.scanned
+            elif target.outage:
+                self._reset_at[_service(target), (flow.client[0], target.port)] = now
+            else:
+                job.repeats.record(flow.backend[0], now)
         if new:
-            job.last_closing, target = job.scanned, job.order.target
             job.closed |= new
             self._metrics.closed.labels("outage" if target.outage else "planned").inc(len(new))
             service = f"{target.namespace}/{target.service}"
@@ -329,7 +365,11 @@ class Closer:
 def _is_early(job: _Job, sync: Sync | None, now: float) -> bool:
     """Whether a planned closing must wait for kube-proxy. A dead connection has nothing to lose."""
     applied = sync is not None and now - sync.lag >= job.arrived + _PROXY_SECONDS
-    return not (job.order.target.outage or applied)
+    return bool(job.order.frontends) and not (job.order.target.outage or applied)
+
+
+def _names(order: Order, flow: Flow) -> bool:
+    return flow.backend[0] in (order.direct if flow.direct else order.addresses)
 
 
 def _service(target: Target) -> tuple[str, str]:

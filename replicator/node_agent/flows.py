@@ -7,6 +7,8 @@ import socket
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from replicator.probing.dialer import PROBE_PRIORITY
+
 TABLE = "inet replicator"
 RULE_SECONDS = 5
 """The kernel removes a connection from the rules after this long."""
@@ -19,6 +21,8 @@ add rule {{0}} meta priority {TRACKED} ct state established accept
 add rule {{0}} meta priority {TRACKED} drop
 """
 """For the start of a chain. Without its entry, such a packet would go to the wrong address."""
+SPARE_PROBES = f"meta priority 0:{PROBE_PRIORITY} ct status & dnat == 0 accept"
+"""For an output chain. A reset would change the result of a probe."""
 _TUPLE = r"src=(\S+) dst=(\S+) sport=(\d+) dport=(\d+)"
 _ENTRY = re.compile(rf"(tcp|udp) +\d+ +(?:\d+ +)?(?:([A-Z_2]+) )?{_TUPLE}.*? {_TUPLE}")
 """An entry that is offloaded to a flowtable can lack its timeout and its state."""
@@ -43,6 +47,7 @@ add rule {TABLE} closing tcp flags & (syn|rst) == 0 {_KEY.format("ip")} @v4 reje
 add rule {TABLE} closing tcp flags & (syn|rst) == 0 {_KEY.format("ip6")} @v6 reject with tcp reset
 add rule {TABLE} pre jump closing
 {TRACKED_RULES.format(f"{TABLE} out")}
+add rule {TABLE} out {SPARE_PROBES}
 add rule {TABLE} out jump closing
 add rule {TABLE} prompt tcp flags == syn tcp window 0 tcp sequence 1 notrack
 """
@@ -53,7 +58,7 @@ Socket = tuple[str, int]
 
 
 class Flow(NamedTuple):
-    """A connection whose destination kube-proxy translated from ``frontend`` to ``backend``."""
+    """A connection whose client dialed ``frontend`` and reached ``backend``."""
 
     protocol: str
     client: Socket
@@ -64,9 +69,17 @@ class Flow(NamedTuple):
     established: bool
     """False for UDP and for a TCP connection that still waits for its handshake."""
 
+    @property
+    def direct(self) -> bool:
+        """Whether the client dialed the backend itself, instead of a Service's address."""
+        return self.frontend == self.backend
+
 
 def parse(line: str) -> Flow | None:
-    """Parse a line of ``conntrack --dump``; None unless it is an open, translated connection."""
+    """Parse a line of ``conntrack --dump``; None unless it is an open connection.
+
+    A direct connection counts only once it is established, and so never over UDP.
+    """
     match = _ENTRY.match(line)
     if match is None:
         return None
@@ -75,9 +88,9 @@ def parse(line: str) -> Flow | None:
         return None
     client, frontend = (fields[0], int(fields[2])), (fields[1], int(fields[3]))
     backend, source = (fields[4], int(fields[6])), (fields[5], int(fields[7]))
-    if frontend == backend:
-        return None
     established = protocol == "tcp" and state in _OPEN
+    if frontend == backend and not established:
+        return None
     return Flow(protocol.upper(), client, frontend, backend, source, established)
 
 

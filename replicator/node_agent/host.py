@@ -9,11 +9,12 @@ from collections.abc import AsyncIterator, Callable, Container, Sequence
 from contextlib import closing, suppress
 from itertools import takewhile
 
-from replicator.node_agent import firewall, netlink, system
+from replicator.node_agent import firewall, local_clients, netlink, system
 from replicator.node_agent.flows import REMOVE_RULES, RULE_SECONDS, Flow, parse, rules, zone
 from replicator.node_agent.kube_proxy import KubeProxy, Sync
 from replicator.node_agent.liveness import Liveness
 from replicator.node_agent.packets import blind_acks, client_prompt, server_prompt
+from replicator.node_agent.refusals import Refusals, Refused
 from replicator.node_agent.system import CURE, HostError, Sender, nft
 from replicator.node_agent.tap import Tap
 
@@ -46,7 +47,7 @@ class Host:
     """Reads and changes the network namespace of this process."""
 
     def __init__(self, proxy: KubeProxy) -> None:
-        self._proxy, self._tap = proxy, Tap()
+        self._proxy, self._tap, self._refusals = proxy, Tap(), Refusals()
         self._rules_until = 0.0
         self._nft = asyncio.Lock()
         self._zones = {0}
@@ -96,7 +97,7 @@ class Host:
 
     async def flows(self, wanted: Callable[[Flow], bool]) -> list[Flow]:
         """Return the wanted open connections, without holding the whole table in memory."""
-        process = await system.start("conntrack", "--dump", "--dst-nat")
+        process = await system.start("conntrack", "--dump")
         assert process.stdout is not None  # noqa: S101 - it is a pipe
         found, rest = [], ""
         try:
@@ -117,6 +118,17 @@ class Host:
     def is_local(self, address: str) -> bool:
         """Whether the node has this address, so that it serves node ports there."""
         return netlink.is_local(address)
+
+    def clients(self) -> Container[str]:
+        """Return the current addresses of the node and its pods."""
+        try:
+            return local_clients.read()
+        except OSError as error:
+            raise HostError(f"cannot read the routes: {error.strerror}", cure=CURE) from error
+
+    async def refuse(self, refused: Refused) -> None:
+        """Refuse these handshakes once they are stuck, and no others. Repeat it while they last."""
+        await self._refusals.apply(refused)
 
     async def reset(self, flows: Sequence[Flow]) -> None:
         """Reset established connections at both ends."""
@@ -146,6 +158,8 @@ class Host:
         both gone. The entry would count as a connection for hours.
         """
         await self._tap.tidy()
+        if now:
+            await self.refuse(Refused())
         async with self._nft:
             time = asyncio.get_running_loop().time()
             while self._repeats and self._repeats[0][0] <= time:

@@ -14,6 +14,7 @@ class NodeMetrics(Registry):
         "endpoint_in_use",
         "api_unreachable",
         "test_incomplete",
+        "clients_return",
     )
 
     def __init__(self) -> None:

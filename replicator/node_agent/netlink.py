@@ -12,6 +12,7 @@ import socket
 import struct
 from collections.abc import Container, Iterator
 from contextlib import suppress
+from typing import NamedTuple
 
 from replicator.node_agent.flows import Flow, Socket, family
 
@@ -20,6 +21,10 @@ _ROUTE, _NETFILTER = 0, 12
 _HEADER, _ATTRIBUTE = struct.Struct("=IHHII"), struct.Struct("=HH")
 _REQUEST, _ACKNOWLEDGE, _ERROR, _NESTED = 1, 4, 2, 0x8000
 _GET_ROUTE, _ROUTE_DESTINATION, _LOCAL_ROUTE = 26, 1, 2
+_DUMP, _DONE, _DUMP_BYTES = 0x300, 3, 1 << 16
+_UNICAST_ROUTE, _ROUTE_INTERFACE, _GATEWAY, _VIA = 1, 4, 5, 18
+_GET_LINK, _LINK_INFO, _LINK_KIND = 18, 18, 1
+_ROUTE_HEADER, _LINK_HEADER = struct.Struct("=BB5xB4x"), struct.Struct("=4xi8x")
 # From linux/netfilter/nfnetlink_conntrack.h.
 _GET_ENTRY, _DELETE_ENTRY = 0x101, 0x102
 _ORIGINAL, _REPLY, _PROTOCOL_INFO, _ID, _ZONE = 1, 2, 4, 12, 18
@@ -38,6 +43,41 @@ HANDSHAKE = frozenset({1})
 """The conntrack state SYN_SENT."""
 OPEN = frozenset({3, 4, 5})
 """The conntrack states ESTABLISHED, FIN_WAIT and CLOSE_WAIT."""
+
+
+class Route(NamedTuple):
+    """An entry of a routing table."""
+
+    destination: bytes
+    length: int
+    """The length of the prefix in bits."""
+    interface: int
+    has_gateway: bool
+    is_local: bool
+
+
+def routes() -> Iterator[Route]:
+    """Yield the unicast and local routes of all tables and both IP families."""
+    for body in _dump(_GET_ROUTE, bytes(_ROUTE_HEADER.size)):
+        version, length, kind = _ROUTE_HEADER.unpack_from(body)
+        if version in _ADDRESS_TYPES and kind in {_UNICAST_ROUTE, _LOCAL_ROUTE}:
+            fields = _attributes(body[_ROUTE_HEADER.size :])
+            yield Route(
+                destination=fields.get(_ROUTE_DESTINATION, b""),
+                length=length,
+                interface=struct.unpack("=i", fields.get(_ROUTE_INTERFACE, bytes(4)))[0],
+                has_gateway=_GATEWAY in fields or _VIA in fields,
+                is_local=kind == _LOCAL_ROUTE,
+            )
+
+
+def interface_kinds() -> dict[int, str]:
+    """Return the kind of each interface by its index, such as ``veth``; empty for hardware."""
+    found = {}
+    for body in _dump(_GET_LINK, bytes(_LINK_HEADER.size)):
+        info = _attributes(_attributes(body[_LINK_HEADER.size :]).get(_LINK_INFO, b""))
+        found[_LINK_HEADER.unpack_from(body)[0]] = info.get(_LINK_KIND, b"").rstrip(b"\0").decode()
+    return found
 
 
 def is_local(address: str) -> bool:
@@ -123,6 +163,23 @@ def _ask(link: socket.socket, kind: int, body: bytes, flags: int = 0) -> bytes:
     if kind == _ERROR and (code := -struct.unpack_from("=i", response, _HEADER.size)[0]):
         raise OSError(code, os.strerror(code))
     return response[_HEADER.size : length]
+
+
+def _dump(kind: int, body: bytes) -> Iterator[bytes]:
+    """Yield the body of each response to a request for a whole table."""
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _ROUTE) as link:
+        link.send(_HEADER.pack(_HEADER.size + len(body), kind, _REQUEST | _DUMP, 0, 0) + body)
+        while True:
+            responses, offset = link.recv(_DUMP_BYTES, socket.MSG_DONTWAIT), 0
+            while offset < len(responses):
+                length, kind, *_ = _HEADER.unpack_from(responses, offset)
+                response = responses[offset + _HEADER.size : offset + length]
+                if kind in {_DONE, _ERROR}:
+                    if code := -struct.unpack_from("=i", response)[0]:
+                        raise OSError(code, os.strerror(code))
+                    return
+                yield response
+                offset += length + -length % 4
 
 
 def _tuple(protocol: str, source: Socket, destination: Socket) -> bytes:

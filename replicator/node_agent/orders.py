@@ -3,7 +3,8 @@
 The agent writes two ConfigMap entries of compressed JSON with the same ``issued_ns``:
 
 - Version 2 names its fields. A reader ignores unknown fields and skips an order with an unknown
-  ``cause``, so an order that older node agents must not carry out needs a new cause.
+  ``cause``, so an order that older node agents must not carry out needs a new cause. Revision 2
+  adds ``direct_except`` and ``agents``. An order without the first closes no direct connection.
 - Version 1 is for the node agents of release 1.3, which reject any change to its rows. It omits
   narrow outages, because those node agents do not test a connection before they close it.
 
@@ -48,7 +49,7 @@ class Target(NamedTuple):
 
     namespace: str
     service: str
-    """The Service that kube-proxy implements: a global or a derived one."""
+    """A global or a derived Service, or ``NAME:OUTPUT`` for xDS and HTTP discovery."""
     cluster: str
     port_name: str
     protocol: str
@@ -60,6 +61,11 @@ class Target(NamedTuple):
     narrow: bool = False
     """The evidence does not show a dark zone or cluster, so the test takes longer."""
 
+    @property
+    def has_slices(self) -> bool:
+        """Whether the route is written to EndpointSlices, in which a node agent can check it."""
+        return ":" not in self.service
+
 
 class Order(NamedTuple):
     """Close the connections that were translated from a frontend to one of the addresses."""
@@ -68,6 +74,8 @@ class Order(NamedTuple):
     frontends: tuple[tuple[str, int], ...]
     """Addresses and ports of the Service. An empty address means a node port."""
     addresses: frozenset[str]
+    direct: frozenset[str] = frozenset()
+    """Those addresses whose direct connections are closed too."""
 
 
 class Document(NamedTuple):
@@ -77,12 +85,15 @@ class Document(NamedTuple):
     orders: tuple[Order, ...] = ()
     nodes: int = 0
     """The number of node agents, by which they spread their API reads; 0 if unknown."""
+    agents: frozenset[str] = frozenset()
+    """The addresses of the agents' pods, whose direct connections are probes."""
 
 
 class _Entry(NamedTuple):
     issued_ns: int
     rows: list[Any]
     nodes: int
+    agents: frozenset[str] = frozenset()
 
 
 def encode(document: Document) -> dict[str, bytes]:
@@ -92,9 +103,10 @@ def encode(document: Document) -> dict[str, bytes]:
         text = orjson.dumps({"version": version, "issued_ns": document.issued_ns, **fields})
         return gzip.compress(text, compresslevel=6, mtime=0)
 
-    wide = (order for order in document.orders if not order.target.narrow)
+    wide = (order for order in document.orders if order.frontends and not order.target.narrow)
+    rows, agents = list(map(_fields_of, document.orders)), sorted(document.agents)
     return {
-        KEY: entry(2, nodes=document.nodes, orders=list(map(_fields_of, document.orders))),
+        KEY: entry(2, revision=2, nodes=document.nodes, agents=agents, orders=rows),
         KEY_V1: entry(1, orders=list(map(_v1_row, wide))),
     }
 
@@ -104,7 +116,7 @@ def encode_fitting(document: Document) -> tuple[dict[str, bytes], int]:
     count = size = 0
     for order in document.orders:
         # The shorter row is measured, and `expand` allows for the names of the fields.
-        size += len(orjson.dumps(_v1_row(order)))
+        size += len(orjson.dumps([*_v1_row(order), *_direct_field(order).values()]))
         count += size < MAX_BYTES
     while True:
         entries = encode(document._replace(orders=document.orders[:count]))
@@ -129,7 +141,13 @@ def _fields_of(order: Order) -> dict[str, object]:
         "since_ns": target.since_ns,
         "frontends": order.frontends,
         "addresses": sorted(order.addresses),
+        **_direct_field(order),
     }
+
+
+def _direct_field(order: Order) -> dict[str, object]:
+    """List the exceptions, because most orders have none."""
+    return {"direct_except": sorted(order.addresses - order.direct)} if order.direct else {}
 
 
 def _v1_row(order: Order) -> list[object]:
@@ -149,9 +167,9 @@ def expand(data: bytes) -> bytes:
 def decode(entries: Mapping[str, bytes]) -> Document:
     """Parse the entries of the ConfigMap, or raise ValueError."""
     try:
-        issued_ns, rows, nodes = _current(entries)
+        issued_ns, rows, nodes, agents = _current(entries)
         known = (row for row in rows if row["cause"] in {_PLANNED, _OUTAGE, _NARROW_OUTAGE})
-        return Document(issued_ns, tuple(map(_order_of, known)), nodes)
+        return Document(issued_ns, tuple(map(_order_of, known)), nodes, agents)
     except (LookupError, TypeError) as error:
         raise ValueError(f"the entry is malformed: {error!r}") from error
 
@@ -174,7 +192,8 @@ def _opened(data: bytes, version: int) -> _Entry:
     if _typed(fields["version"], int) != version:
         raise ValueError(f"format version {fields['version']} needs a newer node agent")
     nodes = _typed(fields.get("nodes", 0), int)
-    return _Entry(_typed(fields["issued_ns"], int), _typed(fields["orders"], list), nodes)
+    agents = _addresses(fields.get("agents", []))
+    return _Entry(_typed(fields["issued_ns"], int), _typed(fields["orders"], list), nodes, agents)
 
 
 def _named(row: list[Any]) -> dict[str, object]:
@@ -202,8 +221,14 @@ def _order_of(fields: Mapping[str, object]) -> Order:
         (_typed(address, str), _typed(port, int))
         for address, port in _typed(fields["frontends"], list)
     )
-    addresses = frozenset(_typed(one, str) for one in _typed(fields["addresses"], list))
-    return Order(target, frontends, addresses)
+    addresses = _addresses(fields["addresses"])
+    if "direct_except" not in fields:
+        return Order(target, frontends, addresses)
+    return Order(target, frontends, addresses, addresses - _addresses(fields["direct_except"]))
+
+
+def _addresses(value: object) -> frozenset[str]:
+    return frozenset(_typed(one, str) for one in _typed(value, list))
 
 
 def _typed(value: object, kind: type[_T]) -> _T:

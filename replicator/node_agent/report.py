@@ -3,20 +3,28 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Container
 from typing import NamedTuple
 
-from replicator.node_agent.flows import Flow
+from replicator.node_agent.flows import Flow, Socket
 from replicator.node_agent.host import Host, HostError
 
 PATH = "/v1/report"
 TOKEN_KEY = "token"  # noqa: S105 - the name of an entry
 """The ConfigMap entry with the bearer token that a request for the report needs."""
+DIRECT = "direct_except"
+"""The query parameter that adds direct connections to a count, except those of the listed clients.
+
+Its value is the addresses of the agents' pods, separated by commas.
+"""
+CLIENTS_RETURN = "clients_return"
+"""The reason for keeping direct connections after the last planned closing."""
 MAX_ROWS = 20_000
 """The limit of distinct pairs of frontend and backend, which bounds a node agent's memory."""
 
 
 class Open(NamedTuple):
-    """The established TCP connections that kube-proxy translated from one frontend to a backend."""
+    """The established TCP connections from one frontend to a backend; direct if both are equal."""
 
     address: str
     port: int
@@ -46,22 +54,35 @@ class Report(NamedTuple):
     kept: tuple[Kept, ...] = ()
     open: tuple[Open, ...] = ()
     """Empty unless the request asked for a count."""
+    direct: bool = False
+    """The count includes all direct connections, which it never does before release 1.8."""
 
 
-async def count_open(host: Host) -> tuple[Open, ...]:
-    """Scan the conntrack table, or raise :class:`HostError`."""
-    counts = Counter[tuple[str, int, str, int]]()
+async def count_open(
+    host: Host, agents: Container[str] | None = None
+) -> tuple[tuple[Open, ...], bool]:
+    """Scan the conntrack table, or raise :class:`HostError`.
+
+    Also returns whether all direct connections are included. They are if they fit, and if the
+    addresses of the ``agents`` are given, whose probes must not count.
+    """
+    translated, direct = Counter[tuple[Socket, Socket]](), Counter[tuple[Socket, Socket]]()
+    clients = () if agents is None else host.clients()
 
     def tally(flow: Flow) -> bool:
-        if flow.established and len(counts) <= MAX_ROWS:
-            counts[*flow.frontend, *flow.backend] += 1
+        counts, client = direct if flow.direct else translated, flow.client[0]
+        is_wanted = not flow.direct or (client in clients and client not in (agents or ()))
+        if is_wanted and flow.established and len(counts) <= MAX_ROWS:
+            counts[flow.frontend, flow.backend] += 1
         return False  # Only the totals are needed.
 
     await host.flows(tally)
-    if len(counts) > MAX_ROWS:
+    if len(translated) > MAX_ROWS:
         raise HostError(f"connections lead to more than {MAX_ROWS} backends")
-    on_node = {address: host.is_local(address) for address in {pair[0] for pair in counts}}
-    return tuple(
-        Open(address, port, on_node[address], backend, backend_port, number)
-        for (address, port, backend, backend_port), number in counts.items()
+    on_node = set(filter(host.is_local, {frontend[0] for frontend, _ in translated}))
+    with_direct = agents is not None and len(direct) <= MAX_ROWS
+    found = tuple(
+        Open(*frontend, frontend[0] in on_node, *backend, number)
+        for (frontend, backend), number in (translated + direct).items()
     )
+    return found, with_direct

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Container
 from contextlib import AsyncExitStack, suppress
 from functools import partial
 from random import Random
@@ -66,16 +66,19 @@ class NodeAgent:
         self._metrics.covered.set(1)
         return None
 
-    async def report(self, count: bool) -> Report:  # noqa: FBT001 - a callback
-        """Describe the node agent, and scan the conntrack table only if ``count`` is set."""
+    async def report(self, count: bool, agents: Container[str] | None = None) -> Report:  # noqa: FBT001 - a callback
+        """Describe the node agent, and scan the conntrack table only if ``count`` is set.
+
+        :func:`count_open` describes ``agents``.
+        """
         obstacle = self._obstacle or self._watch.obstacle
         if obstacle:
             return Report(self._clock.wall_ns(), obstacle)
         try:
-            found = await count_open(self._host) if count else ()
+            found, direct = await count_open(self._host, agents) if count else ((), False)
         except HostError as error:
             return Report(self._clock.wall_ns(), error.message)
-        return Report(self._clock.wall_ns(), "", self._closer.kept(), found)
+        return Report(self._clock.wall_ns(), "", self._closer.kept(), found, direct)
 
 
 async def run(namespace: str, config_map: str, address: str, port: int) -> None:

@@ -30,13 +30,13 @@ _MAX_CONNECTIONS, _REQUEST_SECONDS = 64, 10.0
 def application(
     metrics: NodeMetrics,
     token: Callable[[], bytes],
-    reporting: Callable[[bool], Awaitable[report.Report]],
+    reporting: Callable[[bool, list[str] | None], Awaitable[report.Report]],
     connecting: Callable[[str, bool], Awaitable[Result]],
 ) -> web.Application:
     """Create the routes.
 
-    ``reporting`` takes whether to count connections. ``connecting`` takes an endpoint's name, and
-    whether to complete the handshake.
+    ``reporting`` takes whether to count connections, and the addresses in :data:`report.DIRECT`.
+    ``connecting`` takes an endpoint's name, and whether to complete the handshake.
     """
     one_scan = asyncio.Lock()
 
@@ -53,9 +53,13 @@ def application(
 
     async def answer(request: web.Request) -> web.Response:
         authenticate(request)
+        query = request.query
+        agents = query[report.DIRECT].split(",") if report.DIRECT in query else None
         async with one_scan:
-            found = await reporting("count" in request.query)
-        body = orjson.dumps(found._asdict(), default=list)
+            fields = (await reporting("count" in query, agents))._asdict()
+        if agents is None:
+            del fields["direct"]  # An agent before 1.8 rejects a field that it does not know.
+        body = orjson.dumps(fields, default=list)
         return web.Response(body=body, content_type="application/json")
 
     async def connect(request: web.Request) -> web.Response:

@@ -18,6 +18,11 @@ from replicator.probing.result import Result
 Dial = Callable[[str, int, float], Awaitable[tuple[Result, float]]]
 """Takes an IP address, a port and a timeout; returns the result and the round-trip time."""
 
+PROBE_PRIORITY = 4
+"""The socket priority by which a node agent recognizes the probes of the host's network.
+
+It needs no capability, is not sent, and shares its queue with the default priority.
+"""
 _RESULTS: dict[int | None, Result] = {
     # These two follow a completed handshake; a reset in reply to the SYN is ECONNREFUSED.
     errno.ECONNRESET: Result.ACCEPTED,
@@ -103,6 +108,9 @@ async def _dial(
     started, full = loop.time(), full or thoroughly
     try:
         with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as sock:
+            if sys.platform == "linux":
+                with suppress(OSError):
+                    sock.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, PROBE_PRIORITY)
             await connect(sock, address, port, seconds, full_handshake=full, confine=confine)
             rtt = _kernel_rtt(sock) or loop.time() - started
             deadline = loop.time() + _CLOSE_TIMEOUTS * seconds

@@ -188,12 +188,17 @@ class Node:
     def _corefile(self) -> str:
         # The image's nslookup ignores responses without the recursion-available flag.
         # The reverse zones do not fall through: NXDOMAIN stands in for an upstream reply.
+        # The names of the stock clients' Services are cached for 30 s, as by a standard Corefile.
         return f"""
 .:53 {{
   bind {self.addresses[0].node}
   errors
   header {{
     response set ra
+  }}
+  cache 30 stock.svc.cluster.local {{
+    success 9984 30 30
+    disable denial
   }}
   kubernetes cluster.local clusterset.local in-addr.arpa ip6.arpa {{
     kubeconfig {self.kubeconfig} e2e

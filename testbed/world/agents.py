@@ -62,6 +62,8 @@ class _Candidate:
 class _NoReports:
     """The node agents' reports are not modelled."""
 
+    agents = frozenset[str]()
+
     async def ask(self, *_: object, **__: object) -> dict[str, Any]:
         return {}
 

@@ -17,6 +17,7 @@ from replicator.node_agent.flows import Flow
 from replicator.node_agent.kube_proxy import Sync
 from replicator.node_agent.liveness import Liveness
 from replicator.node_agent.metrics import NodeMetrics
+from replicator.node_agent.refusals import Refused
 from testbed.world.api_server import ORDERS, MemorySession
 from testbed.world.cluster import PROXIED_NAMES, Cluster, Pod
 from testbed.world.kubernetes import MAIN_PORT, NAMESPACE, family_of
@@ -105,6 +106,12 @@ class ClientNode:
 
     def is_local(self, address: str) -> bool:
         return False
+
+    def clients(self) -> set[str]:
+        return set(_CLIENT_ADDRESSES.values())
+
+    async def refuse(self, refused: Refused) -> None:
+        assert not refused.clients, "every modelled connection goes through kube-proxy"
 
     async def test(self, flows: Sequence[Flow], chances: int) -> dict[Flow, Liveness]:
         results = dict.fromkeys(flows, Liveness.SILENT)

@@ -1,4 +1,4 @@
-"""Closing orders between this version and the code of releases 1.3 to 1.5."""
+"""Closing orders between this version and the code of releases 1.3 to 1.7."""
 
 import runpy
 from base64 import b64encode
@@ -61,7 +61,9 @@ def test_a_node_agent_ignores_the_entry_that_a_rollback_leaves_behind(old, order
     assert received(*writes) == [ALL, rolled_back, upgraded]
 
 
-@pytest.mark.parametrize("release", ["b0fcd177", "2ac9c78a", "069e6751"], ids=["1.4", "1.5", "1.6"])
+@pytest.mark.parametrize(
+    "release", ["b0fcd177", "2ac9c78a", "069e6751", "9fc5b7bc"], ids=["1.4", "1.5", "1.6", "1.7"]
+)
 async def test_an_older_node_agent_reads_the_orders_for_a_dead_node_as_a_narrow_outage(
     source_of, release
 ):

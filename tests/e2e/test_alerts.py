@@ -100,7 +100,7 @@ async def missing_node_agent(agents: AgentHarness) -> None:
     async def ask(token, take, *, count):
         return {"node-1": "no node agent runs on it"}
 
-    parts, nodes = agents["fjord-a"], SimpleNamespace(ask=ask)
+    parts, nodes = agents["fjord-a"], SimpleNamespace(ask=ask, agents=frozenset())
     imports, metrics = parts.local.imports, parts.views.metrics.__self__.metrics
     census = OpenConnections(imports, None, nodes, agents.clock, metrics, None).census
     await census.step()

@@ -17,8 +17,8 @@ class Census:
 
     has_node_agents = True
 
-    def __init__(self, *numbers, stay=None, uncounted=(), **more):
-        self.more = more
+    def __init__(self, *numbers, stay=None, uncounted=(), awaited=True, **more):
+        self.more, self.awaited = more, awaited
         self.numbers, self.stay, self.uncounted = list(numbers), stay, list(uncounted)
 
     def count(self, cluster, service, within):
@@ -26,12 +26,13 @@ class Census:
         if within is not None and len(self.numbers) > 1:
             del self.numbers[0]
         row = {"service": "shop/cart", "cluster": "fjord", "connections": number, "stay": self.stay}
-        items = [row] if number else []
+        items = [row | {"awaited": self.awaited}] if number else []
         return {
             "node_agents": True,
             "age_seconds": 0,
             "items": items,
             "uncounted": self.uncounted,
+            "counts_direct": True,
             **self.more,
         }
 
@@ -108,7 +109,10 @@ async def test_a_drain_with_a_delay_fails_if_connections_outlast_the_timeout(run
     assert "still have 3 open connections: 3 to shop/cart (no other usable" in done.err
 
 
-@pytest.mark.parametrize("tundra", [{}, {"tundra": Census(0, uncounted=[NODE])}])
+@pytest.mark.parametrize(
+    "tundra",
+    [{}, {"tundra": Census(0, uncounted=[NODE])}, {"tundra": Census(0, counts_direct=False)}],
+)
 async def test_a_drain_with_a_delay_does_not_take_unknown_for_zero(run, counts, tundra):
     counts(mesa=Census(0), **tundra)
     done = await run(*CLOSING)
@@ -160,3 +164,16 @@ async def test_explain_shows_the_connections_by_cluster_and_the_nodes_without_a_
     assert f"Open connections: 6 to fjord ({NO_DELAY})." in shown
     assert "on node n1 of tundra are unknown" in shown
     assert "Open connections: none." in (await run("explain", "shop/cart")).out
+
+
+async def test_explain_does_not_say_none_if_the_agent_counts_no_direct_connections(run, counts):
+    counts(mesa=Census(0, counts_direct=False))
+    shown = (await run("explain", "shop/cart")).out
+    assert ("Open connections: none" in shown, "too old to count" in shown) == (False, True)
+
+
+async def test_a_drain_reports_the_connections_to_members_without_waiting_for_them(run, counts):
+    counts(mesa=Census(0), tundra=Census(4, stay="members", awaited=False))
+    done = await run(*CLOSING)
+    assert (done.status, "tundra still have 4 open connections" in done.err) == (0, True)
+    assert "no connection to fjord remains open in mesa\n" in done.err

@@ -2,6 +2,7 @@
 
 from replicator.node_agent.kube_proxy import Sync
 from replicator.node_agent.liveness import Liveness
+from replicator.node_agent.refusals import Refused
 
 
 class FakeNode:
@@ -11,6 +12,7 @@ class FakeNode:
         self.clock, self.table, self.sync = clock, set(), Sync("1", 0.0)
         self.liveness = lambda _: Liveness.SILENT
         self.addresses, self.scans, self.tests = set(), 0, 0
+        self.forwarded, self.refused = set(), Refused()
 
     async def proxy_sync(self):
         return self.sync
@@ -21,6 +23,12 @@ class FakeNode:
 
     def is_local(self, address):
         return address in self.addresses
+
+    def clients(self):
+        return {flow.client[0] for flow in self.table} - self.forwarded
+
+    async def refuse(self, refused):
+        self.refused = refused
 
     async def test(self, flows, chances):
         await self.clock.sleep(0.5 * chances)
@@ -34,4 +42,5 @@ class FakeNode:
         self.table -= set(flows)
 
     async def tidy(self, *, now=False):
-        pass
+        if now:
+            self.refused = Refused()

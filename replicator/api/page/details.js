@@ -76,12 +76,14 @@ async function fetchCount(prefix, service) {
   throw new Error("the agent gave no count in time");
 }
 
-function renderCount({ node_agents: nodeAgents, items, uncounted, excluded_nodes: excluded }) {
+function renderCount({ node_agents: nodeAgents, items, uncounted: gaps, counts_direct: countsDirect, excluded_nodes: excluded }) {
   if (!nodeAgents) return [make("p", { className: "quiet" }, "Only new connections follow a route, and open ones stay: this cluster has no node agents.")];
+  const uncounted = countsDirect ? gaps : [...gaps, { reason: "its agent is too old to count those of ingress controllers and headless clients" }];
+  const none = excluded ? "none on the covered nodes" : "none";
   const rows = items.map((one) => `${one.connections} to ${one.cluster ?? "no cluster"} (${one.stay ?? "to be closed"})`);
   const where = ({ nodes }) => (nodes ? ` on ${plural(nodes.count, "node")} (${nodes.names.join(", ")})` : "");
   return [
-    rows.length || !uncounted.length ? make("p", {}, `Open connections: ${rows.join(", ") || "none"}.`) : "",
+    rows.length || !uncounted.length ? make("p", {}, `Open connections: ${rows.join(", ") || none}.`) : "",
     ...uncounted.map((one) => make("p", { className: "quiet" }, `Open connections${where(one)} are unknown: ${one.reason}.`)),
     excluded ? make("p", { className: "quiet" }, `Open connections${where({ nodes: excluded })} are neither counted nor closed: the node agents' placement excludes these nodes.`) : "",
   ];

@@ -13,13 +13,15 @@ class OpenConnections(TypedDict):
     """Established TCP connections from this cluster's nodes to a service in one cluster.
 
     ``cluster`` is null if no cluster lists the endpoint. ``stay`` says why the connections stay
-    open, and is null if node agents close them after their delay.
+    open, and is null if node agents close them after their delay. ``awaited`` is false for those
+    that no drain ends or waits for: to members of a database, and to ports that no service lists.
     """
 
     service: str
     cluster: str | None
     connections: int
     stay: str | None
+    awaited: NotRequired[bool]
 
 
 class Uncounted(TypedDict):
@@ -35,10 +37,12 @@ class ConnectionCount(TypedDict):
 
     ``age_seconds`` is the time since the count began; null if there is none. ``excluded_nodes`` is
     present if the DaemonSet leaves out nodes on purpose. Their connections are not counted.
+    An agent before 1.8 omits ``counts_direct``, and the connections that bypass kube-proxy.
     """
 
     node_agents: bool
     age_seconds: float | None
     items: list[OpenConnections]
     uncounted: list[Uncounted]
+    counts_direct: NotRequired[bool]
     excluded_nodes: NotRequired[ServiceSample]

@@ -81,48 +81,56 @@ def _enter(cluster: Cluster, *namespaces: str) -> list[str]:
     return ["nsenter", *namespaces, target, "env", "--ignore-environment", "PATH=/usr/bin"]
 
 
-def wait_for_route(
-    cluster: Cluster, service: str, to: str, version: int = 4, within: float = 90
-) -> None:
-    """Wait until new connections from the client pod to a Service lead only to cluster ``to``."""
-    url = f"http://{servers.cluster_ip(cluster, service, version)}:{servers.PORTS['http']}/"
+def resolved(cluster: Cluster, name: str) -> list[str]:
+    """Return the IPv4 addresses that a name has in the client pod."""
+    command = [*_enter(cluster, "--net", "--mount"), "getent", "ahostsv4", name]
+    lines = subprocess.run(command, capture_output=True, text=True, check=False).stdout.splitlines()
+    return sorted({line.split()[0] for line in lines})
+
+
+def wait_for_route(cluster: Cluster, host: str, to: str, within: float = 90) -> None:
+    """Wait until new connections from the client pod to a host lead only to cluster ``to``."""
     enter = _enter(cluster, "--net")
     curl = "curl", "--silent", "--globoff", "--fail-early", "--max-time", "1"
     times = 20
-    command = [*enter, *curl, "--header", "Connection: close", "--write-out", "\n", *[url] * times]
+    options = "--header", "Connection: close", "--write-out", "\n"
 
     def arrives() -> bool:
+        # curl comes from this machine, and does not use the pod's resolver.
+        addresses = resolved(cluster, host) if host.endswith(".local") else [host]
+        urls = [f"http://{address}:{servers.PORTS['http']}/" for address in addresses]
+        command = [*enter, *curl, *options, *(urls * times)[:times]]
         replies = subprocess.run(command, capture_output=True, text=True, check=False).stdout
         return replies.split()[::2] == [to] * times
 
-    wait_for(arrives, f"new connections to {service} to reach {to}", within)
+    wait_for(arrives, f"new connections to {host} to reach {to}", within)
 
 
 @contextmanager
 def connected(
     cluster: Cluster,
-    service: str,
-    to: str,
+    host: str,
+    to: str | None,
     *,
-    version: int = 4,
     tuned: bool = False,
     idle: bool = False,
 ) -> Iterator[Clients]:
-    """Run all clients against a Service during the block, once its route leads to cluster ``to``.
+    """Run all clients against a host during the block, once its route leads to cluster ``to``.
 
-    ``version`` is the IP version. ``tuned`` gives the clients settings that detect a dead peer.
+    None waits for no cluster. ``tuned`` gives the clients settings that detect a dead peer.
     ``idle`` runs clients that use their connections only before and after the block.
     """
-    wait_for_route(cluster, service, to, version)
+    if to:
+        wait_for_route(cluster, host, to)
     enter, clients = _enter(cluster, "--net", "--mount", "--pid"), Clients()
-    arguments = servers.cluster_ip(cluster, service, version), "tuned" if tuned else "default"
+    arguments = host, "tuned" if tuned else "default"
     with ExitStack() as stack:
         for interpreter, program in _IDLE_PROGRAMS if idle else _PROGRAMS:
             command = [*enter, interpreter, f"{servers.PROGRAMS}/{program}", *arguments]
             stack.enter_context(_running(command, clients))
         if idle:
             wait_for(lambda: all(map(clients.results.get, IDLE_CLIENTS)), "the idle clients")
-        else:
+        elif to:
             clients.settle(to)
         yield clients
 

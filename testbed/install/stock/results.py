@@ -8,7 +8,17 @@ from typing import NamedTuple
 
 from testbed.install.load import FAILED
 
-CLIENTS = ("grpc", "grpc-stream", "http", "http2", "postgres", "redis")
+CLIENTS = (
+    "grpc",
+    "grpc-stream",
+    "http",
+    "http2",
+    "postgres",
+    "redis",
+    "grpc-balanced",
+    "http-stream",
+    "websocket",
+)
 IDLE_CLIENTS = ("grpc", "postgres", "redis")
 TIMED_OUT = "timeout"
 

@@ -4,17 +4,18 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass
 from typing import Any
 
 from testbed.install import outages, scenarios
 from testbed.install.clusters import Cluster
 
-from . import clients, servers
+from . import clients, ingress, servers
 from .clients import Clients
 
 SERVICE = "main"
+WAYS = "cluster-ip", "ingress", "headless"
 CLOSE_AFTER = "close-connections-after"
 
 
@@ -27,6 +28,8 @@ class Site:
     """East, whose kube-proxy uses nftables, or west, which uses iptables."""
     version: int = 4
     """The IP version of the Services' addresses."""
+    via: str = WAYS[0]
+    """How the clients reach a Service."""
 
     @property
     def local(self) -> Cluster:
@@ -57,20 +60,42 @@ class Site:
         """Connect all clients to north through a Service that has no local pods."""
         policy = {"failover": "north" if only_north else f"north,{self.spare}"}
         policy |= {CLOSE_AFTER: close_after} if close_after else {}
-        servers.expose(self.clusters.values(), self.local, service, policy, tuned=tuned)
-        scenarios.restore_all_zones(self.local, self.clusters.values())
-        try:
-            clients.wait_for_route(self.local, service, "north", self.version, within=5)
-        except TimeoutError:  # a verdict on this Service alone is still in its recovery delay
-            outages.forget_probe_results(self.local)
-        with clients.connected(
-            self.local, service, "north", version=self.version, tuned=tuned, idle=idle
-        ) as running:
-            yield running
+        everywhere, headless = self.clusters.values(), self.via == "headless"
+        servers.expose(everywhere, self.local, service, policy, tuned=tuned, headless=headless)
+        with ExitStack() as stack:
+            if (
+                self.via != "cluster-ip"
+            ):  # Every Service of a pod decides on its direct connections.
+                stack.callback(servers.unexpose, everywhere, service)
+            if self.via == "ingress":
+                stack.enter_context(ingress.serving(self.local, service))
+            scenarios.restore_all_zones(self.local, everywhere)
+            host = self._host(service)
+            try:
+                clients.wait_for_route(self.local, host, "north", within=35 if headless else 5)
+            except TimeoutError:  # a verdict on this Service alone is still in its recovery delay
+                outages.forget_probe_results(self.local)
+            with clients.connected(self.local, host, "north", tuned=tuned, idle=idle) as running:
+                yield running
+
+    def running(self, to: str | None, host: str = "") -> AbstractContextManager[Clients]:
+        """Run further clients, by default against the main Service."""
+        return clients.connected(self.local, host or self._host(SERVICE), to)
+
+    def _host(self, service: str) -> str:
+        if self.via == "ingress":
+            return ingress.HOST
+        if self.via == "headless":
+            return f"{service}.{servers.NAMESPACE}.svc.cluster.local"
+        return servers.cluster_ip(self.local, service, self.version)
+
+    def resolved(self) -> list[str]:
+        """Return the addresses of the main Service, as the clients resolve them."""
+        return clients.resolved(self.local, self._host(SERVICE))
 
     def wait_for_route(self, to: str, service: str = SERVICE) -> None:
         """Wait until new connections lead to cluster ``to``."""
-        clients.wait_for_route(self.local, service, to, self.version)
+        clients.wait_for_route(self.local, self._host(service), to)
 
     def explained(self, service: str = SERVICE) -> str:
         """Return the output of ``explain`` in the clients' cluster."""

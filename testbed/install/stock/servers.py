@@ -17,11 +17,19 @@ NAMESPACE = "stock"
 SCOPE = f"--namespace={NAMESPACE}"
 PROGRAMS = "/programs"
 """The directory in the pods that has the files of ``programs/``."""
-PORTS = {"http": 8080, "http2": 8081, "grpc": 8082, "postgres": 5432, "redis": 6379}
+PORTS = {
+    "http": 8080,
+    "http2": 8081,
+    "grpc": 8082,
+    "streams": 8083,
+    "postgres": 5432,
+    "redis": 6379,
+}
 _TUNED_PORTS = PORTS | {"http": 9080, "http2": 9081, "grpc": 9082}
 SECOND = "second"
 """The name with which the pod of :func:`second_pod` replies, instead of its cluster's."""
 _GRACE_SECONDS = 3600
+_MEMBERS = "members"
 
 
 @contextmanager
@@ -77,6 +85,8 @@ def _deployment(cluster: Cluster, app: str, fields: Mapping[str, Any]) -> dict[s
     }
     pod = {
         "containers": [container],
+        "hostname": app,
+        "subdomain": _MEMBERS,
         "volumes": [{"name": "programs", "configMap": {"name": "programs"}}],
         "nodeSelector": {"kubernetes.io/hostname": cluster.addresses.name},
         "terminationGracePeriodSeconds": _GRACE_SECONDS,
@@ -117,6 +127,7 @@ def expose(
     policy: Mapping[str, str],
     *,
     tuned: bool = False,
+    headless: bool = False,
 ) -> None:
     """Create or reset a global Service for all the servers, which has no pods in ``local``.
 
@@ -131,10 +142,40 @@ def expose(
         settings = {"global": "true", **own}
         annotations = {f"replicator.dev/{key}": value for key, value in settings.items()}
         spec = {"selector": {"app": app}, "ports": ports, "ipFamilyPolicy": "PreferDualStack"}
+        spec |= {"clusterIP": "None"} if headless else {}
         metadata = {"name": name, "namespace": NAMESPACE, "annotations": annotations}
         cluster.apply({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec})
 
     in_parallel(apply, clusters)
+
+
+def unexpose(clusters: Iterable[Cluster], name: str) -> None:
+    """Delete a Service everywhere."""
+    in_parallel(lambda one: one.kubectl(SCOPE, "delete", "service", name), clusters)
+
+
+@contextmanager
+def as_member(cluster: Cluster) -> Iterator[str]:
+    """Export the servers as the member of a database during the block, and yield its DNS name."""
+    metadata = {"name": _MEMBERS, "namespace": NAMESPACE}
+    ports = [{"name": name, "port": port} for name, port in PORTS.items()]
+    spec = {"clusterIP": "None", "selector": {"app": "servers"}, "ports": ports}
+    export = {"apiVersion": "multicluster.x-k8s.io/v1alpha1", "kind": "ServiceExport"}
+    cluster.apply(
+        {"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec},
+        export | {"metadata": metadata},
+    )
+    try:
+        yield f"servers.{cluster.name}.{_MEMBERS}.{NAMESPACE}.svc.clusterset.local"
+    finally:
+        cluster.kubectl(SCOPE, "delete", "serviceexport,service", _MEMBERS)
+
+
+def sockets(cluster: Cluster) -> set[tuple[str, ...]]:
+    """Return both ends of each connection that the servers hold, from their pod's kernel tables."""
+    command = "ss", "--no-header", "--numeric", "--tcp", "state", "established"
+    lines = cluster.run("nsenter", "--net", f"--target={pid(cluster)}", *command).splitlines()
+    return {tuple(line.split()[2:4]) for line in lines if "127.0.0.1" not in line}
 
 
 def add_local_pods(local: Cluster, name: str) -> None:

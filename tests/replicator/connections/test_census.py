@@ -55,6 +55,9 @@ class Node:
     def is_local(self, address):
         return address == "10.0.0.1"
 
+    def clients(self):
+        return {"10.1.0.9"}
+
     async def run(self):
         pass
 
@@ -68,6 +71,7 @@ class Cluster:
     def __init__(self, region):
         self.region, self.coverage, self.error = region, Coverage(), None
         self.nodes = {"a": Node(region), "b": Node(region)}
+        self.agents = []
         self.placement = {"tolerations": [{"operator": "Exists"}]}
         agents = NodeAgents(self, "replicator-system", "replicator-connections", region.clock)
         self.census = Census(region.router, region.dispatcher, agents, self.coverage, region.clock)
@@ -75,6 +79,10 @@ class Cluster:
     async def list_objects(self, path, selector="", *, metadata_only=False):
         if self.error:
             raise self.error
+        if selector == "replicator.dev/agent=true":
+            for pod in self.agents:
+                yield pod
+            return
         if path.endswith("/daemonsets"):
             if self.placement is None:
                 raise ClusterError("daemonsets is forbidden")
@@ -125,7 +133,8 @@ async def east(cluster_of):
 
 
 async def test_a_count_sums_the_nodes_and_leaves_out_other_services_and_handshakes(east):
-    east.nodes["a"].table = [flow(), flow(), flow(("10.96.0.6", 80)), flow(established=False)]
+    other_service = flow(("10.96.0.6", 80), ("10.1.0.1", 8080))
+    east.nodes["a"].table = [flow(), flow(), other_service, flow(established=False)]
     east.nodes["b"].table = [flow(), flow(backend=("10.9.9.9", 8080))]
     assert await east.rows() == [
         (None, 1, "the endpoint was removed"),
@@ -139,7 +148,10 @@ async def test_a_node_port_counts_only_at_an_address_of_the_node(east):
     port = {"name": "http", "port": 80, "nodePort": 30080}
     east.region.service({"clusterIP": FRONTEND[0], "ports": [port]}, affinity="none")
     east.nodes["a"].table = [flow(("10.0.0.1", 30080)), flow(("10.96.0.6", 30080))]
-    assert await east.rows() == [("west", 1, "the route uses the endpoint")]
+    assert await east.rows() == [
+        ("west", 1, "the route uses the endpoint"),
+        ("west", 1, "they came through an external IP or another Service"),
+    ]
 
 
 @pytest.mark.parametrize(
@@ -160,14 +172,6 @@ async def test_a_count_says_why_connections_to_a_drained_cluster_stay(
     await east.region.closed(seconds)
     [(_, _, found)] = await east.rows()
     assert found is stay or found.startswith(stay)
-
-
-async def test_a_headless_service_is_uncounted_instead_of_having_no_connections(east):
-    east.region.store.remove("Service", "shop", "cart")
-    east.region.service({"clusterIP": "None"}, affinity="none")
-    [gap] = (await east.count("west"))["uncounted"]
-    assert gap["services"] == {"count": 1, "names": ["shop/cart"]}
-    assert (await east.count("elsewhere"))["uncounted"] == []
 
 
 async def test_no_node_scans_conntrack_unless_a_count_is_requested(east):
@@ -328,7 +332,7 @@ async def test_an_idle_census_asks_once_a_minute_and_a_request_wakes_it():
                 await asyncio.sleep(0)
 
     await region.closed()
-    nodes = SimpleNamespace(ask=ask)
+    nodes = SimpleNamespace(ask=ask, agents=frozenset())
     census = Census(region.router, region.dispatcher, nodes, Coverage(), region.clock)
     task = asyncio.create_task(census.run())
     await after(90)

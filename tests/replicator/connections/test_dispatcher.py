@@ -74,7 +74,7 @@ async def test_an_outage_order_lasts_as_long_as_its_verdict():
     assert await east.closed(3600) == WEST
     assert east.document.issued_ns == east.clock.wall_ns()
     assert not east.dispatcher.has_new_orders
-    assert east.dispatcher.why_open(CART, "10.2.0.1") == ""
+    assert east.dispatcher.why_open([CART], "10.2.0.1") == ""
     east.set_unreachable()
     assert await east.closed() == set()
 

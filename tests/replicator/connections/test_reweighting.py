@@ -38,7 +38,7 @@ async def scaled_up():
 
 async def test_a_count_explains_the_connections_that_a_scale_up_leaves_open():
     east, displaced = await scaled_up()
-    assert all("unchanged weight" in east.dispatcher.why_open(CART, one) for one in displaced)
+    assert all("unchanged weight" in east.dispatcher.why_open([CART], one) for one in displaced)
 
 
 @pytest.mark.parametrize("seed", range(3))

@@ -211,14 +211,16 @@ async def test_orders_that_no_agent_renews_cause_no_scan(node):
     assert (await node.after(5), node.scans) == ({flow()}, 0)
 
 
-def test_only_open_and_translated_conntrack_entries_are_parsed():
+def test_open_conntrack_entries_are_parsed_except_direct_handshakes():
     line = (
         "tcp      6 431999 ESTABLISHED src=10.1.0.9 dst=10.96.0.5 sport=40000 dport=80 "
         "src=10.2.0.1 dst=10.1.0.9 sport=8080 dport=40000 [ASSURED] mark=0 use=1"
     )
     assert parse(line) == flow()
     assert parse(line.replace("ESTABLISHED", "TIME_WAIT")) is None
-    assert parse(line.replace("10.2.0.1", "10.96.0.5").replace("8080", "80")) is None
+    direct = line.replace("10.2.0.1", "10.96.0.5").replace("8080", "80")
+    assert parse(direct) == flow(backend=FRONTEND)
+    assert parse(direct.replace("ESTABLISHED", "SYN_SENT")) is None
 
 
 def test_rules_name_one_connection():

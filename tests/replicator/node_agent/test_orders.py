@@ -36,6 +36,12 @@ NARROW = Order(
     OUTAGE.target._replace(cluster="south", narrow=True), OUTAGE.frontends, frozenset({"10.4.0.1"})
 )
 ALL = Document(NOW, (OUTAGE, NARROW, PLANNED), nodes=12)
+WITH_DIRECT = Document(
+    NOW,
+    (OUTAGE._replace(direct=frozenset({"10.2.0.1"})), NARROW, PLANNED),
+    nodes=12,
+    agents=frozenset({"10.1.0.7"}),
+)
 WITHOUT_NARROW = Document(NOW, (OUTAGE, PLANNED))
 
 
@@ -47,10 +53,17 @@ def entry(fields):
     return gzip.compress(json.dumps(fields).encode())
 
 
-@pytest.mark.parametrize(("key", "document"), [(KEY, ALL), (KEY_V1, WITHOUT_NARROW)])
-def test_each_version_is_written_and_read_as_recorded(key, document):
-    assert json.loads(gzip.decompress(encode(ALL)[key])) == recorded(key)
-    assert decode({key: entry(recorded(key))}) == document
+@pytest.mark.parametrize(
+    ("key", "file", "document"),
+    [(KEY, "orders-2-revision-2.json", WITH_DIRECT), (KEY_V1, KEY_V1, WITHOUT_NARROW)],
+)
+def test_each_version_is_written_and_read_as_recorded(key, file, document):
+    assert json.loads(gzip.decompress(encode(WITH_DIRECT)[key])) == recorded(file)
+    assert decode({key: entry(recorded(file))}) == document
+
+
+def test_the_first_revision_of_version_2_is_read_without_direct_addresses():
+    assert decode({KEY: entry(recorded(KEY))}) == ALL
 
 
 def test_version_2_is_read_if_both_entries_come_from_one_write():
@@ -98,7 +111,7 @@ def incompressible_orders():
 
 def shortest_orders():
     target = Target("a", "b", "c", "", "TCP", 1, outage=True, probe=True, since_ns=NOW, narrow=True)
-    return [Order(target, (("", 1),), frozenset({"::1"}))] * 30_000
+    return [Order(target, (("", 1),), frozenset({"::1"}), frozenset({"::1"}))] * 30_000
 
 
 @pytest.mark.parametrize("make", [incompressible_orders, shortest_orders])

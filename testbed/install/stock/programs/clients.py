@@ -13,7 +13,8 @@ import socket
 import sys
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
+from contextlib import suppress
 from typing import Any
 
 import aiohttp
@@ -55,20 +56,23 @@ def report(client: str, result: str) -> None:
     os.write(sys.stdout.fileno(), f"{time.monotonic():.3f} {client} {result}\n".encode())
 
 
-def channel() -> grpc.Channel:
+def channel(policy: str = "pick_first") -> grpc.Channel:
     # Two channels of one process would otherwise share their connection.
-    options = SETTINGS["grpc"] | {"grpc.use_local_subchannel_pool": 1}
+    options = SETTINGS["grpc"] | {
+        "grpc.use_local_subchannel_pool": 1,
+        "grpc.lb_policy_name": policy,
+    }
     return grpc.insecure_channel(f"{HOST}:8082", list(options.items()))
 
 
-def grpc_unary() -> None:
-    call = channel().unary_unary("/Stock/Unary")
+def grpc_unary(name: str = "grpc", policy: str = "pick_first") -> None:
+    call = channel(policy).unary_unary("/Stock/Unary")
     while True:
         try:
-            report("grpc", call(b"", timeout=TIMEOUT).decode())
+            report(name, call(b"", timeout=TIMEOUT).decode())
         except grpc.RpcError as error:
             late = error.code() == grpc.StatusCode.DEADLINE_EXCEEDED
-            report("grpc", TIMED_OUT if late else CLOSED)
+            report(name, TIMED_OUT if late else CLOSED)
         time.sleep(INTERVAL)
 
 
@@ -88,13 +92,41 @@ async def http() -> None:
     async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(TIMEOUT)) as session:
         while True:
             try:
-                async with session.get(f"http://{HOST}:8080/") as response:
+                async with session.get(f"http://{HOST}:8080/", raise_for_status=True) as response:
                     report("http", await response.text())
             except TimeoutError:
                 report("http", TIMED_OUT)
             except aiohttp.ClientError:
                 report("http", CLOSED)
             await asyncio.sleep(INTERVAL)
+
+
+async def http_stream(session: aiohttp.ClientSession) -> AsyncIterator[bytes]:
+    async with session.get(f"http://{HOST}:8083/stream", raise_for_status=True) as response:
+        async for line in response.content:
+            yield line
+
+
+async def websocket(session: aiohttp.ClientSession) -> AsyncIterator[bytes]:
+    async with session.ws_connect(f"http://{HOST}:8083/websocket") as link:
+        async for message in link:
+            if message.type is aiohttp.WSMsgType.BINARY:
+                yield message.data
+
+
+async def follow(name: str, lines: Callable[[aiohttp.ClientSession], AsyncIterator[bytes]]) -> None:
+    """Read a stream. aiohttp's default limit of five minutes would count as a closing."""
+    async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout()) as session:
+        while True:
+            with suppress(aiohttp.ClientError):
+                async for line in lines(session):
+                    report(name, line.decode().strip())
+            report(name, CLOSED)
+            await asyncio.sleep(INTERVAL)
+
+
+async def aiohttp_clients() -> None:
+    await asyncio.gather(http(), follow("http-stream", http_stream), follow("websocket", websocket))
 
 
 def postgres() -> None:
@@ -129,7 +161,11 @@ def subscriber() -> None:
 
 def main() -> None:
     clients: list[Callable[[], None]] = [grpc_unary, grpc_stream, postgres, subscriber]
-    for client in (*clients, lambda: asyncio.run(http())):
+    clients += [
+        lambda: grpc_unary("grpc-balanced", "round_robin"),
+        lambda: asyncio.run(aiohttp_clients()),
+    ]
+    for client in clients:
         threading.Thread(target=client, daemon=True).start()
     sys.stdin.read()
     os._exit(0)  # the libraries' exit handlers would wait for blocked calls

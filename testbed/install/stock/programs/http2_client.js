@@ -46,7 +46,9 @@ function request() {
     setTimeout(request, INTERVAL_MS);
   }
 
-  stream.on("data", (chunk) => (body += chunk));
+  let status;
+  stream.on("response", (headers) => (status = headers[":status"]));
+  stream.on("data", (chunk) => (body += status === 200 ? chunk : ""));
   stream.on("error", () => {}); // "close" follows
   stream.on("close", closed);
 }

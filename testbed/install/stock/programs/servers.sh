@@ -1,4 +1,4 @@
-# Starts nginx, PostgreSQL, Redis and a gRPC server. Every reply names $CLUSTER.
+# Starts nginx, PostgreSQL, Redis, a gRPC server and a stream server. Every reply names $CLUSTER.
 # As process 1 this shell ignores SIGTERM, so the servers run throughout the grace period.
 set -eu
 
@@ -37,5 +37,6 @@ until redis-cli ping 2> /dev/null; do sleep 0.2; done
 redis-cli set cluster "$CLUSTER"
 redis-cli -r -1 -i 0.2 publish cluster "$CLUSTER" > /dev/null &
 
+python3 /programs/stream_server.py "$CLUSTER" &
 python3 /programs/grpc_server.py "$CLUSTER" &
 wait

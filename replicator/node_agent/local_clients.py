@@ -1,0 +1,49 @@
+"""Tells the clients on this node from those whose packets it only forwards or receives.
+
+A node agent may not list pods, so it reads the node's routes. A pod of this node is a neighbor on a
+veth or a bridge. An interface that has a router on it leads to other nodes instead.
+"""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterable
+
+from replicator.node_agent import netlink
+from replicator.node_agent.flows import family
+
+_POD_INTERFACES = frozenset({"veth", "bridge", "netkit"})
+
+
+class LocalClients:
+    """The addresses of the node and of its pods."""
+
+    def __init__(self, routes: Iterable[netlink.Route]) -> None:
+        self._networks: dict[tuple[int, int], set[int]] = {}
+        """The prefixes, by the size of an address in bytes and the number of host bits."""
+        for route in routes:
+            size = len(route.destination)
+            host_bits = 8 * size - route.length
+            prefix = int.from_bytes(route.destination) >> host_bits
+            self._networks.setdefault((size, host_bits), set()).add(prefix)
+
+    def __contains__(self, address: object) -> bool:
+        """Whether a client with this IP address runs on the node."""
+        packed = socket.inet_pton(family(str(address)), str(address))
+        number = int.from_bytes(packed)
+        return any(
+            size == len(packed) and number >> host_bits in prefixes
+            for (size, host_bits), prefixes in self._networks.items()
+        )
+
+
+def read() -> LocalClients:
+    """Return the current addresses, or raise OSError."""
+    routes = list(netlink.routes())
+    uplinks = {one.interface for one in routes if one.has_gateway or not one.length}
+    kinds = netlink.interface_kinds()
+    to_pods = {index for index, kind in kinds.items() if kind in _POD_INTERFACES} - uplinks
+    # A transparent proxy has a local default route, which names no address of the node.
+    return LocalClients(
+        one for one in routes if one.length and (one.is_local or one.interface in to_pods)
+    )

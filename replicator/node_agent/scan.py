@@ -1,0 +1,45 @@
+"""Finds the connections that orders name, in one pass over the conntrack table."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterator, Sequence
+
+from replicator.node_agent.flows import Flow, Socket
+from replicator.node_agent.host import Host
+from replicator.node_agent.orders import Order, Target
+
+
+class Scan:
+    """One pass for some orders. The direct connections of the ``agents`` are probes."""
+
+    def __init__(self, host: Host, orders: Sequence[Order], agents: Container[str]) -> None:
+        self._host, self._agents = host, agents
+        self._translated: dict[tuple[str, str, int], list[Order]] = {}
+        self._direct: dict[Socket, list[Target]] = {}
+        for order in orders:
+            for frontend in order.frontends:
+                self._translated.setdefault((order.target.protocol, *frontend), []).append(order)
+            for address in order.direct:
+                self._direct.setdefault((address, order.target.port), []).append(order.target)
+        self._clients = host.clients() if self._direct else ()
+
+    async def run(self) -> dict[Target, list[Flow]]:
+        """Return the connections of each order that has any, or raise :class:`HostError`."""
+        found: dict[Target, list[Flow]] = {}
+        for flow in await self._host.flows(lambda one: any(self._targets_of(one))):
+            for target in dict.fromkeys(self._targets_of(flow)):
+                found.setdefault(target, []).append(flow)
+        return found
+
+    def _targets_of(self, flow: Flow) -> Iterator[Target]:
+        if flow.direct:
+            client, targets = flow.client[0], self._direct.get(flow.backend)
+            if targets and client in self._clients and client not in self._agents:
+                yield from targets
+            return
+        (address, port), (backend, backend_port) = flow.frontend, flow.backend
+        for frontend in (address, ""):
+            for order in self._translated.get((flow.protocol, frontend, port), ()):
+                matches = order.target.port == backend_port and backend in order.addresses
+                if matches and (frontend or self._host.is_local(address)):
+                    yield order.target

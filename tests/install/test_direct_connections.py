@@ -1,0 +1,110 @@
+"""Stock clients that reach pods through Traefik or a headless name, instead of kube-proxy.
+
+The servers' own sockets are the oracle for counts. ``bench.outage_connections`` measures the times.
+"""
+
+import json
+
+import pytest
+
+from testbed.install import outages
+from testbed.install.stock import outages as stock_outages
+from testbed.install.stock import servers
+from testbed.install.stock.results import CLIENTS
+from testbed.install.stock.scenarios import Site
+from testbed.waiting import wait_for
+
+from .open_connections import stay_in_north
+
+pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(900, func_only=True)]
+
+CLOSING = "--close-connections-after=2s", "--wait", "--timeout=150s"
+
+
+def counted(site):
+    explained = site.local.replicator("explain", "stock/main", "--output=json")
+    count = json.loads(explained)["connections"]
+    assert count["uncounted"] == []
+    return sum(row["connections"] for row in count["items"] if row["cluster"] == "north")
+
+
+def leave_a_dark_region(site):
+    with site.connected() as clients, outages.dark(site.north):
+        clients.settle(site.spare, within=90)
+
+
+def are_counted_and_follow_a_drain(site):
+    orphans = servers.sockets(site.north)  # A server keeps its end of what an outage closed.
+    with site.connected() as clients:
+
+        def held():
+            return len(servers.sockets(site.north) - orphans)
+
+        wait_for(lambda: counted(site) == held() > 0, "the count to equal the servers' sockets", 30)
+        with site.drained(*CLOSING) as result:
+            assert "no connection to north remains open in east, west" in result["notes"]
+            assert held() == 0
+            clients.settle(site.spare)
+
+
+CHECKS = are_counted_and_follow_a_drain, leave_a_dark_region
+
+
+@pytest.mark.parametrize("via", ["ingress", "headless"])
+@pytest.mark.parametrize("check", CHECKS)
+def test_direct_connections_to_pod_addresses(with_node_agents, check, via):
+    check(Site(with_node_agents, via=via))
+
+
+def test_an_open_round_robin_channel_stops_calling_a_dark_region(with_node_agents):
+    site = Site(with_node_agents, via="headless")
+    with site.connected():
+        site.local.kubectl(servers.SCOPE, "annotate", "service/main", "replicator.dev/failover-")
+        wait_for(lambda: len(site.resolved()) == 2, "both regions in the name", 90)
+        with site.running(None) as clients:
+            wait_for(lambda: clients.watch(2)["grpc-balanced"] == {"north", "west"}, "both regions")
+            with outages.dark(site.north):
+                clients.settle("west", only=["grpc-balanced"])
+
+
+def test_working_direct_connections_survive_a_firewall_that_blocks_only_probes(with_node_agents):
+    site, fault = Site(with_node_agents, via="ingress"), stock_outages.firewall_admits_only_clients
+    with site.connected() as clients, fault(site):
+        site.wait_for_route(site.spare)
+        seen = clients.watch(stock_outages.QUIET)
+        streams = "grpc-stream", "http-stream", "websocket", "postgres", "redis"
+        assert {name: seen[name] for name in streams} == {name: {"north"} for name in streams}
+        assert not clients.closed().keys() & streams
+
+
+def test_direct_connections_stay_while_another_service_uses_the_pod(with_node_agents):
+    site = Site(with_node_agents, via="headless")
+    with site.connected() as clients, site.connected("other"):
+        service = "--service=stock/main"
+        try:
+            words = "drain", "north", service, "--close-connections-after=0s", "--output=json"
+            drained = site.local.replicator(*words, "--wait", "--timeout=20s", statuses=(1,))
+            [row] = json.loads(drained)["connections"]["east"]["items"]
+            assert row["stay"] == "shared with stock/other: the route uses the endpoint"
+            assert row["connections"] >= 2 * len(CLIENTS) - 2  # aiohttp may be reconnecting.
+            assert not clients.closed()
+        finally:
+            site.local.replicator("undrain", "north", service)
+
+
+def test_peers_of_a_member_stay_in_a_drain_although_a_client_service_lists_it(
+    with_node_agents, request
+):
+    site = Site(with_node_agents)
+    request.addfinalizer(lambda: servers.unexpose(with_node_agents.values(), "other"))
+    with (
+        site.connected("other") as clients,
+        servers.as_member(site.north) as name,
+        site.running("north", host=name) as peers,
+        site.drained(*CLOSING) as result,
+    ):
+        [row] = result["connections"]["east"]["items"]
+        assert row["stay"] == "members of a database keep their connections"
+        assert "no connection to north remains open in west" in result["notes"]
+        clients.settle(site.spare)
+        stay_in_north(peers)
