@@ -11,7 +11,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import accumulate
 
 from clusters.encoding import as_utf8
@@ -30,7 +30,7 @@ from clusters.kubernetes.watch_decoder import (
     WatchDecoder,
     WatchEvent,
 )
-from clusters.model import Endpoint, Manifest, PortSet, ServiceKey, Skipped
+from clusters.model import NO_TARGET_REF, Endpoint, Manifest, PortSet, ServiceKey, Skipped
 from clusters.names import reference
 from clusters.problem import ForeignCode
 from clusters.reading.catalog import ServiceCatalog, is_foreign
@@ -107,7 +107,7 @@ class Encoder:
             current = self._current.get(key, {})
             local = self._catalog.local(key)
             exported = local.endpoints if local.export is not None else ()
-            now = {endpoint.identity: endpoint for endpoint in exported}
+            now = {one.identity: replace(one, target_ref=NO_TARGET_REF) for one in exported}
             before = {identity: endpoint for identity, (endpoint, _) in current.items()}
             different = [
                 identity
