@@ -44,11 +44,23 @@ def merge(states: Sequence[State], wall_ns: int) -> State:
         member, epoch = in_force.get((MEMBER, Subject(cluster))), copy.head.epoch
         if is_forgotten(member) or (epoch != NO_EPOCH and not takes(member, epoch)):
             orphans += result.copies.pop(cluster).entries
+    forgotten = {one.subject.cluster for one in in_force.values() if is_forgotten(one)}
+    result.loose = _without_clusters(result.loose, forgotten)
     result.kept_decisions = []
     if orphans:
         lost = set(decisions.values()) - set(result.decisions().values())
         result.kept_decisions = _last_writes(one for one in orphans if one.decision() in lost)
     return result
+
+
+def _without_clusters(loose: Contents, clusters: set[str]) -> Contents:
+    """Drop the clusters' own elements. Their decisions outlive them."""
+    entries = [
+        entry
+        for entry in loose.entries
+        if entry.stamp.cluster not in clusters or entry.kind in {None, "decision"}
+    ]
+    return Contents(entries, [item for item in loose.items if item.stamp.cluster not in clusters])
 
 
 def _header(states: Sequence[State]) -> dict[str, str]:

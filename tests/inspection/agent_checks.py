@@ -193,13 +193,12 @@ def check_watch(look):
 
 
 def check_lag(look):
-    rows = [row for row in look.document("lag")["items"] if row["to"] == look.name]
-    longest = {row["from"]: (row.get("max") or 0) * 1e6 for row in rows}
+    rows = look.document("lag")["items"]
+    longest = {(row["from"], row["to"]): (row.get("max") or 0) * 1e6 for row in rows}
     assert max(longest.values()) <= look.model.most_lag + SECOND
-    for origin, least in look.model.least_lag[look.name].items():
-        if least > 0:
-            assert longest[origin] >= least - SECOND
-            pattern = rf'replicator_convergence_seconds_sum{{origin="{origin}"}} (\S+)'
-            assert (
-                float(re.search(pattern, look.agents.metrics(look.name))[1]) >= least / SECOND - 1
-            )
+    for receiver in look.model.side_of(look.name):
+        for origin, least in look.model.least_lag[receiver].items():
+            if least > 0:
+                assert longest[origin, receiver] >= least
+                pattern = rf'replicator_convergence_seconds_sum{{origin="{origin}"}} (\S+)'
+                assert float(re.search(pattern, look.agents.metrics(receiver))[1]) >= least / SECOND

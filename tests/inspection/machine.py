@@ -19,6 +19,7 @@ from tests.inspection.model import CLUSTERS, SERVICES, Model, Pod
 
 STEPS = 12
 _COLLECTION_SECONDS = 12
+_DELAY_SECONDS = 8
 _CRASH_SECONDS = 5
 """After a crash, stamps resume up to this far ahead, so the agent stays down for that long."""
 _SHARE = 0.25
@@ -91,6 +92,7 @@ class Inspection(RuleBasedStateMachine):
     @rule()
     def heal(self):
         """A last change shares its batch with those that the partition delayed."""
+        self.agents.sleep(_DELAY_SECONDS)
         self.change_pods(self.model.cut_off)
         self.agents.set_links(self.model.cut_off, up=True)
         self._reconnect("heal", self.agents.now)

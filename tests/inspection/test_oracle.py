@@ -10,6 +10,8 @@ def run_every_action(machine):
         machine.start(1)
         machine.change_pods_and_collect_tombstones("fjord")
         machine.partition("tundra")
+        machine.change_pods("mesa")
+        machine.change_pods("tundra")
         machine.drain_or_undrain("tundra", "mesa")
         machine.restart("fjord", "lose_disk")
         machine.heal()

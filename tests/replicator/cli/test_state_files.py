@@ -4,10 +4,12 @@ import json
 
 import pytest
 
+from replicator.origins.decisions import FORGOTTEN, MEMBER, Subject
 from testbed.virtual.agent_harness import manifest
 from tests.compat.test_stored import FIXTURES, RELEASES
 from tests.replicator.api.signed_snapshots import STAMP, SignedClusterset
 from tests.replicator.cli.command import run
+from tests.support.decisions import decision
 
 
 @pytest.fixture
@@ -84,6 +86,16 @@ def test_diff_of_a_snapshot_and_encoded_endpoints_says_that_it_is_partial(capsys
 
 def test_encode_of_its_own_output_names_the_commands_that_read_it(capsys, encode):
     assert "snapshot show" in run(capsys, "encode", encode(1), "--cluster", "mesa").error
+
+
+def test_merge_drops_the_loose_entries_of_a_forgotten_cluster(capsys, save, encode):
+    made = decision(MEMBER, Subject("mesa"), FORGOTTEN)
+    entries = [(made.element("tundra"), STAMP, 0, made.value)]
+    snapshot = save(SignedClusterset().restated("tundra", entries))
+    loose = save({"items": json.loads(encode(STAMP + 99, "10.40.0.2").read_text())["items"]})
+    done = run(capsys, "snapshot", "merge", loose, snapshot)
+    assert done.status == 0
+    assert "10.40.0." not in done.out
 
 
 def test_merge_rejects_snapshots_of_different_clustersets(capsys, save):
