@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from bench.kit_worker import ROOT, Kit, Make, running
@@ -46,7 +47,9 @@ def cost(kit: Kit, earlier: Kit) -> Iterator[str]:
     """Yield the rows of a table of CPU times; exit if a correct type fails."""
     yield f"| Paths | CPU | Relative to {earlier.version} |\n| --- | ---: | ---: |"
     for paths, make in TIMED.items():
-        now, before = (one.searched(make, 0, bug=False) for one in (kit, earlier))
+        with ThreadPoolExecutor() as pool:  # at the same time, so that other load affects both
+            runs = [pool.submit(one.searched, make, 0, bug=False) for one in (kit, earlier)]
+        now, before = (run.result() for run in runs)
         if law := now.law or before.law:
             raise SystemExit(f"the correct twin of {make.__name__} broke the law {law!r}")
         yield f"| {paths} | {now.seconds:.1f} s | {now.seconds / before.seconds:.2f} |"

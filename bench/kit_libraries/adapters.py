@@ -34,7 +34,7 @@ def _call(worker: subprocess.Popen[str], *command: object) -> object:
 
 
 def _edit(call: Call, name: str, state: object, at: At, *values: object) -> object:
-    return call(name, state, at.replica, *values)
+    return call(name, state, at.replica, *values, at.time)
 
 
 def _automerge(name: str, call: Call) -> Crdt[Any]:

@@ -45,8 +45,10 @@ function deltaCrdts(library) {
   return {
     create: () => dump(rga.initial()),
     view,
-    insert: (state, replica, at, value) =>
-      dump(rga.mutators.insertAt(replica, load(state), Math.min(at, view(state).length), value)),
+    insert(state, replica, at, value, time) {
+      Date.now = () => time; // Version 0.7.1 reads the clock, and each replica has its own.
+      return dump(rga.mutators.insertAt(replica, load(state), Math.min(at, view(state).length), value));
+    },
     delete: (state, replica, at) =>
       at < view(state).length ? dump(rga.mutators.removeAt(replica, load(state), at)) : null,
     join: (a, b) => dump(rga.join(load(a), load(b))),

@@ -135,9 +135,9 @@ def _pushed(network: MixedNetwork[S]) -> Contrast | None:
     join = crdt.batch if callable(crdt.batch) else untracked(crdt.merge)
     receiver = _Receiver(crdt, network.names[replica], state, deltas, crdt.effect, join)
     half = len(names) // 2
-    for plan in (_Plan(names[:-2], [names[-2:]]), _Plan([], [names[:half], names[half:]])):
-        if found := receiver.check(plan):
-            return found
+    nested = (_Plan(names[:-2], [names[-2:]]), _Plan([], [names[:half], names[half:]]))
+    if names[:-2] and (found := next(filter(None, map(receiver.check, nested)), None)):
+        return found
     for order, parts in {tuple(parts): parts for parts in map(named, orders)}.items():
         if len(order) > 1 and (
             found := replace(receiver, deltas=deltas | parts).check(_Plan([], [order]))

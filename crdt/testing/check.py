@@ -205,7 +205,9 @@ def _search(
     cases = generated(crdt, pools, budget.replicas, budget.longest, budget.seed)
     transfers = Transfers(crdt, pools, budget.replicas, budget.longest, budget.seed)
     long = LongRuns(crdt, pools, budget.replicas, budget.longest, budget.seed)
-    paths = PathSchedules(crdt, pools, budget.replicas, budget.longest, budget.seed)
+    paths = PathSchedules(
+        crdt, pools, budget.replicas, budget.longest, budget.seed, rounds=budget.examples
+    )
     return breaches(
         crdt, laws, cases, pools, budget.examples, transfers=transfers, long=long, paths=paths
     )

@@ -25,6 +25,8 @@ S = TypeVar("S")
 
 PERIODS = {MIXED: 4, BATCH: 10}
 """Each law gets one schedule for this many ordinary ones."""
+_SHARE = 0.75
+"""The share of the rounds that have such schedules, which keeps their cost below a quarter."""
 _EARLY = 30
 """The number of initial rounds in which each law gets a schedule."""
 _LENGTHS = (0.1, 0.15, 0.2, 0.3, 0.5)
@@ -140,7 +142,10 @@ class _Mixer(Builder[S]):
 class PathSchedules(Generic[S]):
     """The schedules that accompany the ordinary ones of a search."""
 
-    def __init__(self, crdt: Crdt[S], pools: Pools, replicas: int, longest: int, seed: int) -> None:
+    def __init__(
+        self, crdt: Crdt[S], pools: Pools, replicas: int, longest: int, seed: int, *, rounds: int
+    ) -> None:
+        self.last = rounds * _SHARE
         self.crdt, self.pools, self.replicas, self.longest = crdt, pools, replicas, longest
         self.random = Random(f"paths {seed}")  # noqa: S311 - a reproducible search
 
@@ -151,7 +156,7 @@ class PathSchedules(Generic[S]):
 
     def due(self, law: str, number: int, *, alone: bool) -> Schedule | None:
         """Return the schedule of ``law`` in round ``number``; if ``alone``, each round has one."""
-        if not alone and number >= _EARLY and number % PERIODS[law]:
+        if not alone and number >= _EARLY and (number % PERIODS[law] or number >= self.last):
             return None
         random, crdt, used = self.random, self.crdt, paths(self.crdt)
         if law == MIXED:
