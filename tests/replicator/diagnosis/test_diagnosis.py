@@ -9,6 +9,7 @@ from replicator.diagnosis.attribution import attribute
 from replicator.diagnosis.entries import entries_of
 from replicator.diagnosis.findings import with_findings
 from replicator.diagnosis.reports import diagnosis_of, examine
+from replicator.diagnosis.steps import Step, Trace
 from replicator.errors import UnreachableError
 from tests.replicator.cli.test_doctor_command import InvalidTundraViews
 from tests.support.fake_views import FakeViews, ServedViews, cluster, good_status, peer
@@ -271,3 +272,19 @@ def test_different_versions_are_a_note_that_names_the_clusters_of_each():
     )
     [note] = [one for one in found if one.code == "versions_differ"]
     assert (note.message, note.exit_status) == ("versions differ: 1.4.0 in a; 1.5.0 in b", 0)
+
+
+def test_a_fault_that_traffic_has_left_comes_before_a_warning_about_failing_clients():
+    unready = Trace(Step.NOT_READY, ("b",), "no pod is ready", "check the pods", fault=False)
+    traces = {
+        "unserved": [unready.row(["shop/pay"])],
+        "unprotected": [],
+        "untraced": 0,
+        "unexported": [],
+    }
+    dead = {"c": {"unreachable_nodes": nodes("n1")}}
+    found = entries(a=view("a", paths=dead), b=view("b", traces=traces), c=view("c"))
+    assert [(one.code, one.exit_status) for one in found] == [
+        ("node_unreachable", 1),
+        ("services_affected", 0),
+    ]
