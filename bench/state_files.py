@@ -19,7 +19,7 @@ import orjson
 from clusters.model import Endpoint, ExportedService, LocalService, Port, ServiceKey
 from crdt import OriginSet, StampClock
 from replicator.cli.main import main as replicator
-from replicator.formats.snapshot import OriginSnapshot, build
+from replicator.formats.snapshot import OriginSnapshot, building
 from replicator.origins.elements import elements_of
 from replicator.origins.own_origin import OwnOrigin
 from replicator.protocol.signatures import CertificateSigner, der
@@ -56,7 +56,7 @@ def _write_snapshots(folder: Path, elements: int) -> list[str]:
         )
     services, files = elements // _SERVICE_ELEMENTS // len(_CLUSTERS), []
     for pods in (_SERVICE_ELEMENTS - 1, _SERVICE_ELEMENTS - 2):
-        document = build(
+        *_, document = building(
             clusterset="bench",
             trust_domain="bench",
             cluster=_CLUSTERS[0],

@@ -6,18 +6,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from difflib import get_close_matches
-from itertools import islice
 
 from clusters.model import ExportValidity, LocalService, ServiceKey
 from clusters.problem import Code, Problem
 from clusters.reading.opt_in import BAD_ANNOTATION, IGNORED_EXPORT
 from replicator.agent.local_cluster import LocalCluster
+from replicator.agent.similar_names import similar
 from replicator.units import listed
 
 _DESCRIBED = 5
 """The services that a status describes. Its summary names the others."""
-_COMPARED = 20
+_COMPARED = 5
 """The ServiceExports that an explanation compares with the name of its service."""
 REASONS = {BAD_ANNOTATION, IGNORED_EXPORT}
 """The reasons of the skipped objects that are failed opt-ins."""
@@ -44,13 +43,13 @@ class FailedOptIns:
         service = self._source.local(key)
         yield from self.of(service)
         if _is_unexported(service):
-            orphans = (
-                other
-                for other in self._services()
-                if other.standing is ExportValidity.NO_SERVICE and _is_alike(other.key, key)
-            )
-            for orphan in islice(orphans, _COMPARED):
-                yield from self.of(orphan) if self._meant(orphan.key) == key else ()
+            orphans = {
+                one.key: one
+                for one in self._services()
+                if one.standing is ExportValidity.NO_SERVICE
+            }
+            for orphan in similar(key, orphans)[:_COMPARED]:
+                yield from self.of(orphans[orphan]) if self._meant(orphan) == key else ()
 
     def of(self, service: LocalService) -> Iterator[Problem]:
         """Yield the problems of one service."""
@@ -70,17 +69,9 @@ class FailedOptIns:
 
     def _meant(self, key: ServiceKey) -> ServiceKey | None:
         """Return the unexported Service that a ServiceExport without a Service resembles."""
-        alike = (other for other in self._source.services() if _is_alike(key, other))
-        found = (other for other in alike if _is_unexported(self._source.local(other)))
-        return min(found, key=lambda one: (one.name != key.name, len(one.name), one), default=None)
+        alike = similar(key, self._source.services())
+        return next((other for other in alike if _is_unexported(self._source.local(other))), None)
 
 
 def _is_unexported(service: LocalService) -> bool:
     return service.standing is ExportValidity.VALID and service.export is None
-
-
-def _is_alike(export: ServiceKey, service: ServiceKey) -> bool:
-    if export.namespace != service.namespace:
-        return export.name == service.name
-    is_part = export.name in service.name or service.name in export.name
-    return is_part or bool(get_close_matches(export.name, [service.name], cutoff=0.75))

@@ -281,9 +281,9 @@ def _connections(views: AgentViews, params: Params) -> ConnectionCount:
     return views.census.count(params.get("cluster", ""), params.get("service", ""), within)
 
 
-def _snapshot(views: AgentViews, _: Params) -> SnapshotDocument:
+async def _snapshot(views: AgentViews, _: Params) -> SnapshotDocument:
     """Export all committed state with each origin's signature and certificate chain."""
-    return views.state.snapshot()
+    return await views.state.snapshot()
 
 
 def _config(views: AgentViews, _: Params) -> Json:

@@ -303,7 +303,7 @@ class OperatorServer(Site):
             headers = {**_HEADERS, PLACE: self._views.feed.place}
             return await self._rows.send(request, document, headers)
         if name == "snapshot":
-            return _json_response(200, await asyncio.to_thread(encoded, document))
+            return _json_response(200, await asyncio.to_thread(encoded, await document))
         return _json_response(200, encoded(document))
 
     async def _causes(self, request: web.Request) -> web.Response:

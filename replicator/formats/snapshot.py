@@ -10,9 +10,11 @@ from __future__ import annotations
 
 import math
 from base64 import b64decode, b64encode
-from collections.abc import Iterable, Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from operator import itemgetter
 from typing import Any
 
 from cryptography import x509
@@ -21,7 +23,7 @@ from typing_extensions import TypedDict
 
 from clusters.addresses import numeric_key
 from clusters.endpoint_attributes import ATTRIBUTES
-from clusters.model import Endpoint
+from clusters.model import Endpoint, ServiceKey
 from crdt import CrdtError, Entry, Head, OriginSet, Stamp, pack
 from crdt.entries import ADD, REMOVE, entry_bytes
 from crdt.stamp import MAX_NANOTIME
@@ -29,7 +31,7 @@ from replicator.errors import InputError, ProtocolError
 from replicator.formats import Json
 from replicator.formats.items import EndpointItem, item_of
 from replicator.origins.compat import KIND_NAMES
-from replicator.origins.elements import cluster_info, endpoint_of, export_of
+from replicator.origins.elements import cluster_info, endpoint_of, export_of, service_of
 from replicator.origins.schema import CLUSTER, ENDPOINT, EXPORT, KINDS, unpack
 from replicator.origins.service_index import ServiceIndex
 from replicator.protocol import codec
@@ -39,6 +41,7 @@ from replicator.protocol.messages import Record
 FORMAT = "replicator.snapshot/1"
 KEPT_DECISIONS = "kept_decisions"
 """The key under which ``snapshot merge`` lists decisions that only a forgotten cluster held."""
+_STEP_ENTRIES = 200
 _OPS = {ADD: "add", REMOVE: "remove"}
 
 
@@ -168,16 +171,17 @@ def _time_text(wall_ns: int) -> str:
     return f"{moment:%Y-%m-%dT%H:%M:%S}.{wall_ns % 1_000_000_000 // 1_000_000:03d}Z"
 
 
-def build(
+def building(
     *,
     clusterset: str,
     trust_domain: str,
     cluster: str,
     taken_at: int,
     origins: Iterable[OriginSnapshot],
-) -> SnapshotDocument:
+) -> Iterator[SnapshotDocument | None]:
     """Build a snapshot of the state that ``cluster`` had committed at ``taken_at`` (Unix ns).
 
+    This yields None after each short step, so that an agent can keep probing, and then the result.
     Origins are sorted by cluster, their entries by timestamp, and items by origin, namespace,
     service, address and ports.
     """
@@ -185,12 +189,23 @@ def build(
     entries: list[Json] = []
     items: list[EndpointItem] = []
     for state in ordered:
-        head = state.head
-        rows = sorted(state.entries, key=lambda entry: entry[1])
-        entries += [entry_json(entry) for entry in rows]
-        elements = OriginSet.restored(head.version, head.floor, rows)
-        items += visible_items(head.origin, elements)
-    return {
+        head, by_service = state.head, defaultdict[ServiceKey | None, list[Entry]](list)
+        for entry in sorted(state.entries, key=itemgetter(1)):
+            entries.append(entry_json(entry))
+            by_service[service_of(entry[0])].append(entry)
+            if len(entries) % _STEP_ENTRIES == 0:
+                yield None
+        keys, rows = sorted(filter(None, by_service)), list[Entry]()
+        for key in keys:
+            rows += by_service[key]
+            if len(rows) >= _STEP_ENTRIES or key == keys[-1]:
+                rows.sort(key=itemgetter(1))
+                items += visible_items(
+                    head.origin, OriginSet.restored(head.version, head.floor, rows)
+                )
+                rows = []
+                yield None
+    yield {
         "cluster": cluster,
         "clusterset": clusterset,
         "trust_domain": trust_domain,

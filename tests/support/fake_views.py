@@ -223,7 +223,7 @@ class FakeViews:
     def progress(self, *_: object) -> Json:
         return {"received": True, "pending": 0, "shadowed": 0, "error": None}
 
-    def snapshot(self) -> Json:
+    async def snapshot(self) -> Json:
         return copy.deepcopy(self.snapshot_document)
 
     def decisions(self) -> list[Json]:

@@ -11,7 +11,7 @@ from enum import StrEnum
 from itertools import chain
 from operator import attrgetter, itemgetter
 
-from clusters.clock import Clock
+from clusters.clock import Clock, give_way
 from clusters.model import Endpoint, ServiceKey
 from crdt import Head, Origin, OriginSet, Stamp
 from crdt.entries import REMOVE
@@ -23,7 +23,7 @@ from replicator.config import Config
 from replicator.controllers.remote_view import RemoteView
 from replicator.errors import NotFoundError, UnreachableError
 from replicator.formats.items import EndpointItem, item_of
-from replicator.formats.snapshot import OriginSnapshot, SnapshotDocument, build, encode_raw
+from replicator.formats.snapshot import OriginSnapshot, SnapshotDocument, building, encode_raw
 from replicator.formats.status import ClusterRow, HeadRow
 from replicator.origins.elements import place_of
 from replicator.origins.own_origin import OwnOrigin
@@ -243,20 +243,23 @@ class ClusterViews:
 
     # ---- snapshot ------------------------------------------------------------------------------
 
-    def snapshot(self) -> SnapshotDocument:
+    async def snapshot(self) -> SnapshotDocument:
         """Return all committed state as a document that can be verified offline."""
         origins = [
             OriginSnapshot(one.head, one.record, tuple(one.elements.entries()))
             for one in self._origins()
             if one.head is not None and one.record is not None
         ]
-        return build(
+        steps = building(
             clusterset=self.config.clusterset,
             trust_domain=self.config.domain,
             cluster=self.config.cluster,
             taken_at=self.clock.wall_ns(),
             origins=origins,
         )
+        while (document := next(steps)) is None:
+            await give_way()
+        return document
 
 
 def _selected(chosen: Selection, services: Callable[[], Iterable[ServiceKey]]) -> list[ServiceKey]:

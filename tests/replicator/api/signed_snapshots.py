@@ -17,7 +17,7 @@ from clusters.model import Endpoint, ExportedService, LocalService, Port, Servic
 from crdt import Entry, Head, OriginSet, Version, pack
 from crdt.entries import ADD, NIL, REMOVE
 from replicator.formats.documents import parse_json
-from replicator.formats.snapshot import OriginSnapshot, build
+from replicator.formats.snapshot import OriginSnapshot, building
 from replicator.origins.elements import ClusterInfo, cluster_element, elements_of, endpoint_element
 from replicator.protocol import codec
 from replicator.protocol.messages import Record
@@ -138,13 +138,15 @@ class SignedClusterset:
         """Return the parsed snapshot document. ``states`` overrides origins by name."""
         origins = (self.states | states).values()
         return reread(
-            build(
-                clusterset=CLUSTERSET,
-                trust_domain=CLUSTERSET,
-                cluster="mesa",
-                taken_at=TAKEN_AT,
-                origins=origins,
-            )
+            list(
+                building(
+                    clusterset=CLUSTERSET,
+                    trust_domain=CLUSTERSET,
+                    cluster="mesa",
+                    taken_at=TAKEN_AT,
+                    origins=origins,
+                )
+            )[-1]
         )
 
     def restated(self, cluster: str, entries: Sequence[Entry]) -> Json:

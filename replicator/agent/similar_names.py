@@ -1,0 +1,36 @@
+"""Finds the services that a mistyped name may mean, with a bounded number of comparisons.
+
+This runs on the event loop, where comparing a name with thousands of others would stall probes.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect
+from collections.abc import Callable, Collection
+from difflib import get_close_matches
+from operator import itemgetter
+
+from clusters.model import ServiceKey
+
+_NEIGHBORS = 4
+_MOST = 4 * _NEIGHBORS
+_CUTOFF = 0.75
+_BACKWARDS = itemgetter(slice(None, None, -1))
+
+
+def similar(key: ServiceKey, known: Collection[ServiceKey]) -> list[ServiceKey]:
+    """Return namesakes in other namespaces, then similar names in the same one, the best first."""
+    namespace, name = key.namespace, key.name
+    namesakes = sorted([one for one in known if one.name == name and one.namespace != namespace])
+    names = [one.name for one in known if one.namespace == namespace and one.name != name]
+    parts = sorted([one for one in names if one in name or name in one])
+    if len(names) > _MOST:  # A typo leaves the start or the end of a name intact.
+        names = [*{*_neighbors(name, names, str), *_neighbors(name, names, _BACKWARDS)}]
+    close = get_close_matches(name, names, _MOST, _CUTOFF) + sorted(parts, key=len)[:_MOST]
+    return namesakes[:_MOST] + [ServiceKey(namespace, one) for one in dict.fromkeys(close)]
+
+
+def _neighbors(name: str, names: list[str], order: Callable[[str], str]) -> list[str]:
+    ordered = sorted(names, key=order)
+    place = bisect(ordered, order(name), key=order)
+    return ordered[max(0, place - _NEIGHBORS) : place + _NEIGHBORS]
