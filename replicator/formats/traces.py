@@ -6,7 +6,7 @@ from typing import NotRequired
 
 from typing_extensions import TypedDict
 
-MAX_TRACED = 200
+MAX_TRACED = 100
 """The services per list. This bounds the time for which a response blocks the event loop."""
 
 
