@@ -123,8 +123,9 @@ fuzz: $(STAMP) ## Fuzz the parsers (ARGS="--seconds 3600 frame")
 bench: $(STAMP) ## Run the benchmarks (ARGS=--quick, or ARGS="PART --docs" to update the manual)
 	$(PY) -m bench $(ARGS)
 
-docs: $(STAMP) ## Regenerate the reference pages and build the manual in site/
+docs: $(STAMP) ## Regenerate the reference pages and result tables, and build the manual in site/
 	$(PY) -m deploy.reference
+	$(PY) -m bench.pages
 	"$(BIN)/zensical" build --clean --strict
 
 pictures: $(STAMP) ## Retake the status page's screenshots in docs/ during a demo failover (needs Chromium)

@@ -22,11 +22,10 @@ from __future__ import annotations
 
 import argparse
 import asyncio
-import json
 import sys
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from pathlib import Path
+from functools import partial
 from typing import Any
 
 from bench import (
@@ -34,10 +33,10 @@ from bench import (
     kube_node_ports,
     kube_writes,
     kubernetes,
-    kubernetes_report,
     machine,
-    misses_page,
+    pages,
     regions,
+    render,
     report,
     scale,
     shedding,
@@ -45,10 +44,10 @@ from bench import (
     xds,
 )
 from bench.network import namespaces
-from bench.targets import SCALE_SIZES, SLICE_SIZES
+from bench.results import RECORDED, Results
+from bench.targets import REGION_COUNTS, SCALE_SIZES, SLICE_SIZES
 
 _SEED = 1
-_DOCS = Path(__file__).parent.parent / "docs" / "results"
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +67,7 @@ def _delay(run: Run) -> dict[str, Any]:
 _ROWS: dict[str, Callable[[Run], dict[str, Any]]] = {
     "delay": _delay,
     "sustained": lambda _: asyncio.run(sustained.measure(20.0, _SEED)),
-    "regions": lambda _: asyncio.run(regions.measure((2, 5, 10, 20), 30.0)),
+    "regions": lambda _: asyncio.run(regions.measure(REGION_COUNTS, 30.0)),
     "scale": lambda run: scale.measure(SCALE_SIZES[: 2 if run.quick else None]),
     "xds": lambda _: asyncio.run(xds.measure(200, 200)),
     "shedding": lambda _: shedding.measure(),
@@ -77,61 +76,8 @@ _ROWS: dict[str, Callable[[Run], dict[str, Any]]] = {
     "nodeports": lambda run: kube_node_ports.measure(quick=run.quick),
     "slices": lambda _: scale.measure_slices(SLICE_SIZES),
 }
-_USUAL = tuple(row for row in _ROWS if row not in kubernetes_report.PARTS)
+_USUAL = tuple(row for row in _ROWS if row not in {"kubernetes", "writes", "nodeports", "slices"})
 _QUICK = ("delay", "xds")
-
-
-def measured(rows: Sequence[str], run: Run) -> dict[str, Any]:
-    """Run these parts and return the raw results."""
-    machine.two_cores()
-    results: dict[str, Any] = {"rows": {}, "taken": {}}
-    for row in rows:
-        print(f"measuring {row} ...", file=sys.stderr, flush=True)
-        found, about = machine.beside(lambda row=row: _ROWS[row](run))  # type: ignore[misc]
-        results["rows"][row] = found
-        results["taken"][row] = about | machine.describe() | {"quick": run.quick}
-    return results
-
-
-def _merged(results: dict[str, Any], path: Path) -> dict[str, Any]:
-    """Replace the measured parts in the stored results. ``runs`` keeps those that missed."""
-    kept = {"rows": {}, "taken": {}, "runs": {}}
-    if path.exists():
-        kept |= json.loads(path.read_text(encoding="utf-8"))
-    for part, run in report.missed_runs(results):
-        kept["runs"].setdefault(part, []).append(run)
-    return kept | {key: kept[key] | results[key] for key in ("rows", "taken")}
-
-
-def save(path: Path, results: dict[str, Any]) -> None:
-    """Store results, and regenerate their pages beside them."""
-    text = json.dumps(results, indent=1, sort_keys=True) + "\n"
-    path.write_text(text, encoding="utf-8")
-    for file, page in pages(path.stem, json.loads(text)).items():
-        path.with_name(file).write_text(page, encoding="utf-8")
-    misses_page.write(path.parent)
-
-
-def pages(name: str, results: dict[str, Any]) -> dict[str, str]:
-    """Return the files generated from the results stored as ``name``."""
-    if name == "benchmarks-kubernetes":
-        return {f"{name}.md": kubernetes_report.page(results)}
-    return {f"{name}.md": report.page(results), **report.pictures(results)}
-
-
-def _write(results: dict[str, Any]) -> None:
-    """Store the measured parts and regenerate their pages."""
-    for name, mine in (
-        ("benchmarks", report.PARTS),
-        ("benchmarks-kubernetes", kubernetes_report.PARTS),
-    ):
-        chosen = {
-            part: {row: found for row, found in results[part].items() if row in mine}
-            for part in ("rows", "taken")
-        }
-        if chosen["rows"]:
-            path = _DOCS / f"{name}.json"
-            save(path, _merged(chosen, path))
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -143,22 +89,24 @@ def main(argv: Sequence[str] | None = None) -> int:
     )
     parser.add_argument("rows", nargs="*", metavar="PART", help="parts to run")
     parser.add_argument("--quick", action="store_true", help="run fewer and shorter parts")
-    parser.add_argument("--json", type=Path, metavar="FILE", help="write the raw results to FILE")
-    parser.add_argument("--docs", action="store_true", help="update these parts in docs/results")
+    pages.add_options(parser, "build/bench")
     options = parser.parse_args(argv)
     if unknown := [row for row in options.rows if row not in _ROWS]:
         parser.error(f"unknown part {unknown[0]!r}; choose from {' '.join(_ROWS)}")
+    if options.quick and options.out == RECORDED:
+        parser.error("the manual describes full runs; omit --quick or --docs")
     rows = options.rows or (_QUICK if options.quick else _USUAL)
-    results = measured(rows, Run(options.quick))
-    if options.json is not None:
-        text = json.dumps(results, indent=1, sort_keys=True) + "\n"
-        options.json.write_text(text, encoding="utf-8")
-    print(report.summary(results))
-    if "delay" in rows and (lost := delay.lost(results["rows"]["delay"])):
+    machine.two_cores()
+    results = Results(options.out, report.NAME)
+    about = {"commit": machine.commit(), "seed": _SEED, "quick": options.quick}
+    for row in rows:
+        print(f"measuring {row} ...", file=sys.stderr, flush=True)
+        results.measure(row, about, partial(_ROWS[row], Run(options.quick)))
+    print(render.text(report.cells({row: results.runs[row] for row in rows})))
+    pages.update(options.out)
+    if "delay" in rows and (lost := delay.lost(*results.runs["delay"])):
         print(f"error: {lost} changes were lost on the way to another region", file=sys.stderr)
         return 1
-    if options.docs:
-        _write(results)
     return 0
 
 

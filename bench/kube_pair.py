@@ -116,14 +116,6 @@ class Pair:
             self.agents[name] = agent_of(name, config, probe)
             stack.push_async_callback(self.agents[name].stop)
 
-    async def replace_agent(self, name: str, checkout: Path) -> None:
-        """Restart an agent with the code of a checkout, and without its journal."""
-        await self.forget_state(name)
-        config = self.folder / "agents" / name / "agent.yaml"
-        self.agents[name] = agent_of(name, config, self._probes[name], checkout)
-        self._exits.push_async_callback(self.agents[name].stop)
-        await self.agents[name].start()
-
     async def move_into_pods(self) -> None:
         """Restart both agents as in a pod, with a service account instead of a kubeconfig."""
         for name in self.planes:

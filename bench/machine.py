@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import platform
+import re
 import sqlite3
 import ssl
 import subprocess
@@ -36,8 +37,8 @@ def _field(path: str, name: str) -> str | None:
     return None
 
 
-def _git(*words: str, checkout: Path = _ROOT) -> str | None:
-    command = ["git", "-C", str(checkout), *words]
+def _git(*words: str) -> str | None:
+    command = ["git", "-C", str(_ROOT), *words]
     try:
         answer = subprocess.run(command, check=True, capture_output=True, text=True)  # noqa: S603
     except (OSError, subprocess.CalledProcessError):
@@ -45,16 +46,24 @@ def _git(*words: str, checkout: Path = _ROOT) -> str | None:
     return answer.stdout.strip()
 
 
-def resolve(revision: str) -> str | None:
-    """Return the abbreviated commit that a revision names, if there is one."""
-    return _git("rev-parse", "--verify", "--short=8", "--end-of-options", f"{revision}^{{commit}}")
+def commit() -> str:
+    """Return this checkout's commit, marked if the product's code differs from it."""
+    head = _git("rev-parse", "--short=8", "HEAD") or "unknown"
+    return f"{head}-dirty" if _git("status", "--porcelain", "--", *_CODE) else head
 
 
-def commit(checkout: Path = _ROOT) -> str:
-    """Return a checkout's commit, marked if the product's code differs from it."""
-    head = _git("rev-parse", "--short=8", "HEAD", checkout=checkout) or "unknown"
-    changed = _git("status", "--porcelain", "--", *_CODE, checkout=checkout)
-    return f"{head}-dirty" if changed else head
+def release(measured: str) -> str:
+    """Return the version number of a measured commit, which need not be this checkout's."""
+    if measured == commit():
+        return __version__
+    source = _git("show", f"{measured.removesuffix('-dirty')}:replicator/__init__.py")
+    found = re.search(r'__version__ = "(.+)"', source or "")
+    return found[1] if found else "unknown"
+
+
+def timestamp() -> str:
+    """Return the date of a run that begins now."""
+    return datetime.now(UTC).isoformat(timespec="seconds")
 
 
 def _ticks() -> tuple[int, int]:
@@ -70,17 +79,12 @@ def load() -> list[float]:
 
 
 def beside(work: Callable[[], dict[str, Any]]) -> tuple[dict[str, Any], dict[str, Any]]:
-    """Run a measurement; return its results and the version and load that it ran with."""
-    about: dict[str, Any] = {
-        "date": datetime.now(UTC).isoformat(timespec="seconds"),
-        "version": __version__,
-        "commit": _git("rev-parse", "--short=12", "HEAD"),
-        "uncommitted_files": len((_git("status", "--porcelain", "--", *_CODE) or "").splitlines()),
-    }
-    before, busy, began = _ticks(), load()[0], monotonic()
+    """Run a measurement; return its results, and its date, duration and load."""
+    date, before, busy, began = timestamp(), _ticks(), load()[0], monotonic()
     found = work()
     stolen, spent = (now - then for now, then in zip(_ticks(), before, strict=True))
-    return found, about | {
+    return found, {
+        "date": date,
         "seconds": round(monotonic() - began),
         "stolen": round(stolen / max(1, spent), 3),
         "load": [busy, load()[0]],

@@ -1,9 +1,7 @@
 """Measure what a client sees during outages, on three real clusters with the values of ``init``.
 
 ``python -m bench.outage`` has the requirements of ``make install-test``.  It adds each run to
-``failover.{json,md,svg}``, where it replaces the scenario's runs at other commits, except those
-that missed their target. It saves the agents' logs of each miss, and exits with 1 if a selected row
-has one.
+``failover.jsonl``, and exits with 1 if a selected scenario misses its target.
 """
 
 from __future__ import annotations
@@ -15,13 +13,12 @@ import sys
 import tempfile
 import time
 from collections.abc import Mapping
-from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 from testbed.install import additions, workload, xds
-from testbed.install.clusters import Cluster, agent_logs, in_parallel
+from testbed.install.clusters import Cluster, in_parallel
 from testbed.install.scenarios import restore, restore_all_zones
 from testbed.install.setups import SETUPS, installed_commit, kept_or_installed
 from testbed.install.traffic import Traffic, sending
@@ -29,7 +26,7 @@ from testbed.kube import build
 from testbed.nodes.files import PROXY_SYNC_MS
 from testbed.waiting import wait_for
 
-from . import outage_fleet, outage_goodput, outage_goodput_report, outage_report, outage_stress
+from . import machine, outage_fleet, outage_goodput, outage_report, outage_stress, pages, render
 from .outage_report import CALM_SECONDS, STRESS, summarize
 from .outage_scenarios import FLEET_SCENARIOS, GOODPUT_SCENARIOS, SCENARIOS, Scenario, Stage
 from .results import Results
@@ -87,33 +84,25 @@ def _run(clusters: Mapping[str, Cluster], scenario: Scenario, seconds: float) ->
     return run | {"success": outage_report.success(requests, start)}
 
 
-def _now() -> str:
-    return datetime.now(UTC).isoformat(timespec="seconds")
-
-
 def _stress(
     clusters: Mapping[str, Cluster],
     options: argparse.Namespace,
     results: Results,
     about: Mapping[str, str],
 ) -> None:
-    """Keep the logs of each round that adds to the miss, because the next round replaces pods."""
-    about = {**about, "date": _now()}
-    logs, since, before = list[str](), _now(), None
+    """Save the totals after each round, so that an interrupted run keeps them."""
+    about = {**about, "date": machine.timestamp()}
     for so_far in outage_stress.rounds(clusters, options.stress_minutes, options.longest_pause):
-        row = outage_report.stress_row(so_far | about)
-        if not row.met and row.measured != before:
-            logs.append(agent_logs(clusters.values(), since))
-        since, before = _now(), row.measured
-        results.add(STRESS, so_far | about, lambda: "".join(logs))
-        sys.stderr.write(f"{row}\n")
+        results.add(STRESS, about, so_far)
+        cell = outage_report.stress_cell([so_far])
+        sys.stderr.write(f"{cell.row}: {cell.measured}\n")
 
 
 def _measure(
     clusters: Mapping[str, Cluster], options: argparse.Namespace, results: Results
 ) -> None:
     in_parallel(workload.deploy, clusters.values())
-    east, logs = clusters["east"], partial(agent_logs, clusters.values())
+    east = clusters["east"]
     about = {"commit": installed_commit(east), "kubernetes": east.version()}
     chosen = [name for name in SCENARIOS if name in options.scenario]
     for added, names in itertools.groupby(chosen, lambda name: SCENARIOS[name].additions):
@@ -121,25 +110,21 @@ def _measure(
             for name, _ in itertools.product(names, range(options.repetitions)):
                 run = partial(_run, clusters, SCENARIOS[name], options.seconds)
                 with results.attempting(name):
-                    results.measure(name, about, run, logs)
+                    results.measure(name, about, run)
     for name, scenario in GOODPUT_SCENARIOS.items():
         if name in options.scenario:
-            row = outage_goodput_report.stored_as(name, about["commit"])
             run = partial(outage_goodput.run, clusters, scenario)
             with outage_goodput.deployed(clusters, scenario):
                 for _ in range(options.repetitions):
                     with results.attempting(name):
-                        results.measure(row, about, run, logs)
+                        results.measure(name, about, run)
     if chosen := [name for name in FLEET_SCENARIOS if name in options.scenario]:
         restore_all_zones(east, clusters.values())
-        testbed = east.kubectl("get", "namespace", "default", "--output=jsonpath={.metadata.uid}")
         with outage_fleet.deployed(clusters):
             for turn, name in itertools.product(range(options.repetitions), chosen):
                 run = partial(outage_fleet.run, clusters, FLEET_SCENARIOS[name], turn)
-                row = outage_goodput_report.stored_as(name, about["commit"])
-                compared = outage_report.comparison(results.data, row, testbed)
                 with results.attempting(name):
-                    results.measure(row, about | compared, run, logs)
+                    results.measure(name, about, run)
     if STRESS in options.scenario and options.stress_minutes:
         _stress(clusters, options, results, about)
 
@@ -160,7 +145,7 @@ def _options() -> argparse.Namespace:
     add("--seconds", type=float, default=0, help="minimum duration of each fault")
     add("--stress-minutes", type=float, default=60, help="0 skips the stress run")
     add("--longest-pause", type=float, default=3, help="of the starved leader, in seconds")
-    add("--out", type=Path, default=Path("build/outage"), help="output directory")
+    pages.add_options(parser, "build/outage")
     options = parser.parse_args()
     if options.repetitions < 1 or options.stress_minutes < 0 or options.longest_pause < 0.1:  # noqa: PLR2004
         parser.error("the minimums are --repetitions 1, --stress-minutes 0, --longest-pause 0.1")
@@ -172,19 +157,20 @@ def _options() -> argparse.Namespace:
 
 
 def main() -> int:
-    """Run the benchmark and write its report."""
+    """Run the benchmark and print its results."""
     options = _options()
     try:
         setup = {"proxy_sync_ms": PROXY_SYNC_MS}
-        results = Results(options.out / outage_report.NAME, setup, outage_report)
+        results = Results(options.out, outage_report.NAME, setup)
         asyncio.run(_on_clusters(options, results))
     except build.BuildError as error:
         sys.stderr.write(f"{error}\n")
         return 2
-    sys.stdout.write(outage_report.page(results.data))
-    selected = {name: results.data["runs"].get(name, []) for name in options.scenario}
-    met = all(row.met is not False for row in outage_report.rows({"runs": selected}))
-    return int(bool(results.aborted) or not met)
+    selected = {name: runs for name, runs in results.runs.items() if name in options.scenario}
+    cells = list(outage_report.cells(selected))
+    print(render.text(cells))
+    pages.update(options.out)
+    return int(bool(results.aborted) or any(cell.met is False for cell in cells))
 
 
 if __name__ == "__main__":

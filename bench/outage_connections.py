@@ -1,8 +1,12 @@
 """Measure how soon the open connections of stock clients move, on three real clusters.
 
 ``python -m bench.outage_connections`` has the requirements of ``make install-test``.  It adds each
-run to ``connections.{json,md}``, where it replaces the scenario's runs at other commits, and exits
-with 1 if a target is missed.
+run to ``connections.jsonl``, and exits with 1 if a target is missed.
+
+Times run from the start of the fault to the first reply from the new cluster after which no request
+failed. They include a planned move's closing delay, and the wait before a failback. A busy client
+sends or receives five messages a second; a blocked query or a silent stream is no failure. The idle
+clients are a gRPC channel, a PostgreSQL transaction and a Redis connection.
 """
 
 from __future__ import annotations
@@ -20,7 +24,7 @@ from pathlib import Path
 from typing import Any
 
 from testbed.install import node_agents, outages, scenarios, workload
-from testbed.install.clusters import Cluster, agent_logs, in_parallel
+from testbed.install.clusters import Cluster, in_parallel
 from testbed.install.scenarios import timed
 from testbed.install.setups import SETUPS, installed_commit, kept_or_installed
 from testbed.install.stock import outages as stock_outages
@@ -30,6 +34,7 @@ from testbed.kube import build
 from testbed.nodes import faults
 
 from . import outage_connections_report as report
+from . import render
 from .outage_connections_report import DELAY, FALSE_ALARMS, FAULTS
 from .results import Results
 
@@ -93,12 +98,12 @@ def _measure(
 ) -> None:
     site = Site(clusters, options.client, options.ip_version, options.via)
     everywhere = clusters.values()
-    about, logs = {"commit": installed_commit(site.local)}, partial(agent_logs, everywhere)
+    about = {"commit": installed_commit(site.local)}
     in_parallel(workload.deploy, everywhere)
     with servers.deployed(everywhere), node_agents.switched(everywhere, on=options.node_agents):
         for _, name in itertools.product(range(options.repetitions), options.scenario):
             with results.attempting(name):
-                results.measure(name, about, partial(_run, site, name, options), logs)
+                results.measure(name, about, partial(_run, site, name, options))
 
 
 async def _on_clusters(options: argparse.Namespace, results: Results) -> None:
@@ -141,17 +146,18 @@ def _options() -> argparse.Namespace:
 
 
 def main() -> int:
-    """Run the benchmark and write its report."""
+    """Run the benchmark and print its results."""
     options = _options()
     conditions = {key: vars(options)[key] for key in _CONDITIONS}
     try:
-        results = Results(options.out / report.NAME, conditions, report)
+        results = Results(options.out, report.NAME, conditions)
         asyncio.run(_on_clusters(options, results))
     except build.BuildError as error:
         sys.stderr.write(f"{error}\n")
         return 2
-    sys.stdout.write(report.page(results.data))
-    return int(bool(results.aborted) or any(row.met is False for row in report.rows(results.data)))
+    cells = list(report.cells(results.runs))
+    print(f"{render.text(cells)}\n\nOptions: {conditions}")
+    return int(bool(results.aborted) or any(cell.met is False for cell in cells))
 
 
 if __name__ == "__main__":

@@ -7,37 +7,16 @@ from collections.abc import Iterable, Mapping, Sequence
 from statistics import fmean
 from typing import Any
 
-from testbed.install import additions, fleet_load, limited_server
-from testbed.install.load import FAILED, TIMEOUT
+from testbed.install.load import FAILED
 from testbed.install.traffic import Request
 
-from .misses import Run
-from .outage_scenarios import FLEET_SCENARIOS, GOODPUT_SCENARIOS, GoodputScenario
+from .outage_scenarios import GoodputScenario
+from .results import Run
 
 WINDOW = 10
 """The length of a run's worst period, in seconds."""
 MARGIN = 0.03
 """How far goodput may fall below what the survivors can serve."""
-RELEASE, RELEASE_COMMIT = "release 1.5", "2ac9c78a"
-BASELINES = {name: f"{name}-baseline" for name in (*GOODPUT_SCENARIOS, *FLEET_SCENARIOS)}
-"""The names under which that release's runs are stored, so that no later run replaces them."""
-
-METHOD = f"""Goodput is the share of new connections that are answered within {TIMEOUT:g} s, from
-the start of the fault. Each figure is the worst of the row's runs. Goodput must be within
-{100 * MARGIN:g} points of what the surviving pods can serve. In the worst {WINDOW} s, it may
-instead be what clients would get without any failover. Both limits are calculated from the
-accept rate. An endpoint counts as turned off if its EndpointSlice stops listing it as ready at any
-time. `doctor` runs once, before the fault ends.
-
-The client opens {fleet_load.RATE} connections a second, to two Services with `affinity: none` in
-turn. One has a selector, and the other a `backend`. Each has {additions.LIMITED_PODS} pods per
-cluster, and no other exported Service has any. A pod accepts at a fixed rate, with a backlog of
-{limited_server.BACKLOG}. A probe that waits there takes a place, but no time to serve."""
-
-
-def stored_as(name: str, commit: str) -> str:
-    """Return the name under which a scenario's runs at this commit are stored."""
-    return BASELINES[name] if commit == RELEASE_COMMIT else name
 
 
 def goodput(requests: Iterable[Request]) -> float:

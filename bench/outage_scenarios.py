@@ -57,7 +57,7 @@ class FleetScenario(NamedTuple):
 
     title: str
     worst: float | None
-    """Seconds until no dead endpoint is used. With None, the previous release sets the limit."""
+    """Seconds until no dead endpoint is used. None if the machine's speed decides."""
     nodes: Sequence[int]
     shift: int = 1
     """Each repetition adds this to the numbers of the nodes."""

@@ -1,10 +1,10 @@
-"""Renders results as SVG: grouped bars, log-log lines and time series. Free of I/O."""
+"""Renders results as SVG: grouped bars and time series. Free of I/O."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from html import escape
-from math import ceil, floor, log10
+from math import ceil, floor
 
 _COLOURS = ("#2f6fde", "#e07b39", "#7a9a3a", "#9a5fb5")
 _GREY = "#888"
@@ -47,34 +47,6 @@ def bars(title: str, names: Sequence[str], rows: Mapping[str, Sequence[float]]) 
                 yield f'<g font-size="9">{_text(_LEFT + width + 4, y + 8, f"{value:.3g}")}</g>'
 
     return _picture(title, names, _TOP + step * len(rows) + 8, body())
-
-
-def lines(title: str, series: Mapping[str, Sequence[tuple[float, float]]]) -> str:
-    """Draw one line per series, on logarithmic axes."""
-    points = [point for line in series.values() for point in line]
-    low, high = (
-        [f(log10(edge(p[axis] for p in points))) for axis in (0, 1)]
-        for f, edge in ((floor, min), (ceil, max))
-    )
-    spans = [max(1, high[axis] - low[axis]) for axis in (0, 1)]
-    left, bottom = 70, _TOP + _LINE_HEIGHT
-
-    def place(x: float, y: float) -> tuple[float, float]:
-        across = (log10(x) - low[0]) / spans[0] * (_WIDTH - left - 40)
-        return left + across, bottom - (log10(y) - low[1]) / spans[1] * _LINE_HEIGHT
-
-    def body() -> Iterator[str]:
-        for power in range(low[0], low[0] + spans[0] + 1):
-            yield _text(place(10.0**power, 1)[0], bottom + 18, f"{10**power:,}", "middle")
-        for power in range(low[1], low[1] + spans[1] + 1):
-            y = place(1, 10.0**power)[1]
-            yield _text(left - 8, y + 4, f"{10.0**power:g}", "end")
-            yield f'<path d="M{left} {y:.1f}H{_WIDTH - 40}" stroke="{_GREY}" stroke-opacity=".3"/>'
-        for colour, line in zip(_COLOURS, series.values(), strict=False):
-            path = " ".join("{:.1f},{:.1f}".format(*place(*point)) for point in line)
-            yield f'<polyline points="{path}" fill="none" stroke="{colour}" stroke-width="2"/>'
-
-    return _picture(title, list(series), bottom + 28, body())
 
 
 def percentages(title: str, series: Mapping[str, Sequence[tuple[float, float]]]) -> str:

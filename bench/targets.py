@@ -17,20 +17,14 @@ class Figure:
     unit: str = ""
     target: float | None = None
     """An upper bound."""
+    column: str = "Result"
 
     @property
     def part(self) -> str:
         return self.path.partition(".")[0]
 
-    def verdict(self, value: float | None) -> str:
-        """Compare the unrounded value with the target."""
-        if self.target is None:
-            return ""
-        if value is None:
-            return "not measured"
-        return "met" if value <= self.target else "missed"
 
-
+REGION_COUNTS = (2, 5, 10, 20)
 WRITE_RUNS = {1000: 5, 2000: 3}
 """Runs per number of services in the ``writes`` part."""
 SCALE_SIZES = (0, 10_000, 100_000, 1_000_000)
@@ -70,8 +64,14 @@ FIGURES = (
     Figure("sustained.times_etcd", "Throughput relative to etcd", "x"),
     Figure("sustained.replicator.cpu_us_per_change_and_member", "CPU per change and agent", "µs"),
     Figure("sustained.replicator.others_times_calm", "Slowdown of another cluster, p50", "x"),
-    Figure("regions.among.5.quiet_percent", "Idle agent, 4 peers, no probes", "% of a core"),
-    Figure("regions.among.20.quiet_percent", "Idle agent, 19 peers, no probes", "% of a core"),
+    *(
+        Figure(f"regions.among.{count}.{key}", label, unit, column=f"{count} clusters")
+        for key, label, unit in (
+            ("quiet_percent", "Idle agent, share of a core", "%"),
+            ("cpu_ms_per_change", "CPU per change", "ms"),
+        )
+        for count in REGION_COUNTS
+    ),
     Figure("scale.plain.1000000.cpu_seconds", "Startup and join", "s of CPU"),
     Figure("scale.plain.1000000.all_targets_seconds", "Until the prober has all endpoints", "s"),
     Figure("scale.plain.1000000.peak_mebibytes", "Peak memory", "MiB"),
@@ -101,6 +101,7 @@ FIGURES = (
     Figure("shedding.high_load.shed", "Connections closed before the handshake, high load"),
     Figure("shedding.high_load.peer_connect_ms.p99", "Peer connect time, high load, p99", "ms"),
     Figure("shedding.low_load.peer_connect_ms.p99", "Peer connect time, no shedding, p99", "ms"),
+    Figure("kubernetes.one_way_ms", "One-way network delay", "ms"),
     Figure("kubernetes.latency.over_delay.p50", "Added latency, p50", "ms"),
     Figure("kubernetes.latency.over_delay.p99", "Added latency, p99", "ms"),
     Figure("kubernetes.latency_preferred.over_delay.p50", "Added latency at nice -19, p50", "ms"),
@@ -123,7 +124,6 @@ FIGURES = (
     Figure(f"{_RESIDENT}.b", "Memory: importing 20,000 endpoints in 2,000 services", "MiB"),
     *(figure for size in WRITE_RUNS for figure in _writes(size)),
     Figure("nodeports.publishing.services", "Services published"),
-    Figure("nodeports.publishing.runs", "Runs"),
     Figure("nodeports.publishing.agent_seconds", "Publishing", "s"),
     Figure("nodeports.publishing.bare_seconds", "Bare writes of the companions", "s"),
     Figure("nodeports.publishing.ratio", "Publishing relative to bare writes", "x", 2),

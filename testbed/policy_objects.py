@@ -1,4 +1,4 @@
-"""Builds the NetworkPolicies, pods and EndpointSlices of the policy tests and their benchmark."""
+"""Builds the NetworkPolicies, pods and EndpointSlices of the policy tests."""
 
 from __future__ import annotations
 

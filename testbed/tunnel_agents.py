@@ -28,9 +28,7 @@ def serve(net: Tunnel) -> None:
 class Clusterset:
     """Agents without capabilities: fjord at the near end, and mesa with a pod at the far end."""
 
-    def __init__(
-        self, stack: ExitStack, net: Tunnel, folder: Path, checkout: Path | None = None
-    ) -> None:
+    def __init__(self, stack: ExitStack, net: Tunnel, folder: Path) -> None:
         self.net, self.folder = net, folder
         serve(net)
         now = datetime.now(UTC)
@@ -58,9 +56,7 @@ class Clusterset:
             path.write_text(json.dumps(config))
             command = *WITHOUT_CAPABILITIES, sys.executable, "-m", "replicator", "agent"
             with host.entered(), (folder / f"{name}.log").open("w") as log:
-                agent = subprocess.Popen(
-                    [*command, "--config", path], stdout=log, stderr=log, cwd=checkout
-                )
+                agent = subprocess.Popen([*command, "--config", path], stdout=log, stderr=log)
             stack.enter_context(agent)
             stack.callback(agent.kill)
 

@@ -1,107 +1,85 @@
-"""The benchmarks' calculations, and their generated pages."""
+"""The benchmarks' calculations and command."""
 
 from __future__ import annotations
 
-import json
 import shutil
-from pathlib import Path
 
 import pytest
 
 from bench import __main__ as command
-from bench import explain_miss, kubernetes_report, misses_page, report
-from bench.__main__ import pages
+from bench import pages, report
 from bench.delay import Way, figures, ratios
+from bench.results import RECORDED, Results
 from bench.sightings import Sightings, spread
-from bench.targets import FIGURES, Figure
+from bench.targets import FIGURES
 from replicator import __version__
 from replicator.lab.harness.relay import REGIONS, one_way_ms
 
-DOCS = Path(__file__).parent.parent / "docs" / "results"
-_RATIOS = {"failover": 1.0, "drain": 123.4, "sync": 1.0}
 
-
-def test_benchmark_pages_match_their_raw_results() -> None:
-    kept = sorted(DOCS.glob("benchmarks*.json"))
-    assert kept
-    for path in kept:
-        for file, text in pages(path.stem, json.loads(path.read_text("utf-8"))).items():
-            assert (DOCS / file).read_text("utf-8") == text
-
-
-def test_the_page_of_misses_is_generated_from_all_stored_results():
-    assert (DOCS / "misses.md").read_text("utf-8") == misses_page.page(DOCS)
-
-
-def test_every_benchmark_has_figures_and_a_report_section():
-    sections = {*report.PARTS, *kubernetes_report.PARTS}
-    assert set(command._ROWS) == {figure.part for figure in FIGURES} == sections
+def recorded(part):
+    [run] = Results(RECORDED, report.NAME).runs[part]
+    del run["about"]
+    return run
 
 
 @pytest.fixture
-def rerun(tmp_path, monkeypatch):
-    """Return a function that stores a result of ``writes`` in a copy of the results."""
-    shutil.copy(DOCS / "benchmarks-kubernetes.json", tmp_path)
-    monkeypatch.setattr(command, "_DOCS", tmp_path)
+def replay(monkeypatch):
+    """Return a function that runs the command with given figures in place of a measurement."""
     monkeypatch.setattr(command.machine, "two_cores", list)
 
-    def run(drain, commit):
-        ratios = _RATIOS | {"drain": drain}
-        result = {"1000": {"ratio": ratios, "ratios": [ratios]}}
-        monkeypatch.setitem(command._ROWS, "writes", lambda _: result)
-        monkeypatch.setattr(command.machine, "_git", lambda *_, **__: commit)
-        assert command.main(["writes", "--docs"]) == 0
-        return result
+    def run(part, result, *flags):
+        monkeypatch.setitem(command._ROWS, part, lambda _: result)
+        return command.main([part, *flags])
 
     return run
 
 
-def drain_row(directory):
-    lines = (directory / "benchmarks-kubernetes.md").read_text("utf-8").splitlines()
-    return next(line for line in lines if "1,000 services: drain relative" in line)
+def test_the_manual_matches_the_recorded_results():
+    for path, text in pages.files().items():
+        assert path.read_text("utf-8") == text, "run `make docs`"
 
 
-def test_rerunning_one_benchmark_updates_only_its_own_results(rerun, tmp_path):
-    result = rerun(123.4, "old")
-    before, after = (
-        json.loads((at / "benchmarks-kubernetes.json").read_bytes()) for at in (DOCS, tmp_path)
-    )
-    run = after["taken"]["writes"]
-    assert run["version"] == __version__
-    assert after["rows"] == before["rows"] | {"writes": result}
-    assert after["taken"] == before["taken"] | {"writes": run}
-    assert drain_row(tmp_path).endswith("| missed |")
+def test_results_that_no_page_shows_are_an_error(tmp_path, monkeypatch):
+    monkeypatch.setattr(pages, "DOCS", tmp_path)
+    with pytest.raises(LookupError, match="main-faults"):
+        pages.files()
 
 
-def test_the_opening_table_gives_each_figures_own_runs_and_version():
-    results = json.loads((DOCS / "benchmarks-kubernetes.json").read_bytes())
-    results["rows"]["writes"]["1000"] |= {
-        "agent": {"drain": {"seconds": 9}},
-        "ratios": [_RATIOS] * 4,
-    }
-    results["taken"]["writes"] |= {"version": "0.9", "commit": "abc", "uncommitted_files": 0}
-    opening = kubernetes_report.page(results).split("\n## ")[0]
-    assert "| 9 s | 4 | version 0.9 (commit abc) |" in opening
-    assert opening.count("version 0.9") == 1
+def test_every_part_has_figures():
+    assert set(command._ROWS) == {figure.part for figure in FIGURES}
 
 
-def test_a_miss_stays_in_its_row_after_a_rerun_until_a_change_explains_it(rerun, tmp_path, capsys):
-    rerun(123.4, "old")
-    rerun(1.0, "new")
-    assert "| 1 x ([earlier miss](#misses)) | <= 1.8 x | missed |" in drain_row(tmp_path)
-    file = str(tmp_path / "benchmarks-kubernetes.json")
-    capsys.readouterr()
-    explain_miss.main([file])
-    names = [line.split()[0] for line in capsys.readouterr().out.splitlines()]
-    explain_miss.main([file, *names, "--change", "new", "--reason", "A timer."])
-    assert "| 1 x | <= 1.8 x | met |" in drain_row(tmp_path)
+def test_rerunning_one_part_for_the_manual_updates_only_its_own_table(
+    replay, tmp_path, monkeypatch
+):
+    before = (pages.DOCS / "benchmarks.md").read_text("utf-8").split("\n## ")
+    for name in ("DOCS", "RECORDED"):
+        monkeypatch.setattr(pages, name, shutil.copytree(getattr(pages, name), tmp_path / name))
+    assert replay("xds", recorded("xds") | {"p99_ms": 123.4}, "--docs") == 0
+    after = (pages.DOCS / "benchmarks.md").read_text("utf-8").split("\n## ")
+    [changed] = (new for old, new in zip(before, after, strict=True) if old != new)
+    assert "p99 | 123.4 ms |" in changed
+    assert f"Release: {__version__}." in changed
+
+
+def test_a_quick_run_for_the_manual_is_rejected(replay, capsys):
+    with pytest.raises(SystemExit):
+        replay("xds", None, "--quick", "--docs")
+    assert "omit --quick or --docs" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(
-    ("value", "verdict"), [(0.61, "met"), (0.6101, "missed"), (None, "not measured")]
+    ("value", "measured", "met"),
+    [
+        (1.8, "1.8 x (1 to 3)", True),
+        (1.8001, "1.8 x (1 to 3)", False),
+        (None, "not measured", None),
+    ],
 )
-def test_a_result_is_compared_with_its_target_before_rounding(value, verdict):
-    assert Figure("delay.ratio", "Latency", "x", 0.61).verdict(value) == verdict
+def test_a_median_has_its_range_and_is_compared_before_rounding(value, measured, met):
+    run = {"1000": {"ratio": {"drain": value}, "ratios": [{"drain": one} for one in (3, value, 1)]}}
+    cell = next(report.cells({"writes": [run]}))
+    assert (cell.measured, cell.met) == (measured, met)
 
 
 def way(origin: str, over_delay: float, *, without: str = "") -> Way:
@@ -142,28 +120,12 @@ def test_a_superseded_change_is_not_counted_as_lost_and_is_timed_until_its_succe
     assert (found["superseded"], found["lost"], found["everywhere_ms"]["max"]) == (1, 0, 500.0)
 
 
-def test_a_lost_change_fails_the_benchmark_run(monkeypatch, capsys):
-    results = json.loads((DOCS / "benchmarks.json").read_text("utf-8"))
-    rates = results["rows"]["delay"]["systems"]["replicator"]
-    for rate in ("at_1", "at_5", "at_20"):
-        rates[rate] |= {"lost": 0, "superseded": 0}
-    monkeypatch.setattr(command, "measured", lambda *_: results)
-    assert command.main(["delay"]) == 0
-    rates["at_20"]["lost"] = 2
-    assert command.main(["delay"]) == 1
+def test_a_lost_change_fails_the_benchmark_run(replay, tmp_path, capsys):
+    run = recorded("delay")
+    assert replay("delay", run, f"--out={tmp_path}") == 0
+    run["systems"]["replicator"]["at_20"]["lost"] = 2
+    assert replay("delay", run, f"--out={tmp_path}") == 1
     assert "2 changes were lost" in capsys.readouterr().err
-
-
-def test_the_explanation_of_the_latency_takes_its_figures_from_the_run() -> None:
-    results = json.loads((DOCS / "benchmarks.json").read_text("utf-8"))
-    systems = results["rows"]["delay"]["systems"]
-    systems["etcd"]["at_1"]["everywhere_ms"]["p50"] = 420.0
-    systems["replicator"]["at_20"]["cpu_ms_per_change_and_member"] = 1.4
-    page = report.page(results)
-    assert "alone is 0.25 of etcd's median" in page
-    assert "need 0.7 cores" in page
-    del systems["etcd"]
-    assert "of etcd's median" not in report.page(results)
 
 
 def test_ratios_divide_replicator_latency_by_the_other_systems() -> None:

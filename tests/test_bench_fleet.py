@@ -1,8 +1,5 @@
 """The fleet benchmark: its fleets, its verdicts, and one short run of whole agents."""
 
-import json
-from pathlib import Path
-
 import pytest
 
 from bench.fleet import report
@@ -38,9 +35,8 @@ def test_an_address_is_in_use_until_no_slice_lists_it_as_ready():
     assert (usage.count(["10.0.0.1"]), usage.last_change(["10.0.0.1"], since=5)) == (0, 2)
 
 
-def run(failover, **changes):
-    result = {"dead": 30, "left": 4, "failover": failover, "recovery": 11}
-    return result | {"seed": 0, "commit": "old", "date": "Monday"} | changes
+def run(failover):
+    return {"dead": 30, "left": 4, "failover": failover, "recovery": 11}
 
 
 @pytest.mark.parametrize(
@@ -57,46 +53,8 @@ def run(failover, **changes):
 )
 def test_a_row_compares_its_worst_run_with_its_fleets_target(size, scenario, times, measured, met):
     runs = {report.scenario_name(size, scenario): [run(one) for one in times]}
-    row, _ = report.rows({"runs": runs}, size)
+    row, _ = report.cells(runs)
     assert (row.measured, row.met) == (measured, met)
-
-
-def test_a_rerun_replaces_a_seeds_earlier_run_unless_that_missed_a_target(tmp_path):
-    results = Results(tmp_path / "fleet", {}, report)
-    for one in (run(5), run(12, seed=1), run(6, date="Friday"), run(7, seed=1, date="Friday")):
-        results.add("200_node", one)
-    assert [one["failover"] for one in results.data["runs"]["200_node"]] == [12, 6, 7]
-    results.add("200_node", run(5, commit="new"))
-    assert [(row.measured, row.met) for row in report.rows(results.data, "200")] == [
-        ("5 s", False),
-        ("11 s", None),
-    ]
-
-
-def test_a_fault_has_one_line_with_each_fleets_result_and_the_runs_behind_it(tmp_path):
-    results = Results(tmp_path / "fleet", {}, report)
-    results.add("20_node", run(4))
-    results.add("20_node", run(5, seed=1))
-    results.add("2000_node", run(21, commit="new"))
-    page = report.page(results.data)
-    assert "| 4 to 5 s / 11 s | 21 s ([open miss](#misses)) / 11 s | 10 s (`2000`: 20 s) |" in page
-    assert "1 or 2 seeded runs, at commit `new` or `old`." in page
-
-
-@pytest.mark.parametrize(
-    ("mark", "status"),
-    [({}, "open"), ({"target_withdrawn": "too strict"}, "target withdrawn: too strict")],
-)
-def test_an_earlier_miss_is_listed_once_and_counts_unless_its_target_is_withdrawn(
-    mark, status, tmp_path
-):
-    results = Results(tmp_path / "fleet", {}, report)
-    results.add("200_node", run(12.5, **mark))
-    results.add("200_node", run(5, commit="new"))
-    page = report.page(results.data)
-    assert f"| 12.5 s at `old` | {status} |" in (tmp_path / "misses.md").read_text()
-    assert "12.5 s" not in page
-    assert ("[open miss]" in page) == (status == "open")
 
 
 def test_a_scenario_that_no_selected_fleet_can_run_is_rejected(capsys):
@@ -105,15 +63,9 @@ def test_a_scenario_that_no_selected_fleet_can_run_is_rejected(capsys):
     assert "standby-pod needs one of these fleets: 20, 200" in capsys.readouterr().err
 
 
-def test_a_small_fleet_leaves_a_dark_region_and_returns_to_it(tmp_path):
+def test_a_small_fleet_leaves_a_dark_region_and_returns_to_it(tmp_path, capsys):
     words = ["--fleet", "20", "--scenario", "region", "--seeds", "0", "--out", str(tmp_path)]
     assert main(words) == 0
-    [result] = json.loads((tmp_path / "fleet.json").read_bytes())["runs"]["20_region"]
+    [result] = Results(tmp_path, "fleet").runs["20_region"]
     assert min(result["dead"], result["failover"], result["recovery"]) > 0
-    times = f"{result['failover']:g} s / {result['recovery']:g} s"
-    assert f"| Region goes dark | {times} | 6 s |" in (tmp_path / "fleet.md").read_text()
-
-
-def test_the_published_fleet_page_matches_its_raw_results():
-    path = Path(__file__).parents[1] / "docs" / "results" / "fleet.json"
-    assert path.with_suffix(".md").read_text("utf-8") == report.page(json.loads(path.read_bytes()))
+    assert f"| Region goes dark | {result['failover']:g} s | 6 s |" in capsys.readouterr().out

@@ -1,17 +1,13 @@
-"""The outage benchmark's verdicts, from synthetic requests."""
+"""The outage benchmark's verdicts, from synthetic requests and recorded runs."""
 
-import gzip
-import json
-from pathlib import Path
+from unittest.mock import ANY, MagicMock
 
 import pytest
 
-from bench import explain_miss, machine, misses_page, outage_report
-from bench.outage_goodput_report import RELEASE_COMMIT, stored_as
-from bench.outage_report import page, rows, strays, success, summarize
-from bench.results import Results
+from bench import outage
+from bench.outage_report import cells, strays, success, summarize
+from bench.results import RECORDED, Results
 from testbed.install.traffic import Request
-from testbed.kube.build import BuildError
 
 
 def requests(failing, absent):
@@ -37,13 +33,12 @@ def test_outage_targets_are_met_or_missed_according_to_failed_requests_and_moved
 ):
     run = result(**summarize(list(requests(failing, absent)), 100))
     runs = {name: [run] for name in ("dark", "pod-network", "remote-agents", "stress")}
-    assert [row.met for row in rows({"runs": runs})] == met
+    assert [row.met for row in cells(runs)] == met
 
 
 def result(**changes):
-    run = summarize(list(requests(1, 0)), 100) | {"commit": "old", "date": "Monday"}
+    run = summarize(list(requests(1, 0)), 100) | {"closed": 0, "silent": 0, "memory": {}}
     run |= {"leader_changes": 0, "longest_pause": 3, "verdicts": 0, "success": [(0, 50)]}
-    run |= {"kubernetes": "1.34"}
     return run | changes
 
 
@@ -66,6 +61,8 @@ def result(**changes):
         ("fleet-node", {"dead": 33, "left": 0, "unlisted": 5, "last_failure": 10.1}, False),
         ("fleet-node", {"dead": 33, "left": 1, "unlisted": 5}, False),
         ("fleet-node", {"dead": 33, "left": 0, "unlisted": 5, "failed": 0}, False),
+        ("fleet-zone", {"dead": 33, "left": 0, "unlisted": 30}, True),
+        ("fleet-zone", {"dead": 33, "left": 1, "unlisted": 5}, False),
         ("terminating", {}, False),
         ("terminating", {"failed": 0}, True),
         ("own-zone", {"last_failure": 60, "seconds": 80}, True),
@@ -73,7 +70,7 @@ def result(**changes):
     ],
 )
 def test_each_scenario_is_compared_with_its_own_target_before_rounding(name, changes, met):
-    [row] = rows({"runs": {name: [result(**changes)]}})
+    [row] = cells({name: [result(**changes)]})
     assert row.met == met
 
 
@@ -81,7 +78,7 @@ def test_each_scenario_is_compared_with_its_own_target_before_rounding(name, cha
     "counter", ["verdicts", "zone_failovers", "leader_changes", "closed", "silent"]
 )
 def test_any_reaction_of_the_agents_fails_the_stress_run(counter):
-    verdicts = [next(rows({"runs": {"stress": [result(**{counter: n})]}})).met for n in (0, 1)]
+    verdicts = [next(cells({"stress": [result(**{counter: n})]})).met for n in (0, 1)]
     assert verdicts == [True, False]
 
 
@@ -96,128 +93,43 @@ def test_only_replies_from_outside_the_route_count_as_moved_connections():
     assert strays(requests(15, 15), {"spread": {"east"}}) == 100
 
 
-def opened(directory, proxy_sync_ms=1000):
-    return Results(directory / "failover", {"proxy_sync_ms": proxy_sync_ms}, outage_report)
-
-
-def test_separate_runs_add_up_at_one_commit_and_replace_those_of_another(tmp_path):
-    for name in ("dark", "service"):
-        opened(tmp_path).add(name, result())
-    for date in ("Tuesday", "Friday"):
-        opened(tmp_path).add("dark", result(commit="new", date=date))
-    assert [(row.runs, row.commit) for row in rows(opened(tmp_path).data)] == [
-        (2, "new"),
-        (1, "old"),
-    ]
-    assert "| yes | `new` |" in (tmp_path / "failover.md").read_text()
-
-
-@pytest.mark.parametrize("name", ["fleet-zone", "fleet-region"])
-@pytest.mark.parametrize(
-    ("testbed", "seconds", "met"), [("same", 25, True), ("same", 25.1, False), ("other", 26, None)]
-)
-def test_a_large_outage_is_judged_against_the_previous_release_on_the_same_clusters(
-    name, testbed, seconds, met, tmp_path
-):
-    results = opened(tmp_path)
-    for commit, clusters, unlisted in ((RELEASE_COMMIT, "same", 20), ("new", testbed, seconds)):
-        key = stored_as(name, commit)
-        compared = outage_report.comparison(results.data, key, clusters)
-        results.add(key, result(commit=commit, dead=9, left=0, unlisted=unlisted, **compared))
-    [row] = rows(results.data)
-    assert row.met is met
-    assert ("| open |" in misses_page.page(tmp_path)) == (met is False)
-
-
-def missed_and_measured_again(directory):
-    opened(directory).add("dark", result(last_failure=6), lambda: "the leader's log")
-    opened(directory).add("dark", result(date="Tuesday"), lambda: "a log that is not needed")
-    opened(directory).add("dark", result(commit="new", date="Friday"))
-    return directory / "failover.json"
-
-
-def test_a_miss_stays_in_its_row_with_its_logs_after_runs_at_a_later_commit(tmp_path):
-    missed_and_measured_again(tmp_path)
-    [row] = rows(opened(tmp_path).data)
-    assert (row.measured, row.met, row.runs) == ("0.85 s ([earlier miss](#misses))", False, 1)
-    [log] = (tmp_path / "misses").iterdir()
-    assert gzip.decompress(log.read_bytes()) == b"the leader's log"
-    assert f"(misses/{log.name})" in (tmp_path / "misses.md").read_text()
-
-
-def test_a_miss_stays_in_its_row_after_its_target_is_raised(tmp_path, monkeypatch):
-    opened(tmp_path).add("dark", result(last_failure=6))
-    scenarios = outage_report.SCENARIOS
-    monkeypatch.setitem(scenarios, "dark", scenarios["dark"]._replace(worst=7))
-    assert [row.met for row in rows(opened(tmp_path).data)] == [False]
-
-
-def test_an_explained_miss_stays_only_in_the_raw_results(tmp_path, monkeypatch, capsys):
-    monkeypatch.setattr(machine, "resolve", {"HEAD": "abc"}.get)
-    file = str(missed_and_measured_again(tmp_path))
-    explain_miss.main([file])
-    name = capsys.readouterr().out.split()[0]
-    explain_miss.main([file, name, "--change", "HEAD", "--reason", "A | timer."])
-    opened(tmp_path).add("dark", result(commit="newer"))
-    assert [row.met for row in rows(opened(tmp_path).data)] == [True]
-    assert "6.00 s" not in (tmp_path / "failover.md").read_text()
-    miss, _ = opened(tmp_path).data["runs"]["dark"]
-    assert miss["explained"] == {"change": "abc", "reason": "A | timer."}
-
-
-@pytest.mark.parametrize(
-    ("words", "error"),
-    [
-        ("dark-Monday --reason noise", "needs a run, --change and --reason"),
-        ("dark-Monday --change none --reason noise", "is not a commit"),
-        ("dark-Monday --change old --reason noise", "name a later change"),
-        ("dark-Friday --change HEAD --reason noise", "is not a miss"),
-    ],
-)
-def test_an_explanation_without_a_miss_and_a_later_commit_is_rejected(
-    words, error, tmp_path, monkeypatch, capsys
-):
-    monkeypatch.setattr(machine, "resolve", {"HEAD": "abc", "old": "old"}.get)
-    with pytest.raises(SystemExit):
-        explain_miss.main([str(missed_and_measured_again(tmp_path)), *words.split()])
-    assert error in capsys.readouterr().err
-
-
 @pytest.mark.parametrize(
     ("times", "measured"),
     [([2, 1], "1.00 s and 2.00 s"), ([2, 1, 4], "2.00 s median, 4.00 s worst")],
 )
 def test_a_row_gives_a_median_only_from_three_runs(times, measured):
-    [row] = rows({"runs": {"dark": [result(last_failure=one) for one in times]}})
+    [row] = cells({"dark": [result(last_failure=one) for one in times]})
     assert row.measured == measured
 
 
-def test_the_published_failover_page_matches_its_raw_results():
-    path = Path(__file__).parents[1] / "docs" / "results" / "failover.json"
-    for suffix, text in outage_report.files(json.loads(path.read_bytes())).items():
-        assert path.with_suffix(suffix).read_text("utf-8") == text
-
-
-def test_each_round_of_a_stress_run_replaces_the_one_before_and_reports_memory(tmp_path):
-    for samples in ([50], [50, 51, 52]):
-        memory = {"node agent": {"lasting": samples, "peak": 60}}
-        opened(tmp_path).add("stress", result(memory=memory))
-    assert len(list(rows(opened(tmp_path).data))) == 1
-    assert "| Node agent | 50 | 51 | 52 | 60 |" in page(opened(tmp_path).data)
-
-
-def test_results_from_other_conditions_are_not_merged(tmp_path):
-    opened(tmp_path).add("dark", result())
-    with pytest.raises(BuildError, match="choose another --out"):
-        opened(tmp_path, 500)
-
-
-def test_an_aborted_scenario_is_reported_without_ending_the_benchmark(tmp_path, capsys):
-    results = opened(tmp_path)
-    with results.attempting("dark"):
-        raise TimeoutError("no leader")
-    assert results.aborted == ["dark"]
-    assert "no leader" in capsys.readouterr().err
+@pytest.mark.parametrize(("last_failure", "status"), [(4, 0), (5.5, 1)])
+def test_the_command_saves_every_kind_of_run_and_fails_for_a_missed_target(
+    last_failure, status, tmp_path, monkeypatch, capsys
+):
+    recorded = Results(RECORDED, "failover").runs
+    runs = {name: recorded[name][0] for name in ("dark", "dark-busy", "fleet-zone", "stress")}
+    for run in runs.values():
+        del run["about"]
+    runs["dark"] |= {"last_failure": last_failure, "seconds": 15}
+    clusters = MagicMock()
+    clusters.__aenter__.return_value = {"east": MagicMock(version=lambda: "1.34")}
+    for name, substitute in {
+        "kept_or_installed": lambda *_: clusters,
+        "installed_commit": lambda _: "c",
+        "in_parallel": MagicMock(),
+        "restore_all_zones": MagicMock(),
+        "_run": lambda *_: runs["dark"],
+        "outage_goodput": MagicMock(run=lambda *_: runs["dark-busy"]),
+        "outage_fleet": MagicMock(run=lambda *_: runs["fleet-zone"]),
+        "outage_stress": MagicMock(rounds=lambda *_: [result(), runs["stress"]]),
+    }.items():
+        monkeypatch.setattr(outage, name, substitute)
+    flags = "--repetitions=1", f"--out={tmp_path}", "--scenario", *runs
+    monkeypatch.setattr("sys.argv", ["bench", *flags])
+    assert outage.main() == status
+    assert capsys.readouterr().out.count("**missed**") == status
+    saved = Results(tmp_path, "failover").runs
+    assert saved == {name: [run | {"about": ANY}] for name, run in runs.items()}
 
 
 def test_the_success_rate_series_is_timed_from_the_start_of_the_fault():

@@ -1,8 +1,11 @@
 """The verdicts of the benchmark of open connections, from synthetic results."""
 
+from unittest.mock import MagicMock
+
 import pytest
 
-from bench.outage_connections_report import rows, summarize
+from bench import outage_connections
+from bench.outage_connections_report import cells, summarize
 from testbed.install.stock.results import Result, closings, survived
 
 
@@ -44,9 +47,10 @@ def test_a_closed_connection_counts_once_unless_the_client_dropped_it(client, li
     ],
 )
 def test_a_client_meets_its_target_only_if_it_moves_in_time_and_stays(fault, lines, met):
-    runs = {fault: [{"commit": "c", "clients": {"grpc": summarize(results(*lines), 100, "west")}}]}
+    clients = {"grpc": summarize(results(*lines), 100, "west")}
     for node_agents, verdict in ((True, met), (False, None)):
-        [row] = rows({"options": {"node_agents": node_agents, "via": "cluster-ip"}, "runs": runs})
+        about = {"options": {"node_agents": node_agents, "via": "cluster-ip"}}
+        [row] = cells({fault: [{"about": about, "clients": clients}]})
         assert row.met is verdict
 
 
@@ -63,6 +67,23 @@ def test_a_client_meets_its_target_only_if_it_moves_in_time_and_stays(fault, lin
 )
 def test_a_connection_survives_a_false_alarm_only_if_it_still_answers_at_the_end(lines, met):
     idle = {"http": survived(results(*lines, client="http"), until=102.5)}
-    runs = {"firewall": [{"commit": "c", "busy": {"grpc": True}, "idle": idle}]}
-    report = rows({"options": {"node_agents": True, "via": "cluster-ip"}, "runs": runs})
-    assert [row.met for row in report] == [True, met]
+    runs = {"firewall": [{"busy": {"grpc": True}, "idle": idle}]}
+    assert [row.met for row in cells(runs)] == [True, met]
+
+
+@pytest.mark.parametrize(("via", "status"), [("cluster-ip", 1), ("ingress", 0)])
+def test_the_command_judges_a_run_by_the_target_of_its_path(
+    via, status, tmp_path, monkeypatch, capsys
+):
+    run = {"clients": {"grpc": summarize(results(*["- timeout"] * 9, "west 2"), 100, "west")}}
+    clusters = MagicMock()
+    clusters.__aenter__.return_value = {}
+    monkeypatch.setattr(outage_connections, "kept_or_installed", lambda *_: clusters)
+    for name in ("Site", "in_parallel", "servers", "node_agents"):
+        monkeypatch.setattr(outage_connections, name, MagicMock())
+    monkeypatch.setattr(outage_connections, "installed_commit", lambda _: "c")
+    monkeypatch.setattr(outage_connections, "_run", lambda *_: run)
+    flags = "--scenario=dark", "--repetitions=1", f"--via={via}", f"--out={tmp_path}"
+    monkeypatch.setattr("sys.argv", ["bench", *flags])
+    assert outage_connections.main() == status
+    assert "| Region goes dark (grpc) | 10.0 s;" in capsys.readouterr().out

@@ -3,14 +3,13 @@
 import pytest
 
 from bench import outage_report
-from bench.outage_goodput_report import RELEASE_COMMIT, names_node, stored_as, summarize
-from bench.results import Results
+from bench.outage_goodput_report import names_node, summarize
 from testbed.install.traffic import Request
 
 
 def result(overall, worst, **changes):
     run = {"goodput": overall, "worst_window": worst, "seconds": 40, "named": True}
-    run |= {"healthy": 12, "turned_off": 0, "commit": "new", "date": "Monday", "kubernetes": "1.34"}
+    run |= {"healthy": 12, "turned_off": 0}
     return run | changes
 
 
@@ -39,7 +38,7 @@ def test_the_worst_window_contains_a_short_outage_wherever_it_begins(first_failu
 )
 def test_a_goodput_row_is_met_only_if_every_run_meets_every_limit(name, run, met):
     ideal = result(0.74, 0.74) if name == "dark-busy" else result(1, 1)
-    assert [row.met for row in outage_report.rows({"runs": {name: [run, ideal]}})] == [met]
+    assert [row.met for row in outage_report.cells({name: [run, ideal]})] == [met]
 
 
 @pytest.mark.parametrize(
@@ -53,14 +52,3 @@ def test_a_goodput_row_is_met_only_if_every_run_meets_every_limit(name, run, met
 )
 def test_only_a_fault_with_the_leader_and_its_node_counts_as_naming_it(message, exit_status, named):
     assert names_node([{"message": message, "exit_status": exit_status}], "c1") is named
-
-
-def test_the_baseline_release_stays_beside_later_runs_and_is_no_miss(tmp_path):
-    results = Results(tmp_path / "failover", {"proxy_sync_ms": 1000}, outage_report)
-    for run in (result(0.6, 0.37, commit=RELEASE_COMMIT), result(0.74, 0.72)):
-        results.add(stored_as("dark-busy", run["commit"]), run)
-    lines = (tmp_path / "failover.md").read_text().splitlines()
-    current, baseline = (line for line in lines if "90% load" in line)
-    assert current.endswith("| yes | `new` |")
-    assert "(release 1.5) | 1 | 60.0% over 40 s, 37.0% in the worst 10 s" in baseline
-    assert baseline.endswith(f"| no | `{RELEASE_COMMIT}` |")

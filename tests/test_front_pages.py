@@ -46,7 +46,7 @@ async def test_doctor_prints_the_lines_shown_when_a_region_goes_dark(tmp_path_fa
 def test_the_comparison_with_etcd_repeats_the_benchmark_and_names_its_release():
     results = (ROOT / "docs/results/benchmarks.md").read_text("utf-8")
     section = results.split("## Replication latency")[1].split("\n## ")[0]
-    release = re.search(r"Measured on version (\S+)", section)[1]
+    release = re.search(r"Release: (\S+)\.", section)[1]
     for shown, measured in (
         ("Network delay alone", "Network delay alone"),
         ("Replicator", "replicator, 1/s"),

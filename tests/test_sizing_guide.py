@@ -1,10 +1,11 @@
 """The sizing guide's memory estimate covers what the benchmarks measured."""
 
-import json
 import re
 from pathlib import Path
 
 import pytest
+
+from bench.results import RECORDED, Results
 
 DOCS = Path(__file__).parent.parent / "docs"
 GUIDE = (DOCS / "operations/sizing.md").read_text("utf-8")
@@ -22,17 +23,19 @@ def estimate(endpoints, terms):
 
 
 @pytest.mark.parametrize(
-    ("page", "path", "terms"),
+    ("path", "terms"),
     [
-        ("benchmarks", ("scale", "plain"), IMPORTING),
-        ("benchmarks", ("scale", "xds"), (*IMPORTING, "xDS")),
-        ("benchmarks-kubernetes", ("slices",), (*IMPORTING, "writes", "kubeconfig")),
+        (("scale", "plain"), IMPORTING),
+        (("scale", "xds"), (*IMPORTING, "xDS")),
+        (("slices",), (*IMPORTING, "writes", "kubeconfig")),
     ],
     ids=["no-output", "xds", "slices"],
 )
-def test_the_estimate_without_headroom_covers_the_peak_memory_at_every_size(page, path, terms):
-    runs = json.loads((DOCS / f"results/{page}.json").read_text("utf-8"))["rows"]
-    for key in path:
+def test_the_estimate_without_headroom_covers_the_peak_memory_at_every_size(path, terms):
+    part, *keys = path
+    [runs] = Results(RECORDED, "benchmarks").runs[part]
+    del runs["about"]
+    for key in keys:
         runs = runs[key]
     assert runs
     for endpoints, run in runs.items():

@@ -1,8 +1,8 @@
 """Measure failover and the cost of probes in fleets of up to 2,000 services.
 
-This command needs no cluster. It adds each run to ``fleet.json`` and ``fleet.md``, and exits with 1
-if a selected row misses its target or a run cannot be completed. Only the scenarios ``idle`` and
-``sockets`` depend on the machine's load.
+This command needs no cluster. It adds each run to ``fleet.jsonl``, and exits with 1 if a run misses
+its target or cannot be completed. Only the scenarios ``idle`` and ``sockets`` depend on the
+machine's load.
 """
 
 from __future__ import annotations
@@ -15,11 +15,10 @@ import sys
 import threading
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from bench import machine
+from bench import machine, pages, render
 from bench.results import Results
 
 from . import report, runner, sockets
@@ -45,19 +44,19 @@ def _is_possible(size: str, scenario: str) -> bool:
 
 class _Benchmark:
     def __init__(self, out: Path) -> None:
-        self.results = Results(out / report.NAME, {}, report)
+        self.results = Results(out, report.NAME)
         self.missed = False
         self._commit, self._saving = machine.commit(), threading.Lock()
         self._cpu: dict[tuple[str, int], float] = {}
 
-    def _add(self, size: str, scenario: str, figures: Mapping[str, Any], log: str = "") -> None:
+    def _add(self, size: str, scenario: str, figures: Mapping[str, Any], seed: int = 0) -> None:
         name = report.scenario_name(size, scenario)
-        about = {"commit": self._commit, "date": datetime.now(UTC).isoformat(timespec="seconds")}
+        about = {"commit": self._commit, "date": machine.timestamp(), "seed": seed}
         with self._saving:
-            self.results.add(name, {**figures, **about}, lambda: log)
-            missed = report.missed({}, name, figures)
-            self.missed |= bool(missed)
-            print(f"{'MISSED' if missed else 'ok':6} {size} {scenario}: {figures}", flush=True)
+            self.results.add(name, about, figures)
+            missed = any(cell.met is False for cell in report.cells({name: [figures]}))
+            self.missed |= missed
+            print(f"{'MISSED' if missed else 'ok':6} {name}, seed {seed}: {figures}", flush=True)
 
     def in_model(self, size: str, seed: int, scenarios: Sequence[str]) -> None:
         """Run scenarios in a process of their own, whose hash seed makes them repeatable."""
@@ -66,7 +65,7 @@ class _Benchmark:
         with subprocess.Popen(command, cwd=_ROOT, env=environ, stdout=subprocess.PIPE) as process:  # noqa: S603 - no shell
             for one in map(json.loads, process.stdout):
                 remaining.remove(one["scenario"])
-                self._add(size, one["scenario"], {"seed": seed} | one["figures"], one["log"])
+                self._add(size, one["scenario"], one["figures"], seed)
                 if one["scenario"] == IDLE:
                     self._cpu[size, seed] = one["figures"]["cpu_ms"]
         self.results.aborted += [f"{size} {name} (seed {seed})" for name in remaining]
@@ -75,12 +74,12 @@ class _Benchmark:
         """Relate the CPU time of the largest fleets to that of smaller ones with the same seed."""
         for (size, seed), large in self._cpu.items():
             if small := self._cpu.get((TENFOLD.get(size, ""), seed)):
-                self._add(size, GROWTH, {"seed": seed, "ratio": round(large / small, 2)})
+                self._add(size, GROWTH, {"ratio": round(large / small, 2)}, seed)
 
-    def with_sockets(self, size: str, against: Path | None) -> None:
+    def with_sockets(self, size: str) -> None:
         """Measure an idle leader in real time."""
         with self.results.attempting(f"{size} {SOCKETS}"):
-            self._add(size, SOCKETS, *sockets.measure(size, against))
+            self._add(size, SOCKETS, sockets.measure(size))
 
 
 def _options(arguments: Sequence[str] | None) -> argparse.Namespace:
@@ -91,13 +90,10 @@ def _options(arguments: Sequence[str] | None) -> argparse.Namespace:
     add("--scenario", nargs="+", choices=_SCENARIOS, help="default: all, but few at 2,000 services")
     add("--seeds", nargs="+", type=int, default=[0, 1, 2], help="one run each; default: 0 1 2")
     add("--jobs", type=int, default=2, help="fleets that run at the same time; default: 2")
-    add("--against", type=Path, help="another checkout, such as a release, to compare in sockets")
-    add("--out", type=Path, default=Path("build/fleet"), help="default: build/fleet")
+    pages.add_options(parser, "build/fleet")
     options = parser.parse_args(arguments)
     if options.jobs < 1 or min(options.seeds) < 0:
         parser.error("the minimums are --jobs 1 and --seeds 0")
-    if options.against and not (options.against / "replicator" / "__main__.py").is_file():
-        parser.error(f"--against {options.against} is not a checkout of Replicator")
     options.plan = {
         size: [name for name in _SCENARIOS if name in wanted and _is_possible(size, name)]
         for size in options.fleet
@@ -111,7 +107,7 @@ def _options(arguments: Sequence[str] | None) -> argparse.Namespace:
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run the benchmark and write its report."""
+    """Run the benchmark and print its results."""
     options = _options(arguments)
     benchmark = _Benchmark(options.out)
     largest_first = [size for size in reversed(FLEETS) if size in options.plan]
@@ -127,7 +123,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
     benchmark.compare_sizes()
     for size, names in options.plan.items():
         if SOCKETS in names:
-            benchmark.with_sockets(size, options.against and options.against.absolute())
+            benchmark.with_sockets(size)
+    print(render.text(report.cells(benchmark.results.runs)))
+    pages.update(options.out)
     if aborted := benchmark.results.aborted:
         print(f"These runs were not completed: {', '.join(aborted)}", file=sys.stderr)
     return int(bool(aborted) or benchmark.missed)

@@ -134,7 +134,6 @@ async def partial_return(world: World) -> Figures:
     world.kill_nodes(world.west.nodes, with_agent=True)
     pods = _victims(world)
     await world.clock.sleep(30)
-    world.note("half of the nodes return")
     world.kill_nodes(_share_of_nodes(world, 0.5))
     began, used = world.clock.now, world.used
     dead = [pod.address for pod in pods if world.is_dark(pod)]

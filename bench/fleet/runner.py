@@ -90,14 +90,13 @@ async def _measure(
     files.clear()  # These copies must not count as the agent's memory.
     try:
         asyncio._set_running_loop(loop)  # noqa: SLF001 - a fork forgets it
-        world.note(f"{name} begins")
         figures = await scenario(world)
         for task in (*tasks, *world.agents.tasks):
             if task.done():
                 raise RuntimeError("an agent or the rollouts stopped") from task.exception()
         if world.errors:
             raise RuntimeError(f"an agent logged an exception: {world.errors[0]}")
-        print(json.dumps({"scenario": name, "figures": figures, "log": "\n".join(world.log)}))
+        print(json.dumps({"scenario": name, "figures": figures}))
     finally:
         _exit()
 

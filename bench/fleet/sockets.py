@@ -15,8 +15,8 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import AsyncIterator, Iterator, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, suppress
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
 from datetime import UTC, datetime
 from ipaddress import IPv4Address
 from itertools import count
@@ -24,7 +24,6 @@ from pathlib import Path
 from statistics import fmean
 from typing import Any
 
-from bench import machine
 from bench.worlds import no_delay
 from clusters.clock import SystemClock
 from replicator.lab.harness.processes import Churn, World
@@ -101,10 +100,10 @@ def _slices(fleet: Fleet, number: int, port: int) -> Iterator[dict[str, Any]]:
 
 
 class _Agents(World):
-    """The agents of one checkout. Only the measured one probes, and it has no pods itself."""
+    """A fleet's agents. Only the measured one probes, and it has no pods itself."""
 
-    def __init__(self, folder: Path, fleet: Fleet, port: int, checkout: Path) -> None:
-        program = "env", f"PYTHONPATH={checkout}", sys.executable, "-P", "-m", "replicator", "agent"
+    def __init__(self, folder: Path, fleet: Fleet, port: int) -> None:
+        program = "env", f"PYTHONPATH={_ROOT}", sys.executable, "-P", "-m", "replicator", "agent"
         names, still = (CLIENTS, *fleet.remotes), Churn(0, 0, 0.0, 0, 0.0)
         super().__init__(folder, names, still, no_delay, SystemClock(), program)
         for number, name in enumerate(names):
@@ -138,9 +137,9 @@ class _Agents(World):
 
 
 @asynccontextmanager
-async def _running(fleet: Fleet, checkout: Path) -> AsyncIterator[tuple[_Agents, int]]:
+async def _running(fleet: Fleet) -> AsyncIterator[tuple[_Agents, int]]:
     with tempfile.TemporaryDirectory() as folder, _listening() as port:
-        agents = _Agents(Path(folder), fleet, port, checkout)
+        agents = _Agents(Path(folder), fleet, port)
         try:
             await agents.start(datetime.now(UTC))
             deadline = time.monotonic() + _READY_SECONDS
@@ -153,42 +152,27 @@ async def _running(fleet: Fleet, checkout: Path) -> AsyncIterator[tuple[_Agents,
             await agents.stop()
 
 
-async def _measure(size: str, other: str = "") -> tuple[dict[str, Any], str]:
-    fleet, against = FLEETS[size], other and Path(other)
-    checkouts: Sequence[Path] = [_ROOT, against] if against else [_ROOT]
-    async with AsyncExitStack() as stack:
-        sets = [await stack.enter_async_context(_running(fleet, one)) for one in checkouts]
+async def _measure(size: str) -> dict[str, Any]:
+    async with _running(FLEETS[size]) as (agents, port):
         await asyncio.sleep(_SETTLE_SECONDS)
         windows = []
-        for _, port in sets:
-            _count_probes(port)
+        _count_probes(port)
         for _ in range(WINDOWS):
-            before, began = [agents.cpu_seconds() for agents, _ in sets], time.monotonic()
+            before, began = agents.cpu_seconds(), time.monotonic()
             await asyncio.sleep(WINDOW_SECONDS)
-            spent = (one.cpu_seconds() - was for (one, _), was in zip(sets, before, strict=True))
-            windows.append([round(100 * one / (time.monotonic() - began), 3) for one in spent])
-        rates = [round(_probes(port) / WINDOWS / WINDOW_SECONDS, 1) for _, port in sets]
-        log = (sets[0][0].home(CLIENTS) / "agent.log").read_text(encoding="utf-8")
-    ours, *others = zip(*windows, strict=True)
-    figures = {"percent": round(fmean(ours), 2), "windows": ours, "probes_per_second": rates[0]}
-    if against:
-        figures |= {
-            "against": machine.commit(against),
-            "against_percent": round(fmean(others[0]), 2),
-            "against_windows": others[0],
-            "against_probes_per_second": rates[1],
-        }
-    return figures, log
+            spent = agents.cpu_seconds() - before
+            windows.append(round(100 * spent / (time.monotonic() - began), 3))
+        rate = round(_probes(port) / WINDOWS / WINDOW_SECONDS, 1)
+    return {"percent": round(fmean(windows), 2), "windows": windows, "probes_per_second": rate}
 
 
-def measure(size: str, against: Path | None) -> tuple[dict[str, Any], str]:
-    """Return the figures and the leader's log. The agents of ``against`` run at the same time."""
-    command = [*_ISOLATED, sys.executable, "-m", __name__, size, str(against or "")]
+def measure(size: str) -> dict[str, Any]:
+    """Run a fleet in a network namespace, and return its figures."""
+    command = [*_ISOLATED, sys.executable, "-m", __name__, size]
     done = subprocess.run(command, cwd=_ROOT, stdout=subprocess.PIPE, check=False)  # noqa: S603 - a fixed script
     if done.returncode:
         raise OSError("see the error above; this scenario needs iproute2, nft and user namespaces")
-    figures, log = json.loads(done.stdout)
-    return figures, log
+    return json.loads(done.stdout)
 
 
 if __name__ == "__main__":

@@ -41,8 +41,8 @@ def _outages(size: str) -> Iterator[tuple[str, str, float | None, float | None]]
 
 def _faults(size: str) -> Iterator[Figure]:
     for scenario, title, failover, recovery in _outages(size):
-        yield Figure(scenario, "failover", f"{title}: failover", "s", failover)
-        yield Figure(scenario, "recovery", f"{title}: recovery", "s", recovery)
+        yield Figure(scenario, "failover", title, "s", failover)
+        yield Figure(scenario, "recovery", title, "s", recovery)
     half, pod = "Half a region returns", "A pod on standby dies"
     yield Figure("partial-return", "turned_on", f"{half}: dead pods used again", "", 0)
     yield Figure("partial-return", "live_used", f"{half}: all live pods used", "s")
@@ -61,7 +61,6 @@ def _costs(size: str) -> Iterator[Figure]:
     yield Figure(GROWTH, "ratio", "CPU for probing, relative to a tenth of the fleet", "times", 2)
     core = "% of a core"
     yield Figure(SOCKETS, "percent", "Idle leader, with sockets", core, None if small else 10)
-    yield Figure(SOCKETS, "against_percent", "The same, for an earlier release", core)
 
 
 def figures(size: str) -> Iterator[Figure]:

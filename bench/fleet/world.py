@@ -94,10 +94,6 @@ class World:
             self.errors.append(self.log[-1])
         raise structlog.DropEvent
 
-    def note(self, text: str) -> None:
-        """Add a line of the benchmark to the agents' log."""
-        self.log.append(f"{self.clock.now:.2f} benchmark {text}")
-
     def failing_on_standby(self) -> list[Mapping[str, Any]]:
         """Return the rows of ``status`` about the standby services that fail in west."""
         paths = self.agents[CLIENTS].views.status()["routing"]["paths"]
@@ -119,6 +115,5 @@ class World:
 
     def repair(self) -> None:
         """End every fault."""
-        self.note("the fault ends")
         self.kill_nodes(())
         self.loss = BACKGROUND_LOSS

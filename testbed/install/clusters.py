@@ -211,23 +211,6 @@ def in_parallel(action: Callable[[Cluster], object], clusters: Iterable[Cluster]
         list(pool.map(action, clusters))
 
 
-def agent_logs(clusters: Iterable[Cluster], since: str) -> str:
-    """Return the logs of all agents and node agents since an RFC 3339 time.
-
-    They include the previous container of each pod, but no deleted pod.
-    """
-    parts = []
-    for cluster in clusters:
-        for pod in cluster.agents("get", "pods", "--output=name").split():
-            for which in ("--previous=true", "--previous=false"):
-                words = f"--namespace={NAMESPACE}", "logs", pod, which, f"--since-time={since}"
-                done = subprocess.run(
-                    cluster.command(*words), capture_output=True, text=True, check=False
-                )
-                parts.append(f"# {cluster.name} {pod} {which}\n{done.stdout}{done.stderr}")
-    return "".join(parts)
-
-
 def build_image(source: Path, name: str) -> None:
     """Build the Dockerfile of ``source`` on the nodes' own image, since none can be pulled."""
     base = image.ensure(build.cache_folder() / "node-image")

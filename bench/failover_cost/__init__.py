@@ -1,1 +1,0 @@
-"""What the loss of a region costs the leader, beside another checkout."""
