@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from bench.kit_worker import ROOT, Kit, Make, running
+from bench.render import print_table
 from crdt.testing.planted import PLANTED
 from testbed.specimens import deep, deep_messages, deep_states, deep_untuned, mixed_paths
 from testbed.specimens.delta_protocols import PROTOCOLS
@@ -35,24 +36,22 @@ TIMED: dict[str, Make] = {
 """One type for each combination of paths."""
 
 
-def detection(kit: Kit, seeds: int) -> Iterator[str]:
+def detection(kit: Kit, seeds: int) -> Iterator[Sequence[str]]:
     """Yield the rows of a table of the searches that found their bug."""
-    yield "| Kind | Bugs | Searches that found the bug |\n| --- | ---: | ---: |"
     for kind, makes in GROUPS.items():
         found = [bool(kit.searched(make, seed).law) for make in makes for seed in range(seeds)]
-        yield f"| {kind} | {len(makes)} | {sum(found)} of {len(found)} |"
+        yield kind, str(len(makes)), f"{sum(found)} of {len(found)}"
 
 
-def cost(kit: Kit, earlier: Kit) -> Iterator[str]:
+def cost(kit: Kit, earlier: Kit) -> Iterator[Sequence[str]]:
     """Yield the rows of a table of CPU times; exit if a correct type fails."""
-    yield f"| Paths | CPU | Relative to {earlier.version} |\n| --- | ---: | ---: |"
     for paths, make in TIMED.items():
         with ThreadPoolExecutor() as pool:  # at the same time, so that other load affects both
             runs = [pool.submit(one.searched, make, 0, bug=False) for one in (kit, earlier)]
         now, before = (run.result() for run in runs)
         if law := now.law or before.law:
             raise SystemExit(f"the correct twin of {make.__name__} broke the law {law!r}")
-        yield f"| {paths} | {now.seconds:.1f} s | {now.seconds / before.seconds:.2f} |"
+        yield paths, f"{now.seconds:.1f} s", f"{now.seconds / before.seconds:.2f}"
 
 
 def main(argv: Sequence[str] | None = None) -> None:
@@ -68,8 +67,8 @@ def main(argv: Sequence[str] | None = None) -> None:
     with running(ROOT) as kit:
         if options.against:
             with running(options.against) as earlier:
-                print(*cost(kit, earlier), "", sep="\n", flush=True)
-        print(*detection(kit, options.seeds), sep="\n")
+                print_table(("Paths", "CPU", f"Relative to {earlier.version}"), cost(kit, earlier))
+        print_table(("Kind", "Bugs", "Searches that found the bug"), detection(kit, options.seeds))
 
 
 if __name__ == "__main__":

@@ -16,12 +16,13 @@ import shutil
 import socket
 import subprocess
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from statistics import median
 
 from bench.machine import load
+from bench.render import print_table
 from replicator.node_agent.flows import REMOVE_RULES, Flow, rules
 from testbed.lone_node import BACKEND_PORT, IPV4, PORT, LoneNode, missing
 
@@ -123,9 +124,33 @@ def _throughput() -> tuple[list[float], list[float]]:
     return rates[REMOVE_RULES], rates[closing]
 
 
-def _row(name: str, values: Sequence[float], unit: str, target: str = "", digits: int = 2) -> None:
+def _row(
+    name: str, values: Sequence[float], unit: str, target: str = "", digits: int = 2
+) -> Sequence[str]:
     low, middle, high = (f"{pick(values):.{digits}f}" for pick in (min, median, max))
-    print(f"| {name} | {middle} {unit} | {low} to {high} | {len(values)} | {target} |", flush=True)
+    return name, f"{middle} {unit}", f"{low} to {high}", str(len(values)), target
+
+
+def _rows(against: Path | None) -> Iterator[Sequence[str]]:
+    roots = [_ROOT, against] if against else [_ROOT]
+    for kind in _KINDS:
+        rounds = [[_closing(root, kind) for root in roots] for _ in range(_RUNS)]
+        runs = [ours for ours, *_ in rounds]
+        name = f"Closing {_CONNECTIONS:,} {kind} among {_ENTRIES:,} entries"
+        yield _row(name, [run["wall"] for run in runs], "s", "2 s")
+        yield _row("Left open after that time", [run["missed"] for run in runs], "sockets", "0", 0)
+        yield _row("CPU time, with programs and cleanup", [run["cpu"] for run in runs], "s")
+        yield _row("Peak RSS, without programs", [run["peak"] for run in runs], "MiB", digits=1)
+        yield _row("Growth of RSS", [run["growth"] for run in runs], "MiB", digits=1)
+        for key, title, target in (("cpu", "CPU time", "2.5"), ("peak", "Peak RSS", "about 1")):
+            if against:
+                ratios = [ours[key] / theirs[key] for ours, theirs in rounds]
+                yield _row(f"{title}, relative to the other checkout", ratios, "times", target)
+    idle, closing = _throughput()
+    yield _row("Throughput without rules, as with an idle node agent", idle, "Gbit/s")
+    yield _row(
+        f"Throughput with the rules that close {_CONNECTIONS:,} connections", closing, "Gbit/s"
+    )
 
 
 def main() -> None:
@@ -133,29 +158,12 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--against", type=Path, help="another checkout to compare with")
     against = parser.parse_args().against
-    roots = [_ROOT, against] if against else [_ROOT]
     if reason := missing() or (None if shutil.which("iperf3") else "iperf3 is not installed"):
         sys.exit(f"cannot measure: {reason}")
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-    print("| Measurement | Median | Range | Runs | Target |\n|---|---|---|---|---|")
-    for kind in _KINDS:
-        rounds = [[_closing(root, kind) for root in roots] for _ in range(_RUNS)]
-        runs = [ours for ours, *_ in rounds]
-        name = f"Closing {_CONNECTIONS:,} {kind} among {_ENTRIES:,} entries"
-        _row(name, [run["wall"] for run in runs], "s", "2 s")
-        _row("Left open after that time", [run["missed"] for run in runs], "sockets", "0", 0)
-        _row("CPU time, with programs and cleanup", [run["cpu"] for run in runs], "s")
-        _row("Peak RSS, without programs", [run["peak"] for run in runs], "MiB", digits=1)
-        _row("Growth of RSS", [run["growth"] for run in runs], "MiB", digits=1)
-        for key, title, target in (("cpu", "CPU time", "2.5"), ("peak", "Peak RSS", "about 1")):
-            if against:
-                ratios = [ours[key] / theirs[key] for ours, theirs in rounds]
-                _row(f"{title}, relative to the other checkout", ratios, "times", target)
-    idle, closing = _throughput()
-    _row("Throughput without rules, as with an idle node agent", idle, "Gbit/s")
-    _row(f"Throughput with the rules that close {_CONNECTIONS:,} connections", closing, "Gbit/s")
-    print(f"\nLoad average at the end: {load()[0]}")
+    print_table(("Measurement", "Median", "Range", "Runs", "Target"), _rows(against))
+    print(f"Load average at the end: {load()[0]}")
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Renders the figures of any benchmark as Markdown tables. Free of I/O."""
+"""Renders the figures of any benchmark as Markdown tables."""
 
 from __future__ import annotations
 
@@ -48,12 +48,18 @@ def times(seconds: Sequence[float], digits: int) -> str:
     return f"{median(seconds):.{digits}f} s median, {max(seconds):.{digits}f} s worst"
 
 
-def markdown(headings: Sequence[str], rows: Iterable[Sequence[str]]) -> Iterator[str]:
-    """Yield the lines of a table, each as soon as its row is known."""
+def _markdown(headings: Sequence[str], rows: Iterable[Sequence[str]]) -> Iterator[str]:
     yield f"| {' | '.join(headings)} |"
     yield f"|---|{'--:|' * (len(headings) - 1)}"
     for row in rows:
         yield f"| {' | '.join(row)} |"
+
+
+def print_table(headings: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
+    """Print figures that are not stored, each row as soon as it is measured."""
+    for line in _markdown(headings, rows):
+        print(line, flush=True)
+    print()
 
 
 def _grouped(cells: Iterable[Cell], key: Callable[[Cell], str]) -> dict[str, list[Cell]]:
@@ -113,7 +119,7 @@ def _table(cells: Sequence[Cell]) -> str:
             caption.append(f"{heading}: {values[0]}.")
         else:
             columns[heading] = values
-    lines = markdown(list(columns), zip(*columns.values(), strict=True))
+    lines = _markdown(list(columns), zip(*columns.values(), strict=True))
     return "\n".join([*lines, "", " ".join([*caption, *_conditions(cells)])])
 
 

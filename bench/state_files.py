@@ -16,6 +16,7 @@ from pathlib import Path
 
 import orjson
 
+from bench.render import print_table
 from clusters.model import Endpoint, ExportedService, LocalService, Port, ServiceKey
 from crdt import OriginSet, StampClock
 from replicator.cli.main import main as replicator
@@ -88,10 +89,12 @@ def main() -> None:
     parser.add_argument("sizes", type=int, nargs="*", default=[20_000, 200_000])
     sizes = parser.parse_args().sizes
     list(measure(_SERVICE_ELEMENTS * len(_CLUSTERS)))  # Imports the commands.
-    for size in sizes:
-        for command, seconds in measure(size):
-            each = f"{1e6 * seconds / size:.0f} us per element"
-            print(f"{size:>7} elements  {command:<22} {seconds:6.1f} CPU s  {each}", flush=True)
+    rows = (
+        (command, f"{size:,}", f"{seconds:.1f} s", f"{1e6 * seconds / size:.0f} µs")
+        for size in sizes
+        for command, seconds in measure(size)
+    )
+    print_table(("Command", "Elements", "CPU", "CPU per element"), rows)
 
 
 if __name__ == "__main__":

@@ -20,6 +20,7 @@ from typing import Any, cast
 
 import orjson
 
+from bench.render import print_table
 from clusters.clock import SystemClock
 from clusters.model import Manifest, ServiceKey
 from clusters.reading.catalog import ServiceCatalog
@@ -233,4 +234,7 @@ def measure(runs: int = 7) -> dict[str, Results]:
 
 
 if __name__ == "__main__":
-    print(orjson.dumps(measure(), option=orjson.OPT_INDENT_2).decode())
+    print_table(
+        ("Case", "Figure", "CPU µs"),
+        ((case, name, str(one)) for case, own in measure().items() for name, one in own.items()),
+    )

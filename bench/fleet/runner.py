@@ -53,7 +53,7 @@ async def _start(world: World) -> None:
         await world.agents.start(name)
     await world.clock.sleep(world.fleet.warm_up + world.rng.uniform(0, 4))
     if unused := sum(pod.address not in world.used for pod in world.working()):
-        log = "\n".join(list(world.log)[-20:])
+        log = "\n".join(world.log)
         raise RuntimeError(f"{unused} healthy pods are unused after the warm-up:\n{log}")
 
 

@@ -23,7 +23,7 @@ from .layout import Fleet
 from .meters import CLIENTS
 
 BACKGROUND_LOSS = 0.001
-_LOG_LINES = 20_000
+_LOG_LINES = 20
 _LOCAL_ROUND_TRIP, _REMOTE_ROUND_TRIP = 0.001, 0.02
 
 

@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 from bench.kit_libraries.adapters import described
 from bench.kit_worker import ROOT, Kit, running
+from bench.render import print_table
 
 
 class Bug(NamedTuple):
@@ -43,18 +44,17 @@ def install(bugs: Sequence[Bug], prefix: str) -> None:
     subprocess.run(command, check=True, stdout=sys.stderr)  # noqa: S603 - fixed arguments
 
 
-def row(kit: Kit, bug: Bug, version: str, prefix: str, seeds: int) -> str:
+def row(kit: Kit, bug: Bug, version: str, prefix: str, seeds: int) -> Sequence[str]:
     """Check one version, and format the results as a row of a Markdown table."""
     options = {"library": bug.library, "version": version, "prefix": prefix, "batch": bug.batch}
     results = [kit.searched(described, seed, **options) for seed in range(seeds)]
     laws = [result.law for result in results if result.law]
-    cells = (
+    return (
         f"{bug.library} {version}{'' if bug.batch else ', without batches'}",
         f"{len(laws)} of {seeds}",
         ", ".join(sorted(set(laws))),
         f"{max(result.seconds for result in results):.0f} s",
     )
-    return f"| {' | '.join(cells)} |"
 
 
 def main(argv: Sequence[str] | None = None) -> None:
@@ -71,10 +71,12 @@ def main(argv: Sequence[str] | None = None) -> None:
     bugs = [bug for bug in BUGS if options.only in {None, bug.library}]
     with TemporaryDirectory() as prefix, running(ROOT) as kit:
         install(bugs, prefix)
-        print("| Version | Seeds with a violation | First law | Most CPU |\n|---|---:|---|---:|")
-        for bug in bugs:
-            print(row(kit, bug, bug.broken, prefix, options.seeds), flush=True)
-            print(row(kit, bug, bug.fixed, prefix, options.fixed_seeds), flush=True)
+        rows = (
+            row(kit, bug, version, prefix, seeds)
+            for bug in bugs
+            for version, seeds in ((bug.broken, options.seeds), (bug.fixed, options.fixed_seeds))
+        )
+        print_table(("Version", "Seeds with a violation", "First law", "Most CPU"), rows)
 
 
 if __name__ == "__main__":
