@@ -101,9 +101,7 @@ nav:
       - development/kubernetes-rules.md
       - development/testing.md
       - development/simulation.md
-      - development/traceability.md
-      - development/properties.md
-      - development/cases.md
+      - development/explorer.md
       - development/decisions.md
   - Results:
       - results/failover.md

@@ -9,11 +9,12 @@ import pytest
 import yaml
 
 from deploy import reference
-from deploy.reference import traceability
 
 ROOT = Path(__file__).parent.parent
 DOCS = ROOT / "docs"
+REQUIREMENTS = ROOT / "tests/REQUIREMENTS.md"
 PAGES = [
+    REQUIREMENTS,
     *(ROOT / name for name in ("README.md", "CONTRIBUTING.md", "SECURITY.md")),
     *sorted(DOCS.rglob("*.md")),
 ]
@@ -90,23 +91,31 @@ def test_documented_rbac_equals_the_rendered_chart():
     assert set(re.findall(row, read("reference/rbac-and-ports.md"), re.MULTILINE)) == granted
 
 
-@pytest.mark.parametrize("page", traceability.PAGES)
-def test_traceability_tables_match_the_requirement_markers_on_tests(page):
-    assert read(page).splitlines() == traceability.render(page).splitlines(), "run `make docs`"
+def identifiers(*pages):
+    text = "\n".join(page.read_text("utf-8") for page in pages)
+    return re.findall(r"^\| ([A-Z]+\d+) \|", text, re.MULTILINE)
+
+
+@cache
+def covered():
+    """Return the identifiers that the tests' ``covers`` markers name."""
+    tests = "\n".join(path.read_text("utf-8") for path in (ROOT / "tests").rglob("test_*.py"))
+    markers = re.findall(r"^@pytest\.mark\.covers\(([^)]*)\)", tests, re.MULTILINE)
+    return set(re.findall(r'"(.+?)"', " ".join(markers)))
 
 
 def test_each_marker_names_a_documented_requirement():
-    known = traceability.requirements()
+    rules = (DOCS / "development" / name for name in ("architecture.md", "kubernetes-rules.md"))
+    known = identifiers(REQUIREMENTS, *rules)
     assert len(known) == len(set(known)), "an identifier is defined twice"
-    assert traceability.tests_by_requirement().keys() - set(known) == set()
+    assert covered() - set(known) == set()
 
 
-def test_each_traced_requirement_has_a_test():
-    traced = traceability.requirements(traceability.PAGES)
-    assert set(traced) - traceability.tests_by_requirement().keys() == set()
+def test_each_requirement_has_a_test():
+    assert set(identifiers(REQUIREMENTS)) - covered() == set()
 
 
-def test_documented_correctness_properties_are_numbered_consecutively():
-    found = traceability.requirements(("development/properties.md",))
+def test_correctness_properties_are_numbered_consecutively():
+    found = [name for name in identifiers(REQUIREMENTS) if name.startswith("P")]
     assert found
     assert found == [f"P{number}" for number in range(1, len(found) + 1)]

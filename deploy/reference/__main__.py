@@ -1,9 +1,7 @@
 """Updates the generated pages of the manual."""
 
-from deploy.reference import DOCS, PAGES, render, traceability
+from deploy.reference import DOCS, PAGES, render
 
 if __name__ == "__main__":
     for page in PAGES:
         (DOCS / page).write_text(render(page), "utf-8")
-    for page in traceability.PAGES:
-        (DOCS / page).write_text(traceability.render(page), "utf-8")

@@ -11,7 +11,8 @@ from tests.explorer.oracle.outages import BOUNDS
 from tests.explorer.oracle.served import LOSS_SECONDS
 from tests.explorer.runner import HISTORIES, play
 
-MANUAL = Path(__file__).parents[2] / "docs/concepts/failure-behaviour.md"
+DOCS = Path(__file__).parents[2] / "docs"
+MANUAL = DOCS / "development/explorer.md"
 
 
 def test_the_manual_lists_exactly_the_excuses_of_the_oracle():
@@ -19,7 +20,9 @@ def test_the_manual_lists_exactly_the_excuses_of_the_oracle():
 
 
 def test_the_manual_states_the_bounds_of_the_oracle():
-    stated = dict(re.findall(r"(\w+) within (\d+) s", MANUAL.read_text()))
+    times = (DOCS / "concepts/failure-behaviour.md").read_text()
+    row = r"(?m)^\| A (?:dead|blocked|path with 50% packet) (\w+) .*\| (\d+) s \|$"
+    stated = dict(re.findall(row, times))
     bounds = BOUNDS | {"loss": LOSS_SECONDS}
     bounds["pod"] = bounds.pop("endpoint")
     assert {scope: int(stated[scope]) for scope in bounds} == bounds
