@@ -29,7 +29,8 @@ Code = Literal[
     "clients_without_endpoints",  # One address family or port of a service has no working endpoint, while another has.
     "traffic_to_silent_cluster",  # Traffic still goes to a cluster whose agent is silent. Drain it if it is down.
     "traffic_to_suspect_cluster",  # A service that cannot be probed stays on a cluster where all that can be probed fails. Drain the cluster if it is down.
-    "traffic_to_failing_members",  # StatefulSet pods that may be down [keep their DNS names](../concepts/routing.md#members). Give clients a second Service, or remove the names with `drain --service`.
+    "traffic_to_failing_members",  # StatefulSet pods that may be down [keep their DNS names](../concepts/routing.md#members). Repair the pods, and give clients a second Service.
+    "pods_out_of_use",  # Ready pods that should share a service's traffic get none, because their ports differ from the clients'. Use the same ports in every cluster.
     "path_unverified",  # Warning: no probe has reached a cluster. Either clients cannot reach it (see `source.advertise`), or only the agent is blocked and cannot detect an outage.
     "traffic_to_unverified_cluster",  # No probe has reached a cluster, and some clients have no other. Fix the path; if only the agent is blocked, allow it or use `probes.exclude`.
     "addresses_overlap",  # Remote endpoints have addresses of the local pod network. Use [node ports](../guides/networks.md#node-ports) or distinct pod CIDRs.
@@ -131,7 +132,9 @@ Code = Literal[
     "canary_ended",  # Too many canary writes failed, so the agent returned to shadow mode. Fix the cause and restart it.
     "crd_missing", "crd_outdated",  # Advice: install or upgrade the Multi-Cluster Services CRDs.
     "coredns_not_configured", "coredns_outdated", "coredns_forbidden",  # Advice: CoreDNS needs the `multicluster` option, version 1.12.2 or later, and access to ServiceImports.
-    "network_policy_blocks",  # Warning: a NetworkPolicy lets clients reach a service's local pods, but not its remote endpoints. Add the printed egress rule.
+    "kube_dns_in_use",  # Warning: kube-dns serves no remote pod of a headless global Service. Use CoreDNS.
+    "dns_cache_not_configured",  # Warning: NodeLocal DNSCache needs [a block for `clusterset.local`](../guides/service-export.md#configure-coredns).
+    "network_policy_blocks",  # Warning: a NetworkPolicy keeps local clients from remote endpoints, or remote clients from exported pods. Review and apply the printed rule or policy.
     "setup_unchecked",  # Advice: `doctor` could not check the CRDs, DNS, pod CIDRs or NetworkPolicies.
 
     # ## Node ports

@@ -134,16 +134,14 @@ def _check_setup(
     if (local := next(iter(statuses), "")) in answered(statuses):
         yield from check_addresses(context, local, connect(agent).endpoints(Selection()))
     if policies and policies.unchecked:
-        cure = "see that the clients' egress rules admit the remote endpoints, or run doctor as a "
-        cure += "user who may list NetworkPolicies, pods, namespaces, Services and EndpointSlices"
-        yield Finding("setup_unchecked", not_checked(policies), cure)
+        yield Finding("setup_unchecked", not_checked(policies), policies.unchecked_cure)
 
 
 def _show_unchecked(policies: PolicyReport) -> None:
-    """Name the clusters without credentials. One that restricts egress suggests that all do."""
+    """Name the clusters without credentials. One that has policies suggests that all do."""
     if policies.unchecked == NEEDS_CONTEXT:
         say(f"Note: {not_checked(policies)}.")
-    elif policies.restricts_egress and policies.others:
+    elif (policies.restricts_egress or policies.restricts_ingress) and policies.others:
         say(f"Note: {not_checked_elsewhere(policies)}.")
 
 
@@ -157,9 +155,9 @@ def doctor(
 
     Drains, evacuations and weights in force are notes, which do not change the exit status.
 
-    With --context, or as a kubectl plugin, also check that cluster's MCS CRDs and CoreDNS setup,
-    that no remote endpoint lies inside its pod CIDRs, and that its NetworkPolicies let clients
-    reach the remote endpoints.
+    With --context, or as a kubectl plugin, also check that cluster's MCS CRDs and DNS setup,
+    that no remote endpoint lies inside its pod CIDRs, and that its NetworkPolicies admit traffic
+    to and from other clusters.
     """
     statuses = _diagnose_all(agent)
     found = examine(statuses)

@@ -139,7 +139,8 @@ def _show_routes(document: Json) -> None:
     if "connections" in document:
         _show_connections(document["connections"], document["cluster"])
     for warning in document.get("warnings", ()):
-        say(f"Warning: {warning}")
+        if warning != document.get("out_of_use"):  # That one is printed first.
+            say(f"Warning: {warning}")
 
 
 def _show_connections(found: Json, cluster: str) -> None:

@@ -2,21 +2,34 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
+from concurrent.futures import ThreadPoolExecutor
+from math import inf
 
 from clusters.problem import Problem
+from replicator.api.address import parse_address
+from replicator.api.client import AgentClient
 from replicator.console.output import connect, say
 from replicator.diagnosis.findings import LATE_SECONDS
 from replicator.diagnosis.steps import Trace, not_exported, with_export_cause
 from replicator.errors import ReplicatorError
 from replicator.formats import Json
+from replicator.units import listed
+
+_PATIENCE_SECONDS = 2.0
+_MAX_QUERIES = 32
 
 
 def complete_cause(agent: str, document: Json) -> None:
     """Add what the other clusters' agents know about the service's opt-ins to an explanation."""
     if "cause" not in document:  # The agent is too old to trace a service.
         return
-    answers = _explanations(agent, document)
+    silences = _silences(agent)
+    heard = [cluster for cluster, seconds in silences.items() if seconds <= LATE_SECONDS]
+    answers = _explanations(agent, document, heard)
+    document["unanswered"] = sorted(silences.keys() - answers.keys())
+    if names := listed(document["unanswered"]):
+        note = f"{names} did not answer in time, so a failed export there would not be shown"
+        document["notes"].append(note)
     document["failed_opt_ins"] = [
         {"cluster": cluster} | Problem.from_json(row).to_json()
         for cluster, answer in answers.items()
@@ -31,33 +44,43 @@ def complete_cause(agent: str, document: Json) -> None:
         document["cause"] = with_export_cause(Trace.of(row), exports).row(row["services"])
 
 
-def _explanations(agent: str, document: Json) -> dict[str, Json]:
-    """Ask only the clusters that answer at once, so that an outage does not delay the command."""
-    answers = {str(document["cluster"]): document}
-    for cluster in _answering(agent):
-        with suppress(ReplicatorError):  # The cause names the clusters that cannot tell.
-            if cluster not in answers:
-                client = connect(agent, cluster)
-                answers[cluster] = client.explain(document["namespace"], document["service"], None)
-    return answers
+def _explanations(agent: str, document: Json, clusters: list[str]) -> dict[str, Json]:
+    """Ask all ``clusters`` at once, so that frozen agents delay the command only once."""
+
+    def ask(cluster: str) -> Json | None:
+        client = AgentClient(parse_address(agent), patience=_PATIENCE_SECONDS, at=cluster)
+        try:
+            return client.explain(document["namespace"], document["service"], None)
+        except ReplicatorError:
+            return None
+
+    others = [cluster for cluster in clusters if cluster != document["cluster"]]
+    with ThreadPoolExecutor(_MAX_QUERIES) as pool:
+        answers = dict(zip(others, pool.map(ask, others), strict=True))
+    return {document["cluster"]: document} | {name: one for name, one in answers.items() if one}
 
 
-def _answering(agent: str) -> list[str]:
-    """Return the agent's own cluster, and the peers whose heartbeats arrive."""
+def _silences(agent: str) -> dict[str, float]:
+    """Return the seconds since the agent heard from each peer, and 0 for its own cluster."""
     client = connect(agent)
-    own = (row for row in client.items("clusters") if row["self"])
-    linked = (row for row in client.items("peers") if row["state"] == "connected")
-    heard = (row for row in linked if (row["last_beat_age_seconds"] or 0) <= LATE_SECONDS)
-    return [str(row["cluster"]) for row in (*own, *heard)]
+    found = {str(row["cluster"]): 0.0 for row in client.items("clusters") if row["self"]}
+    for row in client.items("peers"):
+        if row["state"] != "not_chosen":
+            is_linked = row["state"] == "connected"
+            found[row["cluster"]] = (row["last_beat_age_seconds"] or 0) if is_linked else inf
+    return found
 
 
 def show_cause(document: Json) -> None:
-    """Print why clients have no working endpoint, and each opt-in that had no effect."""
+    """Print why clients lack endpoints, and each opt-in that had no effect."""
     if row := document.get("cause"):
         found = Trace.of(row)
         say(f"{row['services'][0]}: {found.sentence(document['cluster'])}")
         for line in (*found.details, found.cure):
             say(f"    {line}")
+        say("")
+    if message := document.get("out_of_use"):
+        say(f"{document['namespace']}/{document['service']}: {message}")
         say("")
     for row in document.get("failed_opt_ins", ()):
         say(f"{row['cluster']}: warning: {row['message']}")

@@ -34,7 +34,7 @@ def blocked_now(ctx: typer.Context, agent: str) -> list[str]:
     if report is None:
         return []
     failing = tuple(one for one in report.blocking if one.failing)
-    return [str(finding) for finding in report._replace(blocking=failing).findings()]
+    return [str(finding) for finding in PolicyReport(report.cluster, failing).findings()]
 
 
 def show_moves(report: PolicyReport | None, *, complete: bool) -> None:

@@ -1,7 +1,7 @@
-"""Checks of one cluster's MCS CRDs, CoreDNS setup and pod CIDRs, for ``doctor``.
+"""Checks of one cluster's MCS CRDs, DNS setup and pod CIDRs, for ``doctor``.
 
 They use the user's kubectl credentials, so the agent needs no access to kube-system or Nodes. CRD
-and CoreDNS findings leave the exit status at 0, because global Services need neither.
+and DNS findings leave the exit status at 0, because clients may not depend on them.
 """
 
 from __future__ import annotations
@@ -10,17 +10,27 @@ import json
 import re
 from collections.abc import Iterable, Iterator
 
+from clusters.reading.opt_in import GLOBAL_ANNOTATION, is_true
 from replicator.console.address_ranges import overlaps, read_ranges
 from replicator.console.cluster_access import kubectl
+from replicator.console.dns_cache import forwards_clusterset
 from replicator.console.tables import tag_cluster
 from replicator.diagnosis.findings import Finding
 from replicator.errors import UnreachableError
 from replicator.formats import Json
+from replicator.units import listed
 
 _GROUP = "multicluster.x-k8s.io"
 _IMPORTS, _EXPORTS = f"serviceimports.{_GROUP}", f"serviceexports.{_GROUP}"
 _MIN_COREDNS = (1, 12, 2)
 _TIMEOUT = "--request-timeout=10s"
+_CACHES = ("node-local-dns", "nodelocaldns")
+_DNS_OBJECTS = (
+    *("deployment/coredns", "configmap/coredns", "configmap/coredns-custom"),
+    *("deployment/kube-dns", "configmap/kube-dns"),
+    *(f"{kind}/{name}" for name in _CACHES for kind in ("daemonset", "configmap")),
+)
+_VERIFY = "verify that pods resolve clusterset.local names"
 _UPGRADE = "upgrade the CRDs to mcs-api v0.5.2 or later with the tool that installed them"
 
 
@@ -29,10 +39,10 @@ def check_cluster(context: str | None) -> Iterator[Finding]:
     try:
         crds = _get(context, "customresourcedefinitions", _IMPORTS, _EXPORTS)
         yield from _check_crds({crd["metadata"]["name"]: crd for crd in crds})
-        if any(crd["metadata"]["name"] == _IMPORTS for crd in crds) and kubectl(
+        has_imports = any(crd["metadata"]["name"] == _IMPORTS for crd in crds) and kubectl(
             context, "get", _IMPORTS, "--all-namespaces", "--output=name", _TIMEOUT
-        ):
-            yield from _check_dns(context)
+        )
+        yield from _check_dns(context, has_imports=bool(has_imports))
     except UnreachableError as error:
         message = f"the CRD and CoreDNS checks are incomplete: {error.message}"
         yield Finding("setup_unchecked", message, "run doctor as a cluster administrator")
@@ -82,14 +92,73 @@ def _check_crds(crds: dict[str, Json]) -> Iterator[Finding]:
             yield Finding("crd_outdated", f"CRD {name} lacks status.endpointSliceObjects", _UPGRADE)
 
 
-def _check_dns(context: str | None) -> Iterator[Finding]:
-    names = "deployment/coredns", "configmap/coredns", "configmap/coredns-custom"
-    found = _get(context, *names, "--namespace=kube-system")
+def _check_dns(context: str | None, *, has_imports: bool) -> Iterator[Finding]:
+    try:
+        found = _get(context, *_DNS_OBJECTS, "--namespace=kube-system")
+    except UnreachableError:
+        if has_imports or _headless_global_services(context):
+            raise
+        return
+
+    def named(*names: str) -> list[Json]:
+        return [one for one in found if one["metadata"]["name"] in names]
+
+    if any(map(_runs_kube_dns, found)) and (services := _headless_global_services(context)):
+        message = "kube-dns runs here and reads only the Endpoints API, so its answers for "
+        message += f"{listed(services)} have no remote pod"
+        cure = "if pods still resolve names through kube-dns, move them to a DNS server that reads "
+        cure += "EndpointSlices, such as CoreDNS"
+        yield Finding("kube_dns_in_use", message, cure)
+    if not has_imports:
+        return
+    yield from _check_coredns(context, named("coredns", "coredns-custom"))
+    # The cache adds a block for each stub domain in the ConfigMap of kube-dns.
+    stubs = (one.get("data", {}).get("stubDomains", "") for one in named("kube-dns"))
+    if not any("clusterset.local" in text for text in stubs):
+        for name in _CACHES:
+            yield from _check_cache(name, {one["kind"]: one for one in named(name)})
+
+
+def _runs_kube_dns(manifest: Json) -> bool:
+    """Judge by the image, because some distributions run CoreDNS under the old name."""
+    if manifest["kind"] != "Deployment" or manifest["spec"].get("replicas") == 0:
+        return False
+    containers = manifest["spec"]["template"]["spec"]["containers"]
+    return any(re.search(r"kube-?dns", one["image"]) for one in containers)
+
+
+def _headless_global_services(context: str | None) -> list[str]:
+    services = _get(context, "services", "--all-namespaces")
+    headless = (one["metadata"] for one in services if one["spec"].get("clusterIP") == "None")
+    return [
+        f"{one['namespace']}/{one['name']}"
+        for one in headless
+        if is_true(one.get("annotations") or {}, GLOBAL_ANNOTATION)
+    ]
+
+
+def _check_cache(name: str, by_kind: dict[str, Json]) -> Iterator[Finding]:
+    """Check NodeLocal DNSCache, whose stock Corefile sends other zones to the node's resolver."""
+    if "DaemonSet" not in by_kind:
+        return
+    corefile = "\n".join(by_kind.get("ConfigMap", {}).get("data", {}).values())
+    if not corefile:
+        message = f"the DNS cache was not checked: kube-system has no ConfigMap {name}"
+        yield Finding("setup_unchecked", message, _VERIFY)
+    elif not forwards_clusterset(corefile):
+        message = "ServiceImports exist, but NodeLocal DNSCache does not forward clusterset.local "
+        message += "to the cluster's DNS"
+        cure = f"in the ConfigMap kube-system/{name}, copy the Corefile's block `in-addr.arpa:53`, "
+        cure += "and name the copy `clusterset.local:53`"
+        yield Finding("dns_cache_not_configured", message, cure)
+
+
+def _check_coredns(context: str | None, found: list[Json]) -> Iterator[Finding]:
     pods = [one["spec"]["template"]["spec"] for one in found if one["kind"] == "Deployment"]
     files = [text for one in found for text in one.get("data", {}).values()]
     if not pods or not files:
         message = "DNS was not checked: kube-system has no coredns Deployment and ConfigMap"
-        yield Finding("setup_unchecked", message, "verify that pods resolve clusterset.local names")
+        yield Finding("setup_unchecked", message, _VERIFY)
         return
     corefile = re.sub(r"#.*", "", "\n".join(files))
     if not re.search(r"^\s*multicluster\b", corefile, re.MULTILINE):

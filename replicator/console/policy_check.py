@@ -14,8 +14,11 @@ from urllib.parse import urlencode
 
 import typer
 
+from replicator.api.views import Selection
 from replicator.console.cluster_access import kubectl
 from replicator.console.output import connect, say
+from replicator.console.suggestions import service_name
+from replicator.console.tables import tag_cluster
 from replicator.diagnosis.policies.report import PolicyReport
 from replicator.errors import ReplicatorError, UnreachableError
 from replicator.formats import Json
@@ -31,6 +34,8 @@ _PATHS = {
     "serviceimports": [_IMPORTS.format("v1beta1"), _IMPORTS.format("v1alpha1")],
 }
 """The paths of each resource, the preferred API version first."""
+_AWS = "/apis/networking.k8s.aws/v1alpha1"
+_TIMEOUT = "--request-timeout=30s"
 _PAGE = 5000
 """Objects per request. Each request starts kubectl, and each page is held in memory."""
 _ITEMS = re.compile(r'"items":\s*\[\s*')
@@ -61,18 +66,27 @@ def check_policies(
         return PolicyReport(cluster)
     if not has_context:
         return PolicyReport(cluster, unchecked=NEEDS_CONTEXT)
-    return _check(ctx.meta["kube_context"], config, scope)
+    return _check(ctx.meta["kube_context"], agent, config, scope)
 
 
-def _check(context: str | None, config: Json, scope: set[tuple[str, str]] | None) -> PolicyReport:
+def _check(
+    context: str | None, agent: str, config: Json, scope: set[tuple[str, str]] | None
+) -> PolicyReport:
     from replicator.diagnosis.policies.check import check  # noqa: PLC0415 - slow to import
 
     cluster, mode = str(config["cluster"]), (config.get("target") or {}).get("mode")
     was_collecting = gc.isenabled()
     gc.disable()  # The check keeps what it builds, so collections would only add CPU time.
     try:
-        report = check(cluster, partial(_objects, context), config.get("networks") or {}, scope)
-    except UnreachableError as error:
+        report = check(
+            cluster,
+            partial(_objects, context),
+            config.get("networks") or {},
+            scope,
+            published=_published(agent) if scope is None else (),
+            behind_node_ports=(config.get("source") or {}).get("advertise", "pods") != "pods",
+        )
+    except ReplicatorError as error:
         return PolicyReport(cluster, unchecked=error.message)
     except (ValueError, LookupError, TypeError) as error:
         return PolicyReport(cluster, unchecked=f"an object cannot be parsed: {error!r:.200}")
@@ -82,7 +96,28 @@ def _check(context: str | None, config: Json, scope: set[tuple[str, str]] | None
     if report.restricts_egress and mode in _WITHOUT_SLICES:
         why = f"the check needs imported EndpointSlices, and target.mode is {mode}"
         return report._replace(unchecked=why)
+    if report.restricts_egress and _is_enforced_by_aws(context):
+        why = "the AWS VPC CNI applies egress rules to ClusterIPs, which the check does not model"
+        cure = "for a derived Service or one with a backend, admit its ClusterIP and port in the "
+        cure += "clients' egress rules; for a headless Service, admit the remote pod CIDRs"
+        return report._replace(blocking=(), unchecked=why, unchecked_cure=cure)
     return report
+
+
+def _published(agent: str) -> Iterator[tuple[str, str, str]]:
+    for item in connect(agent).endpoints(Selection()):
+        yield tag_cluster(item), service_name(item), item["address"]
+
+
+def _is_enforced_by_aws(context: str | None) -> bool:
+    """Whether the cluster has PolicyEndpoints, or has their API and the user may not list them."""
+    is_served = False
+    try:
+        is_served = '"policyendpoints"' in kubectl(context, "get", "--raw", _AWS, _TIMEOUT)
+        text = kubectl(context, "get", "--raw", f"{_AWS}/policyendpoints?limit=1", _TIMEOUT)
+        return any(_items(text))
+    except (UnreachableError, ValueError, LookupError):
+        return is_served
 
 
 def _objects(context: str | None, resource: str) -> Iterator[Json]:
@@ -91,7 +126,7 @@ def _objects(context: str | None, resource: str) -> Iterator[Json]:
     while True:
         try:
             url = f"{paths[0]}?{urlencode(query)}"
-            text = kubectl(context, "get", "--raw", url, "--request-timeout=30s")
+            text = kubectl(context, "get", "--raw", url, _TIMEOUT)
         except UnreachableError:
             if not (paths := paths[1:]):
                 raise

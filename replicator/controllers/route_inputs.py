@@ -22,6 +22,7 @@ from replicator.controllers.name_holders import NameHolders
 from replicator.controllers.own_slices import serving_addresses
 from replicator.controllers.probe_results import ProbeResults
 from replicator.controllers.service_view import ServiceView
+from replicator.controllers.unused_pods import unused_pod_warnings
 from replicator.origins.decisions import FULL_WEIGHT, Traffic
 from replicator.routing.applicability import (
     allows_fallback,
@@ -130,7 +131,7 @@ class RouteInputs:
             unusable=self._unusable(view, output, endpoints, policy),
             members=members,
         )
-        return inputs, warnings
+        return inputs, [*warnings, *unused_pod_warnings(view, output, inputs)]
 
     def _decided(
         self, view: ServiceView, output: Output, policy: ServicePolicy, name: str, traffic: Traffic

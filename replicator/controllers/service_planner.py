@@ -155,7 +155,8 @@ class ServicePlanner:
         for key, cluster, removed, written in self.withdrawals.held:
             message = f"{cluster} was stale and then removed {removed} of {written} of {key}'s "
             message += "endpoints; the removal is deferred"
-            cure = f"wait for guard.fresh_for, or apply it now: replicator release {cluster}"
+            cure = f"wait for guard.fresh_for; if all that {cluster} removed is really gone, "
+            cure += f"apply it now: replicator release {cluster}"
             found.append(
                 Problem("withdrawal_held", message, cure, clusters=(cluster,), services=(str(key),))
             )

@@ -117,6 +117,7 @@ DECLARED: dict[tuple[Code, ...], Rule] = {
     ("traffic_to_suspect_cluster", "traffic_to_failing_members"): Rule(Trait.CLIENT_IMPACT),
     ("traffic_to_unverified_cluster",): Rule(Trait.CLIENT_IMPACT | Trait.LASTING, Kind.BLOCKED),
     ("hostname_withheld",): Rule(Trait.OWN_ENTRY),
+    ("pods_out_of_use",): Rule(Trait.CLIENT_IMPACT | Trait.LASTING),
     ("service_warning",): Rule(Trait.WARNING | Trait.LASTING),
     ("network_policy_blocks",): Rule(Trait.WARNING | Trait.OWN_ENTRY),
     # The API server
@@ -148,6 +149,7 @@ DECLARED: dict[tuple[Code, ...], Rule] = {
     ("fallback_on_cilium", "node_not_covered"): Rule(Trait.WARNING),
     ("crd_missing", "crd_outdated", "setup_unchecked"): Rule(Trait.WARNING),
     ("coredns_not_configured", "coredns_outdated", "coredns_forbidden"): Rule(Trait.WARNING),
+    ("kube_dns_in_use", "dns_cache_not_configured"): Rule(Trait.WARNING),
     # Notices
     ("cluster_excluded", "cluster_weighted", "restrictions_omitted"): Rule(
         Trait.WARNING | Trait.RESTRICTION | Trait.BESIDE_FAULTS, step="see `replicator history`"

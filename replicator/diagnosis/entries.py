@@ -85,7 +85,7 @@ def entries_of(reports: Reports, found: Mapping[Finding, list[str]], now_ns: int
     positions = {one.key or one: number for number, one in enumerate(found)}
     ranked = []
     for one in groups:
-        impact, words = impact_of(one, unwritten), words_of(one)
+        impact, words = impact_of(one, unwritten), words_of(one, reports)
         findings = [seen.finding for seen in one.members]
         status = max(finding.exit_status for finding in findings)
         scope, clusters = _place(one)

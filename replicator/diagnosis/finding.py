@@ -114,6 +114,8 @@ class Facts(NamedTuple):
     """The loss is likely to be overload, which a drain would make worse."""
     kept: bool = False
     """The loss is severe, but the other clusters have too few endpoints for ``services``."""
+    lost: Sample = Sample()
+    """The services that have no working member in ``cluster``, as far as the agent knows."""
     recovering: bool = False
     reasons: tuple[tuple[str, str], ...] = ()
     """For a route: the clusters that make it abnormal, each with its reason."""

@@ -276,6 +276,8 @@ def _of_routing(status: Status, others: list[Finding]) -> Iterator[Finding]:
             yield Symptom("addresses_overlap", message, facts=facts._replace(harm=Harm.AT_RISK))
         elif one["reason"] == "SomeClientsHaveNoEndpoints":
             yield Symptom("clients_without_endpoints", message, facts=facts)
+        elif one["reason"] == "PodsOutOfUse":
+            yield Finding("pods_out_of_use", message)
         elif one["reason"] == "HostnameWithheld":
             yield Finding("hostname_withheld", message)
         else:

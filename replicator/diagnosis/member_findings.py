@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from replicator.diagnosis.finding import Facts, Finding, Harm, Sample, Symptom
@@ -22,20 +22,28 @@ def of_members(routing: RoutingStatus, silent: Collection[str | None]) -> Iterat
     for row in routing.get("members") or []:
         name, path = str(row["cluster"]), paths.get(row["cluster"])
         suspect, state = (path.get("suspect"), path.get("state")) if path else (False, None)
-        may_be_down = suspect or (name in silent and state != "reachable")
-        if (services := Sample.of(row["services" if may_be_down else "failing"])).size:
+        is_dark = name in silent and state != "reachable"
+        if (services := Sample.of(row["services" if suspect or is_dark else "failing"])).size:
             message = f"{services.listed()}: the members in {name} keep their DNS names, "
             message += "so clients of the shared name still get addresses that may be dead"
-            facts = Facts(name, harm=Harm.AT_RISK, services=services)
-            cure = members_cure(name, services)
+            lost = services if is_dark else Sample.of(row.get("lost"))
+            pods = Sample.of(row.get("pods"))
+            facts = Facts(name, harm=Harm.AT_RISK, services=services, parts=pods, lost=lost)
+            cure = members_cure(name, pods, lost.names)
             yield Symptom("traffic_to_failing_members", message, cure, key=message, facts=facts)
 
 
-def members_cure(cluster: str, services: Sample) -> str:
-    """Return advice on keeping clients from dead pods that stay in a headless Service's DNS.
+def members_cure(cluster: str, pods: Sample, lost: Sequence[str]) -> str:
+    """Return advice on dead ``pods`` that stay in a headless Service's DNS.
 
-    The advice drains the one Service, because draining the whole cluster leaves those DNS records.
+    A drain of the Service removes the names of all its members in the cluster, so it is offered
+    only for the ``lost`` services, which have no working member there.
     """
-    service = services.names[0] if services.size == 1 else "NAMESPACE/SERVICE"
-    command = shlex.join(("replicator", "drain", cluster, "--service", service))
-    return f"give clients a second Service, or run `{command}`, which removes those names"
+    cure = f"repair {pods.listed() or 'those members'} or the network to {cluster}"
+    cure += "; clients of a second Service avoid dead members"
+    if lost:
+        drains = (shlex.join(("replicator", "drain", cluster, "--service", one)) for one in lost)
+        commands = ", ".join(f"`{command}`" for command in drains)
+        cure += f"; if no cluster can reach any of the service's members there, {commands} "
+        cure += "removes their names until you undrain it"
+    return cure

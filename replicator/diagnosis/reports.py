@@ -54,6 +54,8 @@ class Diagnosis:
     """The worst case for each cluster whose drain would leave a service too few endpoints."""
     only_members: frozenset[str] = frozenset()
     """The clusters in which its clients use only database members, which no drain moves."""
+    members: Mapping[str, Sample] = field(default_factory=dict)
+    """The services whose members in each cluster have DNS names for its clients."""
 
 
 Reports = Mapping[str, Diagnosis | ReplicatorError]
@@ -90,6 +92,7 @@ def diagnosis_of(status: StatusResponse) -> Diagnosis:
         unexported=unexported_of(status),
         tls=tls_facts(status),
         only_members=frozenset(str(row["cluster"]) for row in members if row["only"]),
+        members={str(row["cluster"]): Sample.of(row["services"]) for row in members},
         drain_leaves={
             name: Remainder(str(left["service"]), int(left["endpoints"]), int(left["of"]))
             for name, row in paths.items()

@@ -7,10 +7,11 @@ from typing import NamedTuple
 
 from replicator.diagnosis.attribution import Suspect
 from replicator.diagnosis.codes import RETURNS, Kind, Trait, rule_of
-from replicator.diagnosis.finding import Sample
+from replicator.diagnosis.finding import Sample, Symptom
 from replicator.diagnosis.member_findings import members_cure
 from replicator.diagnosis.probe_findings import NODE_PORT_HINT
-from replicator.diagnosis.root_causes import RootCause, has_expired, union_of
+from replicator.diagnosis.reports import Reports, answered
+from replicator.diagnosis.root_causes import Observation, RootCause, has_expired, union_of
 from replicator.diagnosis.steps import Step
 from replicator.units import listed, plural
 
@@ -232,7 +233,8 @@ def _unverified(cause: RootCause) -> Words:
     message = f"{count} never accepted a probe there and cannot fail over alone: "
     message += services.listed(MAX_NAMES)
     cure = "if clients can connect, let NetworkPolicies admit the agent, or annotate the Service "
-    cure += 'with replicator.dev/probe: "false"; if they cannot, check its targetPort'
+    cure += 'with replicator.dev/probe: "false"; if they cannot, check its targetPort, and '
+    cure += "that the pods' ingress rules admit other clusters"
     return Words(f"cluster{'s' * (len(clusters) > 1)} {names_of(clusters)}", message, cure)
 
 
@@ -296,7 +298,24 @@ _WORDS: dict[Kind, Callable[[RootCause], Words]] = {
 }
 
 
-def _consequences(cause: RootCause) -> Iterator[str]:
+def _lost_everywhere(cause: RootCause, seen: list[Observation], reports: Reports) -> list[str]:
+    """Return the services whose members in one cluster no other cluster is known to reach.
+
+    A drain applies to all clusters, so it must not answer a fault of one observer's network.
+    """
+    cluster = seen[0].facts.cluster
+    if cause.suspect.blamed not in {"", cluster}:
+        return []
+    lost = {service for one in seen for service in one.facts.lost.names}
+    for view in answered(reports).values():
+        if cluster in view.reached and (named := view.members.get(cluster)):
+            facts = (one.facts for one in view.findings if isinstance(one, Symptom))
+            agreed = {name for one in facts if one.cluster == cluster for name in one.lost.names}
+            lost -= (set(named.names) if named.size == len(named.names) else lost) - agreed
+    return sorted(lost)[:MAX_NAMES]
+
+
+def _consequences(cause: RootCause, reports: Reports) -> Iterator[str]:
     """Yield notes on a root cause's side effects, such as dead pods that remain in DNS."""
     effects = cause.effects
     unreachable = names_of(
@@ -321,17 +340,20 @@ def _consequences(cause: RootCause) -> Iterator[str]:
         )
     members = [one for one in effects if one.code == "traffic_to_failing_members"]
     for cluster in sorted({one.facts.cluster for one in members}):
-        services = union_of((one for one in members if one.facts.cluster == cluster), "services")
+        there = [one for one in members if one.facts.cluster == cluster]
+        services, lost = union_of(there, "services"), _lost_everywhere(cause, there, reports)
         yield (
             f"the members of {services.listed(MAX_NAMES)} in {cluster} stay in DNS, also under the "
-            f"shared name; {members_cure(cluster, services)}"
+            f"shared name; {members_cure(cluster, union_of(there, 'parts'), lost)}"
         )
     routes = (one for one in effects if one.code == "services_affected")
     if listed := next((one for one in routes if one.facts.detail), None):
         yield f"{listed.facts.detail}; to move clients sooner, use replicator.dev/backend"
 
 
-def words_of(cause: RootCause) -> Words:
+def words_of(cause: RootCause, reports: Reports) -> Words:
     """Return the subject, message, advice and details that ``doctor`` shows for a root cause."""
     words = _WORDS.get(cause.kind, _other)(cause)
-    return words._replace(details=tuple(filter(None, (*words.details, *_consequences(cause)))))
+    return words._replace(
+        details=tuple(filter(None, (*words.details, *_consequences(cause, reports))))
+    )

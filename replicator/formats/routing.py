@@ -166,12 +166,15 @@ class Members(TypedDict):
     """The ``services`` whose StatefulSet pods in a cluster keep their DNS names.
 
     ``failing`` are those in which such a pod fails probes. ``only`` means that clients use nothing
-    else in that cluster, so a drain of it would move no traffic.
+    else in that cluster, so a drain of it would move no traffic. In the ``lost`` services, all
+    members there fail while another cluster's work. ``pods`` are the dead members of the others.
     """
 
     cluster: str
     services: ServiceSample
     failing: ServiceSample
+    lost: NotRequired[ServiceSample]
+    pods: NotRequired[ServiceSample]
     only: bool
 
 

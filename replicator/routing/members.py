@@ -146,6 +146,9 @@ def with_members(inputs: Inputs, route: Route, previous: Summary | None, now: fl
     for name in unmovable:
         reason = Reason.BALANCED if kept[name].reason in _BY_POLICY else kept[name].reason
         clusters[name] = replace(kept[name], state=State.ACTIVE, reason=reason)
+    conditions = {name: inputs.conditions.get(name, HEALTHY) for name in kept}
+    dead = {name: _dead_members(conditions[name], part) for name, part in kept.items()}
+    lost = {name for name in unmovable if len(dead[name]) == kept[name].members}
     summary = replace(
         route.summary,
         active=tuple(sorted(unmovable.union(route.summary.active))),
@@ -153,11 +156,9 @@ def with_members(inputs: Inputs, route: Route, previous: Summary | None, now: fl
         still_listed=route.summary.still_listed and inputs.local not in unmovable,
         kept_lossy={n: why for n, why in route.summary.kept_lossy.items() if n not in unmovable},
         members=tuple(sorted(unmovable)),
-        failing_members=tuple(
-            name
-            for name, part in kept.items()
-            if _has_failing_member(inputs.conditions.get(name, HEALTHY), part)
-        ),
+        failing_members=tuple(n for n in kept if dead[n] or conditions[n].lossy),
+        dead_members=tuple((name, host) for name in kept for host in sorted(dead[name])),
+        lost_members=tuple(sorted(lost - {inputs.local})) if kept.keys() - lost else (),
     )
     if unmovable.issuperset(route.summary.active):
         summary = _without_failover(summary, unmovable)
@@ -183,19 +184,19 @@ def _restored(inputs: Inputs, name: str, part: ClusterRoute) -> ClusterRoute:
     return replace(part, endpoints=endpoints, members=count, keeps_members=count > 0)
 
 
-def _has_failing_member(condition: Condition, part: ClusterRoute) -> bool:
-    """Whether any ready pod with its own DNS name is unreachable or suffers severe packet loss."""
-    if condition.unreachable or condition.service_unreachable or condition.lossy:
-        return True
-    if not part.partly_unreachable:
-        return False
-    names = member_names(part.published)
-    return any(
-        one.zone in part.unreachable_zones
+def _dead_members(condition: Condition, part: ClusterRoute) -> set[str]:
+    """Return the hostnames of one cluster's ready members that are unreachable."""
+    is_down = condition.unreachable or condition.service_unreachable
+    if not is_down and not part.partly_unreachable:
+        return set()
+    return member_names(part.published).intersection(
+        one.hostname
+        for one in part.published
+        if one.ready
+        if is_down
+        or one.zone in part.unreachable_zones
         or one.node in part.unreachable_nodes
         or one.address in part.unreachable_addresses
-        for one in part.published
-        if one.ready and one.hostname in names
     )
 
 

@@ -335,6 +335,10 @@ class Summary:
     """The clusters whose ready endpoints are all members that keep their names, sorted."""
     failing_members: tuple[str, ...] = field(default=(), compare=False)
     """The clusters in which members keep their names although probes fail there, sorted."""
+    dead_members: tuple[tuple[str, str], ...] = field(default=(), compare=False)
+    """The cluster and hostname of each such member that is unreachable."""
+    lost_members: tuple[str, ...] = field(default=(), compare=False)
+    """The remote clusters in which every ready endpoint is such a member, while others work."""
     majority: Majority | None = field(default=None, compare=False)
 
     @property

@@ -25,6 +25,7 @@ def test_the_consumer_tests_pass_in_an_isolated_namespace(tmp_path, marks):
     tools.traefik()
     tools.haproxy()
     tools.coredns()
+    tools.kubectl()
     multicluster_crds(OLD_CRDS)
     resolver = tmp_path / "resolv.conf"
     resolver.write_text("nameserver 127.0.0.1\n")

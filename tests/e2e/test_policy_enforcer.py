@@ -191,7 +191,12 @@ async def test_the_check_names_exactly_the_clients_that_kube_router_blocks(east)
 
         for row in whole:
             place, name = row.policy.split("/")
-            rules = [*policies[row.policy]["spec"]["egress"], row.rule]
+            if row.manifest:
+                if policies.setdefault(row.manifest["metadata"]["name"], row) is row:
+                    await plane.admin.create(policies_in(place), row.manifest)
+                continue
+            rules = policies[row.policy]["spec"]["egress"]
+            rules.append(row.rule)
             await plane.admin.patch(f"{policies_in(place)}/{name}", {"spec": {"egress": rules}})
         await node.enforced(plane)
         assert await blocking(plane, None) == [()], (seed, policies)

@@ -13,7 +13,7 @@ from replicator.agent.clusters import kubernetes_settings
 from replicator.probing.result import Result
 from testbed.virtual.agent_harness import AgentHarness
 from testbed.virtual.object_store import ObjectStore
-from testbed.virtual.virtual_loop import VirtualClock
+from testbed.virtual.virtual_loop import PROCESS, VirtualClock
 from testbed.world.api_server import ApiServer, MemorySession
 from testbed.world.kubernetes import KubeProxy, family_of
 from tests.replicator.cli.command import run
@@ -36,6 +36,8 @@ class MistakenClusterset(AgentHarness):
         self.overrides = {name: {} for name in names}
         self.dropped = set()
         """The addresses at which probes time out."""
+        self.unaffected = set()
+        """The clusters whose probes still reach those addresses."""
         self.stores = {name: ObjectStore(number) for number, name in enumerate(names, 1)}
         self.apis = {name: ApiServer(self.stores[name], _ApiClock(), Random(0)) for name in names}
         self.surroundings = replace(self.surroundings, open_clusters=self._open, dial=self._dial)
@@ -68,7 +70,7 @@ class MistakenClusterset(AgentHarness):
         return cluster, cluster
 
     async def _dial(self, address, port, seconds):
-        if address in self.dropped:
+        if address in self.dropped and PROCESS.get("") not in self.unaffected:
             await self.clock.sleep(seconds)
             return Result.TIMEOUT, seconds
         await self.clock.sleep(0.01)

@@ -44,8 +44,8 @@ class StandbyPresence:
             return [Problem("leader_probes_alone", message, cure)]
         if row["state"] == "same_node" and self._has_other_nodes():
             message = f"{alone}, because its standby runs there too; {_RISK}"
-            cure = "make room on another node and delete the standby's pod; the Helm value "
-            cure += "`spread: strict` keeps the pods apart"
+            cure = "uncordon or make room on another node, then delete the standby's pod; "
+            cure += "even `spread: strict` moves no running pod"
             return [Problem("leader_probes_alone", message, cure)]
         return []
 

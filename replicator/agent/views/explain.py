@@ -110,6 +110,7 @@ class Explanations:
             warnings.insert(0, f"Local {obstacle.prediction()}; {obstacle.cure}.")
         return {
             "cause": cause.row([key]) if cause else None,
+            "out_of_use": routes.out_of_use(),
             **reader.opt_in(key),
             "cluster": self.config.cluster,
             "namespace": key.namespace,
@@ -341,7 +342,8 @@ class Explanations:
             yield f"{missing}, and no ServiceImport"
         if routes.lacks_family(address_of(element)):
             yield "the clients' Service does not have its address family"
-        reasons = [_PENDING, "the local Service has none of its ports"]
+        reasons = [] if routes.has_no_port(origin) else [_PENDING]
+        reasons.append("the clients' Service has none of its ports")
         if one.index.stated(key) > MOST_PORT_SETS:
             reasons.append(f"{origin} exceeds {MOST_SHOWN} endpoints or {MOST_PORT_SETS} port sets")
         yield ", or ".join(reasons)

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from itertools import takewhile
 
-from clusters.model import Endpoint, ServiceKey
+from clusters.model import Endpoint, Endpoints, ServiceKey
 from replicator.agent.views.routing_report import DECISION_KINDS, RoutingReport
 from replicator.api.schema.explain import ExplainedRoute, RoutedCluster
+from replicator.controllers.unused_pods import OUT_OF_USE
 from replicator.diagnosis.probe_findings import of_packet_loss, of_services
 from replicator.origins.decisions import DRAIN, FULL_WEIGHT, WEIGHT
 from replicator.replication.session import LAGGING_RELAYED_SECONDS
@@ -54,6 +55,7 @@ class ServiceRoutes:
         self.routes: dict[Output, Route] = {}
         self._tiers: dict[Output, list[list[str]]] = {}
         self._conditions: dict[Output, Mapping[str, Condition]] = {}
+        self._usable: dict[Output, Mapping[str, Endpoints]] = {}
         self._reasons: dict[Output, list[str]] = {}
         """The reasons of the warnings about each output's policy."""
         self._warnings = list(report.planner.warnings.get(key, ()))
@@ -61,6 +63,7 @@ class ServiceRoutes:
             self.routes[output], inputs, warnings = router.preview(self.view, output)
             self._tiers[output], self._conditions[output] = tiers_of(inputs), inputs.conditions
             self._reasons[output] = [one.reason for one in warnings]
+            self._usable[output] = inputs.endpoints
             self._warnings += warnings
 
     def documents(self) -> list[ExplainedRoute]:
@@ -94,6 +97,15 @@ class ServiceRoutes:
             for row in self._report.failing_services(name, self.key):
                 yield f"{of_services(name, row)}."
         yield from dict.fromkeys(one.message for one in self._warnings)
+
+    def out_of_use(self) -> str:
+        """Say which ready pods get no traffic because of their ports; empty if there are none."""
+        return next((one.message for one in self._warnings if one.reason == OUT_OF_USE), "")
+
+    def has_no_port(self, cluster: str) -> bool:
+        """Whether none of a cluster's endpoints has a port of any written output."""
+        usable = (self._usable.get(output, {}).get(cluster) for output in self.view.outputs)
+        return all(endpoints == () for endpoints in usable)
 
     def silence(self, cluster: str) -> str:
         """Say why a cluster's endpoints may be outdated; empty if they are current."""

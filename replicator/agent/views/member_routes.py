@@ -16,6 +16,8 @@ class ClusterMembers:
 
     services: set[ServiceKey] = field(default_factory=set)
     failing: set[ServiceKey] = field(default_factory=set)
+    lost: set[ServiceKey] = field(default_factory=set)
+    pods: set[str] = field(default_factory=set)
     only: bool = True
 
 
@@ -31,4 +33,9 @@ def members_by_cluster(routes: Iterable[tuple[ServiceKey, Summary]]) -> dict[str
         for name in summary.failing_members:
             found[name].services.add(key)
             found[name].failing.add(key)
+        for name in summary.lost_members:
+            found[name].lost.add(key)
+        for name, hostname in summary.dead_members:
+            if name not in summary.lost_members:
+                found[name].pods.add(f"{key.namespace}/{hostname}")
     return {name: found[name] for name in sorted(found) if found[name].services}

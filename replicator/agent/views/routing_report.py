@@ -308,6 +308,8 @@ class RoutingReport:
                 "cluster": name,
                 "services": _sample(found.services),
                 "failing": _sample(found.failing),
+                "lost": _sample(found.lost),
+                "pods": _sample(found.pods),
                 "only": found.only,
             }
             for name, found in members_by_cluster(self._routes()).items()

@@ -87,7 +87,8 @@ class Explanation(TypedDict):
     ``cause`` says why clients have no working endpoint, and is null if they have one.
     ``export_cure`` says how to export a Service that has ready pods but is not exported, or how to
     repair ``export_cause``. ``failed_opt_ins`` are this cluster's ServiceExports and annotations
-    for the service that have no effect.
+    for the service that have no effect. ``out_of_use`` repeats the warning, if any, that ready pods
+    get no traffic because of their ports.
     """
 
     cluster: str
@@ -95,6 +96,7 @@ class Explanation(TypedDict):
     service: str
     service_exists: bool
     cause: NotRequired[TraceRow | None]
+    out_of_use: NotRequired[str]
     export_cure: NotRequired[str]
     export_cause: NotRequired[str]
     failed_opt_ins: NotRequired[list[ErrorText]]

@@ -9,12 +9,13 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from functools import cache
+from typing import NamedTuple
 
 from replicator.diagnosis.policies.destinations import Local, Remote, ServicePort
 from replicator.diagnosis.policies.pods import Pod, PodIndex
-from replicator.diagnosis.policies.rules import IpBlock, Policy, Port, Rule
+from replicator.diagnosis.policies.rules import ALL_PORTS, IpBlock, Policy, Port, Rule
 
 _Rules = frozenset[Rule]
 _Endpoint = tuple[ServicePort, Local]
@@ -32,23 +33,51 @@ class Blocked:
     in_use: bool
 
 
-@dataclass(slots=True)
-class Gap:
-    """The client pods that one NetworkPolicy lets reach local endpoints, but not remote ones."""
+class Gap(NamedTuple):
+    """Client pods that one NetworkPolicy lets reach local endpoints, but not remote ones."""
 
-    clients: set[Pod] = field(default_factory=set)
-    blocked: set[Blocked] = field(default_factory=set)
+    policy: str
+    certain: bool
+    """False if that depends on the labels or ports of local pods that do not exist now."""
+    clients: frozenset[Pod]
+    blocked: frozenset[Blocked]
 
 
-def gaps(
-    policies: Sequence[Policy], pods: PodIndex, ports: Sequence[ServicePort]
-) -> dict[str, Gap]:
-    """Return the clients and remote endpoints that each NetworkPolicy blocks, by its name."""
-    evaluator, found = _Evaluator(policies, pods, ports), defaultdict[str, Gap](Gap)
-    for policy, clients, blocked in evaluator.blocked():
-        found[policy].clients |= clients
-        found[policy].blocked |= blocked
-    return dict(found)
+def gaps(policies: Sequence[Policy], pods: PodIndex, ports: Sequence[ServicePort]) -> list[Gap]:
+    """Return what each NetworkPolicy blocks.
+
+    Clients share a gap only if they need the same endpoints, so that its fix gives none of them
+    the access of another.
+    """
+    needs = defaultdict[tuple[str, bool, frozenset[Pod]], set[Blocked]](set)
+    for gap in _Evaluator(policies, pods, ports).blocked():
+        needs[gap.policy, gap.certain, gap.clients] |= gap.blocked
+    sharing = defaultdict[tuple[str, bool, frozenset[Blocked]], set[Pod]](set)
+    split = cache(_split_off_portless)
+    for (policy, certain, clients), blocked in needs.items():
+        for part in filter(None, split(frozenset(blocked))):
+            sharing[policy, certain, part] |= clients
+    return [
+        Gap(policy, certain, frozenset(clients), part)
+        for (policy, certain, part), clients in sharing.items()
+    ]
+
+
+def _split_off_portless(blocked: frozenset[Blocked]) -> tuple[frozenset[Blocked], ...]:
+    """Keep a Service without ports from removing the ports from the other services' rule."""
+    portless = frozenset(one for one in blocked if one.endpoints[0].port.number == ALL_PORTS)
+    return blocked - portless, portless
+
+
+def _without_repeats(found: list[Gap]) -> Iterator[Gap]:
+    """Remove from the uncertain gaps what the certain ones already contain."""
+    certain = [gap for gap in found if gap.certain]
+    yield from certain
+    for gap in found:
+        for one in () if gap.certain else gap.blocked:
+            known = (other.clients for other in certain if one in other.blocked)
+            if clients := gap.clients.difference(*known):
+                yield gap._replace(clients=clients, blocked=frozenset([one]))
 
 
 class _Evaluator:
@@ -73,10 +102,11 @@ class _Evaluator:
         self._admitted = cache(self._admitted_by)
         self._missing = cache(self._unreachable)
         self._opening = cache(_rules_with_port)
+        self._leaving = cache(_rules_with_remote_port)
         self._cut_off = cache(self._cut_off_from)
 
-    def blocked(self) -> Iterator[tuple[str, frozenset[Pod], frozenset[Blocked]]]:
-        """Yield a NetworkPolicy's name, client pods that it selects, and what they cannot reach."""
+    def blocked(self) -> Iterator[Gap]:
+        """Yield the gaps of each egress rule, which may overlap."""
         for selecting, pods in self._by_policies().items():
             policies = [self._policies[number] for number in selecting]
             rules = (rule for policy in policies for rule in policy.egress or ())
@@ -89,14 +119,16 @@ class _Evaluator:
                 version: frozenset(pod for pod in pods if _may_use(pod, version))
                 for version in (4, 6)
             }
+            found = []
             for policy in policies:
                 for rule in policy.egress or ():
-                    for (version, ingress), blocked in self._cut_off(rule, outward):
+                    for (version, ingress), certain, blocked in self._cut_off(rule, outward):
                         clients = by_version[version]
                         if ingress is not None:
                             clients &= self._admitted(version, ingress)
                         if clients:
-                            yield policy.name, clients, blocked
+                            found.append(Gap(policy.name, certain, clients, blocked))
+            yield from _without_repeats(found)
 
     def _has_remote_address(self, block: IpBlock) -> bool:
         return any(map(block.has, block.cidr.among(self._remote)))
@@ -115,17 +147,21 @@ class _Evaluator:
 
     def _cut_off_from(
         self, rule: Rule, outward: _Rules
-    ) -> list[tuple[_Sources, frozenset[Blocked]]]:
+    ) -> list[tuple[_Sources, bool, frozenset[Blocked]]]:
         """Return the remote endpoints that are blocked, of the services that ``rule`` allows.
 
         ``rule`` is an egress rule that matches local endpoints. ``outward`` are the client's egress
         rules that can match remote addresses.
         """
-        found = defaultdict[_Sources, set[Blocked]](set)
+        known, guessed = (defaultdict[_Sources, set[Blocked]](set) for _ in range(2))
         for port, local in self._reached(rule):
             if blocked := self._missing(port, outward):
+                found = guessed if local.pod and local.pod.extends else known
                 found[port.version, self._sources(local.pod, local.port)].add(blocked)
-        return [(sources, frozenset(blocked)) for sources, blocked in found.items()]
+        return [
+            *((sources, True, frozenset(some)) for sources, some in known.items()),
+            *((key, False, frozenset(some - known[key])) for key, some in guessed.items()),
+        ]
 
     def _reached(self, rule: Rule) -> Iterator[_Endpoint]:
         for (version, port), served in self._served.items():
@@ -141,7 +177,7 @@ class _Evaluator:
     def _unreachable(self, port: ServicePort, outward: _Rules) -> Blocked | None:
         missing = []
         for one in port.remote:
-            for rule in self._opening(outward, one.port):
+            for rule in self._leaving(outward, one.port):
                 if rule.has_remote(one.address):
                     break
             else:
@@ -155,7 +191,7 @@ class _Evaluator:
         """Return the ingress rules for a local pod's port; None if no policy restricts ingress."""
         if pod is None or pod not in self._ingress:
             return None
-        if not pod.name and not self._ingress[pod]:
+        if not pod.name and not self._ingress.get(pod.extends or pod):
             return None  # Under default deny, nobody writes rules for pods that run elsewhere.
         return self._opening(frozenset(self._ingress[pod]), port)
 
@@ -166,6 +202,10 @@ class _Evaluator:
 
 def _rules_with_port(rules: _Rules, port: Port) -> _Rules:
     return frozenset(rule for rule in rules if rule.has_port(port))
+
+
+def _rules_with_remote_port(rules: _Rules, port: Port) -> _Rules:
+    return frozenset(rule for rule in rules if rule.has_remote_port(port))
 
 
 def _may_use(pod: Pod, version: int) -> bool:

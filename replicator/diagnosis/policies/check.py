@@ -5,17 +5,19 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import cache
-from heapq import nsmallest
 
-from replicator.diagnosis.policies.blocking import Blocked, gaps
+from clusters.addresses import numeric_key
+from replicator.diagnosis.policies.audience import narrowed, separate_policy
+from replicator.diagnosis.policies.blocking import Blocked, Gap, gaps
 from replicator.diagnosis.policies.destinations import (
     Destinations,
     ServicePort,
     service_of,
     slice_of,
 )
+from replicator.diagnosis.policies.ingress import IngressCheck, Published
 from replicator.diagnosis.policies.pods import PodIndex, pod_of
-from replicator.diagnosis.policies.report import MAX_CLIENTS, BlockingPolicy, PolicyReport
+from replicator.diagnosis.policies.report import BlockingPolicy, PolicyReport, pod_names
 from replicator.diagnosis.policies.rules import NAME_LABEL, Policy, policy_of
 from replicator.diagnosis.policies.suggestion import RuleWriter
 from replicator.formats import Json
@@ -28,40 +30,75 @@ _Names = tuple[str, ...]
 
 
 def check(
-    cluster: str, read: Lister, networks: Mapping[str, Sequence[str]], scope: Scope | None = None
+    cluster: str,
+    read: Lister,
+    networks: Mapping[str, Sequence[str]],
+    scope: Scope | None = None,
+    *,
+    published: Iterable[tuple[str, str, str]] = (),
+    behind_node_ports: bool = False,
 ) -> PolicyReport:
     """Find the NetworkPolicies that block a failover, listing only the resources needed.
 
-    ``networks`` is the agent's setting. A malformed object raises ValueError, LookupError or
-    TypeError.
+    ``networks`` is the agent's setting. ``published`` has the cluster, service and address of each
+    exported endpoint, and is read only if a policy restricts ingress. A malformed object raises
+    ValueError, LookupError or TypeError.
     """
     policies = [policy_of(one) for one in read("networkpolicies")]
-    if all(policy.egress is None for policy in policies):
-        return PolicyReport(cluster)
+    report = PolicyReport(
+        cluster,
+        restricts_egress=any(policy.egress is not None for policy in policies),
+        restricts_ingress=any(policy.ingress is not None for policy in policies),
+    )
+    endpoints = [
+        Published(origin, service, numeric_key(address))
+        for origin, service, address in (published if report.restricts_ingress else ())
+    ]
+    exported = sorted({one.service for one in endpoints if one.cluster == cluster})
+    if not report.restricts_egress and not exported:
+        return report
     slices = list(filter(None, map(slice_of, read("endpointslices"))))
-    remote = [one for one in slices if one.cluster not in {"", cluster}]
-    if not any(scope is None or (one.service, one.cluster) in scope for one in remote):
-        return PolicyReport(cluster, restricts_egress=True)
+    remote = [one for one in slices if report.restricts_egress and one.cluster not in {"", cluster}]
+    if not exported and not any(scope is None or (s.service, s.cluster) in scope for s in remote):
+        return report
     pods = list(filter(None, map(pod_of, read("pods"))))
     services = dict(map(service_of, read("services")))
     has_imports = any(one.of_import for one in remote)
     imports = dict(map(service_of, read("serviceimports"))) if has_imports else {}
-    ports = list(Destinations(cluster, pods, services, imports).ports(slices))
-    expected = {one.pod for port in ports for one in port.local if one.pod and not one.pod.name}
-    pods += expected
+    destinations = Destinations(cluster, pods, services, imports)
+    ports = list(destinations.ports(slices)) if remote else []
+    pods += {one.pod for port in ports for one in port.local if one.pod and not one.pod.name}
     index = PodIndex(pods, _namespaces(read, policies, {pod.namespace for pod in pods}))
-    found = gaps(policies, index, ports if scope is None else list(_within(scope, ports)))
-    if not found:
-        return PolicyReport(cluster, restricts_egress=True)
-    writer = RuleWriter((one for port in ports for one in port.remote), networks, index)
+    if found := gaps(policies, index, ports if scope is None else list(_within(scope, ports))):
+        addresses = ((one.cluster, one.address) for port in ports for one in port.remote)
+        writer = RuleWriter(addresses, networks, index)
+        report = report._replace(blocking=_rows(found, policies, index, writer))
+    if not exported:
+        return report
+    others = [one for one in endpoints if one.cluster != cluster]
+    ingress = IngressCheck(policies, index, others, networks, behind_node_ports=behind_node_ports)
+    closed = ingress.closed(destinations.servers(exported, slices), destinations)
+    return report._replace(closed=tuple(closed))
+
+
+def _rows(
+    found: Iterable[Gap], policies: Iterable[Policy], index: PodIndex, writer: RuleWriter
+) -> tuple[BlockingPolicy, ...]:
+    """Describe each gap with its fix, the most harmful first."""
+    by_name = {policy.name: policy for policy in policies}
     describe = cache(lambda blocked: _describe(blocked, writer))
     rows = []
-    for policy, gap in found.items():
-        clients = nsmallest(MAX_CLIENTS, (f"{pod.namespace}/{pod.name}" for pod in gap.clients))
-        effects = describe(frozenset(gap.blocked))
-        rows.append(BlockingPolicy(policy, tuple(clients), len(gap.clients), *effects))
-    rows.sort(key=lambda row: (-len(row.failing), -len(row.services), row.policy))
-    return PolicyReport(cluster, tuple(rows), restricts_egress=True)
+    for name, certain, clients, blocked in found:
+        policy = by_name[name]
+        row = BlockingPolicy(name, pod_names(clients), len(clients), *describe(blocked))
+        selector, others = narrowed(policy, clients, index, {})
+        if selector != policy.selects.pods:
+            row = row._replace(manifest=separate_policy(policy, selector, "egress", row.rule))
+        rows.append(
+            row._replace(certain=certain, others=pod_names(others), other_count=len(others))
+        )
+    rows.sort(key=lambda row: (-len(row.failing), not row.certain, -len(row.services), row[:4]))
+    return tuple(rows)
 
 
 def _namespaces(

@@ -5,16 +5,22 @@ from __future__ import annotations
 import json
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from clusters.addresses import numeric_key
 from clusters.model import MANAGED_BY
-from clusters.names import LABEL_MANAGED_BY, LABEL_PROXIED, LABEL_SERVICE, LABEL_SOURCE_CLUSTER
-from clusters.policy import BACKEND, FAILOVER, GLOBAL_DEFAULT, read_policy
+from clusters.names import (
+    ANNOTATION_LAST_VALID,
+    LABEL_MANAGED_BY,
+    LABEL_PROXIED,
+    LABEL_SERVICE,
+    LABEL_SOURCE_CLUSTER,
+)
+from clusters.policy import BACKEND, FAILOVER, GLOBAL_DEFAULT, read_policy, recorded_policy
 from clusters.slices.published import ANNOTATION_OMITTED
 from replicator.diagnosis.policies.pods import Pod
-from replicator.diagnosis.policies.rules import ALL_PORTS, Address, Port
+from replicator.diagnosis.policies.rules import ALL_PORTS, NODE_PORTS, Address, Port
 from replicator.formats import Json
 
 _VERSIONS = {"IPv4": 4, "IPv6": 6}
@@ -32,6 +38,8 @@ class Slice(NamedTuple):
     """The name, protocol and number of each port."""
     addresses: dict[Address, bool]
     """Whether each address is ready. Standby endpoints are not."""
+    last_valid: str
+    """The values that the agent uses in place of invalid annotations."""
 
 
 class Service(NamedTuple):
@@ -83,7 +91,8 @@ def slice_of(manifest: Json) -> Slice | None:
     if not name or not version or (cluster and labels.get(LABEL_MANAGED_BY) != MANAGED_BY):
         return None
     entries = manifest.get("endpoints") or []
-    if omitted := cluster and (metadata.get("annotations") or {}).get(ANNOTATION_OMITTED):
+    annotations = metadata.get("annotations") or {}
+    if omitted := cluster and annotations.get(ANNOTATION_OMITTED):
         entries = [*json.loads(omitted), *entries]
     addresses = {
         numeric_key(address): (entry.get("conditions") or {}).get("ready") is not False
@@ -95,7 +104,8 @@ def slice_of(manifest: Json) -> Slice | None:
         for port in manifest.get("ports") or [{}]
     )
     service = f"{metadata['namespace']}/{name}"
-    return Slice(service, cluster, LABEL_SERVICE in labels, version, ports, addresses)
+    last_valid = annotations.get(ANNOTATION_LAST_VALID, "")
+    return Slice(service, cluster, LABEL_SERVICE in labels, version, ports, addresses, last_valid)
 
 
 def service_of(manifest: Json) -> tuple[str, Service]:
@@ -152,11 +162,36 @@ class Destinations:
                     port.local.extend([] if port.local else self._expected(port, name, protocol))
                     yield port
 
+    def servers(self, exported: Iterable[str], slices: Iterable[Slice]) -> Iterator[ServicePort]:
+        """Yield each port of the ``exported`` services, with its local endpoints."""
+        by_service = defaultdict[str, list[Slice]](list)
+        for one in filter(self._is_local, slices):
+            by_service[one.service].append(one)
+        for service in exported:
+            found = by_service[self._backend(service)]
+            keys = {(*entry[:2], one.version) for one in found for entry in one.ports}
+            for name, protocol, version in sorted(keys):
+                port = ServicePort(service, version)
+                port.local.extend(self._local(port, name, protocol, found))
+                yield port
+
+    def selector(self, service: str) -> Mapping[str, str]:
+        """Return the labels by which a Service or its backend selects pods."""
+        return self._services.get(self._backend(service), Service()).selector
+
+    def _backend(self, key: str) -> str:
+        """Return the Service that selects a service's pods, which is usually itself."""
+        service = self._services.get(key, Service())
+        backend = f"{key.partition('/')[0]}/{service.annotations.get(BACKEND)}"
+        return backend if backend in self._services and not service.selector else key
+
     def _is_local(self, one: Slice) -> bool:
         return one.cluster in {"", self._here}
 
     def _may_be_used(self, one: Slice) -> bool:
         """Whether the service's failover list permits the cluster of a remote slice."""
+        if FAILOVER in one.last_valid and (last := recorded_policy(one.last_valid, GLOBAL_DEFAULT)):
+            return last.failover.permits(one.cluster)
         owner = (self._imports if one.of_import else self._services).get(one.service)
         if owner is None or FAILOVER not in owner.annotations:
             return True
@@ -180,14 +215,23 @@ class Destinations:
                 yield Local(pod, address, Port(protocol, number, names))
 
     def _expected(self, port: ServicePort, name: str, protocol: str) -> list[Local]:
-        """Return stand-in local endpoints for a Service without pods, labelled by its selector."""
+        """Return stand-in local endpoints for a Service without pods, labelled by its selector.
+
+        Each has a copy that also matches the labels and ports which the Service does not reveal.
+        """
         namespace = port.service.partition("/")[0]
-        service = self._services.get(port.service) or self._imports.get(port.service) or Service()
-        service = self._services.get(f"{namespace}/{service.annotations.get(BACKEND)}", service)
+        key = self._backend(port.service)
+        service = self._services.get(key) or self._imports.get(key) or Service()
         target = service.target_ports.get(name, name)
         numbers = {target} if isinstance(target, int) else set()
         if not numbers or not service.selector:  # Only a selector gives targetPort a meaning.
             numbers.update(one.port.number for one in port.remote)
         names = frozenset([target if isinstance(target, str) else name])
         pod = Pod(namespace, "", service.selector)
-        return [Local(pod, None, Port(protocol, number, names)) for number in sorted(numbers)]
+        unsure, found = replace(pod, extends=pod), []
+        any_name = isinstance(target, int) or not service.selector
+        for number in sorted(numbers):
+            any_number = number != target and number in NODE_PORTS
+            found.append(Local(pod, None, Port(protocol, number, names)))
+            found.append(Local(unsure, None, Port(protocol, number, names, any_name, any_number)))
+        return found

@@ -29,6 +29,8 @@ class Pod:
     labels: Mapping[str, str]
     addresses: tuple[Address, ...] = ()
     ports: NamedPorts = ()
+    extends: Pod | None = None
+    """Set on the copy of a stand-in that may have any further label."""
 
 
 def pod_of(manifest: Json) -> Pod | None:
@@ -56,12 +58,17 @@ class _LabelIndex(Generic[_T]):
             for key, value in labels.items():
                 self._by_label[key].setdefault(value, set()).add(one)
 
-    def select(self, selector: Selector, among: frozenset[_T]) -> frozenset[_T]:
+    def select(
+        self, selector: Selector, among: frozenset[_T], unsure: frozenset[_T] = frozenset()
+    ) -> frozenset[_T]:
+        """Return the objects that match. The ``unsure`` ones may have any label that they lack."""
         for key, values, negated in selector:
             by_value = self._by_label.get(key, {})
             sets = [by_value[value] for value in values or by_value if value in by_value]
             matching = sets[0] if len(sets) == 1 else set[_T]().union(*sets)
-            among = among - matching if negated else among & matching
+            if unlabelled := among & unsure:
+                unlabelled = unlabelled.difference(*by_value.values())
+            among = among - matching if negated else among & matching | unlabelled
         return among
 
 
@@ -82,6 +89,7 @@ class PodIndex:
         self._by_address = {address: pod for pod in pods for address in pod.addresses}
         self._addresses = sorted(self._by_address)
         self._unaddressed = frozenset(pod for pod in pods if not pod.addresses)
+        self._unsure = frozenset(pod for pod in pods if pod.extends)
         self.selected = cache(self._selected)
         self._within = cache(self._in_namespaces)
         self._addressed = cache(self._in_block)
@@ -99,7 +107,7 @@ class PodIndex:
         return cidr.among(self._addresses)
 
     def _selected(self, peer: PodPeer) -> frozenset[Pod]:
-        return self._pod_labels.select(peer.pods, self._within(peer.namespaces))
+        return self._pod_labels.select(peer.pods, self._within(peer.namespaces), self._unsure)
 
     def _in_namespaces(self, namespaces: Selector | str) -> frozenset[Pod]:
         if isinstance(namespaces, str):

@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
-from typing import NamedTuple
+from collections.abc import Iterable, Iterator
+from heapq import nsmallest
+from typing import TYPE_CHECKING, NamedTuple
 
 from replicator.diagnosis.finding import Facts, Finding, Harm, Sample, Symptom
 from replicator.formats import Json
 from replicator.units import listed, plural
+
+if TYPE_CHECKING:
+    from replicator.diagnosis.policies.pods import Pod
 
 MAX_CLIENTS = 20
 """The pods that a row names."""
@@ -17,11 +21,18 @@ _MAX_DESCRIBED = 5
 """The policies that get their own finding, unless all are requested."""
 
 
+def pod_names(pods: Iterable[Pod]) -> tuple[str, ...]:
+    """Return the first names of some pods."""
+    return tuple(nsmallest(MAX_CLIENTS, (f"{pod.namespace}/{pod.name}" for pod in pods)))
+
+
 class BlockingPolicy(NamedTuple):
     """A NetworkPolicy that admits clients to local pods, but not to the remote ones.
 
     ``clients`` are the first of ``client_count`` pods. ``failing`` are the services that already
-    send connections to a blocked endpoint. ``rule`` belongs in the policy's ``spec.egress``.
+    send connections to a blocked endpoint. ``rule`` belongs in the policy's ``spec.egress``,
+    unless there is a ``manifest``: a separate policy that gives it to fewer pods. ``others`` are
+    the first of ``other_count`` pods that get the rule without needing it.
     """
 
     policy: str
@@ -31,6 +42,10 @@ class BlockingPolicy(NamedTuple):
     failing: tuple[str, ...]
     clusters: tuple[str, ...]
     rule: Json
+    certain: bool = True
+    manifest: Json | None = None
+    others: tuple[str, ...] = ()
+    other_count: int = 0
 
     def finding(self) -> Finding:
         """Return a warning that names the NetworkPolicy and the egress rule to add."""
@@ -42,17 +57,79 @@ class BlockingPolicy(NamedTuple):
         message = f"NetworkPolicy {self.policy} lets {plural(self.client_count, 'pod')} ({clients})"
         message += f" reach {services} in this cluster, but not in {clusters}"
         message += f"; if the CNI enforces it, {effect}"
-        cure = f"check that the CIDRs cover all pods or nodes of {clusters}, and add this rule to "
-        cure += f"spec.egress of {self.policy}: {json.dumps(self.rule)}"
+        opened = "its ports" if "ports" in self.rule else "every port"
+        cure = f"the fix opens {opened} at every address in its CIDRs{_also_for(self)}; "
+        if not self.certain:
+            message = f"NetworkPolicy {self.policy} may block {plural(self.client_count, 'pod')} "
+            message += f"({clients}) from {services} in {clusters}: no local pod shows whether its "
+            message += f"rules are meant for that service; if so and the CNI enforces it, {effect}"
+            cure += "use it only if those pods are clients, "
+        if "ports" not in self.rule:
+            cure += "add the ports that clients use, because the Service declares none, "
+        cure += f"check that the CIDRs cover all pods or nodes of {clusters}, and "
+        if self.manifest:
+            cure += f"create this policy: {json.dumps(self.manifest)}"
+        else:
+            cure += f"add this rule to spec.egress of {self.policy}: {json.dumps(self.rule)}"
         facts = Facts(harm=Harm.AT_RISK, services=Sample(len(self.failing), self.failing))
         return Symptom(
             "network_policy_blocks",
             message,
             cure,
             services=self.services,
-            key=self.policy,
+            key=f"{self.policy} {self.clients} {self.services} {self.rule}",
             facts=facts if self.failing else Facts(),
         )
+
+
+class ClosedService(NamedTuple):
+    """An exported service whose pods admit no client from ``clusters``, or from any if it is empty.
+
+    ``manifest`` is a policy that admits them; None if their addresses or the ports are unknown.
+    """
+
+    policy: str
+    service: str
+    ports: tuple[str, ...]
+    clusters: tuple[str, ...]
+    certain: bool
+    """False if an ``ipBlock`` has no known address, and so could be for remote nodes or a NAT."""
+    manifest: Json | None = None
+    others: tuple[str, ...] = ()
+    other_count: int = 0
+
+    def finding(self) -> Finding:
+        """Return a warning that names the NetworkPolicy, and says how to admit remote clients."""
+        clusters = listed(self.clusters) or "other clusters"
+        ports = f" on {listed(self.ports)}" if self.ports else ""
+        message = (
+            f"NetworkPolicy {self.policy} admits no pod of {clusters} to {self.service}{ports}"
+        )
+        message += "; if the CNI enforces it, their connections to this cluster fail"
+        if not self.certain:
+            message += ", unless a node or NAT gives them an address that it admits"
+        cure = "give those pods an ingress rule for the ports that remote clients need, with an "
+        cure += f"ipBlock for the pods of {clusters} or, behind node ports, for their nodes or NAT"
+        if self.manifest:
+            cure = f"the fix admits every address in its CIDRs{_also_for(self)}; keep only the "
+            cure += "ports that remote clients need, check that the CIDRs cover the pods and any "
+            cure += f"masquerading nodes of {clusters}, and create this policy: "
+            cure += json.dumps(self.manifest)
+        return Finding(
+            "network_policy_blocks", message, cure, services=(self.service,), key=message
+        )
+
+
+def _also_for(row: BlockingPolicy | ClosedService) -> str:
+    if not row.others:
+        return ""
+    names = listed(row.others, _MAX_NAMES, row.other_count)
+    return f", also for {plural(row.other_count, 'other pod')} ({names}) that no label sets apart"
+
+
+def _row_json(row: BlockingPolicy | ClosedService) -> Json:
+    fields = row._asdict().items()
+    return {name: list(value) if isinstance(value, tuple) else value for name, value in fields}
 
 
 class PolicyReport(NamedTuple):
@@ -66,12 +143,19 @@ class PolicyReport(NamedTuple):
     """Some policy restricts egress, whether or not it blocks a failover."""
     others: tuple[str, ...] = ()
     """The other clusters whose policies matter. Each needs its own credentials."""
+    closed: tuple[ClosedService, ...] = ()
+    restricts_ingress: bool = False
+    unchecked_cure: str = (
+        "see that the policies admit the other clusters' addresses, or run doctor as a user who "
+        "may list NetworkPolicies, pods, namespaces, Services and EndpointSlices"
+    )
 
     def findings(self, *, complete: bool = False) -> Iterator[Finding]:
         """Yield warnings for the first few blocking policies, or for all if ``complete``."""
-        shown = self.blocking if complete else self.blocking[:_MAX_DESCRIBED]
+        rows: list[BlockingPolicy | ClosedService] = [*self.blocking, *self.closed]
+        shown = rows if complete else rows[:_MAX_DESCRIBED]
         yield from (one.finding() for one in shown)
-        if rest := [one.policy for one in self.blocking[len(shown) :]]:
+        if rest := list(dict.fromkeys(one.policy for one in rows[len(shown) :])):
             message = f"more NetworkPolicies block remote endpoints: {listed(rest, _MAX_NAMES)}"
             cure = "add -o wide or -o json for their rules"
             yield Finding("network_policy_blocks", message, cure, key="more policies")
@@ -83,11 +167,6 @@ class PolicyReport(NamedTuple):
             "checked": not self.unchecked,
             "reason": self.unchecked or None,
             "other_clusters": list(self.others),
-            "blocking": [
-                {
-                    name: list(value) if isinstance(value, tuple) else value
-                    for name, value in one._asdict().items()
-                }
-                for one in self.blocking
-            ],
+            "blocking": list(map(_row_json, self.blocking)),
+            "closed": list(map(_row_json, self.closed)),
         }

@@ -15,7 +15,10 @@ NAME_LABEL = "kubernetes.io/metadata.name"
 """The label that the API server gives each namespace."""
 ALL_PORTS = 0
 """The port number of an endpoint that declares no port."""
+NODE_PORTS = range(30000, 32768)
+"""The API server's default range."""
 _MAX_PORT = 65535
+_DNS_PORT = 53
 
 
 class Requirement(NamedTuple):
@@ -82,6 +85,19 @@ class PortRange(NamedTuple):
     last: int
     name: str = ""
 
+    def has(self, port: Port) -> bool:
+        """Whether the entry matches a port, or could match what is unknown about it."""
+        if self.protocol != port.protocol:
+            return False
+        if self.name:
+            return port.any_name or self.name in port.names
+        return self.first <= port.number <= self.last or (port.any_number and not self.is_dns)
+
+    @property
+    def is_dns(self) -> bool:
+        """Whether the entry is for DNS, which most egress policies allow to any address."""
+        return self.first == self.last == _DNS_PORT
+
 
 class Port(NamedTuple):
     """A destination port, with the names that the local pod's containers give it."""
@@ -89,6 +105,9 @@ class Port(NamedTuple):
     protocol: str
     number: int
     names: frozenset[str] = frozenset()
+    any_name: bool = False
+    any_number: bool = False
+    """The name or the number is unknown, because no local pod exists."""
 
 
 class Rule(NamedTuple):
@@ -105,11 +124,13 @@ class Rule(NamedTuple):
 
     def has_port(self, port: Port) -> bool:
         """Whether the rule matches a destination port."""
-        return not self.ports or any(
-            one.protocol == port.protocol
-            and (one.name in port.names if one.name else one.first <= port.number <= one.last)
-            for one in self.ports
-        )
+        return not self.ports or any(one.has(port) for one in self.ports)
+
+    def has_remote_port(self, port: Port) -> bool:
+        """Whether the rule matches a remote port. A Service without ports may use any number."""
+        if port.number == ALL_PORTS and self.ports:
+            return any(not one.name and not one.is_dns for one in self.ports)
+        return self.has_port(port)
 
     def has_remote(self, address: Address) -> bool:
         """Whether the rule matches an address in another cluster. Pod selectors never do."""

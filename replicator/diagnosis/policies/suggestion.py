@@ -1,4 +1,4 @@
-"""Writes the egress rule that admits blocked remote endpoints."""
+"""Writes the rules that admit the addresses of other clusters."""
 
 from __future__ import annotations
 
@@ -8,9 +8,8 @@ from functools import cache
 from ipaddress import IPv4Address, IPv4Network, IPv6Network
 
 from replicator.diagnosis.policies.blocking import Blocked
-from replicator.diagnosis.policies.destinations import Remote
 from replicator.diagnosis.policies.pods import PodIndex
-from replicator.diagnosis.policies.rules import ALL_PORTS, Address, IpRange, Port
+from replicator.diagnosis.policies.rules import ALL_PORTS, NODE_PORTS, Address, IpRange, Port
 from replicator.formats import Json
 
 _NARROWEST = {4: 8, 6: 64}
@@ -22,18 +21,21 @@ _IPV4 = 4
 
 
 class RuleWriter:
-    """Builds the NetworkPolicy egress rule that would admit blocked remote endpoints.
+    """Builds the NetworkPolicy rule that would admit blocked remote endpoints or clients.
 
     It widens addresses to CIDRs, so that the rule outlasts the remote pods that run now.
     """
 
     def __init__(
-        self, endpoints: Iterable[Remote], networks: Mapping[str, Sequence[str]], local: PodIndex
+        self,
+        endpoints: Iterable[tuple[str, Address]],
+        networks: Mapping[str, Sequence[str]],
+        local: PodIndex,
     ) -> None:
         """Learn each cluster's CIDRs from all remote endpoints and the ``networks`` setting."""
         self._declared = {name: list(map(IpRange.of, cidrs)) for name, cidrs in networks.items()}
         self._neighbours = defaultdict[tuple[str, int, int], list[int]](list)
-        for cluster, (version, number), _, _ in endpoints:
+        for cluster, (version, number) in endpoints:
             self._neighbours[cluster, version, number >> _WIDEST[version]].append(number)
         self._bits = cache(self._common_bits)
         self._needs = cache(self._ranges_and_ports)
@@ -45,10 +47,11 @@ class RuleWriter:
         for more_ranges, more_ports in map(self._needs, blocked):
             ranges |= more_ranges
             ports |= more_ports
-        rule: Json = {"to": [{"ipBlock": {"cidr": cidr}} for cidr in _outermost(ranges)]}
-        if all(port.number != ALL_PORTS for port in ports):
-            rule["ports"] = list(_port_entries(ports))
-        return rule
+        return _rule("to", ranges, ports)
+
+    def ingress_rule(self, sources: Iterable[tuple[str, Address]], ports: Collection[Port]) -> Json:
+        """Return an entry for ``spec.ingress`` that admits these addresses of other clusters."""
+        return _rule("from", {self._range_around(*source) for source in sources}, ports)
 
     def _ranges_and_ports(self, blocked: Blocked) -> tuple[set[IpRange], set[Port]]:
         endpoints = blocked.endpoints
@@ -76,6 +79,13 @@ class RuleWriter:
         return max(_NARROWEST[version], (min(numbers) ^ max(numbers)).bit_length())
 
 
+def _rule(direction: str, ranges: Iterable[IpRange], ports: Collection[Port]) -> Json:
+    rule: Json = {direction: [{"ipBlock": {"cidr": cidr}} for cidr in _outermost(ranges)]}
+    if all(port.number != ALL_PORTS for port in ports):
+        rule["ports"] = list(_port_entries(ports))
+    return rule
+
+
 def _around(address: Address, host_bits: int) -> IpRange:
     version, number = address
     first = number >> host_bits << host_bits
@@ -95,10 +105,11 @@ def _outermost(ranges: Iterable[IpRange]) -> Iterator[str]:
 
 
 def _port_entries(ports: Collection[Port]) -> Iterator[Json]:
-    """List the ports of each protocol, or give one range for many, such as node ports."""
+    """List the ports of each protocol. Only a long list of node ports becomes a range."""
     for protocol in sorted({port.protocol for port in ports}):
-        numbers = sorted(port.number for port in ports if port.protocol == protocol)
-        if len(numbers) > _MAX_LISTED_PORTS:
-            yield {"protocol": protocol, "port": numbers[0], "endPort": numbers[-1]}
-        else:
-            yield from ({"protocol": protocol, "port": number} for number in numbers)
+        numbers = {port.number for port in ports if port.protocol == protocol}
+        of_nodes = {number for number in numbers if number in NODE_PORTS}
+        if len(of_nodes) > _MAX_LISTED_PORTS:
+            yield {"protocol": protocol, "port": min(of_nodes), "endPort": max(of_nodes)}
+            numbers -= of_nodes
+        yield from ({"protocol": protocol, "port": number} for number in sorted(numbers))

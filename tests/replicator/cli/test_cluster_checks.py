@@ -15,17 +15,45 @@ IMPORTS = "serviceimports.multicluster.x-k8s.io"
 COREFILE = "kubernetes cluster.local clusterset.local {\n  multicluster clusterset.local\n}"
 
 
-def coredns(corefile=COREFILE, tag="v1.12.2"):
+def coredns(corefile=COREFILE, tag="v1.12.2", beside=()):
     pod = {"spec": {"containers": [{"image": f"coredns:{tag}"}]}}
     deployment = {"kind": "Deployment", "spec": {"template": pod}}
     config = {"kind": "ConfigMap", "data": {"Corefile": corefile}}
-    return {"deployment/coredns": json.dumps({"items": [deployment, config]})}
+    items = [one | {"metadata": {"name": "coredns"}} for one in (deployment, config)]
+    return {"deployment/coredns": json.dumps({"items": [*items, *beside]})}
+
+
+def kube_dns(image="k8s-dns-kube-dns:1.26", replicas=2, cluster_ip="None"):
+    spec = {"replicas": replicas, "template": {"spec": {"containers": [{"image": image}]}}}
+    deployment = {"kind": "Deployment", "metadata": {"name": "kube-dns"}, "spec": spec}
+    metadata = {"namespace": "shop", "name": "db", "annotations": {"replicator.dev/global": "true"}}
+    services = {"items": [{"metadata": metadata, "spec": {"clusterIP": cluster_ip}}]}
+    return coredns(beside=[deployment]) | {IMPORTS: "", "services": json.dumps(services)}
+
+
+def cache(zones="cluster.local:53", rest="/etc/resolv.conf", kinds=("DaemonSet", "ConfigMap")):
+    text = f"{zones} {{\n forward . 10.96.0.9 {{\n force_tcp\n }}\n}}\n"
+    text += f"# clusterset.local\n.:53 {{\n forward . {rest}\n}}"
+    shared = {"metadata": {"name": "node-local-dns"}, "data": {"Corefile": text}}
+    return coredns(beside=[shared | {"kind": kind} for kind in kinds])
 
 
 @pytest.mark.parametrize(
     ("changes", "codes"),
     [
         ({}, []),
+        (kube_dns(), ["kube_dns_in_use"]),
+        (kube_dns(image="coredns:1.12.2"), []),
+        (kube_dns(replicas=0), []),
+        (kube_dns(cluster_ip="10.96.0.7"), []),
+        (kube_dns() | {"deployment/coredns": None}, ["setup_unchecked"]),
+        (kube_dns(cluster_ip="10.96.0.7") | {"deployment/coredns": None}, []),
+        (cache(), ["dns_cache_not_configured"]),
+        (cache() | {IMPORTS: ""}, []),
+        (cache("cluster.local:53 clusterset.local.:53"), []),
+        (cache(rest="10.96.0.9"), []),
+        (cache(kinds=["ConfigMap"]), []),
+        (cache(kinds=["DaemonSet"]), ["setup_unchecked"]),
         ({"customresourcedefinitions": ""}, ["crd_missing"] * 2),
         ({"customresourcedefinitions": CRDS.replace("v1beta1", "v1alpha1")}, ["crd_outdated"] * 2),
         ({"customresourcedefinitions": CRDS.replace("SliceObjects", "")}, ["crd_outdated"]),

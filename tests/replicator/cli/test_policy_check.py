@@ -28,7 +28,7 @@ class Kubectl:
     """Lists fjord's objects, two to a page. Its client prefers mesa, and then uses tundra."""
 
     def __init__(self, agents, monkeypatch):
-        self.agents, self.denied = agents, ""
+        self.agents, self.denied, self.policy_endpoints = agents, "", None
         self.rules = [{"to": [to_namespace("shop", app="cart")]}]
         agents.deploy("fjord", pod=None, annotations=GLOBAL | {"replicator.dev/failover": "mesa,*"})
         agents.deploy("tundra")
@@ -39,6 +39,10 @@ class Kubectl:
 
     def __call__(self, context, _get, _raw, url, _timeout):
         assert context == "fjord"
+        if "networking.k8s.aws" in url:
+            if self.policy_endpoints is None:
+                raise UnreachableError("kubectl get failed: not found")
+            return json.dumps({"name": "policyendpoints", "items": self.policy_endpoints})
         resource, _, query = url.rpartition("/")[2].partition("?")
         if resource == self.denied:
             raise UnreachableError(f"kubectl get failed: {resource} is forbidden")
@@ -149,3 +153,15 @@ def test_a_list_yields_its_objects_with_all_that_the_check_reads(
     monkeypatch.setattr(policy_check, "kubectl", lambda *_: text)
     found = [(o["metadata"]["annotations"], o["spec"]) for o in policy_check._objects("", "pods")]
     assert found == [(annotations, {"a": [{}]})] * (count or 0)
+
+
+@in_virtual_time
+async def test_doctor_prints_no_egress_rule_if_the_aws_cni_enforces_it(folder, capsys, monkeypatch):
+    async with mistaken_clusterset(folder, capsys, THREE) as agents:
+        kubectl = Kubectl(agents, monkeypatch)
+        await agents.settle()
+        kubectl.policy_endpoints = []
+        assert NAMED in (await kubectl.run("doctor")).out
+        kubectl.policy_endpoints = [{"metadata": {"name": "out-abcde"}}]
+        out = (await kubectl.run("doctor")).out
+        assert ("ipBlock" in out, "admit its ClusterIP" in out) == (False, True)

@@ -1,0 +1,59 @@
+"""Warns about ready pods that would share a service's traffic now, if their ports matched."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from clusters.model import Remark
+from clusters.policy import Affinity, FailoverOrder
+from replicator.controllers.service_view import ServiceView
+from replicator.routing.model import Inputs, Output
+from replicator.units import listed, plural
+
+OUT_OF_USE = "PodsOutOfUse"
+
+
+def unused_pod_warnings(view: ServiceView, output: Output, inputs: Inputs) -> Iterator[Remark]:
+    """Yield one warning for all clusters. A service without any ready endpoint has its own."""
+    empty = [name for name, usable in inputs.endpoints.items() if not usable]
+    if not empty or output not in {Output.GLOBAL, Output.IMPORT}:
+        return
+    counts = {
+        name: count
+        for name in sorted(empty)
+        if _would_serve(inputs, name) and (count := _ready_pods(view, output, name))
+    }
+    if counts and any(usable.ready for usable in inputs.endpoints.values()):
+        pods = plural(sum(counts.values()), "ready pod is", "ready pods are")
+        kind = "ServiceImport" if output is Output.IMPORT else "Service"
+        message = f"{pods} out of use now, because the ports in {listed(list(counts))} do not "
+        message += f"match those of the clients' {kind}. Give the Service's ports the same names, "
+        message += "numbers and protocols in every cluster."
+        yield Remark(OUT_OF_USE, message, topic="unused pods")
+
+
+def _would_serve(inputs: Inputs, cluster: str) -> bool:
+    """Whether a cluster is healthy, and not only a standby."""
+    policy, condition = inputs.policy, inputs.conditions[cluster]
+    if condition.drained or condition.unreachable or condition.stale or not condition.weight:
+        return False
+    if cluster == inputs.local:
+        return policy.affinity is not Affinity.REMOTE
+    if policy.affinity is Affinity.NONE:
+        return policy.failover.permits(cluster)
+    local = inputs.endpoints.get(inputs.local)
+    is_local = policy.affinity is Affinity.LOCAL and local is not None and local.ready
+    return not is_local and (
+        policy.failover == FailoverOrder() or policy.failover.order[:1] == (cluster,)
+    )
+
+
+def _ready_pods(view: ServiceView, output: Output, cluster: str) -> int:
+    merged = view.imported.effective if view.imported else None
+    if output is Output.IMPORT and (merged is None or cluster not in merged.offers):
+        return 0
+    if cluster in view.unconfirmed or cluster in view.unheard:
+        return 0
+    published = view.local.endpoints if cluster == view.cluster else view.remote.get(cluster, ())
+    ready = (one for one in published if one.ready and one.address not in view.overlaps)
+    return len({one.pod or one.address for one in ready})

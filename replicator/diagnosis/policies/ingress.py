@@ -1,0 +1,150 @@
+"""Finds the ports of exported pods whose ingress rules admit no client of another cluster.
+
+Selectors match only local pods, so a remote client needs an ``ipBlock`` or a rule without peers.
+The endpoints that a cluster publishes stand for the addresses of its clients.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cache
+from typing import NamedTuple
+
+from replicator.diagnosis.policies.audience import narrowed, separate_policy
+from replicator.diagnosis.policies.destinations import Destinations, ServicePort
+from replicator.diagnosis.policies.pods import Pod, PodIndex
+from replicator.diagnosis.policies.report import ClosedService, pod_names
+from replicator.diagnosis.policies.rules import ALL_PORTS, Address, IpBlock, Policy, Port, Rule
+from replicator.diagnosis.policies.suggestion import RuleWriter
+from replicator.formats import Json
+
+_Source = tuple[str, int]
+"""A remote cluster and an IP version."""
+
+
+class Published(NamedTuple):
+    """An endpoint that some cluster exports."""
+
+    cluster: str
+    service: str
+    address: Address
+
+
+@dataclass(slots=True)
+class _Closed:
+    """The pods and ports of one service that one policy closes, and to whom."""
+
+    pods: set[Pod] = field(default_factory=set)
+    ports: set[Port] = field(default_factory=set)
+    sources: set[_Source] = field(default_factory=set)
+    certain: bool = False
+
+
+class IngressCheck:
+    """Judges the ingress rules of one cluster."""
+
+    def __init__(
+        self,
+        policies: Iterable[Policy],
+        pods: PodIndex,
+        remote: Sequence[Published],
+        networks: Mapping[str, Sequence[str]],
+        *,
+        behind_node_ports: bool,
+    ) -> None:
+        """Behind node ports, clients arrive from nodes or a NAT, whose addresses are unknown."""
+        self._pods, self._behind_node_ports = pods, behind_node_ports
+        self._isolating = defaultdict[Pod, list[Policy]](list)
+        for policy in policies:
+            for pod in () if policy.ingress is None else pods.selected(policy.selects):
+                self._isolating[pod].append(policy)
+        self._addresses = defaultdict[_Source, list[Address]](list)
+        for cluster, _, address in sorted(remote, key=lambda one: one.address):
+            self._addresses[cluster, address[0]].append(address)
+        self._exports = {(one.cluster, one.service) for one in remote}
+        self._writer = RuleWriter(((one.cluster, one.address) for one in remote), networks, pods)
+        self._admitted, self._rule = cache(self._sources_in), cache(self._rule_for)
+
+    def closed(
+        self, ports: Iterable[ServicePort], destinations: Destinations
+    ) -> Iterator[ClosedService]:
+        """Yield each service that remote clients cannot reach, with a policy that admits them."""
+        found = defaultdict[tuple[str, Policy], _Closed](_Closed)
+        for served, pod, port, rules in self._restricted(ports):
+            if verdict := self._refused(served, rules):
+                closed = found[served.service, next(iter(rules.values()), self._isolating[pod][0])]
+                closed.pods.add(pod)
+                closed.ports.add(Port(port.protocol, port.number))
+                closed.sources |= verdict.sources
+                closed.certain |= verdict.certain
+        for (service, policy), closed in found.items():
+            yield self._row(service, policy, closed, destinations.selector(service))
+
+    def _restricted(
+        self, ports: Iterable[ServicePort]
+    ) -> list[tuple[ServicePort, Pod, Port, dict[Rule, Policy]]]:
+        """Return the ports of isolated pods, each with the rules that open it.
+
+        A port that is closed even to local clients has none, unless the service has no open port.
+        """
+        found = [
+            (served, pod, port, self._opening(pod, port))
+            for served in ports
+            for pod, _, port in served.local
+            if pod is not None and pod in self._isolating
+        ]
+        opened = {served.service for served, _, _, rules in found if rules}
+        return [one for one in found if one[-1] or one[0].service not in opened]
+
+    def _opening(self, pod: Pod, port: Port) -> dict[Rule, Policy]:
+        return {
+            rule: policy
+            for policy in self._isolating[pod]
+            for rule in policy.ingress or ()
+            if port.number == ALL_PORTS or rule.has_port(port)
+        }
+
+    def _refused(self, served: ServicePort, rules: Mapping[Rule, Policy]) -> _Closed | None:
+        """Return the clusters that ``rules`` refuse; None if they admit all that need a port."""
+        if any(rule.has_every_peer for rule in rules):
+            return None
+        blocks = [b for rule in rules for b in rule.blocks if b.cidr.first[0] == served.version]
+        known = {source for source in self._addresses if source[1] == served.version}
+        # Such a block may be for remote nodes or a NAT.
+        has_foreign = any(
+            not self._admitted(block)
+            and not any(map(block.has, self._pods.addresses_in(block.cidr)))
+            for block in blocks
+        )
+        if (blocks and not known) or (has_foreign and self._behind_node_ports):
+            return None
+        refused = known.difference(*map(self._admitted, blocks))
+        if refused != known:  # The author chose clusters, and the others may have no clients.
+            refused = {source for source in refused if (source[0], served.service) in self._exports}
+        return _Closed(sources=refused, certain=not has_foreign) if refused or not known else None
+
+    def _sources_in(self, block: IpBlock) -> set[_Source]:
+        return {
+            source
+            for source, addresses in self._addresses.items()
+            if any(map(block.has, block.cidr.among(addresses)))
+        }
+
+    def _rule_for(self, sources: frozenset[_Source], ports: frozenset[Port]) -> Json:
+        addresses = ((source[0], one) for source in sources for one in self._addresses[source])
+        return self._writer.ingress_rule(addresses, ports)
+
+    def _row(
+        self, service: str, policy: Policy, closed: _Closed, labels: Mapping[str, str]
+    ) -> ClosedService:
+        ports = [f"{one.number}/{one.protocol}" for one in sorted(closed.ports) if one.number]
+        clusters = sorted({cluster for cluster, _ in closed.sources})
+        row = ClosedService(policy.name, service, tuple(ports), tuple(clusters), closed.certain)
+        if self._behind_node_ports or not clusters or not ports:
+            return row
+        selector, others = narrowed(policy, closed.pods, self._pods, labels)
+        rule = self._rule(frozenset(closed.sources), frozenset(closed.ports))
+        manifest = separate_policy(policy, selector, "ingress", rule)
+        return row._replace(manifest=manifest, others=pod_names(others), other_count=len(others))

@@ -1,0 +1,30 @@
+"""``explain`` asks its peers at once, and names those that give no answer."""
+
+from threading import Barrier
+
+from replicator.api.client import AgentClient
+from replicator.errors import UnreachableError
+from testbed.virtual.virtual_loop import in_virtual_time
+from tests.integration.mistaken_clusterset import mistaken_clusterset
+
+
+@in_virtual_time
+async def test_peers_that_time_out_are_awaited_together_and_named(
+    tmp_path_factory, capsys, monkeypatch
+):
+    both, explain = Barrier(2, timeout=20), AgentClient.explain
+
+    def time_out_together(client, *subject):
+        if client._cluster is None:
+            return explain(client, *subject)
+        both.wait()
+        raise UnreachableError("timed out")
+
+    folder, words = tmp_path_factory.mktemp("e"), ("explain", "shop/web")
+    async with mistaken_clusterset(folder, capsys, ("fjord", "mesa", "tundra")) as agents:
+        await agents.settle()
+        assert (await agents.command(*words, "-o", "json")).document["unanswered"] == []
+        monkeypatch.setattr(AgentClient, "explain", time_out_together)
+        assert "mesa, tundra did not answer in time" in (await agents.command(*words)).out
+        document = (await agents.command(*words, "-o", "json")).document
+        assert document["unanswered"] == ["mesa", "tundra"]
