@@ -73,8 +73,10 @@ def _without_repeats(found: list[Gap]) -> Iterator[Gap]:
     """Remove from the uncertain gaps what the certain ones already contain."""
     certain = [gap for gap in found if gap.certain]
     yield from certain
-    for gap in found:
-        for one in () if gap.certain else gap.blocked:
+    for gap in (gap for gap in found if not gap.certain):
+        repeated = set[Blocked]().union(*(gap.blocked & other.blocked for other in certain))
+        yield gap._replace(blocked=gap.blocked - repeated)
+        for one in repeated:
             known = (other.clients for other in certain if one in other.blocked)
             if clients := gap.clients.difference(*known):
                 yield gap._replace(clients=clients, blocked=frozenset([one]))

@@ -13,6 +13,8 @@ from replicator.diagnosis.policies.rules import Address, IpBlock, IpRange, PodPe
 from replicator.formats import Json
 
 _T = TypeVar("_T")
+_ADD_ON_LABEL = "k8s-app"
+"""Rules for the cluster's DNS select this label, often in all namespaces."""
 NamedPorts = tuple[tuple[str, str, int], ...]
 """The name, protocol and number of each named container port."""
 
@@ -66,7 +68,7 @@ class _LabelIndex(Generic[_T]):
             by_value = self._by_label.get(key, {})
             sets = [by_value[value] for value in values or by_value if value in by_value]
             matching = sets[0] if len(sets) == 1 else set[_T]().union(*sets)
-            if unlabelled := among & unsure:
+            if unlabelled := frozenset[_T]() if key == _ADD_ON_LABEL else among & unsure:
                 unlabelled = unlabelled.difference(*by_value.values())
             among = among - matching if negated else among & matching | unlabelled
         return among

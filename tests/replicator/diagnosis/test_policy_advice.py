@@ -199,3 +199,8 @@ def test_a_cluster_that_ingress_leaves_out_is_named_if_it_runs_the_service(expor
     cluster = Cluster(policy("shop/in", ingress=[{"from": [WEST]}]))
     rows = closed(cluster, [*PUBLISHED, ("north", exports, "10.3.0.7")])
     assert [row.clusters for row in rows] == refused
+
+
+def test_a_rule_for_the_clusters_dns_makes_no_client_of_a_service_without_pods():
+    dns = {"namespaceSelector": {}, "podSelector": {"matchLabels": {"k8s-app": "kube-dns"}}}
+    assert Cluster(egress({"to": [dns]})).without_local_pods().named() == []
