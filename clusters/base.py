@@ -58,6 +58,8 @@ class ClusterHealth:
     """Running totals since the cluster was opened."""
     failed_tasks: tuple[str, ...] = ()
     """The watch tasks that keep crashing, which makes ``/healthz`` return 500."""
+    partial: bool = False
+    """Part of the source has never been readable, so a missing service may still exist."""
 
     @property
     def counters(self) -> dict[str, int]:

@@ -146,7 +146,8 @@ class DirectoryCluster:
             if directory is not None
         ]
         errors = 0 if self._source is None else self._source.file_errors
-        return ClusterHealth(tuple(resources), {Series(Count.FILE_ERRORS): errors})
+        partial = self._source is not None and self._source.partial
+        return ClusterHealth(tuple(resources), {Series(Count.FILE_ERRORS): errors}, partial=partial)
 
     async def apply(self, change: SliceChange) -> None:
         if self._target is None:

@@ -14,7 +14,7 @@ import contextlib
 import json
 import re
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from itertools import chain
 from math import inf
@@ -59,13 +59,26 @@ def unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     return found
 
 
+class _DuplicateKeyError(yaml.MarkedYAMLError):
+    """A YAML mapping repeats the key at ``problem_mark``."""
+
+
+def _reject_duplicates(keys: Iterable[yaml.Node]) -> None:
+    seen = set()
+    for key in keys:
+        if (name := str(key.value)) in seen:
+            message = f"key {name[:80]!a} appears twice in one object"
+            raise _DuplicateKeyError(None, None, message, key.start_mark)
+        seen.add(name)
+
+
 class _Loader(_BASE):  # type: ignore[misc]  # the C loader is untyped
     """A safe YAML loader that uses Kubernetes scalar types and rejects duplicate keys."""
 
     def flatten_mapping(self, node: yaml.MappingNode) -> None:
         """Resolve ``<<`` merge keys. Explicit keys win, then earlier merges."""
         own = [pair for pair in node.value if pair[0].tag != _MERGE]
-        unique([(str(key.value), None) for key, _ in own])
+        _reject_duplicates(key for key, _ in own)
         for key, merged in node.value if len(own) < len(node.value) else ():
             if key.tag == _MERGE:
                 for source in merged.value if isinstance(merged, yaml.SequenceNode) else [merged]:
@@ -249,7 +262,12 @@ def _yaml_documents(text: str, source: str) -> Iterator[tuple[object, int]]:
         detail = str(getattr(error, "problem", None) or getattr(error, "reason", None) or error)
         at = line if mark is None else mark.line + 1
         message = f"invalid YAML: {' '.join(detail.split())[:160]}"
-        raise _manifest_error(source, at, message, _syntax_cure(text, at)) from error
+        cure = _syntax_cure(text, at)
+        if isinstance(error, _DuplicateKeyError):
+            cure = "remove the duplicate key"
+            if mark is not None and mark.column == 0:
+                cure = f"separate objects with a line of ---, or {cure}"
+        raise _manifest_error(source, at, message, cure) from error
 
 
 def _syntax_cure(text: str, line: int) -> str:

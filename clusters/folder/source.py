@@ -131,6 +131,12 @@ class Folder:
             lines.append(f"{len(problems) - _MAX_PROBLEMS} more problems; see the agent's log")
         return "\n".join(lines) or None
 
+    @property
+    def partial(self) -> bool:
+        """Whether some content is unknown, because it has been invalid or unreadable throughout."""
+        failed = (file for file in self._files.values() if file.error is not None)
+        return bool(self._unreadable) or any(not (f.was_valid or f.objects) for f in failed)
+
     def _problems(self) -> Iterator[str]:
         if self._missing is not None:
             yield self._missing

@@ -7,9 +7,9 @@ import time
 
 import orjson
 
-from replicator.api.schema.common import Rows
 from replicator.api.views import AgentViews
 from replicator.diagnosis.codes import Trait
+from replicator.diagnosis.coverage import Coverage, coverage_of
 from replicator.diagnosis.document import as_status
 from replicator.diagnosis.entries import Entry, entries_of
 from replicator.diagnosis.findings import with_findings
@@ -20,7 +20,13 @@ _TIMEOUT_SECONDS = 2.0
 """The status page waits for the response, so one slow peer must not delay it for long."""
 
 
-async def causes(views: AgentViews) -> Rows[Entry]:
+class Causes(Coverage):
+    """The causes of findings. A cause can be missing or misplaced unless ``complete`` is true."""
+
+    items: list[Entry]
+
+
+async def causes(views: AgentViews) -> Causes:
     """List the causes of the findings of this agent and its connected peers, worst first."""
     status = views.status()
     own = diagnosis_of(as_status(with_findings(status)))
@@ -33,7 +39,7 @@ async def causes(views: AgentViews) -> Rows[Entry]:
     reports |= {
         row["cluster"]: unasked for row in status["clusters"] if row["cluster"] not in reports
     }
-    return {"items": entries_of(reports, found, time.time_ns())}
+    return {"items": entries_of(reports, found, time.time_ns()), **coverage_of(reports)}
 
 
 async def _ask(views: AgentViews, cluster: str) -> Diagnosis | ReplicatorError:
@@ -43,5 +49,8 @@ async def _ask(views: AgentViews, cluster: str) -> Diagnosis | ReplicatorError:
         return diagnosis_of(orjson.loads(body))
     except ReplicatorError as error:
         return error
-    except (TimeoutError, LookupError, TypeError, ValueError, AttributeError, ArithmeticError):
+    except TimeoutError:
+        message = f"{cluster} did not respond within {_TIMEOUT_SECONDS:.0f} s"
+        return UnreachableError(message, cure="", code="silent")
+    except (LookupError, TypeError, ValueError, AttributeError, ArithmeticError):
         return UnreachableError(f"{cluster} sent no valid status", cure="", code="no_sense")

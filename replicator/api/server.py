@@ -25,7 +25,7 @@ from crdt.stamp import is_label
 from replicator.api import compat
 from replicator.api.address import Address, TcpAddress, host_header_is_loopback, is_loopback
 from replicator.api.assets import add_page
-from replicator.api.causes import causes
+from replicator.api.causes import Causes, causes
 from replicator.api.listeners import Site
 from replicator.api.openapi import JSON, Operation, describe, of_query
 from replicator.api.probe_limiter import ProbeLimiter
@@ -41,13 +41,11 @@ from replicator.api.queries import (
     refused,
 )
 from replicator.api.rows import Rows
-from replicator.api.schema import common
 from replicator.api.schema.decisions import Released, ReleaseOrder, SignedDecision, TakenDecision
 from replicator.api.schema.endpoints import ChangeEvent
 from replicator.api.schema.explain_probe import ProbeReport, ProbeRequest
 from replicator.api.views import AgentViews, Selection
 from replicator.api.watch import PLACE, EventStream
-from replicator.diagnosis.entries import Entry
 from replicator.errors import ConfigError, InputError, ReplicatorError
 from replicator.formats import Json
 from replicator.origins.decisions import STALE, parse, subject_of
@@ -271,7 +269,7 @@ class OperatorServer(Site):
         summary = "Connect once to up to 16 imported endpoints of a service in each remote cluster."
         probe = probe_handler(self._views)
         yield Operation("/v1/probe", probe, summary, ProbeReport, body=ProbeRequest)
-        yield Operation("/v1/causes", self._causes, str(causes.__doc__), common.Rows[Entry])
+        yield Operation("/v1/causes", self._causes, str(causes.__doc__), Causes)
         yield Operation("/openapi.json", self._openapi, "Get the OpenAPI document.", Json)
 
     def _route(self, app: web.Application) -> None:

@@ -184,12 +184,20 @@ def forget(
     """Remove a cluster from the clusterset.
 
     Every member deletes the cluster's endpoints and rejects it until you run `replicator admit`.
+
+    On a terminal, the command asks for confirmation. Without one, it does not read standard input:
+    it acts at once, and warns unless you pass --yes.
     """
     notes = _names_lost_with(agent, cluster)
     if not yes and sys.stdin.isatty():
         for note in notes:
             warn(f"warning: {note}")
         typer.confirm(f"Forget {cluster} everywhere?", abort=True, err=True)
+    elif not yes:
+        warn(
+            f"warning: forgetting {cluster} without confirmation, because standard input is not a "
+            "terminal; pass --yes to silence this warning"
+        )
     options = Options(agent, operator, reason, duration, output)
     outcome = submit(MEMBER, cluster, None, FORGOTTEN, options)
     outcome.response["notes"] += notes

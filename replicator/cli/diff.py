@@ -62,7 +62,7 @@ def _value_column(title: str, key: str, other_key: str) -> c.Column:
             case _:
                 return text
 
-    return c.Column(title, cell)
+    return c.prose(c.Column(title, cell))
 
 
 _CHANGE = (

@@ -31,6 +31,7 @@ from replicator.console.policy_check import (
     policies_json,
 )
 from replicator.diagnosis.codes import Trait
+from replicator.diagnosis.coverage import Coverage, coverage_of
 from replicator.diagnosis.document import as_status
 from replicator.diagnosis.entries import Entry, entries_of
 from replicator.diagnosis.findings import Finding, exit_status
@@ -53,15 +54,16 @@ _MAX_BESIDE_FAULTS = 3
 """The number of warnings and notices that are shown while there is a fault."""
 
 
-def _diagnose_all(agent: str) -> dict[str, Diagnosis | ReplicatorError]:
+def _diagnose_all(agent: str) -> tuple[Reports, Coverage]:
     """Diagnose every cluster, or only the local one if its agent is too old to forward queries."""
     statuses = query_all(agent, lambda client: diagnosis_of(as_status(client.status())))
     if statuses and not any(isinstance(one, Diagnosis) for one in statuses.values()):
         with suppress(ReplicatorError, LookupError, TypeError, ValueError):  # Reported already.
             direct = diagnosis_of(as_status(connect(agent).status()))
             if any(one.code == "agent_outdated" for one in direct.findings):
-                return {next(iter(statuses)): direct}
-    return statuses
+                local = {next(iter(statuses)): direct}
+                return local, coverage_of({**statuses, **local})
+    return statuses, coverage_of(statuses)
 
 
 def _rows(found: Mapping[Finding, list[str]]) -> list[Json]:
@@ -159,7 +161,7 @@ def doctor(
     that no remote endpoint lies inside its pod CIDRs, and that its NetworkPolicies admit traffic
     to and from other clusters.
     """
-    statuses = _diagnose_all(agent)
+    statuses, coverage = _diagnose_all(agent)
     found = examine(statuses)
     policies, local = _check_policies(ctx, agent, statuses), list(statuses)[:1]
     if policies:
@@ -172,7 +174,7 @@ def doctor(
     if output not in PEOPLE:
         causes = [asdict(one) for one in entries]
         document = {"causes": causes, "items": _rows(found), "notices": _rows(notices)}
-        show_document(document | policies_json(policies), output)
+        show_document({**document, **coverage, **policies_json(policies)}, output)
     elif not found and not notices:
         say(f"Nothing is wrong in {', '.join(statuses)}.")
     elif exit_status([*found]) and output is not Format.WIDE:
@@ -183,9 +185,11 @@ def doctor(
             say(f"Replication is healthy in {', '.join(answered(statuses))}.")
     if policies and output in PEOPLE and not exit_status([*found]):
         _show_unchecked(policies)
-    failed = bool(statuses.keys() - answered(statuses) - set(unchecked(statuses)))
+    failed = sorted(statuses.keys() - answered(statuses) - set(unchecked(statuses)))
+    if failed and output in PEOPLE:
+        say(f"No answer from {names_of(failed)}, so problems there may be missing.")
     if found or failed:
-        raise typer.Exit(max(exit_status([*found]), int(failed)))
+        raise typer.Exit(max(exit_status([*found]), int(bool(failed))))
 
 
 def register(app: typer.Typer) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from ipaddress import ip_address
 from typing import Annotated
 
@@ -11,6 +12,7 @@ from replicator.cli import open_connections
 from replicator.cli.explain_cause import complete_cause, show_cause
 from replicator.cli.explain_probe import check_probes, show_probes
 from replicator.console import tables
+from replicator.console.caveats import silent_clusters
 from replicator.console.output import (
     DEFAULT_ADDRESS,
     PEOPLE,
@@ -20,6 +22,7 @@ from replicator.console.output import (
     FormatOption,
     connect,
     say,
+    say_wrapped,
     selection,
     show_document,
     show_rows,
@@ -33,7 +36,7 @@ from replicator.console.policy_check import (
 from replicator.console.suggestions import no_endpoint, service_name
 from replicator.diagnosis.policies.report import PolicyReport
 from replicator.diagnosis.steps import Step
-from replicator.errors import InputError
+from replicator.errors import InputError, ReplicatorError
 from replicator.formats import Json
 
 _Subject = Annotated[
@@ -73,6 +76,23 @@ def _check_policies(ctx: typer.Context, agent: str, document: Json) -> PolicyRep
     return report
 
 
+def _name_skipped_addresses(agent: str, document: Json) -> None:
+    """Ask the clusters that export no endpoint whether they skip some, which only they know."""
+    cause = document.get("cause")
+    if not cause or cause["step"] != Step.NO_PODS:
+        return
+    heard = {row["cluster"] for row in connect(agent).items("clusters") if row["state"] == "fresh"}
+    for cluster in sorted(heard.intersection(cause["clusters"]) - {document["cluster"]}):
+        with suppress(ReplicatorError):
+            answer = connect(agent, cluster).explain(
+                document["namespace"], document["service"], None
+            )
+            theirs = answer.get("cause") or {}
+            if (theirs.get("step"), theirs.get("clusters")) == (Step.ADDRESSES, [cluster]):
+                cause |= {key: theirs[key] for key in ("step", "clusters", "message", "cure")}
+                return
+
+
 def explain(
     ctx: typer.Context,
     subject: _Subject,
@@ -93,7 +113,9 @@ def explain(
         message = "--probe cannot be used with --at: an agent opens no connections for its peers"
         raise InputError(message, cure=f"query the agent of {at} with --context or --agent")
     document = client.explain(namespace, name, address)
+    _name_skipped_addresses(agent, document)
     complete_cause(agent, document)
+    document["notes"] += silent_clusters(client)
     if address is None and document.get("routes"):
         document["connections"] = open_connections.count(client, service=f"{namespace}/{name}")
     if probe:
@@ -131,7 +153,7 @@ def _show_routes(document: Json) -> None:
     for route in document.get("routes", ()):
         since = "" if route["outcome"] == "normal" else f" Since {tables.moment(route['since'])}."
         dated = route.get("dated_message") if since else None
-        say(f"{_title(route, document.get('cause'))}: {dated or route['message'] + since}")
+        say_wrapped(f"{_title(route, document.get('cause'))}: {dated or route['message'] + since}")
         say(f"Policy: {route['policy']}")
         if route["clusters"]:
             show_rows(tables.ROUTE, route["clusters"], Format.TABLE)
@@ -158,12 +180,12 @@ def _show_connections(found: Json, cluster: str) -> None:
 def _show_endpoints(document: Json, subject: str) -> None:
     whole = document["address"] is None
     for sentence in document["told"] if whole else ():
-        say(sentence)
+        say_wrapped(sentence)
     for endpoint in () if whole else document["endpoints"]:
         first, *rest = endpoint["told"]
-        say(first)
+        say_wrapped(first)
         for sentence in rest:
-            say(f"  {sentence}")
+            say_wrapped(f"  {sentence}")
     for note in document["notes"]:
         say(f"Note: {note}.")
     if whole and document["endpoints"]:

@@ -9,6 +9,7 @@ from typing import Annotated
 
 import typer
 
+from replicator.console.caveats import silent_clusters
 from replicator.console.output import (
     DEFAULT_ADDRESS,
     AgentOption,
@@ -17,6 +18,7 @@ from replicator.console.output import (
     selection,
     warn,
 )
+from replicator.console.suggestions import unknown_names
 from replicator.errors import InputError
 from replicator.formats import Json
 
@@ -54,9 +56,14 @@ def export(
     from replicator.api.discovery import prometheus  # noqa: PLC0415  Slow to import.
 
     client, parts = connect(agent, at), (service or "").split("/", 2)
-    items: Iterable[Json] = client.routed(selection(service and "/".join(parts[:2]), None))
+    chosen = selection(service and "/".join(parts[:2]), None)
+    items = list(client.routed(chosen))
+    for warning in () if items else unknown_names(client, chosen):
+        warn(warning)
+    for note in silent_clusters(client):
+        warn(f"warning: {note}")
     if parts[2:]:
-        items = _only_port(list(items), parts[2])
+        items = _only_port(items, parts[2])
     if reader is Reader.PROMETHEUS:
         emit([*prometheus(items)])
         return

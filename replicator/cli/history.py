@@ -9,6 +9,7 @@ import typer
 from replicator.api.client import AgentClient
 from replicator.cli.explain import parse_subject
 from replicator.console import tables as c
+from replicator.console.caveats import silent_clusters
 from replicator.console.changes import value_text
 from replicator.console.output import (
     DEFAULT_ADDRESS,
@@ -50,7 +51,7 @@ _TIMELINE = (
     c.field("AT", "at", c.moment, right=False),
     c.field("ADDRESS", "address"),
     c.field("STAMP", "stamp"),
-    c.field("EVENT", "event"),
+    c.prose(c.field("EVENT", "event")),
     c.field("CLUSTER", "cluster", wide=True),
     c.field("PORTS", "ports", wide=True),
     c.field("POD", "pod", wide=True),
@@ -104,12 +105,15 @@ def _show_history(client: AgentClient, subject: str | None, output: Format, *, l
         found: Json = {"items": client.items("history")}
     else:
         found = client.endpoint_history(*parse_subject(subject))
+        found["notes"] = silent_clusters(client)
     if output not in PEOPLE:
         show_document(found, output, line=line)
     elif subject is None:
         show_rows(c.DECISIONS, found["items"], output)
     else:
         _show_timeline(found, output)
+    for note in found.get("notes", ()):
+        show_note(note)
     if c.has_gaps(found["items" if subject is None else "decisions"]):
         show_note(_GAPS)
     if subject is not None and not (found["items"] or found["unchanged"]):

@@ -130,6 +130,7 @@ def predict(agent: str, what: WhatIf, *, decided: bool = False) -> Json:
         "unmoved": _unmoved(items),
         "checked": sorted(checked),
         "unchecked": unchecked,
+        "complete": not unchecked,
         "no_automatic_failover": sorted(manual),
     }
 

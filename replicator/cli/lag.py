@@ -23,6 +23,7 @@ from replicator.console.output import (
     show_note,
     show_rows,
 )
+from replicator.diagnosis.coverage import coverage_of
 from replicator.errors import ReplicatorError
 from replicator.formats import Json
 
@@ -38,10 +39,10 @@ _LAG = (
     c.field("FROM", "from"),
     c.field("TO", "to"),
     c.field("P50", "p50", c.milliseconds),
-    c.field("P95", "p95", c.milliseconds),
+    c.spare(c.field("P95", "p95", c.milliseconds)),
     c.field("P99", "p99", c.milliseconds),
     c.field("MAX", "max", c.milliseconds),
-    c.field("CHANGES", "count", right=True),
+    c.spare(c.field("CHANGES", "count", right=True)),
     c.field("LAST HEARD", "behind_seconds", c.seconds),
 )
 
@@ -67,9 +68,8 @@ def lag(
     """Show the replication latency and the last heartbeat for each pair of clusters."""
     within = None if since is None else 60 * since
     rows: list[Json] = []
-    for cluster, result in query_all(
-        agent, lambda client: _latency_rows(client.clusters(within))
-    ).items():
+    answers = query_all(agent, lambda client: _latency_rows(client.clusters(within)))
+    for cluster, result in answers.items():
         if isinstance(result, ReplicatorError):
             show_note(f"no answer from {cluster}: {result}")
         else:
@@ -78,7 +78,7 @@ def lag(
     if output in PEOPLE:
         show_rows(_LAG, rows, output)
     else:
-        show_document({"items": rows}, output)
+        show_document({"items": rows, **coverage_of(answers)}, output)
 
 
 def register(app: typer.Typer) -> None:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import cache
 
 import typer
 
 from replicator.api.client import AgentClient
 from replicator.api.views import Selection
 from replicator.console import tables as c
+from replicator.console.caveats import listing_notes, silent_clusters
 from replicator.console.output import (
     DEFAULT_ADDRESS,
     DEFAULT_INTERVAL,
@@ -20,11 +22,12 @@ from replicator.console.output import (
     Format,
     FormatOption,
     IntervalOption,
+    NamespaceOption,
     ServiceArgument,
     WatchOption,
     connect,
     repeat,
-    say,
+    say_wrapped,
     selection,
     show_document,
     show_items,
@@ -32,7 +35,7 @@ from replicator.console.output import (
     show_note,
     show_rows,
 )
-from replicator.console.suggestions import no_endpoint
+from replicator.console.suggestions import no_endpoint, service_name, unknown_names
 from replicator.errors import CheckFailedError, LaggedError
 from replicator.formats import Json
 
@@ -50,6 +53,11 @@ _POLICIES = (
 
 def _unchanged(rows: Sequence[c.Row]) -> Sequence[c.Row]:
     return rows
+
+
+def _service_notes(client: AgentClient, items: list[Json]) -> list[str]:
+    listed = {(one["cluster"], service_name(row)) for row in items for one in row["clusters"]}
+    return listing_notes(client, Selection(), listed)
 
 
 def _list_command(
@@ -74,11 +82,15 @@ def _list_command(
                 message = "this agent is not in shadow mode, so there is nothing to compare"
                 cure = "set target.mode to shadow in its settings and restart it"
                 raise CheckFailedError(message, cure=cure, code="no_shadow")
+            notes = _service_notes(client, items) if name == "services" else []
             if output in PEOPLE:
                 show_rows(columns, rows_of(items), output)
             else:
                 line = watch and output is Format.JSON
-                show_document({"items": items}, output, line=line)
+                extra: Json = {"notes": notes} if notes else {}
+                show_document({"items": items} | extra, output, line=line)
+            for note in notes:
+                show_note(note)
 
         if watch:
             repeat(refresh, interval, count)
@@ -108,12 +120,14 @@ def change_line(change: Json, *, wide: bool) -> str:
 
 def follow(client: AgentClient, chosen: Selection, output: Format, count: int | None) -> None:
     """Print changes as they arrive, up to ``count``. Raises like :meth:`AgentClient.watch`."""
+    for note in unknown_names(client, chosen) + silent_clusters(client, chosen.cluster):
+        show_note(note)
     shown = 0
     changes = client.watch(chosen)
     try:
         for change in changes:
             if output in PEOPLE:
-                say(change_line(change, wide=output is Format.WIDE))
+                say_wrapped(change_line(change, wide=output is Format.WIDE))
             else:
                 show_document(change, output, line=True)
             shown += 1
@@ -125,18 +139,10 @@ def follow(client: AgentClient, chosen: Selection, output: Format, count: int | 
         changes.close()
 
 
-_Subject = tuple[str, str | None]
-"""A (cluster, service) pair; None means all services."""
-
-
-def _record_subjects(
-    items: Iterable[Json], steered: set[_Subject], seen: set[_Subject]
-) -> Iterator[Json]:
-    """Yield ``items``, recording their clusters and any ``steered`` services in ``seen``."""
+def _recording(items: Iterable[Json], seen: set[tuple[str, str]]) -> Iterator[Json]:
+    """Yield ``items``, recording the cluster and service of each in ``seen``."""
     for item in items:
-        cluster = c.tag_cluster(item)
-        service = (cluster, f"{item['namespace']}/{item['service']}")
-        seen |= {(cluster, None)} | ({service} & steered)
+        seen.add((c.tag_cluster(item), service_name(item)))
         yield item
 
 
@@ -147,26 +153,37 @@ def endpoints(
     output: FormatOption = Format.TABLE,
     count: CountOption = None,
     *,
+    namespace: NamespaceOption = None,
     watch: WatchOption = False,
 ) -> None:
     """List the endpoints visible to this cluster, or stream their changes with --watch.
 
+    STATE is the readiness that each cluster published. Routing may not use a ready endpoint;
+    `replicator explain` shows what clients get.
+
     Exits 1 if the requested service has no endpoints.
     """
-    client, chosen = connect(agent), selection(service, cluster)
+    client, chosen = connect(agent), selection(service, cluster, namespace)
     if watch:
         follow(client, chosen, output, count)
         return
-    seen = set[_Subject]()
+    seen = set[tuple[str, str]]()
+    items = _recording(client.endpoints(chosen), seen)
+
+    @cache
+    def notes() -> list[str]:
+        # An unknown service is an error, which has its own suggestion.
+        names = Selection(cluster=cluster) if service else chosen
+        return ([] if seen else unknown_names(client, names)) + listing_notes(client, chosen, seen)
+
     if output in PEOPLE:
-        rows = [row for row in client.items("decisions") if row["kind"] in {"drain", "weight"}]
-        steered = {(row["cluster"], row["service"]) for row in rows}
-        show_long(c.ENDPOINTS, _record_subjects(client.endpoints(chosen), steered, seen), output)
-        for line in c.in_force([row for row in rows if (row["cluster"], row["service"]) in seen]):
-            show_note(f"{line}; the table shows readiness as published, before this decision")
+        show_long(c.ENDPOINTS, c.endpoint_rows(items), output)
     else:
-        show_items(_record_subjects(client.endpoints(chosen), set(), seen), output)
+        show_items(items, output, notes)
+    for note in notes():
+        show_note(note)
     if not seen and service is not None:
+        service = f"{chosen.namespace}/{chosen.service}"
         subject = service if cluster is None else f"{service} in {cluster}"
         raise no_endpoint(client, subject, service)
 
@@ -177,12 +194,13 @@ def watch(
     cluster: ClusterOption = None,
     output: FormatOption = Format.TABLE,
     count: CountOption = None,
+    namespace: NamespaceOption = None,
 ) -> None:
     """Stream endpoint changes, one per line, until Ctrl-C.
 
     Never skips a change: the command fails if the reader falls behind or the agent stops.
     """
-    follow(connect(agent), selection(service, cluster), output, count)
+    follow(connect(agent), selection(service, cluster, namespace), output, count)
 
 
 def register(app: typer.Typer) -> None:

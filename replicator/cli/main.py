@@ -159,6 +159,8 @@ class _Commands(TyperGroup):
             for name, command in get_group(app).commands.items():
                 _add_examples(command, name)
                 self.commands[name] = command
+        elif not ctx.resilient_parsing and (meant := _meant(args)):
+            ctx.fail(f"No such command {args[0]!r}. Run `{ctx.command_path} {meant}`.")
         return super().resolve_command(ctx, args)
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:  # noqa: ANN401  Typer's internal type.
@@ -169,6 +171,23 @@ class _Commands(TyperGroup):
                 formatter.write_dl([(name.ljust(width), text) for name, (_, text) in group.items()])
         formatter.write_paragraph()
         formatter.write_text(f"Run `{ctx.command_path} COMMAND --help` for options and examples.")
+
+
+def _meant(words: list[str]) -> str:
+    """Translate a command that kubectl and similar tools have; empty for any other."""
+    nouns = (name for word in words[1:2] for name in (word, f"{word}s"))
+    command = next((name for name in nouns if name in COMMANDS), "")
+    match words[0]:
+        case "help":
+            return f"{command} --help".lstrip()
+        case "version":
+            return "--version"
+        case "get" | "list" | "ls" | "show":
+            return command if command in GROUPS["Inspect"] | GROUPS["Troubleshoot"] else "--help"
+        case "describe":
+            return "explain NAMESPACE/SERVICE"
+        case _:
+            return ""
 
 
 def _add_examples(command: Any, path: str) -> None:  # noqa: ANN401  Typer's internal type.
@@ -243,9 +262,13 @@ def _invoke(app: typer.Typer, arguments: list[str], name: str) -> int:
 
 
 def _hint_at_misplaced_option(error: BaseException | None) -> None:
-    """Explain a usage error caused by a global option that follows the command."""
+    """Explain a usage error caused by a misplaced global option, or by a format as an option."""
     option = getattr(error, "option_name", None)
-    path = getattr(getattr(error, "ctx", None), "command_path", "").split()
+    ctx = getattr(error, "ctx", None)
+    path = getattr(ctx, "command_path", "").split()
+    has_formats = ctx and any("--output" in one.opts for one in ctx.command.params)
+    if has_formats and option in {"--json", "--yaml", "--wide", "--format"}:
+        _print_error(f"use -o {'FORMAT' if option == '--format' else option[2:]}")
     if not _AGENT_COMMANDS.intersection(path):
         return
     if option == "--context":

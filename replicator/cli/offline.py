@@ -15,6 +15,7 @@ import typer
 from clusters.errors import ManifestError
 from clusters.folder.manifests import Located, parse_manifests
 from clusters.folder.validation import validation_errors
+from clusters.json_values import mapping
 from clusters.model import Manifest
 from clusters.problem import ForeignCode
 from crdt import Stamp, StampError
@@ -22,7 +23,7 @@ from crdt.stamp import parse_nanotime
 from replicator.cli.state_files import merge_documents, read_documents
 from replicator.config import Config, parse_config
 from replicator.console.output import DocumentFormat, emit, read_file, shown_name, warn
-from replicator.errors import InputError
+from replicator.errors import InputError, did_you_mean
 from replicator.formats import Json
 from replicator.formats.plan_input import PlanInput
 from replicator.offline.encode import Encoder, StreamEncoder, encode_objects
@@ -125,12 +126,17 @@ class PlanMode(StrEnum):
     MCS = "mcs"
 
 
-def _read_inputs(files: list[str]) -> PlanInput:
+def _read_inputs(files: list[str], cluster: str) -> PlanInput:
     """Return the files' merged state. A cluster that any file describes counts as known."""
     documents, stated, merged = list(read_documents(*files)), PlanInput(), PlanInput()
     for document, source in documents:
         stated.read(document, source)
     state = merge_documents(documents)
+    # Only a snapshot lists every cluster.
+    has_snapshot = any("format" in mapping(document) for document, _ in documents)
+    if has_snapshot and cluster not in state.copies:
+        cure = did_you_mean(cluster, sorted(state.copies)) or "see replicator snapshot show"
+        warn(f"warning: the input has no cluster {cluster}, so it is planned as a new one; {cure}")
     merged.read(document_of(state), "the merged input")
     decisions = list(state.decisions().values())
     return replace(stated, items=merged.items, exports=merged.exports, decisions=decisions)
@@ -199,7 +205,7 @@ def plan(
     """
     _check(cluster)
     settings = None if config is None else _settings(config, cluster)
-    inputs = _read_inputs(files)
+    inputs = _read_inputs(files, cluster)
     warnings: list[str] = []
     objects = [] if existing is None else _objects([existing], warnings)
     form = mode or (settings and settings.target.form)

@@ -16,8 +16,11 @@ from replicator.console.output import (
     ServiceOption,
     connect,
     say,
+    selection,
     show_document,
+    show_note,
 )
+from replicator.console.suggestions import unknown_names
 from replicator.units import plural
 
 
@@ -35,6 +38,9 @@ def release(
     """
     released(cluster, service)
     response = connect(agent).release(cluster, service)
+    if not response["released"]:
+        for warning in unknown_names(connect(agent), selection(service, cluster)):
+            show_note(warning)
     if output not in PEOPLE:
         show_document(response, output)
         return

@@ -149,7 +149,7 @@ def show(file: FileArgument, output: FormatOption = Format.TABLE) -> None:
     show_rows(_ORIGINS, origins, output)
     if output is Format.WIDE:
         say("")
-        show_rows(c.ENDPOINTS, items, output)
+        show_rows(c.ENDPOINTS, list(c.endpoint_rows(items)), output)
 
 
 def _trust(bundle: str | None, snapshot: Snapshot) -> TrustStore | None:

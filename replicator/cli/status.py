@@ -1,6 +1,6 @@
 """``replicator status``: client impact, then the state of one agent and its clusters.
 
-Findings go to standard error and set the exit status.
+Findings set the exit status. Those that the summary does not show go to standard error.
 """
 
 from __future__ import annotations
@@ -24,6 +24,7 @@ from replicator.console.output import (
     connect,
     repeat,
     say,
+    say_wrapped,
     show_document,
     show_note,
     show_rows,
@@ -84,7 +85,7 @@ def _traffic_lines(status: Json) -> list[tuple[str, str]]:
     impact = [one for one in (*findings_of(typed), *notices) if one.has(Trait.CLIENT_IMPACT)]
     return [
         ("routes", ", ".join(counts) or "none"),
-        *(("impact", one.message) for one in impact),
+        *(("impact", one.message if one in notices else str(one)) for one in impact),
         *(("note", one.message) for one in notices if one not in impact),
     ]
 
@@ -152,7 +153,7 @@ def _show(status: Json, decisions: list[Json], form: Format) -> None:
     lines = [*summary(status), *(("decided", line) for line in c.in_force(decisions))]
     width = max(len(name) for name, _ in lines)
     for name, text in lines:
-        say(f"{name.upper():<{width}}  {text}")
+        say_wrapped(f"{name.upper():<{width}}  {text}", width + 2)
     say("")
     paths = (status.get("routing") or {}).get("paths") or []
     rows = c.status_rows(status.get("clusters") or [], status.get("peers") or [], paths)
@@ -182,9 +183,13 @@ def status(
         if output in PEOPLE:
             standby = (document.get("agent") or {}).get("role") == "standby"
             _show(document, [] if standby else client.items("decisions"), output)
+            is_shown = bool(document.get("routing"))
+            show_findings(
+                one for one in findings if not (is_shown and one.has(Trait.CLIENT_IMPACT))
+            )
         else:
             show_document(document, output, line=watch and output is Format.JSON)
-        show_findings(findings)
+            show_findings(findings)
 
     if watch:
         repeat(poll, interval, count)

@@ -8,7 +8,9 @@ and a final newline. Colour is used only on a terminal.
 from __future__ import annotations
 
 import json
+import os
 import re
+import shutil
 import sys
 import time
 from collections.abc import Callable, Iterable, Sequence
@@ -22,6 +24,7 @@ import typer
 from replicator.api.address import DEFAULT_AGENT, parse_address
 from replicator.api.client import AgentClient
 from replicator.api.views import Selection
+from replicator.console.layout import Layout, wrapped
 from replicator.console.numbers import seconds
 from replicator.console.tables import Column, Row, cells
 from replicator.errors import InputError, ReplicatorError
@@ -29,7 +32,6 @@ from replicator.errors import InputError, ReplicatorError
 _UNSAFE = re.compile(
     "[\x00-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028\u2029\u202a-\u202e\u2066-\u2069\ud800-\udfff]"
 )
-_GAP = "  "
 STDIN = "-"
 _ROWS_PER_TABLE = 5000
 """Maximum rows per table when streaming a long list."""
@@ -74,6 +76,7 @@ def render(document: Any, form: str, *, line: bool = False) -> str:  # noqa: ANN
 def emit(document: Any, form: str = "json") -> None:  # noqa: ANN401  Any JSON value.
     """Print one document on standard output, ``json`` or ``yaml``."""
     sys.stdout.write(render(document, form))
+    sys.stdout.flush()
 
 
 def emit_line(document: Any) -> None:  # noqa: ANN401  Any JSON value.
@@ -83,8 +86,18 @@ def emit_line(document: Any) -> None:  # noqa: ANN401  Any JSON value.
 
 
 def say(text: str) -> None:
-    """Print one escaped line on standard output."""
+    """Print one escaped line on standard output, and flush it for a reader of a pipe."""
     sys.stdout.write(_printable(escape(text), sys.stdout) + "\n")
+    sys.stdout.flush()
+
+
+def say_wrapped(text: str, indent: int = 4) -> None:
+    """Like :func:`say`, but break the line between words on a terminal. Not for commands."""
+    if not sys.stdout.isatty():
+        say(text)
+        return
+    for line in wrapped(escape(text), shutil.get_terminal_size().columns, " " * indent):
+        say(line)
 
 
 def warn(text: str) -> None:
@@ -97,37 +110,28 @@ def _printable(text: str, stream: TextIO) -> str:
     return text.encode(encoding, "backslashreplace").decode(encoding)
 
 
-def table(titles: Sequence[str], rows: Sequence[Sequence[str]], right: Sequence[int] = ()) -> None:
+def table(
+    titles: Sequence[str],
+    rows: Sequence[Sequence[str]],
+    right: Sequence[int] = (),
+    *,
+    prose: Sequence[int] = (),
+    spare: Sequence[int] = (),
+) -> None:
     """Print a table, right-aligning the columns whose indexes are in ``right``.
 
-    On a terminal, titles are bold and cells wrap. Otherwise columns are plain text, two spaces
-    apart, without trailing spaces.
+    On a terminal, titles are bold and :meth:`Layout.within` fits the table to its width. Otherwise
+    each row is one line of plain text, without trailing spaces.
     """
-    safe = [[escape(cell) for cell in row] for row in rows]
+    layout = Layout(titles, [[escape(cell) for cell in row] for row in rows], right)
     if sys.stdout.isatty():
-        _rich_table(titles, safe, right)
-        return
-    lines = [list(titles), *safe]
-    widths = [max(len(line[column]) for line in lines) for column in range(len(titles))]
-    for line in lines:
-        cells = [
-            cell.rjust(width) if column in right else cell.ljust(width)
-            for column, (cell, width) in enumerate(zip(line, widths, strict=True))
-        ]
-        sys.stdout.write(_printable(_GAP.join(cells).rstrip(), sys.stdout) + "\n")
-
-
-def _rich_table(titles: Sequence[str], rows: Sequence[Sequence[str]], right: Sequence[int]) -> None:
-    from rich.console import Console  # noqa: PLC0415  Slow to import, and only terminals need it.
-    from rich.table import Table  # noqa: PLC0415 - slow to import
-    from rich.text import Text  # noqa: PLC0415 - slow to import
-
-    shown = Table(box=None, pad_edge=False, header_style="bold", padding=(0, 2, 0, 0))
-    for column, title in enumerate(titles):
-        shown.add_column(title, justify="right" if column in right else "left", overflow="fold")
-    for row in rows:
-        shown.add_row(*(Text(cell) for cell in row))
-    Console(file=sys.stdout).print(shown)
+        lines = list(layout.within(shutil.get_terminal_size().columns, prose, spare))
+        if os.environ.get("TERM") != "dumb":
+            lines[0] = typer.style(lines[0], bold=True)
+    else:
+        lines = list(layout.unlimited())
+    sys.stdout.writelines(_printable(line, sys.stdout) + "\n" for line in lines)
+    sys.stdout.flush()
 
 
 class ReportFormat(StrEnum):
@@ -226,6 +230,10 @@ ClusterOption = Annotated[
         autocompletion=known_clusters,
     ),
 ]
+NamespaceOption = Annotated[
+    str | None,
+    typer.Option("--namespace", "-n", metavar="NAME", help="Only services in this namespace."),
+]
 ServiceOption = Annotated[
     str | None,
     typer.Option("--service", metavar="NAMESPACE/SERVICE", help="Apply only to this service."),
@@ -248,14 +256,22 @@ def connect(agent: str, at: str | None = None) -> AgentClient:
     return AgentClient(parse_address(agent), at=at)
 
 
-def selection(service: str | None, cluster: str | None) -> Selection:
-    """Parse NAMESPACE/SERVICE and --cluster. Raises :class:`InputError` for an invalid name."""
+def selection(service: str | None, cluster: str | None, namespace: str | None = None) -> Selection:
+    """Parse a service, --cluster and --namespace. Raises :class:`InputError` for a bad name."""
     if cluster is not None and not _NAME.fullmatch(cluster):
         raise InputError(
             f"--cluster {cluster[:80]!r} is not a cluster id", cure="use a-z, 0-9 and inner hyphens"
         )
+    if namespace is not None and not _NAME.fullmatch(namespace):
+        message = f"--namespace {namespace[:80]!r} is not a namespace"
+        raise InputError(message, cure="use a-z, 0-9 and inner hyphens")
     if service is None:
-        return Selection(cluster=cluster)
+        return Selection(namespace, cluster=cluster)
+    if namespace and "/" not in service:
+        service = f"{namespace}/{service}"
+    if namespace and not service.startswith(f"{namespace}/"):
+        message = f"{service[:80]!r} is not in the namespace {namespace}"
+        raise InputError(message, cure="omit --namespace")
     namespace, separator, name = service.partition("/")
     if not (separator and _NAME.fullmatch(namespace) and _NAME.fullmatch(name)):
         message = f"{service[:80]!r} is not NAMESPACE/SERVICE"
@@ -280,7 +296,7 @@ def repeat(refresh: Callable[[], None], interval: float, count: int | None) -> N
 
 
 _LIST_DELIMITERS = {
-    Format.JSON: ('{\n  "items": [\n  ', ",\n  ", "\n  ]\n}\n", '{\n  "items": []\n}\n'),
+    Format.JSON: ('{\n  "items": [\n  ', ",\n  ", "\n  ]", '{\n  "items": []'),
     Format.YAML: ("items:\n", "", "", "items: []\n"),
 }
 """The prefix, separator, suffix and empty form of a streamed list."""
@@ -292,7 +308,10 @@ def show_rows(columns: Sequence[Column], rows: Sequence[Row], form: Format) -> N
     """Print rows as a table, including the extra columns in ``wide`` format."""
     shown, lines = cells(columns, rows, wide=form is Format.WIDE)
     right = [number for number, column in enumerate(shown) if column.right]
-    table([column.title for column in shown], lines, right)
+    prose = [number for number, column in enumerate(shown) if column.prose]
+    spare = [number for number, column in enumerate(shown) if column.spare]
+    titles = [column.title for column in shown]
+    table(titles, lines, right, prose=prose, spare=() if form is Format.WIDE else spare)
 
 
 def show_long(columns: Sequence[Column], rows: Iterable[Row], form: Format) -> None:
@@ -305,8 +324,8 @@ def show_long(columns: Sequence[Column], rows: Iterable[Row], form: Format) -> N
             return
 
 
-def show_items(items: Iterable[Any], form: Format) -> None:
-    """Stream ``{"items": [...]}`` in the format of :func:`show_document`."""
+def show_items(items: Iterable[Any], form: Format, notes: Callable[[], list[str]] = list) -> None:
+    """Stream ``{"items": [...]}`` in the format of :func:`show_document`, then any ``notes``."""
     begin, between, end, none = _LIST_DELIMITERS[form]
     empty = True
     for item in items:
@@ -315,6 +334,10 @@ def show_items(items: Iterable[Any], form: Format) -> None:
         sys.stdout.write((begin if empty else between) + text)
         empty = False
     sys.stdout.write(none if empty else end)
+    rest = render({"notes": found}, form.value) if (found := notes()) else ""
+    if form is Format.JSON:
+        rest = "," + rest.removeprefix("{") if rest else "\n}\n"
+    sys.stdout.write(rest)
 
 
 def show_document(document: Any, form: Format | DocumentFormat, *, line: bool = False) -> None:  # noqa: ANN401 - any JSON value

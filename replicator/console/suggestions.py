@@ -1,4 +1,4 @@
-"""Errors about a service that is not found, with the name that the user may have meant."""
+"""Errors and warnings about a name that is not found, with the name that was likely meant."""
 
 from __future__ import annotations
 
@@ -7,7 +7,8 @@ from contextlib import contextmanager, suppress
 from difflib import get_close_matches
 
 from replicator.api.client import AgentClient
-from replicator.errors import CheckFailedError, InputError, did_you_mean
+from replicator.api.views import Selection
+from replicator.errors import CheckFailedError, InputError, ReplicatorError, did_you_mean
 from replicator.formats import Json
 
 _LIST = "see replicator services"
@@ -24,6 +25,29 @@ def _similar(service: str, rows: Iterable[Json]) -> str:
     near = [row for row in rows if get_close_matches(name, [row["service"]])]
     namesakes = (f"did you mean {service_name(row)}?" for row in near if row["service"] == name)
     return did_you_mean(service, map(service_name, near)) or next(namesakes, "")
+
+
+def unknown_names(client: AgentClient, chosen: Selection) -> list[str]:
+    """Return a warning, with a suggestion, for each selected name that the agent does not know."""
+    warnings = []
+    with suppress(ReplicatorError):  # The command's own request reports an unreachable agent.
+        if chosen.cluster:
+            clusters = [row["cluster"] for row in client.items("clusters")]
+            if chosen.cluster not in clusters:
+                cure = did_you_mean(chosen.cluster, clusters) or "see replicator clusters"
+                warnings.append(f"warning: unknown cluster {chosen.cluster}; {cure}")
+        if chosen.namespace:
+            warnings += _unknown_service(client.items("services"), chosen.namespace, chosen.service)
+    return warnings
+
+
+def _unknown_service(rows: list[Json], namespace: str, name: str | None) -> Iterator[str]:
+    service, namespaces = f"{namespace}/{name}", sorted({row["namespace"] for row in rows})
+    if name and service not in map(service_name, rows):
+        yield f"warning: unknown service {service}; {_similar(service, rows) or _LIST}"
+    elif namespace not in namespaces:
+        cure = did_you_mean(namespace, namespaces) or _LIST
+        yield f"warning: no service is known in the namespace {namespace}; {cure}"
 
 
 def no_endpoint(

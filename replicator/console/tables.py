@@ -5,8 +5,10 @@ Unknown values appear as a dash, and durations include their unit. The caller es
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from ipaddress import ip_address
+from itertools import groupby
 from typing import Any
 
 from replicator import units
@@ -25,6 +27,18 @@ class Column:
     cell: Callable[[Row], str]
     wide: bool = False
     right: bool = False
+    spare: bool = False
+    prose: bool = False
+
+
+def spare(column: Column) -> Column:
+    """Leave a column to ``-o wide`` if the terminal is too narrow for its table."""
+    return replace(column, spare=True)
+
+
+def prose(column: Column) -> Column:
+    """Print a column's text below each row if the terminal is too narrow for its table."""
+    return replace(column, prose=True)
 
 
 def text(value: object) -> str:
@@ -155,15 +169,15 @@ CLUSTERS: tuple[Column, ...] = (
     Column("STATE", lambda row: "self" if row.get("self") else text(row.get("state"))),
     field("LAST HEARD", "staleness_seconds", seconds),
     field("POLICY", "policy", wide=True),
-    field("ELEMENTS", "elements", right=True),
+    spare(field("ELEMENTS", "elements", right=True)),
     field("HIDDEN", "addresses_hidden", wide=True, right=True),
     field("TOMBSTONES", "tombstones", wide=True, right=True),
-    field("SERVICES", "services", right=True),
-    field("P50", "convergence_ms.p50", milliseconds),
-    field("P99", "convergence_ms.p99", milliseconds),
+    spare(field("SERVICES", "services", right=True)),
+    spare(field("P50", "convergence_ms.p50", milliseconds)),
+    spare(field("P99", "convergence_ms.p99", milliseconds)),
     field("MAX", "convergence_ms.max", milliseconds, wide=True),
     field("VIA", "via"),
-    field("HEAD AGE", "head_age_seconds", seconds),
+    spare(field("HEAD AGE", "head_age_seconds", seconds)),
     field("CLOCK", "clock_offset_ms", milliseconds, wide=True),
     field("EPOCH", "head.epoch", wide=True, right=True),
     field("STAMP", "head.stamp", wide=True),
@@ -173,13 +187,13 @@ CLUSTERS: tuple[Column, ...] = (
 PEERS: tuple[Column, ...] = (
     field("PEER", "cluster"),
     Column("STATE", lambda row: text(row.get("state")).replace("_", " ")),
-    field("FOR", "connected_seconds", seconds),
+    spare(field("FOR", "connected_seconds", seconds)),
     field("RTT", "rtt_ms", milliseconds),
     field("LAST BEAT", "last_beat_age_seconds", seconds),
     Column("DIGEST", lambda row: _digest({"peer": row})),
-    field("IN TRANSIT", "in_transit.seconds", seconds),
-    field("CLOCK", "clock_offset_ms", milliseconds),
-    Column("ERROR", lambda row: text((row.get("last_error") or {}).get("message"))),
+    spare(field("IN TRANSIT", "in_transit.seconds", seconds)),
+    spare(field("CLOCK", "clock_offset_ms", milliseconds)),
+    prose(Column("ERROR", lambda row: text((row.get("last_error") or {}).get("message")))),
     field("DIALLED", "dialled", wide=True),
     field("SENT", "bytes_sent", size, wide=True),
     field("RECEIVED", "bytes_received", size, wide=True),
@@ -191,8 +205,8 @@ PEERS: tuple[Column, ...] = (
 STATUS: tuple[Column, ...] = (
     *(column for column in CLUSTERS if not column.wide and column.title != "HEAD AGE"),
     Column("LINK", _link),
-    field("RTT", "peer.rtt_ms", milliseconds),
-    Column("DIGEST", _digest),
+    spare(field("RTT", "peer.rtt_ms", milliseconds)),
+    spare(Column("DIGEST", _digest)),
     field("PATH", "path"),
     *(
         replace(column, wide=True)
@@ -208,14 +222,14 @@ ROUTE: tuple[Column, ...] = (
     field("PATH", "path"),
     Column("READY", lambda row: f"{row['ready']}/{row['endpoints']}", right=True),
     field("IN USE", "in_use", right=True),
-    field("REASON", "message"),
+    prose(field("REASON", "message")),
 )
 
 SERVICES: tuple[Column, ...] = (
     field("NAMESPACE", "namespace"),
     field("SERVICE", "service"),
     field("CLUSTER", "cluster"),
-    field("EXPORTED", "exported"),
+    spare(field("EXPORTED", "exported")),
     field("READY", "ready", right=True),
     field("ENDPOINTS", "endpoints", right=True),
 )
@@ -227,7 +241,7 @@ SHADOW: tuple[Column, ...] = (
     field("PORT", "port"),
     field("ONLY IN", "side"),
     field("FOR", "seconds", seconds),
-    field("REASON", "reason"),
+    prose(field("REASON", "reason")),
 )
 
 DECISIONS: tuple[Column, ...] = (
@@ -238,7 +252,7 @@ DECISIONS: tuple[Column, ...] = (
     Column("SERVICE", lambda row: text(row.get("service") or "all")),
     field("SETTING", "setting"),
     Column("UNTIL", until),
-    field("REASON", "reason"),
+    prose(field("REASON", "reason")),
     field("ORDER", "order", wide=True, right=True),
 )
 
@@ -247,7 +261,7 @@ ENDPOINTS: tuple[Column, ...] = (
     field("SERVICE", "service"),
     Column("CLUSTER", tag_cluster),
     field("ADDRESS", "address"),
-    Column("PORTS", lambda row: ports(row.get("ports"))),
+    spare(Column("PORTS", lambda row: ports(row.get("ports")))),
     Column("STATE", state),
     field("ZONE", "zone", wide=True),
     field("NODE", "node", wide=True),
@@ -286,7 +300,8 @@ def _decided(row: Row) -> str:
     return f"{subject} {setting} by {row['by']} since {moment(row['at'])}{ends}"
 
 
-def _path_state(path: Row) -> str:
+def path_state(path: Row) -> str:
+    """Summarize the probe verdicts on a cluster."""
     zones = [row["zone"] for row in path.get("unreachable_zones") or []]
     nodes = path.get("unreachable_nodes")
     parts = [*zones, units.plural(nodes["count"], "node")] if nodes else zones
@@ -304,13 +319,27 @@ def status_rows(
     by_name = {peer.get("cluster"): peer for peer in peers}
     rows: list[Row] = [{**row, "peer": by_name.get(row.get("cluster"))} for row in clusters]
     known = {row.get("cluster") for row in clusters}
-    states = {path["cluster"]: _path_state(path) for path in paths}
+    states = {path["cluster"]: path_state(path) for path in paths}
     rows += [
         {"cluster": name, "state": "unknown", "peer": by_name.get(name)}
         for name in by_name | states
         if name not in known
     ]
     return [{**row, "path": states.get(row.get("cluster"))} for row in rows]
+
+
+def endpoint_rows(items: Iterable[Row]) -> Iterator[Row]:
+    """Order each service's consecutive endpoints by cluster, and then numerically by address."""
+
+    def order(item: Row) -> tuple[str, int, int]:
+        try:
+            address = ip_address(item["address"])
+        except ValueError:
+            return tag_cluster(item), 0, 0
+        return tag_cluster(item), address.version, int(address)
+
+    for _, rows in groupby(items, lambda item: (item["namespace"], item["service"])):
+        yield from sorted(rows, key=order)
 
 
 def service_rows(services: Sequence[Row]) -> list[Row]:

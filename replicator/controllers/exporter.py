@@ -23,6 +23,7 @@ from replicator.origins.elements import elements_of, endpoint_element, endpoint_
 from replicator.origins.own_origin import OwnOrigin
 
 _SLICE_SECONDS = 0.005
+_PARTIAL_SECONDS = 1.0
 _log = structlog.get_logger()
 
 
@@ -109,16 +110,35 @@ class Exporter:
         await self._cluster.wait_synced()
         if self._advertiser is not None:
             await self._advertiser.prepared()
-        await self._reconcile_all()
+        kept = self._unaccounted()
+        await self._reconcile_all(kept)
         self.synced.set()
         self._on_change()
-        await self._follow()
+        if kept:
+            await self._keep_while_partial(kept)
+        else:
+            await self._follow()
 
-    async def _reconcile_all(self) -> None:
+    def _unaccounted(self) -> set[ServiceKey]:
+        """Return the journal's services that may be in a part of the source that is unreadable."""
+        missing = set(self._own.stated_services) - self._cluster.services()
+        return missing if missing and self._cluster.health().partial else set()
+
+    async def _keep_while_partial(self, kept: set[ServiceKey]) -> None:
+        """Follow changes, and reconcile ``kept`` once the whole source has been read."""
+        _log.warning("services_kept", count=len(kept), first=str(min(kept)))
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._follow())
+            while self._cluster.health().partial:
+                await self._clock.sleep(_PARTIAL_SECONDS)
+            for key in sorted(kept):
+                self.queue.add(key)
+
+    async def _reconcile_all(self, kept: set[ServiceKey]) -> None:
         began = self._clock.monotonic()
         self._own.state(None, self._cluster_info, self._clock.wall_ns())
         self.queue.clear()  # The initial list queued the same services.
-        for key in sorted(self._cluster.services() | self._own.stated_services):
+        for key in sorted(self._cluster.services() | (self._own.stated_services - kept)):
             self.reconcile(key)
             if self._clock.monotonic() - began > _SLICE_SECONDS:
                 await give_way()

@@ -31,7 +31,8 @@ def of_traces(status: Status) -> Iterator[Finding]:
         for route in empty:
             yield _unserved(unserved_of(route), Sample.of(route["services"]), int(route["since"]))
         return
-    times = {name: int(route["since"]) for route in empty for name in route["services"]["names"]}
+    dated = (route for route in empty if route.get("since_is_start", True))
+    times = {name: int(route["since"]) for route in dated for name in route["services"]["names"]}
     for row in traces["unserved"]:
         services = _services(row)._replace(exact=not traces["untraced"])
         since = min((times[name] for name in services.names if name in times), default=0)

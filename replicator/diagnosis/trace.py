@@ -57,6 +57,10 @@ class ServiceFacts:
     """The names in the failover list that belong to no cluster."""
     missing_backend: str
     write_fails: bool
+    skipped: tuple[str, ...] = ()
+    """The reasons for which this cluster does not replicate addresses of the service."""
+    has_services: bool = True
+    """Endpoints come from Services, and not from bare EndpointSlices as in a directory."""
 
 
 def trace(facts: ServiceFacts) -> Trace | None:
@@ -195,20 +199,30 @@ def _without_ready_pods(facts: ServiceFacts, unlisted: list[str], starting: list
     elif unready:
         found = _not_ready(unready)
     else:
-        exporters = [offer.cluster for offer in permitted if offer.exported]
-        message = f"the Service selects no pod in {joined(exporters)}"
-        cure = "unless it is scaled to zero on purpose, start its pods, or correct the selector "
-        cure += "of the Service or of its backend"
-        found = Trace(Step.NO_PODS, tuple(exporters), message, cure)
-        if not exporters:
-            cure = "check its name, and export it from a cluster that runs it"
-            found = Trace(Step.NOT_EXPORTED, (), "no cluster exports it", cure)
+        found = _without_pods(facts, [offer.cluster for offer in permitted if offer.exported])
     if found.step == Step.NOT_HEARD:
         unheard = [name for name in unheard if name not in found.clusters]
     others = (_not_ready(unready), _not_heard(unheard))
     details = tuple(other.message for other in others if other.clusters and other != found)
     absent = tuple(offer.cluster for offer in permitted if offer.heard and not offer.exported)
     return found._replace(fault=False, not_exporting=absent, details=details)
+
+
+def _without_pods(facts: ServiceFacts, exporters: list[str]) -> Trace:
+    if facts.skipped:
+        here = facts.cluster
+        message = f"its addresses in {here} cannot be replicated ({joined(facts.skipped)})"
+        cure = f"give its endpoints in {here} valid ports, and IP addresses that others can reach"
+        return Trace(Step.ADDRESSES, (here,), message, cure)
+    if not exporters:
+        cure = "check its name, and export it from a cluster that runs it"
+        return Trace(Step.NOT_EXPORTED, (), "no cluster exports it", cure)
+    message, fix = "no address is published", "check its EndpointSlices there"
+    if facts.has_services:
+        message = "the Service selects no pod"
+        fix = "correct the selector of the Service or of its backend"
+    cure = f"unless it is scaled to zero on purpose, start its pods, or {fix}"
+    return Trace(Step.NO_PODS, tuple(exporters), f"{message} in {joined(exporters)}", cure)
 
 
 def _not_ready(offers: list[Offer]) -> Trace:

@@ -19,7 +19,7 @@ class RouteSummary(TypedDict):
 
     ``since`` is the time of the latest cause. ``dated_message`` has each known time beside its
     cause. ``still_listed`` means that Kubernetes lists the pods of an unreachable local zone or
-    node.
+    node. ``since_is_start`` is false if ``since`` is only the last change that the agent saw.
     """
 
     outcome: str
@@ -28,6 +28,7 @@ class RouteSummary(TypedDict):
     fault: bool
     since: str
     message: str
+    since_is_start: NotRequired[bool]
     dated_message: NotRequired[str]
     still_listed: NotRequired[bool]
 

@@ -118,6 +118,8 @@ class RemoteOrigin:
         self.source: int | None = None
         """Number of the session that supplies this origin."""
         self.supply = Supply()
+        self.is_relayed = False
+        """The latest confirmation came through another cluster, which passes on fewer of them."""
         self.fresh_at: float | None = None
         """Monotonic time when the state was last confirmed fresh; None if not since startup."""
         self.needs_snapshot = False

@@ -156,10 +156,12 @@ class Receiving:
         effects: list[Effect] = []
         match taken.outcome:
             case ChunkOutcome.COMMITTED:
+                remote.is_relayed = session.cluster != remote.origin
                 remote.supply.committed(session.number, now)
                 effects += self._subscriptions.prove(remote, now)
                 effects += self._committed(remote, taken, now, wall_ns)
             case ChunkOutcome.RENEWED:
+                remote.is_relayed = session.cluster != remote.origin
                 self._rejected.pop(remote.origin, None)
                 remote.supply.progressed(now)
                 remote.fresh_at = now
@@ -232,7 +234,7 @@ def confirm(session: Session, remotes: Mapping[Origin, RemoteOrigin], now: float
     """Mark a directly connected origin as fresh on a heartbeat, if its state is up to date."""
     remote, advert = remotes.get(session.cluster), session.adverts.get(session.cluster)
     if remote and advert and remote.known and advert.version <= remote.version:
-        remote.fresh_at = now
+        remote.fresh_at, remote.is_relayed = now, False
 
 
 def _clock_offset(sessions: Iterable[Session], cluster: str) -> int:

@@ -340,6 +340,10 @@ class Summary:
     lost_members: tuple[str, ...] = field(default=(), compare=False)
     """The remote clusters in which every ready endpoint is such a member, while others work."""
     majority: Majority | None = field(default=None, compare=False)
+    emptied: Mapping[str, float] = field(default_factory=dict, compare=False)
+    """When each usable cluster lost its last ready endpoint, if this agent saw that happen."""
+    failing_since: float | None = field(default=None, compare=False)
+    """When the clients lost their last endpoint, if this agent saw that happen."""
 
     @property
     def review_at(self) -> float:

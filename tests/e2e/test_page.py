@@ -112,6 +112,29 @@ async def test_the_page_renders_only_the_visible_rows_of_ten_thousand_services(
             assert tab.errors == []
 
 
+async def test_the_page_on_a_phone_shows_whole_names_and_the_missing_views(tmp_path):
+    views = FakeViews()
+    views.unlinked = {"tundra"}
+    offer = {"cluster": "tundra", "exported": True, "endpoints": 3, "ready": 2}
+    views.service_rows = [
+        {"namespace": "shop", "service": name, "clusters": [offer]}
+        for name in ("cart", "recommendation-engine", "x" * 63, "zebra")
+    ]
+    rows = "[...document.querySelectorAll('[role=option]')]"
+    is_whole = "row.firstChild.scrollWidth <= row.firstChild.clientWidth"
+    is_apart = "row.offsetTop + row.offsetHeight <= (row.nextSibling?.offsetTop ?? Infinity) + 1"
+    with ServedViews(views) as served:
+        async with browsing(tmp_path) as tab:
+            await tab.open(f"http://{served.address}/")
+            await tab.picture(tmp_path / "phone.png", 390, 844, "light")
+            await tab.until(f"{rows}.length == 4")
+            await tab.until(f"{rows}.every((row) => {is_whole} && {is_apart})")
+            assert await tab.value("document.documentElement.scrollWidth") <= 390
+            await tab.until("document.body.innerText.includes('No answer from tundra')")
+            views.unlinked = set()
+            await tab.until("!document.body.innerText.includes('No answer')")
+
+
 async def test_the_status_page_names_an_unreachable_zone_as_plain_text_in_map_and_table(
     tmp_path: Path,
 ) -> None:

@@ -124,6 +124,23 @@ def check_routed_and_export(look):
         assert {pod.address for pod in routed} <= listed <= known
 
 
+def check_discovery(look):
+    routed = look.view.routed
+    rows = look.agents.discover(look.name, "/prometheus")
+    ready = [row["targets"] for row in rows if row["labels"]["__meta_replicator_ready"] == "true"]
+    assert sorted(ready) == sorted([f"{pod.address}:8080"] for pod in routed)
+    request = {"resource_names": [f"shop/{service}" for service in SERVICES]}
+    answer = look.agents.discover(look.name, "/v3/discovery:endpoints", request)
+    healthy = {
+        (resource["cluster_name"], host["endpoint"]["address"]["socket_address"]["address"])
+        for resource in answer["resources"]
+        for locality in resource["endpoints"]
+        for host in locality["lb_endpoints"]
+        if host["health_status"] == "HEALTHY"
+    }
+    assert healthy == {(f"shop/{pod.service}", pod.address) for pod in routed}
+
+
 def check_explain(look):
     service = look.rng.choice(SERVICES)
     rows = look.forwarded("explain", f"shop/{service}")["endpoints"]

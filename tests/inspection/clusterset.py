@@ -18,6 +18,8 @@ import typer
 from structlog.testing import capture_logs
 
 from clusters.file_watch import Moves
+from replicator.api.address import parse_address
+from replicator.api.discovery import DiscoveryServer
 from replicator.cli.main import COMMANDS, run_app
 from replicator.origins.decisions import Decision, Subject, outdoing
 from testbed.virtual.agent_harness import AgentHarness
@@ -183,13 +185,25 @@ class Clusterset:
 
     def get(self, name, path, read=json.load, headers=()):
         """Request a route, and return what ``read`` makes of the response."""
+        return self._request(self._agents.address(name), path, read, headers)
 
+    def discover(self, name, path, body=None):
+        """Request a route of the discovery listener."""
+        address = f"unix:{self.folder}/discovery.sock"
+        server = self._call(DiscoveryServer, self._agents[name].views, parse_address(address), name)
+        self._wait(server.start())
+        try:
+            return self._request(address, path, json.load, (), body and json.dumps(body))
+        finally:
+            self._wait(server.stop())
+
+    def _request(self, address, path, read, headers, body=None):
         def request():
             with closing(http.client.HTTPConnection("localhost")) as connection:
                 connection.sock = socket.socket(socket.AF_UNIX)
                 connection.sock.settimeout(30)
-                connection.sock.connect(self._agents.address(name).removeprefix("unix:"))
-                connection.request("GET", path, headers=dict(headers))
+                connection.sock.connect(address.removeprefix("unix:"))
+                connection.request("POST" if body else "GET", path, body, dict(headers))
                 with connection.getresponse() as response:
                     assert response.status == 200, response.read()
                     return read(response)

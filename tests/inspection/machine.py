@@ -13,7 +13,7 @@ from hypothesis.stateful import (
     run_state_machine_as_test,
 )
 
-from tests.inspection import agent_checks, point_checks
+from tests.inspection import agent_checks, claim_checks, point_checks
 from tests.inspection.clusterset import Clusterset
 from tests.inspection.model import CLUSTERS, SERVICES, Model, Pod
 
@@ -31,7 +31,8 @@ def _checks_in(module):
     return {name: check for name, check in vars(module).items() if name.startswith("check_")}
 
 
-AGENT_CHECKS, POINT_CHECKS = _checks_in(agent_checks), _checks_in(point_checks)
+AGENT_CHECKS = _checks_in(agent_checks) | _checks_in(claim_checks)
+POINT_CHECKS = _checks_in(point_checks)
 CHECKS = (*AGENT_CHECKS, *POINT_CHECKS)
 
 

@@ -137,13 +137,16 @@ class ClusterViews:
         direct = source is not None and source.cluster == origin
         offset_ns = source.offset_ns if source is not None and direct else 0
         age = self.others.staleness(origin)
-        state = state_of(age, direct=direct, stale_after=self.config.stale.after)
+        state = state_of(
+            age, direct=direct or not remote.is_relayed, stale_after=self.config.stale.after
+        )
         if state is Freshness.FRESH and remote.fresh_at is None:
             state = Freshness.LAGGING  # restored from the journal, not confirmed yet
+        delivers = direct or (remote.is_relayed and state is Freshness.FRESH)
         return self._row(origin, remote.elements, remote.index, remote.head, offset_ns) | {
             "state": state.value,
             "staleness_seconds": None if age is None else round(age, 3),
-            "via": None if source is None else source.cluster,
+            "via": source.cluster if source is not None and delivers else None,
             "changes_committed": remote.changes,
             "convergence_ms": remote.commits.summary(since),
             "clock_offset_ms": milliseconds(offset_ns) if direct else None,

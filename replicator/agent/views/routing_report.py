@@ -59,6 +59,12 @@ _SEVERITY = {outcome: rank for rank, outcome in enumerate(RouteOutcome)}
 _NOT_PROBED = DataPath(detail="it has not been probed yet")
 
 
+def _age_order(summary: Summary) -> tuple[float, float]:
+    """Order equal routes by the start of their fault, which can precede their last change."""
+    starts = (summary.emptied.get(cluster, summary.since) for cluster in summary.causes)
+    return summary.failing_since or min(starts, default=summary.since), summary.since
+
+
 @dataclass(slots=True)
 class _Group:
     """Services with the same outcome, active clusters and causes."""
@@ -75,7 +81,7 @@ class _Group:
         self.outputs.add(output)
         for cluster, names in summary.nodes.items():
             self.nodes.setdefault(cluster, set()).update(names)
-        if summary.since < self.summary.since:
+        if _age_order(summary) < _age_order(self.summary):
             self.summary = summary
 
     @property
@@ -134,22 +140,30 @@ class RoutingReport:
     def summary(self, key: ServiceKey, summary: Summary) -> RouteSummary:
         """Render a route summary, dated by its causes where possible: they outlive restarts."""
         times = {cluster: self._cause_time(key, summary, cluster) for cluster in summary.causes}
-        observed = self.clock.wall_ns() - int((self.clock.monotonic() - summary.since) * 1e9)
+        observed = self._wall_ns(summary.since)
         since = max((at or observed for at in times.values()), default=observed)
+        is_start = bool(times) and all(times.values())
+        if summary.failing_since is not None:
+            since, is_start = min(since, self._wall_ns(summary.failing_since)), True
         known = {cluster: moment(at) for cluster, at in times.items() if at}
         dated = describe(summary, known)
         if not known:
-            dated = f"{dated.removesuffix('.')} (since {moment(since)})."
+            label = "failing" if is_start else "route unchanged"
+            dated = f"{dated.removesuffix('.')} ({label} since {moment(since)})."
         return {
             "outcome": summary.outcome.value,
             "active": list(summary.active),
             "causes": {cluster: reason.value for cluster, reason in summary.causes.items()},
             "fault": _has_fault(summary),
             "since": str(since),
+            "since_is_start": is_start,
             "message": describe(summary),
             "dated_message": dated,
             "still_listed": summary.still_listed,
         }
+
+    def _wall_ns(self, monotonic: float) -> int:
+        return self.clock.wall_ns() - int((self.clock.monotonic() - monotonic) * 1e9)
 
     def path(self, cluster: str) -> DataPath:
         """Return the probe verdict on a remote cluster."""
@@ -209,6 +223,8 @@ class RoutingReport:
 
     def _cause_time(self, key: ServiceKey, summary: Summary, cluster: str) -> int:
         reason = summary.causes[cluster]
+        if reason is Reason.NO_READY_ENDPOINTS and cluster in summary.emptied:
+            return self._wall_ns(summary.emptied[cluster])
         if reason is Reason.PACKET_LOSS:
             return self.path(cluster).loss.since_ns
         if reason is Reason.ENDPOINT_UNREACHABLE:

@@ -124,7 +124,16 @@ class FactReader:
         listed = preview.route.policy.failover.order
         unknown = tuple(name for name in listed if name != REST and name not in self._clusters)
         return ServiceFacts(
-            self._here, uses, served, offers, barrier, unknown, missing_backend, write_fails
+            self._here,
+            uses,
+            served,
+            offers,
+            barrier,
+            unknown,
+            missing_backend,
+            write_fails,
+            skipped=_skipped_addresses(view.local),
+            has_services=self._inventory.settings.mcs,
         )
 
     def _served_as_written(
@@ -240,6 +249,15 @@ class FactReader:
                 else:
                     working.update(uses)
         return {use: number for use, number in refused.items() if use not in working}
+
+
+def _skipped_addresses(local: LocalService) -> tuple[str, ...]:
+    """Return why addresses are left out. The slice of an idle Service merely has no ports."""
+    return tuple(
+        item.reason.replace("_", " ")
+        for item in local.skipped
+        if item.address or item.reason in {"fqdn", "address_type", "bad_port", "bad_ports"}
+    )
 
 
 def _typo(local: LocalService) -> str:

@@ -30,7 +30,7 @@ function showCluster(name) {
     : ["To move its traffic to the other clusters, run:",
       `replicator drain ${name} --reason "…" ${how}`];
   const path = pathOf(name);
-  open(name, ...(reports.length ? reports : [make("p", {}, "No agent reports a fault in this cluster.")]),
+  open(name, ...(reports.length ? reports : [make("p", {}, `No fault in this cluster is reported by ${statuses().map((one) => one.agent.cluster).join(", ")}.`)]),
     path ? make("p", {}, `Data path: ${path.state}${path.detail && ` (${path.detail})`}.`) : "",
     make("h3", {}, `What if ${name} goes down?`), whatIf(name),
     make("h3", {}, drained ? "Drained" : "Drain"), make("p", {}, wanted[0]), command(wanted[1]),

@@ -6,7 +6,7 @@ const REMOTE_POLL_MS = 300; // poll interval for remote agents, two at a time
 const CAUSES_POLL_MS = 1000; // for the diagnosis, which asks every peer
 const MAX_AGE_MS = 20000; // a remote status expires after this long
 const MAX_PAUSE_MS = 10000; // between polls, so that one slow response does not freeze the page
-const ROW = 32; // height of a service row in pixels
+const MIN_ROW = 32; // least height of a service row in pixels
 const OVERSCAN = 20; // services fetched before and after the visible ones
 const STEP_MS = 5000, STEPS = 60; // buckets of the change histogram
 const TRACED = ["services_affected", "clients_without_endpoints", "service_warning"];
@@ -26,11 +26,13 @@ const known = {
   failed: null, // when it stopped responding
   others: new Map(), // cluster -> { status, at }
   causes: null, // of all clusters' findings, the most harmful first
+  unchecked: [], // the clusters whose findings are missing from the causes
   diagnosing: false, // a request for them is under way
   decisions: [],
   search: "", // the filter that produced rows
   total: 0,
   rows: new Map(), // index -> service, for the pages fetched so far
+  rowHeight: MIN_ROW, // that of the tallest service row so far
   chosen: 0,
   problems: null, // key -> cause, as of the last poll
   events: [],
@@ -160,6 +162,8 @@ function showVerdict() {
   }
   put($("sentence"), headline);
   put($("cure"), cure);
+  const missing = known.failed || isStandby() ? "" : known.unchecked.join(", ");
+  put($("partial"), missing && `No answer from ${missing}, so this diagnosis may miss a fault or its extent.`);
   $("verdict").className = state;
   document.querySelector("main").classList.toggle("old", Boolean(known.failed));
   const rest = [...ranked.slice(1), ...noted.filter((one) => !moving.includes(one)).map(describeNotice)];
@@ -193,15 +197,15 @@ function list(parent, texts) {
 async function pollServices() {
   if (isStandby()) return;
   const search = $("search").value;
-  const first = Math.max(0, Math.floor($("services").scrollTop / ROW) - OVERSCAN);
-  const most = Math.ceil($("services").clientHeight / ROW) + 2 * OVERSCAN;
+  const first = Math.max(0, Math.floor($("services").scrollTop / known.rowHeight) - OVERSCAN);
+  const most = Math.ceil($("services").clientHeight / known.rowHeight) + 2 * OVERSCAN;
   const data = await request(`services?${new URLSearchParams({ search, first, most })}`);
   if (search !== $("search").value) return;
   if (search !== known.search) known.rows.clear();
   Object.assign(known, { search, total: data.total });
   data.items.forEach((row, number) => known.rows.set(first + number, row));
   put($("found"), `${plural(data.total, "service")}${search ? " found" : ""}`);
-  $("rows").style.height = `${data.total * ROW}px`;
+  $("rows").style.height = `${data.total * known.rowHeight}px`;
   choose(known.chosen, false);
 }
 
@@ -215,27 +219,30 @@ function doubtAbout(cluster) {
 }
 
 /** Summarizes a service's ready endpoints, counting those of lost clusters separately. */
-function readiness(clusters) {
+function readiness({ namespace, service, clusters }) {
   const total = (rows, key) => rows.reduce((sum, row) => sum + row[key], 0);
   const place = (rows) => (rows.length === 1 ? rows[0].cluster : `${rows.length} clusters`);
   const lost = clusters.filter((row) => row.ready && doubtAbout(row.cluster));
   const ready = total(clusters, "ready") - total(lost, "ready");
   if (lost.length) return { bad: true, text: `${ready} ready; ${place(lost)} ${doubtAbout(lost[0].cluster)}` };
+  const drains = known.decisions.filter((one) => one.in_force && one.kind === "drain" && (!one.service || one.service === `${namespace}/${service}`));
+  const drained = clusters.filter((row) => row.ready && drains.some((one) => one.cluster === row.cluster));
+  if (drained.length) return { bad: false, text: `${ready} ready, ${total(drained, "ready")} of them drained` };
   return { bad: !ready, text: ready ? `${ready} of ${total(clusters, "endpoints")} ready in ${place(clusters)}` : "none ready" };
 }
 
 /** Renders the visible rows, reusing their elements. */
 function showServices() {
   const box = $("services"), rows = $("rows");
-  const first = Math.floor(box.scrollTop / ROW);
-  const count = Math.min(known.total - first, Math.ceil(box.clientHeight / ROW) + 1);
+  const first = Math.floor(box.scrollTop / known.rowHeight);
+  const count = Math.min(known.total - first, Math.ceil(box.clientHeight / known.rowHeight) + 1);
   while (rows.children.length > Math.max(0, count)) rows.lastChild.remove();
   while (rows.children.length < count) rows.append(make("div", { role: "option" }, make("span"), make("span")));
   [...rows.children].forEach((row, number) => {
     const at = first + number, one = known.rows.get(at);
-    const state = one ? readiness(one.clusters) : { text: "" };
+    const state = one ? readiness(one) : { text: "" };
     row.id = `service-${at}`;
-    row.style.top = `${at * ROW}px`;
+    row.style.top = `${at * known.rowHeight}px`;
     row.className = state.bad ? "bad" : "";
     row.setAttribute("aria-posinset", at + 1);
     row.setAttribute("aria-setsize", known.total);
@@ -245,20 +252,32 @@ function showServices() {
   });
   box.setAttribute("aria-activedescendant", known.total ? `service-${known.chosen}` : "");
   followSelection();
+  const tallest = Math.max(...[...rows.children].map((row) => row.offsetHeight));
+  if (tallest > known.rowHeight + 1) setRowHeight(tallest); // a name has wrapped
+}
+
+/** Gives all service rows one height, and keeps the same service at the top. */
+function setRowHeight(height) {
+  const first = $("services").scrollTop / known.rowHeight;
+  known.rowHeight = height;
+  $("rows").style.setProperty("--row", `${height}px`);
+  $("rows").style.height = `${known.total * height}px`;
+  $("services").scrollTop = first * height;
+  showServices();
 }
 
 function choose(number, show = true) {
   const box = $("services");
   known.chosen = Math.max(0, Math.min(number, known.total - 1));
   if (!show) return showServices();
-  const top = known.chosen * ROW;
+  const top = known.chosen * known.rowHeight;
   if (top < box.scrollTop) box.scrollTop = top;
-  else if (top + ROW > box.scrollTop + box.clientHeight) box.scrollTop = top + ROW - box.clientHeight;
+  else if (top + known.rowHeight > box.scrollTop + box.clientHeight) box.scrollTop = top + known.rowHeight - box.clientHeight;
   showServices();
 }
 
 function pressed(event) {
-  const page = Math.floor($("services").clientHeight / ROW);
+  const page = Math.floor($("services").clientHeight / known.rowHeight);
   const moves = { ArrowDown: 1, ArrowUp: -1, PageDown: page, PageUp: -page };
   if (event.key in moves) choose(known.chosen + moves[event.key]);
   else if (event.key === "Enter") explainChosen();
@@ -352,7 +371,9 @@ async function repeat(ms, poll, rest = 9) {
 async function pollCauses() {
   if (known.diagnosing) return;
   known.diagnosing = true;
-  known.causes = await request("causes").then((data) => data.items, () => null);
+  const data = await request("causes").catch(() => null);
+  known.causes = data?.items ?? null;
+  known.unchecked = (data?.unchecked ?? []).map((one) => one.cluster);
   known.diagnosing = false;
 }
 
@@ -418,7 +439,7 @@ $("rows").addEventListener("click", (event) => {
 $("rows").addEventListener("dblclick", explainChosen);
 $("explain").addEventListener("click", explainChosen);
 $("output").addEventListener("change", showTraffic);
-addEventListener("resize", showServices);
+addEventListener("resize", () => setRowHeight(MIN_ROW));
 watch();
 repeat(LOCAL_POLL_MS, pollLocal, 3);
 repeat(REMOTE_POLL_MS, pollRemote, 0);

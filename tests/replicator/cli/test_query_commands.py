@@ -172,10 +172,10 @@ def test_the_endpoints_table_shows_ports_and_conditions(
     ]
     lines = ask(capsys, served, "endpoints").out.splitlines()
     assert lines[1].split() == ["shop", "cart", "fjord", "10.20.1.4", "http:8080/TCP", "ready"]
-    assert lines[2].endswith("not ready, serving, terminating")
-    assert " mesa " in lines[2]
-    assert " * " in lines[2]
-    assert " -/UDP " in lines[3]
+    assert lines[3].endswith("not ready, serving, terminating")
+    assert " mesa " in lines[3]
+    assert " * " in lines[3]
+    assert " -/UDP " in lines[2]
     assert "cart-7d9f" in ask(capsys, served, "endpoints", "-o", "wide").out
 
 

@@ -1,0 +1,33 @@
+"""Says which clusters are missing from an answer for which several agents were asked."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from typing_extensions import TypedDict
+
+from replicator.errors import ReplicatorError
+
+
+class Unchecked(TypedDict):
+    """A cluster whose agent gave no answer."""
+
+    cluster: str
+    reason: str
+
+
+class Coverage(TypedDict):
+    """``complete`` is true if the agent of every cluster answered."""
+
+    complete: bool
+    unchecked: list[Unchecked]
+
+
+def coverage_of(answers: Mapping[str, object]) -> Coverage:
+    """Return the JSON keys that name the clusters whose answer is an error."""
+    unchecked = [
+        Unchecked(cluster=cluster, reason=answer.message)
+        for cluster, answer in sorted(answers.items())
+        if isinstance(answer, ReplicatorError)
+    ]
+    return {"complete": not unchecked, "unchecked": unchecked}
