@@ -7,6 +7,7 @@ from tests.inspection.model import SERVICES
 
 _NOTICED = 6 * SECOND
 """A cut has lasted longer than the five seconds that a heartbeat may be late."""
+_NOTICED_THROUGH_RELAY = 30 * SECOND
 
 
 def _out_of_reach(look):
@@ -14,7 +15,10 @@ def _out_of_reach(look):
 
 
 def _long_silent(look):
-    return _out_of_reach(look) if look.agents.now - look.model.cut_at > _NOTICED else set()
+    """An agent that starts during a cut takes the first relayed state for a sign of life."""
+    cut_at, started = look.model.cut_at, look.model.started[look.name]
+    noticed_at = started + _NOTICED_THROUGH_RELAY if started > cut_at else cut_at + _NOTICED
+    return _out_of_reach(look) if look.agents.now > noticed_at else set()
 
 
 def _assert_missing(document, clusters):
@@ -32,16 +36,13 @@ def check_doctor(look):
     missing, done = _out_of_reach(look), look.run("doctor")
     _assert_missing(look.document("doctor"), missing)
     assert ("No answer from" in done.out) == bool(missing)
-    if missing or "drained-last" in {
-        look.view.settings.get(("drain", name)) for name in look.model.members
-    }:
-        assert "Nothing is wrong" not in done.out
+    claims_health = bool(re.search("Nothing is wrong|Replication is healthy", done.out))
+    served = {pod.service for pod in look.view.routed}
     if missing:
         assert done.status
-    elif not look.view.decisions and len({pod[:2] for pod in look.view.routed}) == len(
-        {pod[:2] for pod in look.view.pods}
-    ):
-        assert done.status == 0, done.out
+        assert not claims_health
+    elif not look.view.settings and served == {pod.service for pod in look.view.pods}:
+        assert (done.status, claims_health) == (0, True), done.out
 
 
 def check_causes(look):

@@ -49,7 +49,9 @@ def test_the_time_at_which_a_cluster_lost_its_pods_survives_later_route_changes(
 
 
 @in_virtual_time
-async def test_listings_name_unreachable_endpoints_and_status_gives_the_impact_once(tmp_path, capsys):
+async def test_listings_name_unreachable_endpoints_and_status_gives_the_impact_once(
+    tmp_path, capsys
+):
     async with two_clusters(tmp_path) as agents:
         assert (await run_cli(agents, capsys, "endpoints", "shop/cart")).err == ""
         await faults.pod_network_cut(agents)

@@ -36,6 +36,8 @@ async def test_a_wrong_target_port_that_only_a_peer_probes_is_named_everywhere(f
 @in_virtual_time
 async def test_differing_ports_date_the_failure_and_do_not_deny_the_ready_pod(folder, capsys):
     async with mistaken_clusterset(folder, capsys) as agents:
+        agents.deploy("mesa")
+        await agents.settle()
         agents.deploy("mesa", ports=["web/TCP"])
         await agents.settle()
         assert "mesa has web/TCP; failing since " in (await agents.command("doctor")).out
