@@ -97,7 +97,7 @@ def test_yaml_scalars_are_read_as_kubernetes_reads_them() -> None:
         ("a:\n" + "- " * 3000, 2),
         ("a: {<<: 5}", 1),
         ("a: &a {<<: *a}", 1),
-        ("x: 1\n---\na: 1\nb: 2\na: 3\n", 3),
+        ("x: 1\n---\na: 1\nb: 2\na: 3\n", 5),
         ('{"a": 1}\n{"b": {"a": 1, "a": 1}}', 2),
     ],
 )
