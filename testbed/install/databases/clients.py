@@ -52,7 +52,7 @@ class Client:
         wait_for(works, f"the requests of {self.name} to succeed", within)
 
     @contextmanager
-    def uninterrupted(self) -> Iterator[None]:
+    def uninterrupted(self, election: float = ELECTION) -> Iterator[None]:
         """Assert that requests succeed throughout the block and after it, apart from elections."""
         start = time.monotonic()
         yield
@@ -60,7 +60,7 @@ class Client:
         times = [start, *(at for at, reply in self.since(start) if reply != FAILED)]
         pause = max(later - earlier for earlier, later in itertools.pairwise(times))
         sys.stdout.write(f"{self.name}: {len(times) - 1} successes, longest pause {pause:.1f} s\n")
-        assert pause < ELECTION, f"no request of {self.name} succeeded for {pause:.1f} s"
+        assert pause < election, f"no request of {self.name} succeeded for {pause:.1f} s"
 
     @contextmanager
     def lossless(self) -> Iterator[None]:

@@ -11,7 +11,15 @@ from testbed.nodes import image
 NAME = "testbed.local/databases:1"
 CONTENTS = image.Contents(
     names=(NAME,),
-    packages=("etcd-server", "etcd-client", "nats-server", "python3"),
+    packages=(
+        "etcd-server",
+        "etcd-client",
+        "nats-server",
+        "python3",
+        "postgresql-15",
+        "patroni",
+        "python3-etcd",
+    ),
     wheels=("grpcio==1.86.1", "nats-py==2.17.0", "typing-extensions>=4.12"),
 )
 

@@ -94,6 +94,9 @@ class Database:
 
 ETCD = Database("etcd", "Run etcd", "db", "etcd", "etcd-0.{}.etcd.db.svc.clusterset.local")
 NATS = Database("nats", "Run NATS", "queue", "nats-{}", "nats-{}-0.nats.queue.svc.cluster.local")
+POSTGRES = Database(
+    "postgres", "Run PostgreSQL", "pg", "postgres", "postgres-0.{}.postgres.pg.svc.clusterset.local"
+)
 
 _WILDCARDS = "db.svc.cluster.local", *(name.partition(".")[2] for name in ETCD.members)
 WILDCARD_ETCD = replace(
@@ -109,7 +112,7 @@ def follow_guide(heading: str, cluster: Cluster, directory: Path, *variables: st
     script = "".join(re.findall(r"^```sh\n(.*?)^```", section, re.DOTALL | re.MULTILINE))
     if not (examples := directory / "examples").exists():
         examples.symlink_to(ROOT / "examples")
-    images = f"ETCD_IMAGE={image.NAME}", f"NATS_IMAGE={image.NAME}"
+    images = (f"{name}_IMAGE={image.NAME}" for name in ("ETCD", "NATS", "POSTGRES"))
     command = ["env", f"KUBECONFIG={cluster.kubeconfig}", *images, *variables]
     done = subprocess.run(
         [*command, "bash", "-euc", script],

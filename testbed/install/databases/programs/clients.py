@@ -16,10 +16,11 @@ from functools import partial
 
 import grpc
 import nats
+import psycopg2
 
 Request = Callable[[], Awaitable[str]]
 PAUSE, TIMEOUT = 0.2, 2
-FAILURES = OSError, TimeoutError, nats.errors.Error, grpc.RpcError
+FAILURES = OSError, TimeoutError, nats.errors.Error, grpc.RpcError, psycopg2.Error
 KEEPALIVE = {"grpc.keepalive_time_ms": 10_000, "grpc.keepalive_timeout_ms": 5_000}
 
 
@@ -83,6 +84,31 @@ async def write_to_nats(*hosts: str) -> None:
     await repeat(request)
 
 
+async def write_to_postgres(host: str, password: str) -> None:
+    """Keep one connection with the guide's settings, and reply with the server's address."""
+    settings = "target_session_attrs=read-write connect_timeout=2 tcp_user_timeout=10000"
+    connection = None
+
+    async def request() -> str:
+        nonlocal connection
+        if connection is None or connection.closed:
+            connection = psycopg2.connect(
+                settings,
+                host=host,
+                user="postgres",
+                password=password,
+                keepalives_idle=5,
+                keepalives_interval=2,
+            )
+            connection.autocommit = True
+        with connection.cursor() as cursor:
+            cursor.execute("CREATE TABLE IF NOT EXISTS orders (server inet)")
+            cursor.execute("INSERT INTO orders VALUES (inet_server_addr()) RETURNING host(server)")
+            return cursor.fetchone()[0]
+
+    await repeat(request)
+
+
 def _channel(host: str, options: dict[str, int]) -> grpc.aio.Channel:
     own = {"grpc.lb_policy_name": "round_robin", "grpc.use_local_subchannel_pool": 1}
     return grpc.aio.insecure_channel(f"dns:///{host}:8082", list((own | options).items()))
@@ -109,7 +135,7 @@ KINDS = {
     "names": resolve,
     "etcd": write_to_etcd,
     "nats": write_to_nats,
-    "grpc": partial(call_on_open_channel, {}),
+    "postgres": write_to_postgres,
     "grpc-keepalive": partial(call_on_open_channel, KEEPALIVE),
     "grpc-new": call_on_new_channels,
 }
