@@ -82,7 +82,7 @@ class StatedChanges(Rows[StatedChange]):
     to: str
     complete: bool
     collected: bool
-    """Whether removals after the requested timestamp may be missing. If so, list the state anew."""
+    """Whether removals after the requested timestamp may be missing. If so, list it all again."""
     head: HeadRow | None
     raw: list[str]
     """The page's entries of every kind, encoded like `raw` in a snapshot."""
