@@ -9,9 +9,10 @@ from clusters.problem import Problem
 from replicator.api.address import parse_address
 from replicator.api.client import AgentClient
 from replicator.console.output import connect, say
+from replicator.diagnosis.coverage import coverage_of
 from replicator.diagnosis.findings import LATE_SECONDS
 from replicator.diagnosis.steps import Trace, not_exported, with_export_cause
-from replicator.errors import ReplicatorError
+from replicator.errors import ReplicatorError, UnreachableError
 from replicator.formats import Json
 from replicator.units import listed
 
@@ -26,8 +27,9 @@ def complete_cause(agent: str, document: Json) -> None:
     silences = _silences(agent)
     heard = [cluster for cluster, seconds in silences.items() if seconds <= LATE_SECONDS]
     answers = _explanations(agent, document, heard)
-    document["unanswered"] = sorted(silences.keys() - answers.keys())
-    if names := listed(document["unanswered"]):
+    missing = sorted(silences.keys() - answers.keys())
+    document.update(coverage_of(dict.fromkeys(missing, UnreachableError("no answer in time"))))
+    if names := listed(missing):
         note = f"{names} did not answer in time, so a failed export there would not be shown"
         document["notes"].append(note)
     document["failed_opt_ins"] = [

@@ -10,7 +10,6 @@ import json
 import re
 from collections.abc import Iterable, Iterator
 
-from clusters.reading.opt_in import GLOBAL_ANNOTATION, is_true
 from replicator.console.address_ranges import overlaps, read_ranges
 from replicator.console.cluster_access import kubectl
 from replicator.console.dns_cache import forwards_clusterset
@@ -128,6 +127,8 @@ def _runs_kube_dns(manifest: Json) -> bool:
 
 
 def _headless_global_services(context: str | None) -> list[str]:
+    from clusters.reading.opt_in import GLOBAL_ANNOTATION, is_true  # noqa: PLC0415 - slow to load
+
     services = _get(context, "services", "--all-namespaces")
     headless = (one["metadata"] for one in services if one["spec"].get("clusterIP") == "None")
     return [

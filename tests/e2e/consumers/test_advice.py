@@ -278,5 +278,5 @@ async def test_explain_names_a_frozen_peer(fjord, mesa, name, cli, stack):
     os.kill(mesa.agent.pid, signal.SIGSTOP)
     stack.callback(os.kill, mesa.agent.pid, signal.SIGCONT)
     done = await cli(fjord, "explain", f"shop/{name}", "-o", "json")
-    assert (done.status, done.document["unanswered"]) == (0, ["mesa"])
+    assert (done.status, [row["cluster"] for row in done.document["unchecked"]]) == (0, ["mesa"])
     assert "mesa did not answer in time" in (await cli(fjord, "explain", f"shop/{name}")).out

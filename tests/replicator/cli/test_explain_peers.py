@@ -23,8 +23,9 @@ async def test_peers_that_time_out_are_awaited_together_and_named(
     folder, words = tmp_path_factory.mktemp("e"), ("explain", "shop/web")
     async with mistaken_clusterset(folder, capsys, ("fjord", "mesa", "tundra")) as agents:
         await agents.settle()
-        assert (await agents.command(*words, "-o", "json")).document["unanswered"] == []
+        assert (await agents.command(*words, "-o", "json")).document["complete"]
         monkeypatch.setattr(AgentClient, "explain", time_out_together)
         assert "mesa, tundra did not answer in time" in (await agents.command(*words)).out
         document = (await agents.command(*words, "-o", "json")).document
-        assert document["unanswered"] == ["mesa", "tundra"]
+        assert [row["cluster"] for row in document["unchecked"]] == ["mesa", "tundra"]
+        assert not document["complete"]

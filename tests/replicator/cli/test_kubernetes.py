@@ -28,7 +28,7 @@ if "nowhere" in sys.argv:
     sys.exit('error: context "nowhere" does not exist')
 if "secret" in sys.argv:
     print((here / "operator").read_text())
-elif "customresourcedefinitions" in sys.argv:
+elif "--ignore-not-found" in sys.argv:
     pass
 elif "get" in sys.argv:
     print((here / "pods").read_text(), end="")
