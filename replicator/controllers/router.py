@@ -250,6 +250,9 @@ class Router:
         if nodes := old.differing_nodes(new):
             services |= self.nodes.services_on(cluster, nodes)
             services |= self.nodes.services_on_unknown_nodes(cluster)
+            if cluster == self.local_cluster and not self.inventory.settings.mcs:
+                # Plain slices are not planned for a local change, so the index may be outdated.
+                services |= self.inventory.services_of(cluster)
         return services
 
     def set_link_bands(self, bands: Mapping[str, int]) -> None:

@@ -273,3 +273,15 @@ async def test_an_expired_certificate_is_one_entry_in_every_cluster(folder, caps
             assert len(done.out.splitlines()) <= MAX_LINES
             assert re.findall("^(?:cluster|path)", done.out, re.MULTILINE) == ["cluster"], done.out
         await agents.stop()
+
+
+@in_virtual_time
+async def test_a_dead_local_node_fails_a_service_that_no_other_cluster_runs(folder, capsys):
+    async with probed_clusterset(folder, capsys, TWO, "web", "pay") as agents:
+        agents.run_service("lima", "solo")
+        await agents.clock.sleep(5)
+        agents.drop_pods(cluster="lima", node="b2")
+        await until_reported(agents, *TWO, code="node_unreachable")
+        await agents.clock.sleep(2)
+        (cause,) = await agents.causes("lima")
+        assert cause["services"] == {"failing": 3, "at_risk": 0, "outdated": 0, "served": 0}
