@@ -29,7 +29,7 @@ from replicator.console.output import (
 )
 from replicator.offline.compare import IN_TRANSIT, Comparison, Side
 from replicator.offline.merge import combine
-from replicator.offline.state import read_state
+from replicator.offline.state import is_edited, read_state
 
 SideArgument = Annotated[
     str,
@@ -85,8 +85,11 @@ _DELAY = (
 def _open(name: str, agent: str) -> Side:
     if is_dns_label(name) and not Path(name).is_file():
         return read_heads(name, connect(agent, name))
-    states = [read_state(*found, signed_bytes=True) for found in read_documents(name)]
-    return Side.of_file(name, combine(states))
+    documents = list(read_documents(name))
+    states = [read_state(*found, signed_bytes=True) for found in documents]
+    side = Side.of_file(name, combine(states))
+    side.is_edited = any(is_edited(document) for document, _ in documents)
+    return side
 
 
 def _read_agents(first: Side, second: Side, agent: str) -> None:

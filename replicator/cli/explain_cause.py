@@ -28,9 +28,11 @@ def complete_cause(agent: str, document: Json) -> None:
     heard = [cluster for cluster, seconds in silences.items() if seconds <= LATE_SECONDS]
     answers = _explanations(agent, document, heard)
     missing = sorted(silences.keys() - answers.keys())
-    document.update(coverage_of(dict.fromkeys(missing, UnreachableError("no answer in time"))))
+    document.update(
+        coverage_of(dict.fromkeys(missing, UnreachableError("its agent did not answer")))
+    )
     if names := listed(missing):
-        note = f"{names} did not answer in time, so a failed export there would not be shown"
+        note = f"{names} did not answer, so a failed export there would not be shown"
         document["notes"].append(note)
     document["failed_opt_ins"] = [
         {"cluster": cluster} | Problem.from_json(row).to_json()

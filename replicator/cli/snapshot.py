@@ -14,6 +14,7 @@ from clusters.json_values import mapping
 from replicator.cli.diff import diff
 from replicator.cli.state_files import merge_documents, read_documents
 from replicator.console import tables as c
+from replicator.console.caveats import silent_clusters
 from replicator.console.output import (
     DEFAULT_ADDRESS,
     PEOPLE,
@@ -93,7 +94,10 @@ def export(
     output: DocumentOption = DocumentFormat.JSON,
 ) -> None:
     """Export the agent's committed state, with each cluster's signature."""
-    document = connect(agent).snapshot()
+    client = connect(agent)
+    document = client.snapshot()
+    for note in silent_clusters(client):
+        show_note(note)
     if file == STDIN:
         show_document(document, output)
     else:

@@ -100,6 +100,8 @@ class Exporter:
         self._statements = Statements(own)
         self._skipped: dict[ServiceKey, LocalService] = {}
         self._advertiser = advertiser
+        self.kept: set[ServiceKey] = set()
+        """The journal's services that stay published while part of the source is unreadable."""
         self.synced = asyncio.Event()
         """Set once every service has been reconciled."""
         self.changes = 0
@@ -110,12 +112,12 @@ class Exporter:
         await self._cluster.wait_synced()
         if self._advertiser is not None:
             await self._advertiser.prepared()
-        kept = self._unaccounted()
-        await self._reconcile_all(kept)
+        self.kept = self._unaccounted()
+        await self._reconcile_all()
         self.synced.set()
         self._on_change()
-        if kept:
-            await self._keep_while_partial(kept)
+        if self.kept:
+            await self._keep_while_partial()
         else:
             await self._follow()
 
@@ -124,21 +126,22 @@ class Exporter:
         missing = set(self._own.stated_services) - self._cluster.services()
         return missing if missing and self._cluster.health().partial else set()
 
-    async def _keep_while_partial(self, kept: set[ServiceKey]) -> None:
+    async def _keep_while_partial(self) -> None:
         """Follow changes, and reconcile ``kept`` once the whole source has been read."""
-        _log.warning("services_kept", count=len(kept), first=str(min(kept)))
+        _log.warning("services_kept", count=len(self.kept), first=str(min(self.kept)))
         async with asyncio.TaskGroup() as group:
             group.create_task(self._follow())
             while self._cluster.health().partial:
                 await self._clock.sleep(_PARTIAL_SECONDS)
-            for key in sorted(kept):
+            for key in sorted(self.kept):
                 self.queue.add(key)
+            self.kept = set()
 
-    async def _reconcile_all(self, kept: set[ServiceKey]) -> None:
+    async def _reconcile_all(self) -> None:
         began = self._clock.monotonic()
         self._own.state(None, self._cluster_info, self._clock.wall_ns())
         self.queue.clear()  # The initial list queued the same services.
-        for key in sorted(self._cluster.services() | (self._own.stated_services - kept)):
+        for key in sorted(self._cluster.services() | (self._own.stated_services - self.kept)):
             self.reconcile(key)
             if self._clock.monotonic() - began > _SLICE_SECONDS:
                 await give_way()

@@ -200,6 +200,9 @@ def _without_ready_pods(facts: ServiceFacts, unlisted: list[str], starting: list
         found = _not_ready(unready)
     else:
         found = _without_pods(facts, [offer.cluster for offer in permitted if offer.exported])
+    if found.step == Step.NOT_EXPORTED and unheard:
+        cure = f"restore the connection to {joined(unheard)}; otherwise {found.cure}"
+        found = found._replace(message="no cluster is known to export it", cure=cure)
     if found.step == Step.NOT_HEARD:
         unheard = [name for name in unheard if name not in found.clusters]
     others = (_not_ready(unready), _not_heard(unheard))
@@ -246,7 +249,11 @@ def _failing_probes(facts: ServiceFacts) -> Trace | None:
     if not refused and not (used and all(offer.unreachable for offer in used)):
         return None
     if not any(offer.heard for offer in used):
-        return _not_heard([offer.cluster for offer in used])
+        silent = _not_heard([offer.cluster for offer in used])
+        message = (
+            f"its pods fail probes, and the agent has not heard from {joined(silent.clusters)}"
+        )
+        return silent._replace(message=message)
     if not refused:
         return _unreachable([offer.cluster for offer in used])
     clusters = sorted({offer.cluster for offers in refused.values() for offer in offers})

@@ -35,6 +35,7 @@ class Side:
     """False for an agent before 1.8, which lists only addresses and stamps."""
     only_endpoints: bool = False
     """True for the output of ``encode``."""
+    is_edited: bool = False
 
     @classmethod
     def of_file(cls, name: str, state: State) -> Side:
@@ -63,6 +64,12 @@ class Comparison:
             if not side.has_values
         ]
         """What the comparison leaves out."""
+        self.limits += [
+            f"{side.name} was edited, and only its signed bytes are compared; "
+            "`replicator snapshot verify` lists the edits"
+            for side in self._sides
+            if side.is_edited
+        ]
         self._only_endpoints_of: set[str] | None = None
         if first.only_endpoints != second.only_endpoints:
             side = first if first.only_endpoints else second

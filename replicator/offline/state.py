@@ -22,7 +22,7 @@ from replicator.formats import Json
 from replicator.formats.items import Item, parse_tag
 from replicator.formats.plan_input import CURE, PlanInput, checked_document, parse_items
 from replicator.formats.snapshot import KEPT_DECISIONS, decode_raw, parse
-from replicator.offline.verify import held_in
+from replicator.offline.verify import held_in, verify
 from replicator.origins.decisions import Decision, Table, counting, decision_of
 
 NO_EPOCH = 0
@@ -30,6 +30,7 @@ NO_EPOCH = 0
 _KEY_LENGTHS = {"endpoint": 6, "export": 4, "cluster": 2, "decision": 6}
 _VALUE_FIELDS = ("ready", "serving", "terminating", *ATTRIBUTES)
 _HEADER = ("clusterset", "trust_domain", "taken_at")
+_SNAPSHOT_KEYS = frozenset({"format", "clusterset", "origins", "entries"})
 
 
 class StatedEntry(NamedTuple):
@@ -131,8 +132,7 @@ def read_state(document: object, source: str, *, signed_bytes: bool = False) -> 
     for the layout of release 0.1, those fields are decoded from the signed bytes instead.
     """
     fields = checked_document(document, source)
-    is_snapshot = fields.keys() >= {"format", "clusterset", "origins", "entries"}
-    if is_snapshot and (signed_bytes or "trust_domain" not in fields):
+    if fields.keys() >= _SNAPSHOT_KEYS and (signed_bytes or "trust_domain" not in fields):
         fields = _decoded(fields, source)
     state = State(lists_items=isinstance(fields.get("items"), list))
     if all(isinstance(fields.get(name), str) for name in _HEADER):
@@ -152,6 +152,14 @@ def read_state(document: object, source: str, *, signed_bytes: bool = False) -> 
         state.part_for(item.stamp).items.append(item)
     state.kept_decisions = parse_entries(_listed(fields, KEPT_DECISIONS), source)
     return state
+
+
+def is_edited(document: object) -> bool:
+    """Whether a document is a snapshot whose readable fields contradict its signed bytes."""
+    if not mapping(document).keys() >= _SNAPSHOT_KEYS:
+        return False
+    verdicts = verify(parse(document), None)
+    return any(problem.code == "readable_differs" for one in verdicts for problem in one.problems)
 
 
 def _listed(document: Json, name: str) -> list[Any]:

@@ -37,7 +37,7 @@ class Commit(NamedTuple):
     at: int
     """Commit time; 0 for state restored from disk at startup."""
     seconds: float | None
-    """The latency of its oldest change; None for an origin's first state."""
+    """The latency of its oldest change; None without a change, and for an origin's first state."""
     delay: Delay | None = None
 
 

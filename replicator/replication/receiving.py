@@ -247,11 +247,11 @@ def _clock_offset(sessions: Iterable[Session], cluster: str) -> int:
 
 
 def _delay(elements: OriginSet, taken: Taken, head: Head, arrived_at: int) -> Delay | None:
-    """Time a commit, unless it is a first state or a snapshot without a newer entry."""
+    """Time a commit, unless it is a first state or has no newer entry, as after a collection."""
     first = elements.since(taken.former_stamp, budget=0).entries
-    if taken.replaced and not (taken.former_stamp and first):
+    if not first or (taken.replaced and not taken.former_stamp):
         return None
-    return Delay(first[0][1] if first else head.stamp, head.observed_at, arrived_at)
+    return Delay(first[0][1], head.observed_at, arrived_at)
 
 
 def mismatch_problems(remotes: Mapping[Origin, RemoteOrigin]) -> list[Problem]:

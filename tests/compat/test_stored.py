@@ -41,6 +41,17 @@ def test_a_snapshot_verifies_unless_it_was_edited(release, tmp_path):
 
 
 @pytest.mark.parametrize("release", RELEASES)
+def test_diff_calls_a_snapshot_the_same_only_if_it_was_not_edited(release, tmp_path, capsys):
+    file, edited = FIXTURES / release / "snapshot.json", tmp_path / "edited.json"
+    edited.write_text(file.read_text().replace('"drained"', '"undrained"'))
+    for other in (file, edited):
+        main(["diff", str(file), str(other)])
+        printed = capsys.readouterr()
+        assert ("same state" in printed.out) == (other is file)
+        assert ("was edited" in printed.err) == (other is edited)
+
+
+@pytest.mark.parametrize("release", RELEASES)
 def test_every_setting_of_an_older_release_is_accepted_from_a_file_and_the_environment(release):
     def variables(section, prefix):
         for key, value in section.items():

@@ -89,3 +89,41 @@ async def test_an_invalid_source_file_keeps_its_endpoints_through_a_crash(tmp_pa
         assert agents.written("fjord")["mesa"] == ["10.40.1.1"]
         path.unlink()
         await agents.until(lambda: not agents.written("fjord").get("mesa"))
+
+
+@in_virtual_time
+async def test_a_service_kept_for_an_invalid_file_is_blamed_on_that_file(tmp_path, capsys):
+    async with two_clusters(tmp_path) as agents:
+        unready = yaml.safe_load(manifest("10.40.1.1"))
+        unready["endpoints"][0]["conditions"] = {"ready": False}
+        (tmp_path / "mesa" / "source" / "cart-aa1.yaml").write_text(yaml.safe_dump(unready))
+        await agents.clock.sleep(10)
+        await agents.kill("fjord-a")
+        (tmp_path / "fjord" / "source" / "cart-aa1.yaml").write_text("")
+        await agents.start("fjord-a")
+        await agents.clock.sleep(40)
+        explained = (await run_cli(agents, capsys, "explain", "shop/cart")).out
+        assert "a source file in fjord has been invalid" in explained.splitlines()[0]
+        assert "a source file in fjord" in (await run_cli(agents, capsys, "doctor")).out
+
+
+@in_virtual_time
+async def test_a_silent_cluster_qualifies_a_missing_export_and_a_snapshot(tmp_path, capsys):
+    async with two_clusters(tmp_path) as agents:
+        await agents.kill("mesa-a")
+        await agents.clock.sleep(40)
+        explained = (await run_cli(agents, capsys, "explain", "shop/new")).out
+        assert "no cluster is known to export it" in explained.splitlines()[0]
+        assert "mesa was last heard" in (await run_cli(agents, capsys, "snapshot", "export")).err
+
+
+@in_virtual_time
+async def test_lag_times_a_removal_but_not_the_collection_of_its_tombstone(tmp_path):
+    async with two_clusters(tmp_path) as agents:
+        await agents.clock.sleep(10)
+        _, before = agents["fjord-a"].views.status()["clusters"]
+        (tmp_path / "mesa" / "source" / "cart-aa1.yaml").unlink()
+        await agents.clock.sleep(40)
+        _, after = agents["fjord-a"].views.status()["clusters"]
+        assert int(after["head"]["floor"]) > int(before["head"]["floor"])
+        assert after["convergence_ms"]["count"] == before["convergence_ms"]["count"] + 1

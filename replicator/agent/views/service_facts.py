@@ -44,6 +44,7 @@ class FactReader:
         self.refusing = {name: refusing_ports(path.table) for name, path in prober.monitors.items()}
         self.planner, writer = local.imports.planner, local.imports.writer
         self._inventory, self._failed = self.planner.inventory, FailedOptIns(local)
+        self.kept = local.exporter.kept
         self.failing = {} if writer is None else writer.failing
         self.waiting = {} if writer is None else writer.waiting
         others = self._inventory.others
@@ -84,6 +85,9 @@ class FactReader:
         namespace, so this reveals nothing about those.
         """
         local = self._inventory.source.local(key)
+        if local.export is None and key in self.kept:
+            cure = "correct the file, which `replicator doctor` names"
+            return cure, f"a source file in {self._here} has been invalid since its agent started"
         if local.standing is ExportValidity.VALID or local.export is not None:
             return self._export_cure(local), ""
         is_missing = local.standing is ExportValidity.NO_SERVICE

@@ -154,7 +154,9 @@ class _Survey:
     def unexported(self) -> Iterator[tuple[ServiceKey, str, str]]:
         """Yield the local Services that only other clusters export, the unserved ones first."""
         source = self._inventory.source
-        keys = (key for key in self._shared if source.local(key).export is None)
+        keys = (
+            key for key in {*self._shared, *self._reader.kept} if source.local(key).export is None
+        )
         for key in sorted(keys, key=lambda key: (bool(self.ready_in(key)), key)):
             cure, cause = self._reader.export_advice(key)
             if cure:

@@ -279,4 +279,4 @@ async def test_explain_names_a_frozen_peer(fjord, mesa, name, cli, stack):
     stack.callback(os.kill, mesa.agent.pid, signal.SIGCONT)
     done = await cli(fjord, "explain", f"shop/{name}", "-o", "json")
     assert (done.status, [row["cluster"] for row in done.document["unchecked"]]) == (0, ["mesa"])
-    assert "mesa did not answer in time" in (await cli(fjord, "explain", f"shop/{name}")).out
+    assert "mesa did not answer" in (await cli(fjord, "explain", f"shop/{name}")).out

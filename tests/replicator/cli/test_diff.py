@@ -23,7 +23,7 @@ def run_diff(capsys: Capture, folder: Path, one: object, other: object) -> Comma
     return run(capsys, "diff", *files)
 
 
-def test_diff_compares_signed_bytes_and_ignores_descriptive_fields(
+def test_diff_compares_signed_bytes_and_reports_edited_fields(
     capsys: Capture, tmp_path: Path
 ) -> None:
     original = SignedClusterset().document()
@@ -33,8 +33,8 @@ def test_diff_compares_signed_bytes_and_ignores_descriptive_fields(
     for row in edited["entries"]:
         row |= {"tag": "mesa:1", "element": 5, "op": []}
     done = run_diff(capsys, tmp_path, original, edited)
-    assert (done.status, done.err) == (0, "")
-    assert done.out.endswith("have the same state.\n")
+    assert (done.status, "other.json was edited" in done.err) == (0, True)
+    assert done.out.endswith("agree in the part that was compared.\n")
 
 
 @pytest.mark.parametrize("place", ["entries", "origins"])

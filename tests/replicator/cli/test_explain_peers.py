@@ -25,7 +25,7 @@ async def test_peers_that_time_out_are_awaited_together_and_named(
         await agents.settle()
         assert (await agents.command(*words, "-o", "json")).document["complete"]
         monkeypatch.setattr(AgentClient, "explain", time_out_together)
-        assert "mesa, tundra did not answer in time" in (await agents.command(*words)).out
+        assert "mesa, tundra did not answer" in (await agents.command(*words)).out
         document = (await agents.command(*words, "-o", "json")).document
         assert [row["cluster"] for row in document["unchecked"]] == ["mesa", "tundra"]
         assert not document["complete"]
