@@ -92,3 +92,10 @@ def test_a_kept_import_is_cleaned_up_when_the_user_removes_it_or_its_policy(east
         east.store.put(manifest)
     assert not objects(east)
     assert not east.planner.warnings
+
+
+def test_a_new_agent_finishes_an_interrupted_deletion_without_creating_the_service_again(east):
+    east.exports = {}
+    east.delete(objects(east)["Service"])
+    east.start()
+    assert not objects(east)
