@@ -83,10 +83,10 @@ def is_reset(end):
 async def survivors(host, ends):
     """Tidy as the closer does until these sockets are reset, and return the keys of the rest."""
     for _ in range(500):
+        await host.tidy()  # Also closes the packet log of a connection test.
         if all(map(is_reset, ends.values())):
             break
         await asyncio.sleep(0.02)
-        await host.tidy()
     return [name for name, end in ends.items() if not is_reset(end)]
 
 
