@@ -85,11 +85,10 @@ async def test_views_and_checks_take_short_steps_and_hints_name_the_meant_servic
             asyncio.get_running_loop().call_soon(agents["fjord"].views.metrics)
             await agents.settle(0.1)
         longest = {"periodic checks and metrics": max(steps)}
+        client = AgentClient(parse_address(agents.address("fjord")), patience=900)
         for path in paths():
             with counted_steps(monkeypatch) as steps:
-                await agents.run_client(
-                    AgentClient(parse_address(agents.address("fjord")))._get, path
-                )
+                await agents.run_client(client._get, path)
             longest[path] = max(steps)
         warnings = (await agents.query("fjord", "status"))["warnings"]
     limit = FIXED_CALLS + CALLS_PER_SERVICE * size
