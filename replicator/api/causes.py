@@ -7,6 +7,7 @@ import time
 
 import orjson
 
+from clusters.clock import give_way
 from replicator.api.views import AgentViews
 from replicator.diagnosis.codes import Trait
 from replicator.diagnosis.coverage import Coverage, coverage_of
@@ -29,6 +30,7 @@ class Causes(Coverage):
 async def causes(views: AgentViews) -> Causes:
     """List the causes of the findings of this agent and its connected peers, worst first."""
     status = views.status()
+    await give_way()
     own = diagnosis_of(as_status(with_findings(status)))
     names = sorted(own.linked - {one.about for one in own.findings if one.has(Trait.GONE)})
     remote = await asyncio.gather(*(_ask(views, name) for name in names))
