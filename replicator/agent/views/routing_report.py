@@ -109,7 +109,8 @@ class RoutingReport:
         clusters = self.planner.inventory.remote_clusters()
         restrictions = self._restrictions()
         sole = without_alternative(self.planner.router)
-        left = smallest_remainders(self._routes())
+        routes = list(self._routes())
+        left = smallest_remainders(routes)
         return {
             "outcomes": {one.value: counts[one, True] + counts[one, False] for one in RouteOutcome},
             "affected": [
@@ -125,7 +126,7 @@ class RoutingReport:
             "local_zones": self._local_zones(),
             "local_nodes": self._local_nodes(),
             "local_endpoints": self._local_endpoints(),
-            "members": self._members(),
+            "members": self._members(routes),
             "warnings": list(self._warnings()),
             "restrictions": [self._restriction(one) for one in restrictions[:MAX_GROUPS]],
             "restrictions_omitted": len(restrictions[MAX_GROUPS:]),
@@ -318,7 +319,7 @@ class RoutingReport:
             "kept": _sample({key for key, _ in kept}),
         }
 
-    def _members(self) -> list[Members]:
+    def _members(self, routes: Routes) -> list[Members]:
         return [
             {
                 "cluster": name,
@@ -328,7 +329,7 @@ class RoutingReport:
                 "pods": _sample(found.pods),
                 "only": found.only,
             }
-            for name, found in members_by_cluster(self._routes()).items()
+            for name, found in members_by_cluster(routes).items()
         ]
 
     def _local_endpoints(self) -> list[LocalEndpoints]:
