@@ -35,7 +35,7 @@ class FailedOptIns:
             yield from self.of(service)
         if names := [str(service.key) for service in services[_DESCRIBED:]]:
             message = f"more opt-ins have no effect: {listed(names)}"
-            cure = "`replicator explain` gives the cause for each"
+            cure = "`replicator explain NAMESPACE/SERVICE` gives the cause for each"
             yield Problem("annotation_ignored", message, cure, count=len(names))
 
     def about(self, key: ServiceKey) -> Iterator[Problem]:

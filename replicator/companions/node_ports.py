@@ -343,7 +343,8 @@ class NodePorts:
         if services := [key for key in services if self._observed(key)]:
             message = f"the unused node ports of {listed([*map(str, services)])} stay open until "
             message += f"{listed(clusters) or 'every cluster'} has acknowledged the change"
-            cure = "reconnect that cluster; only if it will never return, `replicator forget` it"
+            cure = "reconnect that cluster; only if it will never return, "
+            cure += "run `replicator forget CLUSTER`"
             yield Problem("companions_retained", message, cure, clusters=tuple(clusters))
         if (error := self.known_ports.error) is not None:
             yield Problem(

@@ -213,7 +213,7 @@ def _fault(one: Mapping[str, Any], known: Iterable[str]) -> str:
     if one["type"] == "string_type" and isinstance(one["input"], list | dict):
         return "must be a single value, not a list or mapping"
     if one["type"] == "predicate_failed" and one["loc"][:2] == ("tls", "refused"):
-        return "expected a key ID from `replicator pki check`, a cluster name or operator/NAME"
+        return "expected a key ID from `replicator pki check FILE`, a cluster name or operator/NAME"
     what: str = one["msg"].removeprefix("Value error, ")
     return _MESSAGES.get(one["type"], what.replace("Input should", "must"))
 

@@ -43,7 +43,8 @@ def unmatched_settings(config: Config, seen: Collection[str] = ()) -> Iterator[P
             continue
         if kind == "key":
             cure = (
-                "compare it with `replicator explain` or `replicator pki check`; "
+                "compare it with `replicator explain NAMESPACE/SERVICE/ADDRESS` or "
+                "`replicator pki check FILE`; "
                 "this is expected if the key is no longer in use"
             )
         else:

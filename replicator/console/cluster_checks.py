@@ -68,6 +68,7 @@ def check_addresses(
             message = f"endpoints of {origin} cannot be used: they are inside this cluster's "
             message += f"pod CIDRs ({inside[0]}{more})"
             cure = f"set source.advertise to nodes in {origin}, or use distinct pod CIDRs"
+            cure += "; a headless Service needs distinct CIDRs"
             yield Finding("addresses_overlap", message, cure, about=origin)
 
 
@@ -80,7 +81,10 @@ def _get(context: str | None, *arguments: str) -> list[Json]:
 def _check_crds(crds: dict[str, Json]) -> Iterator[Finding]:
     for name in (_EXPORTS, _IMPORTS):
         if name not in crds:
-            cure = "to use ServiceExports, run kubectl create --filename deploy/chart/files/crds"
+            # The whole directory would fail on the CRD that exists.
+            file = f"/{name.partition('.')[0]}.yaml" if crds else ""
+            cure = "to use ServiceExports, "
+            cure += f"run `kubectl create --filename deploy/chart/files/crds{file}` in this cluster"
             yield Finding("crd_missing", f"CRD {name} is not installed", cure)
             continue
         served = {one["name"]: one for one in crds[name]["spec"]["versions"] if one["served"]}

@@ -142,10 +142,8 @@ class ServicePlanner:
         for cluster in unknown:
             services = listed([*map(str, sorted(inventory.services_of(cluster)))], 1)
             message = f"EndpointSlices of {services} come from cluster {cluster}, "
-            message += "which no agent knows; a backup may have restored them"
-            cure = f"if `replicator impact {cluster}` shows that no service needs them, "
-            cure += f"run `replicator drain {cluster}` to turn them off, "
-            cure += f"or `replicator forget {cluster}` to delete them"
+            message += "which no connected agent knows; a backup may have restored them"
+            cure = self._unknown_cluster_cure(cluster)
             found.append(Problem("unknown_cluster_slices", message, cure, clusters=(cluster,)))
         for cluster in sorted(inventory.staleness.doubtful.difference(unknown)):
             message = f"no update from {cluster} since startup; using its last known endpoints"
@@ -156,11 +154,23 @@ class ServicePlanner:
             message = f"{cluster} was stale and then removed {removed} of {written} of {key}'s "
             message += "endpoints; the removal is deferred"
             cure = f"wait for guard.fresh_for; if all that {cluster} removed is really gone, "
-            cure += f"apply it now: replicator release {cluster}"
+            cure += f"run `replicator release {cluster}` in each cluster that reports this"
             found.append(
                 Problem("withdrawal_held", message, cure, clusters=(cluster,), services=(str(key),))
             )
         return found
+
+    def _unknown_cluster_cure(self, cluster: str) -> str:
+        """Offer a drain, which applies in all clusters, only once every peer has been heard."""
+        others = self.inventory.others
+        heard_at = others.heard_at()
+        if unheard := sorted(peer for peer in others.expected() if heard_at.get(peer) is None):
+            return f"first restore the connection to {listed(unheard)}, which may know {cluster}"
+        return (
+            f"if {cluster} has left the clusterset and `replicator impact {cluster}` shows that no "
+            f"service needs them, run `replicator drain {cluster}` to turn them off, "
+            f"or `replicator forget {cluster}` to delete them"
+        )
 
     def release(self, cluster: str | None, key: ServiceKey | None) -> list[dict[str, object]]:
         """Apply deferred removals now and return them. None matches any cluster or service."""

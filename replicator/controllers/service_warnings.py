@@ -104,7 +104,10 @@ def _overlap_cure(view: ServiceView) -> str:
     service, imported = view.local.joined, view.imported
     if (service and service.headless) or (imported and imported.headless):
         return "Use distinct pod CIDRs: a headless Service needs routes between the pods."
-    return "Set source.advertise to nodes in the remote clusters, or use distinct pod CIDRs."
+    return (
+        "Set source.advertise to nodes in the remote clusters if they export no headless Service, "
+        "or use distinct pod CIDRs."
+    )
 
 
 def _some(items: Sequence[str]) -> str:

@@ -100,7 +100,8 @@ DECLARED: dict[tuple[Code, ...], Rule] = {
     ),
     ("digests_differ",): Rule(
         Trait.LINK_EFFECT,
-        step="a snapshot should repair this within a minute; if not, run `replicator diff`",
+        step="a snapshot should repair this within a minute; if not, compare the two "
+        "clusters with `replicator diff CLUSTER CLUSTER`",
     ),
     ("view_unconfirmed", "companions_retained"): Rule(Trait.LINK_EFFECT),
     ("own_clock_off", "clock_off"): Rule(kind=Kind.CLOCK),
@@ -160,7 +161,8 @@ DECLARED: dict[tuple[Code, ...], Rule] = {
     ("failover_off",): Rule(Trait.WARNING | Trait.BESIDE_FAULTS),
     ("open_connections_stay",): Rule(
         Trait.WARNING | Trait.SUGGESTION | Trait.BESIDE_FAULTS,
-        step="restart the clients that keep connections open, or set nodeAgent.enabled",
+        step="restart the clients that keep connections open; if target.mode is mcs, "
+        "you can set nodeAgent.enabled to true instead",
     ),
     ("fallback_off", "fallback_unset", "path_mtu_unknown"): Rule(Trait.WARNING | Trait.SUGGESTION),
 }

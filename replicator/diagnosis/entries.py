@@ -15,7 +15,7 @@ from replicator.diagnosis.impact import (
     stranded_by_drain,
     unable_to_write,
 )
-from replicator.diagnosis.reports import Diagnosis, Reports
+from replicator.diagnosis.reports import Diagnosis, Reports, answered
 from replicator.diagnosis.root_causes import PLACES, RootCause, union_of
 from replicator.diagnosis.services import may_be_intended
 from replicator.diagnosis.wording import MAX_NAMES, names_of, words_of
@@ -194,7 +194,9 @@ def _drain_candidate(cause: RootCause, reports: Reports) -> tuple[str, str] | No
         if one.code in {"packet_loss", "path_mtu"} and cluster == blamed:
             return cluster, "to move the other clusters' clients meanwhile"
         unheard = not blamed and not isinstance(reports.get(cluster), Diagnosis)
-        if one.code == "traffic_to_silent_cluster" and (cluster == blamed or unheard):
+        # A drain would also move the clients of a cluster that still reaches those pods.
+        is_up = any(cluster in other.answering for other in answered(reports).values())
+        if one.code == "traffic_to_silent_cluster" and (cluster == blamed or unheard) and not is_up:
             return cluster, f"if {cluster} is down"
     return None
 

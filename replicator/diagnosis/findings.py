@@ -296,7 +296,17 @@ def assess(status: Status) -> list[Finding]:
     return sorted(found.values(), key=lambda finding: -finding.exit_status)
 
 
-def _of_restriction(row: Restriction) -> Finding:
+def _possibly_down(status: Status) -> set[str | None]:
+    """Return the clusters whose pods fail probes, or that are silent and answer no probe."""
+    paths = {path["cluster"]: path["state"] for path in routing_of(status).get("paths") or []}
+    remote = {row.get("cluster") for row in status.get("clusters") or [] if not row.get("self")}
+    silent = remote.difference(_still_heard(status))
+    reached = {name for name, state in paths.items() if state == "reachable"}
+    failing = {name for name, state in paths.items() if state == "unreachable"}
+    return {*silent.difference(reached), *failing}
+
+
+def _of_restriction(row: Restriction, down: set[str | None]) -> Finding:
     cluster, service, setting = row["cluster"], row["service"], row["setting"]
     state = "is evacuated" if row["kind"] == "evacuate" else "is drained"
     undo = f"undrain {cluster}"
@@ -308,6 +318,8 @@ def _of_restriction(row: Restriction) -> Finding:
     message = f"{subject} {state} by {row['by']} since {moment(int(row['at']))}{until}{reason}"
     option = f" --service {service}" if service else ""
     cure = f"to end this, run `replicator {undo}{option}`"
+    if cluster in down:
+        cure = f"{cluster} may be down, so check its pods before you end this"
     if row["kind"] == "weight" and setting:
         return Finding("cluster_weighted", message, cure, about=cluster, key=message)
     use = "never use it" if setting == "drained-last" else "use it only as a last resort"
@@ -315,8 +327,9 @@ def _of_restriction(row: Restriction) -> Finding:
     return Finding("cluster_excluded", message, cure, about=cluster, key=message)
 
 
-def _of_restrictions(routing: RoutingStatus) -> Iterator[Finding]:
-    yield from map(_of_restriction, routing.get("restrictions") or [])
+def _of_restrictions(status: Status) -> Iterator[Finding]:
+    routing, down = routing_of(status), _possibly_down(status)
+    yield from (_of_restriction(row, down) for row in routing.get("restrictions") or [])
     if omitted := routing.get("restrictions_omitted"):
         message = f"drains and weights that are not listed: {omitted}"
         yield Finding("restrictions_omitted", message)
@@ -328,8 +341,10 @@ def notices_of(status: Status) -> list[Finding]:
     found = list(_of_routes(routing, fault=False))
     if omitted := routing.get("affected_omitted"):
         message = f"affected services that are not listed: {omitted}"
-        found.append(Finding("services_affected", message, "see `replicator explain`", 0))
-    found += _of_restrictions(routing)
+        found.append(
+            Finding("services_affected", message, "see `replicator explain NAMESPACE/SERVICE`", 0)
+        )
+    found += _of_restrictions(status)
     found += untested_mtu(status)
     outcomes = {group["outcome"] for group in routing.get("affected") or []}
     drained = any(one.code == "cluster_excluded" for one in found)

@@ -101,8 +101,8 @@ def of_services(cluster: str, row: FailingServices) -> Finding:
     pods = "the pods at those addresses" if endpoints else f"its pods in {cluster}"
     cure = (
         f"check that {pods} listen, and the firewalls and NetworkPolicies on the "
-        "way; if a policy blocks only the agent, allow the agent, annotate the Service with "
-        'replicator.dev/probe: "false", or set probes.services to false'
+        "way; if a policy blocks only the agent, allow the agent, or annotate the Service with "
+        'replicator.dev/probe: "false"'
     )
     status = CHECK_FAILED if row["in_use"] and code != "service_unverified" else 0
     ports = Sample(len(row["ports"]), tuple(map(str, row["ports"])))

@@ -44,7 +44,11 @@ def of_traces(status: Status) -> Iterator[Finding]:
         yield Symptom("service_warning", message, found.cure, facts=facts)
     if untraced := traces["untraced"]:
         message = f"services that may have no endpoint but were not traced: {untraced}"
-        yield Finding("service_warning", message, "`replicator explain` traces any one of them")
+        yield Finding(
+            "service_warning",
+            message,
+            "`replicator explain NAMESPACE/SERVICE` traces any one of them",
+        )
 
 
 def _services(row: TraceRow) -> Sample:

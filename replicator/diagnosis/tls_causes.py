@@ -113,7 +113,8 @@ def _bundles(views: Views, paths: frozenset[Path]) -> Iterator[TlsCause]:
             message = f"its CA differs from that of {others}"
             cure = f"issue {odd} a certificate from the CA of {others}"
         message += ", and neither side trusts the other, as after a second `replicator init`"
-        cure += " (`replicator pki issue`), and install that CA's ca.crt as the trust bundle"
+        cure += f" (`replicator pki issue DIR --ca CA --cluster {odd or 'ID'} --host HOST`), "
+        cure += "and install that CA's ca.crt as the trust bundle"
         yield TlsCause(suspect, message, cure)
     lacking: dict[frozenset[str], list[str]] = {}
     for verifier in sorted({source for source, _ in paths - mutual}):

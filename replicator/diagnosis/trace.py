@@ -110,12 +110,22 @@ def _obstacles(facts: ServiceFacts, offer: Offer, missing: set[Use]) -> Iterator
         yield from _unusable(here, offer, missing)
     if offer.undrain:
         message = f"{there} is drained with --last"
-        yield Trace(Step.DRAINED, (there,), message, f"run `replicator undrain {offer.undrain}`")
+        yield Trace(Step.DRAINED, (there,), message, _drain_cure(offer))
     if facts.write_fails and not offer.unreachable:
         message = f"the agent of {here} cannot write its objects"
         cure = f"check the API server, admission policies, quotas and the agent's RBAC in {here}"
         yield Trace(Step.NOT_WRITTEN, (here,), message, cure)
     yield _unreachable([there]) if offer.unreachable else _not_heard([there])
+
+
+def _drain_cure(offer: Offer) -> str:
+    """Advise on a drain of the last pods, whose end would move other services' clients too."""
+    if offer.unreachable or not offer.heard:
+        return f"{offer.cluster} may be down; restore it, or repeat the drain without --last"
+    return (
+        f"if {offer.cluster} is ready for traffic, run `replicator undrain {offer.undrain}`; "
+        "to use it only as a last resort, repeat the drain without --last"
+    )
 
 
 def _unusable(here: str, offer: Offer, missing: set[Use]) -> Iterator[Trace]:

@@ -262,7 +262,7 @@ def _unserved(cause: RootCause) -> Words:
     found, clients = cause.traces[0], names_of(seen.observer for seen in cause.evidence)
     if len({other.clusters for other in cause.traces}) > 1:  # Only idle services share an entry.
         places = names_of(sorted(name for other in cause.traces for name in other.clusters))
-        cure = f"{found.cure}; `replicator explain` shows where each is exported"
+        cure = f"{found.cure}; `replicator explain NAMESPACE/SERVICE` shows the exporters"
         found = found._replace(message=f"their Services select no pod in {places}", cure=cure)
         found = found._replace(details=())
     errors = [seen.finding.message for seen in cause.effects if seen.finding.exit_status]

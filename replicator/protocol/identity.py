@@ -21,7 +21,7 @@ from clusters.problem import Code
 from crdt.stamp import is_label
 from replicator.errors import ProtocolError
 
-_HINT = "issue the certificate with `replicator pki issue`, which sets the SPIFFE ID"
+_HINT = "issue a certificate with a SPIFFE ID (see `replicator pki issue --help`)"
 _NAME_LIMIT = 253
 _REASON_LIMIT = 200
 

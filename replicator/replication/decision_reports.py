@@ -14,7 +14,8 @@ from replicator.units import plural
 
 DAY_NS = 86400 * 10**9
 REISSUE = (
-    "issue a certificate from this clusterset's CA with `replicator pki issue --operator NAME`"
+    "issue a certificate from this clusterset's CA with "
+    "`replicator pki issue DIR --ca CA --operator NAME`"
 )
 
 
@@ -37,7 +38,7 @@ def expiry_problems(expiring: Iterable[tuple[str, int]], wall_ns: int) -> list[P
             f"decisions by {by} ({number} in force) expire with that operator's "
             f"certificate in {plural((end - wall_ns) // DAY_NS, 'day')}: see replicator history",
             "repeat the decisions with a new certificate from "
-            "`replicator pki issue --operator NAME`",
+            "`replicator pki issue DIR --ca CA --operator NAME`",
         )
         for (by, end), number in sorted(Counter(expiring).items())
     ]

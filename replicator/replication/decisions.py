@@ -226,7 +226,7 @@ class Decisions:
     def refusal(self, cluster: str) -> ProtocolError:
         """Build the error that is sent to a forgotten cluster."""
         by = self._members[cluster].by
-        cure = f"run `replicator admit {cluster}` against a member cluster to readmit it"
+        cure = f"if it should rejoin, run `replicator admit {cluster}` against a member cluster"
         detail = f"{cluster} was forgotten by {by}"
         return ProtocolError(detail, cure=cure, code="cluster_forgotten")
 

@@ -194,7 +194,8 @@ def _out_of_reach(cluster: str) -> Problem:
     message = f"the key of {cluster} signed an epoch too high to supersede and may be compromised"
     cure = (
         f"issue {cluster} a new certificate, add the old key to tls.refused on every agent, then "
-        f"run: replicator forget {cluster}, replicator admit {cluster}"
+        f"run `replicator forget {cluster}` and `replicator admit {cluster}` against another "
+        "cluster's agent"
     )
     return Problem("epoch_out_of_reach", message, cure)
 

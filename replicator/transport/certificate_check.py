@@ -36,9 +36,10 @@ _NEEDED = {
 }
 """Extensions required by strict verification: the first unless self-issued, the rest in CAs."""
 _EDDSA = (x509.SignatureAlgorithmOID.ED25519, x509.SignatureAlgorithmOID.ED448)
-_ISSUE = "issue a new certificate with `replicator pki issue`"
+_ISSUE = "issue a new certificate (see `replicator pki issue --help`)"
 _NEW_AUTHORITY = (
-    "create a new CA with `replicator pki init`, and trust both CAs during the rotation"
+    "create a new CA with `replicator pki init DIR --clusterset NAME`, "
+    "and trust both CAs during the rotation"
 )
 
 

@@ -85,7 +85,7 @@ def _context(side: int, own: Material) -> ssl.SSLContext:
     except (ssl.SSLError, OSError) as error:
         message = f"the TLS library rejected the certificate, key or trust bundle: {error}"
         raise PkiError(
-            message, cure="issue a new certificate and key with `replicator pki issue`"
+            message, cure="issue a new certificate and key (see `replicator pki issue --help`)"
         ) from error
     return context
 
@@ -100,7 +100,7 @@ def prove(server: ssl.SSLContext, client: ssl.SSLContext) -> None:
         client.wrap_bio(to_client, to_server),
         server.wrap_bio(to_server, to_client, server_side=True),
     ]
-    cure = "issue a new certificate and key with `replicator pki issue`"
+    cure = "issue a new certificate and key (see `replicator pki issue --help`)"
     try:
         for _ in range(_FLIGHTS):
             sides = [side for side in sides if not _step(side)]

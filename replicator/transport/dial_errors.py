@@ -23,7 +23,7 @@ from replicator.transport.credentials import Credentials
 _ALERTS = {
     "CERTIFICATE_EXPIRED": (
         "this agent's certificate has expired by the peer's clock",
-        "check both clocks, or issue a new certificate with `replicator pki issue`",
+        "check both clocks, or issue a new certificate (see `replicator pki issue --help`)",
     ),
     "UNKNOWN_CA": (
         "the peer does not trust the CA that issued this agent's certificate",
@@ -31,19 +31,19 @@ _ALERTS = {
     ),
     "BAD_CERTIFICATE": (
         "this agent's certificate is not valid yet by the peer's clock, or failed verification",
-        "check both clocks, and run `replicator pki check` on the certificate",
+        "check both clocks, and run `replicator pki check FILE` on the certificate",
     ),
     "UNSUPPORTED_CERTIFICATE": (
         "this agent's certificate does not allow client authentication",
-        "issue a certificate with client authentication, as `replicator pki issue` does",
+        "issue a certificate with client authentication (see `replicator pki issue --help`)",
     ),
     "CERTIFICATE_UNKNOWN": (
         "the peer does not accept this agent's certificate",
-        "run `replicator pki check` on the certificate and issue a new one",
+        "run `replicator pki check FILE` on the certificate and issue a new one",
     ),
     "CERTIFICATE_REQUIRED": (
         "the peer received no client certificate",
-        "run `replicator pki check` on this agent's certificate",
+        "run `replicator pki check FILE` on this agent's certificate",
     ),
 }
 _PROTOCOL = ("WRONG_VERSION_NUMBER", "UNSUPPORTED_PROTOCOL", "PROTOCOL_VERSION", "HTTP_REQUEST")
@@ -195,7 +195,7 @@ def _their_certificate(error: ssl.SSLCertVerificationError, attempt: Attempt) ->
             "bundle of every agent"
         )
     else:
-        cure = f"run `replicator pki check` on the certificate of {attempt.cluster}"
+        cure = f"run `replicator pki check FILE` on the certificate of {attempt.cluster}"
     return RefusedError(message, cure=cure, code="untrusted_peer")
 
 

@@ -72,7 +72,7 @@ def parse_certificates(data: bytes, name: str) -> list[x509.Certificate]:
         except (x509.UnsupportedGeneralNameType, UnsupportedAlgorithm) as error:
             message = f"{name}: certificate {number} uses an unsupported algorithm or name type"
             raise PkiError(
-                message, cure="issue a new certificate with `replicator pki issue`"
+                message, cure="issue a new certificate (see `replicator pki issue --help`)"
             ) from error
         if certificate not in found:
             found.append(certificate)
@@ -101,7 +101,7 @@ def parse_key(data: bytes, name: str) -> PrivateKey:
     message = f"{name} is not an RSA (2048 bits or more), P-256 or P-384 key"
     raise PkiError(
         message,
-        cure="issue a new certificate and key with `replicator pki issue`",
+        cure="issue a new certificate and key (see `replicator pki issue --help`)",
         code="unsupported_key",
     )
 

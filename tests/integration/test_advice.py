@@ -2,34 +2,19 @@
 
 import re
 import shlex
-from contextlib import asynccontextmanager
 
 import pytest
 
-from replicator.transport.certificate_authority import issue_operator, save_pair
 from testbed.virtual.object_store import clone
 from testbed.virtual.virtual_loop import in_virtual_time
-from tests.integration.mistaken_clusterset import GLOBAL, mistaken_clusterset
+from tests.integration.advised_clusterset import BALANCED, CLUSTERS, advised_clusterset
 
-CLUSTERS = ("fjord", "mesa", "tundra")
-BALANCED = GLOBAL | {"replicator.dev/affinity": "none"}
 MEMBERS = {"annotations": BALANCED | {"replicator.dev/hostnames": "true"}, "clusterIP": "None"}
 
 
 @pytest.fixture
 def clusterset(tmp_path_factory, capsys, monkeypatch):
-    @asynccontextmanager
-    async def running():
-        folder = tmp_path_factory.mktemp("a")
-        async with mistaken_clusterset(folder, capsys, CLUSTERS) as agents:
-            operator = issue_operator(agents.authority, "kim", agents.now)
-            save_pair(operator, agents.authority, folder / "operator")
-            monkeypatch.setenv("REPLICATOR_OPERATOR", str(folder / "operator"))
-            for cluster, name in ((one, name) for one in CLUSTERS for name in ("cart", "web")):
-                agents.deploy(cluster, name, annotations=BALANCED)
-            yield agents
-
-    return running()
+    return advised_clusterset(tmp_path_factory.mktemp("a"), capsys, monkeypatch)
 
 
 async def deploy_db(agents, cluster, count, **fields):

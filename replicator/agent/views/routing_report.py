@@ -429,7 +429,9 @@ class RoutingReport:
             for text in nsmallest(MAX_NAMES, messages):
                 yield {"reason": reason, "message": text, "services": _sample(messages.pop(text))}
             if rest := set[ServiceKey]().union(*messages.values()):
-                text = f"More {reason} warnings. Run `replicator explain` on each service."
+                text = (
+                    f"More {reason} warnings. Run `replicator explain NAMESPACE/SERVICE` on each."
+                )
                 yield {"reason": reason, "message": text, "services": _sample(rest)}
 
 

@@ -28,7 +28,7 @@ from replicator.probing.groups import ServicePort
 from replicator.probing.prober import Prober
 from replicator.probing.refusals import refusing_ports
 from replicator.replication.session import LAGGING_RELAYED_SECONDS
-from replicator.routing.model import Output
+from replicator.routing.model import DataPath, Output, Reachability
 from replicator.routing.reasons import UNREACHABLE_REASONS
 from replicator.routing.uses import ANY_USE, Use, served_uses
 
@@ -217,6 +217,9 @@ class FactReader:
             export, published = None, usable  # A global Service is no part of an import.
         routed = part.endpoints if part else _NONE
         overlapping = published if view.overlaps else _NONE
+        # The route gives a drain as its reason even if the cluster is unreachable too.
+        undrain, path = self._undrain(name, key), self.planner.router.paths.get(name, DataPath())
+        is_dark = bool(undrain) and path.state is Reachability.UNREACHABLE
         return Offer(
             cluster=name,
             published=published,
@@ -228,8 +231,8 @@ class FactReader:
             listed=name == self._here or preview.route.policy.failover.permits(name),
             hidden_by=hidden_by,
             overlaps=any(pod.ready and pod.address in view.overlaps for pod in overlapping),
-            undrain=self._undrain(name, key),
-            unreachable=part is not None and part.reason in UNREACHABLE_REASONS,
+            undrain=undrain,
+            unreachable=is_dark or (part is not None and part.reason in UNREACHABLE_REASONS),
             refusing=self._refused_uses(name, key, routed),
         )
 

@@ -105,8 +105,7 @@ def test_slices_of_an_unknown_cluster_are_reported():
     east.others.member = lambda name: name == "west"
     east.settle(10)
     problems = {one.code: one.cure for one in east.planner.problems()}
-    assert problems["unknown_cluster_slices"].startswith("if `replicator impact north` shows")
-    assert "replicator forget north" in problems["unknown_cluster_slices"]
+    assert problems["unknown_cluster_slices"].endswith("which may know north")
     assert "west" in problems["view_unconfirmed"]
 
 

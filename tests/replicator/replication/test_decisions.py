@@ -563,7 +563,7 @@ def test_agent_rejects_a_submitted_decision_without_an_operator_signature() -> N
         with pytest.raises(RefusedError) as caught:
             mesh["fjord"].replica.decisions.accept(bad, mesh["fjord"].wall_ns)
         assert caught.value.code == "not_an_operator"
-        assert "pki issue --operator" in caught.value.cure
+        assert "pki issue DIR --ca CA --operator" in caught.value.cure
 
 
 def test_decided_message_is_applied_only_if_operator_signed_and_newer() -> None:
