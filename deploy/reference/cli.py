@@ -28,14 +28,18 @@ def _leaves(context: Context) -> Iterator[Context]:
         yield from _leaves(Context(inner, info_name=name, parent=context))
 
 
-def _help(context: Context) -> Iterator[str]:
-    """Render a command's usage, description and epilog."""
-    command = context.command
-    usage = " ".join((context.command_path, *command.collect_usage_pieces(context)))
-    yield f"{code(usage)}\n"
-    for paragraph in f"{command.help}\n\n{command.epilog or ''}".strip().split("\n\n"):
+def _usage(context: Context) -> list[str]:
+    """Render the order of a command's arguments, if it has any."""
+    pieces = [x for x in context.command.collect_usage_pieces(context) if x != "[OPTIONS]"]
+    return [f"{code(' '.join((context.command_path, *pieces)))}\n"] if pieces else []
+
+
+def _paragraphs(text: str | None) -> Iterator[str]:
+    """Render a command's description or epilog."""
+    for paragraph in filter(None, (text or "").strip().split("\n\n")):
         if paragraph.startswith("\b"):  # Click's marker for preformatted text.
-            yield f"```text\n{dedent(paragraph[1:]).strip()}\n```\n"
+            lines = paragraph[1:].removeprefix("\nExamples:")
+            yield f"```text\n{dedent(lines).strip()}\n```\n"
         else:
             yield f"{prose(paragraph)}\n"
 
@@ -48,6 +52,8 @@ def _arguments(context: Context) -> list[tuple[str, str]]:
             name, description = record
             if parameter.param_type_name == "argument":
                 name = parameter.metavar or name
+                description = description.removesuffix("[required]")  # The usage shows that.
+            name = name.replace(" range>", ">")
             rows.append((code(name), prose(description)))
     return list(dict.fromkeys(rows))
 
@@ -60,12 +66,21 @@ def commands() -> str:
         for row, uses in Counter(chain.from_iterable(arguments.values())).items()
         if uses >= _COMMON and (flag := re.search(r"--[\w-]+", row[0]))
     }
-    parts = [*_help(root), definitions(_arguments(root))]
-    parts += ["## Common options\n", definitions(common)]
+    parts = [*_paragraphs(root.command.help), definitions(_arguments(root))]
+    parts += [*_paragraphs(root.command.epilog), "## Common options\n", definitions(common)]
+    described: dict[object, str] = {}
     for context, rows in arguments.items():
-        parts += [f"## {context.command_path.partition(' ')[2]}\n", *_help(context)]
+        command, name = context.command, context.command_path.partition(" ")[2]
+        parts.append(f"## {name}\n")
+        if (first := described.setdefault((command.help, *rows), name)) != name:
+            parts.append(f"This is another name for [`{first}`](#{first.replace(' ', '-')}).\n")
+            continue
+        parts += [*_usage(context), *_paragraphs(command.help)]
         if own := [row for row in rows if row not in common]:
             parts.append(definitions(own))
         if shared := [code(common[row]) for row in rows if row in common]:
             parts.append(f"[Common options](#common-options): {', '.join(shared)}\n")
+        # Without options of its own, a command's examples add little to its usage.
+        if any(term.startswith("`-") for term, _ in own):
+            parts += _paragraphs(command.epilog)
     return "\n".join(parts)

@@ -28,7 +28,14 @@ def tables() -> str:
     rules = yaml.safe_load((ROOT / "deploy/chart/files/alerts.yaml").read_text("utf-8"))
     alerts = {rule["alert"]: rule["expr"] for group in rules["groups"] for rule in group["rules"]}
     kinds: dict[str, list[tuple[str, str, str]]] = {}
+    constant = []
     for metric in (*Metrics("local").declarations, *NodeMetrics().declarations):
-        kinds.setdefault(type(metric.metric).__name__, []).append(_row(metric, alerts))
+        if metric.description.startswith("Deprecated and always 0"):
+            labels = f"{{{','.join(metric.labels)}}}" if metric.labels else ""
+            constant.append(code(metric.name + labels))
+        else:
+            kinds.setdefault(type(metric.metric).__name__, []).append(_row(metric, alerts))
     headings = "Metric", "Labels", "Description"
-    return "\n".join(f"## {kind}s\n\n{table(headings, kinds[kind])}" for kind in sorted(kinds))
+    parts = [f"## {kind}s\n\n{table(headings, kinds[kind])}" for kind in sorted(kinds)]
+    unused = f"These metrics are deprecated and always 0: {', '.join(constant)}."
+    return "\n".join((*parts, f"## Unused metrics\n\n{unused}\n"))

@@ -1,78 +1,166 @@
 """Generates the API reference of ``crdt`` and its test kit from their source."""
 
 import ast
-import re
+from collections.abc import Iterator
 from functools import cache
 from importlib import import_module
 from itertools import pairwise
 
 from deploy.reference.markdown import ROOT, prose
 
+_MEANINGS = "crdt.testing.meanings"
+"""Its functions share one signature, which the page's introduction gives."""
 _HIDDEN = frozenset({"__hash__", "__post_init__", "__repr__", "__slots__"})
 """Special members that callers do not use directly."""
-_INTERNAL_DECORATORS = frozenset({"@accepts_type_arguments"})
+_OPERATORS = {
+    "__contains__": "`in`",
+    "__copy__": "`copy.copy`",
+    "__eq__": "`==`",
+    "__iter__": "iteration",
+    "__len__": "`len`",
+    "__lt__": "ordering",
+}
+"""Special methods with their standard meanings, which are only named."""
+_WIDTH = 88
+Definition = tuple[ast.stmt, str]
+"""A statement and its docstring, as Markdown."""
 
 
-def _name(node: ast.stmt) -> str:
-    """Return the name that a statement defines, or ``_`` unless it defines exactly one."""
-    match node:
-        case ast.ClassDef(name=name) | ast.FunctionDef(name=name):
-            return name
-        case ast.Assign(targets=[ast.Name(id=name)]) | ast.AnnAssign(target=ast.Name(id=name)):
-            return name
-    return "_"
+def _definitions(body: list[ast.stmt]) -> dict[str, Definition]:
+    """Return the public definitions of a module or class, by name."""
+    found: dict[str, Definition] = {}
+    for node, after in pairwise([*body, ast.Pass()]):
+        match node:
+            case ast.ClassDef(name=name) | ast.FunctionDef(name=name):
+                about = ast.get_docstring(node)
+            case ast.Assign(targets=[ast.Name(id=name)]) | ast.AnnAssign(target=ast.Name(id=name)):
+                about = ast.get_docstring(ast.Module([after], []))
+            case _:
+                continue
+        if name not in _HIDDEN and (name.endswith("__") or not name.startswith("_")):
+            found[name] = node, prose(about or "")
+    return found
 
 
-def _outline(node: ast.stmt, lines: list[str], about: ast.stmt | None = None) -> list[str]:
-    """Return a definition without bodies and private names; ``about`` may be its docstring."""
-    shown = lines[node.lineno - 1 : node.end_lineno]
-    if isinstance(node, ast.ClassDef | ast.FunctionDef):
-        kept = (ast.expr if isinstance(node, ast.ClassDef) else ast.Name,)
-        shown = [lines[x.lineno - 1] for x in node.decorator_list if isinstance(x, kept)]
-        shown = [line for line in shown if line.strip() not in _INTERNAL_DECORATORS]
-        shown += lines[node.lineno - 1 : node.body[0].lineno - 1]
-    match about:
-        case ast.Expr(value=ast.Constant()):
-            shown += lines[about.lineno - 1 : about.end_lineno]
-    if isinstance(node, ast.ClassDef):
-        method = False
-        for inner, after in pairwise([*node.body, ast.Pass()]):
-            name = _name(inner)
-            if name not in _HIDDEN and (name.endswith("__") or not name.startswith("_")):
-                # The formatter checks this page too, and wants blank lines around methods.
-                follows_method, method = method, isinstance(inner, ast.FunctionDef)
-                shown += [""] * ((method or follows_method) and not shown[-1].endswith(":"))
-                shown += _outline(inner, lines, inner.body[0] if method else after)
-    shown[-1] += " ..." * shown[-1].endswith(":")
-    return shown
+def _parameter(name: str, annotation: ast.expr | None, default: ast.expr | None = None) -> str:
+    """Render a parameter or a field. Of a ``field(...)``, only the default concerns a caller."""
+    if isinstance(default, ast.Call) and ast.unparse(default.func) == "field":
+        options = {keyword.arg: keyword.value for keyword in default.keywords}
+        factory = options.get("default_factory")
+        default = ast.Call(factory, [], []) if factory else options.get("default")
+    typed = f"{name}: {ast.unparse(annotation)}" if annotation else name
+    return f"{typed} = {ast.unparse(default)}" if default else typed
+
+
+def _parameters(function: ast.FunctionDef) -> Iterator[str]:
+    """Yield the parameters that a caller passes."""
+    given = function.args
+    positional = [*given.posonlyargs, *given.args]
+    defaults = dict(zip(reversed(positional), reversed(given.defaults), strict=False))
+    for one in positional:
+        if one.arg not in {"self", "cls"}:
+            yield _parameter(one.arg, one.annotation, defaults.get(one))
+    if given.vararg:
+        yield _parameter(f"*{given.vararg.arg}", given.vararg.annotation)
+    elif given.kwonlyargs:
+        yield "*"
+    for one, default in zip(given.kwonlyargs, given.kw_defaults, strict=True):
+        yield _parameter(one.arg, one.annotation, default)
+    if given.kwarg:
+        yield _parameter(f"**{given.kwarg.arg}", given.kwarg.annotation)
+
+
+def _result(function: ast.FunctionDef) -> str:
+    result = ast.unparse(function.returns) if function.returns else "None"
+    return "" if result == "None" else f" -> {result}"
+
+
+def _call(name: str, parameters: list[str], result: str = "") -> str:
+    """Render a signature, with a line for each parameter if it is long."""
+    line = f"{name}({', '.join(parameters)}){result}"
+    if len(line) <= _WIDTH:
+        return f"`{line}`"
+    lines = "".join(f"    {parameter},\n" for parameter in parameters)
+    return f"```text\n{name}(\n{lines}){result}\n```"
+
+
+def _decorators(node: ast.ClassDef | ast.FunctionDef) -> str:
+    return " ".join(map(ast.unparse, node.decorator_list))
+
+
+def _member(owner: str, node: ast.stmt, about: str) -> str:
+    """Render a method, property or attribute as a list item."""
+    if not isinstance(node, ast.FunctionDef):
+        term = ast.unparse(node)
+    elif "property" in _decorators(node):
+        term = _parameter(node.name, node.returns)
+    else:
+        prefix = f"{owner}." if "classmethod" in _decorators(node) else ""
+        term = f"{prefix}{node.name}({', '.join(_parameters(node))}){_result(node)}"
+    return f"- `{term}`: {' '.join(about.split())}".removesuffix(": ")
+
+
+def _constructor(node: ast.ClassDef) -> Iterator[str]:
+    """Yield the signature and description of ``__init__``, or the fields of a record."""
+    members = _definitions(node.body)
+    init, about = members.get("__init__", (None, ""))
+    fields = [
+        _parameter(name, inner.annotation, inner.value)
+        for name, (inner, _) in members.items()
+        if isinstance(inner, ast.AnnAssign)
+    ]
+    if isinstance(init, ast.FunctionDef):
+        yield from (_call(node.name, [*_parameters(init)]), about)
+    elif fields:
+        yield _call(node.name, ["*", *fields] if "kw_only=True" in _decorators(node) else fields)
+
+
+def _class(node: ast.ClassDef, *, deprecated: bool) -> Iterator[str]:
+    """Yield the paragraphs on a class's constructor, members and bases."""
+    items, operators, outdated = [], [], []
+    for name, (inner, about) in _definitions(node.body).items():
+        if name == "__init__" or (isinstance(inner, ast.AnnAssign) and not about):
+            continue
+        if name in _OPERATORS:
+            operators.append(_OPERATORS[name])
+        elif deprecated or about.startswith("Deprecated:"):
+            outdated.append(f"`{name}`")
+        else:
+            items.append(_member(node.name, inner, about))
+    yield from _constructor(node)
+    yield "\n".join(items)
+    bases = [f"`{x}`" for x in map(ast.unparse, node.bases) if not x.startswith("Generic[")]
+    notes = {"It extends": bases, "It supports": operators, "Deprecated methods:": outdated}
+    yield " ".join(f"{lead} {', '.join(names)}." for lead, names in notes.items() if names)
 
 
 @cache
-def _parsed(module: str) -> tuple[list[ast.stmt], list[str]]:
-    """Return a module's statements and its lines without comments."""
+def _parsed(module: str) -> list[ast.stmt]:
     path = ROOT / module.replace(".", "/")
     path = path / "__init__.py" if path.is_dir() else path.with_suffix(".py")
-    text = path.read_text("utf-8")
-    return ast.parse(text).body, re.sub("  # .*", "", text).splitlines()
+    return ast.parse(path.read_text("utf-8")).body
 
 
-def _definition(package: str, name: str) -> str:
-    """Render the docstring and outline of an exported name."""
-    imports = (node for node in _parsed(package)[0] if isinstance(node, ast.ImportFrom))
+def _export(package: str, name: str) -> Iterator[str]:
+    """Yield the paragraphs on an exported name."""
+    imports = (node for node in _parsed(package) if isinstance(node, ast.ImportFrom))
     origins = (str(x.module) for x in imports if name in {alias.name for alias in x.names})
-    module = next(origins, package)
-    body, lines = _parsed(module)
-    node, after = next(pair for pair in pairwise([*body, ast.Pass()]) if _name(pair[0]) == name)
-    about = node if isinstance(node, ast.ClassDef | ast.FunctionDef) else ast.Module([after], [])
-    source = "\n".join(_outline(node, lines))
-    return f"### {name}\n\n{prose(ast.get_docstring(about) or '')}\n\n```python\n{source}\n```\n"
+    node, about = _definitions(_parsed(next(origins, package)))[name]
+    yield from (f"### {name}", about)
+    if isinstance(node, ast.ClassDef):
+        yield from _class(node, deprecated=about.startswith("Deprecated"))
+    elif not isinstance(node, ast.FunctionDef):
+        yield f"`{ast.unparse(node)}`"
+    elif package != _MEANINGS:
+        yield _call(name, [*_parameters(node)], _result(node))
 
 
 def packages() -> str:
     """Render every exported name of the public packages."""
     parts = []
-    for package in ("crdt.testing", "crdt.testing.meanings", "crdt"):
+    for package in ("crdt.testing", _MEANINGS, "crdt"):
         front = import_module(package)
-        parts.append(f"## {package}\n\n{prose(str(front.__doc__))}\n")
-        parts += [_definition(package, name) for name in front.__all__]
-    return "\n".join(parts)
+        parts += [f"## {package}", prose(str(front.__doc__))]
+        for name in front.__all__:
+            parts += _export(package, name)
+    return "\n\n".join(filter(None, parts)) + "\n"
