@@ -37,6 +37,24 @@ async def both(shared_mesh, run_folder):
     await asyncio.gather(*(cluster.clear() for cluster in clusters))
 
 
+@pytest_asyncio.fixture(scope="module", loop_scope="session")
+async def three_mesh(programs, crds, run_folder, request):
+    async with AsyncExitStack() as stack:
+        folder = run_folder / request.path.stem
+        yield await start_mesh(stack, programs, crds, folder, "fjord", "mesa", "tundra"), folder
+
+
+@pytest_asyncio.fixture(loop_scope="session")
+async def clusters(three_mesh):
+    """Another fjord and mesa, with tundra as a third cluster."""
+    mesh, folder = three_mesh
+    await mesh.start_all()
+    found = [Cluster(mesh.planes[one], mesh.agents[one], folder / "agents") for one in mesh.planes]
+    yield found
+    for cluster in found:
+        await cluster.clear()
+
+
 @pytest_asyncio.fixture(loop_scope="session")
 async def fallback(fjord):
     """Restart fjord's agent with ``target.fallback``."""

@@ -15,7 +15,6 @@ import pytest_asyncio
 import yaml
 
 from replicator.console import cluster_access
-from testbed.agent_programs import change_config
 from testbed.kube import tools
 from testbed.kube.api import Api
 from testbed.kube.processes import Program
@@ -24,10 +23,11 @@ from testbed.policy_node import policies_in
 from testbed.policy_objects import block, policy, to_namespace
 from testbed.policy_oracle import allows
 from testbed.waiting import eventually
-from tests.e2e.multicluster import of_service
+from tests.e2e.multicluster import CRDS, of_service
 from tests.replicator.cli.command import run
 
 from .dns import resolves
+from .probed_pods import crashed, probing
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.asyncio(loop_scope="session")]
 LOCAL, REMOTE, THIRD = "10.20.0.1", "10.40.0.1", "10.60.0.1"
@@ -148,6 +148,33 @@ async def test_warnings_outlast_the_pods_and_a_valid_list(fjord, mesa, name, cre
     assert messages == ["NetworkPolicy shop/label", "NetworkPolicy shop/port"]
 
 
+async def test_no_egress_rule_is_advised_once_the_aws_controller_has_policy_endpoints(
+    both, name, create, found, cli
+):
+    fjord, mesa = both
+    await deploy(fjord, mesa, name, 8080)
+    await fjord.start_pod("web", 0, "10.20.0.8")
+    await create(POLICIES, policy("shop/out", egress=[{"to": [to_namespace("shop", app=name)]}]))
+    group, kind, plural = "networking.k8s.aws", "PolicyEndpoint", "policyendpoints"
+    schema = {"openAPIV3Schema": {"type": "object"}}
+    spec = {
+        "group": group,
+        "scope": "Namespaced",
+        "names": {"kind": kind, "plural": plural},
+        "versions": [{"name": "v1alpha1", "served": True, "storage": True, "schema": schema}],
+    }
+    await create(CRDS, {"metadata": {"name": f"{plural}.{group}"}, "spec": spec})
+    path = f"/apis/{group}/v1alpha1/namespaces/shop/{plural}"
+    await eventually(partial(fjord.api.answers_ok, path))
+    assert len(await found()) == 1  # The CRD alone enforces nothing.
+    manifest = {"apiVersion": f"{group}/v1alpha1", "kind": kind, "metadata": {"name": "out"}}
+    await create(path, manifest)
+    text = " ".join((await cli(fjord, "doctor", "-o", "wide")).out.split())
+    assert "the AWS VPC CNI applies egress rules to ClusterIPs" in text
+    assert "create this policy" not in text
+    assert "Nothing is wrong" not in text
+
+
 def workload(resource, name, image):
     labels, containers = {"k8s-app": name}, [{"name": "dns", "image": image}]
     template = {"metadata": {"labels": labels}, "spec": {"containers": containers}}
@@ -222,19 +249,8 @@ async def test_the_advised_block_lets_a_dns_cache_resolve_members(
 
 
 async def test_a_drain_is_offered_only_once_all_members_crash(fjord, mesa, name, cli, stack):
-    remote, servers, probed = [REMOTE, "10.40.0.2", "10.40.0.3"], {}, set()
-    stack.push_async_callback(fjord.agent.restart)
-    stack.callback(fjord.config.write_text, fjord.config.read_text())
-    change_config(fjord.config, {"probes": {"enabled": True, "full_handshake": True}})
-    await fjord.agent.restart()
-
-    def accept(_, writer):
-        probed.add(writer.get_extra_info("sockname")[0])
-        writer.close()
-
-    for address in (LOCAL, *remote):
-        servers[address] = await asyncio.start_server(accept, address, 8080)
-        stack.callback(servers[address].close)
+    remote = [REMOTE, "10.40.0.2", "10.40.0.3"]
+    probed = await stack.enter_async_context(probing(fjord))
     spec = {"affinity": "none", "clusterIP": "None", "publishNotReadyAddresses": True}
     await fjord.deploy(name, annotations={"replicator.dev/hostnames": "true"}, **spec)
     await fjord.start_pod(name, 3, LOCAL)
@@ -248,10 +264,9 @@ async def test_a_drain_is_offered_only_once_all_members_crash(fjord, mesa, name,
         )
         return set(re.findall("`replicator (drain .*?)`", done.out))
 
-    servers[REMOTE].close()
+    stack.enter_context(crashed(REMOTE))
     assert await doctor("repair shop/member-0 ") == set()
-    for address in remote:
-        servers[address].close()
+    stack.enter_context(crashed(*remote))
     [command] = await doctor("removes their names")
     await fjord.decide(*command.split())
     stack.push_async_callback(fjord.decide, *f"un{command}".split())

@@ -8,29 +8,14 @@ import pytest
 import pytest_asyncio
 
 from testbed.objects import NAMESPACE, PODS, SERVICE_LABEL, SERVICES, SLICES, slices_in
+from testbed.waiting import eventually
 from tests.e2e.multicluster import of_service
 
-from .cluster import EVENTS, Cluster, start_mesh
+from .cluster import EVENTS
+from .probed_pods import cut_off, probing
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.asyncio(loop_scope="session")]
 FJORD, MESA, TUNDRA = "10.20.0.1", "10.40.0.1", "10.60.0.1"
-
-
-@pytest_asyncio.fixture(scope="module", loop_scope="session")
-async def three_mesh(programs, crds, run_folder):
-    async with AsyncExitStack() as stack:
-        folder = run_folder / "members"
-        yield await start_mesh(stack, programs, crds, folder, "fjord", "mesa", "tundra"), folder
-
-
-@pytest_asyncio.fixture(loop_scope="session")
-async def clusters(three_mesh):
-    mesh, folder = three_mesh
-    await mesh.start_all()
-    found = [Cluster(mesh.planes[one], mesh.agents[one], folder / "agents") for one in mesh.planes]
-    yield found
-    for cluster in found:
-        await cluster.clear()
 
 
 @pytest_asyncio.fixture(loop_scope="session")
@@ -143,3 +128,24 @@ async def test_pods_that_share_a_hostname_follow_a_drain(clusters, name):
         stack.push_async_callback(fjord.decide, "undrain", "mesa")
         assert "StatefulSet" not in await fjord.decide("drain", "mesa")
         await fjord.routes(derived["metadata"]["name"], *local, off=remote)
+
+
+async def test_drained_members_stay_off_when_the_other_cluster_fails_its_probes(clusters, name):
+    fjord, mesa, tundra = clusters
+    witness = f"{name}-web"
+    async with probing(fjord) as probed:
+        await mesa.export(name, MESA, clusterIP="None")
+        await tundra.export(name, TUNDRA, clusterIP="None")
+        await fjord.deploy(witness, FJORD, affinity="none")
+        await tundra.deploy(witness, TUNDRA, affinity="none")
+        [found] = await fjord.api.wait_for(SERVICES, bool, what="an import", query=of_service(name))
+        derived = found["metadata"]["name"]
+        await fjord.decide("drain", "mesa", f"--service={NAMESPACE}/{name}")
+        await fjord.routes(derived, TUNDRA, off=[MESA])
+        await fjord.routes(witness, FJORD, TUNDRA)
+        await eventually(lambda: TUNDRA in probed)
+        with cut_off("10.60.0.0/16"):
+            await fjord.routes(witness, FJORD, off=[TUNDRA])
+            # Only a plan from after the verdict lists this member.
+            await tundra.start_pod(name, 1, "10.60.0.2")
+            await fjord.routes(derived, TUNDRA, "10.60.0.2", off=[MESA])

@@ -108,6 +108,21 @@ async def test_replacing_the_only_exported_service_keeps_the_clusterset_ip(
 
 
 @pytest.mark.slow
+async def test_a_forbidden_cluster_stays_off_after_the_only_exported_service_is_replaced(
+    clusters, name
+):
+    fjord, mesa, tundra = clusters
+    await mesa.export(name, REMOTE)
+    derived = (await derived_with(fjord, name, 8080))["metadata"]["name"]
+    await fjord.routes(derived, REMOTE)
+    policy = {"replicator.dev/affinity": "local", "replicator.dev/failover": "mesa"}
+    await fjord.api.patch(f"{imports_in()}/{name}", {"metadata": {"annotations": policy}})
+    await replace_service(mesa, name, fjord.routes(derived))
+    await tundra.export(name, "10.60.0.1")
+    await fjord.routes(derived, REMOTE, off=["10.60.0.1"])
+
+
+@pytest.mark.slow
 async def test_an_import_with_a_policy_stays_until_its_user_deletes_it(
     shared_mesh, fjord, mesa, name
 ):
