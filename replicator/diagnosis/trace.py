@@ -235,7 +235,10 @@ def _without_pods(facts: ServiceFacts, exporters: list[str]) -> Trace:
         message = "the Service selects no pod"
         fix = "correct the selector of the Service or of its backend"
     cure = f"unless it is scaled to zero on purpose, start its pods, or {fix}"
-    return Trace(Step.NO_PODS, tuple(exporters), f"{message} in {joined(exporters)}", cure)
+    message += f" in {joined(exporters)}"
+    if facts.has_services and exporters != [facts.cluster]:
+        message += ", or none whose address can be replicated"  # Only its own agent knows which.
+    return Trace(Step.NO_PODS, tuple(exporters), message, cure)
 
 
 def _not_ready(offers: list[Offer]) -> Trace:

@@ -263,8 +263,9 @@ def _unserved(cause: RootCause) -> Words:
     if len({other.clusters for other in cause.traces}) > 1:  # Only idle services share an entry.
         places = names_of(sorted(name for other in cause.traces for name in other.clusters))
         cure = f"{found.cure}; `replicator explain NAMESPACE/SERVICE` shows the exporters"
-        found = found._replace(message=f"their Services select no pod in {places}", cure=cure)
-        found = found._replace(details=())
+        message = f"their Services select no pod in {places}, "
+        message += "or none whose address can be replicated"
+        found = found._replace(message=message, cure=cure, details=())
     errors = [seen.finding.message for seen in cause.effects if seen.finding.exit_status]
     details = (*found.details, *errors[:1])
     return Words(_traced_services(cause), found.sentence(clients), found.cure, details)

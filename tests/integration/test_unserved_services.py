@@ -169,6 +169,17 @@ async def test_a_failover_that_cannot_work_is_one_warning_before_the_outage(fold
 
 
 @in_virtual_time
+async def test_doctor_does_not_deny_a_remote_pod_whose_address_is_skipped(folder, capsys):
+    async with mistaken_clusterset(folder, capsys) as agents:
+        agents.deploy("mesa", addresses=["127.0.0.1"])
+        await agents.settle()
+        lines = (await agents.command("doctor")).out.splitlines()
+        claims = [line for line in lines if "selects no pod" in line]
+        assert claims
+        assert all("or none whose address can be replicated" in line for line in claims)
+
+
+@in_virtual_time
 async def test_explain_gives_the_address_family_as_the_reason_of_a_standby(folder, capsys):
     async with mistaken_clusterset(folder, capsys) as agents:
         agents.deploy("mesa", ipFamilies=["IPv6"])
