@@ -87,9 +87,11 @@ class CountingViews(FakeViews):
 
 
 async def test_large_concurrent_requests_yield_to_the_event_loop(
-    http: aiohttp.ClientSession,
+    http: aiohttp.ClientSession, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """One request names 1,000 resources with duplicates; six more list all endpoints."""
+    # The test counts work, so a busy machine must not run into the server's deadline.
+    monkeypatch.setattr("replicator.api.listeners._REQUEST_SECONDS", 600)
     views, steps = CountingViews(), list[int]()
     server = DiscoveryServer(views, LOOPBACK, "fjord")
     await server.start()
