@@ -43,6 +43,16 @@ async def test_doctor_prints_the_lines_shown_when_a_region_goes_dark(tmp_path_fa
         assert _TIME.sub("", printed).startswith(_TIME.sub("", shown)), f"it prints:\n{printed}"
 
 
+def test_the_failover_times_repeat_the_benchmarks_medians_and_name_their_release():
+    section = (ROOT / "docs/results/failover.md").read_text("utf-8").split("\n## ")[0]
+    measured = sorted(map(float, re.findall(r"([\d.]+) s median", section)))
+    shown = sorted(map(float, re.findall(r"\| ([\d.]+) s \|$", README, re.MULTILINE)))
+    assert shown
+    assert shown == pytest.approx(measured, abs=0.051)
+    release = re.search(r"Release: (\S+)\.", section)[1]
+    assert f"runs of release {release}" in README
+
+
 def test_the_comparison_with_etcd_repeats_the_benchmark_and_names_its_release():
     results = (ROOT / "docs/results/benchmarks.md").read_text("utf-8")
     section = results.split("## Replication latency")[1].split("\n## ")[0]
