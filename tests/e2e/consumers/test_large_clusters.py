@@ -57,12 +57,13 @@ async def test_a_dead_pod_is_turned_off_beside_mistyped_exports_among_4000_servi
 async def test_two_healthy_pods_among_2000_dead_ones_return_after_a_cut(fjord, mesa):
     async with probing(fjord) as probed:
         await deploy_cart(fjord, mesa, probed)
+        others = {f"api-{n}": [f"10.41.{n}.{host}" for host in range(1, 11)] for n in range(200)}
+        for other, pods in others.items():
+            await offer(mesa.api, other, dict.fromkeys(pods, True))
+            await join(fjord.api, other)
+        await eventually(lambda: all(map(probed.issuperset, others.values())), seconds=300)
         with crashed("10.41.0.0/16"):
-            for number in range(200):
-                pods = {f"10.41.{number}.{host}": True for host in range(1, 11)}
-                await offer(mesa.api, f"dead-{number}", pods)
-                await join(fjord.api, f"dead-{number}")
-            await fjord.routes(f"dead-{number}", *pods)
+            await fjord.doctor("200 services")
             await fjord.routes("cart", LOCAL, FIRST, SECOND)
             with cut_off("10.40.0.0/15"):
                 await fjord.routes("cart", LOCAL, off=[FIRST, SECOND])
