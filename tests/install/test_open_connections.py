@@ -131,7 +131,8 @@ def test_a_verdict_that_only_the_agents_see_closes_nothing_and_doctor_says_so(si
     probes = f"{faults.entering(site.north.addresses.index)} ip saddr {{ {agents} }}"
     with site.connected() as clients, faults.dropped(probes, except_port=PORT):
         site.wait_for_route(site.spare)
-        eventually_diagnosed(east, "node agents keep 6 connections to north", "backends answer")
+        kept = f"node agents keep {len(CLIENTS)} connections to north"
+        eventually_diagnosed(east, kept, "backends answer")
         stay_in_north(clients)
 
 

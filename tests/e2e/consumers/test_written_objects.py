@@ -113,7 +113,8 @@ async def test_a_forbidden_cluster_stays_off_after_the_only_exported_service_is_
 ):
     fjord, mesa, tundra = clusters
     await mesa.export(name, REMOTE)
-    derived = (await derived_with(fjord, name, 8080))["metadata"]["name"]
+    [found] = await fjord.api.wait_for(SERVICES, bool, what="an import", query=of_service(name))
+    derived = found["metadata"]["name"]
     await fjord.routes(derived, REMOTE)
     policy = {"replicator.dev/affinity": "local", "replicator.dev/failover": "mesa"}
     await fjord.api.patch(f"{imports_in()}/{name}", {"metadata": {"annotations": policy}})
