@@ -32,6 +32,8 @@ TUNED: dict[str, dict[str, Any]] = {
         "grpc.keepalive_permit_without_calls": 1,
         "grpc.http2.max_pings_without_data": 0,
     },
+    "http-stream": {"sock_read": 10},
+    "websocket": {"heartbeat": 10},
     "libpq": {
         "keepalives_idle": 5,
         "keepalives_interval": 2,
@@ -108,7 +110,7 @@ async def http_stream(session: aiohttp.ClientSession) -> AsyncIterator[bytes]:
 
 
 async def websocket(session: aiohttp.ClientSession) -> AsyncIterator[bytes]:
-    async with session.ws_connect(f"http://{HOST}:8083/websocket") as link:
+    async with session.ws_connect(f"http://{HOST}:8083/websocket", **SETTINGS["websocket"]) as link:
         async for message in link:
             if message.type is aiohttp.WSMsgType.BINARY:
                 yield message.data
@@ -116,7 +118,8 @@ async def websocket(session: aiohttp.ClientSession) -> AsyncIterator[bytes]:
 
 async def follow(name: str, lines: Callable[[aiohttp.ClientSession], AsyncIterator[bytes]]) -> None:
     """Read a stream. aiohttp's default limit of five minutes would count as a closing."""
-    async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout()) as session:
+    timeout = aiohttp.ClientTimeout(**SETTINGS["http-stream"])
+    async with aiohttp.ClientSession(timeout=timeout) as session:
         while True:
             with suppress(aiohttp.ClientError):
                 async for line in lines(session):
