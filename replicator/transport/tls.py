@@ -21,7 +21,7 @@ from clusters.problem import Problem
 from replicator.errors import ConfigError, PkiError, ReplicatorError
 from replicator.protocol.identity import PeerIdentity
 from replicator.protocol.revocation import Refused
-from replicator.transport.certificate_check import rfc3339
+from replicator.transport.certificate_check import check_authority, rfc3339
 from replicator.transport.contexts import client_context, padding_context, server_context
 from replicator.transport.credentials import Contents, Credentials, Tls, load, read
 from replicator.transport.failures import HandshakeFailures
@@ -139,7 +139,7 @@ class LiveTls:
         return self.credentials.ends_soon(self.now())
 
     def problems(self) -> list[Problem]:
-        """Report a failed reload and an expired or expiring certificate."""
+        """Report a failed reload and an expired or expiring certificate or root CA."""
         found, error = [], self.last_error
         if error is not None:
             kept = (
@@ -147,6 +147,7 @@ class LiveTls:
             )
             message = f"TLS reload failed; still using the previous {kept}: {error.message}"
             found.append(Problem(error.code, message, error.cure))
+        found += self._root_problems()
         if self.ends_soon:
             end = self.credentials.expires_at
             message = (
@@ -158,6 +159,17 @@ class LiveTls:
             cure = "issue a new certificate; the agent reloads it without a restart"
             found.append(Problem("certificate_ends", message, cure, reason=reason))
         return found
+
+    def _root_problems(self) -> list[Problem]:
+        """Report that the root CA ends, unless the bundle has a renewal with the same key."""
+        keys = [root.public_key() for root in self.credentials.issuers[-1:]]
+        roots = [root for root in self.credentials.roots if root.public_key() in keys]
+        last = max(roots, key=lambda root: root.not_valid_after_utc, default=None)
+        return [
+            Problem("certificate_ends", one.message, one.cure)
+            for one in (check_authority(last, self.now()) if last else ())
+            if one.code in {"expires_soon", "expired"}
+        ]
 
     def _switch(self, state: TlsState) -> None:
         self._state = state

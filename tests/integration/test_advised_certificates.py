@@ -2,12 +2,15 @@
 
 import shutil
 from datetime import timedelta
+from itertools import product
 
 import pytest
+from cryptography import x509
 
 from replicator.transport.certificate_authority import (
     create_ca,
     issue_operator,
+    load_authority,
     save_authority,
     save_pair,
 )
@@ -80,3 +83,49 @@ async def test_a_drain_repeated_with_the_advised_certificate_outlasts_the_old_on
         await agents.settle(20)
         assert routes(agents) == drained < before
         assert await advice(agents, "decisions_end") == []
+
+
+async def cures(mesh, name):
+    return " ".join(row["cure"] for row in (await mesh.command(name, "doctor"))["items"])
+
+
+@pytest.mark.parametrize("names", [("fjord", "mesa")])
+async def test_the_advised_ca_replaces_an_expiring_one_without_a_failed_link(mesh, capsys, names):
+    dates = {"start": certificates.soon(-2400), "end": certificates.soon(24)}
+    old = certificates.changed_authority(mesh.authority, **dates)
+    save_authority(old, mesh.folder / "ca")
+    for name in names:
+        mesh.trust(name, old)
+    await mesh.settle()
+    cure = await cures(mesh, "fjord")
+    for name in names:
+        mesh.trust(name, old, mesh.authority)  # The same key, with a later end.
+    assert "pki" not in await cures(mesh, "fjord")
+    folder = issue_as_advised(capsys, cure, mesh.folder, "ca", NAME="prod")
+    new = load_authority(folder, certificates.now(), None)
+    steps = (mesh.trust, old, new), (mesh.reissue, new, old), (mesh.trust, new)
+    for number, ((step, *authorities), name) in enumerate(product(steps, names), 1):
+        await mesh.stop(name)  # An open link would hide a failing handshake.
+        step(name, *authorities)
+        await mesh.start(name)
+        mesh.export(name, f"10.{number}.0.1")
+        await mesh.wait_replicated(name, f"10.{number}.0.1")
+    assert "pki" not in await cures(mesh, "fjord")
+
+
+@pytest.mark.parametrize("names", [("fjord", "mesa")])
+async def test_the_advised_check_names_the_defect_of_a_rejected_certificate(mesh, capsys, names):
+    await mesh.start("mesa")
+    pair = certificates.pair(mesh.authority, "mesa")
+    pair = certificates.changed(pair, mesh.authority, without=[x509.AuthorityKeyIdentifier])
+    bad = certificates.write(mesh.folder / "bad", pair, [mesh.authority.certificate])
+    # An agent would refuse to load this certificate.
+    for context in (mesh.tls["mesa"].state.server, mesh.tls["mesa"].state.client):
+        context.load_cert_chain(bad, bad.with_suffix(".key"))
+    await mesh.settle()
+    cure, before = await cures(mesh, "fjord"), credentials(mesh.folder)
+    for file, status in ((bad, 1), (mesh.folder / "fjord/tls.crt", 0)):
+        [words] = commands_in(cure, "pki check", FILE=file)
+        done = run(capsys, *words)
+        assert (done.status, "Authority Key Identifier" in done.out) == (status, file == bad)
+    assert credentials(mesh.folder) == before
