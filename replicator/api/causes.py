@@ -14,7 +14,7 @@ from replicator.diagnosis.coverage import Coverage, coverage_of
 from replicator.diagnosis.document import as_status
 from replicator.diagnosis.entries import Entry, entries_of
 from replicator.diagnosis.findings import with_findings
-from replicator.diagnosis.reports import Diagnosis, diagnosis_of, examine
+from replicator.diagnosis.reports import Diagnosis, cross_checked, diagnosis_of, examine
 from replicator.errors import ReplicatorError, UnreachableError
 
 _TIMEOUT_SECONDS = 2.0
@@ -35,6 +35,7 @@ async def causes(views: AgentViews) -> Causes:
     names = sorted(own.linked - {one.about for one in own.findings if one.has(Trait.GONE)})
     remote = await asyncio.gather(*(_ask(views, name) for name in names))
     reports = {status["agent"]["cluster"]: own, **dict(zip(names, remote, strict=True))}
+    reports = dict(cross_checked(reports))
     # Unlike `doctor`, the page does not count a missing view as a fault.
     found = examine({name: one for name, one in reports.items() if isinstance(one, Diagnosis)})
     unasked = UnreachableError("there is no link", cure="", code="no_link")

@@ -40,6 +40,7 @@ from replicator.diagnosis.reports import (
     Diagnosis,
     Reports,
     answered,
+    cross_checked,
     diagnosis_of,
     examine,
     notices_in,
@@ -63,7 +64,7 @@ def _diagnose_all(agent: str) -> tuple[Reports, Coverage]:
             if any(one.code == "agent_outdated" for one in direct.findings):
                 local = {next(iter(statuses)): direct}
                 return local, coverage_of({**statuses, **local})
-    return statuses, coverage_of(statuses)
+    return cross_checked(statuses), coverage_of(statuses)
 
 
 def _rows(found: Mapping[Finding, list[str]]) -> list[Json]:

@@ -21,6 +21,7 @@ from replicator.diagnosis.member_findings import of_members
 from replicator.diagnosis.mtu_findings import of_mtu, untested_mtu
 from replicator.diagnosis.probe_findings import of_local_cluster, of_path
 from replicator.diagnosis.services import TRACED_WARNINGS, of_traces
+from replicator.diagnosis.undrain_advice import TO_END, without_undrain
 from replicator.formats import Json
 from replicator.routing.reasons import UNREACHABLE_REASONS, wording_of
 from replicator.units import moment, spoken
@@ -306,7 +307,7 @@ def _possibly_down(status: Status) -> set[str | None]:
     return {*silent.difference(reached), *failing}
 
 
-def _of_restriction(row: Restriction, down: set[str | None]) -> Finding:
+def _of_restriction(row: Restriction) -> Finding:
     cluster, service, setting = row["cluster"], row["service"], row["setting"]
     state = "is evacuated" if row["kind"] == "evacuate" else "is drained"
     undo = f"undrain {cluster}"
@@ -317,9 +318,7 @@ def _of_restriction(row: Restriction, down: set[str | None]) -> Finding:
     reason = f" ({row['reason']})" if row["reason"] else ""
     message = f"{subject} {state} by {row['by']} since {moment(int(row['at']))}{until}{reason}"
     option = f" --service {service}" if service else ""
-    cure = f"to end this, run `replicator {undo}{option}`"
-    if cluster in down:
-        cure = f"{cluster} may be down, so check its pods before you end this"
+    cure = f"{TO_END} `replicator {undo}{option}`"
     if row["kind"] == "weight" and setting:
         return Finding("cluster_weighted", message, cure, about=cluster, key=message)
     use = "never use it" if setting == "drained-last" else "use it only as a last resort"
@@ -329,7 +328,8 @@ def _of_restriction(row: Restriction, down: set[str | None]) -> Finding:
 
 def _of_restrictions(status: Status) -> Iterator[Finding]:
     routing, down = routing_of(status), _possibly_down(status)
-    yield from (_of_restriction(row, down) for row in routing.get("restrictions") or [])
+    for row in routing.get("restrictions") or []:
+        yield without_undrain(_of_restriction(row), down)
     if omitted := routing.get("restrictions_omitted"):
         message = f"drains and weights that are not listed: {omitted}"
         yield Finding("restrictions_omitted", message)

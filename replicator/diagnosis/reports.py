@@ -13,6 +13,7 @@ from replicator.diagnosis.services import unexported_of
 from replicator.diagnosis.steps import Trace
 from replicator.diagnosis.tls_causes import differing_bundles
 from replicator.diagnosis.tls_facts import TlsFacts, tls_facts
+from replicator.diagnosis.undrain_advice import without_undrain
 from replicator.errors import ReplicatorError
 from replicator.units import listed
 
@@ -104,6 +105,20 @@ def diagnosis_of(status: StatusResponse) -> Diagnosis:
 def answered(reports: Reports) -> dict[str, Diagnosis]:
     """Return the reports of the agents that answered the status query of ``doctor``, by cluster."""
     return {name: one for name, one in reports.items() if isinstance(one, Diagnosis)}
+
+
+def cross_checked(reports: Reports) -> Reports:
+    """Withhold each agent's advice to undrain a cluster whose pods any agent cannot reach."""
+    views, checked = answered(reports), dict(reports)
+    findings = (one for view in views.values() for one in view.findings)
+    down = {one.about for one in findings if one.code == "cluster_unreachable"}
+    for name, view in views.items():
+        checked[name] = replace(
+            view,
+            findings=[without_undrain(one, down) for one in view.findings],
+            notices=[without_undrain(one, down) for one in view.notices],
+        )
+    return checked
 
 
 def unchecked(reports: Reports) -> list[str]:

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from clusters.model import Endpoints
 from clusters.policy import BACKEND, FAILOVER, PROBE
 from replicator.diagnosis.steps import Step, Trace, joined
+from replicator.diagnosis.undrain_advice import RESTORE_FIRST
 from replicator.routing.uses import Use, named_uses, served_uses
 
 
@@ -121,7 +122,7 @@ def _obstacles(facts: ServiceFacts, offer: Offer, missing: set[Use]) -> Iterator
 def _drain_cure(offer: Offer) -> str:
     """Advise on a drain of the last pods, whose end would move other services' clients too."""
     if offer.unreachable or not offer.heard:
-        return f"{offer.cluster} may be down; restore it, or repeat the drain without --last"
+        return RESTORE_FIRST.format(offer.cluster)
     return (
         f"if {offer.cluster} is ready for traffic, run `replicator undrain {offer.undrain}`; "
         "to use it only as a last resort, repeat the drain without --last"

@@ -12,6 +12,7 @@ from tests.compat.agents import FIXTURES, RELEASES, eventually
 from tests.compat.record import DECISIONS, JSON_COMMANDS, command_keys, extract
 from tests.compat.surface import static_surface
 from tests.e2e.releases import skip_unless_it_runs_here
+from tests.integration.advised_clusterset import commands_in
 
 
 def decide(agents, line):
@@ -90,6 +91,28 @@ def test_unsigned_decisions_stay_local_until_they_are_signed(restored, tmp_path,
         eventually(lambda: agents.get("north", "status")["forgotten"] == ["south"])
         agents.export("north", 3)
         eventually(lambda: "10.3.0.3" in agents.written("west"))
+
+
+@pytest.mark.slow
+def test_the_advised_commands_replicate_unsigned_decisions_and_keep_their_effect(
+    restored, tmp_path, capsys
+):
+    with restored("152549c", tmp_path) as agents:
+        written, west = agents.written("west"), ["--agent", agents.address("west")]
+        agents.start("west", "north")
+        eventually(lambda: len(agents.written("north")) == 2)
+        assert_restored(agents, written)
+        capsys.readouterr()
+        main(["doctor", "-o", "json", *west])
+        rows = json.loads(capsys.readouterr().out)["items"]
+        cures = " ".join(row["cure"] for row in rows if row["code"] == "unsigned_decision")
+        values = {"DIR": str(tmp_path / "kim"), "CA": str(agents.directory / "ca"), "NAME": "kim"}
+        assert main(*commands_in(cures, "pki", **values)) == 0
+        for words in commands_in(cures, "drain|forget|stale|weight", **values):
+            assert main([*words, *west]) == 0
+        eventually(lambda: len(agents.get("north", "history")["items"]) == len(DECISIONS))
+        assert unsigned(agents, "west") == set()
+        assert_restored(agents, written)
 
 
 @pytest.mark.slow

@@ -5,6 +5,7 @@ import re
 import pytest
 import yaml
 
+from testbed.virtual.object_store import clone
 from testbed.virtual.virtual_loop import in_virtual_time
 from testbed.world.kubernetes import KubeProxy
 from tests.integration.advised_clusterset import (
@@ -148,3 +149,19 @@ async def test_the_advised_value_adds_node_agents_that_the_agent_uses(clusterset
         environ = {one["name"]: one.get("value") for one in agent["env"]}
         orders = environ["REPLICATOR_TARGET_NODE_AGENTS"]
         assert orders in str(only("DaemonSet", rendered))
+
+
+@in_virtual_time
+async def test_the_advised_setting_exports_pods_on_a_public_node(clusterset):
+    async with clusterset as agents:
+        run_on_node(agents.stores["mesa"], node := "10.2.200.1")
+        public = clone(agents.stores["mesa"].get("Node", "", "node"))
+        public["status"]["addresses"].append({"type": "ExternalIP", "address": "203.0.113.7"})
+        agents.stores["mesa"].put(public)
+        await agents.configure("fjord", probes={"enabled": False})
+        await install(agents, "mesa", "source.advertise=nodes")
+        before, found = routes(agents), await advised(agents, r"then set (source\.\w+) to (\w+)")
+        await install(agents, "mesa", "source.advertise=nodes", found.expand(r"\1=\2"))
+        added = {(at, name, node) for at, name, _ in routes_to(agents, "mesa", "cart", "web")}
+        after = {route for route in routes(agents) if "-nodes-" not in route[1]}  # No companions.
+        assert (after - before, before - after) == (added, set())

@@ -1,9 +1,11 @@
 """Follows the advice to release, undrain, forget and admit, and compares all clusters' routes."""
 
+import re
 import shutil
 
 import pytest
 
+from replicator.origins.decisions import last_epoch
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.advised_clusterset import (
     BALANCED,
@@ -15,6 +17,7 @@ from tests.integration.advised_clusterset import (
     routes_to,
     run_on_node,
 )
+from tests.replicator.cli.command import run
 
 pytestmark = pytest.mark.slow
 
@@ -52,21 +55,22 @@ async def test_a_release_in_each_reporting_cluster_removes_only_the_withdrawn_po
         assert await advice(agents, "withdrawal_held") == []
 
 
-@pytest.mark.parametrize("probes", [False, True], ids=["silent", "failing-probes"])
+@pytest.mark.parametrize("prober", [None, "fjord", "tundra"])
 @pytest.mark.parametrize("decision", ["drain mesa", "drain mesa --last", "weight mesa 0"])
 @in_virtual_time
 async def test_the_end_of_a_drain_is_offered_only_once_its_cluster_is_back(
-    clusterset, decision, probes
+    clusterset, decision, prober
 ):
     async with clusterset as agents:
-        await agents.configure("fjord", probes={"enabled": probes})
+        for cluster in CLUSTERS:
+            await agents.configure(cluster, probes={"enabled": cluster == prober})
         agents.deploy("fjord", "pay", pod=None)
         agents.deploy("mesa", "pay")
         await agents.settle(15)
         before = routes(agents)
         await agents.command(*decision.split())
         agents.dropped.update(agents.addresses("mesa", name)[0] for name in ("cart", "pay", "web"))
-        if not probes:
+        if not prober:
             await agents.stop("mesa")
         await agents.clock.sleep(30)
         await follow(agents, await doctor(agents), "undrain|weight")
@@ -192,3 +196,38 @@ async def test_forgetting_a_lost_cluster_closes_the_node_ports_that_waited_for_i
         await agents.clock.sleep(25)
         assert node_ports() == []
         assert routes(agents) == before - routes_to(agents, "tundra", "cart", "web")
+
+
+@in_virtual_time
+async def test_the_steps_for_an_exhausted_epoch_replace_only_the_forged_pod(clusterset, capsys):
+    async def forge():
+        agents["mesa"].agent.replica.own.open_epoch(last_epoch(0) - 1)
+        agents.deploy("mesa", annotations=BALANCED, addresses=["10.2.6.6"])
+        await agents.settle(20)
+
+    async with clusterset as agents:
+        await agents.settle()
+        before = routes(agents)
+        await forge()
+        await lose_state(agents, "mesa")
+        agents.deploy("mesa", annotations=BALANCED)
+        await agents.settle(20)
+        assert ("fjord", "cart", "10.2.6.6") in routes(agents)
+        [row] = await advice(agents, "epoch_out_of_reach")
+        old = {path: path.read_bytes() for path in agents.folder.glob("mesa/tls.*")}
+        report = run(capsys, "pki", "check", agents.folder / "mesa/tls.crt", "-o", "json")
+        section, setting = re.search(r"add the old key to (\w+)\.(\w+)", row["cure"]).groups()
+        agents.renew("mesa")
+        for cluster in CLUSTERS:
+            await agents.configure(cluster, **{section: {setting: [report.document["key"]]}})
+            await agents.settle()
+        await follow(agents, row["cure"], "forget|admit")
+        await agents.settle(70)
+        assert (routes(agents), (await agents.command("doctor")).status) == (before, 0)
+
+        await agents.configure("mesa")
+        for path, content in old.items():
+            path.write_bytes(content)
+        await agents.settle()
+        await forge()
+        assert {at for at, _, address in routes(agents) if address == "10.2.6.6"} == {"mesa"}

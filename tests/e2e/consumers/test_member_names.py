@@ -1,13 +1,16 @@
 """Members keep their names when pods move between three clusters, and other pods follow drains."""
 
+import asyncio
 import re
 import shlex
+import subprocess
 from contextlib import AsyncExitStack
 
 import pytest
 import pytest_asyncio
 
-from testbed.objects import NAMESPACE, PODS, SERVICE_LABEL, SERVICES, SLICES, slices_in
+from testbed.kube import tools
+from testbed.objects import NAMESPACE, PODS, SERVICE_LABEL, SERVICES, SLICES
 from testbed.waiting import eventually
 from tests.e2e.multicluster import of_service
 
@@ -88,13 +91,13 @@ async def test_a_twin_gets_no_name_under_a_new_agent_until_the_user_releases_it(
     await fjord.agent.start()
     await fjord.event(name, "HostnameWithheld")
     await has_name(fjord, name, "member-0")
-    assert await fjord.doctor("member-0 of tundra (reserved for mesa)") == 1
     query = {"fieldSelector": f"involvedObject.name={name},reason=HostnameWithheld"}
     message = (await fjord.api.get(EVENTS, query))["items"][-1]["message"]
-    *_, namespace, _, selector, removal = shlex.split(re.search("`(.*)`", message)[1])
-    patch = {"metadata": {"annotations": {removal.removesuffix("-"): None}}}
-    for one in (await fjord.api.get(slices_in(namespace), {"labelSelector": selector}))["items"]:
-        await fjord.api.patch(f"{SLICES}/{one['metadata']['name']}", patch)
+    command = re.search("`kubectl (.*)`", message)
+    assert await fjord.doctor("member-0 of tundra (reserved for mesa)", command[0]) == 1
+    config = fjord.plane.admin_kubeconfig
+    kubectl = tools.kubectl(), f"--kubeconfig={config}", f"--cache-dir={config.with_name('cache')}"
+    await asyncio.to_thread(subprocess.run, [*kubectl, *shlex.split(command[1])], check=True)
     await has_name(fjord, name, "member-0", TUNDRA)
 
 
