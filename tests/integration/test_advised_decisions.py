@@ -18,8 +18,7 @@ from tests.integration.advised_clusterset import (
     run_on_node,
 )
 from tests.replicator.cli.command import run
-
-pytestmark = pytest.mark.slow
+from tests.support.slow_cases import slow_after_first
 
 
 @pytest.fixture
@@ -36,6 +35,7 @@ async def lose_state(agents, cluster):
     shutil.rmtree(agents.folder / cluster / "state")
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_a_release_in_each_reporting_cluster_removes_only_the_withdrawn_pod(clusterset):
     async with clusterset as agents:
@@ -55,8 +55,10 @@ async def test_a_release_in_each_reporting_cluster_removes_only_the_withdrawn_po
         assert await advice(agents, "withdrawal_held") == []
 
 
-@pytest.mark.parametrize("prober", [None, "fjord", "tundra"])
-@pytest.mark.parametrize("decision", ["drain mesa", "drain mesa --last", "weight mesa 0"])
+@pytest.mark.parametrize("prober", slow_after_first(["tundra", "fjord", None]))
+@pytest.mark.parametrize(
+    "decision", slow_after_first(["drain mesa --last", "drain mesa", "weight mesa 0"])
+)
 @in_virtual_time
 async def test_the_end_of_a_drain_is_offered_only_once_its_cluster_is_back(
     clusterset, decision, prober
@@ -81,6 +83,7 @@ async def test_the_end_of_a_drain_is_offered_only_once_its_cluster_is_back(
         assert routes(agents) == before
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_a_silent_cluster_whose_pods_answer_is_undrained_and_not_forgotten(clusterset):
     async with clusterset as agents:
@@ -95,6 +98,7 @@ async def test_a_silent_cluster_whose_pods_answer_is_undrained_and_not_forgotten
             assert routes(agents) == before
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_a_drain_repeated_without_last_serves_only_the_stranded_service(clusterset):
     async with clusterset as agents:
@@ -110,6 +114,7 @@ async def test_a_drain_repeated_without_last_serves_only_the_stranded_service(cl
         assert routes(agents) ^ before == {("fjord", "pay", agents.addresses("mesa", "pay")[0])}
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_admitting_a_forgotten_cluster_restores_all_routes(clusterset):
     async with clusterset as agents:
@@ -125,6 +130,7 @@ async def test_admitting_a_forgotten_cluster_restores_all_routes(clusterset):
 
 
 @pytest.mark.parametrize("asked", ["fjord", "mesa"])
+@pytest.mark.slow
 @in_virtual_time
 async def test_forgetting_and_admitting_a_rebuilt_cluster_replaces_only_its_pods(clusterset, asked):
     async with clusterset as agents:
@@ -142,6 +148,7 @@ async def test_forgetting_and_admitting_a_rebuilt_cluster_replaces_only_its_pods
 
 
 @pytest.mark.parametrize("verb", ["drain", "forget"])
+@pytest.mark.slow
 @in_virtual_time
 async def test_each_command_for_slices_of_a_removed_cluster_removes_only_those(clusterset, verb):
     async with clusterset as agents:
@@ -158,6 +165,7 @@ async def test_each_command_for_slices_of_a_removed_cluster_removes_only_those(c
         assert routes(agents) == before - routes_to(agents, "tundra", "cart", "web")
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_a_cluster_that_only_one_agent_cannot_hear_is_not_forgotten(clusterset):
     async with clusterset as agents:
@@ -176,6 +184,7 @@ async def test_a_cluster_that_only_one_agent_cannot_hear_is_not_forgotten(cluste
         assert routes(agents) == before
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_forgetting_a_lost_cluster_closes_the_node_ports_that_waited_for_it(clusterset):
     def node_ports():
@@ -198,6 +207,7 @@ async def test_forgetting_a_lost_cluster_closes_the_node_ports_that_waited_for_i
         assert routes(agents) == before - routes_to(agents, "tundra", "cart", "web")
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_the_steps_for_an_exhausted_epoch_replace_only_the_forged_pod(clusterset, capsys):
     async def forge():
