@@ -1,6 +1,7 @@
 """Upgrades from earlier releases and rollbacks to them, with Helm and under traffic."""
 
 import json
+from functools import cache
 
 import pytest
 
@@ -21,10 +22,15 @@ AFTER_HANDOVER = 20
 """Seconds of observation, in which a new leader would have written its own routes."""
 
 
+@pytest.fixture(scope="module")
+def load_once(deployed, tmp_path_factory):
+    return cache(lambda version: load(version, deployed.values(), tmp_path_factory.mktemp("old")))
+
+
 @pytest.fixture
-def release(deployed, tmp_path):
+def release(deployed, load_once):
     """Return a function that loads a release. Afterwards, the current code is installed."""
-    yield lambda version: load(version, deployed.values(), tmp_path)
+    yield load_once
     in_parallel(lambda one: node_agents.switch(one, on=False), deployed.values())
     in_parallel(Cluster.wait_for_agents, deployed.values())
 
