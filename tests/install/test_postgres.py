@@ -15,6 +15,7 @@ from testbed.waiting import wait_for
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(900, func_only=True)]
 
 SCOPE = f"--namespace={POSTGRES.namespace}"
+HOST = "postgres-client.pg.svc.cluster.local"
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -49,10 +50,22 @@ def address_of(cluster):
     return cluster.kubectl(SCOPE, "get", "pod/postgres-0", "--output=jsonpath={.status.podIP}")
 
 
+def password(cluster):
+    secret = cluster.kubectl(SCOPE, "get", "secret/postgres", "--output=jsonpath={.data.password}")
+    return base64.b64decode(secret).decode()
+
+
+def servers_reached(cluster):
+    """Return the servers that answer 20 new connections which also accept a replica."""
+    query = f"psql -h {HOST} -U postgres -Atc 'SELECT host(inet_server_addr())'"
+    script = f"for attempt in $(seq 20); do {query} || echo failed; done"
+    enter = *clients.in_pod(cluster, POSTGRES.namespace), f"PGPASSWORD={password(cluster)}"
+    return set(cluster.run(*enter, "sh", "-c", script).split())
+
+
 @contextmanager
 def writing(cluster):
-    secret = cluster.kubectl(SCOPE, "get", "secret/postgres", "--output=jsonpath={.data.password}")
-    arguments = "postgres-client.pg.svc.cluster.local", base64.b64decode(secret).decode()
+    arguments = HOST, password(cluster)
     with clients.running(cluster, POSTGRES.namespace, "postgres", *arguments) as writer:
         yield writer
 
@@ -74,3 +87,16 @@ def test_writes_resume_when_the_primarys_region_goes_dark_and_it_returns_as_a_re
             writer.settle()
         with writer.uninterrupted():
             assert settled_primary(east) != "north"
+
+
+def test_a_demoted_primary_without_agents_gets_connections_until_it_is_drained(east, west, north):
+    old, new = address_of(north), address_of(west)
+    switch_over(east, "north")
+    wait_for(lambda: servers_reached(east) == {old}, "clients to reach north", RECOVERY)
+    with outages.agents_down(north):
+        switch_over(east, "west")
+        assert settled_primary(east) == "west"
+        north.kubectl(SCOPE, "wait", "pod/postgres-0", "--for=condition=Ready=false")
+        wait_for(lambda: servers_reached(east) == {old, new}, "both to be in use", RECOVERY)
+        with outages.drained(east, "north"):
+            wait_for(lambda: servers_reached(east) == {new}, "clients to reach only west")
