@@ -146,4 +146,4 @@ class RemoteView:
             return None
         if remote.fresh_at is None:
             return self._monotonic() - self._started_at if remote.known else None
-        return max(0.0, self._monotonic() - remote.fresh_at)
+        return max(0.0, self._monotonic() - remote.fresh_at) + remote.held_back

@@ -39,6 +39,7 @@ from replicator.errors import ProtocolError
 from replicator.origins.commits import Commit, Commits
 from replicator.origins.intake import Intake, Phase
 from replicator.origins.quota import DEFAULT_QUOTA, OVER_QUOTA, Quota, Use
+from replicator.origins.relay_delay import RelayDelay
 from replicator.origins.service_index import ServiceIndex, touched
 from replicator.origins.sources import Supply
 from replicator.protocol.messages import Record, Transfer
@@ -120,6 +121,7 @@ class RemoteOrigin:
         self.supply = Supply()
         self.is_relayed = False
         """The latest confirmation came through another cluster, which passes on fewer of them."""
+        self.relay_delay = RelayDelay()
         self.fresh_at: float | None = None
         """Monotonic time when the state was last confirmed fresh; None if not since startup."""
         self.needs_snapshot = False
@@ -142,6 +144,11 @@ class RemoteOrigin:
     def version(self) -> Version:
         """The committed version."""
         return self.elements.version
+
+    @property
+    def held_back(self) -> float:
+        """Seconds by which the latest confirmation may be older than ``fresh_at``."""
+        return self.relay_delay.seconds if self.is_relayed else 0.0
 
     def restore(self, elements: OriginSet, head: Head, record: Record | None) -> bool:
         """Restore stored state. Return False and change nothing if it does not match ``head``.

@@ -24,7 +24,7 @@ from replicator.protocol.messages import Transfer
 from replicator.protocol.signatures import OUTLIVED, Verifier
 from replicator.replication.effects import Changed, Effect, Notice, Store
 from replicator.replication.sending import Announcements
-from replicator.replication.session import Session
+from replicator.replication.session import LAGGING_RELAYED_SECONDS, Session
 from replicator.replication.subscriptions import Subscriptions
 from replicator.replication.writers import Writers
 
@@ -156,15 +156,14 @@ class Receiving:
         effects: list[Effect] = []
         match taken.outcome:
             case ChunkOutcome.COMMITTED:
-                remote.is_relayed = session.cluster != remote.origin
+                _confirm_by_head(session, remote, now, wall_ns)
                 remote.supply.committed(session.number, now)
                 effects += self._subscriptions.prove(remote, now)
                 effects += self._committed(remote, taken, now, wall_ns)
             case ChunkOutcome.RENEWED:
-                remote.is_relayed = session.cluster != remote.origin
+                _confirm_by_head(session, remote, now, wall_ns)
                 self._rejected.pop(remote.origin, None)
                 remote.supply.progressed(now)
-                remote.fresh_at = now
                 effects += self._announcements.spread(remote.origin, news=False)
             case ChunkOutcome.STAGED:
                 remote.supply.progressed(now)
@@ -192,7 +191,6 @@ class Receiving:
     def _committed(
         self, remote: RemoteOrigin, taken: Taken, now: float, wall_ns: int
     ) -> list[Effect]:
-        remote.fresh_at = now
         self._rejected.pop(remote.origin, None)
         head = remote.head
         assert head is not None  # noqa: S101 - a commit sets it
@@ -235,6 +233,14 @@ def confirm(session: Session, remotes: Mapping[Origin, RemoteOrigin], now: float
     remote, advert = remotes.get(session.cluster), session.adverts.get(session.cluster)
     if remote and advert and remote.known and advert.version <= remote.version:
         remote.fresh_at, remote.is_relayed = now, False
+
+
+def _confirm_by_head(session: Session, remote: RemoteOrigin, now: float, wall_ns: int) -> None:
+    """Mark an origin as fresh, because its head has just been accepted."""
+    was_silent = remote.fresh_at is None or now - remote.fresh_at >= LAGGING_RELAYED_SECONDS
+    remote.fresh_at, remote.is_relayed = now, session.cluster != remote.origin
+    if remote.is_relayed and remote.head is not None:
+        remote.relay_delay.note(remote.head.issued_at, wall_ns, after_silence=was_silent)
 
 
 def _clock_offset(sessions: Iterable[Session], cluster: str) -> int:

@@ -15,9 +15,9 @@ def _out_of_reach(look):
 
 
 def _long_silent(look):
-    """An agent that starts during a cut takes the first relayed state for a sign of life."""
+    """An agent that starts during a cut hears only relays, whose heartbeats are rarer."""
     cut_at, started = look.model.cut_at, look.model.started[look.name]
-    noticed_at = started + _NOTICED_THROUGH_RELAY if started > cut_at else cut_at + _NOTICED
+    noticed_at = cut_at + (_NOTICED_THROUGH_RELAY if started > cut_at else _NOTICED)
     return _out_of_reach(look) if look.agents.now > noticed_at else set()
 
 

@@ -137,9 +137,9 @@ class ClusterViews:
         direct = source is not None and source.cluster == origin
         offset_ns = source.offset_ns if source is not None and direct else 0
         age = self.others.staleness(origin)
-        state = state_of(
-            age, direct=direct or not remote.is_relayed, stale_after=self.config.stale.after
-        )
+        # As in routing, only a silence that this agent has measured makes a cluster stale.
+        stale_after = self.config.stale.after + remote.held_back
+        state = state_of(age, direct=direct or not remote.is_relayed, stale_after=stale_after)
         if state is Freshness.FRESH and remote.fresh_at is None:
             state = Freshness.LAGGING  # restored from the journal, not confirmed yet
         delivers = direct or (remote.is_relayed and state is Freshness.FRESH)
