@@ -90,7 +90,7 @@ ForOption = Annotated[
     typer.Option(
         "--for",
         metavar="DURATION",
-        help="Expire after this long, such as 30m. By default, a decision expires with "
+        help="Expire after this long, such as 30m. By default, a decision expires a day after "
         "the operator's certificate.",
     ),
 ]
@@ -101,7 +101,7 @@ def _expiry(response: Json) -> str:
     if not (response["ends"] and response["in_force"]):
         return ""
     requested = response["ends"] == response["until"]
-    cause = "" if requested else " (when the operator's certificate expires)"
+    cause = "" if requested else " (a day after the operator's certificate expires)"
     return f" until {moment(response['ends'])}{cause}"
 
 

@@ -63,10 +63,10 @@ def milliseconds(value: float | None) -> str:
 
 
 def until(row: Row) -> str:
-    """Format a decision's expiry, which is no later than that of the operator's certificate."""
+    """Format a decision's expiry, or why it has ended."""
     ends = row.get("ends")
     if row.get("replaced"):
-        return "replaced"
+        return "certificate invalid" if row.get("lapsed") else "replaced"
     if row.get("kind") in {"evacuate", "close-connections"} and not row.get("holds"):
         return "ended"  # it ends with its drain, usually before its own expiry
     if ends is None:

@@ -189,6 +189,13 @@ class Decisions:
         end = min(decision.until or certificate, certificate)
         return 0 if end >= ALWAYS.end else end
 
+    def has_lapsed(self, decision: Decision, wall_ns: int) -> bool:
+        """Return whether a former decision ended with its certificate, and has no successor."""
+        if self._span(decision).holds(wall_ns):
+            return False
+        known = (*self.table.values(), *self.replaced)
+        return not any(one.order > decision.order and one.topic == decision.topic for one in known)
+
     def is_cut_short(self, decision: Decision, wall_ns: int) -> bool:
         """Return whether the certificate expires first, or soon if the decision is permanent."""
         end = self.ends(decision)

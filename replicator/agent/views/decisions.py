@@ -93,12 +93,22 @@ class Operations:
 
     def history(self) -> list[FormerDecision]:
         """Return current and recently replaced decisions, newest last."""
-        replaced = map(self._described, self.replica.decisions.replaced)
         unsigned = map(self._described, self.replica.decisions.unsigned.values())
         current = (*map(self._described, self.replica.decisions.table.values()), *unsigned)
-        rows: list[FormerDecision] = [{**row, "replaced": False} for row in current]
-        rows += [{**row, "holds": False, "in_force": False, "replaced": True} for row in replaced]
+        rows: list[FormerDecision] = [
+            {**row, "replaced": False, "lapsed": False} for row in current
+        ]
+        rows += map(self._former, self.replica.decisions.replaced)
         return sorted(rows, key=lambda row: (int(row["at"]), int(row["order"])))
+
+    def _former(self, decision: Decision) -> FormerDecision:
+        return {
+            **self._described(decision),
+            "holds": False,
+            "in_force": False,
+            "replaced": True,
+            "lapsed": self.replica.decisions.has_lapsed(decision, self.clock.wall_ns()),
+        }
 
     async def decide(self, decision: Decision) -> TakenDecision:
         """Apply a decision, persist it, and wait briefly for reachable clusters to confirm it.

@@ -34,9 +34,10 @@ class DecisionRow(SignedDecision):
 
 
 class FormerDecision(DecisionRow):
-    """A decision and whether a later one replaced it."""
+    """A decision; ``replaced`` if a later one won, or if it ``lapsed`` with its certificate."""
 
     replaced: bool
+    lapsed: bool
 
 
 class DecisionImpact(TypedDict):

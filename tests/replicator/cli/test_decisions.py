@@ -99,7 +99,7 @@ def test_an_expiry_imposed_by_the_operator_certificate_is_explained(
     monkeypatch.setattr(AgentClient, "decide", lambda *arguments: decide(*arguments) | times)
     done = ask(capsys, served, "drain", "mesa")
     assert done.out.startswith("mesa is drained until ")
-    assert ("(when the operator's certificate expires)" in done.out) == explained
+    assert ("(a day after the operator's certificate expires)" in done.out) == explained
 
 
 def test_a_new_decision_gets_the_next_order_number_and_the_epoch_of_the_previous_one(
