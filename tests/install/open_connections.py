@@ -38,7 +38,8 @@ def follow_a_drain_with_a_closing_delay(site):
         with site.drained("--close-connections-after=2s", "--wait", "--timeout=60s"):
             assert not [seen for seen in clients.watch(1).values() if "north" in seen]
             clients.settle(site.spare)
-            assert " to north" not in site.explained().partition("Open connections:")[2]
+            shown = site.explained()
+            assert " to north" not in shown.partition("Open connections:")[2], shown
 
 
 def follow_a_failback_while_another_service_stays(site):
