@@ -31,11 +31,16 @@ async def regions(
 
 
 @pytest.fixture
-def clusters(regions: Installed) -> Installed:
-    """The clusters, with the shop workload restored and earlier tests' outages ended."""
-    for step in (deploy_shop, wait_for_shop, Cluster.agree):
-        in_parallel(step, regions.values())
-    return regions
+def clusters(regions: Installed) -> Iterator[Installed]:
+    """The clusters with the shop workload, which other tests also need to find healthy."""
+
+    def restore() -> None:
+        for step in (deploy_shop, wait_for_shop, Cluster.agree):
+            in_parallel(step, regions.values())
+
+    restore()
+    yield regions
+    restore()
 
 
 @pytest.fixture(scope="session")
