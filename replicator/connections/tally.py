@@ -49,6 +49,11 @@ class _Listed(NamedTuple):
     cluster: str
     endpoint: Endpoint
 
+    @property
+    def is_node(self) -> bool:
+        """Whether the address is that of a node, whose other ports lead to other workloads."""
+        return self.endpoint.node is not None and self.endpoint.pod is None
+
     def has_port(self, port: int) -> bool:
         ports = [one for one in self.endpoint.ports or () if one.port]
         return not ports or any((one.port, one.protocol) == (port, "TCP") for one in ports)
@@ -138,7 +143,8 @@ class Tally:
             return Group(one.key, one.cluster, why, keys - {one.key}, awaited)
 
         if not with_port:
-            return None if is_local else group(first, _UNLISTED_PORT, awaited=False)
+            is_unrelated = is_local or any(one.is_node for one in with_address)
+            return None if is_unrelated else group(first, _UNLISTED_PORT, awaited=False)
         if stay == _OTHER_ADDRESS:
             return group(first, stay)
         decisions = [(one, self._decide(one.key, one.output)) for one in with_port]

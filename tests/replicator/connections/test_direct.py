@@ -180,6 +180,16 @@ async def test_a_count_says_why_a_connection_outlasts_a_drain(
     assert (row["connections"], row["stay"], row["awaited"]) == (1, stay, awaited)
 
 
+@pytest.mark.parametrize(("pod", "counted"), [("cart-0", 2), (None, 1)], ids=["pod", "node"])
+async def test_a_connection_to_an_unlisted_port_counts_for_a_pod_but_not_for_a_node(
+    east, pod, counted
+):
+    remote, peer_port = east.region.remote, (POD[0], 30443)
+    remote["west"] = [replace(one, node="w1", pod=pod) for one in remote["west"]]
+    east.nodes["a"].table = [flow(POD), flow(peer_port, peer_port)]
+    assert sum(number for _, number, _ in await east.rows("west")) == counted
+
+
 async def test_a_count_includes_direct_connections_to_local_pods(east):
     east.nodes["a"].table = [flow(("10.1.0.1", 8080), ("10.1.0.1", 8080))]
     assert await east.rows() == [("east", 1, IN_USE)]
