@@ -12,7 +12,8 @@ from typing import Any
 import pytest
 import yaml
 
-from testbed.install.clusters import ROOT, Cluster
+from testbed.install import outages
+from testbed.install.clusters import ROOT, Cluster, in_parallel
 
 pytestmark = [
     pytest.mark.e2e,
@@ -46,6 +47,9 @@ def chaos(clusters: Installed, folder: Path, *faults: dict[str, Any]) -> Any:
 async def test_chaos_loses_no_change_while_agents_and_api_servers_are_down_or_slow(
     regions: Installed, tmp_path: Path
 ) -> None:
+    # The recovery delay of an earlier test's outage can outlast the wait for a healthy start.
+    in_parallel(outages.forget_probe_results, regions.values())
+    regions["east"].agree()
     server = str(regions["west"].api_server_pid())
     resume = ["kill", "-CONT", server]
     about = {"fault": "command", "region": "west", "mend": resume, "healthy": "60s"}
