@@ -82,6 +82,8 @@ def _decision_row(row: Json) -> Json:
         event += f" until {c.moment(row['until'])}"
     if row["reason"]:
         event += f" ({row['reason']})"
+    if row.get("lapsed"):
+        event += "; no longer in force: certificate invalid"
     return {"at": row["at"], "cluster": row["cluster"], "event": event}
 
 

@@ -20,6 +20,8 @@ async def test_a_decision_lapses_a_day_after_its_certificate_and_is_not_called_r
             operator = issue_operator(agents.authority, "kim", agents.now, days=1)
             agents.operator = CertificateSigner(operator.key, [der(operator.certificate)])
             await agents.start_all()
+            agents.export("mesa", "10.2.0.1")
+            await agents.clock.sleep(5)
             for weight in (30, 40):
                 await agents.decide("fjord", "weight", "mesa", weight)
             for clock in agents.clocks.values():
@@ -27,6 +29,9 @@ async def test_a_decision_lapses_a_day_after_its_certificate_and_is_not_called_r
             await agents.clock.sleep(2)
             words = "history", "--agent", agents.address("fjord")
             _, first, second = (await agents.run_client(run, capsys, *words)).out.splitlines()
+            timeline = (await agents.run_client(run, capsys, *words, "shop/cart")).out
     assert "replaced" in first
     assert "replaced" not in second
     assert ("certificate invalid" in second) == lapsed
+    assert timeline.count("by kim") == 2
+    assert timeline.count("certificate invalid") == lapsed
