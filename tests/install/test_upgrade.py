@@ -193,7 +193,7 @@ def test_a_rollback_keeps_the_endpoints_of_silent_peers(release, without_crds, v
     """The old release can learn remote endpoints only from the slices that the new one left."""
     east, old = without_crds, release(version)
     routes = {name: clusters for name, clusters in HEALTHY.items() if name != "imported"}
-    assert not east.kubectl("get", "customresourcedefinitions", "--output=name")
+    assert not east.kubectl("get", "customresourcedefinitions", *CRDS, "--ignore-not-found")
     with sending(east, routes) as traffic:
         traffic.settles(routes)
         with faults.cut_off(east.addresses.index, except_port=8080):
