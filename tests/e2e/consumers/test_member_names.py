@@ -146,7 +146,11 @@ async def test_drained_members_stay_off_when_the_other_cluster_fails_its_probes(
         await fjord.decide("drain", "mesa", f"--service={NAMESPACE}/{name}")
         await fjord.routes(derived, TUNDRA, off=[MESA])
         await fjord.routes(witness, FJORD, TUNDRA)
-        await eventually(lambda: TUNDRA in probed)
+        # Both services have this address. A probe counts for the witness only once the prober has
+        # read its endpoints, which can be a moment after they are routed.
+        for _ in range(3):
+            probed.clear()
+            await eventually(lambda: TUNDRA in probed)
         with cut_off("10.60.0.0/16"):
             await fjord.routes(witness, FJORD, off=[TUNDRA])
             # Only a plan from after the verdict lists this member.
