@@ -6,7 +6,7 @@ import os
 import re
 import signal
 import socket
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from functools import partial
 from itertools import product
 
@@ -203,9 +203,12 @@ async def answers_through(corefile, folder, *names):
             bytes.fromhex("00 0001 0001"),
         )
         with socket.socket(type=socket.SOCK_DGRAM) as client:
-            client.settimeout(30)
-            client.sendto(header + labels + a_record, ("127.0.0.1", 5353))
-            return any(client.recv(512)[6:8])  # The number of answers.
+            client.settimeout(2)
+            for _ in range(15):  # A query is lost if CoreDNS has yet to bind its port.
+                client.sendto(header + labels + a_record, ("127.0.0.1", 5353))
+                with suppress(TimeoutError):
+                    return any(client.recv(512)[6:8])  # The number of answers.
+        raise TimeoutError(f"the cache did not answer a query for {name}")
 
     path = folder / "Corefile"
     path.write_text(corefile.replace(":53 ", ":5353 ") + ".:5354 {\n ready 127.0.0.1:8182\n}\n")
