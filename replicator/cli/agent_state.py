@@ -6,8 +6,8 @@ from replicator.api.client import AgentClient, nonsense
 from replicator.errors import ProtocolError, UnreachableError
 from replicator.formats import Json
 from replicator.offline.compare import Side
+from replicator.offline.readable import readable_entry
 from replicator.offline.state import StatedEntry, parse_entries, parse_head
-from replicator.offline.verify import readable_entry
 from replicator.origins.decisions import counting, parse
 
 _ATTEMPTS = 3

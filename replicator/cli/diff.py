@@ -29,7 +29,7 @@ from replicator.console.output import (
 )
 from replicator.offline.compare import IN_TRANSIT, Comparison, Side
 from replicator.offline.merge import combine
-from replicator.offline.state import is_edited, read_state
+from replicator.offline.state import read_state
 
 SideArgument = Annotated[
     str,
@@ -85,10 +85,9 @@ _DELAY = (
 def _open(name: str, agent: str) -> Side:
     if is_dns_label(name) and not Path(name).is_file():
         return read_heads(name, connect(agent, name))
-    documents = list(read_documents(name))
-    states = [read_state(*found, signed_bytes=True) for found in documents]
+    states = [read_state(*found, signed_bytes=True) for found in read_documents(name)]
     side = Side.of_file(name, combine(states))
-    side.is_edited = any(is_edited(document) for document, _ in documents)
+    side.is_edited = any(state.is_edited for state in states)
     return side
 
 

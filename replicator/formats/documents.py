@@ -54,13 +54,14 @@ def _check(value: object) -> None:
     for _ in range(_MAX_DEPTH):
         below: list[object] = []
         for item in level:
-            if isinstance(item, dict):
+            if isinstance(item, str):
+                if not item.isascii():
+                    item.encode()
+            elif isinstance(item, dict):
                 below += item.keys()
                 below += item.values()
             elif isinstance(item, list):
                 below += item
-            elif isinstance(item, str) and not item.isascii():
-                item.encode()
         if not below:
             return
         level = below

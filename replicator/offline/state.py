@@ -17,12 +17,13 @@ from clusters.endpoint_attributes import ATTRIBUTES
 from clusters.json_values import mapping
 from clusters.problem import ForeignCode
 from crdt import CanonicalError, Head, Stamp, StampError, pack
+from crdt.entries import REMOVE
 from replicator.errors import InputError, ProtocolError
 from replicator.formats import Json
 from replicator.formats.items import Item, parse_tag
 from replicator.formats.plan_input import CURE, PlanInput, checked_document, parse_items
-from replicator.formats.snapshot import KEPT_DECISIONS, decode_raw, parse
-from replicator.offline.verify import held_in, verify
+from replicator.formats.snapshot import KEPT_DECISIONS, decode_raw, parse, readable_head
+from replicator.offline.readable import Decoded
 from replicator.origins.decisions import Decision, Table, counting, decision_of
 
 NO_EPOCH = 0
@@ -105,6 +106,8 @@ class State:
     """The clusterset, trust domain and time of a snapshot."""
     lists_items: bool = False
     """False for a plain element set."""
+    is_edited: bool = False
+    """Whether a snapshot contradicts its signed bytes, if it was read with ``signed_bytes``."""
 
     def entries(self) -> Iterator[StatedEntry]:
         for part in (*self.copies.values(), self.loose):
@@ -132,12 +135,16 @@ def read_state(document: object, source: str, *, signed_bytes: bool = False) -> 
     for the layout of release 0.1, those fields are decoded from the signed bytes instead.
     """
     fields = checked_document(document, source)
-    if fields.keys() >= _SNAPSHOT_KEYS and (signed_bytes or "trust_domain" not in fields):
-        fields = _decoded(fields, source)
     state = State(lists_items=isinstance(fields.get("items"), list))
+    if fields.keys() >= _SNAPSHOT_KEYS and (signed_bytes or "trust_domain" not in fields):
+        decoded = _decode(fields, source)
+        fields = _with_signed_heads(fields, decoded)
+        entries = _signed_entries(decoded)
+        state.is_edited = signed_bytes and decoded.is_edited()
+    else:
+        entries = parse_entries(_listed(fields, "entries"), source)
     if all(isinstance(fields.get(name), str) for name in _HEADER):
         state.header = {name: fields[name] for name in _HEADER}
-    entries = parse_entries(_listed(fields, "entries"), source)
     if state.lists_items:
         items = list(parse_items(fields["items"], source))
     else:
@@ -154,31 +161,35 @@ def read_state(document: object, source: str, *, signed_bytes: bool = False) -> 
     return state
 
 
-def is_edited(document: object) -> bool:
-    """Whether a document is a snapshot whose readable fields contradict its signed bytes."""
-    if not mapping(document).keys() >= _SNAPSHOT_KEYS:
-        return False
-    verdicts = verify(parse(document), None)
-    return any(problem.code == "readable_differs" for one in verdicts for problem in one.problems)
-
-
 def _listed(document: Json, name: str) -> list[Any]:
     rows = document.get(name)
     return rows if isinstance(rows, list) else []
 
 
-def _decoded(document: Json, source: str) -> Json:
+def _decode(document: Json, source: str) -> Decoded:
     try:
-        snapshot = parse(document)
-        heads, entries = held_in(snapshot)
-        origins = [row | head for row, head in zip(document["origins"], heads, strict=True)]
+        return Decoded.of(parse(document))
     except InputError as error:
         raise InputError(f"{source}: {error.message}", cure=error.cure, code=error.code) from error
     except (ValueError, ProtocolError) as error:
         message = f"{source} is damaged: {error}"
         raise InputError(message, cure="run `replicator snapshot verify` for details") from error
-    decoded = {"origins": origins, "entries": entries, "trust_domain": snapshot.trust_domain}
-    return document | decoded
+
+
+def _with_signed_heads(document: Json, decoded: Decoded) -> Json:
+    pairs = zip(document["origins"], decoded.heads, strict=True)
+    origins = [row | readable_head(head) for row, head in pairs]
+    return document | {"origins": origins, "trust_domain": decoded.snapshot.trust_domain}
+
+
+def _signed_entries(decoded: Decoded) -> list[StatedEntry]:
+    """Convert the entries without the checks of :func:`parse_entries`, which decoding has made."""
+    entries = []
+    for (_, nanotime, op, _), row in zip(decoded.entries, decoded.rows, strict=True):
+        element, value = row["element"], row["value"]
+        stamp = Stamp(nanotime, element[1])
+        entries.append(StatedEntry(pack(element), element, stamp, op == REMOVE, value, row["raw"]))
+    return entries
 
 
 def _exported_items(entries: list[StatedEntry], source: str) -> list[Item]:

@@ -8,15 +8,13 @@ every origin in it signed exactly this state.
 
 from __future__ import annotations
 
-import json
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
 from clusters.problem import Problem
 from crdt import Entry, Head, OriginSet
-from crdt.stamp import is_label
 from replicator.errors import ProtocolError
 from replicator.formats import Json
 from replicator.formats.snapshot import (
@@ -26,12 +24,17 @@ from replicator.formats.snapshot import (
     decode_origin,
     decode_raw,
     entry_json,
-    legacy_entry_json,
     readable_head,
     visible_items,
 )
+from replicator.offline.readable import (
+    different_entry_fields,
+    different_fields,
+    owner_of,
+    same_items,
+)
 from replicator.origins.decisions import decision_of
-from replicator.origins.schema import check_entry, unpack
+from replicator.origins.schema import check_entry
 from replicator.protocol.messages import Record
 from replicator.protocol.signatures import Verifier, check_key_id, check_signature, read_chain
 from replicator.units import plural
@@ -82,30 +85,10 @@ class _Claim:
             self.valid = False
             self.problems.append(Problem(error.code, f"entries[{index}]: {error.message}"))
             return
-        expected = legacy_entry_json(entry) if legacy else entry_json(entry)
-        if "present" in row:
-            expected["present"] = expected["op"] == "add"
-        different = _different(expected, row)
+        different = different_entry_fields(entry, entry_json(entry), row, legacy=legacy)
         if different:
             message = f"entries[{index}]: {different} does not match the raw bytes"
             self.problems.append(Problem("readable_differs", message))
-
-
-def _same(one: object, other: object) -> bool:
-    """Compare JSON values, distinguishing true from 1. ``one`` must not be deeply nested."""
-    if isinstance(one, bool) or isinstance(other, bool):
-        return one is other
-    if isinstance(one, dict) and isinstance(other, dict):
-        return one.keys() == other.keys() and all(_same(one[key], other[key]) for key in one)
-    if isinstance(one, list) and isinstance(other, list):
-        return len(one) == len(other) and all(map(_same, one, other))
-    return one == other
-
-
-def _different(expected: Json, stated: Json) -> str:
-    """List the keys of ``expected`` that are missing or different in ``stated``."""
-    names = [key for key in expected if key not in stated or not _same(expected[key], stated[key])]
-    return ", ".join(sorted(names))
 
 
 def _named_cluster(row: Json) -> str:
@@ -117,38 +100,12 @@ def _named_cluster(row: Json) -> str:
             return ""
 
 
-def _owner(entry: Entry) -> str:
-    """Return the cluster in an element's key. Raises ValueError if there is none."""
-    match unpack(entry[0]):
-        case [_, str(cluster), *_] if is_label(cluster):
-            return cluster
-        case _:
-            message = "the element does not identify a cluster"
-            raise ValueError(message)
-
-
-def readable_entry(raw: str) -> Json:
-    """Decode an entry's ``raw`` field. Raises ValueError or ``ProtocolError`` if it is invalid."""
-    element, _, op, value = entry = decode_raw(raw)
-    check_entry(_owner(entry), element, op, value)
-    return entry_json(entry)
-
-
-def held_in(snapshot: Snapshot) -> tuple[list[Json], list[Json]]:
-    """Decode a snapshot's raw bytes into readable heads and entries.
-
-    Does not check signatures. Raises ValueError or ``ProtocolError`` for undecodable data.
-    """
-    heads = [readable_head(decode_origin(stated)[0]) for stated in snapshot.origins]
-    return heads, [readable_entry(row["raw"]) for row in snapshot.entries]
-
-
 def _claims(snapshot: Snapshot) -> dict[str, _Claim]:
     claims: dict[str, _Claim] = {}
     for index, row in enumerate(snapshot.entries):
         try:
             entry = decode_raw(row["raw"])
-            cluster = _owner(entry)
+            cluster = owner_of(entry)
         except ValueError as error:
             claim = claims.setdefault(_named_cluster(row), _Claim())
             claim.problems.append(Problem("bad_entry", f"entries[{index}]: {error}"))
@@ -200,7 +157,7 @@ def _head_problems(stated: StatedOrigin, head: Head) -> list[Problem]:
     if stated.cluster != head.origin:
         message = f"the head belongs to {head.origin}"
         return [Problem("wrong_origin", message)]
-    different = _different(readable_head(head), stated.readable)
+    different = different_fields(readable_head(head), stated.readable)
     message = f"{different} does not match the signed head"
     return [Problem("readable_differs", message)] if different else []
 
@@ -224,12 +181,8 @@ def _verdict(
     return Verdict(stated.cluster, entries, signature, tuple(problems)), shown
 
 
-def _in_order(items: Iterable[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
-    return sorted(items, key=lambda item: json.dumps(item, sort_keys=True))
-
-
 def _items_problem(snapshot: Snapshot, items: Sequence[Mapping[str, Any]]) -> Problem | None:
-    if _same(_in_order(items), _in_order(snapshot.items)):
+    if same_items(items, snapshot.items):
         return None
     stated = len(snapshot.items)
     message = f"items ({stated}) do not match the visible entries ({len(items)})"

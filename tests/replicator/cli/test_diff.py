@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import copy
+import cProfile
 import json
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from replicator.formats.snapshot import decode_raw
 from tests.replicator.api.signed_snapshots import SignedClusterset
 from tests.replicator.cli.command import CommandResult, run
 
@@ -47,3 +49,44 @@ def test_diff_names_a_damaged_file_and_suggests_snapshot_verify(
     assert done.status == 2
     assert "other.json is damaged: " in done.error
     assert "snapshot verify" in done.error
+
+
+def endpoint_row(document):
+    return next(row for row in document["entries"] if row["element"][0] == "endpoint")
+
+
+EDITS = {
+    "a head's count": lambda document: document["origins"][0].update(count=99),
+    "a head's cluster": lambda document: document["origins"][0].update(cluster="delta"),
+    "a value": lambda document: endpoint_row(document)["value"].update(zone="elsewhere"),
+    "1 for true in a value": lambda document: endpoint_row(document)["value"].update(ready=1),
+    "a missing field": lambda document: endpoint_row(document).pop("tag"),
+    "present": lambda document: endpoint_row(document).update(present=False),
+    "a deleted entry": lambda document: document["entries"].remove(endpoint_row(document)),
+    "a deleted entry without an item": lambda document: document["entries"].pop(0),
+    "a repeated entry": lambda document: document["entries"].append(endpoint_row(document)),
+    "an item": lambda document: document["items"][0].update(address="10.9.9.9"),
+    "a deleted item": lambda document: document["items"].pop(),
+    "a repeated item": lambda document: document["items"].append(document["items"][0]),
+}
+
+
+@pytest.mark.parametrize("edit", EDITS)
+def test_diff_reports_a_single_edit_in_any_part_of_a_snapshot(capsys, tmp_path, edit):
+    original = SignedClusterset().document()
+    edited = copy.deepcopy(original)
+    EDITS[edit](edited)
+    done = run_diff(capsys, tmp_path, original, edited)
+    assert "other.json was edited" in done.err
+    assert "one.json was edited" not in done.err
+    assert run(capsys, "snapshot", "verify", tmp_path / "other.json").status == 1
+
+
+def test_diff_of_a_reordered_snapshot_decodes_each_entry_once_and_finds_no_edit(capsys, tmp_path):
+    original = SignedClusterset().document()
+    reordered = original | {name: original[name][::-1] for name in ("entries", "items")}
+    with cProfile.Profile() as profile:
+        done = run_diff(capsys, tmp_path, original, reordered)
+    assert done.out.endswith("have the same state.\n")
+    [calls] = [one.callcount for one in profile.getstats() if one.code is decode_raw.__code__]
+    assert calls == 2 * len(original["entries"])
