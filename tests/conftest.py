@@ -1,10 +1,14 @@
-"""Settings for all tests: parallelism, garbage collection and Hypothesis profiles."""
+"""Settings for all tests: selection, temporary files, garbage collection and Hypothesis."""
 
 from __future__ import annotations
 
 import gc
 import os
+import shutil
 import signal
+import sys
+import tempfile
+from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, Phase, settings
@@ -41,6 +45,25 @@ settings.load_profile("quick")
 
 gc.set_threshold(20_000, 10, 10)
 
+_SHORT_BASE = pytest.StashKey[str]()
+_LONGEST_BASE = len("/tmp/pytest-of-runner")
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_configure(config):
+    """Keep ``tmp_path`` short, because macOS limits the path of a Unix socket to 104 bytes."""
+    default = Path(tempfile.gettempdir()).resolve() / f"pytest-of-{os.environ.get('USER', '')}"
+    if config.option.basetemp is None and len(str(default)) > _LONGEST_BASE:
+        config.stash[_SHORT_BASE] = tempfile.mkdtemp(prefix="t", dir="/tmp")
+        config.option.basetemp = config.stash[_SHORT_BASE]
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_sessionfinish(session):
+    """Remove the short directory, unless it has the files of a failed test."""
+    if _SHORT_BASE in session.config.stash and not session.testsfailed:
+        shutil.rmtree(session.config.stash[_SHORT_BASE], ignore_errors=True)
+
 
 def pytest_addoption(parser):
     parser.addoption("--covers", metavar="ID", help="run only the tests of a requirement, as P24")
@@ -66,6 +89,11 @@ def pytest_collection_modifyitems(config, items):
         items[:] = [item for item in items if parts & parts_of_item(item)]
     if wanted := config.getoption("covers"):
         items[:] = [x for x in items if any(wanted in m.args for m in x.iter_markers("covers"))]
+
+
+def pytest_itemcollected(item):
+    if sys.platform != "linux" and (marker := item.get_closest_marker("linux")):
+        item.add_marker(pytest.mark.skip(reason=f"needs Linux: {marker.args[0]}"))
 
 
 def pytest_collection_finish():

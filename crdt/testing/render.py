@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from collections.abc import Set as AbstractSet
 from dataclasses import fields, is_dataclass
-from os.path import commonprefix
 from typing import Any
 
 from crdt.testing.failures import Caught
@@ -86,10 +85,16 @@ def detail(value: object) -> str:
     return _elided(_whole(value), _DETAIL)
 
 
+def _shared_length(left: str, right: str) -> int:
+    """Return the length of the longest common prefix."""
+    shorter = min(len(left), len(right))
+    return next((index for index in range(shorter) if left[index] != right[index]), shorter)
+
+
 def differing(left: object, right: object) -> tuple[str, ...]:
     """Format two states like :func:`detail`, but never elide their first difference."""
     texts = [_whole(left), _whole(right)]
-    start = len(commonprefix(texts)) - _DETAIL // 4  # noqa: RUF071 - characters, not paths
+    start = _shared_length(*texts) - _DETAIL // 4
     if start > 0 and max(map(len, texts)) > _DETAIL:
         texts = [f"...{text[start:]}" for text in texts]
     return tuple(_elided(text, _DETAIL) for text in texts)
