@@ -24,6 +24,8 @@ for module, names in [
 ]:
     for name in names.split():
         vars(module).pop(name, None)
+if hasattr(os, "process_cpu_count"):  # On Linux, it calls sched_getaffinity.
+    os.process_cpu_count = os.cpu_count
 """
 
 
