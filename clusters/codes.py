@@ -132,7 +132,7 @@ Code = Literal[
     "canary_ended",  # Too many canary writes failed, so the agent returned to shadow mode. Fix the cause and restart it.
     "crd_missing", "crd_outdated",  # Advice: install or upgrade the Multi-Cluster Services CRDs.
     "coredns_not_configured", "coredns_outdated", "coredns_forbidden",  # Advice: CoreDNS needs the `multicluster` option, version 1.12.2 or later, and access to ServiceImports.
-    "kube_dns_in_use",  # Warning: kube-dns serves no remote pod of a headless global Service. Use CoreDNS.
+    "kube_dns_in_use",  # Warning: kube-dns serves no remote pod of a headless global Service, except on GKE 1.36 or later. Use CoreDNS.
     "dns_cache_not_configured",  # Warning: NodeLocal DNSCache needs [a block for `clusterset.local`](../guides/service-export.md#configure-coredns).
     "network_policy_blocks",  # Warning: a NetworkPolicy keeps local clients from remote endpoints, or remote clients from exported pods. Review and apply the printed rule or policy.
     "setup_unchecked",  # Advice: `doctor` could not check the CRDs, DNS, pod CIDRs or NetworkPolicies.

@@ -32,8 +32,9 @@ _TARGETS_PODS = Remark(
 TARGETS_BACKEND_PODS = Remark(
     _TARGETS_PODS.reason,
     "Load balancer traffic cannot fail over: the load balancer targets local pods. With AWS target "
-    "type ip, an evacuation or affinity remote leaves it without targets, and a GKE NEG cannot use "
-    "this Service at all. Use instance targets, or point the load balancer at the backend Service.",
+    "type ip, it keeps using them despite an evacuation or affinity remote, and a GKE NEG cannot "
+    "use this Service at all. Use instance targets, or point the load balancer at the backend "
+    "Service.",
 )
 _ENDPOINTS_MANAGED_BY = "endpoints.kubernetes.io/managed-by"
 _AWS_TARGET_TYPES = (

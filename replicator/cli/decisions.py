@@ -20,7 +20,6 @@ from replicator.cli.impact import (
     impact_at,
     losing_names,
     lost_name_notes,
-    lost_target_notes,
     predict,
     report,
     require_evacuation,
@@ -146,7 +145,6 @@ def _check_moves(ctx: typer.Context, result: Json, agent: str, what: WhatIf) -> 
     result |= {"unmoved": unmoved, "unchecked": found["unchecked"]}
     result["notes"] += unmoved_notes(unmoved, what.cluster)
     result["notes"] += lost_name_notes(losing_names(found), what.cluster)
-    result["notes"] += lost_target_notes(found)
     result["notes"] += blocked_now(ctx, agent)
     for one in found["unchecked"]:
         if one["cluster"] not in named:

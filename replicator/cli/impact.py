@@ -10,7 +10,7 @@ from typing import Annotated
 import typer
 
 from replicator.api.client import nonsense
-from replicator.api.schema.impact import LOAD_BALANCER, OUTAGE, WhatIf
+from replicator.api.schema.impact import LOAD_BALANCER, LOAD_BALANCER_CAUSE, OUTAGE, WhatIf
 from replicator.cli.impact_policies import check_moves, show_moves
 from replicator.console.output import (
     DEFAULT_ADDRESS,
@@ -63,6 +63,13 @@ def is_too_old(error: ReplicatorError) -> bool:
     return error.code in {"not_abroad", "not_found"}
 
 
+def _corrected(row: Json) -> Json:
+    """Correct an agent of 1.8.0, which calls a load balancer lost although its targets stay."""
+    if (row["output"], row["effect"]) != (LOAD_BALANCER, "lost"):
+        return row
+    return row | {"effect": "immovable", "after": row["before"], "cause": LOAD_BALANCER_CAUSE}
+
+
 def impact_at(agent: str, cluster: str, what: WhatIf) -> tuple[list[Json], bool]:
     """Return one cluster's affected services, and whether its failover would be automatic.
 
@@ -72,7 +79,7 @@ def impact_at(agent: str, cluster: str, what: WhatIf) -> tuple[list[Json], bool]
     for _ in range(_MOST_PAGES):
         page = client.impact(what._asdict() | {"last": int(what.last), "after": after})
         try:
-            found = [{**row, "clients_in": cluster} for row in page["items"]]
+            found = [{**_corrected(row), "clients_in": cluster} for row in page["items"]]
             for row in found:
                 _order(row)
                 _cells(row)
@@ -183,16 +190,6 @@ def lost_name_notes(rows: list[Json], cluster: str) -> list[str]:
     return [f"{members} {effect}; remove them from their database first"]
 
 
-def lost_target_notes(found: Json) -> list[str]:
-    """Name the services of a prediction whose load balancer is left without targets."""
-    services = [service_name(row) for row in found["items"] if row["output"] == LOAD_BALANCER]
-    if not services:
-        return []
-    effect = f"the evacuation leaves the load balancer of {', '.join(services)} without targets"
-    cure = "use instance targets, or point it at the backend Service"
-    return [f"{effect}, because it uses only local pods; {cure}"]
-
-
 def losing_names(found: Json) -> list[Json]:
     """Return the rows of a prediction whose members lose their DNS names."""
     return [row for row in found["items"] if row.get("members_lose_names")]
@@ -250,11 +247,14 @@ def _print_group(rows: list[Json]) -> None:
     first = rows[0]
     clients = ", ".join(dict.fromkeys(row["clients_in"] for row in rows))
     after = ", ".join(first["after"])
+    # An agent of 1.8.0 does not count a load balancer's targets.
+    if after and (first["output"] != LOAD_BALANCER or first["ready"]):
+        after += f" ({_endpoints(rows)})"
     lines = {
         f"{first['effect']}: ": ", ".join(dict.fromkeys(map(service_name, rows))),
         "  clients in: ": f"{clients} (via {first['output']})",
         "  now:        ": ", ".join(first["before"]) or "no endpoints",
-        "  afterwards: ": f"{after} ({_endpoints(rows)})" if after else "no endpoints",
+        "  afterwards: ": after or "no endpoints",
     }
     if first["effect"] == "immovable":
         lines["  because:    "] = _cause(first)
@@ -304,7 +304,7 @@ def _print(found: Json, output: Format) -> None:
 
 def _print_doubts(found: Json) -> None:
     cluster = found["cluster"]
-    for note in lost_name_notes(losing_names(found), cluster) + lost_target_notes(found):
+    for note in lost_name_notes(losing_names(found), cluster):
         say(f"Warning: {note}.")
     for note in _probe_notes(found["items"]):
         say(note)

@@ -110,7 +110,8 @@ def _check_dns(context: str | None, *, has_imports: bool) -> Iterator[Finding]:
         message = "kube-dns runs here and reads only the Endpoints API, so its answers for "
         message += f"{listed(services)} have no remote pod"
         cure = "if pods still resolve names through kube-dns, move them to a DNS server that reads "
-        cure += "EndpointSlices, such as CoreDNS"
+        cure += "EndpointSlices, such as CoreDNS; ignore this on GKE 1.36 or later, "
+        cure += "whose kube-dns reads them"
         yield Finding("kube_dns_in_use", message, cure)
     if not has_imports:
         return
@@ -154,7 +155,8 @@ def _check_cache(name: str, by_kind: dict[str, Json]) -> Iterator[Finding]:
         message = "ServiceImports exist, but NodeLocal DNSCache does not forward clusterset.local "
         message += "to the cluster's DNS"
         cure = f"in the ConfigMap kube-system/{name}, copy the Corefile's block `in-addr.arpa:53`, "
-        cure += "and name the copy `clusterset.local:53`"
+        cure += "and name the copy `clusterset.local:53`; if your provider reverts that edit, "
+        cure += "add clusterset.local to stubDomains in the ConfigMap kube-system/kube-dns"
         yield Finding("dns_cache_not_configured", message, cure)
 
 

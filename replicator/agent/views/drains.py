@@ -13,6 +13,7 @@ from replicator.agent.views.drain_obstacles import is_shadowed, obstacle
 from replicator.api.schema.impact import (
     EVACUATE,
     LOAD_BALANCER,
+    LOAD_BALANCER_CAUSE,
     OUTAGE,
     WEIGHT,
     DrainProgress,
@@ -90,7 +91,10 @@ class DrainViews:
             yield from self._load_balancer_rows(what, view)
 
     def _load_balancer_rows(self, what: WhatIf, view: ServiceView) -> Iterator[ImpactRow]:
-        """Predict whether a load balancer that can only target local pods loses all of them."""
+        """Report a load balancer that keeps targeting the local pods that an evacuation turns off.
+
+        The AWS Load Balancer Controller follows an unready endpoint's ``targetRef`` to its pod.
+        """
         service = view.local.joined if Output.GLOBAL in view.outputs else None
         if service is None or TARGETS_BACKEND_PODS not in service.remarks:
             return
@@ -105,11 +109,12 @@ class DrainViews:
                 "namespace": view.key.namespace,
                 "service": view.key.name,
                 "output": LOAD_BALANCER,
-                "effect": Effect.LOST.value,
+                "effect": Effect.IMMOVABLE.value,
                 "before": [view.cluster],
-                "after": [],
-                "ready": 0,
+                "after": [view.cluster],
+                "ready": part.published.ready,
                 "min_ready": 1,
+                "cause": LOAD_BALANCER_CAUSE,
             }
 
     def _health_rows(self, what: WhatIf, key: ServiceKey) -> Iterator[ImpactRow]:

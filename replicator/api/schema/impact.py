@@ -10,6 +10,10 @@ OUTAGE, DRAIN, EVACUATE, WEIGHT = SCENARIOS = "outage", "drain", "evacuate", "we
 
 
 LOAD_BALANCER = "load-balancer"
+LOAD_BALANCER_CAUSE = (
+    "the load balancer targets only local pods, and AWS keeps them as targets while they are "
+    "ready; use instance targets"
+)
 
 
 class WhatIf(NamedTuple):

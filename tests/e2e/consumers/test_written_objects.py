@@ -80,17 +80,17 @@ async def test_the_api_server_accepts_named_target_ports_where_clusters_disagree
 
 
 @pytest.mark.slow
-async def test_an_evacuation_says_that_it_empties_a_load_balancer_of_pods(fjord, mesa, name):
+async def test_an_evacuation_says_that_a_load_balancer_of_pods_keeps_its_clients(fjord, mesa, name):
     await fjord.deploy(name, LOCAL, affinity="")
     front = await deploy_front(fjord, name, {"alb.ingress.kubernetes.io/target-type": "ip"})
     await fjord.routes(front, LOCAL)
     subject = "fjord", f"--service={NAMESPACE}/{front}"
-    evacuate, warning = ("drain", *subject, "--evacuate"), f"{front} without targets"
+    evacuate, warning = ("drain", *subject, "--evacuate"), "targets only local pods"
     assert warning not in await fjord.decide(*evacuate, "--dry-run", exits=1)  # A last resort.
     await mesa.deploy(front, REMOTE)
     await fjord.routes(front, LOCAL, off=[REMOTE])
     assert warning not in await fjord.decide("drain", *subject, "--dry-run")
-    assert warning in await fjord.decide(*evacuate, "--dry-run", exits=1)
+    assert warning in await fjord.decide(*evacuate, "--dry-run")
     assert warning in await fjord.decide(*evacuate)
     await fjord.routes(front, REMOTE, off=[LOCAL])
     await fjord.decide("undrain", *subject)

@@ -68,6 +68,16 @@ def cache(zones="cluster.local:53", rest="/etc/resolv.conf", kinds=("DaemonSet",
     ],
 )
 def test_crd_and_coredns_problems_yield_their_findings(monkeypatch, changes, codes):
+    assert [finding.code for finding in findings_with(monkeypatch, changes)] == codes
+
+
+@pytest.mark.parametrize(("changes", "text"), [(kube_dns(), "GKE 1.36"), (cache(), "stubDomains")])
+def test_dns_warnings_cover_clusters_that_a_provider_manages(monkeypatch, changes, text):
+    [finding] = findings_with(monkeypatch, changes)
+    assert text in repr(finding)
+
+
+def findings_with(monkeypatch, changes):
     healthy = {"customresourcedefinitions": CRDS, IMPORTS: "cart", "--filename=-": "true"}
     answers = healthy | coredns() | changes
 
@@ -77,4 +87,4 @@ def test_crd_and_coredns_problems_yield_their_findings(monkeypatch, changes, cod
         return answers[subject]
 
     monkeypatch.setattr(cluster_checks, "kubectl", kubectl)
-    assert [finding.code for finding in cluster_checks.check_cluster(None)] == codes
+    return list(cluster_checks.check_cluster(None))

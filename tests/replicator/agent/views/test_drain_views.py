@@ -41,8 +41,8 @@ def predict(east, cluster, scenario):
     return [": ".join(filter(None, (row["effect"], row.get("cause")))) for row in rows]
 
 
-def with_backend(east):
-    east.service({"selector": None}, backend="cart-local")
+def with_backend(east, annotations=None):
+    east.service({"selector": None}, annotations, backend="cart-local")
     east.store.put(object_of("Service", "cart-local", spec={"selector": {"app": "cart"}}))
     east.pods(1, service="cart-local")
 
@@ -54,6 +54,7 @@ def attach(east, address, service="cart", **labels):
     return manifest
 
 
+IP_TARGETS = {"alb.ingress.kubernetes.io/target-type": "ip"}
 IMPORTED = {"multicluster.kubernetes.io/source-cluster": "elsewhere"}
 
 
@@ -64,6 +65,22 @@ def test_slices_left_by_a_removed_selector_block_an_evacuation(east):
     (row,) = predict(east, "east", "evacuate")
     assert row.startswith("immovable: Kubernetes stopped updating EndpointSlice/shop/cart-abc")
     assert predict(east, "east", "drain") == [], "a plain drain does not concern local clients"
+
+
+@pytest.mark.parametrize("affinity", ["local", "remote"])
+def test_an_evacuation_leaves_the_clients_of_a_load_balancer_on_its_pod_targets(east, affinity):
+    with_backend(east, IP_TARGETS | {"replicator.dev/affinity": affinity})
+    row = predicted_rows(east, "east", "evacuate")[-1]
+    assert (row["output"], row["effect"]) == ("load-balancer", "immovable")
+    assert (row["after"], row["ready"]) == (["east"], 1)
+    assert "instance targets" in row["cause"]
+    assert predict(east, "east", "drain") == []
+
+
+def test_the_warning_about_pod_targets_says_that_they_stay_in_an_evacuation(east):
+    with_backend(east, IP_TARGETS)
+    east.settle()
+    assert any("keeps using them" in message for _, message in east.events)
 
 
 def test_a_leftover_endpoints_object_blocks_an_evacuation(east):
