@@ -2,7 +2,7 @@
 
 import pytest
 
-from testbed.kube import build, tools
+from testbed.kube import build, prometheus, tools
 
 
 @pytest.fixture
@@ -42,3 +42,17 @@ def test_a_failed_tool_installation_fails_again_instead_of_being_cached(given):
     for _ in range(2):
         with pytest.raises(build.BuildError, match="no such package"):
             tools.traefik()
+
+
+@pytest.mark.parametrize(
+    "packages",
+    [{"prometheus": "prometheus promtool"}, {"prometheus": "prometheus", "promtool": "promtool"}],
+    ids=["Debian 12", "Debian 13"],
+)
+def test_promtool_is_extracted_from_whichever_package_has_it(given, monkeypatch, packages):
+    monkeypatch.setenv("PATH", f"{given}:/usr/bin:/bin")
+    for name, programs in packages.items():
+        (given / f"{name}_1.deb").write_text(programs)
+    script(given / "apt-get", f'cp "{given}/$2_1.deb" .')
+    script(given / "dpkg", 'mkdir -p usr/bin && cd usr/bin && xargs touch < "../../$2"')
+    assert {path.name for path in prometheus.programs().iterdir()} == {"prometheus", "promtool"}

@@ -1,4 +1,4 @@
-"""Prometheus and promtool, extracted once from Debian's package without installing it."""
+"""Prometheus and promtool, extracted once from Debian's packages without installing them."""
 
 from __future__ import annotations
 
@@ -19,13 +19,22 @@ def programs() -> Path | None:
 
 def _fetch(folder: Path) -> bool:
     with tempfile.TemporaryDirectory() as work:
-        for command in (
-            ["apt-get", "download", "prometheus"],
-            ["sh", "-c", "dpkg --extract prometheus_*.deb ."],
-        ):
-            if subprocess.run(command, cwd=work, capture_output=True, check=False).returncode:
+        binaries = Path(work) / "usr" / "bin"
+        # Since Debian 13, promtool has its own package.
+        for name in ("prometheus", "promtool"):
+            if not (binaries / name).exists() and not _extract(name, work):
                 return False
         folder.mkdir(parents=True, exist_ok=True)
         for name in ("promtool", "prometheus"):
-            shutil.move(Path(work) / "usr" / "bin" / name, folder / name)
+            shutil.move(binaries / name, folder / name)
+    return True
+
+
+def _extract(package: str, work: str) -> bool:
+    for command in (
+        ["apt-get", "download", package],
+        ["sh", "-c", f"dpkg --extract {package}_*.deb ."],
+    ):
+        if subprocess.run(command, cwd=work, capture_output=True, check=False).returncode:
+            return False
     return True
