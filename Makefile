@@ -1,5 +1,5 @@
 # Run `make` to list the targets. They create the virtual environment on first use.
-# To use another interpreter: make PYTHON=python3.13 VENV=.venv-3.13 test
+# To use another interpreter: make PYTHON=python3.15 VENV=.venv-3.15 test
 #
 # Keep paths relative, so that the checkout's path may contain spaces.
 
@@ -66,7 +66,7 @@ endif
 test-all: $(STAMP) ## Run all tests except e2e, with more examples and long simulations
 	$(PY) -m pytest -n auto -m "not e2e" --hypothesis-profile=thorough $(ARGS)
 
-coverage: ## Run the quick and extended tests, and enforce coverage (fastest on Python 3.13)
+coverage: ## Run the quick and extended tests, and enforce coverage (faster from Python 3.12 on)
 	$(MAKE) test COVERAGE=yes
 
 check: $(STAMP) ## Check style, types and import layers

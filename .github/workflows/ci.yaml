@@ -26,7 +26,7 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: |
-            3.13
+            3.15
             3.11
       - uses: actions/setup-go@v6
         with: {go-version: stable, cache: false}

@@ -74,3 +74,9 @@ def test_the_scheduled_workflow_runs_every_part_of_the_release_check():
 )
 def test_the_file_and_the_markers_decide_the_parts(file, markers, parts):
     assert parts_of(TESTS / file, markers) == parts
+
+
+def test_ci_uses_the_oldest_and_the_newest_python_that_the_package_lists():
+    listed = re.findall(r"Python :: (3\.\d+)", (ROOT / "pyproject.toml").read_text())
+    used = re.findall(r"find_python (3\.\d+)", (ROOT / ".ci/run").read_text())
+    assert used == [listed[0], listed[-1]]
