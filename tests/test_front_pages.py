@@ -67,3 +67,18 @@ def test_the_comparison_with_etcd_repeats_the_benchmark_and_names_its_release():
         assert f"| {shown} | {p50} | {p99} | {size} |" in README
         assert f" {p50} ms" in INDEX
     assert all(f"release {release}" in page for page in (README, INDEX))
+
+
+def test_shell_examples_have_no_comments_which_zsh_would_pass_as_arguments():
+    commented = [
+        f"{page.name}: {line}"
+        for page in (
+            *ROOT.glob("*.md"),
+            *ROOT.glob("kit/*.md"),
+            *ROOT.glob("docs/getting-started/*.md"),
+        )
+        for commands in re.findall(r"```sh\n(.*?)```", page.read_text("utf-8"), re.DOTALL)
+        for line in commands.splitlines()
+        if re.search(r"(^|\s)#", line)
+    ]
+    assert not commented
