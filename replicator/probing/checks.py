@@ -6,9 +6,12 @@ dead.
 
 from __future__ import annotations
 
+from math import inf
+
 from replicator.probing.eligibility import Eligibility
 from replicator.probing.groups import Group
-from replicator.probing.levels import CLUSTER, ENDPOINT, PAUSE_SECONDS, PORT
+from replicator.probing.levels import CLUSTER, ENDPOINT, PAUSE_SECONDS, PORT, ZONE
+from replicator.probing.outage import is_fully_probed
 from replicator.probing.recovery import Phase
 from replicator.probing.table import Table
 
@@ -19,6 +22,12 @@ _VERDICT_SECONDS = 7.0
 
 Verdicts can take over 5 s, because ``noise`` counts the outage's own timeouts for that long.
 """
+_FEW_SERVICES = 8
+"""The rate limit does not delay the verdicts of this many failing services."""
+_LAST_FEW_SECONDS = 2.0
+"""How long the last few of a backlog are awaited, whose probes are usually in flight."""
+_BACKLOG_SECONDS = 40.0
+"""The longest that the working services of a cluster or zone wait for verdicts on the others."""
 
 
 def end_checks(table: Table, eligibility: Eligibility, now: float) -> None:
@@ -29,6 +38,7 @@ def end_checks(table: Table, eligibility: Eligibility, now: float) -> None:
     """
     if not table.unchecked:
         return
+    _find_backlogs(table, eligibility, now)
     active = (group for groups in table.active.values() for group in groups)
     unknown = {
         group.level
@@ -38,11 +48,34 @@ def end_checks(table: Table, eligibility: Eligibility, now: float) -> None:
     if unknown - {PORT, ENDPOINT}:
         return
     for group, answered_at in list(table.unchecked.items()):
+        if group in table.backlogged:
+            continue
         wait = _VERDICT_SECONDS if ENDPOINT in unknown else _FIRST_RESULT_SECONDS
         if now - answered_at >= wait or _has_only_paused(group, answered_at):
             del table.unchecked[group]
             table.activate(group)
             table.outdated = True
+
+
+def _find_backlogs(table: Table, eligibility: Eligibility, now: float) -> None:
+    """Hold the retest and the recovery of a cluster or zone while many services await a verdict.
+
+    One surviving pod ends the outage of a place. At the rate limit, the verdicts on hundreds of
+    dead services then take longer than its recovery delay.
+    """
+    before, table.backlogged = table.backlogged, {}
+    for place, answered_at in table.unchecked.items():
+        if place.level not in {CLUSTER, ZONE} or now - answered_at >= _BACKLOG_SECONDS:
+            continue
+        awaited = {
+            one.kind.service
+            for one in place.failing
+            if one.seen.accepted_at < answered_at <= one.seen.failed_at and not one.is_set_aside()
+            if eligibility.may_mark_down(one.groups[-1]) and is_fully_probed(table, one.port)
+        }
+        long_at = now if len(awaited) > _FEW_SERVICES else before.get(place, -inf)
+        if awaited and now - long_at < _LAST_FEW_SECONDS:
+            table.backlogged[place] = long_at
 
 
 def _is_unknown(group: Group, now: float) -> bool:

@@ -1,0 +1,83 @@
+"""One working service must not send the clients of hundreds of dead ones back to a dark place."""
+
+from dataclasses import replace
+
+import pytest
+
+from clusters.model import ServiceKey
+from replicator.routing.model import VerdictScope
+from tests.support.probing import SimulatedPath, pods
+from tests.support.slow_cases import slow_after_first
+
+SURVIVOR = ServiceKey("shop", "survivor")
+
+
+def crowd_of(services, nodes):
+    return {
+        ServiceKey("shop", f"api-{n}"): [
+            replace(pod, node=f"node-{(3 * n + index) % nodes}" if nodes else None)
+            for index, pod in enumerate(pods(3, f"10.{41 + n // 250}.{n % 250}.", zone="a"))
+        ]
+        for n in range(services)
+    }
+
+
+def darken(crowd, in_two_zones):
+    """Return a path and the scope of its verdict, once the survivor has answered there."""
+    services = dict(crowd)
+    for n, key in enumerate(list(crowd)[:in_two_zones]):
+        services[key] = crowd[key] + pods(2, f"10.{61 + n // 250}.{n % 250}.", zone="b")
+    scope = VerdictScope(zone="a" if in_two_zones else "")
+    path = SimulatedPath(services, probe_services=True).run(12)
+    path.fail(lambda one: one.zone == "a" and one.kind.service != SURVIVOR)
+    run_until(path, lambda found: scope in found.set_aside)
+    path.publish(SURVIVOR, pods(1, "10.9.0.", zone="a"))
+    run_until(path, lambda found: scope in found.unchecked)
+    return path, scope
+
+
+def run_until(path, condition):
+    assert any(condition(path.run(0.25).monitor.path) for _ in range(240))
+
+
+def without_verdict(crowd, found):
+    aside = set(found.set_aside)
+    return [
+        pod.address
+        for key, dead in crowd.items()
+        for pod in dead
+        if VerdictScope(service=key) not in aside
+        and VerdictScope(service=key, address=pod.address) not in aside
+        and not (pod.node and VerdictScope(node=pod.node) in aside)
+    ]
+
+
+@pytest.mark.parametrize(
+    ("services", "nodes", "in_two_zones"),
+    slow_after_first([(400, 0, 0), (700, 0, 0), (700, 50, 0), (700, 0, 1), (700, 50, 700), (300, 0, 300)]),
+    ids=["smaller-cluster", "cluster", "cluster-with-nodes", "zone", "spread-with-nodes", "spread"],
+)
+def test_a_place_with_one_survivor_returns_only_when_its_dead_pods_have_verdicts(
+    services, nodes, in_two_zones
+):
+    crowd = crowd_of(services, nodes)
+    path, scope = darken(crowd, in_two_zones)
+    # Routing can use a place as soon as its retest ends, even before its recovery delay does.
+    run_until(path, lambda found: scope not in found.unchecked or scope not in found.set_aside)
+    assert len(without_verdict(crowd, path.monitor.path)) == 0
+    assert scope not in path.run(11).monitor.path.set_aside
+
+
+def test_a_place_returns_after_40_seconds_if_the_rate_limit_prevents_the_verdicts():
+    crowd = crowd_of(300, 0)
+    path, scope = darken(crowd, 0)
+    limits = path.monitor.schedule.limits
+    limits.urgent_rate = limits.routine_rate = 12
+    assert scope in path.run(39).monitor.path.set_aside
+    assert scope not in path.run(3).monitor.path.set_aside
+    assert without_verdict(crowd, path.monitor.path)
+
+
+def test_a_place_in_which_everything_answers_again_returns_after_the_usual_delay():
+    path, scope = darken(crowd_of(300, 0), 0)
+    assert scope not in path.heal().run(11).monitor.path.set_aside
