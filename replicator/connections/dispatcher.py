@@ -89,9 +89,13 @@ class Dispatcher:
         self._permitted = connects.encode(endpoints)
         return self._permitted != self._permitted_written
 
-    def why_open(self, keys: Collection[ServiceKey], address: str) -> str:
+    def why_open(
+        self, keys: Collection[ServiceKey], address: str, *, is_direct: bool = False
+    ) -> str:
         """See :meth:`Ledger.why_open`."""
-        return self._ledger.why_open(keys, address, self._clock.wall_ns()) if self._ledger else ""
+        if self._ledger is None:
+            return ""
+        return self._ledger.why_open(keys, address, self._clock.wall_ns(), is_direct=is_direct)
 
     def _note(self, keys: Collection[ServiceKey]) -> None:
         self._changed.update(keys)

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from clusters.model import Frontend, ServiceKey
 from replicator.connections import direct, reweighting
 from replicator.connections.backends import Decided, decide, outlets
+from replicator.connections.moves import Moves
 from replicator.connections.reweighting import Weight
 from replicator.controllers.probe_source import ProbeSource
 from replicator.controllers.router import Preview, Router
@@ -29,6 +30,7 @@ Weights = dict[str, dict[str, dict[str, Weight]]]
 _EXPIRED = "their closing ended before a node agent carried it out"
 _DISPLACED = "other pods took the endpoint's place under an unchanged weight"
 _UNUSED = "the route has never used the endpoint"
+_NOT_MOVED = "no traffic was moved away from the endpoint"
 
 
 @dataclass(slots=True)
@@ -37,13 +39,14 @@ class _State:
 
     used: set[Backend]
     """The backends that may have connections. A pod that starts on standby has none."""
+    moves: Moves
     displaced: set[str] = field(default_factory=set)
     """The addresses that get no planned order; see :mod:`.reweighting`."""
     unused: set[str] = field(default_factory=set)
     """The addresses that get no planned order because they are not :attr:`used`."""
     since: dict[Backend, int] = field(default_factory=dict)
     orders: list[tuple[int, Order]] = field(default_factory=list)
-    """Each with the time at which it is due."""
+    """Each with the time at which it is due. Other services may object to its direct addresses."""
     timers: dict[str, int] = field(default_factory=dict)
     """The part of :attr:`since` that has a delay, by the backend's name."""
 
@@ -52,6 +55,26 @@ class _State:
         if isinstance(verdict, Stay):
             return False
         return verdict.outage or (backend in self.used and backend.address not in self.displaced)
+
+    def start_delays(self, closings: Decided, restored: Mapping[str, int], wall_ns: int) -> None:
+        """Update :attr:`since`. ``restored`` has the previous leader's :attr:`timers`."""
+        before, self.since = self.since, {}
+        for backend, (cluster, verdict) in closings.items():
+            if isinstance(verdict, Stay) or not self.closes(backend, verdict):
+                continue
+            since = before.get(backend, wall_ns)
+            if restored and _name(backend) in restored:
+                since = min(restored[_name(backend)], wall_ns)
+                self.moves.restore(backend.address, cluster)
+            elif not verdict.outage and self.moves.begins_now(backend.address, cluster):
+                since = wall_ns
+            self.since[backend] = since
+
+    def note_begun_closings(self, wall_ns: int) -> None:
+        """Let :attr:`moves` expire with the planned orders that have become due."""
+        for due, order in self.orders:
+            if due <= wall_ns and not order.target.outage:
+                self.moves.closing_began(order.addresses, due + ORDER_NS)
 
 
 class Ledger:
@@ -64,12 +87,13 @@ class Ledger:
         self._restored_weights = weights or {}
         self._weights_lost = set(router.services() if weights is None else ())
         self._states: dict[ServiceKey, dict[str, _State]] = {}
+        self._moves: dict[ServiceKey, dict[str, Moves]] = {}
         self._kept: dict[ServiceKey, direct.Sockets] = {}
         """The remote backends whose connections each service keeps open."""
         self._unreviewed = set(router.services())
         """Any of these services may need a direct connection that another one would close."""
         self._last_due: tuple[list[Order], list[Order]] | None = None
-        """The due orders without and with their direct addresses, until the next review."""
+        """The due orders before and after :meth:`_with_direct`, until the next review."""
         self.weights: Weights = {}
         """The partial weights of the Services with a closing delay, for the next leader."""
 
@@ -89,9 +113,16 @@ class Ledger:
         previews = {one.service: self._router.preview(view, one.output) for one in outputs}
         self._follow_weights(key, previews)
         kept: dict[int, set[str]] = {}
+        for state in before.values():
+            state.note_begun_closings(wall_ns)
+        known = self._moves.pop(key, {})
         for output, service, frontends in outputs:
             restored = self._restored.pop(f"{key.namespace}/{service}", {})
             decided = decide(view, output, previews[service])
+            moves = known.get(service) or Moves()
+            moves.follow(decided, previews[service].inputs, wall_ns)
+            if decided:
+                self._moves.setdefault(key, {})[service] = moves
             weights = self.weights.get(str(key), {}).get(service, {})
             displaced = reweighting.displaced(weights, previews[service].route)
             for address, port in _kept(decided, displaced, view.cluster):
@@ -99,17 +130,13 @@ class Ledger:
             closings = {b: one for b, one in decided.items() if isinstance(one[1], Closing)}
             if not closings:
                 continue
-            state = before.get(service) or _State(set(decided))
+            state = before.get(service) or _State(set(decided), moves)
             self._states.setdefault(key, {})[service] = state
             state.used &= decided.keys()
             state.used.update(b for b, (_, verdict) in decided.items() if verdict is Stay.IN_USE)
             state.displaced = displaced
             state.unused = {one.address for one in closings.keys() - state.used}
-            state.since = {
-                one: state.since.get(one) or min(restored.get(_name(one), wall_ns), wall_ns)
-                for one, (_, verdict) in closings.items()
-                if state.closes(one, verdict)
-            }
+            state.start_delays(closings, restored, wall_ns)
             self._order(view, service, state, closings, frontends, wall_ns)
         if kept != self._kept.pop(key, {}) or before or key in self or key in self._unreviewed:
             self._last_due = None
@@ -158,7 +185,8 @@ class Ledger:
                     narrow=closing.narrow,
                 )
                 groups.setdefault((target, closing.after), set()).add(backend.address)
-                if closing.after:
+                # The next leader takes a timer as evidence that traffic has moved.
+                if closing.after and state.moves.has_left(backend.address, cluster):
                     state.timers[_name(backend)] = since
         former, state.orders = {order.target: due for due, order in state.orders}, []
         for (target, after), addresses in groups.items():
@@ -167,11 +195,17 @@ class Ledger:
             due = max(target.since_ns + int(after * 1e9), earliest)
             port_key = target.port_name, target.protocol
             own = tuple((f.address, f.port) for f in frontends if (f.name, f.protocol) == port_key)
-            if own or self._may_be_direct(target):
-                state.orders.append((due, Order(target, own, frozenset(addresses))))
+            order = Order(target, own, frozenset(addresses), self._direct(target, addresses, state))
+            if own or order.direct:
+                state.orders.append((due, order))
 
-    def _may_be_direct(self, target: Target) -> bool:
-        return target.protocol == "TCP" and target.cluster != self._router.local_cluster
+    def _direct(self, target: Target, addresses: set[str], state: _State) -> frozenset[str]:
+        """Return the addresses whose direct connections one output has a reason to close."""
+        if target.protocol != "TCP" or target.cluster == self._router.local_cluster:
+            return frozenset()
+        if target.outage:
+            return frozenset(addresses)
+        return frozenset(one for one in addresses if state.moves.has_left(one, target.cluster))
 
     def due(self, wall_ns: int) -> list[Order]:
         """Return the orders that node agents should have now, the widest outages first."""
@@ -187,21 +221,27 @@ class Ledger:
         return self._last_due[1]
 
     def _with_direct(self, orders: list[Order], wall_ns: int) -> Iterator[Order]:
-        """Add the direct addresses, and leave out the orders that would close nothing."""
+        """Keep the direct addresses on which all services agree, and leave out empty orders."""
         closable = {}
         if orders and not self._unreviewed:
             by_output = (
-                [(due, order) for due, order in state.orders if self._may_be_direct(order.target)]
+                [
+                    (due, Order(one.target, (), one.direct))
+                    for due, one in state.orders
+                    if one.direct
+                ]
                 for states in self._states.values()
                 for state in states.values()
             )
             closable = direct.closable(by_output, self._kept.values(), wall_ns)
         for order in orders:
-            addresses = order.addresses & closable.get(order.target, frozenset())
+            addresses = order.direct & closable.get(order.target, frozenset())
             if order.frontends or addresses:
                 yield order._replace(direct=addresses)
 
-    def why_open(self, keys: Collection[ServiceKey], address: str, wall_ns: int) -> str:
+    def why_open(
+        self, keys: Collection[ServiceKey], address: str, wall_ns: int, *, is_direct: bool = False
+    ) -> str:
         """Return why no order is left for an address that these services could close.
 
         The result is empty if an order is left.
@@ -214,10 +254,12 @@ class Ledger:
             _has_ended(order, due, wall_ns)
             for state in states
             for due, order in state.orders
-            if address in order.addresses
+            if address in (order.direct if is_direct else order.addresses)
         ]
         if ended:
             return _EXPIRED if all(ended) else ""
+        if is_direct and any(one.address == address for state in states for one in state.since):
+            return _NOT_MOVED
         return _UNUSED if any(address in state.unused for state in states) else ""
 
     def timers(self, wall_ns: int) -> Timers:

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator
-from typing import NamedTuple
+from collections.abc import Collection, Iterator
+from typing import NamedTuple, Protocol
 
 from clusters.model import Endpoint, ServiceKey
 from replicator.connections.backends import decide, outlets
@@ -23,8 +23,13 @@ _LOCAL = "direct connections to local pods are not closed"
 _OTHER_ADDRESS = "they came through an external IP or another Service"
 _RETURNED = "their clients returned after every closing"
 
-WhyOpen = Callable[[Collection[ServiceKey], str], str]
-"""See :meth:`~replicator.connections.ledger.Ledger.why_open`."""
+
+class WhyOpen(Protocol):
+    """See :meth:`~replicator.connections.ledger.Ledger.why_open`."""
+
+    def __call__(
+        self, keys: Collection[ServiceKey], address: str, *, is_direct: bool = False
+    ) -> str: ...
 
 
 class Group(NamedTuple):
@@ -160,7 +165,7 @@ class Tally:
             closed |= verdict is not None
         if is_local or not closed:
             return group(first, _LOCAL if is_local else _UNLISTED_PORT)
-        return group(first, stay or self._why_open(keys, address))
+        return group(first, stay or self._why_open(keys, address, is_direct=True))
 
     def _decide(self, key: ServiceKey, output: Output) -> _Decided:
         if (key, output) not in self._decided:

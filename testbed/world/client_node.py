@@ -35,6 +35,10 @@ class Connection(NamedTuple):
     pod: Pod
     opened_at: float
 
+    @property
+    def is_direct(self) -> bool:
+        return self.flow.frontend == self.flow.backend
+
 
 class ClientNode:
     """Stands in for ``replicator.node_agent.host.Host``."""
@@ -79,6 +83,22 @@ class ClientNode:
                         client = _CLIENT_ADDRESSES[family], next(self._ports)
                         flow = Flow("TCP", client, frontend, backend, client, established=True)
                         self.connections[flow] = Connection(flow, pod, world.clock.now)
+        self._connect_directly()
+
+    def _connect_directly(self) -> None:
+        """Dial every ready remote pod by address, as a scraper does, even if it is on standby."""
+        world, name = self._world, self._cluster.name
+        known = {one.pod for one in self.connections.values() if one.is_direct}
+        family = world.schedule.families[0]
+        for cluster, service in product(world.clusters.values(), world.schedule.services):
+            if cluster.name in {name, *world.schedule.node_ports}:
+                continue
+            for pod in cluster.ready_pods(service):
+                if pod not in known and world.network.accepts(name, pod):
+                    client = _CLIENT_ADDRESSES[family], next(self._ports)
+                    backend = pod.addresses[family], pod.port
+                    flow = Flow("TCP", client, backend, backend, client, established=True)
+                    self.connections[flow] = Connection(flow, pod, world.clock.now)
 
     def _frontend(self, service: str, family: str) -> tuple[str, int] | None:
         found = self._cluster.store.get("Service", NAMESPACE, PROXIED_NAMES[service])
@@ -111,7 +131,7 @@ class ClientNode:
         return set(_CLIENT_ADDRESSES.values())
 
     async def refuse(self, refused: Refused) -> None:
-        assert not refused.clients, "every modelled connection goes through kube-proxy"
+        """The modelled clients dial only pods that accept, so no handshake is stuck."""
 
     async def test(self, flows: Sequence[Flow], chances: int) -> dict[Flow, Liveness]:
         results = dict.fromkeys(flows, Liveness.SILENT)

@@ -14,6 +14,8 @@ _SWEEP_SECONDS = 20
 """A connection that has passed a test must stay silent for up to this much longer."""
 _ORDER_SECONDS = 45
 """An order that the agent cannot withdraw expires after this time."""
+_PLANNED_SECONDS = 300
+"""A planned closing lasts this long."""
 _DRAIN_DELAY = "2s"
 """The closing delay of the action ``drain``."""
 
@@ -30,6 +32,8 @@ class Connections:
         """When the delay of such a request was last seen to be over, or about to be."""
         self._off_since = {}
         """When each service last stopped using each backend."""
+        self._moved_at = {}
+        """When a drain, a weight or a failback last applied to each pod's direct connections."""
         self._outlived_route = set()
         """The connections that worked while their backend was off."""
 
@@ -44,6 +48,10 @@ class Connections:
             pod, backends = connection.pod, self._backends(connection)
             if connection.flow.backend in backends:
                 continue
+            if connection.is_direct:
+                if self._is_requested(connection, backends) and self._has_moved(connection):
+                    self._moved_at[pod] = truth.clock.now
+                continue
             if self._is_requested(connection, backends):
                 self._follow_request(connection, backends)
             if truth.network.carries(truth.name, pod):
@@ -53,13 +61,21 @@ class Connections:
                 if self._timers.held(connection) > bound:
                     self._report("connections/dead-kept", f"{pod} at {connection.flow.backend}")
 
+    def _delay(self, service):
+        delay = self._truth.cluster.annotation(service, "close-connections-after")
+        return float((delay or _DRAIN_DELAY).removesuffix("s"))
+
+    def _has_moved(self, connection):
+        """Whether a pod is drained or has lost its traffic, and is not merely on standby."""
+        truth, pod = self._truth, connection.pod
+        if any(truth.is_decided(pod.cluster, pod.service, kind) for kind in ("drain", "close")):
+            return True
+        off_since = self._off_since.get((pod.service, connection.flow.backend), -inf)
+        return truth.clock.now - off_since <= self._delay(pod.service) + _PLANNED_SECONDS
+
     def _follow_request(self, connection, backends):
         truth, pod, backend = self._truth, connection.pod, connection.flow.backend
-        now, delay = (
-            truth.clock.now,
-            truth.cluster.annotation(pod.service, "close-connections-after"),
-        )
-        seconds = float((delay or _DRAIN_DELAY).removesuffix("s"))
+        now, seconds = truth.clock.now, self._delay(pod.service)
         self._requested_at[connection] = now
         if now + 1 >= self._off_since[pod.service, backend] + seconds:
             self._due_at[connection] = now
@@ -115,7 +131,8 @@ class Connections:
         # Within a cluster, a new weight moves connections, but scaling does not.
         weights = truth.world.episodes_of(cluster, "weight", service=service)
         is_new = any(one.began_at > connection.opened_at - REPLICATION_SECONDS for one in weights)
-        return is_new or (bool(weights) and connection in self._requested_at)
+        continues = connection.is_direct or connection in self._requested_at
+        return is_new or (bool(weights) and continues)
 
     def _reset(self, connection):
         truth, pod = self._truth, connection.pod
@@ -125,7 +142,10 @@ class Connections:
         backends = self._backends(connection)
         detail = f"{pod}, while {pod.service} uses {truth.describe(pod.service, backends)}"
         validity = REPLICATION_SECONDS if self._can_order(pod.service) else _ORDER_SECONDS
-        if truth.clock.now - self._requested_at.get(connection, -inf) > validity:
+        if connection.is_direct:
+            if truth.clock.now - self._moved_at.get(pod, -inf) > validity:
+                self._report("connections/direct-closed", detail)
+        elif truth.clock.now - self._requested_at.get(connection, -inf) > validity:
             self._report("connections/working-closed", detail)
         elif truth.clock.now - self._due_at.get(connection, -inf) > validity:
             self._report("connections/closed-early", detail)

@@ -227,3 +227,86 @@ async def test_too_many_destinations_make_a_count_partial(east, monkeypatch, des
     east.nodes["a"].table = [*(flow(one, one) for one in others), flow()]
     found = await east.count()
     assert ([gap["nodes"]["names"] for gap in found["uncounted"]], len(found["items"])) == (gaps, 1)
+
+
+def with_west_on_standby():
+    region = Region()
+    region.service({"clusterIP": "10.96.0.5"}, affinity="local", close_connections_after="30s")
+    return region
+
+
+async def closed_within(region, seconds):
+    return set().union(*[await direct(region, 5) for _ in range(seconds // 5)])
+
+
+async def restart_twice(region):
+    for _ in range(2):
+        region.elect()
+        await direct(region, 1)
+
+
+async def restart_pods(region):
+    for ready in (False, True):
+        region.remote = {
+            name: [replace(one, ready=ready, serving=ready) for one in pods]
+            for name, pods in region.remote.items()
+        }
+        await direct(region, 5)
+
+
+async def replace_pods(region):
+    for remote in ({}, region.remote):
+        region.remote = remote
+        await direct(region, 5)
+
+
+async def block_probes(region):
+    region.set_unreachable("west")
+    await direct(region, 20)
+    region.set_unreachable()
+
+
+async def fail_over_and_back(region):
+    for number in (0, 1):
+        region.pods(number)
+        await direct(region, 1)
+
+
+@pytest.mark.parametrize("event", [restart_twice, restart_pods, replace_pods, block_probes])
+@pytest.mark.parametrize("past", ["always on standby", "failback long ago"])
+async def test_direct_connections_to_a_standby_stay_open_if_no_traffic_moved(past, event):
+    region = with_west_on_standby()
+    await direct(region)
+    if past == "failback long ago":
+        await fail_over_and_back(region)
+        assert await closed_within(region, 60) >= WEST
+    await direct(region, 400)
+    await event(region)
+    assert await closed_within(region, 60) == set()
+
+
+async def test_a_failback_closes_direct_connections_across_leader_changes():
+    region = with_west_on_standby()
+    await fail_over_and_back(region)
+    assert await closed_within(region, 20) == set()
+    await restart_twice(region)
+    assert await closed_within(region, 30) >= WEST
+
+
+@pytest.mark.parametrize("uptime", [60, 3600])
+async def test_the_drain_of_a_standby_closes_direct_connections_after_its_whole_delay(uptime):
+    region = with_west_on_standby()
+    await direct(region)
+    await direct(region, uptime)
+    region.decide(DRAIN)
+    assert [await direct(region, wait) for wait in (0, 29, 1)] == [set(), set(), WEST]
+
+
+async def test_a_count_says_that_a_direct_connection_to_a_standby_stays(east):
+    region = east.region
+    region.service({"clusterIP": "10.96.0.5"}, affinity="local", close_connections_after="30s")
+    await closed_within(region, 60)
+    await direct(region, 400)
+    await restart_pods(region)
+    east.nodes["a"].table = [flow(POD)]
+    assert await east.rows("west") == [("west", 1, "no traffic was moved away from the endpoint")]
