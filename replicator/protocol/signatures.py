@@ -16,6 +16,7 @@ The ``cryptography`` library validates paths (RFC 5280, Web PKI profile). CRLs a
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from hashlib import sha256
@@ -99,6 +100,8 @@ class Signed:
     signature: bytes
     chain: tuple[bytes, ...]
     """Certificates (DER, leaf first)."""
+    is_stored: bool = False
+    """Whether it comes from stored state, so its root CA may have expired since it was accepted."""
 
 
 class Verifier(Protocol):
@@ -204,6 +207,9 @@ class Period:
             min(certificate.not_valid_after_utc for certificate in certificates),
         )
 
+    def holds(self, now: datetime) -> bool:
+        return self.start <= now <= self.end
+
     def nearest(self, now: datetime) -> datetime:
         """Clamp ``now`` to this period."""
         return min(max(now, self.start), self.end)
@@ -213,6 +219,11 @@ class Period:
         last = self.end + timedelta(seconds=1)  # notAfter includes its whole second
         ends = (self.start - _EPOCH - _TOLERANCE, last - _EPOCH + _TOLERANCE)
         return Span(*(end // _MICROSECOND * 1000 for end in ends))
+
+
+def latest_first(certificates: Sequence[x509.Certificate]) -> list[x509.Certificate]:
+    """Sort certificates by their expiry, the latest first."""
+    return sorted(certificates, key=lambda one: one.not_valid_after_utc, reverse=True)
 
 
 def trusted_path(
@@ -226,7 +237,10 @@ def trusted_path(
     with refusing(_UNTRUSTED, "untrusted_chain"):
         # Deduplicate by subject and key, so each certificate has at most one candidate issuer.
         others = {(item.subject, public_key_of(item)): item for item in reversed(chain[1:])}
-        policy = PolicyBuilder().store(Store(list(roots))).time(Period.of(chain).nearest(now))
+        # The library takes the first root that fits, and a bundle can hold a CA and its renewal.
+        policy = (
+            PolicyBuilder().store(Store(latest_first(roots))).time(Period.of(chain).nearest(now))
+        )
         try:
             return policy.build_client_verifier().verify(chain[0], list(others.values())).chain
         except VerificationError as error:
@@ -235,6 +249,35 @@ def trusted_path(
             message = f"{_UNTRUSTED}: its issuer is not in the trust bundle"
             cure = "use a certificate from a trusted CA, or add its CA to the trust bundle"
             raise UnknownIssuerError(message, cure=cure, code="untrusted_chain") from error
+
+
+def _trusted_period(
+    chain: Sequence[x509.Certificate], roots: Sequence[x509.Certificate], now: datetime
+) -> Period:
+    """Return when a chain is trusted, counting a renewal of its root that is not valid yet."""
+    period = Period.of(trusted_path(chain, roots, now))
+    if period.end < Period.of(chain).end:
+        with suppress(ProtocolError):
+            renewed = trusted_path(chain, roots, period.end + timedelta(seconds=1))
+            return Period(period.start, Period.of(renewed).end)
+    return period
+
+
+def _period_of_stored(
+    chain: Sequence[x509.Certificate], roots: Sequence[x509.Certificate], now: datetime
+) -> Period:
+    """Like :func:`_trusted_period`, also if the root is out of date at ``now``.
+
+    A restarted agent thus ends a decision at the same time as one that kept running.
+    """
+    try:
+        return _trusted_period(chain, roots, now)
+    except ProtocolError:
+        for root in latest_first(roots):
+            if (moment := Period.of([root]).nearest(now)) != now:
+                with suppress(ProtocolError):
+                    return _trusted_period(chain, [root], moment)
+        raise
 
 
 @dataclass(frozen=True, slots=True)
@@ -301,12 +344,14 @@ class TrustStore:
     def verify_operator(self, signed: Signed) -> Span:
         """Verify an operator signature like :meth:`verify`; the caller checks the dates."""
         identity = OperatorIdentity(self._clusterset, signed.by)
-        known = self._verify_chain(signed.chain, identity)
+        known = self._verify_chain(signed.chain, identity, is_stored=signed.is_stored)
         check_signature(known.leaf, signed.signature, signed.data)
         self._refused.check(identity, known.leaf)
         return known.valid
 
-    def _verify_chain(self, chain: tuple[bytes, ...], identity: Identity) -> _Verified:
+    def _verify_chain(
+        self, chain: tuple[bytes, ...], identity: Identity, *, is_stored: bool = False
+    ) -> _Verified:
         """Verify ``chain``, using the cache, and check that its leaf identifies ``identity``."""
         digest = sha256(b"".join(sha256(item).digest() for item in chain)).digest()
         known = self._verified.get(digest)
@@ -317,7 +362,11 @@ class TrustStore:
                 "the current time or a certificate date is out of range", "certificate_not_valid"
             ):
                 moment = datetime.fromtimestamp(self._wall_ns() // 1_000_000_000, UTC)
-                valid = Period.of(trusted_path(read, self._roots, moment)).tolerant()
+                # The cache also serves heads, so a cluster's chain must not enter it as stored.
+                if is_stored and speaker == identity:
+                    valid = _period_of_stored(read, self._roots, moment).tolerant()
+                else:
+                    valid = _trusted_period(read, self._roots, moment).tolerant()
             known = _Verified(read[0], speaker, valid)
             if len(self._verified) >= self._cache_size:
                 self._verified.clear()
