@@ -98,7 +98,7 @@ class AgentState:
             overrides = one.kind != DRAIN and (one.kind, Subject(one.subject.cluster)) in effective
             return one.topic in active and (one.has_effect or overrides)
 
-        return list(filter(matters, self._rejected))
+        return self.decisions.repeatable(filter(matters, self._rejected))
 
     def problems(self) -> list[Problem]:
         """Report stored decisions that are not applied."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Annotated
 
 import typer
@@ -31,6 +32,7 @@ from replicator.console.output import (
 )
 from replicator.console.suggestions import no_endpoint
 from replicator.formats import Json
+from replicator.origins.decisions import ORDERS_PER_MILLISECOND
 
 _Subject = Annotated[
     str | None,
@@ -56,6 +58,15 @@ _TIMELINE = (
     c.field("PORTS", "ports", wide=True),
     c.field("POD", "pod", wide=True),
 )
+
+
+def _has_gaps(history: Sequence[c.Row]) -> bool:
+    """Return whether decisions are missing from a subject's consecutive numbering."""
+    numbers: dict[tuple[str, ...], set[int]] = {}
+    for row in history:
+        topic = tuple(str(row[key]) for key in ("kind", "cluster", "service"))
+        numbers.setdefault(topic, set()).add(int(row["order"]) % ORDERS_PER_MILLISECOND)
+    return any(max(known) > len(known) for known in numbers.values())
 
 
 def _endpoint_row(item: Json, at: str | None, stamp: str | None, event: str) -> Json:
@@ -116,7 +127,7 @@ def _show_history(client: AgentClient, subject: str | None, output: Format, *, l
         _show_timeline(found, output)
     for note in found.get("notes", ()):
         show_note(note)
-    if c.has_gaps(found["items" if subject is None else "decisions"]):
+    if _has_gaps(found["items" if subject is None else "decisions"]):
         show_note(_GAPS)
     if subject is not None and not (found["items"] or found["unchanged"]):
         namespace, name, _ = parse_subject(subject)

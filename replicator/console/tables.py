@@ -282,15 +282,6 @@ def in_force(decisions: Sequence[Row]) -> list[str]:
     return [*lines, f"{left} more, see replicator history"] if left else lines
 
 
-def has_gaps(history: Sequence[Row]) -> bool:
-    """Return whether decisions are missing from a subject's consecutive numbering."""
-    orders: dict[tuple[str, ...], set[int]] = {}
-    for row in history:
-        topic = tuple(str(row[key]) for key in ("kind", "cluster", "service"))
-        orders.setdefault(topic, set()).add(int(row["order"]))
-    return any(max(known) > len(known) for known in orders.values())
-
-
 def _decided(row: Row) -> str:
     subject = " of ".join(filter(None, (row["service"], row["cluster"]))) or "all clusters"
     setting = (

@@ -63,6 +63,8 @@ MOST_BYTES = 4096
 MOST_REASON = 256
 DECISION_LIMIT = 1024
 """Maximum decisions per member. Above the limit, the first in topic order are used."""
+ORDERS_PER_MILLISECOND = 1000
+"""An order is a Unix time in milliseconds, followed by three digits that count the decisions."""
 _PREFIX = bytes((0x96, DECISION))
 """Prefix of the canonical bytes of [DECISION, author, kind, cluster, namespace, service]."""
 
@@ -299,13 +301,18 @@ def outdoing(decision: Decision, known: Decision | None) -> Decision:
 
     The epoch threshold never decreases and rises only when a cluster is forgotten, so admitting an
     existing member again does not force a new epoch.
+
+    The order follows the decision's time. It therefore also supersedes earlier decisions that only
+    an absent cluster has.
     """
     order, epoch = (0, 0) if known is None else (known.order, known.epoch)
     if decision.setting != ADMITTED:
         last = last_epoch(epoch)
         # An epoch beyond the next admission's range is rejected anyway and need not be exceeded.
         epoch = max(epoch, decision.epoch if decision.epoch <= last_epoch(last) else last)
-    return replace(decision, order=min(order + 1, MOST_NUMBER), epoch=epoch)
+    count = (order + 1) % ORDERS_PER_MILLISECOND
+    timed = decision.at // 10**6 * ORDERS_PER_MILLISECOND + count
+    return replace(decision, order=min(max(order + 1, timed), MOST_NUMBER), epoch=epoch)
 
 
 # ---- effective decisions ------------------------------------------------------------------------

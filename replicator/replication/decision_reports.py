@@ -38,7 +38,8 @@ def expiry_problems(expiring: Iterable[tuple[str, int]], wall_ns: int) -> list[P
             f"decisions by {by} ({number} in force) expire with that operator's "
             f"certificate in {plural((end - wall_ns) // DAY_NS, 'day')}: see replicator history",
             "repeat the decisions with a new certificate from "
-            "`replicator pki issue DIR --ca CA --operator NAME`",
+            "`replicator pki issue DIR --ca CA --operator NAME`; "
+            "if the CA expires too, replace it first",
         )
         for (by, end), number in sorted(Counter(expiring).items())
     ]

@@ -11,6 +11,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from collections.abc import Set as AbstractSet
+from dataclasses import replace
+from functools import cache
 from operator import attrgetter
 
 from clusters.model import ServiceKey
@@ -33,6 +35,7 @@ from replicator.origins.decisions import (
     Rules,
     Subject,
     Table,
+    Topic,
     counting,
     decision_of,
     holding,
@@ -47,6 +50,7 @@ from replicator.origins.schema import check_entry, unpack
 from replicator.origins.service_index import ServiceIndex
 from replicator.protocol.messages import Advert, Decided
 from replicator.protocol.signatures import ALWAYS, NEVER, Span, Verifier
+from replicator.replication.decision_limits import check_room, limit_problems, to_publish
 from replicator.replication.decision_reports import (
     DAY_NS,
     REISSUE,
@@ -112,6 +116,8 @@ class Decisions:
         """Local decisions of release 0.1; a signed one on the same topic replaces each."""
         self.holding: Table = {}
         """The winning decisions that have not expired."""
+        self._contested: set[Topic] = set()
+        """The topics for which some cluster still publishes a superseded decision."""
         self._next_change = ALWAYS.end
         """The next time at which a decision becomes valid or expires."""
         self._gather((), wall_ns)
@@ -143,6 +149,7 @@ class Decisions:
         former = self.table
         valid = [decision for decision, span in spans.items() if span.holds(wall_ns)]
         self.table = counting(valid)
+        self._contested = {one.topic for one in valid if one.order < self.table[one.topic].order}
         gone = {*former.values(), *valid} - {*self.table.values(), *self.replaced}
         if gone or self.table != former:
             self._replace(gone)
@@ -176,8 +183,9 @@ class Decisions:
         if known is None:
             if len(self._verdicts) >= _VERDICTS:
                 self._verdicts.clear()
+            signed = replace(decision.word, is_stored=True)
             try:
-                known = self.verifier.verify_operator(decision.word)  # rule operator
+                known = self.verifier.verify_operator(signed)  # rule operator
             except ProtocolError:
                 known = NEVER
             self._verdicts[decision] = known
@@ -206,7 +214,25 @@ class Decisions:
         signed = (d for topic, d in self.holding.items() if topic in self.table)
         soon = (d for d in signed if 0 < self.ends(d) < wall_ns + ENDING_NS)
         matter = (d for d in soon if d.has_effect or self._blocks_replay(d))
-        return [d for d in matter if self.is_cut_short(d, wall_ns)]
+        return self.repeatable(d for d in matter if self.is_cut_short(d, wall_ns))
+
+    def repeatable(self, decisions: Iterable[Decision]) -> list[Decision]:
+        """Return the decisions whose subjects still exist, which an operator can repeat."""
+        clusters, services_of = cache(self._known_clusters), cache(self.services_of)
+
+        def exists(decision: Decision) -> bool:
+            cluster, key = decision.subject.cluster, decision.subject.key
+            if cluster and not self._has_membership(cluster) and cluster not in clusters():
+                return False
+            if decision.kind != MEMBER and self.forgotten(cluster):
+                return False
+            return key is None or key in services_of(Subject(cluster))
+
+        return list(filter(exists, decisions))
+
+    def _has_membership(self, cluster: str) -> bool:
+        """Return whether an operator has ever forgotten or admitted the cluster."""
+        return (MEMBER, Subject(cluster)) in self.table
 
     def _blocks_replay(self, decision: Decision) -> bool:
         """Return whether a superseded decision could be replayed after this one expires."""
@@ -215,9 +241,14 @@ class Decisions:
         return any(self._span(one).end > end for one in former)
 
     def problems(self, wall_ns: int) -> list[Problem]:
+        """Report decisions that are unsigned, expire soon or approach their limit."""
+        unsigned = compat.problems(self.unsigned)
+        return unsigned + self.expiry_problems(wall_ns) + limit_problems(self.table)
+
+    def expiry_problems(self, wall_ns: int) -> list[Problem]:
         """Report decisions that will soon expire with their operator's certificate."""
         expiring = [(decision.by, self.ends(decision)) for decision in self.ending(wall_ns)]
-        return compat.problems(self.unsigned) + expiry_problems(expiring, wall_ns)
+        return expiry_problems(expiring, wall_ns)
 
     def forgotten(self, cluster: str) -> bool:
         return is_forgotten(self._members.get(cluster))
@@ -315,24 +346,19 @@ class Decisions:
                 message = f"the decision by {known.by} has the maximum order and cannot be replaced"
                 cure = f"add operator/{known.by} to tls.refused on every agent, then retry"
             raise CheckFailedError(message, cure=cure, code="overtaken")
-        if known is None and len(self.table) >= DECISION_LIMIT:
-            message = f"the limit of {DECISION_LIMIT} decisions has been reached"
-            raise CheckFailedError(
-                message, cure="use cluster-wide decisions", code="too_many_decisions"
-            )
         if decision.topic not in self.unsigned:
             self._check(decision, known)
 
     def _check(self, decision: Decision, known: Decision | None) -> None:
         cluster = decision.subject.cluster
-        if decision.kind == MEMBER:
-            if known is None:
-                self.check_known(cluster)
+        if decision.kind != MEMBER:
+            self._check_not_forgotten(cluster)
+        if known is not None:
             return
-        if cluster:
-            self.check_cluster(cluster)
-        if known is None:
-            self.check_service(decision.subject)
+        check_room(self.table, decision.topic)
+        if cluster and not self._has_membership(cluster):
+            self.check_known(cluster)
+        self.check_service(decision.subject)
 
     def check_service(self, subject: Subject) -> None:
         """Raise :class:`NotFoundError` if the subject names a service that its cluster lacks."""
@@ -344,15 +370,20 @@ class Decisions:
 
     def check_cluster(self, cluster: str) -> None:
         """Like :meth:`check_known`, but raise :class:`CheckFailedError` if it is forgotten."""
+        self._check_not_forgotten(cluster)
+        self.check_known(cluster)
+
+    def _check_not_forgotten(self, cluster: str) -> None:
         if self.forgotten(cluster):
             told = self.refusal(cluster)
             raise CheckFailedError(told.message, cure=told.cure, code=told.code)
-        self.check_known(cluster)
+
+    def _known_clusters(self) -> set[str]:
+        return {self._own.origin, *self._uids, *self._acknowledged, *self._remotes, *self.written()}
 
     def check_known(self, cluster: str) -> None:
         """Raise :class:`NotFoundError` for an unknown cluster."""
-        me = self._own.origin
-        known = {me, *self._uids, *self._acknowledged, *self._remotes, *self.written()}
+        known = self._known_clusters()
         if cluster not in known:
             cure = did_you_mean(cluster, sorted(known)) or "see replicator clusters"
             raise NotFoundError(f"no cluster {cluster} is known", cure=cure)
@@ -405,7 +436,7 @@ class Decisions:
         """
         former, before, replaced = self.table, self.holding, self.replaced
         self._gather(news, wall_ns)
-        if self.table != former:
+        if self.table != former or len(self.table) > DECISION_LIMIT:
             self._republish(wall_ns)
         self._fence()
         effects: list[Effect] = []
@@ -432,7 +463,8 @@ class Decisions:
     def _republish(self, wall_ns: int) -> None:
         """Republish the winning decisions in the local origin, up to the limit."""
         me = self._own.origin
-        stated = {decision.element(me): decision.value for decision in within_limit(self.table)}
+        chosen = to_publish(self.table, self._contested, wall_ns)
+        stated = {decision.element(me): decision.value for decision in chosen}
         self._own.state(DECISIONS, stated, wall_ns)
 
     def _fence(self) -> None:

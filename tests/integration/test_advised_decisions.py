@@ -5,13 +5,14 @@ import shutil
 
 import pytest
 
-from replicator.origins.decisions import last_epoch
+from replicator.origins.decisions import DECISION_LIMIT, Decision, Subject, last_epoch
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.advised_clusterset import (
     BALANCED,
     CLUSTERS,
     advice,
     advised_clusterset,
+    commands_in,
     follow,
     routes,
     routes_to,
@@ -241,3 +242,26 @@ async def test_the_steps_for_an_exhausted_epoch_replace_only_the_forged_pod(clus
         await agents.settle()
         await forge()
         assert {at for at, _, address in routes(agents) if address == "10.2.6.6"} == {"mesa"}
+
+
+@pytest.mark.slow
+@in_virtual_time
+async def test_a_full_table_takes_a_drain_and_the_advised_revocation_frees_it(clusterset, capsys):
+    async with clusterset as agents:
+        await agents.settle()
+        before, weight = routes(agents), ("weight", "tundra", "50", "--service", "shop/cart")
+        subjects = (Subject("mesa", f"pr-{number}", "cart") for number in range(DECISION_LIMIT))
+        previews = (Decision("weight", subject, 10, 1, "kim", 1) for subject in subjects)
+        agents["fjord"].agent.learn([one.signed(agents.operator) for one in previews])
+        await agents.settle()
+        [row], new = await advice(agents, "decisions_near_limit"), agents.folder / "lee"
+        [words] = commands_in(row["cure"], "pki", DIR=new, CA=agents.folder / "ca", NAME="lee")
+        assert run(capsys, *words).status == 0
+        assert (await agents.command("drain", "mesa", "--operator", new)).status == 0
+        assert (await agents.command(*weight, "--operator", new)).status == 1
+        for cluster in CLUSTERS:
+            await agents.configure(cluster, tls={"refused": ["operator/kim"]})
+            await agents.settle()
+        assert (await agents.command(*weight, "--operator", new)).status == 0
+        assert routes(agents) == before - routes_to(agents, "mesa", "cart", "web")
+        assert (await agents.command("doctor")).status == 0

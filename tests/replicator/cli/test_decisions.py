@@ -83,7 +83,8 @@ def test_each_command_sends_one_decision_signed_by_the_operator(
     assert (done.status, done.err) == (0, "")
     assert done.document["setting"] == setting
     (made,) = served.views.decided
-    assert (made.topic, made.setting, made.order) == ((kind, subject), setting, 1)
+    assert (made.topic, made.setting) == ((kind, subject), setting)
+    assert divmod(made.order, 1000) == (made.at // 10**6, 1)
     assert (made.by, made.reason) == ("kim", "INC-7")
     assert made.until - made.at == 1800 * 10**9
     assert abs(made.at - time.time_ns()) < 60 * 10**9
@@ -108,7 +109,7 @@ def test_a_new_decision_gets_the_next_order_number_and_the_epoch_of_the_previous
     served.views.decision_rows = [signed_row(MEMBER, "mesa", "forgotten", order=6, epoch=5)]
     ask(capsys, served, "admit", "mesa")
     (made,) = served.views.decided
-    assert (made.order, made.epoch) == (7, 5)
+    assert (made.order % 1000, made.epoch) == (7, 5)
 
 
 @pytest.mark.covers("P54", "T3")
