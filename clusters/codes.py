@@ -84,6 +84,7 @@ Code = Literal[
     # ## Certificates
     "bad_certificate", "unsupported_key", "missing_extension", "refused_by_peers",  # A certificate, key or bundle is unusable. Run `replicator pki check`.
     "trust_bundles_differ",  # Warning: a cluster lacks a CA that another trusts. Complete the step of the CA rotation in all clusters.
+    "certificate_renewal_due",  # Warning: a certificate or CA expires within 30 days. [Renew it](../guides/certificates.md).
     "certificate_ends", "expires_soon",  # A certificate expires soon. Renew it; the agent reloads it automatically.
     "certificate_ended", "certificate_expired", "expired",  # A certificate has expired. Renew it.
     "certificate_not_valid", "not_yet_valid",  # A certificate is outside its validity period. Check the clocks.
@@ -102,7 +103,8 @@ Code = Literal[
     "not_told",  # The decision applies locally, but no other cluster has confirmed it. It replicates when a peer connects.
     "decision_not_stored",  # The decision has not been stored or replicated yet. Run `replicator status`.
     "overtaken",  # Another decision took precedence. Check `replicator history`.
-    "too_many_decisions",  # The decision limit is reached. Use cluster-wide decisions instead of per-service ones.
+    "too_many_decisions",  # A [decision limit](../guides/drain-and-weight.md#decision-limits) is reached. Revoke the operator certificate that signed the old decisions.
+    "decisions_near_limit",  # Warning: few or no new decisions of one class fit within their [limit](../guides/drain-and-weight.md#decision-limits).
     "decisions_end",  # Decisions expire soon with their operator certificate. Repeat them with a new one.
     "unsigned_decision",  # A decision from 0.1 applies only locally. Run the command in the message.
     "drain_timeout",  # `drain --wait` timed out. The drain stays in effect; run `replicator doctor`.
@@ -176,6 +178,7 @@ Code = Literal[
     "exists", "not_written",  # An output file already exists or cannot be written.
     "bad_input", "bad_address", "bad_json", "bad_item", "bad_element_set",  # An argument, address or input file is invalid.
     "agent_unreachable", "no_agent", "kubectl",  # The CLI cannot reach the agent, find its pod or run kubectl. Check `--agent`, `--context` and the namespace.
+    "agent_crashing",  # Warning: agent pods keep crashing. It is an error if no agent answers. Read the reason with `kubectl logs --previous`.
     "unknown_cluster", "unknown_service",  # The agent does not know this name.
     "no_shadow",  # The agent is not in shadow mode.
     "agents_running",  # Stop the agent pods before running `prepare-rollback`.

@@ -81,7 +81,7 @@ rules:
   - apiGroups: [multicluster.x-k8s.io]
     resources: [serviceimports]
     verbs: [get, list, watch, create, update, delete]
-  # The agent reports on global Services and companions with Events.
+  # The agent reports on global Services, companions and expiring certificates with Events.
   - apiGroups: [""]
     resources: [events]
     verbs: [create]
@@ -231,6 +231,8 @@ spec:
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: POD_UID
+              valueFrom: {fieldRef: {fieldPath: metadata.uid}}
             - name: NODE_NAME
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
             - name: POD_NAMESPACE

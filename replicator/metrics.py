@@ -316,10 +316,16 @@ class Metrics(Registry):
         )
         self.cert_expiry_seconds = self._gauge(
             "cert_expiry_seconds",
-            "Time until the agent's certificate expires; negative once expired.",
+            "Time until the agent's certificate or one of its CAs expires; negative once expired.",
         )
         self.cert_ends_soon = self._gauge(
-            "cert_ends_soon", "1 if the agent's certificate is overdue for renewal."
+            "cert_ends_soon",
+            "1 if the agent's certificate or one of its CAs is overdue for renewal.",
+        )
+        self.cert_renewal_due = self._gauge(
+            "cert_renewal_due",
+            "1 if the agent's certificate or one of its CAs has less than 30 days "
+            "and less than a tenth of its lifetime left.",
         )
         self.decisions_ending = self._gauge(
             "decisions_ending",

@@ -168,6 +168,12 @@ class KubernetesCluster:
         async with self._session(self._settings.write_seconds) as session:
             await session.call("PATCH", path, body=body, limit=_MAX_RESPONSE_BYTES)
 
+    async def create_event(self, event: Manifest) -> None:
+        """Create an Event that belongs to no service; usable without :meth:`run`."""
+        path = f"/api/v1/namespaces/{quote(event['metadata']['namespace'], safe='')}/events"
+        async with self._session(self._settings.write_seconds) as session:
+            await session.call("POST", path, body=event, limit=_MAX_RESPONSE_BYTES)
+
     async def list_objects(
         self, path: str, selector: str = "", *, metadata_only: bool = False
     ) -> AsyncIterator[Manifest]:

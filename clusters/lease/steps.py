@@ -71,6 +71,8 @@ class Answer:
     """Whether it holds the lease and can read it."""
     version: str = field(default="", compare=False)
     """The version of the lease that it last saw, which tells a standby when to read."""
+    certificate_out_of_date: bool = False
+    """Whether its certificate has expired or is not valid yet. The election ignores this."""
 
 
 REFUSED = Answer("", leading=False)

@@ -56,5 +56,6 @@ async def ask_leader(me: str, address: str) -> Answer | None:
             # The same loopback address on another machine says nothing about the leader.
             asked = parse_address(address)
             elsewhere = instance == me and isinstance(asked, TcpAddress) and is_loopback(asked.host)
-            return None if elsewhere else Answer(instance, leading, version)
+            out_of_date = document.get("certificate_out_of_date") is True
+            return None if elsewhere else Answer(instance, leading, version, out_of_date)
     return None

@@ -9,13 +9,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 
 import structlog
 
 from clusters.clock import Clock, Deadline
 from clusters.errors import ClusterError, ClusterUnavailableError, LeaseConflictError
 from clusters.lease.election import Elector
-from clusters.lease.steps import Answer, AskLeader, ReadLease, Step, WriteLease
+from clusters.lease.steps import REFUSED, Answer, AskLeader, ReadLease, Step, WriteLease
 from clusters.lease.store import LeaseStore
 from clusters.problem import Problem
 
@@ -37,7 +38,17 @@ Ask = Callable[[str], Awaitable[Answer | None]]
 class Leadership:
     """One agent's participation in leader election."""
 
-    def __init__(self, store: LeaseStore, elector: Elector, clock: Clock, ask: Ask) -> None:
+    def __init__(
+        self,
+        store: LeaseStore,
+        elector: Elector,
+        clock: Clock,
+        ask: Ask,
+        is_out_of_date: Callable[[], bool] = lambda: False,
+    ) -> None:
+        """``is_out_of_date()`` says whether this agent's certificate is outside its validity."""
+        self._is_out_of_date = is_out_of_date
+        self._last_answer = REFUSED
         self._store = store
         self.elector = elector
         self._clock = clock
@@ -86,7 +97,16 @@ class Leadership:
 
     def answer(self) -> Answer:
         """Return the response to a standby's question."""
-        return self.elector.answer(self._clock.monotonic())
+        answer = self.elector.answer(self._clock.monotonic())
+        return replace(answer, certificate_out_of_date=self._is_out_of_date())
+
+    @property
+    def is_holder_out_of_date(self) -> bool:
+        """Whether the Lease's holder is known to have a certificate outside its validity."""
+        if self.holder == self.me:
+            return self._is_out_of_date()
+        answer = self._last_answer
+        return answer.instance == self.holder and answer.certificate_out_of_date
 
     async def until(self, condition: Callable[[], object], seconds: float | None = None) -> bool:
         """Wait for a condition on the election; return False if ``seconds`` pass first."""
@@ -221,6 +241,7 @@ class Leadership:
             async with Deadline(self._clock, step.until):
                 answer = await self._ask(step.address)
             if answer is not None:
+                self._last_answer = answer
                 self.elector.answered(step, answer)
 
     async def _request(self, step: ReadLease | WriteLease) -> None:

@@ -22,6 +22,7 @@ from clusters.lease.election import Elector
 from clusters.lease.store import LeaseStore
 from clusters.problem import Code
 from replicator.agent.build import Parts, build, new_instance, unless
+from replicator.agent.expiry_notices import ExpiryNotices
 from replicator.agent.failover import ProbeSettings
 from replicator.agent.leader_check import ask_leader, own_contact
 from replicator.agent.leader_election import Ask, Leadership
@@ -80,7 +81,13 @@ class Lifecycle:
         self._tls = tls
         self._surroundings = surroundings
         elector = Elector(new_instance(rng), config.lease.timing)
-        self.leadership = Leadership(lease, elector, clock, ask or partial(ask_leader, elector.me))
+        self.leadership = Leadership(
+            lease,
+            elector,
+            clock,
+            ask or partial(ask_leader, elector.me),
+            lambda: tls.is_out_of_date,
+        )
         self._roles = Roles(self.leadership, label, clock)
         self._views = StandByViews(config, clock, self.leadership, tls)
         self._health: HealthServer | None = None
@@ -145,7 +152,8 @@ class Lifecycle:
             try:
                 won = asyncio.ensure_future(self.leadership.won())
                 duties = self._roles.show(STANDBY), self._tls.run(self._clock), probe()
-                await race(won, stop.wait(), *duties)
+                notices = ExpiryNotices(self._tls.date_problems, self._clock)
+                await race(won, stop.wait(), *duties, notices.run())
             finally:
                 await listener.stop(_GRACE_SECONDS)
         return None if won.cancelled() else won.result()

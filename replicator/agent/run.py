@@ -52,7 +52,7 @@ async def run(
             others += [parts.tls.run(parts.clock), parts.failover.run(), *local.watches()]
             others += [links.keep_dialled(peer, dialer) for peer in config.peers]
             others += [parts.views.health.ignored.log(parts.clock), agent.follow_election()]
-            others.append(parts.views.mtu.run(config.peers, dialer))
+            others += [parts.views.mtu.run(config.peers, dialer), parts.expiry_notices.run()]
             writing = [group.create_task(work) for work in writers]
             running = [group.create_task(work) for work in others]
             await stop.wait()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import asdict
 
 import typer
@@ -13,6 +13,7 @@ from clusters.problem import Problem
 from replicator.api.views import Selection
 from replicator.cli.all_agents import query_all
 from replicator.console.cluster_checks import check_addresses, check_cluster
+from replicator.console.crashing_agents import crashing_agents, explaining_crashes
 from replicator.console.output import (
     DEFAULT_ADDRESS,
     PEOPLE,
@@ -130,9 +131,15 @@ def _check_policies(ctx: typer.Context, agent: str, statuses: Reports) -> Policy
 
 
 def _check_setup(
-    context: str | None, agent: str, statuses: Reports, policies: PolicyReport | None
+    context: str | None,
+    namespace: str,
+    agent: str,
+    statuses: Reports,
+    policies: PolicyReport | None,
 ) -> Iterator[Finding]:
     """Yield the findings for which the user's credentials are needed."""
+    if crashing := crashing_agents(context, namespace):
+        yield Finding(**asdict(crashing))
     yield from check_cluster(context)
     if (local := next(iter(statuses), "")) in answered(statuses):
         yield from check_addresses(context, local, connect(agent).endpoints(Selection()))
@@ -160,15 +167,17 @@ def doctor(
 
     With --context, or as a kubectl plugin, also check that cluster's MCS CRDs and DNS setup,
     that no remote endpoint lies inside its pod CIDRs, and that its NetworkPolicies admit traffic
-    to and from other clusters.
+    to and from other clusters. Agent pods that keep crashing there are reported too.
     """
-    statuses, coverage = _diagnose_all(agent)
+    context, namespace = ctx.meta.get("kube_context"), ctx.meta.get("kube_namespace")
+    with explaining_crashes(context, namespace) if namespace else nullcontext():
+        statuses, coverage = _diagnose_all(agent)
     found = examine(statuses)
     policies, local = _check_policies(ctx, agent, statuses), list(statuses)[:1]
     if policies:
         found |= dict.fromkeys(policies.findings(complete=output is Format.WIDE), local)
-    if "kube_context" in ctx.meta:
-        setup = _check_setup(ctx.meta["kube_context"], agent, statuses, policies)
+    if namespace:
+        setup = _check_setup(context, namespace, agent, statuses, policies)
         found |= dict.fromkeys(setup, local)
     notices = notices_in(statuses)
     entries = entries_of(statuses, found, time.time_ns())

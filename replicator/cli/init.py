@@ -40,7 +40,8 @@ from replicator.transport.certificate_authority import (
     save_operator,
     save_pair,
 )
-from replicator.transport.pem import make_folder, write_new
+from replicator.transport.certificate_check import rfc3339
+from replicator.transport.pem import load_certificates, make_folder, write_new
 
 AUTHORITY_FOLDER = "ca"
 OPERATOR_FOLDER = "operator"
@@ -381,6 +382,12 @@ def _print_result(folder: Path, result: InitResult) -> None:
         say(f"created {inner}, which signs decisions such as drains; do not give it to agents")
     for name in result.created:
         say(f"created {folder / name}")
+    if result.created:
+        certificate = load_certificates(folder / result.created[0] / "tls.crt")[0]
+        say(
+            f"the new cluster certificates expire at {rfc3339(certificate.not_valid_after_utc)}; "
+            "renew them before then, or replication stops"
+        )
     for name in result.kept:
         say(f"kept {folder / name}, which already exists")
     for name, others in result.missing_peers.items():

@@ -6,6 +6,8 @@ import json
 import shlex
 from base64 import b64encode
 from collections.abc import Sequence
+from contextlib import suppress
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -13,8 +15,9 @@ import typer
 
 from replicator.cli.advertising import compare_clusters
 from replicator.console.cluster_access import NAMESPACE, OPERATOR_SECRET, kubectl
-from replicator.console.output import say, show_note
-from replicator.errors import InputError
+from replicator.console.output import say, show_note, warn
+from replicator.errors import InputError, PkiError
+from replicator.transport.certificate_check import check, is_about_dates
 
 _SECRET = "replicator-tls"  # noqa: S105 - the chart's default Secret name
 _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
@@ -35,6 +38,14 @@ def _secret(folder: Path, name: str, namespace: str, files: Sequence[str]) -> di
         raise InputError.unread(error.filename, error, cure) from error
     about = {"name": name, "namespace": namespace}
     return {"apiVersion": "v1", "kind": "Secret", "metadata": about, "data": data}
+
+
+def _warn_of_bad_dates(folder: Path) -> None:
+    """Warn if a certificate or its CA is out of date, because an agent starts with it anyway."""
+    with suppress(PkiError):  # An agent refuses to start with an unreadable file.
+        report = check(folder / "tls.crt", datetime.now(UTC), key=None, bundle=folder / "ca.crt")
+        for finding in filter(is_about_dates, report.findings):
+            warn(f"warning: {report.file}: {finding}")
 
 
 def join(
@@ -61,7 +72,8 @@ def join(
 ) -> None:
     """Store each cluster's certificate in a Secret and print the Helm install commands.
 
-    Warns if addresses that one cluster advertises overlap with those of another.
+    Warns if a certificate is out of date, or if addresses that one cluster advertises overlap with
+    those of another.
 
     Running agents need no restart, because a new cluster connects to them.
     """
@@ -69,10 +81,12 @@ def join(
     shared = [{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}}]
     if operator:
         shared.append(_secret(folder / "operator", OPERATOR_SECRET, namespace, _FILES))
+        _warn_of_bad_dates(folder / "operator")
     secrets = [_SECRET, OPERATOR_SECRET] if operator else [_SECRET]
     manifests = []
     for cluster, _, _ in wanted:
         items = [*shared, _secret(folder / cluster, _SECRET, namespace, _FILES)]
+        _warn_of_bad_dates(folder / cluster)
         manifests.append(json.dumps({"apiVersion": "v1", "kind": "List", "items": items}))
     for (cluster, _, named), manifest in zip(wanted, manifests, strict=True):
         # Client-side apply copies the private key into an annotation, and server-side apply keeps

@@ -133,13 +133,15 @@ def _global_options(
     """Replicate Kubernetes service endpoints across clusters."""
     del version
     if context or namespace or ctx.info_name == _PLUGIN:
-        from replicator.console import cluster_access  # noqa: PLC0415  Slow to import.
+        from replicator.console import cluster_access, crashing_agents  # noqa: PLC0415  Slow to import.
 
         if ctx.invoked_subcommand in _AGENT_COMMANDS:
             decides = COMMANDS[ctx.invoked_subcommand][0] == "cli.decisions"
             where = namespace or cluster_access.NAMESPACE
-            cluster_access.use_agent_of(context, where, decides=decides)
+            with crashing_agents.explaining_crashes(context, where):
+                cluster_access.use_agent_of(context, where, decides=decides)
             ctx.meta["kube_context"] = context
+            ctx.meta["kube_namespace"] = where
 
 
 class _Commands(TyperGroup):

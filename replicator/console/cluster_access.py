@@ -25,8 +25,9 @@ AGENTS = "app.kubernetes.io/name=crdt-replicator"
 """Label selector for agent pods."""
 LEADING = f"{AGENTS},replicator.dev/role!=standby"
 """Selects the leader, and any former leader that crashed before it could update its label."""
-_ALIASED_LEADING = "replicator.dev/agent=true,replicator.dev/role!=standby"
-"""Selects the leader of a subchart whose alias has changed the name label."""
+ALIASED_AGENTS = "replicator.dev/agent=true"
+"""Selects the agents of a subchart whose alias has changed the name label."""
+_ALIASED_LEADING = f"{ALIASED_AGENTS},replicator.dev/role!=standby"
 _PODS = (
     'jsonpath={range .items[*]}{.status.conditions[?(@.type=="Ready")].status}'
     r" {.metadata.labels.replicator\.dev/role}"

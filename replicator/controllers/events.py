@@ -6,7 +6,7 @@ change that has to wait is reported later if it still holds.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from math import inf
 
@@ -106,19 +106,25 @@ class Events:
 
     def _event(self, key: ServiceKey, report: ServiceReport, remark: Remark) -> SliceChange:
         at = self._last_ns = max(self._clock.wall_ns(), self._last_ns + 1)
-        timestamp = instant(at)
         about = {"apiVersion": report.api_version, "kind": report.kind, "uid": report.uid}
-        manifest: Manifest = {
-            "apiVersion": "v1",
-            "kind": "Event",
-            "metadata": {"namespace": key.namespace, "name": f"{key.name}.{at:x}{self._suffix}"},
-            "involvedObject": {**about, "namespace": key.namespace, "name": key.name},
-            "type": "Normal" if remark.reason == _RECOVERED else "Warning",
-            "reason": remark.reason,
-            "message": remark.message[:_LONGEST_MESSAGE],
-            "source": {"component": "crdt-replicator"},
-            "firstTimestamp": timestamp,
-            "lastTimestamp": timestamp,
-            "count": 1,
-        }
+        about |= {"namespace": key.namespace, "name": key.name}
+        manifest = event_manifest(about, remark, at, self._suffix)
         return SliceChange(ChangeOp.CREATE, manifest, priority=Priority.BULK)
+
+
+def event_manifest(about: Mapping[str, str], remark: Remark, at: int, suffix: str = "") -> Manifest:
+    """Return an Event on the object that ``about`` refers to. ``at`` is in Unix nanoseconds."""
+    timestamp = instant(at)
+    return {
+        "apiVersion": "v1",
+        "kind": "Event",
+        "metadata": {"namespace": about["namespace"], "name": f"{about['name']}.{at:x}{suffix}"},
+        "involvedObject": dict(about),
+        "type": "Normal" if remark.reason == _RECOVERED else "Warning",
+        "reason": remark.reason,
+        "message": remark.message[:_LONGEST_MESSAGE],
+        "source": {"component": "crdt-replicator"},
+        "firstTimestamp": timestamp,
+        "lastTimestamp": timestamp,
+        "count": 1,
+    }

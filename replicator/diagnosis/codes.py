@@ -142,7 +142,11 @@ DECLARED: dict[tuple[Code, ...], Rule] = {
     ("target_error",): Rule(Trait.API_EFFECT | Trait.BLOCKS_WRITES),
     ("write_refused", "write_denied", "write_undone"): Rule(Trait.BLOCKS_WRITES),
     ("fallback_undecided",): Rule(Trait.WARNING | Trait.API_EFFECT),
+    # Expiry
+    ("certificate_ends",): Rule(Trait.OWN_ENTRY),
+    ("certificate_renewal_due",): Rule(Trait.WARNING | Trait.LASTING | Trait.OWN_ENTRY),
     # Other warnings
+    ("agent_crashing", "decisions_near_limit"): Rule(Trait.WARNING | Trait.LASTING),
     ("addresses_not_exported", "addresses_not_imported", "imports_waiting"): Rule(Trait.WARNING),
     ("annotation_ignored", "export_ignored"): Rule(Trait.WARNING | Trait.OWN_ENTRY),
     ("file_ignored", "unmatched_setting"): Rule(Trait.WARNING),

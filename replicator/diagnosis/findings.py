@@ -51,6 +51,8 @@ _NOT_READY_HINTS = {
     "nothing_published": "wait until the agent has read its source and contacted its peers; "
     "if this lasts, fix the source and peer errors that `replicator doctor` shows",
     "source_not_listed": "check that the agent can read its API server or source directory",
+    "certificate_out_of_date": "renew the certificate; until then, keep the leader's pod, "
+    "which may still hold a valid one",
 }
 
 

@@ -102,7 +102,8 @@ def _repeats(other: Observation, traced: Observation, found: Trace) -> bool:
 
 
 def _shows(seen: Observation, cause: TlsCause) -> bool:
-    if seen.kind is Kind.CLOCK or (seen.code == "certificate_ends" and has_expired(seen)):
+    is_out_of_date = seen.code in {"certificate_ends", "not_yet_valid"} and seen.finding.reason
+    if seen.kind is Kind.CLOCK or is_out_of_date:
         suspects = [cause.suspect.blamed] if cause.suspect.blamed else cause.suspect.clusters
         return cause.is_about_time and any(name in suspects for name in seen.path)
     is_lost = _path_kind(seen) in _LINKS or seen.finding.has(Trait.GONE)

@@ -11,6 +11,7 @@ from typing import NamedTuple
 from replicator.diagnosis.attribution import Path, Suspect, attribute
 from replicator.diagnosis.finding import Finding, Sample
 from replicator.diagnosis.tls_facts import Rejection, TlsFacts
+from replicator.protocol.renewal_advice import renewal_commands
 from replicator.units import moment
 
 Views = Mapping[str, TlsFacts]
@@ -32,6 +33,8 @@ class TlsCause(NamedTuple):
     cure: str
     detail: str = ""
     is_about_time: bool = False
+    needs_renewal: bool = False
+    """Whether a certificate or its CA has expired by most clocks."""
 
 
 def tls_causes(views: Views) -> list[TlsCause]:
@@ -198,6 +201,7 @@ def _differing_clocks(rejections: list[Rejection], clocks: Collection[str]) -> T
 
 def _outdated(rejections: list[Rejection]) -> TlsCause:
     holders = {rejection.holder for rejection in rejections}
+    suspect = Suspect(_paths(rejections), _only(holders))
     message = "its agent's certificate has expired, so peers reject it"
     if not _only(holders):
         message = f"the certificates of {_names(holders)} have expired, so peers reject them"
@@ -205,9 +209,11 @@ def _outdated(rejections: list[Rejection]) -> TlsCause:
     if rejections[0].reason == "not_yet_valid":
         message = f"the certificate of {_names(holders)} is not valid yet, so peers reject it"
         cure = f"synchronize the clocks of {_names(holders)} and its issuer with NTP, then {cure}"
-    else:
-        cure += "; if it should still be valid, check the clocks"
-    return TlsCause(Suspect(_paths(rejections), _only(holders)), message, cure)
+        return TlsCause(suspect, message, cure)
+    cure += ": " if _only(holders) else ": for each cluster ID, "
+    cure += renewal_commands(_only(holders) or "ID")
+    cure += "; if it should still be valid, check the clocks"
+    return TlsCause(suspect, message, cure, needs_renewal=True)
 
 
 def _unexplained(paths: frozenset[Path]) -> Iterator[TlsCause]:

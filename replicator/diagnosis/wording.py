@@ -13,6 +13,7 @@ from replicator.diagnosis.probe_findings import NODE_PORT_HINT
 from replicator.diagnosis.reports import Reports, answered
 from replicator.diagnosis.root_causes import Observation, RootCause, has_expired, union_of
 from replicator.diagnosis.steps import Step
+from replicator.protocol.renewal_advice import renewal_commands
 from replicator.units import listed, plural
 
 MAX_NAMES = 3
@@ -67,14 +68,17 @@ def _lost_links(cause: RootCause) -> bool:
 
 def _rejected(cause: RootCause) -> Words:
     if tls := cause.tls:
+        authorities = [one.finding for one in cause.evidence if one.finding.reason == "ca_expired"]
+        if tls.needs_renewal and authorities:
+            return Words(_subject(cause.suspect), authorities[0].message, authorities[0].cure)
         return Words(_subject(cause.suspect), tls.message, tls.cure, (tls.detail,))
     lead = next((one for one in cause.evidence if has_expired(one)), cause.evidence[0])
     holder = lead.observer if lead.code == "certificate_ends" else lead.path[1]
     quoted = (f"{lead.observer}: {lead.finding.message}",)
     if has_expired(lead) and cause.suspect.blamed == holder:
         message = "its agent's certificate has expired, so peers reject it"
-        cure = f"issue {holder} a new certificate, which its agent reloads without a restart; "
-        cure += "if it should still be valid, check the clocks"
+        cure = f"issue {holder} a new certificate, which its agent reloads without a restart: "
+        cure += f"{renewal_commands(holder)}; if it should still be valid, check the clocks"
         return Words(f"cluster {holder}", message, cure, quoted)
     message = "the agents reject each other"
     if cause.suspect.blamed:

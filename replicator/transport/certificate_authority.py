@@ -27,6 +27,7 @@ from replicator.errors import InputError, PkiError
 from replicator.protocol.identity import OperatorIdentity, PeerIdentity, is_trust_domain
 from replicator.protocol.signatures import PrivateKey
 from replicator.transport.certificate_check import check_authority, is_fatal
+from replicator.transport.own_path import renewal_of
 from replicator.transport.pem import (
     certificates_pem,
     key_pem,
@@ -220,7 +221,8 @@ def load_authority(folder: Path, now: datetime, trust_domain: str | None = None)
 
     ``trust_domain`` is required only for an external CA whose certificate does not specify one.
     """
-    certificate = load_certificates(folder / "ca.crt")[0]
+    bundle = load_certificates(folder / "ca.crt")
+    certificate = renewal_of(bundle[0], bundle, now)
     key = load_key(folder / "ca.key")
     cure = "restore both CA files, or create a new CA in another directory"
     if certificate.public_key() != key.public_key():

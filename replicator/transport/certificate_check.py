@@ -20,13 +20,16 @@ from cryptography import x509
 from clusters.problem import Problem
 from replicator.errors import PkiError, ProtocolError
 from replicator.protocol.identity import Identity, OperatorIdentity, speaker_of
+from replicator.protocol.renewal_advice import REPLACE_CA, ROTATE_CA
 from replicator.protocol.revocation import fingerprint
-from replicator.protocol.signatures import PrivateKey, trusted_path
+from replicator.protocol.signatures import PrivateKey
 from replicator.transport.contexts import client_context, prove, server_context
+from replicator.transport.own_path import own_path
 from replicator.transport.pem import load_certificates, load_key
 from replicator.units import spoken
 
 _LAST_HOURS = timedelta(hours=72)
+_NOTICE = timedelta(days=30)
 _LAST_SHARE = 0.1
 """cert-manager renews with a third of the lifetime left, and SPIRE with half."""
 _NEEDED = {
@@ -37,10 +40,6 @@ _NEEDED = {
 """Extensions required by strict verification: the first unless self-issued, the rest in CAs."""
 _EDDSA = (x509.SignatureAlgorithmOID.ED25519, x509.SignatureAlgorithmOID.ED448)
 _ISSUE = "issue a new certificate (see `replicator pki issue --help`)"
-_NEW_AUTHORITY = (
-    "create a new CA with `replicator pki init DIR --clusterset NAME`, "
-    "and trust both CAs during the rotation"
-)
 
 
 class _Own(NamedTuple):
@@ -52,6 +51,11 @@ class _Own(NamedTuple):
 def is_fatal(problem: Problem) -> bool:
     """Return whether peers already reject a certificate that has this problem."""
     return problem.code != "expires_soon"
+
+
+def is_about_dates(problem: Problem) -> bool:
+    """Return whether the problem is that a certificate has expired or is not valid yet."""
+    return problem.code in {"expired", "not_yet_valid"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,9 +100,18 @@ def rfc3339(moment: datetime) -> str:
 
 def ends_soon(certificate: x509.Certificate, now: datetime) -> bool:
     """Return whether less than 72 hours and less than a tenth of the lifetime remain."""
+    return _ends_within(certificate, now, _LAST_HOURS)
+
+
+def is_renewal_due(certificate: x509.Certificate, now: datetime) -> bool:
+    """Return whether less than 30 days and less than a tenth of the lifetime remain."""
+    return _ends_within(certificate, now, _NOTICE)
+
+
+def _ends_within(certificate: x509.Certificate, now: datetime, longest: timedelta) -> bool:
     start, end = certificate.not_valid_before_utc, certificate.not_valid_after_utc
     lifetime = end - start
-    return end - now < min(lifetime * _LAST_SHARE, _LAST_HOURS)
+    return end - now < min(lifetime * _LAST_SHARE, longest)
 
 
 def check(path: Path, now: datetime, *, key: Path | None, bundle: Path | None) -> CertificateReport:
@@ -189,7 +202,7 @@ def _path(
     chain: Sequence[x509.Certificate], roots: Sequence[x509.Certificate], now: datetime
 ) -> Iterator[Problem]:
     try:
-        path = trusted_path(chain, roots, now)
+        path = own_path(chain, roots, now)
     except ProtocolError as error:
         if any(certificate.signature_algorithm_oid in _EDDSA for certificate in chain):
             message = "the issuing CA has an Ed25519 or Ed448 key, which is not supported"
@@ -212,7 +225,7 @@ def _incomplete(certificates: Iterable[x509.Certificate]) -> list[Problem]:
         for kind, name in _NEEDED.items():
             if kind not in held and (issued if kind is x509.AuthorityKeyIdentifier else authority):
                 message = f"{_subject(certificate)} lacks the extension {name}"
-                cure = _NEW_AUTHORITY if authority else _ISSUE
+                cure = ROTATE_CA if authority else _ISSUE
                 found[message] = Problem("missing_extension", message, cure)
     return list(found.values())
 
@@ -226,7 +239,8 @@ def check_authority(certificate: x509.Certificate, now: datetime) -> list[Proble
         )
         return [Problem("not_an_authority", message, cure)]
     label = f"the CA {_subject(certificate)}"
-    return [*_dates(certificate, label, _NEW_AUTHORITY, now), *_incomplete([certificate])]
+    cure = REPLACE_CA if now > _end_of(certificate) else ROTATE_CA
+    return [*_dates(certificate, label, cure, now), *_incomplete([certificate])]
 
 
 def is_authority(certificate: x509.Certificate) -> bool:

@@ -1,7 +1,8 @@
 """Load the agent's certificate chain, private key and trust bundle.
 
-:func:`load` succeeds only if the three files are consistent and a strict peer would accept them.
-Each file is read once and validated in memory, so a concurrent change cannot bypass validation.
+:func:`load` succeeds only if the three files are consistent and a strict peer would accept them,
+apart from their dates at startup. Each file is read once and validated in memory, so a concurrent
+change cannot bypass validation.
 """
 
 from __future__ import annotations
@@ -21,12 +22,20 @@ from replicator.protocol.identity import PeerIdentity, identity_of
 from replicator.protocol.revocation import NOBODY, Refused, can_be_refused
 from replicator.protocol.signatures import (
     CertificateSigner,
+    Period,
     PrivateKey,
     TrustStore,
     der,
-    trusted_path,
 )
-from replicator.transport.certificate_check import ends_soon, is_authority, is_fatal, judge
+from replicator.transport.certificate_check import (
+    ends_soon,
+    is_about_dates,
+    is_authority,
+    is_fatal,
+    is_renewal_due,
+    judge,
+)
+from replicator.transport.own_path import is_same_holder, own_path, renewal_of
 from replicator.transport.pem import parse_certificates, parse_key, read_file
 
 
@@ -80,13 +89,33 @@ class Credentials:
         return tuple(der(certificate) for certificate in self.chain)
 
     @property
+    def required(self) -> tuple[x509.Certificate, ...]:
+        """The leaf and the CAs that it depends on. A root gives way to its seamless renewal."""
+        path = [self.chain[0], *self.issuers]
+        if self.issuers:
+            path[-1] = renewal_of(path[-1], self.roots, path[-1].not_valid_after_utc)
+        # A peer with another trust bundle may need the rest of the chain.
+        rest = [one for one in self.chain if not any(is_same_holder(one, on) for on in path)]
+        return (*path, *rest)
+
+    @property
     def expires_at(self) -> datetime:
-        """The earliest expiry time in the certificate chain."""
-        return min(certificate.not_valid_after_utc for certificate in self.chain)
+        """The earliest expiry time of the certificate and its CAs, including the root."""
+        return Period.of(self.required).end
+
+    @property
+    def valid(self) -> Period:
+        """The period in which a peer with the same trust bundle accepts the certificate."""
+        path = [self.chain[0], *self.issuers]
+        return Period(Period.of(path).start, Period.of(self.required[: len(path)]).end)
 
     def ends_soon(self, now: datetime) -> bool:
-        """Return whether the chain is overdue for renewal at ``now`` (timezone-aware)."""
-        return any(ends_soon(certificate, now) for certificate in self.chain)
+        """Return whether the certificate or a CA is overdue for renewal at ``now``."""
+        return any(ends_soon(certificate, now) for certificate in self.required)
+
+    def is_renewal_due(self, now: datetime) -> bool:
+        """Return whether the notice period of the certificate or a CA has begun at ``now``."""
+        return any(is_renewal_due(certificate, now) for certificate in self.required)
 
     def signer(self) -> CertificateSigner:
         return CertificateSigner(self.key, self.chain_der)
@@ -100,12 +129,16 @@ class Credentials:
         return tuple(judge(self.chain, self.key, self.roots, now))
 
 
-def load(files: Tls, contents: Contents, expected: PeerIdentity, now: datetime) -> Credentials:
+def load(
+    files: Tls, contents: Contents, expected: PeerIdentity, now: datetime, *, any_date: bool = False
+) -> Credentials:
     """Validate ``contents`` and return the credentials.
 
     The certificate must match the key, be valid at ``now`` (timezone-aware), pass strict
     verification, have the ``expected`` identity and chain to the bundle. The bundle must contain
     only CAs. Otherwise, raises :class:`PkiError` with the file name and a remediation hint.
+
+    With ``any_date``, the certificate and its CAs may be expired or not valid yet.
     """
     chain = parse_certificates(contents.certificate, str(files.certificate))
     key = parse_key(contents.key, str(files.key))
@@ -115,7 +148,7 @@ def load(files: Tls, contents: Contents, expected: PeerIdentity, now: datetime) 
         cure = "put the cluster's certificate first, followed by any intermediate CAs"
         raise PkiError(message, cure=cure, code="authority_as_certificate")
     for finding in judge(chain, key, roots, now):
-        if is_fatal(finding):
+        if is_fatal(finding) and not (any_date and is_about_dates(finding)):
             file = files.trust_bundle if finding.code == "not_an_authority" else files.certificate
             message = f"{file}: {finding.message}"
             raise PkiError(message, cure=finding.cure, code=finding.code)
@@ -126,5 +159,5 @@ def load(files: Tls, contents: Contents, expected: PeerIdentity, now: datetime) 
         )
         cure = "correct `cluster`, `clusterset` or `trust_domain`, or use the matching certificate"
         raise PkiError(message, cure=cure, code="identity_mismatch")
-    issuers = tuple(trusted_path(chain, roots, now)[1:])
+    issuers = tuple(own_path(chain, roots, now)[1:])
     return Credentials(identity, tuple(chain), key, tuple(roots), Refused(files.refused), issuers)

@@ -4,6 +4,9 @@ Any event in the files' directories triggers a comparison with the contents in u
 take effect only after validation and a test handshake, so the previous credentials stay in use
 during a partial rotation or after a truncated copy. Existing links keep their context; later
 handshakes in both directions use the new one.
+
+Only the first load accepts certificates that are out of date. Peers reject them, but local clients
+still depend on the agent, and the certificates of all clusters tend to expire together.
 """
 
 from __future__ import annotations
@@ -21,9 +24,9 @@ from clusters.problem import Problem
 from replicator.errors import ConfigError, PkiError, ReplicatorError
 from replicator.protocol.identity import PeerIdentity
 from replicator.protocol.revocation import Refused
-from replicator.transport.certificate_check import check_authority, rfc3339
 from replicator.transport.contexts import client_context, padding_context, server_context
 from replicator.transport.credentials import Contents, Credentials, Tls, load, read
+from replicator.transport.expiry import date_problems
 from replicator.transport.failures import HandshakeFailures
 
 _DEBOUNCE_SECONDS = 0.1
@@ -41,9 +44,11 @@ class TlsState:
     padding: ssl.SSLContext
 
 
-def build(files: Tls, contents: Contents, identity: PeerIdentity, now: datetime) -> TlsState:
+def build(
+    files: Tls, contents: Contents, identity: PeerIdentity, now: datetime, *, any_date: bool = False
+) -> TlsState:
     """Validate ``contents`` and build new contexts. Raises :class:`PkiError` on failure."""
-    credentials = load(files, contents, identity, now)
+    credentials = load(files, contents, identity, now, any_date=any_date)
     server, client = server_context(credentials), client_context(credentials)
     return TlsState(credentials, server, client, padding_context(credentials))
 
@@ -60,7 +65,7 @@ class LiveTls:
         settings: Callable[[], Tls] | None = None,
         clusterset: str | None = None,
     ) -> None:
-        """Load ``files`` for ``identity``. Raises :class:`PkiError` if they are invalid.
+        """Load ``files`` for ``identity``. Raises :class:`PkiError` for any defect but their dates.
 
         ``now`` returns the timezone-aware time. ``settings`` re-reads the configuration to reload
         the revocation list. ``clusterset`` defaults to the trust domain.
@@ -73,7 +78,7 @@ class LiveTls:
         self.failures = HandshakeFailures(now)
         self._on_change: Callable[[Credentials], None] = lambda _: None
         self._contents = read(files)
-        self._state = build(files, self._contents, identity, now())
+        self._state = build(files, self._contents, identity, now(), any_date=True)
         self._failed: tuple[Contents | None, str] | None = None
         self.reload_errors = 0
         """Failed reloads (``tls_reload_errors_total``). A repeated failure counts once."""
@@ -135,11 +140,20 @@ class LiveTls:
 
     @property
     def ends_soon(self) -> bool:
-        """Whether the local certificate is overdue for renewal."""
+        """Whether the local certificate or one of its CAs is overdue for renewal."""
         return self.credentials.ends_soon(self.now())
 
+    @property
+    def is_out_of_date(self) -> bool:
+        """Whether the certificate or one of its CAs has expired or is not valid yet."""
+        return not self.credentials.valid.holds(self.now())
+
+    def date_problems(self) -> list[Problem]:
+        """Report a certificate or CA that is out of date or due for renewal."""
+        return list(date_problems(self.credentials, self.now()))
+
     def problems(self) -> list[Problem]:
-        """Report a failed reload and an expired or expiring certificate or root CA."""
+        """Report a failed reload and the :meth:`date_problems`."""
         found, error = [], self.last_error
         if error is not None:
             kept = (
@@ -147,29 +161,7 @@ class LiveTls:
             )
             message = f"TLS reload failed; still using the previous {kept}: {error.message}"
             found.append(Problem(error.code, message, error.cure))
-        found += self._root_problems()
-        if self.ends_soon:
-            end = self.credentials.expires_at
-            message = (
-                f"this agent's certificate expires at {rfc3339(end)}; peers will then reject it"
-            )
-            reason = "expired" if end <= self.now() else ""
-            if reason:
-                message = f"this agent's certificate expired at {rfc3339(end)}; peers reject it"
-            cure = "issue a new certificate; the agent reloads it without a restart"
-            found.append(Problem("certificate_ends", message, cure, reason=reason))
-        return found
-
-    def _root_problems(self) -> list[Problem]:
-        """Report that the root CA ends, unless the bundle has a renewal with the same key."""
-        keys = [root.public_key() for root in self.credentials.issuers[-1:]]
-        roots = [root for root in self.credentials.roots if root.public_key() in keys]
-        last = max(roots, key=lambda root: root.not_valid_after_utc, default=None)
-        return [
-            Problem("certificate_ends", one.message, one.cure)
-            for one in (check_authority(last, self.now()) if last else ())
-            if one.code in {"expires_soon", "expired"}
-        ]
+        return found + self.date_problems()
 
     def _switch(self, state: TlsState) -> None:
         self._state = state

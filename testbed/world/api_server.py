@@ -65,6 +65,8 @@ class ApiServer:
         """Pairs of the requests that fail and how; see ``Actions.api``."""
         self.rejections = []
         """Pairs of the labels of objects that cannot be stored, and the status code."""
+        self.events = []
+        """The created Events, which are not in the store."""
         self.on_write = []
         """Each is called after a client's change, with the subject and the sending time."""
         self._store, self._clock, self._rng = store, clock, rng
@@ -98,6 +100,7 @@ class ApiServer:
         if subject == "reads":
             response = self._read(kind, namespace, name, request.query or {})
         elif kind == "Event":
+            self.events.append(body)
             response = _Response(201, body)
         else:
             if request.method == "DELETE":

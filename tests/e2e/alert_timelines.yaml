@@ -153,3 +153,38 @@ tests:
               summary: 15% of the probes to cluster west time out.
               command: replicator doctor
       - {eval_time: 6m, alertname: ReplicatorPacketLoss, exp_alerts: []}
+
+  - name: the renewal warning lasts until the critical alert begins
+    interval: 1m
+    input_series:
+      - series: replicator_cert_expiry_seconds{instance="a"}
+        values: 2678400 2505600 86400
+      - series: replicator_cert_renewal_due{instance="a"}
+        values: 0 1 1
+      - series: replicator_cert_ends_soon{instance="a"}
+        values: 0 0 1
+    alert_rule_test:
+      - {eval_time: 0m, alertname: ReplicatorCertificateRenewalDue, exp_alerts: []}
+      - eval_time: 1m
+        alertname: ReplicatorCertificateRenewalDue
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: The certificate of a or its CA expires in 29d 0h 0m 0s.
+              command: replicator doctor
+      - {eval_time: 2m, alertname: ReplicatorCertificateRenewalDue, exp_alerts: []}
+
+  - name: one ending decision alerts
+    interval: 1m
+    input_series:
+      - series: replicator_decisions_ending
+        values: 0 1
+    alert_rule_test:
+      - {eval_time: 0m, alertname: ReplicatorDecisionsEnding, exp_alerts: []}
+      - eval_time: 1m
+        alertname: ReplicatorDecisionsEnding
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: Drains or other decisions end within 30 days, with their operator's certificate.
+              command: replicator doctor

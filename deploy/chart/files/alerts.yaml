@@ -141,5 +141,17 @@ groups:
         expr: replicator_cert_expiry_seconds and replicator_cert_ends_soon == 1
         labels: {severity: critical}
         annotations:
-          summary: The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
+          summary: The certificate of {{ $labels.instance }} or its CA expires in {{ $value | humanizeDuration }}.
           command: replicator pki check
+      - alert: ReplicatorCertificateRenewalDue
+        expr: replicator_cert_expiry_seconds and replicator_cert_renewal_due == 1 unless replicator_cert_ends_soon == 1
+        labels: {severity: warning}
+        annotations:
+          summary: The certificate of {{ $labels.instance }} or its CA expires in {{ $value | humanizeDuration }}.
+          command: replicator doctor
+      - alert: ReplicatorDecisionsEnding
+        expr: replicator_decisions_ending > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Drains or other decisions end within 30 days, with their operator's certificate.
+          command: replicator doctor

@@ -59,7 +59,7 @@ rules:
     verbs: {{ ternary $write $read $mcs }}
   {{- end }}
   {{- if $companions }}
-  # The agent reports on global Services and companions with Events.
+  # The agent reports on global Services, companions and expiring certificates with Events.
   - apiGroups: [""]
     resources: [events]
     verbs: [create]
@@ -89,6 +89,12 @@ metadata:
   namespace: {{ .Release.Namespace }}
   labels: {{- include "crdt-replicator.labels" . | nindent 4 }}
 rules:
+  {{- if not $companions }}
+  # The agent announces expiring certificates with Events.
+  - apiGroups: [""]
+    resources: [events]
+    verbs: [create]
+  {{- end }}
   {{- if or $checkpoint $nodes }}
   # The checkpoint of decisions and cluster health, and the node ports in use.
   # RBAC cannot limit `create` by name.

@@ -27,6 +27,7 @@ def set_certificate(metrics: Metrics, tls: LiveTls, clock: Clock) -> None:
     expires = tls.credentials.expires_at.timestamp()
     metrics.cert_expiry_seconds.set(expires - clock.wall_ns() * _NS)
     metrics.cert_ends_soon.set(float(tls.ends_soon))
+    metrics.cert_renewal_due.set(float(tls.credentials.is_renewal_due(tls.now())))
 
 
 @dataclass(slots=True)

@@ -65,9 +65,15 @@ class StandByViews:
         }
 
     def ready(self) -> tuple[bool, list[str]]:
-        """Report ready once a leader is known, so a rollout without Lease access stalls."""
-        led = bool(self._leadership.holder)
-        return led, [] if led else ["nobody_leads"]
+        """Report ready once a leader is known, so a rollout without Lease access stalls.
+
+        A rollout also stalls if it would replace a valid certificate with one that is out of date.
+        """
+        if not self._leadership.holder:
+            return False, ["nobody_leads"]
+        if self._tls.is_out_of_date and not self._leadership.is_holder_out_of_date:
+            return False, ["certificate_out_of_date"]
+        return True, []
 
     def healthy(self) -> tuple[bool, list[str]]:
         return True, []

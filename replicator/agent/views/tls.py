@@ -7,7 +7,6 @@ from datetime import datetime
 from replicator.formats.tls import HandshakeRow, TlsRow
 from replicator.protocol.identity import PeerIdentity
 from replicator.protocol.revocation import fingerprint
-from replicator.protocol.signatures import Period
 from replicator.transport.tls import LiveTls
 
 
@@ -18,7 +17,7 @@ def _nanoseconds(moment: datetime) -> str:
 def tls_row(tls: LiveTls) -> TlsRow:
     """Describe the credentials in use."""
     credentials = tls.credentials
-    valid = Period.of([credentials.chain[0], *credentials.issuers])
+    valid = credentials.valid
     return {
         "now": _nanoseconds(tls.now()),
         "not_before": _nanoseconds(valid.start),

@@ -239,7 +239,13 @@ def test_an_agent_publishes_the_address_of_its_health_listener(health, pod_ip, a
 
 
 @pytest.mark.parametrize(
-    "answer", [Answer("one", leading=True), Answer("one", leading=False), None]
+    "answer",
+    [
+        Answer("one", leading=True),
+        Answer("one", leading=False),
+        Answer("one", leading=True, certificate_out_of_date=True),
+        None,
+    ],
 )
 async def test_a_standby_gets_the_leaders_state_from_the_leaders_health_listener(answer):
     server = HealthServer(None, TcpAddress("127.0.0.1", 0), answer and (lambda: answer))

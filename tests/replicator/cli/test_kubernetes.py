@@ -13,7 +13,10 @@ from pathlib import Path
 import pytest
 import yaml
 
+from testbed.kube.ports import free_ports
 from tests.replicator.cli.command import run
+from tests.support.certificates import authority
+from tests.support.dated_chain import write_chain
 from tests.support.fake_views import FakeViews, ServedViews
 
 Capture = pytest.CaptureFixture[str]
@@ -30,6 +33,8 @@ if "secret" in sys.argv:
     print((here / "operator").read_text())
 elif "--ignore-not-found" in sys.argv:
     pass
+elif "pods" in sys.argv and "json" in sys.argv and (here / "pods.json").exists():
+    print((here / "pods.json").read_text())
 elif "get" in sys.argv:
     print((here / "pods").read_text(), end="")
 elif "pod/lost" in sys.argv:
@@ -163,3 +168,43 @@ def test_verbose_kubectl_port_forward_is_not_blocked_by_a_full_output_pipe(capsy
 def test_doctor_reports_a_missing_crd_in_the_cluster_of_its_context(capsys):
     done = run(capsys, "--context", "east", "doctor")
     assert "CRD serviceimports.multicluster.x-k8s.io is not installed" in done.out
+
+
+BACKING_OFF = {"state": {"waiting": {"reason": "CrashLoopBackOff"}}}
+FAILED = {"terminated": {"exitCode": 2}}
+
+
+@pytest.mark.parametrize(
+    ("leader", "container", "is_named"),
+    [
+        ("answers", BACKING_OFF, True),
+        ("missing", BACKING_OFF, True),
+        ("refuses", BACKING_OFF, True),
+        ("missing", {"state": FAILED, "restartCount": 2}, True),
+        ("missing", {"state": FAILED, "restartCount": 1}, False),
+        ("missing", {"lastState": FAILED, "restartCount": 9, "ready": True}, False),
+    ],
+)
+def test_doctor_names_agent_pods_only_if_they_keep_crashing(
+    capsys, tools, leader, container, is_named
+):
+    pod = {"metadata": {"name": "agent-0"}, "status": {"containerStatuses": [container]}}
+    (tools / "pods.json").write_text(json.dumps({"items": [pod]}))
+    if leader == "missing":
+        (tools / "pods").write_text("")
+    if leader == "refuses":
+        (tools / "port").write_text(str(free_ports(1)[0]))
+    done = run(capsys, "--context", "east", "-n", "mesh", "doctor", "-o", "wide")
+    command = "kubectl --context east --namespace mesh logs agent-0 --previous"
+    assert (command in done.out + done.err, done.status == 3) == (is_named, leader != "answers")
+
+
+@pytest.mark.usefixtures("tools")
+def test_init_prints_the_expiry_and_join_warns_once_it_has_passed(capsys, tmp_path):
+    mesh = tmp_path / "mesh"
+    created = run(capsys, "init", mesh, "--clusterset", "prod", "--cluster", "a=a:1")
+    report = run(capsys, "pki", "check", mesh / "a/tls.crt", "-o", "json")
+    assert report.document["expires_at"] in created.out
+    assert "expired" not in run(capsys, "join", mesh, "--context", "a").err
+    write_chain(mesh / "a", authority(), "a", leaf=(-9, -1))
+    assert "the certificate expired at" in run(capsys, "join", mesh, "--context", "a").err

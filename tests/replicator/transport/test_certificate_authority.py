@@ -219,7 +219,7 @@ AUTHORITY_DEFECTS: list[tuple[str, Callable[[Authority], Authority]]] = [
         "untrusted_chain",
         lambda a: changed_authority(a, instead=[(x509.BasicConstraints(True, 0), False)]),  # noqa: FBT003  Its first argument.
     ),
-    ("untrusted_chain", lambda a: changed_authority(a, end=soon(-0.1))),
+    ("expired", lambda a: changed_authority(a, end=soon(-0.1))),
 ]
 
 

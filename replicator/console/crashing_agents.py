@@ -1,0 +1,65 @@
+"""Finds agent pods that keep crashing, and therefore cannot report that themselves."""
+
+from __future__ import annotations
+
+import json
+import shlex
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from clusters.problem import Problem
+from replicator.console.cluster_access import AGENTS, ALIASED_AGENTS, kubectl
+from replicator.errors import UnreachableError
+from replicator.formats import Json
+from replicator.units import listed
+
+_REPEATED_RESTARTS = 2
+"""A leader that loses its Lease restarts once, which is no crash loop."""
+
+
+def crashing_agents(context: str | None, namespace: str) -> Problem | None:
+    """Report the pods in a crash loop. Return None if there are none, or they cannot be read."""
+    try:
+        pods = _pods(context, namespace, AGENTS) or _pods(context, namespace, ALIASED_AGENTS)
+    except (UnreachableError, ValueError, KeyError):
+        return None
+    names = sorted(pod["metadata"]["name"] for pod in pods if _is_crashing(pod))
+    if not names:
+        return None
+    where = [*(["--context", context] if context else []), "--namespace", namespace]
+    command = shlex.join(["kubectl", *where, "logs", names[0], "--previous"])
+    return Problem(
+        "agent_crashing",
+        f"agent pods keep crashing: {listed(names)}",
+        f"read the reason with `{command}`; if the log has none, use `kubectl describe pod`",
+    )
+
+
+@contextmanager
+def explaining_crashes(context: str | None, namespace: str) -> Iterator[None]:
+    """Name the crashing pods, if there are any, when the block cannot reach an agent."""
+    try:
+        yield
+    except UnreachableError as error:
+        if error.code == "kubectl" or not (found := crashing_agents(context, namespace)):
+            raise
+        message = f"{found.message}; {error.message}"
+        raise UnreachableError(message, cure=found.cure, code=found.code) from error
+
+
+def _pods(context: str | None, namespace: str, selector: str) -> list[Json]:
+    options = "--namespace", namespace, "--selector", selector, "--request-timeout=10s"
+    return list(json.loads(kubectl(context, "get", "pods", *options, "--output", "json"))["items"])
+
+
+def _is_crashing(pod: Json) -> bool:
+    """Between its back-off periods, a crashing container is running or terminated."""
+    for container in pod.get("status", {}).get("containerStatuses", ()):
+        state = container.get("state", {})
+        if state.get("waiting", {}).get("reason") == "CrashLoopBackOff":
+            return True
+        ended = state.get("terminated") or container.get("lastState", {}).get("terminated", {})
+        has_failed = ended.get("exitCode") and not container.get("ready")
+        if has_failed and container.get("restartCount", 0) >= _REPEATED_RESTARTS:
+            return True
+    return False
