@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import gc
-import sys
 import time
 import weakref
 
@@ -14,7 +13,7 @@ from clusters.clock import Deadline, SystemClock
 from tests.support.clock import FakeClock
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="its clocks have other names elsewhere")
+@pytest.mark.linux("CLOCK_BOOTTIME")
 def test_the_monotonic_clock_includes_time_in_suspend(monkeypatch: pytest.MonkeyPatch) -> None:
     """Otherwise a resumed leader would keep writing alongside its successor."""
     told = {time.CLOCK_MONOTONIC: 5.0, time.CLOCK_BOOTTIME: 3605.0}

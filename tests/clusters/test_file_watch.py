@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 import time
 from pathlib import Path
 from unittest.mock import Mock
@@ -32,7 +31,7 @@ async def test_a_rename_reports_only_the_final_path_and_a_volume_swap_rescans(
         assert await watch.wait() == Moves(frozenset({tmp_path / name}), more)
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="only inotify reports a rename in two halves")
+@pytest.mark.linux("inotify, which reports a rename in two halves")
 async def test_half_of_a_rename_holds_back_later_changes_only_briefly(tmp_path, monkeypatch):
     watchdog_time = Mock(wraps=time)
     monkeypatch.setattr("watchdog.utils.delayed_queue.time", watchdog_time)

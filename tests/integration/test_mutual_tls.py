@@ -248,6 +248,7 @@ async def test_deflate_is_negotiated_with_context_takeover(harness: TlsHarness, 
     assert b"no_context_takeover" not in answer
 
 
+@pytest.mark.linux("TCP_INFO")
 async def test_repeated_frames_are_compressed_in_both_directions(harness: TlsHarness) -> None:
     ours = await harness.dial(await harness.listen(), harness.live("fjord"))
     frame = random.Random(1).randbytes(4000)
@@ -351,6 +352,7 @@ async def test_both_ends_of_a_link_expose_the_peer_certificate(harness: TlsHarne
     assert harness.links[0].peer_certificate == fjord.credentials.chain_der[0]
 
 
+@pytest.mark.linux("TCP_INFO")
 async def test_an_aborted_link_keeps_its_byte_counter(harness: TlsHarness) -> None:
     listener = await harness.listen()
     link = await harness.dial(listener, harness.live("fjord"))
@@ -563,6 +565,7 @@ async def test_a_connection_without_a_complete_request_times_out(harness: TlsHar
             assert await exchange(listener, raw, context) == b""
 
 
+@pytest.mark.linux("TCP_INFO")
 async def test_a_listener_that_never_answers_is_a_transport_error(harness: TlsHarness) -> None:
     async def mute(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.read()
@@ -687,6 +690,7 @@ async def test_the_dialer_ignores_proxy_environment_variables(
 
 
 @pytest.mark.covers("EC54")
+@pytest.mark.linux("the loopback address 127.0.0.2")
 async def test_a_peer_hostname_is_resolved_on_every_dial(
     harness: TlsHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -38,6 +38,7 @@ def printed(program: str) -> list[str]:
 
 
 @glibc_only
+@pytest.mark.linux("/proc")
 def test_freed_heap_memory_is_periodically_returned_to_the_os() -> None:
     assert [float(left) < 0.25 for left in printed(HOLES)] == [True, True]
 
@@ -82,12 +83,14 @@ asyncio.run(main())
 
 
 @glibc_only
+@pytest.mark.linux("/proc")
 def test_memory_that_threads_free_is_returned_to_the_os(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("MALLOC_ARENA_MAX", raising=False)
     assert printed(THREADS) == ["0"]
 
 
 @glibc_only
+@pytest.mark.linux("/proc")
 def test_an_arena_limit_in_the_environment_is_kept(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("MALLOC_ARENA_MAX", "8")
     (retained_blocks,) = printed(THREADS)

@@ -244,7 +244,12 @@ def test_a_specific_error_code_is_appended_to_the_message(capsys: Capture) -> No
 @pytest.mark.parametrize(
     ("streams", "status", "error"),
     [
-        (">/dev/full", 2, b"standard output: No space left on device; use another path\n"),
+        pytest.param(
+            ">/dev/full",
+            2,
+            b"standard output: No space left on device; use another path\n",
+            marks=pytest.mark.linux("/dev/full"),
+        ),
         ("<&- >&-", 0, b""),
     ],
 )

@@ -1,13 +1,12 @@
 """The sockets of MTU tests on loopback. ``tests/e2e/test_mtu.py`` tests paths that drop packets."""
 
 import socket
-import sys
 
 import pytest
 
 from replicator.mtu.echo import Method, Reply, known_mtu, negotiate, send
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux's socket options")
+pytestmark = pytest.mark.linux("TCP_INFO")
 HOST = "127.0.0.1"
 
 

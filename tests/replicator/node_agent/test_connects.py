@@ -3,7 +3,6 @@
 import asyncio
 import select
 import socket
-import sys
 from base64 import b64encode
 from contextlib import AsyncExitStack
 from types import SimpleNamespace
@@ -101,7 +100,7 @@ async def test_the_agent_gets_a_result_only_from_node_agents_that_connect(node):
     assert results == {"new": Result.ACCEPTED, "release 1.4": None}
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="only Linux withholds the last ACK")
+@pytest.mark.linux("withholding the last ACK")
 @pytest.mark.parametrize("full", [False, True])
 async def test_the_server_gets_a_connection_only_if_the_agent_asks_for_the_full_handshake(full):
     async with AsyncExitStack() as stack:

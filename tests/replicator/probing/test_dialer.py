@@ -4,7 +4,6 @@ import asyncio
 import errno
 import select
 import socket
-import sys
 from unittest.mock import patch
 
 import pytest
@@ -38,7 +37,7 @@ async def test_closed_port_is_reported_as_refused(server):
     assert (await dial_tcp(*server.getsockname(), 5))[0] is Result.REFUSED
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="Linux drops SYNs when the backlog is full")
+@pytest.mark.linux("dropping SYNs when the backlog is full")
 async def test_dropped_syn_is_reported_as_a_timeout(server):
     server.listen(0)
     with socket.create_connection(server.getsockname()):
@@ -72,7 +71,7 @@ async def probe_for_mtu(address, port, full):
     assert await packets_with_handshake(SOCKETS, full=full).negotiate(address, port, 5)
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="only Linux withholds the last ACK")
+@pytest.mark.linux("withholding the last ACK")
 @pytest.mark.parametrize("probe", [probe_as_leader, probe_for_mtu])
 @pytest.mark.parametrize("full", [False, True])
 async def test_the_server_gets_a_connection_only_with_the_full_handshake(server, probe, full):

@@ -54,7 +54,9 @@ def without_verdict(crowd, found):
 
 @pytest.mark.parametrize(
     ("services", "nodes", "in_two_zones"),
-    slow_after_first([(400, 0, 0), (700, 0, 0), (700, 50, 0), (700, 0, 1), (700, 50, 700), (300, 0, 300)]),
+    slow_after_first(
+        [(400, 0, 0), (700, 0, 0), (700, 50, 0), (700, 0, 1), (700, 50, 700), (300, 0, 300)]
+    ),
     ids=["smaller-cluster", "cluster", "cluster-with-nodes", "zone", "spread-with-nodes", "spread"],
 )
 def test_a_place_with_one_survivor_returns_only_when_its_dead_pods_have_verdicts(

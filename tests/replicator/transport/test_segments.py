@@ -2,7 +2,6 @@
 
 import asyncio
 import socket
-import sys
 
 import pytest
 
@@ -16,7 +15,7 @@ from tests.integration.test_mutual_tls import (
     url_of,
 )
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux's socket options")
+pytestmark = pytest.mark.linux("TCP_INFO")
 
 
 @pytest.fixture

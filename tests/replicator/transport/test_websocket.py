@@ -100,6 +100,7 @@ async def test_peer_that_stops_reading_loses_the_link_after_the_deadline() -> No
 
 
 @in_virtual_time
+@pytest.mark.linux("TCP_INFO")
 async def test_slow_reader_keeps_the_link_while_it_makes_progress() -> None:
     """Each send waits longer than the deadline, which only applies while nothing is read."""
     loop = asyncio.get_running_loop()
@@ -155,6 +156,7 @@ async def test_a_cancelled_close_still_ends_the_link() -> None:
             await link.send(b"late")
 
 
+@pytest.mark.linux("TCP_USER_TIMEOUT")
 def test_link_sockets_set_tcp_nodelay_and_a_ten_second_user_timeout() -> None:
     with socket.socket() as plain:
         tune(plain)

@@ -74,6 +74,7 @@ async def test_the_mend_command_runs_when_the_run_is_cancelled(tmp_path: Path) -
         ("true", "exit 4", "exited with status 4; manually undo"),
     ],
 )
+@pytest.mark.linux("/proc")
 async def test_a_failing_command_aborts_the_run_after_mend_has_run(
     tmp_path: Path, breaks: str, mends: str, message: str
 ) -> None:

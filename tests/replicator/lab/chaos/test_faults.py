@@ -93,6 +93,7 @@ async def test_an_agent_that_exits_unexpectedly_is_restarted(agents: IdleAgents)
     assert agents.pid(HERE) != before
 
 
+@pytest.mark.linux("/proc")
 async def test_a_stopped_agent_is_resumed_when_the_run_is_cancelled(agents: IdleAgents) -> None:
     pid = agents.pid(HERE)
 
@@ -106,6 +107,7 @@ async def test_a_stopped_agent_is_resumed_when_the_run_is_cancelled(agents: Idle
     await becomes(pid, "S")
 
 
+@pytest.mark.linux("/proc")
 async def test_throttle_stops_and_resumes_the_agent_until_the_fault_ends(
     agents: IdleAgents,
 ) -> None:
@@ -120,6 +122,7 @@ async def test_throttle_stops_and_resumes_the_agent_until_the_fault_ends(
     ("kind", "what"),
     [(Kind.DISK_FULL, resource.RLIMIT_FSIZE), (Kind.NO_MEMORY, resource.RLIMIT_AS)],
 )
+@pytest.mark.linux("prlimit")
 async def test_a_resource_limit_applies_only_during_its_fault(
     agents: IdleAgents, kind: Kind, what: int
 ) -> None:
