@@ -127,6 +127,10 @@ class Cluster(Protocol):
         """Return the local state of a service; it is empty if the service is unknown."""
         ...
 
+    def reread(self, key: ServiceKey) -> None:
+        """Try again to read a service that has a ``defect``."""
+        ...
+
     def pods(self) -> Mapping[str, Mapping[Reference, str]]:
         """Return local pod names by address and slice, if overlaps can misroute clients here."""
         ...

@@ -346,6 +346,18 @@ class LocalService:
     """The ports of the Service, whether or not it is exported."""
     target_ports: tuple[Port, ...] = field(default=(), compare=False)
     """The same ports with the numbers of their ``targetPort``, unless that is a name."""
+    defect: Exception | None = None
+    """The bug that kept one of its objects from being read. The other fields are then empty."""
+
+    def checked(self) -> LocalService:
+        """Return this service, or raise its defect, so that it is not mistaken for a deletion."""
+        if self.defect is not None:
+            raise UnreadableError(f"{self.defect!r:.150}") from self.defect
+        return self
+
+
+class UnreadableError(Exception):
+    """A bug kept one of a service's local objects from being read."""
 
 
 class ChangeOp(StrEnum):

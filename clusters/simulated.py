@@ -178,6 +178,9 @@ class SimulatedCluster:
             return self._catalog.local(key)
         return LocalService(key, tuple(self._endpoints[key]), _EXPORTED)
 
+    def reread(self, key: ServiceKey) -> None:
+        self._announce(self._catalog.reread(key))
+
     def pods(self) -> Mapping[str, Mapping[Reference, str]]:
         return self._catalog.pods()
 

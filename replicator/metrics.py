@@ -277,6 +277,12 @@ class Metrics(Registry):
             "1 if no standby has been connected for two minutes, or only one on the leader's node "
             "although the cluster has others.",
         )
+        self.internal_errors = self._gauge(
+            "internal_errors",
+            "1 for each task or service that fails because of a bug. "
+            "Beyond the first 20, the subject `others` has their number.",
+            subject=(),
+        )
         self.probes_not_sent = self._gauge(
             "probes_not_sent", "1 if the leader's probes keep failing with local errors."
         )

@@ -105,3 +105,29 @@ def pytest_collection_finish():
 def pytest_xdist_auto_num_workers() -> int:
     """One spare worker fills the waits for sockets and processes; each costs a full collection."""
     return (os.cpu_count() or 1) + 1
+
+
+@pytest.fixture(autouse=True)
+def _no_contained_errors(request):
+    """Fail a test in which an agent, in this process or another, contained an internal error."""
+    if request.node.get_closest_marker("defects"):
+        yield
+        return
+    from clusters.defects import Guard  # noqa: PLC0415 - after ``immutable.FROZEN`` is set
+
+    folder = request.getfixturevalue("tmp_path") if "tmp_path" in request.fixturenames else None
+    errors, leave = [], Guard.__exit__
+
+    def noting(guard, kind, error, traceback):
+        if contained := leave(guard, kind, error, traceback):
+            errors.append(error)
+        return contained
+
+    Guard.__exit__ = noting
+    yield
+    Guard.__exit__ = leave
+    if errors:
+        raise AssertionError("an agent contained an internal error") from errors[0]
+    for pattern in ("*.log", "*/*.log", "*/*/*.log") if folder else ():
+        for log in filter(Path.is_file, folder.glob(pattern)):
+            assert b"defect_contained" not in log.read_bytes(), f"see {log}"

@@ -119,6 +119,10 @@ class DirectoryCluster:
     def local(self, key: ServiceKey) -> LocalService:
         return LocalService(key) if self._source is None else self._source.catalog.local(key)
 
+    def reread(self, key: ServiceKey) -> None:
+        if self._source is not None:
+            self._touched_local(self._source.catalog.reread(key))
+
     def pods(self) -> Mapping[str, Mapping[Reference, str]]:
         """Return no pods: a directory does not share a network with its consumers."""
         return {}

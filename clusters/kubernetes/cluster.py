@@ -253,6 +253,9 @@ class KubernetesCluster:
     def local(self, key: ServiceKey) -> LocalService:
         return self._catalog.local(key)
 
+    def reread(self, key: ServiceKey) -> None:
+        self._notify(self._catalog.reread(key))
+
     def pods(self) -> Mapping[str, Mapping[Reference, str]]:
         return self._catalog.pods()
 

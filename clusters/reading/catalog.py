@@ -45,7 +45,7 @@ from clusters.reading.global_service import (
     publishes_not_ready,
     with_remark,
 )
-from clusters.reading.listing import steps
+from clusters.reading.listing import service_name, steps
 from clusters.reading.objects import (
     LABEL_SERVICE,
     Reading,
@@ -67,6 +67,7 @@ from clusters.reading.records import (
     standing_of,
 )
 from clusters.reading.unmanaged import UnmanagedSlices
+from clusters.reading.unreadable import Unreadable
 from clusters.settings import ExportMode, NamespaceFilter
 
 KINDS = {
@@ -151,6 +152,7 @@ class ServiceCatalog:
         """For each backend Service, the global Services that name it."""
         self._addresses = PodAddresses()
         self.unmanaged = UnmanagedSlices()
+        self._unreadable = Unreadable()
         self.observer: Observer | None = None
 
     # ---- updates -------------------------------------------------------------------------------
@@ -172,6 +174,40 @@ class ServiceCatalog:
         uid, version = identity_of(manifest)
         if old and uid and version and (old.uid, old.version) == (uid, version) and not force:
             return Touched()
+        return self._change(ref, manifest)
+
+    def _change(self, ref: Reference, manifest: Manifest | None) -> Touched:
+        """Store or remove an object. After an error, its service has a ``defect``."""
+        old, touched = self._objects.get(ref), Touched()
+        before = self._unreadable.remove(ref) if ref in self._unreadable.keys else None
+        try:
+            touched = self._store(ref, old, manifest) if manifest else self._put(ref, old, None)
+        except Exception as error:  # The readers of the service contain and report it.
+            if ref.kind == "Namespace" or isinstance(error, MemoryError):
+                raise
+            if manifest is None and before is not None and ref not in self._objects:
+                return self._invalidate(before)
+            name = service_name(ref, manifest) if manifest else ref.name
+            key = before or (old and old.key) or ServiceKey(ref.namespace, name)
+            self._unreadable.add(key, ref, manifest, error)
+            return touched if before else self._invalidate(key)
+        return merged([touched, self._invalidate(before)]) if before else touched
+
+    def _invalidate(self, key: ServiceKey) -> Touched:
+        keys = frozenset({key, *self._fronts.get(key, ())})
+        for one in keys:
+            self._results.pop(one, None)
+        return Touched(keys, keys)
+
+    def reread(self, key: ServiceKey) -> Touched:
+        """Try again to read a service that has a ``defect``."""
+        failures = list(self._unreadable.services.get(key, {}).items())
+        changes = [self._change(ref, failure.manifest) for ref, failure in failures]
+        self._results.pop(key, None)
+        return merged(changes if self.local(key).defect else [*changes, self._invalidate(key)])
+
+    def _store(self, ref: Reference, old: Record | None, manifest: Manifest) -> Touched:
+        uid, version = identity_of(manifest)
         self._arrivals += 1
         read = self._read(manifest, ref)
         from_selector = read.role is not Role.OWNED and is_from_selector(manifest)
@@ -191,12 +227,14 @@ class ServiceCatalog:
             return Touched()
         ref = reference(manifest)
         old = self._objects.get(ref)
+        if ref in self._unreadable.keys:
+            return self._change(ref, None)
         if old is None:
             return Touched()
         uid, _ = identity_of(manifest)
         if uid and old.uid and uid != old.uid:
             return Touched()
-        return self._put(ref, old, None)
+        return self._change(ref, None)
 
     def replace_all(
         self, kind: str, manifests: Iterable[Manifest], *, force: bool = False
@@ -208,11 +246,12 @@ class ServiceCatalog:
         passed to :meth:`upsert`.
         """
         cached = {ref: record.key for ref, record in self._objects.items() if ref.kind == kind}
+        cached |= {ref: key for ref, key in self._unreadable.keys.items() if ref.kind == kind}
         for step in steps(kind, manifests, cached):
             changes = [
-                self.upsert(whole, force=force) if whole else self._put(ref, old, None)
+                self.upsert(whole, force=force) if whole else self._change(ref, None)
                 for ref, whole in step.changes.items()
-                if (old := self._objects.get(ref)) or whole
+                if whole or ref in self._objects or ref in self._unreadable.keys
             ]
             yield merged([Touched(errors=tuple(step.errors)), *changes])
         self._namespaces_seen |= kind == "Namespace"
@@ -406,7 +445,12 @@ class ServiceCatalog:
         """Return the local state of a service; it is empty if the service is unknown."""
         known = self._results.get(key)
         if known is None:
-            known = self._compute(key)
+            try:
+                known = self._compute(key)
+            except Exception as error:  # The readers of the service contain and report it.
+                if isinstance(error, MemoryError):
+                    raise
+                known = LocalService(key, defect=error if key in self.services() else None)
             if key in self._by_service:
                 self._results[key] = known
         return known
@@ -420,6 +464,9 @@ class ServiceCatalog:
         service, old = self._service(key), single.get(Role.SERVICE)
         export: ExportFacts | None = single[Role.EXPORT].content if Role.EXPORT in single else None
         selecting = (old and backend_of(old)) or key
+        for one in (key, selecting) if self._unreadable.keys else ():
+            if error := self._unreadable.error_of(one):
+                return LocalService(key, defect=error)
         records = self._by_service.get(selecting, {})
         slices = {ref: one.content for ref, one in records.items() if one.role is Role.SLICE}
         fallback = next((r.content for r in records.values() if r.role is Role.ENDPOINTS), None)
@@ -461,7 +508,7 @@ class ServiceCatalog:
 
     def services(self) -> frozenset[ServiceKey]:
         """Return the services with a local EndpointSlice, Endpoints, Service or ServiceExport."""
-        return frozenset(self._by_service)
+        return frozenset(self._by_service.keys() | self._unreadable.services.keys())
 
     def owned(self, key: ServiceKey) -> tuple[Manifest, ...]:
         """Return the managed objects of ``key``, sorted by kind and name. Do not modify them."""

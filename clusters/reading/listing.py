@@ -45,7 +45,7 @@ def steps(
         except ManifestError as error:
             step.errors.append(error)
         else:
-            listed[ref] = _service_name(ref, whole), whole
+            listed[ref] = service_name(ref, whole), whole
         if number % _SORTED_PER_STEP == 0:
             yield Step()
     services = _removals(cached, listed)
@@ -73,7 +73,8 @@ def _removals(
     return services
 
 
-def _service_name(ref: Reference, manifest: Manifest) -> str:
+def service_name(ref: Reference, manifest: Manifest) -> str:
+    """Return the name of the service that an object belongs to, from its metadata alone."""
     if ref.kind != "EndpointSlice":
         return ref.name
     owner = names.service_of(manifest) if names.is_ours(manifest) else None

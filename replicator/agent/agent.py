@@ -13,6 +13,7 @@ from collections.abc import Callable, Collection
 import structlog
 
 from clusters.clock import Clock, give_way
+from clusters.defects import fatal
 from clusters.model import ServiceKey
 from crdt import Change
 from replicator.agent.journal import Journal
@@ -129,6 +130,7 @@ class Agent:
         if self.leadership is not None:
             await self.leadership.follow(self._wake_workers, self._local.retry_now)
 
+    @fatal("switching to new credentials")
     def use(self, credentials: Credentials) -> None:
         """Switch to new credentials and re-sign the current head immediately."""
         now, wall_ns = self._clock.monotonic(), self._clock.wall_ns()

@@ -50,8 +50,6 @@ class ExpiryNotices:
                 delay = _POLL_SECONDS
             except ClusterError as error:
                 _log.warning("expiry_not_announced", code=error.code, why=str(error))
-            except Exception:  # noqa: BLE001 - a defect here would stop all agents on the same day
-                _log.exception("expiry_not_announced")
             await self._clock.sleep(delay)
 
     async def _announce(self) -> None:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, cast
 from clusters.base import Apply, Cluster
 from clusters.clock import Clock
 from clusters.concurrency import Concurrency
+from clusters.defects import Defects
 from clusters.model import Endpoints, Priority, ServiceKey, SliceChange
 from clusters.settings import NamespaceFilter
 from clusters.work_queue import WorkQueue
@@ -98,6 +99,8 @@ class ImportPipeline:
             shadow=_shadow_of(config, self._target, clock, metrics),
         )
         self.inventory, self.router = self.planner.inventory, self.planner.router
+        self.defects = self.inventory.defects = Defects(clock, self.inventory.exists)
+        self.inventory.unreadable = others.unreadable
         self.shadow = self.planner.renderer if isinstance(self.planner.renderer, Shadow) else None
         self.cilium = CiliumCheck(self.inventory, clock, self.write_all)
         self.started = False
@@ -130,6 +133,7 @@ class ImportPipeline:
                 apply=partial(self._failovers.write, apply),
                 writes=lambda: leadership is None or leadership.leads,
                 timed=metrics.observe_write,
+                defects=self.defects,
             )
 
     async def _apply(self, change: SliceChange) -> None:
@@ -151,12 +155,14 @@ class ImportPipeline:
         self.review()
         self.started = True
         async with asyncio.TaskGroup() as group:
-            for part in (self.writer, self.companions):
-                if part is not None:
-                    group.create_task(part.run())
+            if self.writer is not None:
+                group.create_task(self.writer.run())
+            if self.companions is not None:
+                group.create_task(self.defects.keep("storing node ports", self.companions.run))
             if self._mode == "mcs" and self.inventory.settings.fallback:
                 cluster = cast("KubernetesCluster", self._source)
-                group.create_task(self.cilium.run(cluster.api_resources))
+                check = partial(self.cilium.run, cluster.api_resources)
+                group.create_task(self.defects.keep("detecting Cilium", check))
 
     def local_changed(self, key: ServiceKey) -> None:
         """Reroute a service whose local endpoints or annotations changed."""
@@ -187,6 +193,8 @@ class ImportPipeline:
 
         ``bulk`` marks a snapshot or part of a large commit, which must not delay live changes.
         """
+        if unreadable := self._others.update_unreadable(origin):
+            services = {*services, *unreadable}
         if self.inventory.staleness.unconfirmed or not self.router.current:
             self.router.review_clusters()
         self.planner.reroute(services, origin, Priority.BULK if bulk else None)
@@ -201,7 +209,17 @@ class ImportPipeline:
         now = self._clock.monotonic()
         if self._mode == "mcs" and (now >= self._next_crd_poll or not self.inventory.listed):
             self._next_crd_poll = now + _CRD_POLL_SECONDS
-            self._poll_import_crd()
+            self.defects.step("checking for the ServiceImport CRD", self._poll_import_crd)
+        if self.shadow is not None:
+            self.defects.step("judging the canary", self._judge_canary)
+        self.inventory.staleness.silence.note_running(now)
+        self.planner.review()
+        self.defects.step("logging failovers", self._failovers.review)
+        if self.companions is not None:
+            self.defects.step("reviewing companions", self.companions.review)
+        self.defects.review()
+
+    def _judge_canary(self) -> None:
         if self.shadow is not None and self.writer is not None:
             failing = self.writer.failing
             why = next((failing[key] for key in failing if not companion_in(key)), "")
@@ -209,11 +227,6 @@ class ImportPipeline:
             refused = 0 if self.companions is None else self.companions.failed_writes
             if self.shadow.judge(done, failed - refused, why):
                 self.write_all()
-        self.inventory.staleness.silence.note_running(now)
-        self.planner.review()
-        self._failovers.review()
-        if self.companions is not None:
-            self.companions.review()
 
     def _poll_import_crd(self) -> None:
         """Reroute all services when the optional ServiceImport CRD appears or disappears."""

@@ -151,9 +151,15 @@ class Lifecycle:
             _log.info("standing_by", instance=self.leadership.me)
             try:
                 won = asyncio.ensure_future(self.leadership.won())
-                duties = self._roles.show(STANDBY), self._tls.run(self._clock), probe()
+                keep = self._views.defects.keep
                 notices = ExpiryNotices(self._tls.date_problems, self._clock)
-                await race(won, stop.wait(), *duties, notices.run())
+                duties = (
+                    self._roles.show(STANDBY),
+                    keep("reloading certificates", partial(self._tls.run, self._clock)),
+                    keep("announcing expiry dates", notices.run),
+                    keep("probing for the leader", probe),
+                )
+                await race(won, stop.wait(), *duties)
             finally:
                 await listener.stop(_GRACE_SECONDS)
         return None if won.cancelled() else won.result()

@@ -80,6 +80,7 @@ class LocalCluster:
             dict([cluster_element(config.cluster, info)]),
             metrics.reconcile_seconds.labels("export").observe,
             advertiser=self.imports.companions,
+            defects=self.imports.defects,
         )
         exporter.bind(self.exporter)
         if self.imports.companions is not None:

@@ -9,7 +9,7 @@ from random import Random
 from clusters.clock import Clock
 from replicator.agent.links import Links
 from replicator.config import Peer
-from replicator.controllers.probe_source import ProbeSource
+from replicator.controllers.probe_source import ReportingSource
 from replicator.controllers.router import Router
 from replicator.formats.mtu import MtuRow
 from replicator.mtu.echo import Packets
@@ -41,7 +41,7 @@ class MtuTests:
         self.packets, self._links, self._clock = packets, links, clock
         self._peers = PeerPaths(links.round_trips, clock)
         rng = Random(instance)  # noqa: S311 - it only chooses endpoints
-        targets = ProbeSource(router)
+        targets = ReportingSource(router)
         self._pods = None if packets is None else PodPaths(targets, current, packets, clock, rng)
 
     def rows(self) -> list[MtuRow]:

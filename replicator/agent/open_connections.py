@@ -28,7 +28,7 @@ class OpenConnections:
         metrics: Metrics,
         probes: Probes,
     ) -> None:
-        router = imports.router
+        router, self._keep = imports.router, imports.defects.keep
         self._dispatcher = Dispatcher(router, store, clock, imports.queue)
         self._coverage = Coverage()
         self.census = Census(router, self._dispatcher, nodes, self._coverage, clock)
@@ -39,9 +39,9 @@ class OpenConnections:
         """Run until cancelled, once the previous leader's verdicts are ``restored``."""
         await restored()
         async with asyncio.TaskGroup() as group:
-            group.create_task(self._dispatcher.run())
-            group.create_task(self.census.run())
-            group.create_task(self._survey.run())
+            group.create_task(self._keep("writing closing orders", self._dispatcher.run))
+            group.create_task(self._keep("querying node agents", self.census.run))
+            group.create_task(self._keep("testing routes from nodes", self._survey.run))
 
     def problems(self) -> list[Problem]:
         """Report the orders that are not written or not carried out, and nodes without a route."""

@@ -9,11 +9,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from functools import partial
 
 import structlog
 
 from replicator.agent.build import Parts
 from replicator.agent.journal import OwnBatch
+from replicator.agent.local_cluster import Works
 from replicator.api.listeners import HealthServer
 from replicator.errors import JournalError
 from replicator.origins.own_origin import OwnOrigin
@@ -49,15 +51,25 @@ async def run(
             if parts.connections is not None:
                 writers.append(parts.connections.run(parts.failover.restored))
             others = [agent.tick(), agent.notifier.run(), agent.recorder.run()]
-            others += [parts.tls.run(parts.clock), parts.failover.run(), *local.watches()]
+            others += [agent.follow_election(), parts.failover.run(), *local.watches()]
             others += [links.keep_dialled(peer, dialer) for peer in config.peers]
-            others += [parts.views.health.ignored.log(parts.clock), agent.follow_election()]
-            others += [parts.views.mtu.run(config.peers, dialer), parts.expiry_notices.run()]
+            others += _auxiliary_tasks(parts, dialer)
             writing = [group.create_task(work) for work in writers]
             running = [group.create_task(work) for work in others]
             await stop.wait()
             await _shut_down(parts, listener, writing, running)
     _log.info("agent_stopped", cluster=config.cluster)
+
+
+def _auxiliary_tasks(parts: Parts, dialer: Dialer) -> Works:
+    """Return the tasks that restart after an error instead of ending the agent."""
+    keep, views = parts.local.imports.defects.keep, parts.views
+    return [
+        keep("reloading certificates", partial(parts.tls.run, parts.clock)),
+        keep("logging warnings", partial(views.health.ignored.log, parts.clock)),
+        keep("announcing expiry dates", parts.expiry_notices.run),
+        keep("testing MTUs", partial(views.mtu.run, parts.config.peers, dialer)),
+    ]
 
 
 async def _shut_down(

@@ -54,7 +54,9 @@ async def serving(
             elif (xds := views.xds) is not None:
                 routes = views.local.imports.router
                 listening = await stack.enter_async_context(contextlib.AsyncExitStack())
-                bound = await listening.enter_async_context(xds.serving(config.xds.listen, routes))
+                bound = await listening.enter_async_context(
+                    xds.serving(config.xds.listen, routes, routes.defects)
+                )
                 if views.leadership is not None:
                     serve = partial(xds.serving, bound, routes)
                     task = asyncio.create_task(

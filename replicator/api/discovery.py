@@ -30,6 +30,7 @@ from replicator.api.listeners import Site
 from replicator.api.rows import BARE, Rows
 from replicator.api.server import json_errors
 from replicator.api.views import AgentViews, Selection
+from replicator.errors import UnreachableError
 from replicator.formats import Json
 
 _PATHS = "/prometheus, or POST to /v3/discovery:endpoints"
@@ -145,12 +146,17 @@ class DiscoveryServer(Site):
             rendered = self._assignments(chosen, resources)
             for name in resources:
                 async with self._rows.turn():
-                    one = next(rendered)
+                    try:
+                        one = next(rendered)
+                    except UnreachableError as error:
+                        if error.code != "internal" or len(services) == 1:
+                            raise
+                        break  # Envoy keeps the endpoints of a resource that is left out.
                     if is_envoy:
                         healthy[name] = _targets(one, healthy=True)
                         _add_departures(one, held.get(name, frozenset()))
                     found[name] = orjson.Fragment(orjson.dumps(one))
-        encoded = orjson.dumps([found[name] for name in names])
+        encoded = orjson.dumps([found[name] for name in names if name in found])
         version = blake2b(encoded, digest_size=8).hexdigest()
         if healthy:
             self._versions.put(version, healthy)

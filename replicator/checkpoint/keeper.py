@@ -9,13 +9,16 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import replace
 from math import inf
 from typing import Protocol
 
 import structlog
 
 from clusters.clock import Clock, Deadline
+from clusters.defects import CURE, Defects, Uncontained, describe
 from clusters.errors import ClusterError
+from clusters.model import ServiceKey
 from clusters.problem import Code, Problem
 from replicator.checkpoint.document import Checkpoint, CheckpointError, decode, encode
 from replicator.origins.decisions import Decision
@@ -72,7 +75,15 @@ class Subject(Protocol):
 class Keeper:
     """Keeps one agent and its ConfigMap in step."""
 
-    def __init__(self, store: Store, subject: Subject, owner: str, clock: Clock) -> None:
+    def __init__(
+        self,
+        store: Store,
+        subject: Subject,
+        owner: str,
+        clock: Clock,
+        defects: Defects | None = None,
+    ) -> None:
+        self._defects = defects or Uncontained(clock)
         self._store = store
         self._subject = subject
         self._owner = owner
@@ -123,6 +134,13 @@ class Keeper:
         return [Problem(code, message, error.cure)]
 
     async def _sync(self) -> None:
+        with self._defects.guard("checkpointing") as guard:
+            await self._synchronize()
+        if guard.error is not None:
+            self.restored.set()
+            self._fail(ClusterError(describe(guard.error), cure=CURE))
+
+    async def _synchronize(self) -> None:
         async with self._lock:
             # A starting API server denies everything until it has loaded the RBAC rules.
             listed = self._subject.listed
@@ -160,7 +178,7 @@ class Keeper:
         if wanted == self._stored:
             self._stored = wanted  # The next comparison then skips the parts that are the same.
             return True
-        entries = encode(wanted, self._owner)
+        entries = self._encode(wanted)
         if not self._subject.leads:
             return True
         # A write that fails or is cancelled may still have been applied.
@@ -169,3 +187,22 @@ class Keeper:
             return False
         self._stored, self._read_due = wanted, due
         return True
+
+    def _encode(self, wanted: Checkpoint) -> Mapping[str, bytes]:
+        """Leave out the probe results that meet a bug, so that decisions are still saved."""
+
+        def without(services: frozenset[ServiceKey]) -> dict[str, bytes] | CheckpointError:
+            try:
+                return encode(wanted.without(services), self._owner)
+            except CheckpointError as error:
+                return error
+
+        entries = self._defects.salvage(
+            "saving probe results", without, wanted.services, self._retry
+        )
+        if isinstance(entries, CheckpointError):
+            raise entries
+        return entries or encode(replace(wanted, paths={}), self._owner)
+
+    def _retry(self) -> None:
+        self._stored = replace(self._stored, paths={})

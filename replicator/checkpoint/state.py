@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 
 from clusters.clock import Clock
+from clusters.defects import fatal
 from clusters.problem import Problem
 from crdt import pack
 from replicator.checkpoint.document import Checkpoint
@@ -62,7 +64,8 @@ class AgentState:
         decisions = self.decisions
         current = set(decisions.table.values())
         if news := [one for one in checkpoint.decisions if one not in current]:
-            self.learn(news)
+            with fatal("applying stored decisions"):
+                self.learn(news)
         known = {*decisions.table.values(), *decisions.replaced}
         unused = [one for one in (*checkpoint.history, *news) if one not in known]
         past = dict.fromkeys(filter(self._was_valid, unused))
@@ -70,10 +73,18 @@ class AgentState:
         self._rejected = [one for one in news if one not in known and one not in past]
         self._table = None
         if health:
-            self.prober.restore(checkpoint.paths)
+            self._restore_paths(checkpoint)
             self.router.set_link_bands({**checkpoint.link_bands, **self.router.inputs.link_bands})
             if checkpoint.stale_since:
                 self.router.restore_stale({**checkpoint.stale_since, **self.router.stale_since()})
+
+    def _restore_paths(self, checkpoint: Checkpoint) -> None:
+        self.router.defects.salvage(
+            "restoring probe results",
+            lambda left_out: self.prober.restore(checkpoint.without(left_out).paths),
+            checkpoint.services,
+            partial(self._restore_paths, checkpoint),
+        )
 
     def _was_valid(self, decision: Decision) -> bool:
         """Whether a trusted operator signed it, with a certificate that may since have expired."""

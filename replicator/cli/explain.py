@@ -36,7 +36,7 @@ from replicator.console.policy_check import (
 from replicator.console.suggestions import no_endpoint, service_name
 from replicator.diagnosis.policies.report import PolicyReport
 from replicator.diagnosis.steps import Step
-from replicator.errors import InputError, ReplicatorError
+from replicator.errors import CheckFailedError, InputError, ReplicatorError
 from replicator.formats import Json
 
 _Subject = Annotated[
@@ -113,6 +113,7 @@ def explain(
         message = "--probe cannot be used with --at: an agent opens no connections for its peers"
         raise InputError(message, cure=f"query the agent of {at} with --context or --agent")
     document = client.explain(namespace, name, address)
+    _check_explained(document, output)
     _name_skipped_addresses(agent, document)
     complete_cause(agent, document)
     document["notes"] += silent_clusters(client)
@@ -135,6 +136,14 @@ def explain(
         raise no_endpoint(connect(agent), subject, f"{namespace}/{name}", document)
     if probe:
         check_probes(document["probe"], subject)
+
+
+def _check_explained(document: Json, output: Format) -> None:
+    """Fail with the agent's internal error, because empty lists would suggest a missing service."""
+    if document.get("unexplained"):
+        if output not in PEOPLE:
+            show_document(document, output)
+        raise CheckFailedError(" ".join(document["warnings"]), code="internal")
 
 
 def _has_endpoints(document: Json) -> bool:

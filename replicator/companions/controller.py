@@ -7,6 +7,7 @@ own, such as ``shop/cart/nodes``, so a refused companion never delays the servic
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator
+from functools import partial
 from math import inf
 
 from clusters.base import Cluster
@@ -86,7 +87,7 @@ class Companions:
         self._shadow = config.target.mode == "shadow"
         self.failed_writes = 0
         self._planner, self._inventory, router = planner, planner.inventory, planner.router
-        self._sources = Sources(config, cluster.local)
+        self._sources = Sources(config, lambda key: cluster.local(key).checked())
         self._index = self._sources.index
         self._exporter = exporter
         self.node_ports = NodePorts(
@@ -179,7 +180,17 @@ class Companions:
                 yield one
 
     def _routes_changed(self, keys: Collection[ServiceKey]) -> None:
-        for key in filter(self.health.exists, keys) if self._index.owners else ():
+        for key in keys if self._index.owners else ():
+            self._attempt("switching the health Service", self._route_changed, key)
+
+    def _attempt(self, task: str, work: Callable[[ServiceKey], object], key: ServiceKey) -> object:
+        return self._inventory.defects.attempt(task, key, partial(work, key))
+
+    def _is_awaited(self, key: ServiceKey) -> bool:
+        return bool(self._attempt("planning node ports", self.node_ports.is_awaited, key))
+
+    def _route_changed(self, key: ServiceKey) -> None:
+        if self.health.exists(key):
             traffic, companion = self.health.traffic(key), Companion(key, Purpose.HEALTH)
             if traffic.drained or not traffic.weight or self.health.is_failing(key):
                 self._enqueue(companion, Priority.REROUTE)
@@ -198,12 +209,15 @@ class Companions:
         keys = {*self._index.shapes, *self.health.on_exports, *ports.keys()}
         keys.update(companion.service for companion in self._index.owners.values())
         for number, key in enumerate(sorted(keys), 1):
-            awaited = self.node_ports.enabled and self.node_ports.is_awaited(key)
-            for companion in self._companions_of(key):
-                self._enqueue(companion, Priority.LIVE if awaited else Priority.BULK)
+            self._attempt("queueing companions", self._enqueue_first, key)
             if number % _STEP == 0:
                 await give_way()
         await ports.save()
+
+    def _enqueue_first(self, key: ServiceKey) -> None:
+        awaited = self.node_ports.enabled and self._is_awaited(key)
+        for companion in self._companions_of(key):
+            self._enqueue(companion, Priority.LIVE if awaited else Priority.BULK)
 
     async def prepared(self) -> None:
         """Wait until the node companions work, so that the first state lacks no service."""
@@ -215,7 +229,7 @@ class Companions:
             remaining = []
             for number, key in enumerate(awaited, 1):
                 refused = self._refusal(Companion(key, Purpose.NODES)) is not None
-                if not refused and self.node_ports.is_awaited(key):
+                if not refused and self._is_awaited(key):
                     remaining.append(key)
                 if number % _STEP == 0:
                     await give_way()

@@ -6,6 +6,7 @@ import asyncio
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Protocol
 
 from clusters.clock import Clock, give_way, race
@@ -28,6 +29,7 @@ _NODES_PER_SECOND = 20
 """The rate of requests that nobody asked for, which lengthens the intervals in large clusters."""
 _BATCH = 32
 _NAMES = 5
+_INTERNAL = "an internal error; see `replicator doctor`"
 _NO_DIRECT = (
     "its node agent does not count the connections of ingress controllers and headless clients, "
     f"because it is older than 1.8 or they lead to more than {MAX_ROWS} destinations"
@@ -54,6 +56,15 @@ class _Count:
     groups: Counter[Group] = field(default_factory=Counter)
     uncounted: list[Uncounted] = field(default_factory=list)
     excluded: list[str] = field(default_factory=list)
+
+    async def add(self, tally: Tally) -> None:
+        for number, (group, connections) in enumerate(tally.groups(), 1):
+            self.groups[group] += connections
+            if number % _BATCH == 0:
+                await give_way()
+        if tally.uncounted:
+            services = _sample([*map(str, tally.uncounted)])
+            self.uncounted.append({"nodes": None, "services": services, "reason": _INTERNAL})
 
 
 class NoCensus:
@@ -127,7 +138,7 @@ class Census:
         counting, began = self._wanted.is_set(), self._clock.monotonic()
         tally, reports = Tally(self._router, self._dispatcher.why_open), dict[str, Report]()
         for number, key in enumerate(list(self._router.services()) if counting else (), 1):
-            tally.include(key)
+            tally.attempt(key, partial(tally.include, key), "counting connections")
             if number % _BATCH == 0:
                 await give_way()
 
@@ -145,17 +156,14 @@ class Census:
         else:
             count.excluded = [node for node, why in silent.items() if why == EXCLUDED]
             silent = {node: why for node, why in silent.items() if why != EXCLUDED}
-            partial = {node: _NO_DIRECT for node, one in reports.items() if not one.direct}
-            count.uncounted += _by_reason(silent | partial)
+            incomplete = {node: _NO_DIRECT for node, one in reports.items() if not one.direct}
+            count.uncounted += _by_reason(silent | incomplete)
             self._dispatcher.spare(self._nodes.agents)
             self._coverage.update(reports, silent, began)
             self._dispatcher.nodes = self._coverage.nodes
             if NO_TOKEN in silent.values():
                 self._dispatcher.rewrite()
-        for number, (group, connections) in enumerate(tally.groups(), 1):
-            count.groups[group] += connections
-            if number % _BATCH == 0:
-                await give_way()
+        await count.add(tally)
         if counting:
             self._latest = count
             self._wanted.clear()  # A client that needs a later count asks again.

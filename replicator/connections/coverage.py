@@ -35,6 +35,10 @@ _FAULTS = {
         "the node agent cannot read the EndpointSlices",
         "check the API server and the node agents' RBAC",
     ),
+    "internal_error": (
+        "the node agent met an internal error",
+        "report this bug with the node agent's log, which names the service",
+    ),
 }
 """By a node agent's reason for keeping connections: the cause and the remediation."""
 

@@ -6,6 +6,7 @@ import gzip
 import secrets
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from math import inf
 
 import orjson
@@ -122,7 +123,7 @@ class Dispatcher:
                 self._note(self._router.services())
             changed = self._take_changed(self._ledger)
             for number, key in enumerate(sorted(changed), 1):
-                self._ledger.review(key, self._clock.wall_ns())
+                self._review(self._ledger, key)
                 if number % _BATCH == 0:
                     await give_way()
             await self._write(self._ledger)
@@ -132,6 +133,13 @@ class Dispatcher:
             self._failing, self._written = error, None
         else:
             self._failing = None
+
+    def _review(self, ledger: Ledger, key: ServiceKey) -> None:
+        retry = partial(self._review, ledger, key)
+        with self._router.defects.guard("closing connections", key, retry) as guard:
+            ledger.review(key, self._clock.wall_ns())
+        if guard.error is not None:
+            ledger.suspend(key)
 
     def _take_changed(self, ledger: Ledger) -> set[ServiceKey]:
         """Return the services to review now.
@@ -160,7 +168,7 @@ class Dispatcher:
         if unchanged and not expiring:
             return
         document = Document(wall_ns, tuple(due), self.nodes, self._agents)
-        entries, self._left_out = orders.encode_fitting(document)
+        entries, self._left_out = self._encode(document, ledger)
         entries |= {
             TIMERS_KEY: _packed(timers, _MAX_TIMER_BYTES),
             WEIGHTS_KEY: _packed(weights, _MAX_WEIGHT_BYTES),
@@ -173,6 +181,16 @@ class Dispatcher:
             self._permitted_written = permitted
         else:
             await self._store.read()
+
+    def _encode(self, document: Document, ledger: Ledger) -> tuple[dict[str, bytes], int]:
+        def without(services: frozenset[ServiceKey]) -> tuple[dict[str, bytes], int]:
+            targets = ledger.targets_of(services)
+            kept = [order for order in document.orders if order.target not in targets]
+            return orders.encode_fitting(document._replace(orders=tuple(kept)))
+
+        salvage = self._router.defects.salvage
+        found = salvage("encoding closing orders", without, ledger.services, self.rewrite)
+        return found or orders.encode_fitting(document._replace(orders=()))
 
     def problems(self) -> list[Problem]:
         """Report orders that do not reach the node agents."""

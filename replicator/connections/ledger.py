@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 
+from clusters.defects import Guard
 from clusters.model import Frontend, ServiceKey
 from replicator.connections import direct, reweighting
 from replicator.connections.backends import Decided, decide, outlets
@@ -30,6 +31,7 @@ Weights = dict[str, dict[str, dict[str, Weight]]]
 _EXPIRED = "their closing ended before a node agent carried it out"
 _DISPLACED = "other pods took the endpoint's place under an unchanged weight"
 _UNUSED = "the route has never used the endpoint"
+_SUSPENDED = "an internal error prevents their closing; see `replicator doctor`"
 _NOT_MOVED = "no traffic was moved away from the endpoint"
 
 
@@ -92,6 +94,7 @@ class Ledger:
         """The remote backends whose connections each service keeps open."""
         self._unreviewed = set(router.services())
         """Any of these services may need a direct connection that another one would close."""
+        self._suspended: set[ServiceKey] = set()
         self._last_due: tuple[list[Order], list[Order]] | None = None
         """The due orders before and after :meth:`_with_direct`, until the next review."""
         self.weights: Weights = {}
@@ -143,6 +146,34 @@ class Ledger:
         if kept:
             self._kept[key] = kept
         self._unreviewed.discard(key)
+        self._suspended.discard(key)
+
+    def suspend(self, key: ServiceKey) -> None:
+        """Keep all connections of a service that meets a bug, until its next review."""
+        self._states.pop(key, None)
+        self._suspended.add(key)
+        self._last_due = None
+        kept = set[str]().union(*self._kept.pop(key, {}).values())
+        if not self._router.defects.exists(key):
+            self._unreviewed.discard(key)
+            self._suspended.discard(key)
+            return
+        # If even its addresses are unknown, it may need any direct connection.
+        self._unreviewed.add(key)
+        with Guard():
+            for endpoints in self._router.inventory.others.view(key).values():
+                kept.update(one.address for one in endpoints)
+            self._unreviewed.remove(key)
+        self._kept[key] = {direct.ANY_PORT: kept}
+
+    def services(self) -> Collection[ServiceKey]:
+        """Return the services that have backends to close."""
+        return self._states.keys()
+
+    def targets_of(self, keys: Collection[ServiceKey]) -> set[Target]:
+        """Return the targets of the orders of some of those services."""
+        states = (state for key in keys for state in self._states[key].values())
+        return {order.target for state in states for _, order in state.orders}
 
     def _follow_weights(self, key: ServiceKey, previews: Mapping[str, Preview]) -> None:
         lost = key in self._weights_lost
@@ -246,6 +277,8 @@ class Ledger:
 
         The result is empty if an order is left.
         """
+        if not self._suspended.isdisjoint(keys):
+            return _SUSPENDED
         states = [state for key in keys for state in self._states.get(key, {}).values()]
         for state in states:
             if address in state.displaced and all(one.address != address for one in state.since):

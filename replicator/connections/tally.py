@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterator
-from typing import NamedTuple, Protocol
+from collections.abc import Callable, Collection, Iterator
+from functools import partial
+from typing import NamedTuple, Protocol, TypeVar
 
 from clusters.model import Endpoint, ServiceKey
 from replicator.connections.backends import decide, outlets
@@ -22,6 +23,8 @@ _UNLISTED_PORT = "no service lists their port"
 _LOCAL = "direct connections to local pods are not closed"
 _OTHER_ADDRESS = "they came through an external IP or another Service"
 _RETURNED = "their clients returned after every closing"
+
+T = TypeVar("T")
 
 
 class WhyOpen(Protocol):
@@ -83,6 +86,16 @@ class Tally:
         self._owned = Counter[tuple[ServiceKey, Output, Socket]]()
         self._unowned = Counter[tuple[Socket, str]]()
         """By backend, and by the reason to stay open that the node's report shows."""
+        self.uncounted: set[ServiceKey] = set()
+        """The services whose connections are missing because of a bug."""
+
+    def attempt(self, key: ServiceKey, work: Callable[[], T], task: str) -> T | None:
+        """Do a part of the count for one service."""
+        defects = self._router.defects
+        with defects.guard(task, key, partial(defects.attempt, task, key, work)):
+            return work()
+        self.uncounted.add(key)
+        return None
 
     def include(self, key: ServiceKey) -> None:
         """Learn the frontends and endpoints of a service. This must precede :meth:`add`."""
@@ -122,10 +135,15 @@ class Tally:
 
     def groups(self) -> Iterator[tuple[Group, int]]:
         """Yield the connections of each backend with their group. A group can repeat."""
+        task = "attributing connections"
         for (key, output, backend), number in self._owned.items():
-            yield self._group_of_owned(key, output, backend), number
+            if group := self.attempt(
+                key, partial(self._group_of_owned, key, output, backend), task
+            ):
+                yield group, number
         for (backend, stay), number in self._unowned.items():
-            if group := self._group_of_unowned(backend, stay):
+            key = min(one.key for one in self._listed[backend[0]])
+            if group := self.attempt(key, partial(self._group_of_unowned, backend, stay), task):
                 yield group, number
 
     def _group_of_owned(self, key: ServiceKey, output: Output, backend: Socket) -> Group:

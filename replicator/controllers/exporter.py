@@ -16,10 +16,19 @@ import structlog
 
 from clusters.base import Cluster
 from clusters.clock import Clock, give_way
+from clusters.defects import Defects, Uncontained, fatal
 from clusters.errors import ClusterError
 from clusters.model import Endpoints, LocalService, ServiceKey
 from clusters.work_queue import WorkQueue
-from replicator.origins.elements import elements_of, endpoint_element, endpoint_value, export_entry
+from replicator.origins.elements import (
+    MOST_UNREADABLE,
+    elements_of,
+    endpoint_element,
+    endpoint_value,
+    export_entry,
+    unreadable_in,
+    with_unreadable,
+)
 from replicator.origins.own_origin import OwnOrigin
 
 _SLICE_SECONDS = 0.005
@@ -42,8 +51,10 @@ class Statements:
         """Make the origin match ``local``. Return the number of changed elements."""
         own, key = self._own, local.key
         before = self._whole.pop(key, None)
-        if before is None or local.export is None:
-            changed = own.state(key, elements_of(own.origin, local), wall_ns)
+        if local.export is None:
+            write = partial(own.state, key, {})
+        elif before is None:
+            write = partial(own.state, key, elements_of(own.origin, local))
         else:
             old, new = Endpoints.of(before.endpoints), Endpoints.of(local.endpoints)
             removed, added = new.changes_since(old)
@@ -52,7 +63,9 @@ class Statements:
             if local.export != before.export:
                 stated.update([export_entry(own.origin, key, local.export)])
             gone = set(map(element_of, removed)) - stated.keys()
-            changed = own.amend(key, gone, stated, wall_ns)
+            write = partial(own.amend, key, gone, stated)
+        with fatal("updating the local origin"):
+            changed = write(wall_ns)
         if local.export is not None and key not in own.left_out and key not in own.unfit:
             self._whole[key] = local
         return changed
@@ -84,6 +97,7 @@ class Exporter:
         timed: Callable[[float], None] = lambda _: None,
         *,
         advertiser: Advertiser | None,
+        defects: Defects | None = None,
     ) -> None:
         """``on_change`` is called after a reconcile that changed the origin; it must not block.
 
@@ -100,6 +114,9 @@ class Exporter:
         self._statements = Statements(own)
         self._skipped: dict[ServiceKey, LocalService] = {}
         self._advertiser = advertiser
+        self._defects = defects or Uncontained(clock)
+        self._unreadable: set[ServiceKey] = set()
+        """The services that a bug keeps out of the first state. Peers keep their last endpoints."""
         self.kept: set[ServiceKey] = set()
         """The journal's services that stay published while part of the source is unreadable."""
         self.synced = asyncio.Event()
@@ -114,6 +131,10 @@ class Exporter:
             await self._advertiser.prepared()
         self.kept = self._unaccounted()
         await self._reconcile_all()
+        # Peers would take the services that cannot be named for deleted.
+        while len(self._unreadable) > MOST_UNREADABLE:
+            await self._clock.sleep(_PARTIAL_SECONDS)
+        self._state_unreadable()
         self.synced.set()
         self._on_change()
         if self.kept:
@@ -140,8 +161,11 @@ class Exporter:
     async def _reconcile_all(self) -> None:
         began = self._clock.monotonic()
         self._own.state(None, self._cluster_info, self._clock.wall_ns())
+        stated = self._own.stated_services
         self.queue.clear()  # The initial list queued the same services.
-        for key in sorted(self._cluster.services() | (self._own.stated_services - self.kept)):
+        for key in sorted(self._cluster.services() | (stated - self.kept)):
+            if key not in stated:
+                self._unreadable.add(key)  # Until it is reconciled.
             self.reconcile(key)
             if self._clock.monotonic() - began > _SLICE_SECONDS:
                 await give_way()
@@ -163,8 +187,23 @@ class Exporter:
     def reconcile(self, key: ServiceKey) -> None:
         """Make the local origin match the cluster's current state of ``key``."""
         began = self._clock.monotonic()
-        self._reconcile(key)
+        with self._defects.guard("exporting", key, partial(self.reconcile, key)) as guard:
+            self._reconcile(key)
+        if key in self._unreadable and (guard.error is None or key not in self._cluster.services()):
+            self._unreadable.remove(key)
+            if self.synced.is_set():
+                self._state_unreadable(replace=True)
+                self._on_change()
         self._timed(self._clock.monotonic() - began)
+
+    def _state_unreadable(self, *, replace: bool = False) -> None:
+        """Publish the unreadable services, or an empty list if an earlier one must be replaced."""
+        for element, info in self._cluster_info.items():
+            stored = self._own.elements.get(element)
+            if replace or self._unreadable or (stored and unreadable_in(stored[1])):
+                stated = {element: with_unreadable(info, self._unreadable)}
+                with fatal("updating the local origin"):
+                    self._own.state(None, stated, self._clock.wall_ns())
 
     def _reconcile(self, key: ServiceKey) -> None:
         try:
@@ -172,6 +211,9 @@ class Exporter:
         except ClusterError as error:
             _log.warning("service_unreadable", service=str(key), code=error.code, detail=str(error))
             return
+        if local.defect is not None:
+            self._cluster.reread(key)
+            local = self._cluster.local(key).checked()
         if local.skipped:
             self._skipped[key] = local
         else:

@@ -6,13 +6,15 @@ slices supply it, so a new agent with empty state routes exactly as its predeces
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Literal
 
 from clusters.addresses import ANYWHERE, AllowLists
 from clusters.base import Cluster
 from clusters.clock import Clock
+from clusters.defects import Defects, Uncontained
 from clusters.model import Manifest, ServiceKey
 from clusters.multicluster.conditions import instant
 from clusters.multicluster.held_import import as_written
@@ -65,6 +67,10 @@ class Inventory:
         self.others = others
         self._clock = clock
         self.owned = owned
+        self.defects: Defects = Uncontained(clock)
+        """An agent replaces this with its own, which contains errors."""
+        self.unreadable: Mapping[str, Collection[ServiceKey]] = {}
+        """See :attr:`RemoteView.unreadable`."""
         self.imports_served = False
         """Whether the target has the ServiceImport CRD."""
         self.has_cilium = False
@@ -106,6 +112,8 @@ class Inventory:
         unstable = set(filter(self.withdrawals.is_unstable, {one.cluster for one in slices}))
         guarded = [one.manifest for one in slices if one.cluster in unstable]
         held = unconfirmed | self.withdrawals.kept(key, remote, guarded, exempt)
+        if self.unreadable:
+            held |= {cluster for cluster, keys in self.unreadable.items() if key in keys}
 
         def deletable(cluster: str) -> bool:
             local = cluster == settings.cluster
@@ -114,7 +122,7 @@ class Inventory:
         view = ServiceView(
             key=key,
             cluster=settings.cluster,
-            local=self.source.local(key),
+            local=self.source.local(key).checked(),
             remote=remote,
             owned=owned,
             slices=slices,
@@ -178,9 +186,7 @@ class Inventory:
         if not self.listed and all(c.health().synced for c in (self.source, self.target) if c):
             self.listed = True
             for key in () if self.target is None else self.target.owned_services():
-                slices = self._slices.update(key, self.owned(key))
-                if self.settings.fallback == "auto" and not self.fallback:
-                    self.fallback = any(one.has_fallback for one in slices)
+                self.defects.attempt("indexing slices", key, partial(self._index_slices, key))
         remembered = (*self.written_clusters(), *self.staleness.silent_since)
         heard_at: dict[str, float | None] = {
             name: None for name in remembered if not self.others.dropped(name)
@@ -192,6 +198,17 @@ class Inventory:
             return changed
         before, self._complete = self._complete, set(filter(self.others.deletable, heard_at))
         return sorted({*changed, *(self._complete - before)})
+
+    def _index_slices(self, key: ServiceKey) -> None:
+        slices = self._slices.update(key, self.owned(key))
+        if self.settings.fallback == "auto" and not self.fallback:
+            self.fallback = any(one.has_fallback for one in slices)
+
+    def exists(self, key: ServiceKey) -> bool:
+        """Whether any cluster has a service, or this one still has objects for it."""
+        local = self.source.local(key)
+        is_local = local.uid or local.endpoints or local.export or local.defect
+        return bool(is_local or self.owned(key) or self.others.exports(key))
 
     def written_clusters(self) -> dict[str, set[ServiceKey]]:
         """Return the remote clusters that have slices here, each with its services."""

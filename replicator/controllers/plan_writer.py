@@ -25,6 +25,7 @@ import structlog
 
 from clusters.base import Apply, Cluster
 from clusters.clock import Clock, Deadline, give_way
+from clusters.defects import Defects, describe
 from clusters.errors import (
     ClusterError,
     ClusterUnavailableError,
@@ -131,7 +132,7 @@ class _Attempt:
 class PlanWriter:
     """Writes remote endpoints into the local cluster."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - injected dependencies
         self,
         cluster: Cluster,
         queue: WorkQueue[ServiceKey],
@@ -141,6 +142,7 @@ class PlanWriter:
         apply: Apply,
         writes: Callable[[], bool],
         timed: Callable[[float], None] = lambda _: None,
+        defects: Defects | None = None,
     ) -> None:
         """Execute the changes that ``plan`` returns, with ``apply``.
 
@@ -154,6 +156,7 @@ class PlanWriter:
         self._clock = clock
         self._may_write = writes
         self._timed = timed
+        self._defects = defects or Defects(clock)
         self.overloaded = False
         """Whether the agent's load score is high; this slows all writes except failovers."""
         self.events: dict[ServiceKey, SliceChange] = {}
@@ -195,17 +198,31 @@ class PlanWriter:
                     await give_way()
 
     async def _work(self, key: ServiceKey) -> None:
+        task, service = self._task_of(key)
         try:
-            await self.reconcile(key)
-        except Exception as error:  # noqa: BLE001 - one service must not stop the others
-            why = f"internal error ({error!r:.200}); please report this bug"
-            if self.failing.get(key) != why:
-                _log.exception("service_not_written", service=str(key))
-            self.failing[key] = why
+            with self._defects.guard(task, service) as guard:
+                await self.reconcile(key)
+            if guard.error is None:
+                return
             self._count_error("internal")
-            self._queue.retry(key)
+            if service is None or self._defects.exists(service):
+                self.failing[key] = f"{describe(guard.error)}; please report this bug"
+                self._queue.retry(key)
+            else:
+                self.failing.pop(key, None)
+                self._queue.forget(key)
         finally:
             self._queue.done(key)
+
+    @staticmethod
+    def _task_of(key: ServiceKey) -> tuple[str, ServiceKey | None]:
+        """Return what a queue key writes, and for which service."""
+        name, _, part = key.name.partition("/")
+        if not part:
+            return "writing", key
+        if "." in part:  # Only the names of Events have a dot.
+            return "writing Events", None
+        return f"writing the {part} companion", ServiceKey(key.namespace, name)
 
     async def reconcile(self, key: ServiceKey) -> None:
         """Plan and write ``key``, and requeue it if work remains."""

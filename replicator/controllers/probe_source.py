@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from functools import partial
 
 from clusters.model import Endpoint, Endpoints, Fallback, ServiceKey
 from clusters.names import texts
@@ -113,3 +114,15 @@ class ProbeSource:
     def set_paths(self, paths: Mapping[str, DataPath]) -> None:
         """Replace all probe results."""
         self._router.set_paths(paths)
+
+
+class ReportingSource(ProbeSource):
+    """The same for tests and reports that move no traffic. They skip a service that meets a bug."""
+
+    def probeable(self, cluster: str, key: ServiceKey) -> Sequence[Endpoint]:
+        read = partial(super().probeable, cluster, key)
+        return self._router.defects.attempt(f"listing pods in {cluster}", key, read) or ()
+
+    def imported(self, cluster: str, key: ServiceKey) -> Sequence[Endpoint]:
+        read = partial(super().imported, cluster, key)
+        return self._router.defects.attempt(f"listing pods in {cluster}", key, read) or ()

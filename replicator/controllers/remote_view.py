@@ -6,10 +6,11 @@ from collections.abc import Callable, Iterable, Mapping
 from itertools import islice
 
 from clusters.model import Endpoints, ExportedService, ServiceKey
-from crdt import Origin
+from crdt import Origin, pack
 from replicator.origins.decisions import Rules
-from replicator.origins.elements import endpoint_prefix
+from replicator.origins.elements import endpoint_prefix, unreadable_in
 from replicator.origins.remote_origin import RemoteOrigin
+from replicator.origins.schema import CLUSTER
 from replicator.origins.service_index import LARGE, Read
 from replicator.replication.replica import Replica
 
@@ -30,6 +31,21 @@ class RemoteView:
         self._started_at = monotonic()
         self._reads: dict[ServiceKey, dict[Origin, Read]] = {}
         """The last result of :meth:`view`, until :meth:`release`."""
+        self.unreadable: dict[str, frozenset[ServiceKey]] = {}
+        """By cluster: the services that a bug keeps it from publishing. They are not deleted."""
+        for cluster in replica.remotes:
+            self.update_unreadable(cluster)
+
+    def update_unreadable(self, cluster: str) -> frozenset[ServiceKey]:
+        """Update :attr:`unreadable` after a commit, and return the services that changed."""
+        before, remote = (
+            self.unreadable.pop(cluster, frozenset()),
+            self._replica.remotes.get(cluster),
+        )
+        entry = None if remote is None else remote.elements.get(pack([CLUSTER, cluster]))
+        if found := unreadable_in(entry[1]) if entry else frozenset():
+            self.unreadable[cluster] = found
+        return before ^ found
 
     def expected(self) -> frozenset[str]:
         """Return the configured peers that are not forgotten."""

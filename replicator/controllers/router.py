@@ -7,12 +7,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
+from functools import partial
 from math import inf
 from typing import NamedTuple
 
 import structlog
 
 from clusters.clock import Clock
+from clusters.defects import Defects
 from clusters.model import Priority, Remark, ServiceKey
 from replicator.controllers.inventory import Inventory
 from replicator.controllers.node_index import NodeIndex
@@ -67,6 +69,11 @@ class Router:
         self._outdated: set[ServiceKey] = set()
         self._overlaps: dict[ServiceKey, set[str]] = {}
         self._stale_since: dict[str, int] = {}
+
+    @property
+    def defects(self) -> Defects:
+        """The agent's contained errors."""
+        return self.inventory.defects
 
     def services(self) -> Collection[ServiceKey]:
         """Return every service that has a route."""
@@ -164,9 +171,13 @@ class Router:
         if due:
             self._reroute(due, "", None)
         for _ in range(min(len(self._outdated), _REFRESHES)):
-            view = self.read(self._outdated.pop())
-            for output in self.summaries.get(view.key, {}).keys() & _PULLED:
-                self.evaluate(view, output)
+            key = self._outdated.pop()
+            self.defects.attempt("routing", key, partial(self._refresh, key))
+
+    def _refresh(self, key: ServiceKey) -> None:
+        view = self.read(key)
+        for output in self.summaries.get(key, {}).keys() & _PULLED:
+            self.evaluate(view, output)
 
     def review_clusters(self) -> None:
         """Reroute the services of clusters that went stale, resumed or were forgotten."""

@@ -69,9 +69,13 @@ class ServicePlanner:
 
     def review(self) -> None:
         """Queue the services whose routes, Events or deletions have become due."""
-        self.router.review()
+        self.inventory.defects.step("reviewing routes", self.router.review)
+        self.inventory.defects.step("scheduling Events and deletions", self._queue_due)
+
+    def _queue_due(self) -> None:
         now = self._clock.monotonic()
-        self._queue.add_all([*self._events.due(), *self._gaps.due(now), *self._unexported.due(now)])
+        self._queue.add_all([*self._unexported.due(now), *self._gaps.due(now)])
+        self._queue.add_all(self._events.due())
 
     def plan(
         self, key: ServiceKey, refusal: str = "", again: Callable[[], None] | None = None

@@ -55,6 +55,8 @@ class EndpointItem(TypedDict):
     """Only in /v1/routed: the priority in REST EDS, or null if the endpoint is left out."""
     default_port: NotRequired[str]
     """Only in /v1/routed: the port that REST EDS uses for a resource that names none."""
+    unrouted: NotRequired[bool]
+    """Only in /v1/routed: an internal error prevents routing, so ``ready`` may be outdated."""
 
 
 class Item(NamedTuple):

@@ -13,12 +13,14 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from math import inf
 from random import Random
 
 import structlog
 
 from clusters.clock import Clock, race
+from clusters.defects import Guard
 from clusters.errors import ClusterError
 from replicator.node_agent.flows import Flow, Socket
 from replicator.node_agent.host import Host, HostError
@@ -67,6 +69,8 @@ class _Job:
     interval: float = _FIRST_INTERVAL
     busy: bool = False
     cancelled: bool = False
+    alone: bool = False
+    """A sweep that included it met a bug, so it no longer shares one with other services."""
     scanned: tuple[str, frozenset[Flow]] = "", frozenset()
     """kube-proxy's mark before the last scan, and the connections found, as if established."""
     last_closing: tuple[str, frozenset[Flow]] | None = None
@@ -166,13 +170,14 @@ class Closer:
         orders = [job.order for job in due]
         found = await Scan(self._host, orders, self._agents).run() if due else {}
         # Outages share one test, and the planned orders of a service share one read.
-        sweeps: dict[tuple[str, str] | None, _Work] = {}
+        sweeps: dict[tuple[bool, tuple[str, str] | None], _Work] = {}
         for job in due:
             job.busy, target = True, job.order.target
             flows = self._unheld(job, found.get(target, []), None if job in early else sync)
-            sweeps.setdefault(None if target.outage else _service(target), {})[job] = flows
-        for service, work in sweeps.items():
-            task = group.create_task(self._sweep(service, work))
+            service = None if target.outage and not job.alone else _service(target)
+            sweeps.setdefault((target.outage, service), {})[job] = flows
+        for (outage, service), work in sweeps.items():
+            task = group.create_task(self._sweep(None if outage else service, work))
             self._sweeps.add(task)
             task.add_done_callback(self._sweeps.discard)
 
@@ -217,16 +222,26 @@ class Closer:
         return Refused(clients, endpoints) if endpoints else Refused()
 
     async def _sweep(self, service: tuple[str, str] | None, work: _Work) -> None:
-        if service is None:
-            await asyncio.gather(self._close_silent(work), self._move_handshakes(work))
-        else:
-            await self._close_planned(service, work)
+        with Guard(partial(self._failed, work)):
+            if service is None:
+                await asyncio.gather(self._close_silent(work), self._move_handshakes(work))
+            else:
+                await self._close_planned(service, work)
         for job in work:
             job.kept, job.keeping = job.keeping, Counter()
             wait = min(job.interval, _HELD_INTERVAL) if _HELD & job.kept.keys() else job.interval
             job.interval = min(max(2 * job.interval, _FIRST_INTERVAL), _LONGEST_INTERVAL)
             job.busy, job.next_at = False, min(self._clock.monotonic() + wait, job.repeat_at)
         self._report()
+
+    def _failed(self, work: _Work, error: Exception) -> None:
+        """Report a sweep that met a bug. The next one follows at the usual growing interval."""
+        self._metrics.errors.inc()
+        if not all(job.alone for job in work):
+            _log.error("defect_contained", task="closing connections", exc_info=error)
+        for job, flows in work.items():
+            job.alone = True
+            self._keep(job, "internal_error", len(flows))
 
     async def _move_handshakes(self, work: _Work) -> None:
         """End the handshakes that do not complete, even if older connections work.

@@ -15,6 +15,7 @@ class NodeMetrics(Registry):
         "api_unreachable",
         "test_incomplete",
         "clients_return",
+        "internal_error",
     )
 
     def __init__(self) -> None:

@@ -105,7 +105,7 @@ class Encoder:
         changes: list[Change] = []
         for key in sorted(keys):
             current = self._current.get(key, {})
-            local = self._catalog.local(key)
+            local = self._catalog.local(key).checked()
             exported = local.endpoints if local.export is not None else ()
             now = {one.identity: replace(one, target_ref=NO_TARGET_REF) for one in exported}
             before = {identity: endpoint for identity, (endpoint, _) in current.items()}

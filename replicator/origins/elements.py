@@ -7,6 +7,7 @@ and addresses outside the allowed networks are filtered on read, never at commit
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from functools import lru_cache
 from typing import Any, NamedTuple
 
@@ -20,6 +21,8 @@ from replicator.protocol.codec import pack_plain
 
 _READY, _SERVING, _TERMINATING = 1, 2, 4
 _OF_A_SERVICE = frozenset((ENDPOINT, EXPORT))
+MOST_UNREADABLE = 100
+"""This many names of the greatest length fit into one entry."""
 
 
 class ClusterInfo(NamedTuple):
@@ -74,6 +77,21 @@ def elements_of(cluster: str, service: LocalService) -> dict[bytes, bytes]:
 def cluster_element(cluster: str, info: ClusterInfo) -> tuple[bytes, bytes]:
     """Encode a cluster's metadata as an element and a value."""
     return pack([CLUSTER, cluster]), pack(list(info))
+
+
+def with_unreadable(info: bytes, services: Iterable[ServiceKey]) -> bytes:
+    """Add to a cluster's metadata the services that are missing only because of a bug."""
+    return pack([*cluster_info(info), sorted(map(str, services))])
+
+
+def unreadable_in(info: bytes) -> frozenset[ServiceKey]:
+    """Reverse :func:`with_unreadable`. The schema does not validate this field."""
+    names = next(iter(unpack(info)[3:]), None)
+    return frozenset(
+        ServiceKey(*name.split("/"))
+        for name in (names[:MOST_UNREADABLE] if isinstance(names, list | tuple) else ())
+        if isinstance(name, str) and name.count("/") == 1
+    )
 
 
 def place_of(element: bytes) -> tuple[int, ServiceKey | None, str]:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Collection
+from collections.abc import Callable, Collection
+from dataclasses import replace
 from functools import partial
 
 from clusters.addresses import IPV4, IPV6
@@ -25,6 +26,17 @@ MOST_TARGETS = 200_000
 MOST_ZONES = 16
 """The endpoints of further zones count as having none."""
 
+_UNKNOWN = Publication(fully_probed=False, unprobeable=False, hosts={None: ()}, terminating=())
+
+Reading = tuple[dict[str, Listener], Publication | None, int]
+"""A service's endpoints to probe, its summary, and the number of all its endpoints."""
+ReadGuard = Callable[[ServiceKey, Callable[[ServiceKey], Reading]], Reading | None]
+"""Reads a service with the given function, or returns None if a bug keeps it from being probed."""
+
+
+def unguarded(key: ServiceKey, read: Callable[[ServiceKey], Reading]) -> Reading:
+    return read(key)
+
 
 class Reader:
     """Keeps the list of pod ports to probe in step with one cluster's endpoints.
@@ -32,7 +44,11 @@ class Reader:
     Changed services are queued, and each pass of the probe loop reads a bounded number.
     """
 
-    def __init__(self, cluster: str, source: ProbeTargets, table: Table) -> None:
+    def __init__(
+        self, cluster: str, source: ProbeTargets, table: Table, guard: ReadGuard = unguarded
+    ) -> None:
+        self._guard = guard
+        self._failed: set[ServiceKey] = set()
         self._name, self._source, self._table = cluster, source, table
         self._unread = OrderedDict.fromkeys(sorted(source.services_of(cluster)))
         self.loaded = False
@@ -68,6 +84,27 @@ class Reader:
         if key not in self._unread:
             return 0
         del self._unread[key]
+        table, reading = self._table, self._guard(key, self._read)
+        before = table.publications.pop(key, _UNKNOWN)
+        if reading is None:
+            self._suspend(key, before)
+            return 0
+        self._failed.discard(key)
+        listeners, publication, size = reading
+        if publication is not None:
+            table.publications[key] = publication
+        if listeners or key in table.services:
+            self._update(key, table.service(key), listeners)
+        return size
+
+    def _suspend(self, key: ServiceKey, before: Publication) -> None:
+        """Keep a service's verdicts, but stop its probes, because its pods may be replaced."""
+        self._failed.add(key)
+        self._table.publications[key] = replace(before, fully_probed=False)
+        if (service := self._table.services.get(key)) and service.size:
+            self._update(key, service, {})
+
+    def _read(self, key: ServiceKey) -> Reading:
         table, source = self._table, self._source
         allowed = source.probeable(self._name, key)
         endpoints = allowed or source.imported(self._name, key)
@@ -75,12 +112,8 @@ class Reader:
         others = table.cluster.size - (table.services[key].size if key in table.services else 0)
         if others + sum(len(one.ports) for one in listeners.values()) > MOST_TARGETS:
             allowed, listeners = (), {}
-        table.publications.pop(key, None)
-        if endpoints:
-            table.publications[key] = Publication.of(endpoints, opted_out=not allowed)
-        if listeners or key in table.services:
-            self._update(key, table.service(key), listeners)
-        return len(endpoints)
+        publication = Publication.of(endpoints, opted_out=not allowed) if endpoints else None
+        return listeners, publication, len(endpoints)
 
     def _has_verdict(self, key: ServiceKey, endpoint: Endpoint) -> bool:
         """Whether probes have found an outage of a pod, its service, node, zone or cluster."""
@@ -185,7 +218,7 @@ class Reader:
         idle = self._idle_since
         while idle and now - idle[group := next(iter(idle))] >= FLAP_SECONDS:
             del idle[group]
-            if self._holds_verdict(group):
+            if self._holds_verdict(group) or group.scope.service in self._failed:
                 idle[group] = now
             elif group.level is ENDPOINT or not group.size:
                 self._forget(group)

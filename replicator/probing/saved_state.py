@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field, replace
 from itertools import islice
 
+from clusters.model import ServiceKey
 from replicator.probing.eligibility import Eligibility
 from replicator.probing.groups import Group, Place, Service, ServicePort
 from replicator.probing.levels import NODE, PORT
@@ -40,6 +42,23 @@ class PathState:
     def zones(self) -> dict[str, Verdict]:
         """The saved reachability of each zone, by name."""
         return {scope.zone: one for scope, one in self.verdicts.items() if scope.zone}
+
+    @property
+    def services(self) -> set[ServiceKey]:
+        """The services that have saved results."""
+        named = {scope.service for scope in self.verdicts if scope.service}
+        return named | {port.service for port in self.anchors} | self.path.congested
+
+    def without(self, services: AbstractSet[ServiceKey]) -> PathState:
+        """Return this state without the results of some services."""
+        if not services:
+            return self
+        return replace(
+            self,
+            path=replace(self.path, congested=self.path.congested - services),
+            anchors=tuple(one for one in self.anchors if one.service not in services),
+            verdicts={s: one for s, one in self.verdicts.items() if s.service not in services},
+        )
 
 
 def capture(table: Table, path: DataPath) -> PathState:

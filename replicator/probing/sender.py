@@ -35,11 +35,11 @@ class Sender:
     """
 
     def __init__(
-        self, monitor: PathMonitor, clock: Clock, closed: Callable[[Probe, Result], None]
+        self, monitor: PathMonitor, clock: Clock, closed: Callable[[Probe, Result | None], None]
     ) -> None:
         """Create the sender of one cluster's probes, whose results go to ``monitor``.
 
-        ``closed`` is called with the leader's own result as soon as the probe's socket is free.
+        ``closed`` is called with the leader's own result, if any, once the probe's socket is free.
         """
         self.monitor, self._clock, self._closed = monitor, clock, closed
         self.opinion, self.local_errors = SecondOpinion(), LocalErrors()
@@ -98,8 +98,11 @@ class Sender:
             self.monitor.record(extra, *outcome, self._clock.monotonic())
 
     async def _from_leader(self, probe: Probe, dial: Dial) -> _Outcome:
-        result, rtt = await dial(probe.target.address, probe.target.kind.port, probe.timeout)
-        self._closed(probe, result)
+        result = None
+        try:
+            result, rtt = await dial(probe.target.address, probe.target.kind.port, probe.timeout)
+        finally:
+            self._closed(probe, result)
         # A port that has never accepted may be in an address family that the agent's pod lacks.
         if probe.target.ever_accepted or not self.monitor.table.cluster.ever_accepted:
             self.local_errors.record(result, self._clock.monotonic())

@@ -6,9 +6,10 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 
-import structlog
-
+from clusters.clock import SystemClock
+from clusters.defects import Defects, Guard
 from clusters.model import ServiceKey
 from clusters.problem import Problem
 from replicator.routing.model import Output
@@ -23,7 +24,6 @@ client concludes that its resource does not exist (gRFC A57)."""
 _POLL_SECONDS = 0.1
 Watcher = Callable[[str], None]
 """Takes the name of a resource that may have changed."""
-_log = structlog.get_logger()
 
 
 @dataclass(slots=True)
@@ -36,8 +36,8 @@ class _Entry:
 class ResourceCache:
     """The resources that streams subscribe to. An entry lives as long as it has a watcher."""
 
-    def __init__(self, routes: RouteSource) -> None:
-        self._routes = routes
+    def __init__(self, routes: RouteSource, defects: Defects | None = None) -> None:
+        self._routes, self._defects = routes, defects or Defects(SystemClock())
         self.current = asyncio.Event()
         self._patient_until = asyncio.get_running_loop().time() + PATIENCE_SECONDS
         self.watches = 0
@@ -112,7 +112,7 @@ class ResourceCache:
 
     def _render(self, type_url: str, text: str, name: Name) -> bytes | None:
         self._problems.pop(text, None)
-        try:
+        with self._guard(f"serving xDS {type_url.rpartition('.')[2]}s", name.key):
             route = self._routes.route(name.literal or name.key, Output.XDS)
             if name.literal and not route.clusters:
                 route = self._routes.route(name.key, Output.XDS)
@@ -125,9 +125,15 @@ class ResourceCache:
             if ports:
                 self._entries[text].name = name._replace(meant=frozenset(ports))
             return render(type_url, name, route)
-        except Exception:  # noqa: BLE001 - one service must not end the streams of all others
-            self._problems[text] = _render_failure(name.key)
-            return None
+        self._problems[text] = _render_failure(name.key)
+        return None
+
+    def _guard(self, task: str, key: ServiceKey) -> Guard:
+        def retry() -> None:
+            self._changed((key,))
+            self._defects.resumed(task, key)  # Its clients may have gone.
+
+        return self._defects.guard(task, key, retry)
 
     def _unknown(self, text: str, cure: str) -> None:
         message = f"an xDS client requested {text[:200]!r}, which matches no endpoints"
@@ -136,7 +142,7 @@ class ResourceCache:
     async def all_clusters(self) -> Mapping[str, bytes]:
         """Return every Cluster to a wildcard watcher; the same object until one changes."""
         if self._index is None:
-            self._index = _ClusterIndex(self._routes)
+            self._index = _ClusterIndex(self._routes, partial(self._guard, "listing xDS clusters"))
         return await self._index.read()
 
     def problems(self) -> Iterator[Problem]:
@@ -149,8 +155,8 @@ class ResourceCache:
 class _ClusterIndex:
     """The Clusters of all services, updated incrementally."""
 
-    def __init__(self, routes: RouteSource) -> None:
-        self._routes = routes
+    def __init__(self, routes: RouteSource, guard: Callable[[ServiceKey], Guard]) -> None:
+        self._routes, self._guard = routes, guard
         self.outdated = set(routes.services())
         self.problems: dict[ServiceKey, Problem] = {}
         self._services: dict[ServiceKey, dict[str, bytes]] = {}
@@ -170,10 +176,10 @@ class _ClusterIndex:
     def _update(self, key: ServiceKey) -> None:
         self.outdated.remove(key)
         self.problems.pop(key, None)
-        try:
+        with self._guard(key) as guard:
             route = self._routes.route(key, Output.XDS)
             clusters = {name.text: render(CDS, name, route) for name in names_of(route)}
-        except Exception:  # noqa: BLE001 - one service must not end the streams of all others
+        if guard.error is not None:
             self.problems[key] = _render_failure(key)
             return
         if clusters != self._services.pop(key, {}):
@@ -183,6 +189,5 @@ class _ClusterIndex:
 
 
 def _render_failure(key: ServiceKey) -> Problem:
-    _log.exception("xds_render_failed", service=str(key))
     message = f"xDS rendering failed for {key}; clients keep its previous endpoints"
     return Problem("xds_render_failed", message, "report this bug with the agent's log")

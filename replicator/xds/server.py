@@ -12,6 +12,7 @@ import grpc
 import structlog
 from envoy.service.discovery.v3.discovery_pb2 import DiscoveryRequest, DiscoveryResponse
 
+from clusters.defects import Defects
 from clusters.problem import Problem
 from replicator.api.address import TcpAddress
 from replicator.config.settings import Xds
@@ -57,9 +58,12 @@ class XdsServer:
         self._log_limiter = LogRateLimiter()
 
     @contextlib.asynccontextmanager
-    async def serving(self, address: TcpAddress, routes: RouteSource) -> AsyncIterator[TcpAddress]:
+    async def serving(
+        self, address: TcpAddress, routes: RouteSource, defects: Defects | None = None
+    ) -> AsyncIterator[TcpAddress]:
         """Serve ``routes`` for the duration of the block, and yield the bound address."""
-        self._cache = self._cache or ResourceCache(routes)  # The listener can be restarted.
+        # The listener can be restarted.
+        self._cache = self._cache or ResourceCache(routes, defects)
         method = grpc.stream_stream_rpc_method_handler(
             partial(self._serve, self._cache),
             DiscoveryRequest.FromString,

@@ -136,6 +136,22 @@ tests:
               command: replicator status
       - {eval_time: 11m, alertname: ReplicatorCheckpointFailing, exp_alerts: []}
 
+  - name: an internal error alerts with its service until it ends
+    interval: 1m
+    input_series:
+      - series: replicator_internal_errors{instance="a",subject="shop/pay"}
+        values: 1x3 stale
+    alert_rule_test:
+      - {eval_time: 1m, alertname: ReplicatorInternalError, exp_alerts: []}
+      - eval_time: 2m
+        alertname: ReplicatorInternalError
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, subject: shop/pay}
+            exp_annotations:
+              summary: A bug in agent a affects shop/pay.
+              command: replicator doctor
+      - {eval_time: 5m, alertname: ReplicatorInternalError, exp_alerts: []}
+
   - name: packet loss alerts from 15%, unless it is brief
     interval: 1m
     input_series:

@@ -17,6 +17,7 @@ IN_RELEASE_CHECK = {
 EXTENDED = (
     "clusters/slices/test_plan_cache.py",
     "compat/test_upgrade.py",
+    "containment/*",
     "crdt/testing/test_crashes.py",
     "crdt/testing/test_detection.py",
     "crdt/testing/test_failure_reports.py",

@@ -24,6 +24,13 @@ groups:
         annotations:
           summary: Agent {{ $labels.instance }} cannot use its checkpoint; a new leader may miss drains and outages.
           command: replicator status
+      - alert: ReplicatorInternalError
+        expr: replicator_internal_errors > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: A bug in agent {{ $labels.instance }} affects {{ $labels.subject }}.
+          command: replicator doctor
       - alert: ReplicatorPacketLoss
         expr: replicator_probe_loss_ratio >= 0.15
         for: 2m

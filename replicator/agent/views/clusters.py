@@ -8,10 +8,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from enum import StrEnum
+from functools import partial
 from itertools import chain
 from operator import attrgetter, itemgetter
 
 from clusters.clock import Clock, give_way
+from clusters.defects import CURE
 from clusters.model import Endpoint, ServiceKey
 from crdt import Head, Origin, OriginSet, Stamp
 from crdt.entries import REMOVE
@@ -20,7 +22,9 @@ from replicator.api.schema.common import Page
 from replicator.api.schema.endpoints import Offer, ServiceRow, StatedChange, StatedChanges
 from replicator.api.views import Selection
 from replicator.config import Config
+from replicator.controllers.own_slices import ready_addresses
 from replicator.controllers.remote_view import RemoteView
+from replicator.controllers.router import Router
 from replicator.errors import NotFoundError, UnreachableError
 from replicator.formats.items import EndpointItem, item_of
 from replicator.formats.snapshot import OriginSnapshot, SnapshotDocument, building, encode_raw
@@ -37,7 +41,6 @@ from replicator.replication.session import (
 )
 from replicator.routing.model import Output, Reason, Route
 from replicator.routing.ports import first_port
-from replicator.routing.source import RouteSource
 
 _ITEM_ORDER = itemgetter("address", "tag")
 _MS = 1e-6
@@ -81,7 +84,7 @@ class ClusterViews:
     remotes: Mapping[Origin, RemoteOrigin]
     sessions: Mapping[int, Session]
     others: RemoteView
-    routes: RouteSource
+    routes: Router
     clock: Clock
 
     def _origins(self) -> list[OwnOrigin | RemoteOrigin]:
@@ -196,12 +199,31 @@ class ClusterViews:
                 code="routes_not_current",
             )
         for key in _selected(chosen, self.routes.services):
-            route = self.routes.route(key, Output.DISCOVERY)
-            items: list[EndpointItem] = []
-            for name, part in route.clusters.items():
-                if chosen.cluster in {None, name} and part.reason is not Reason.WITHDRAWN:
-                    items += self._routed_items(route, name)
-            yield from sorted(items, key=_ITEM_ORDER)
+            route = partial(self._routed, key, chosen.cluster)
+            items = self.routes.defects.attempt("serving routes", key, route)
+            if items is None and chosen.namespace and chosen.service:
+                # After an error, discovery clients keep the endpoints that they have.
+                raise UnreachableError(
+                    f"internal error in routing {key}", cure=CURE, code="internal"
+                )
+            yield from self._unrouted(key, chosen.cluster) if items is None else items
+
+    def _routed(self, key: ServiceKey, cluster: str | None) -> list[EndpointItem]:
+        route = self.routes.route(key, Output.DISCOVERY)
+        items: list[EndpointItem] = []
+        for name, part in route.clusters.items():
+            if cluster in {None, name} and part.reason is not Reason.WITHDRAWN:
+                items += self._routed_items(route, name)
+        return sorted(items, key=_ITEM_ORDER)
+
+    def _unrouted(self, key: ServiceKey, cluster: str | None) -> Iterator[EndpointItem]:
+        """List a service that meets a bug. Its slices say which remote endpoints are ready."""
+        written = set[str]().union(*map(ready_addresses, self.routes.inventory.owned(key)))
+        for item in self.endpoints(Selection(*key, cluster)):
+            ready = item["ready"] and (
+                item["cluster"] == self.own.origin or item["address"] in written
+            )
+            yield item | {"ready": ready, "priority": 0 if ready else None, "unrouted": True}
 
     def _routed_items(self, route: Route, cluster: str) -> Iterator[EndpointItem]:
         origin = self.own if cluster == self.own.origin else self.remotes.get(cluster)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import cast
 
 from clusters.clock import Clock
@@ -213,7 +214,10 @@ class Operations:
         about = f"applies to {scope} (currently {len(keys)})"
         if subject.key is not None:
             about = str(subject.key)
-        kept = sorted(key for key in keys if self._is_kept(subject.cluster, key))
+        attempt = partial(self.planner.router.defects.attempt, "checking a decision")
+        kept = sorted(
+            key for key in keys if attempt(key, partial(self._is_kept, subject.cluster, key))
+        )
         if not kept:
             return about, [], 0
         which = f"{kept[0]} and {len(kept) - 1} more" if kept[1:] else str(kept[0])

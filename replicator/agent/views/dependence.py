@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Collection
 
 from clusters.model import Endpoint, ServiceKey
-from replicator.controllers.probe_source import ProbeSource
+from replicator.controllers.probe_source import ReportingSource
 from replicator.controllers.router import Router
 from replicator.probing.ports import probed_numbers
 from replicator.routing.impact import is_needed
@@ -65,7 +65,7 @@ def unprobed_on_suspect(
     if not failing:
         return None
     unprobed, failed = list[ServiceKey](), False
-    source = ProbeSource(router)
+    source = ReportingSource(router)
     for key in source.services_of(cluster):
         whole = VerdictScope(service=key)
         targets = [e for e in source.probeable(cluster, key) if e.ready and probed_numbers(e.ports)]

@@ -67,10 +67,30 @@ class DrainViews:
             keys = []  # the clients go down with their cluster
         path = router.paths.get(what.cluster)
         return {
-            "items": [row for key in keys for row in self._rows(what, key)],
+            "items": [row for key in keys for row in self._prediction(what, key)],
             "next": str(keys[-1]) if len(keys) == PAGE else None,
             "automatic": path is not None and path.state is not Reachability.UNVERIFIED,
         }
+
+    def _prediction(self, what: WhatIf, key: ServiceKey) -> list[ImpactRow]:
+        """Return the rows of a service. One that meets a bug cannot be expected to move."""
+        rows = self.imports.defects.attempt("predicting", key, lambda: [*self._rows(what, key)])
+        if rows is not None:
+            return rows
+        output = next(iter(self.imports.router.summaries.get(key, ())), Output.GLOBAL)
+        return [
+            {
+                "namespace": key.namespace,
+                "service": key.name,
+                "output": output.value,
+                "effect": Effect.IMMOVABLE.value,
+                "before": [what.cluster],
+                "after": [what.cluster],
+                "ready": 0,
+                "min_ready": 1,
+                "cause": "an internal error prevents a prediction; see `replicator doctor`",
+            }
+        ]
 
     def _rows(self, what: WhatIf, key: ServiceKey) -> Iterator[ImpactRow]:
         imports = self.imports

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass
-from functools import cache
+from functools import cache, partial
 from itertools import groupby, islice
 from operator import attrgetter, itemgetter
 from typing import NamedTuple
@@ -85,7 +85,37 @@ class Explanations:
         return RoutingReport(self.local.imports.planner, self.replica.decisions, self.clock)
 
     def explain(self, key: ServiceKey, address: str | None) -> Explanation:
-        """Explain a service, or one of its addresses."""
+        """Explain a service, or one of its addresses. Its internal errors are the first warning."""
+        defects = self.local.imports.defects
+        found = defects.attempt("explaining", key, partial(self._explain, key, address))
+        found = found or self._unexplained(key, address)
+        found["warnings"][:0] = (f"{problem}." for problem in defects.problems(key))
+        for cluster, keys in sorted(self.local.imports.inventory.unreadable.items()):
+            if key in keys:
+                found["warnings"].append(
+                    f"An internal error keeps {cluster} from publishing {key}, so its last written "
+                    f"endpoints stay in use. Run `replicator doctor` for the error."
+                )
+        return found
+
+    def _unexplained(self, key: ServiceKey, address: str | None) -> Explanation:
+        local = self.local.source.local(key)
+        return {
+            "cluster": self.config.cluster,
+            "namespace": key.namespace,
+            "service": key.name,
+            "service_exists": local.standing is not ExportValidity.NO_SERVICE or bool(local.defect),
+            "address": address,
+            "unexplained": True,
+            "endpoints": [],
+            "told": [],
+            "notes": ["routes and endpoints are not shown, because of an internal error"],
+            "routes": [],
+            "warnings": [],
+            "last_known": {},
+        }
+
+    def _explain(self, key: ServiceKey, address: str | None) -> Explanation:
         places, found, notes = self._places(key), [], list(self._notes(key))
         if self.local.imports.companions is not None:
             notes += self.local.imports.companions.notes(key)
@@ -110,6 +140,7 @@ class Explanations:
             warnings.insert(0, f"Local {obstacle.prediction()}; {obstacle.cure}.")
         return {
             "cause": cause.row([key]) if cause else None,
+            "unexplained": False,
             "out_of_use": routes.out_of_use(),
             **reader.opt_in(key),
             "cluster": self.config.cluster,

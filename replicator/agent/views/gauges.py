@@ -7,9 +7,10 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
 from clusters.clock import Clock
+from clusters.defects import Defects
 from replicator.agent.links import Links
 from replicator.agent.local_cluster import LocalCluster
-from replicator.agent.views.health import Health
+from replicator.agent.views.health import Health, readable
 from replicator.agent.views.routing_report import RoutingReport
 from replicator.controllers.remote_view import RemoteView
 from replicator.formats.status import ClusterRow
@@ -28,6 +29,14 @@ def set_certificate(metrics: Metrics, tls: LiveTls, clock: Clock) -> None:
     metrics.cert_expiry_seconds.set(expires - clock.wall_ns() * _NS)
     metrics.cert_ends_soon.set(float(tls.ends_soon))
     metrics.cert_renewal_due.set(float(tls.credentials.is_renewal_due(tls.now())))
+
+
+def set_defects(metrics: Metrics, defects: Defects) -> None:
+    """Set the gauge of internal errors, which standby agents also expose."""
+    gauge = metrics.internal_errors
+    gauge.clear()
+    for problem in readable(defects.problems()):
+        gauge.labels("".join(problem.services) or problem.reason or "others").set(problem.count)
 
 
 @dataclass(slots=True)
@@ -52,12 +61,17 @@ class Gauges:
 
     def exposition(self) -> bytes:
         """Update all metrics and render them in the Prometheus text format."""
-        self._routing()
-        self._origins()
-        self._peers()
-        self._process()
-        self._local()
-        self.health.failover.update_metrics()
+        parts = {
+            "routing": self._routing,
+            "cluster": self._origins,
+            "peer": self._peers,
+            "process": self._process,
+            "controller": self._local,
+            "probe": self.health.failover.update_metrics,
+        }
+        for name, update in parts.items():
+            self.local.imports.defects.attempt(f"updating {name} metrics", None, update)
+        set_defects(self.metrics, self.local.imports.defects)
         forgotten = set(self.replica.decisions.all_forgotten())
         for cluster in forgotten - self._removed:
             self.metrics.forget(cluster)

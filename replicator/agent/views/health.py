@@ -125,13 +125,13 @@ class Health:
         found += outdated_view(self.local.source.health())
         sessions, me = self.replica.sessions.values(), self.replica.me.cluster
         found += self.tls.problems()
-        found += self.ignored.problems()
+        found += self._problems_of(self.ignored)
         found += clock_problems(clock_offsets(sessions, me))
         found += self.replica.writers.problems(self.clock.monotonic())
         found += mismatch_problems(self.replica.remotes)
         found += self.replica.receiving.problems()
         found += self._quotas()
-        found += self.failover.problems()
+        found += self._problems_of(self.failover)
         found += self.replica.decisions.problems(self.clock.wall_ns())
         found += self.links.shares.problems(self.clock.monotonic())
         if self.links.load.shedding:
@@ -140,10 +140,13 @@ class Health:
         if decisions.forgotten(me):
             found.append(decisions.refusal(me).as_problem())
         imports = self.local.imports
-        for part in (imports.planner, imports.writer, imports.shadow):
-            found += [] if part is None else part.problems()
-        found += [one for reporter in self.reporters for one in reporter.problems()]
-        return readable(found)
+        for part in (imports.planner, imports.writer, imports.shadow, *self.reporters):
+            found += [] if part is None else self._problems_of(part)
+        return readable([*found, *imports.defects.problems()])
+
+    def _problems_of(self, part: Reporter) -> list[Problem]:
+        task = f"listing the problems of {type(part).__name__}"
+        return self.local.imports.defects.attempt(task, None, lambda: [*part.problems()]) or []
 
     def _quotas(self) -> list[Problem]:
         """Report clusters near their quota, and local services that are not fully exported."""

@@ -13,7 +13,7 @@ from clusters.policy import GLOBAL_DEFAULT, Affinity, read_policy
 from replicator.agent.views.dependence import overloaded, unprobed_on_suspect, without_alternative
 from replicator.agent.views.lossy_routes import Routes, kept_on, smallest_remainders
 from replicator.agent.views.member_routes import members_by_cluster
-from replicator.controllers.probe_source import ProbeSource
+from replicator.controllers.probe_source import ReportingSource
 from replicator.controllers.service_planner import ServicePlanner
 from replicator.formats.routing import (
     FailingServices,
@@ -366,7 +366,7 @@ class RoutingReport:
             return None
         names = {scope.node for scope in scopes}
         keys = router.nodes.services_on(cluster, names) & router.summaries.keys()
-        endpoints = (one for key in keys for one in ProbeSource(router).imported(cluster, key))
+        endpoints = (one for key in keys for one in ReportingSource(router).imported(cluster, key))
         return {
             "count": len(names),
             "names": nsmallest(MAX_NAMES, names),
@@ -379,7 +379,7 @@ class RoutingReport:
         self, cluster: str, only: ServiceKey | None = None
     ) -> list[FailingServices]:
         """Group the services that fail in a cluster, unless the whole cluster does."""
-        path, source = self.path(cluster), ProbeSource(self.planner.router)
+        path, source = self.path(cluster), ReportingSource(self.planner.router)
         answers = path.state is Reachability.REACHABLE
         groups = defaultdict[tuple[str, bool], dict[VerdictScope, ServiceKey]](dict)
         for scope, verdict in (

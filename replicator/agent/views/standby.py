@@ -6,10 +6,11 @@ from datetime import UTC, datetime
 from typing import Any, Never, Self
 
 from clusters.clock import Clock
+from clusters.defects import Defects
 from replicator import __version__
 from replicator.agent.leader_election import Leadership
 from replicator.agent.leader_labels import STANDBY
-from replicator.agent.views.gauges import set_certificate
+from replicator.agent.views.gauges import set_certificate, set_defects
 from replicator.agent.views.health import problem_rows
 from replicator.config import Config
 from replicator.errors import CheckFailedError
@@ -28,6 +29,7 @@ class StandByViews:
     def __init__(self, config: Config, clock: Clock, leadership: Leadership, tls: LiveTls) -> None:
         self._config, self._clock, self._tls = config, clock, tls
         self._leadership = leadership
+        self.defects = Defects(clock)
         self._began = datetime.fromtimestamp(clock.wall_ns() * 1e-9, UTC)
         self._metrics = Metrics(config.cluster, [])
         self._metrics.cluster_info.labels(config.clusterset, config.cluster).set(1)
@@ -35,7 +37,8 @@ class StandByViews:
     def status(self) -> Status:
         config = self._config
         ready, reasons = self.ready()
-        problems = [*self._tls.problems(), *self._leadership.problems()]
+        self.defects.review()
+        problems = [*self._tls.problems(), *self._leadership.problems(), *self.defects.problems()]
         return {
             "agent": {
                 "cluster": config.cluster,
@@ -81,6 +84,8 @@ class StandByViews:
     def metrics(self) -> bytes:
         self._metrics.ready.set(float(self.ready()[0]))
         set_certificate(self._metrics, self._tls, self._clock)
+        self.defects.review()
+        set_defects(self._metrics, self.defects)
         return self._metrics.exposition()
 
     @property

@@ -32,6 +32,7 @@ from replicator.formats.status import (
     Status,
     Withdrawn,
 )
+from replicator.formats.traces import Traces
 from replicator.replication.replica import Replica
 from replicator.routing.withdrawals import described
 
@@ -70,8 +71,11 @@ class Views:
             resources = source["resources"]
             source["resources"] = [row for row in resources if row["name"] != "target"]
             target["resources"] = [row for row in resources if row["name"] == "target"]
-        routing = self.explanations.routing.status()
-        routing["probe_visit_seconds"] = round(self.health.failover.prober.visit_seconds, 1)
+        attempt, explanations = local.imports.defects.attempt, self.explanations
+        traced = attempt("tracing services", None, lambda: traces(explanations.facts()))
+        mtu = attempt("reporting MTUs", None, self.mtu.rows)
+        if routing := attempt("reporting routes", None, explanations.routing.status):
+            routing["probe_visit_seconds"] = round(self.health.failover.prober.visit_seconds, 1)
         problems, standby = self.health.problems(), self.health.failover.standby
         return {
             "agent": self._agent(),
@@ -85,14 +89,18 @@ class Views:
             "target": target,
             "shadow": self._shadow(),
             "routing": routing,
-            "traces": traces(self.explanations.facts()),
+            "traces": traced or self._untraced(),
             "tls": tls_row(self.health.tls),
-            "mtu": self.mtu.rows(),
+            "mtu": mtu or [],
             "problems": problem_rows(problems),
             "warnings": problem_rows(problems, warnings=True),
             "node_agents": self.census.has_node_agents,
             "standby": None if standby is None else standby.row(),
         }
+
+    def _untraced(self) -> Traces:
+        services = len(self.local.imports.router.summaries)
+        return {"unserved": [], "unprotected": [], "untraced": services, "unexported": []}
 
     def _agent(self) -> AgentRow:
         ready, reasons = self.health.ready()

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Hashable, Iterable, Iterator
+from functools import partial
 from itertools import chain, islice, zip_longest
 
 from clusters.model import Endpoints, ExportValidity, ServiceKey
@@ -46,16 +47,17 @@ def failover_obstacle(reader: FactReader, key: ServiceKey) -> Trace | None:
 def traces(reader: FactReader) -> Traces:
     """Return the ``traces`` part of the status document."""
     survey = _Survey(reader)
-    suspects = survey.suspects()
+    suspects, attempt = survey.suspects(), reader.planner.router.defects.attempt
     unserved = {
         key: found
         for key in survey.varied(suspects)
-        if (found := trace_of(reader, key)) and survey.is_reportable(key, found)
+        if (found := attempt("tracing", key, partial(trace_of, reader, key)))
+        and survey.is_reportable(key, found)
     }
     unprotected = {
         key: found
         for key in survey.varied(survey.without_standby() - unserved.keys())
-        if (found := failover_obstacle(reader, key))
+        if (found := attempt("tracing a failover", key, partial(failover_obstacle, reader, key)))
     }
     unexported: list[Unexported] = []
     for key, cure, cause in islice(survey.unexported(), MAX_TRACED):
@@ -155,7 +157,9 @@ class _Survey:
         """Yield the local Services that only other clusters export, the unserved ones first."""
         source = self._inventory.source
         keys = (
-            key for key in {*self._shared, *self._reader.kept} if source.local(key).export is None
+            key
+            for key in {*self._shared, *self._reader.kept}
+            if (local := source.local(key)).export is None and local.defect is None
         )
         for key in sorted(keys, key=lambda key: (bool(self.ready_in(key)), key)):
             cure, cause = self._reader.export_advice(key)

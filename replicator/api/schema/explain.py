@@ -88,7 +88,8 @@ class Explanation(TypedDict):
     ``export_cure`` says how to export a Service that has ready pods but is not exported, or how to
     repair ``export_cause``. ``failed_opt_ins`` are this cluster's ServiceExports and annotations
     for the service that have no effect. ``out_of_use`` repeats the warning, if any, that ready pods
-    get no traffic because of their ports.
+    get no traffic because of their ports. ``unexplained`` means that an internal error, which the
+    warnings describe, has left the routes and endpoints empty.
     """
 
     cluster: str
@@ -97,6 +98,7 @@ class Explanation(TypedDict):
     service_exists: bool
     cause: NotRequired[TraceRow | None]
     out_of_use: NotRequired[str]
+    unexplained: NotRequired[bool]
     export_cure: NotRequired[str]
     export_cause: NotRequired[str]
     failed_opt_ins: NotRequired[list[ErrorText]]

@@ -182,6 +182,7 @@ async def test_a_rejected_resource_is_isolated_and_reported_until_accepted(harne
     assert harness.codes() == []
 
 
+@pytest.mark.defects
 async def test_a_service_that_cannot_be_rendered_does_not_affect_others(harness):
     await harness.start()
     harness.routes.set("cart", east=[pod("10.1.0.1", zone="\ud800")])

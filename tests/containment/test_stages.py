@@ -1,0 +1,141 @@
+"""A bug at any stage stays with the service or the auxiliary task that meets it."""
+
+import pytest
+
+from tests.containment.injection import Bug
+from tests.containment.scene import play
+
+pytestmark = pytest.mark.defects
+
+READING = [
+    "clusters.reading.objects:read_slice",
+    "clusters.reading.exports:service_facts",
+    "clusters.reading.catalog:ServiceCatalog._compute",
+    "replicator.companions.controller:Companions.object_changed",
+    "replicator.origins.elements:elements_of",
+    "replicator.companions.node_ports:NodePorts.published",
+    "replicator.companions.node_ports:NodePorts.is_awaited",
+]
+ROUTING = [
+    "replicator.controllers.inventory:Inventory.read",
+    "replicator.controllers.own_slices:OwnSlices.update",
+    "replicator.routing.decide:_route",
+    "replicator.controllers.renderers:ObjectRenderer.render",
+    "replicator.controllers.events:Events.plan",
+]
+PROBING = [
+    "replicator.probing.table:Table.add",
+    "replicator.probing.publication:listeners_of",
+    "replicator.probing.table:Table.accepted",
+    "replicator.probing.verdicts:VerdictUpdate._judge",
+    "replicator.probing.schedule:Schedule._send",
+]
+CLOSING = [
+    "replicator.connections.backends:decide",
+    "replicator.node_agent.orders:encode_fitting",
+    "replicator.connections.tally:Tally.include",
+]
+CHECKPOINT = [
+    "replicator.checkpoint.document:encode",
+    "replicator.probing.prober:Prober.restore",
+    "replicator.probing.saved_state:_entries",
+]
+VIEWS = [
+    "replicator.agent.views.service_facts:FactReader.read",
+    "replicator.agent.views.drains:DrainViews._row",
+    "replicator.controllers.router:Router.route",
+]
+TASKS = [
+    "replicator.connections.census:Census.step",
+    "replicator.connections.survey:Survey.run",
+    "replicator.controllers.events:Events.due",
+    "replicator.agent.mtu_tests:MtuTests.run",
+    "replicator.agent.ignored_inputs:IgnoredInputs.problems",
+    "replicator.agent.failover:Failover._measure_links",
+    "replicator.agent.failover_log:FailoverLog.review",
+    "replicator.companions.controller:Companions.review",
+    "replicator.checkpoint.document:decode",
+    "replicator.checkpoint.document:encode",
+    "replicator.transport.tls:LiveTls.run",
+    "replicator.agent.expiry_notices:ExpiryNotices._announce",
+    "replicator.agent.views.traces:traces",
+    "replicator.agent.views.routing_report:RoutingReport._groups",
+]
+
+
+def cases(*groups):
+    """The first of each group runs in CI, and the others in the release check."""
+    return [
+        pytest.param(name, id=name.partition(":")[2], marks=[pytest.mark.slow] * bool(number))
+        for group in groups
+        for number, name in enumerate(group)
+    ]
+
+
+async def use_every_view(scene, service):
+    scene.query("connections", within_ms="0")
+    await scene.wait(2)
+    assert "web" in {row["service"] for row in scene.query("impact", cluster="north")["items"]}
+    assert "web" in {row["service"] for row in scene.query("routed") if row["ready"]}
+    for name in (service, "web"):
+        assert (await scene.ask_peer(f"explain?namespace=shop&service={name}"))[0] == 200
+
+
+async def others_keep_working(scene, service):
+    """Under new leaders, ``service`` keeps its routes, and ``web`` follows pods and fails over."""
+    before = scene.reached(service)
+    await scene.act.scale(scene.north, "web", "abc")
+    await scene.replace_leaders()
+    await scene.act.scale(scene.west, "web", "abc")
+    await scene.wait(4)
+    assert scene.reached("web") == {*scene.west.ready_pods("web"), *scene.north.ready_pods("web")}
+    assert (scene.reached(service), scene.resets) == (before, [])
+
+    scene.begin(scene.act.drop(scene.west, "all", "14"))
+    await scene.wait(5)
+    assert scene.reached("web") == set(scene.north.ready_pods("web"))
+    await scene.wait(6)
+    assert scene.connected("web") == {"north"}
+    await use_every_view(scene, service)
+
+
+async def everything_recovers(scene, bug, service):
+    bug.active = False
+    await scene.act.scale(scene.north, service, "abc")
+    await scene.wait(100)
+    assert scene.reporting() == []
+    pods = {*scene.west.ready_pods(service), *scene.north.ready_pods(service)}
+    assert scene.reached(service) == pods
+
+
+@pytest.mark.parametrize("stage", cases(READING, ROUTING, PROBING, CLOSING, CHECKPOINT, VIEWS))
+def test_a_bug_for_one_service_is_reported_and_spares_the_others(stage, monkeypatch, tmp_path):
+    bug = Bug(monkeypatch, stage, "pay")
+
+    async def story(scene):
+        bug.active = True
+        await others_keep_working(scene, "pay")
+        assert scene.reporting()
+        for cluster in scene.reporting():
+            explanation = scene.query("explain", cluster, namespace="shop", service="pay")
+            assert "InjectedError" in explanation["warnings"][0]
+            findings, series = scene.findings(cluster), scene.series(cluster)
+            assert {"shop/pay" in one["message"] and one["exit_status"] for one in findings} == {1}
+            assert {'subject="shop/pay"' in line for line in series} == {True}
+        await everything_recovers(scene, bug, "pay")
+
+    play(story, tmp_path, node_ports=("west",) if "NodePorts" in stage else ())
+
+
+@pytest.mark.parametrize("stage", cases(TASKS))
+def test_a_bug_in_an_auxiliary_task_is_reported_and_spares_routing(stage, monkeypatch, tmp_path):
+    bug = Bug(monkeypatch, stage)
+
+    async def story(scene):
+        bug.active = True
+        await others_keep_working(scene, "pay")
+        assert scene.findings("east")
+        assert scene.series("east")
+        await everything_recovers(scene, bug, "pay")
+
+    play(story, tmp_path)
