@@ -27,6 +27,7 @@ _STABLE_SECONDS = 60.0
 _RETRIES_PER_REVIEW, _MOST_TRACEBACKS = 20, 100
 """A bug that meets thousands of services must neither stall the agent nor flood its log."""
 _MOST_TRIALS = 64
+_NAMED_TASKS = 4
 _log = structlog.get_logger()
 
 T = TypeVar("T")
@@ -218,8 +219,9 @@ class Defects:
                 by_service.setdefault(key, {})[task] = defect.error
         for key in sorted(by_service if only else filter(self.exists, by_service)):
             errors = by_service[key]
-            tasks = ", ".join(sorted(errors))
-            message = f"{key} may be outdated: {errors[min(errors)]} in {tasks}"
+            names = sorted(errors, key=lambda task: (len(task), task))
+            tasks = ", ".join(names[:_NAMED_TASKS]) + (" and more" if names[_NAMED_TASKS:] else "")
+            message = f"{key} may be outdated: {errors[names[0]]} in {tasks}"
             found.append(Problem("internal", message, CURE, services=(str(key),), reason=tasks))
         return found
 

@@ -20,7 +20,7 @@ from clusters.multicluster.conditions import instant
 from clusters.multicluster.held_import import as_written
 from clusters.multicluster.merge import merge
 from clusters.multicluster.plan import is_held, observed_of
-from clusters.names import exporters_since
+from clusters.names import exporters_since, is_joined
 from clusters.settings import NamespaceFilter
 from replicator.controllers.own_slices import OwnSlices
 from replicator.controllers.remote_view import RemoteView
@@ -205,10 +205,12 @@ class Inventory:
             self.fallback = any(one.has_fallback for one in slices)
 
     def exists(self, key: ServiceKey) -> bool:
-        """Whether any cluster has a service, or this one still has objects for it."""
+        """Whether any cluster has a service, or clients can still use our objects for it."""
         local = self.source.local(key)
         is_local = local.uid or local.endpoints or local.export or local.defect
-        return bool(is_local or self.owned(key) or self.others.exports(key))
+        # The slices of a global Service have no clients without that Service.
+        is_written = not all(map(is_joined, self.owned(key)))
+        return bool(is_local or is_written or self.others.exports(key))
 
     def written_clusters(self) -> dict[str, set[ServiceKey]]:
         """Return the remote clusters that have slices here, each with its services."""
