@@ -15,6 +15,7 @@ from replicator.cli.agent_state import read_entries, read_heads
 from replicator.cli.state_files import read_documents
 from replicator.console import tables as c
 from replicator.console.changes import value_text
+from replicator.console.garbage import collection_paused
 from replicator.console.output import (
     DEFAULT_ADDRESS,
     PEOPLE,
@@ -85,7 +86,8 @@ _DELAY = (
 def _open(name: str, agent: str) -> Side:
     if is_dns_label(name) and not Path(name).is_file():
         return read_heads(name, connect(agent, name))
-    states = [read_state(*found, signed_bytes=True) for found in read_documents(name)]
+    with collection_paused():
+        states = [read_state(*found, signed_bytes=True) for found in read_documents(name)]
     side = Side.of_file(name, combine(states))
     side.is_edited = any(state.is_edited for state in states)
     return side

@@ -5,7 +5,6 @@ The check uses the user's kubectl credentials, so the agent needs no access to p
 
 from __future__ import annotations
 
-import gc
 import json
 import re
 from collections.abc import Collection, Generator, Iterator
@@ -16,6 +15,7 @@ import typer
 
 from replicator.api.views import Selection
 from replicator.console.cluster_access import kubectl
+from replicator.console.garbage import collection_paused
 from replicator.console.output import connect, say
 from replicator.console.suggestions import service_name
 from replicator.console.tables import tag_cluster
@@ -69,14 +69,13 @@ def check_policies(
     return _check(ctx.meta["kube_context"], agent, config, scope)
 
 
+@collection_paused()
 def _check(
     context: str | None, agent: str, config: Json, scope: set[tuple[str, str]] | None
 ) -> PolicyReport:
     from replicator.diagnosis.policies.check import check  # noqa: PLC0415 - slow to import
 
     cluster, mode = str(config["cluster"]), (config.get("target") or {}).get("mode")
-    was_collecting = gc.isenabled()
-    gc.disable()  # The check keeps what it builds, so collections would only add CPU time.
     try:
         report = check(
             cluster,
@@ -90,9 +89,6 @@ def _check(
         return PolicyReport(cluster, unchecked=error.message)
     except (ValueError, LookupError, TypeError) as error:
         return PolicyReport(cluster, unchecked=f"an object cannot be parsed: {error!r:.200}")
-    finally:
-        if was_collecting:
-            gc.enable()
     if report.restricts_egress and mode in _WITHOUT_SLICES:
         why = f"the check needs imported EndpointSlices, and target.mode is {mode}"
         return report._replace(unchecked=why)
