@@ -1,4 +1,4 @@
-"""Runs the tests that CI leaves out, except those that have already passed."""
+"""Runs the tests that CI leaves out, except those that have passed on this product code."""
 
 import argparse
 import io
@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.gate.journal import Result, append, current_commit, read
+from tests.gate.journal import Result, append, current_commit, current_product, latest, read
 from tests.gate.parts import IN_RELEASE_CHECK, parts_of_item
 
 INSTALL_PROGRAMS = ("go", "buildah", "kubectl", "debootstrap", "nft", "iptables")
@@ -46,12 +46,15 @@ def missing_requirements(part: str) -> list[str]:
 
 def run(part: str, tests: list[str], journal: Path) -> bool:
     """Run the tests that have not passed yet, and return whether pytest succeeded."""
-    results = read(journal)
-    pending = [test for test in tests if results.get(test, [Result()])[-1].outcome != "passed"]
+    pending = [
+        test for test, result in latest(journal, tests).items() if result.outcome != "passed"
+    ]
     if not pending:
         return True
     if missing := missing_requirements(part):
-        skipped = Result("skipped", current_commit(), f"needs {', '.join(missing)}")
+        skipped = Result(
+            "skipped", current_commit(), f"needs {', '.join(missing)}", product=current_product()
+        )
         for test in pending:
             append(journal, test, skipped)
         return True
@@ -71,13 +74,15 @@ def run(part: str, tests: list[str], journal: Path) -> bool:
 def report(part: str, tests: list[str], journal: Path) -> bool:
     """Print a part's results, and return whether each test has passed or was skipped."""
     results = read(journal)
-    latest = {test: results.get(test, [Result()])[-1] for test in sorted(tests)}
-    minutes = sum(result.seconds for result in latest.values()) / 60
+    last = latest(journal, sorted(tests))
+    minutes = sum(result.seconds for result in last.values()) / 60
     lines = [f"{part} ({minutes:.1f} minutes in tests)"]
-    counts = Counter((result.outcome, result.commit) for result in latest.values())
+    counts = Counter((result.outcome, result.commit) for result in last.values())
     for (outcome, commit), count in sorted(counts.items()):
         lines.append(f"  {count} {outcome}" + (f" at {commit}" if commit else ""))
-    for test, result in latest.items():
+    if any(outcome == "outdated" for outcome, _ in counts):
+        lines.append("  The product has changed since the outdated results; run the check again.")
+    for test, result in last.items():
         if result.outcome in {"failed", "skipped"}:
             lines.append(f"  {result.outcome} at {result.commit}: {test}: {result.reason}")
         lines.extend(
@@ -86,7 +91,7 @@ def report(part: str, tests: list[str], journal: Path) -> bool:
             if earlier.outcome == "failed"
         )
     sys.stdout.write("\n".join(lines) + "\n")
-    return all(result.outcome in {"passed", "skipped"} for result in latest.values())
+    return all(result.outcome in {"passed", "skipped"} for result in last.values())
 
 
 def parse_arguments() -> argparse.Namespace:

@@ -1,9 +1,15 @@
 """The results of the release check, one JSON line each, and the pytest plugin that adds them."""
 
+import hashlib
 import json
 import subprocess
 from pathlib import Path
 from typing import NamedTuple
+
+PRODUCT = (
+    *("clusters", "crdt", "replicator", "deploy/chart", "deploy/manifests.yaml"),
+    *("Dockerfile", "pyproject.toml", "requirements.lock"),
+)
 
 
 class Result(NamedTuple):
@@ -11,6 +17,8 @@ class Result(NamedTuple):
     commit: str = ""
     reason: str = ""
     seconds: float = 0.0
+    product: str = ""
+    """The digest of the product's files when the run began."""
 
 
 def append(journal: Path, test: str, result: Result) -> None:
@@ -39,12 +47,33 @@ def current_commit() -> str:
     return found.stdout.strip() or "an unknown commit"
 
 
+def current_product() -> str:
+    """Return a digest of the product's files, with uncommitted changes; empty if there are none."""
+    paths = sorted(path for name in PRODUCT for path in (Path(name), *Path(name).rglob("*")))
+    lines = [
+        f"{hashlib.sha256(path.read_bytes()).hexdigest()} {path}"
+        for path in paths
+        if path.is_file() and "__pycache__" not in path.parts
+    ]
+    return hashlib.sha256("\n".join(lines).encode()).hexdigest()[:16] if lines else ""
+
+
+def latest(journal: Path, tests: list[str]) -> dict[str, Result]:
+    """Return each test's last result. A pass or a skip of other product code is ``outdated``."""
+    results, product, found = read(journal), current_product(), {}
+    for test in tests:
+        result = results.get(test, [Result()])[-1]
+        is_outdated = result.outcome in {"passed", "skipped"} and result.product != product
+        found[test] = result._replace(outcome="outdated") if is_outdated else result
+    return found
+
+
 class Recorder:
     """Records a failure at once, and any other result when the test's teardown has passed."""
 
     def __init__(self, journal: Path) -> None:
         self._journal = journal
-        self._commit = current_commit()
+        self._commit, self._product = current_commit(), current_product()
         self._reports = {}
 
     def pytest_runtest_logreport(self, report) -> None:
@@ -65,7 +94,11 @@ class Recorder:
             return  # The test was interrupted.
         reason = reason.removeprefix("Skipped: ").partition("\n")[0]
         seconds = round(sum(phase.duration for phase in reports), 1)
-        append(self._journal, report.nodeid, Result(outcome, self._commit, reason, seconds))
+        append(
+            self._journal,
+            report.nodeid,
+            Result(outcome, self._commit, reason, seconds, self._product),
+        )
 
 
 def pytest_addoption(parser):

@@ -60,3 +60,23 @@ def test_a_truncated_journal_is_rejected_with_its_line_number(tmp_path):
     (tmp_path / "journal").write_text('{"test": "first"}\n{"te')
     with pytest.raises(SystemExit, match="line 2"):
         read(tmp_path / "journal")
+
+
+def test_a_pass_counts_only_until_the_product_changes(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PYTHONPATH", str(TESTS.parent))
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    (tmp_path / "test_suite.py").write_text(SUITE)
+    template = tmp_path / "deploy/chart/templates/rbac.yaml"
+    template.parent.mkdir(parents=True)
+    template.write_text("first")
+    check = "kernel", ["test_suite.py::test_passes"], tmp_path / "journal"
+    assert run(*check)
+    (tmp_path / "README.md").write_text("Documentation is not the product.")
+    assert report(*check)
+
+    template.write_text("second")
+    assert not report(*check)
+    assert "1 outdated at " in capsys.readouterr().out
+    assert run(*check)
+    assert report(*check)
