@@ -19,6 +19,7 @@ WITH_CHECKPOINT = {
     "1.5": "2ac9c78a",
     "1.6": "069e6751",
     "1.7": "9fc5b7bc",
+    "1.8": "009b695b",
 }
 OFF_UNTIL_IT_RETURNS = {"outage": [0, 0], "after": 2, "problems": []}
 
@@ -42,7 +43,7 @@ def test_an_upgrade_during_an_outage_keeps_the_region_off_until_it_returns(
     assert lead(ROOT, "take-over", tmp_path) == OFF_UNTIL_IT_RETURNS
 
 
-@pytest.mark.parametrize("version", ["1.4", "1.5", "1.7"])
+@pytest.mark.parametrize("version", ["1.4", "1.5", "1.7", "1.8"])
 def test_a_rollback_during_an_outage_keeps_the_region_off_until_it_returns(
     source_of, tmp_path, version
 ):

@@ -19,6 +19,7 @@ COMMITS = {
     "1.5": "2ac9c78a",
     "1.6": "069e6751",
     "1.7": "9fc5b7bc",
+    "1.8": "009b695b",
 }
 WITHOUT_AUTO_FALLBACK = {COMMITS[version] for version in ("1.0", "1.1", "1.2", "1.3")}
 OURS = "--selector=endpointslice.kubernetes.io/managed-by=crdt-replicator"

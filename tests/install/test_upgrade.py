@@ -115,7 +115,7 @@ def test_an_upgrade_from_1_2_with_node_agents_and_a_rollback_lose_no_connection(
         clients.assert_undisturbed("north")
 
 
-@pytest.mark.parametrize("version", ["1.3", "1.4", "1.5", "1.6", "1.7"])
+@pytest.mark.parametrize("version", ["1.3", "1.4", "1.5", "1.6", "1.7", "1.8"])
 def test_an_upgrade_and_a_rollback_keep_connections_drains_and_failover(
     stock, release, east, north, version
 ):
@@ -144,7 +144,7 @@ def test_an_upgrade_and_a_rollback_keep_connections_drains_and_failover(
 
 
 @pytest.mark.timeout(1500, func_only=True)
-@pytest.mark.parametrize("version", ["1.4", "1.5", "1.6", "1.7"])
+@pytest.mark.parametrize("version", ["1.4", "1.5", "1.6", "1.7", "1.8"])
 def test_an_upgrade_and_a_rollback_during_an_outage_send_no_traffic_to_the_dark_region(
     deployed, release, east, west, north, version
 ):
@@ -165,7 +165,7 @@ def test_an_upgrade_and_a_rollback_during_an_outage_send_no_traffic_to_the_dark_
                 traffic.settles(HEALTHY, within=RECOVERY)
 
 
-@pytest.mark.parametrize("version", ["1.4", "1.5", "1.6", "1.7"])
+@pytest.mark.parametrize("version", ["1.4", "1.5", "1.6", "1.7", "1.8"])
 def test_node_agents_of_an_earlier_release_close_dead_connections_under_the_new_leader(
     stock, release, east, version
 ):
