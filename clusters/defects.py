@@ -104,6 +104,18 @@ class Defects:
             return work()
         return None
 
+    def select(
+        self, task: str, test: Callable[[ServiceKey], object], keys: Collection[ServiceKey]
+    ) -> list[ServiceKey]:
+        """Return the services that pass a repeatable test, and those for which it raises."""
+        with Guard():
+            return list(filter(test, keys))
+
+        def is_ruled_out(key: ServiceKey) -> bool:
+            return not test(key)
+
+        return [key for key in keys if not self.attempt(task, key, partial(is_ruled_out, key))]
+
     def step(self, task: str, work: Callable[[], object]) -> None:
         """Do periodic work, unless it is backing off."""
         if not (self._found and self.is_waiting(task)):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Coroutine
+from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
 from clusters.base import Cluster, discard
@@ -106,7 +107,7 @@ class LocalCluster:
 
     def _local_changed(self, key: ServiceKey) -> None:
         self.exports.add(key)
-        self.imports.local_changed(key)
+        self.imports.defects.attempt("rerouting", key, partial(self.imports.local_changed, key))
 
     def retry_now(self) -> None:
         """End the backoff of watches and writes, because the API server responds again."""

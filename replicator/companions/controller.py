@@ -12,7 +12,7 @@ from math import inf
 
 from clusters.base import Cluster
 from clusters.clock import Clock, give_way
-from clusters.companion_marks import Companion, Purpose, companion_of
+from clusters.companion_marks import Companion, Purpose, companion_of, node_companion_name
 from clusters.errors import ClusterError, ClusterUnavailableError, NamespaceUnavailableError
 from clusters.model import (
     LocalService,
@@ -279,6 +279,8 @@ class Companions:
             local = with_property(local, HEALTH_PROPERTY, value=True)
         if not self.node_ports.enabled:
             return local
+        # The node endpoints come from the companion's slices, so those must be readable too.
+        self._cluster.local(local.key._replace(name=node_companion_name(local.key.name))).checked()
         first = not self._exporter.get().synced.is_set()
         return self.node_ports.published(local, first=first)
 

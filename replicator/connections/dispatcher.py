@@ -38,6 +38,11 @@ _SMALL_FAILOVER = 32
 """The orders of this many services never wait."""
 _GATHER_SECONDS, _LONGEST_GATHER_SECONDS = 0.01, 5.0
 """How long further orders wait during a failover: for each of its services, and at most."""
+_REST_SECONDS, _LONGEST_REST_SECONDS = 50e-6, 2.0
+"""The pause between two reviews of a service: for each of its backends, and at most.
+
+Each written slice asks for a review of the whole service, whose cost would otherwise be quadratic.
+"""
 _MAX_TIMER_BYTES, _MAX_WEIGHT_BYTES = 240 << 10, 64 << 10
 _log = structlog.get_logger()
 
@@ -56,6 +61,7 @@ class Dispatcher:
         self._router, self._store, self._clock = router, store, clock
         self._queue = queue
         self._changed: set[ServiceKey] = set()
+        self._resting: dict[ServiceKey, float] = {}
         self._written: tuple[list[Order], Timers, Weights] | None = None
         self._written_at = self._gather_until = -inf
         self._failing: ClusterError | None = None
@@ -137,7 +143,9 @@ class Dispatcher:
     def _review(self, ledger: Ledger, key: ServiceKey) -> None:
         retry = partial(self._review, ledger, key)
         with self._router.defects.guard("closing connections", key, retry) as guard:
-            ledger.review(key, self._clock.wall_ns())
+            rest = ledger.review(key, self._clock.wall_ns()) * _REST_SECONDS
+            if rest > _POLL_SECONDS:
+                self._resting[key] = self._clock.monotonic() + min(rest, _LONGEST_REST_SECONDS)
         if guard.error is not None:
             ledger.suspend(key)
 
@@ -146,11 +154,14 @@ class Dispatcher:
 
         New closings need the written failover, and reviews before it would only delay that write.
         Each write repeats all orders, so new ones wait in proportion to the size of the failover,
-        and a larger one needs no more writes. The end of an order never waits.
+        and a larger one needs no more writes. The end of an order never waits for that.
         """
-        due = {key for key in self._changed if key in ledger}
-        unwritten = self._queue.awaiting_failover(self._changed - due)
-        new, now = self._changed - due - unwritten, self._clock.monotonic()
+        now = self._clock.monotonic()
+        self._resting = {key: until for key, until in self._resting.items() if now < until}
+        changed = self._changed - self._resting.keys()
+        due = {key for key in changed if key in ledger}
+        unwritten = self._queue.awaiting_failover(changed - due)
+        new = changed - due - unwritten
         if new and (not unwritten or now >= self._gather_until):
             due |= new
             if (ordered := ledger.size + len(new)) > _SMALL_FAILOVER:

@@ -109,8 +109,8 @@ class Ledger:
         """The number of services that have backends to close."""
         return len(self._states)
 
-    def review(self, key: ServiceKey, wall_ns: int) -> None:
-        """Decide again for one service, from its route and its written slices."""
+    def review(self, key: ServiceKey, wall_ns: int) -> int:
+        """Decide again for one service, from its route and slices; return its backend count."""
         view, before = self._router.read(key), self._states.pop(key, {})
         outputs = list(outlets(view, self._router.outputs(view)))
         previews = {one.service: self._router.preview(view, one.output) for one in outputs}
@@ -118,10 +118,11 @@ class Ledger:
         kept: dict[int, set[str]] = {}
         for state in before.values():
             state.note_begun_closings(wall_ns)
-        known = self._moves.pop(key, {})
+        known, size = self._moves.pop(key, {}), 0
         for output, service, frontends in outputs:
             restored = self._restored.pop(f"{key.namespace}/{service}", {})
             decided = decide(view, output, previews[service])
+            size += len(decided)
             moves = known.get(service) or Moves()
             moves.follow(decided, previews[service].inputs, wall_ns)
             if decided:
@@ -147,6 +148,7 @@ class Ledger:
             self._kept[key] = kept
         self._unreviewed.discard(key)
         self._suspended.discard(key)
+        return size
 
     def suspend(self, key: ServiceKey) -> None:
         """Keep all connections of a service that meets a bug, until its next review."""

@@ -230,9 +230,13 @@ class Inventory:
     def services_of(self, cluster: str) -> set[ServiceKey]:
         """Return the services that a cluster exports, or that have slices from a remote one."""
         if cluster == self.settings.cluster:
-            source = self.source
-            return {key for key in source.services() if source.local(key).export is not None}
+            return set(
+                self.defects.select("listing exports", self._is_exported, self.source.services())
+            )
         return self.others.services_of(cluster).union(self._slices.services.get(cluster, ()))
+
+    def _is_exported(self, key: ServiceKey) -> bool:
+        return self.source.local(key).export is not None
 
     def services(self) -> set[ServiceKey]:
         """Return all services that any cluster exports or that have slices here."""

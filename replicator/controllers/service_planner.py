@@ -62,7 +62,9 @@ class ServicePlanner:
         """Update every output of these services. ``whose`` is the cluster that caused it."""
         self.router.touch(services)
         if self.inventory.target is not None:
-            written = sorted(filter(self.inventory.may_import, services))
+            written = sorted(
+                self.inventory.defects.select("queueing", self.inventory.may_import, services)
+            )
             if not whose:
                 self.rerouting.update(written)
             self._queue.add_all(written, whose, priority)

@@ -22,7 +22,7 @@ class InjectedError(Exception):
 def concerns(value, service, depth=6):
     """Whether a value is the service's key, one of its objects or pods, or holds such a value."""
     if isinstance(value, ServiceKey):
-        return value.name.partition("/")[0] == service
+        return concerns(value.name.partition("/")[0], service)
     if isinstance(value, str):
         return value.partition("-")[0] == service
     if isinstance(value, Mapping) and "metadata" in value:

@@ -12,7 +12,9 @@ READING = [
     "clusters.reading.exports:service_facts",
     "clusters.reading.catalog:ServiceCatalog._compute",
     "replicator.companions.controller:Companions.object_changed",
+    "clusters.reading.catalog:ServiceCatalog.local",
     "replicator.origins.elements:elements_of",
+    "replicator.companions.node_ports:NodePorts._track",
     "replicator.companions.node_ports:NodePorts.published",
     "replicator.companions.node_ports:NodePorts.is_awaited",
 ]
@@ -121,7 +123,7 @@ def test_a_bug_for_one_service_is_reported_and_spares_the_others(stage, monkeypa
             assert "InjectedError" in explanation["warnings"][0]
             findings, series = scene.findings(cluster), scene.series(cluster)
             assert {"shop/pay" in one["message"] and one["exit_status"] for one in findings} == {1}
-            assert {'subject="shop/pay"' in line for line in series} == {True}
+            assert {'subject="shop/pay' in line for line in series} == {True}
         await everything_recovers(scene, bug, "pay")
 
     play(story, tmp_path, node_ports=("west",) if "NodePorts" in stage else ())

@@ -99,12 +99,11 @@ class Explanations:
         return found
 
     def _unexplained(self, key: ServiceKey, address: str | None) -> Explanation:
-        local = self.local.source.local(key)
         return {
             "cluster": self.config.cluster,
             "namespace": key.namespace,
             "service": key.name,
-            "service_exists": local.standing is not ExportValidity.NO_SERVICE or bool(local.defect),
+            "service_exists": key in self.local.source.services(),
             "address": address,
             "unexplained": True,
             "endpoints": [],

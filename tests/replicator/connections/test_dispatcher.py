@@ -1,9 +1,11 @@
 """The orders that an agent writes for its node agents, from real routing and planning."""
 
+from dataclasses import replace
+
 import pytest
 
 from clusters.errors import ClusterError
-from clusters.model import Frontend, Priority
+from clusters.model import Frontend, Port, Priority
 from clusters.reading.frontends import frontends_of
 from clusters.work_queue import WorkQueue
 from replicator.connections.dispatcher import TIMERS_KEY, Dispatcher
@@ -185,3 +187,18 @@ async def test_a_queued_failover_defers_new_orders_but_not_the_end_of_old_ones()
     east.set_unreachable()
     queue.add(CART, priority=Priority.RESTORE)
     assert await east.closed(settle=False) == set()
+
+
+@pytest.mark.parametrize(("pods", "waits"), [(19, False), (21, True)])
+async def test_only_a_service_with_over_2000_backends_rests_between_reviews(pods, waits):
+    east, ports = Region(), tuple(Port(f"p{n:02}", 9000 + n) for n in range(100))
+    listed = [{"name": one.name, "port": one.port} for one in ports]
+    east.service({"clusterIP": "10.96.0.5", "ports": listed}, affinity="none")
+    east.publish(west=pods - 1, north=1)
+    east.remote = {
+        name: [replace(one, ports=ports) for one in some] for name, some in east.remote.items()
+    }
+    await east.closed()
+    east.set_unreachable("west")
+    assert len(await east.closed()) == (0 if waits else pods - 1)
+    assert len(await east.closed(0.2)) == pods - 1
