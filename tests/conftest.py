@@ -128,6 +128,6 @@ def _no_contained_errors(request):
     Guard.__exit__ = leave
     if errors:
         raise AssertionError("an agent contained an internal error") from errors[0]
-    for pattern in ("*.log", "*/*.log", "*/*/*.log") if folder else ():
+    for pattern in ("*.log", "*/*.log", "*/*/*.log", "*/*/logs/*.log") if folder else ():
         for log in filter(Path.is_file, folder.glob(pattern)):
             assert b"defect_contained" not in log.read_bytes(), f"see {log}"

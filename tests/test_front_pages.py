@@ -75,7 +75,7 @@ def test_shell_examples_have_no_comments_which_zsh_would_pass_as_arguments():
         for page in (
             *ROOT.glob("*.md"),
             *ROOT.glob("kit/*.md"),
-            *ROOT.glob("docs/getting-started/*.md"),
+            *ROOT.glob("docs/**/*.md"),
         )
         for commands in re.findall(r"```sh\n(.*?)```", page.read_text("utf-8"), re.DOTALL)
         for line in commands.splitlines()

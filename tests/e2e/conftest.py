@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import re
-from collections.abc import AsyncIterator, Generator
+from collections.abc import AsyncIterator, Generator, Iterator
 from contextlib import AsyncExitStack
 from pathlib import Path
 
@@ -49,11 +49,15 @@ Planes = dict[str, ControlPlane]
 
 
 @pytest.fixture(scope="session")
-def run_folder(tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest) -> Path:
+def run_folder(
+    tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest
+) -> Iterator[Path]:
     """The directory that holds all logs of this run."""
     folder = tmp_path_factory.mktemp("e2e")
     request.config.stash[LOGS] = folder
-    return folder
+    yield folder
+    for log in folder.glob("agents*/*/logs/*.log"):
+        assert b"defect_contained" not in log.read_bytes(), f"see {log}"
 
 
 @pytest.fixture(scope="session")

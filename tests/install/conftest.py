@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator
+from contextlib import suppress
 
 import pytest
 import pytest_asyncio
 
 from testbed.install import node_agents, scenarios, workload
-from testbed.install.clusters import Cluster, in_parallel
+from testbed.install.clusters import AGENTS, Cluster, in_parallel
 from testbed.install.setups import SETUPS, OtherSetupError, kept_or_installed
 from testbed.install.shop import deploy_shop, wait_for_shop
 from testbed.install.stock import servers
 from testbed.install.traffic import Traffic, sending
+from testbed.kube.build import BuildError
 
 Installed = dict[str, Cluster]
 
@@ -28,6 +30,15 @@ async def regions(
             yield made
     except OtherSetupError as error:
         pytest.skip(str(error))
+
+
+@pytest.fixture(autouse=True)
+def _no_contained_errors_in_pods(request: pytest.FixtureRequest) -> Iterator[None]:
+    found = request.getfixturevalue("regions") if "regions" in request.fixturenames else {}
+    yield
+    for cluster in found.values():
+        with suppress(BuildError):  # A pod that is starting or ending has no log.
+            assert "defect_contained" not in cluster.agents("logs", AGENTS, "--tail=-1")
 
 
 @pytest.fixture
