@@ -187,7 +187,15 @@ class Companions:
         return self._inventory.defects.attempt(task, key, partial(work, key))
 
     def _is_awaited(self, key: ServiceKey) -> bool:
-        return bool(self._attempt("planning node ports", self.node_ports.is_awaited, key))
+        def is_awaited(key: ServiceKey) -> bool:
+            self._check_readable(key)
+            return self.node_ports.is_awaited(key)
+
+        return bool(self._attempt("planning node ports", is_awaited, key))
+
+    def _check_readable(self, key: ServiceKey) -> None:
+        """Raise the defect of a node companion, whose slices give the service its endpoints."""
+        self._cluster.local(key._replace(name=node_companion_name(key.name))).checked()
 
     def _route_changed(self, key: ServiceKey) -> None:
         if self.health.exists(key):
@@ -279,8 +287,7 @@ class Companions:
             local = with_property(local, HEALTH_PROPERTY, value=True)
         if not self.node_ports.enabled:
             return local
-        # The node endpoints come from the companion's slices, so those must be readable too.
-        self._cluster.local(local.key._replace(name=node_companion_name(local.key.name))).checked()
+        self._check_readable(local.key)
         first = not self._exporter.get().synced.is_set()
         return self.node_ports.published(local, first=first)
 

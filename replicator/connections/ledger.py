@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 from clusters.defects import Guard
 from clusters.model import Frontend, ServiceKey
+from clusters.reading.pod_addresses import entries_of
 from replicator.connections import direct, reweighting
 from replicator.connections.backends import Decided, decide, outlets
 from replicator.connections.moves import Moves
@@ -165,7 +166,11 @@ class Ledger:
         with Guard():
             for endpoints in self._router.inventory.others.view(key).values():
                 kept.update(one.address for one in endpoints)
-            self._unreviewed.remove(key)
+            self._unreviewed.discard(key)
+        with Guard():
+            for manifest in self._router.inventory.owned(key):
+                kept.update(address for address, _ in entries_of(manifest))
+                self._unreviewed.discard(key)
         self._kept[key] = {direct.ANY_PORT: kept}
 
     def services(self) -> Collection[ServiceKey]:

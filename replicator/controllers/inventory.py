@@ -7,6 +7,7 @@ slices supply it, so a new agent with empty state routes exactly as its predeces
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Literal
@@ -205,12 +206,16 @@ class Inventory:
             self.fallback = any(one.has_fallback for one in slices)
 
     def exists(self, key: ServiceKey) -> bool:
-        """Whether any cluster has a service, or clients can still use our objects for it."""
-        local = self.source.local(key)
-        is_local = local.uid or local.endpoints or local.export or local.defect
+        """Whether a cluster may have a service, or clients can still use our objects for it."""
+        if not (self.listed and self.others.current) or self.others.exports(key):
+            return True
         # The slices of a global Service have no clients without that Service.
-        is_written = not all(map(is_joined, self.owned(key)))
-        return bool(is_local or is_written or self.others.exports(key))
+        if not all(map(is_joined, self.owned(key))):
+            return True
+        with suppress(Exception):  # The lookup may meet the bug, but is far cheaper than the list.
+            local = self.source.local(key)
+            return bool(local.uid or local.endpoints or local.export or local.defect)
+        return key in self.source.services()
 
     def written_clusters(self) -> dict[str, set[ServiceKey]]:
         """Return the remote clusters that have slices here, each with its services."""

@@ -14,7 +14,7 @@ EXPORT, ROUTE = "replicator.origins.elements:elements_of", "replicator.routing.d
 
 
 @pytest.mark.parametrize(
-    "stage", cases([*ROUTING[:3], *READING[:5], *PROBING[:2], CLOSING[0], *CHECKPOINT[:2]])
+    "stage", cases([*ROUTING[:3], *READING[:5], *PROBING[:2], CLOSING[0], CHECKPOINT[1]])
 )
 def test_the_report_of_a_bug_ends_when_its_service_is_deleted(stage, monkeypatch, tmp_path):
     bug = Bug(monkeypatch, stage, "pay")

@@ -22,6 +22,7 @@ ROUTING = [
     "replicator.controllers.inventory:Inventory.read",
     "replicator.controllers.own_slices:OwnSlices.update",
     "replicator.routing.decide:_route",
+    "replicator.controllers.remote_view:RemoteView.view",
     "replicator.controllers.renderers:ObjectRenderer.render",
     "replicator.controllers.events:Events.plan",
 ]
