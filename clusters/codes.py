@@ -58,6 +58,7 @@ Code = Literal[
     # ## Peers and replication
     "never_connected", "unreachable", "dial_failed", "link_closed",  # A peer connection could not be opened or was lost. Check the URL, DNS and the firewall.
     "link_mtu",  # Full-size packets between two agents are dropped silently. Replication continues. See the [runbook](../operations/runbooks.md#large-requests-hang).
+    "not_publishing",  # A connected peer withholds its heartbeats, because it cannot write its journal or has lost its API server. `doctor` gives the cause.
     "silent",  # A peer stopped sending heartbeats or did not respond to a query.
     "clusters_unchecked",  # Notice: `doctor` cannot ask clusters whose state arrives only through relays. Run it there too.
     "nothing_received",  # No state has arrived from a cluster. Check its agent.
@@ -161,8 +162,9 @@ Code = Literal[
     "connections_kept",  # Node agents keep connections that they were told to close; the message says why.
     "node_not_covered",  # Warning: a node agent cannot close connections on its node. See [Move open connections](../guides/open-connections.md#limits).
     "node_without_route",  # A node cannot reach a cluster that other nodes reach. See the [runbook](../operations/runbooks.md#a-node-cannot-reach-a-cluster).
-    "checkpoint_failing",  # The checkpoint ConfigMap cannot be read or written. Check RBAC and the API server.
-    "checkpoint_corrupt", "checkpoint_foreign",  # The checkpoint is damaged or belongs to another cluster. The agent does not overwrite it, but recreates it if you delete it.
+    "checkpoint_failing",  # The checkpoint cannot be read or written. Check RBAC and the API server, or the state directory.
+    "checkpoint_discarded",  # Warning: the checkpoint file was unusable, so the agent moved it aside. Drain any cluster that is down, and delete the file that the warning names.
+    "checkpoint_corrupt", "checkpoint_foreign",  # The checkpoint ConfigMap is damaged or belongs to another cluster. The agent does not overwrite it, but recreates it if you delete it.
     "checkpoint_too_large",  # The checkpoint exceeds its size limit. Use fewer operator certificates.
     "checkpoint_unverified",  # A checkpointed decision cannot be verified and is not applied. Check the trust bundle.
 

@@ -310,7 +310,7 @@ class Metrics(Registry):
             cluster=(),
         )
         self.checkpoint_failing = self._gauge(
-            "checkpoint_failing", "1 if the checkpoint ConfigMap cannot be read or written."
+            "checkpoint_failing", "1 if the checkpoint cannot be read or written."
         )
         self.nodes_not_covered = self._gauge(
             "nodes_not_covered", "Nodes without a working node agent, if node agents are enabled."

@@ -106,13 +106,18 @@ class Agent:
         elected = self.leadership is None or self.leadership.may_publish(self.replica.own.epoch)
         return self._local.exporter.synced.is_set() and elected
 
+    def _vouches(self) -> bool:
+        """Whether peers may take what this agent has published for the cluster's current state."""
+        elected = self.leadership is None or self.leadership.vouches(self.replica.own.epoch)
+        return elected and self.publisher.blocked_seconds() is None
+
     async def tick(self) -> None:
         """Run periodic work until cancelled."""
         while True:
             now = self._clock.monotonic()
             if self.leadership is not None:
                 self.leadership.exceed(self.replica.own.epoch - 1)
-                self.replica.vouching = self.leadership.vouches(self.replica.own.epoch)
+            self.replica.vouching = self._vouches()
             self._loop.tick(now, self._clock.wall_ns())
             self._wake_workers()
             self._local.imports.review()

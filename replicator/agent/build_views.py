@@ -49,7 +49,14 @@ def build_views(  # noqa: PLR0913 - one argument per collaborator
     replica, links, publisher = agent.replica, agent.links, agent.publisher
     sessions, leadership, imports = replica.sessions, agent.leadership, local.imports
     clusters = ClusterViews(
-        config, replica.own, replica.remotes, sessions, others, imports.router, clock
+        config,
+        replica.own,
+        replica.remotes,
+        sessions,
+        others,
+        imports.router,
+        clock,
+        agent.publisher.blocked_seconds,
     )
     ignored = IgnoredInputs(config, local, replica, tls, failover.settings)
     optional = imports.companions, connections, xds

@@ -18,6 +18,7 @@ from clusters.kubernetes import KubernetesSettings
 from clusters.lease.store import LeaseStore
 from clusters.simulated import SimulatedCluster
 from replicator.agent.leader_labels import LabelPod
+from replicator.checkpoint.file_store import FileStore
 from replicator.checkpoint.keeper import Store
 from replicator.config import Config
 from replicator.connections.census import Nodes
@@ -104,10 +105,10 @@ def kubernetes_settings(config: Config) -> KubernetesSettings:
     )
 
 
-def open_checkpoint(config: Config, source: Cluster) -> Store | None:
-    """Return the checkpoint's ConfigMap; None in the modes that rely on the journal alone."""
+def open_checkpoint(config: Config, source: Cluster) -> Store:
+    """Return the checkpoint's ConfigMap, or a file if the target is not an API server."""
     if config.source.kind != "kubernetes" or config.target.mode in {"directory", "shadow", "none"}:
-        return None
+        return FileStore(config.state, f"{config.clusterset}/{config.cluster}")
     name = f"replicator-{config.cluster}-state"
     return cast("KubernetesCluster", source).config_map(config.lease.namespace, name)
 

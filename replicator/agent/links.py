@@ -228,7 +228,7 @@ class Links:
             del self._running[number]
             now, session = self._clock.monotonic(), self._replica.sessions[number]
             rejected, status = session.rejected is not None, self.peers.get(cluster)
-            if status is not None and session.beat_heard_at is not None:
+            if status is not None and (session.keepalive_at or session.beat_heard_at) is not None:
                 status.connected_once = True
                 status.redial.linked(session.heard_at, session.rtt_ns * 1e-9, rejected=rejected)
                 status.state, status.error = "connecting", None

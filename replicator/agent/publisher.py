@@ -13,6 +13,7 @@ from collections.abc import Callable
 import structlog
 
 from clusters.clock import Clock
+from clusters.problem import Problem
 from crdt import Change
 from replicator.agent.journal import Journal
 from replicator.agent.journal import OwnBatch as StoredBatch
@@ -22,6 +23,7 @@ from replicator.replication.loop import Loop
 
 _RETRY_SECONDS = 1.0
 _ALLOWED_SECONDS = 0.05
+_HUNG_SECONDS = 5.0
 _log = structlog.get_logger()
 
 
@@ -54,6 +56,23 @@ class Publisher:
         self.commit_seconds = 0.0
         """How long the last durable commit took."""
         self.heads = 0
+        self._storing_since: float | None = None
+
+    def blocked_seconds(self) -> float | None:
+        """Return how long a batch has waited for a journal that fails or hangs, or else None."""
+        if self._storing_since is None:
+            return None
+        seconds = self._clock.monotonic() - self._storing_since
+        return seconds if self.failing is not None or seconds >= _HUNG_SECONDS else None
+
+    def problems(self) -> list[Problem]:
+        """Report a journal that keeps local changes from being published."""
+        if self.failing is not None:
+            return [Problem("journal_failing", self.failing.message, self.failing.cure)]
+        if self.blocked_seconds() is None:
+            return []
+        message = f"a journal write has been running for over {_HUNG_SECONDS:.0f} s"
+        return [Problem("journal_failing", message, "check the disk of the state directory")]
 
     def wake(self) -> None:
         """Make the task check for changes to publish."""
@@ -88,6 +107,7 @@ class Publisher:
             entries=batch.entries,
             floor=batch.floor,
         )
+        self._storing_since = self._clock.monotonic()
         while True:
             try:
                 self.commit_seconds = await self._journal.persist_own(stored)  # rule durable
@@ -97,7 +117,7 @@ class Publisher:
                     _log.error("own_batch_not_stored", code=error.code, why=str(error))
                 self.failing = error
                 await self._clock.sleep(_RETRY_SECONDS)
-        self.failing = None
+        self.failing = self._storing_since = None
         while not self._allowed():
             await self._clock.sleep(_ALLOWED_SECONDS)
         loop.perform(loop.replica.published(self._clock.monotonic()))

@@ -1,1 +1,1 @@
-"""Operator decisions and cluster health, stored in a ConfigMap to outlive every agent pod."""
+"""Operator decisions and cluster health, stored in a ConfigMap or a file to outlive the agent."""

@@ -21,6 +21,7 @@ from clusters.errors import ClusterError
 from clusters.model import ServiceKey
 from clusters.problem import Code, Problem
 from replicator.checkpoint.document import Checkpoint, CheckpointError, decode, encode
+from replicator.checkpoint.file_store import FileStore
 from replicator.origins.decisions import Decision
 
 POLL_SECONDS = 0.25
@@ -37,7 +38,7 @@ _log = structlog.get_logger()
 
 
 class Store(Protocol):
-    """A ConfigMap. Errors are :class:`ClusterError`, with ``api_forbidden`` for missing RBAC."""
+    """A ConfigMap or a file. Errors are :class:`ClusterError`; ``api_forbidden`` means no RBAC."""
 
     name: str
 
@@ -73,7 +74,7 @@ class Subject(Protocol):
 
 
 class Keeper:
-    """Keeps one agent and its ConfigMap in step."""
+    """Keeps one agent and its stored checkpoint in step."""
 
     def __init__(
         self,
@@ -85,6 +86,9 @@ class Keeper:
     ) -> None:
         self._defects = defects or Uncontained(clock)
         self._store = store
+        self._file = store if isinstance(store, FileStore) else None
+        self._place = store.name if self._file else f"ConfigMap {store.name}"
+        self._log_fields = {"file" if self._file else "configmap": store.name}
         self._subject = subject
         self._owner = owner
         self._clock = clock
@@ -119,19 +123,21 @@ class Keeper:
             return "this agent is no longer the leader"
         if decision in self._stored.decisions:
             return ""
-        return f"ConfigMap {self._store.name}: {self.failing or 'the write is not confirmed yet'}"
+        return f"{self._place}: {self.failing or 'the write is not confirmed yet'}"
 
     def problems(self) -> list[Problem]:
         """Report a checkpoint that cannot be read or written, starting with the impact."""
-        error = self.failing
+        error, warnings = self.failing, self._file.problems() if self._file else []
         if error is None:
-            return []
+            return warnings
         code: Code = error.code if isinstance(error, CheckpointError) else "checkpoint_failing"
         impact = "drains and failover state may be lost if all agent pods are replaced"
+        if self._file:
+            impact = "failover state may be lost if the agent restarts"
         if not self.restored.is_set():
             impact = "EndpointSlices are not updated until the checkpoint is read, or for 60 s"
-        message = f"{impact}: ConfigMap {self._store.name}: {error.message}"
-        return [Problem(code, message, error.cure)]
+        message = f"{impact}: {self._place}: {error.message}"
+        return [Problem(code, message, error.cure), *warnings]
 
     async def _sync(self) -> None:
         with self._defects.guard("checkpointing") as guard:
@@ -156,13 +162,12 @@ class Keeper:
                 self._fail(error)
             else:
                 if self.failing is not None:
-                    _log.info("checkpoint_recovered", configmap=self._store.name)
+                    _log.info("checkpoint_recovered", **self._log_fields)
                 self.failing = None
 
     def _fail(self, error: ClusterError | CheckpointError) -> None:
         if self.failing is None or self.failing.code != error.code:
-            name = self._store.name
-            _log.warning("checkpoint_failing", configmap=name, code=error.code, why=str(error))
+            _log.warning("checkpoint_failing", **self._log_fields, code=error.code, why=str(error))
         self.failing = error
 
     async def _attempt(self) -> bool:

@@ -30,7 +30,9 @@ def _silent(clusters: Iterable[Json], only: str | None) -> Iterator[str]:
         name, age = row["cluster"], row.get("staleness_seconds")
         if row.get("state") == "fresh" or only not in {None, name}:
             continue
-        if age is None:
+        if row.get("self"):
+            yield f"{name} cannot publish, so other clusters may have outdated endpoints of it"
+        elif age is None:
             yield f"nothing has been heard from {name}, so its endpoints may be missing"
         else:
             yield f"{name} was last heard {c.seconds(age)} ago, so its endpoints may have changed"

@@ -135,6 +135,14 @@ class RemoteView:
         """Return when each cluster with state was last heard; None if not since startup."""
         return {remote.origin: remote.fresh_at for remote in self.remotes() if remote.known}
 
+    def alive_at(self, cluster: str) -> float | None:
+        """Return when a cluster's agent was last known to run, even if it could not publish."""
+        remote, sessions = self._replica.remotes.get(cluster), self._replica.sessions.values()
+        if remote is None or not remote.known:
+            return None
+        times = remote.fresh_at, *(one.keepalive_at for one in sessions if one.cluster == cluster)
+        return max((at for at in times if at is not None), default=None)
+
     def dropped(self, cluster: str) -> bool:
         """Whether a cluster is forgotten, or its state was dropped since startup."""
         decisions = self._replica.decisions

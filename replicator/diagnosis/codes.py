@@ -95,6 +95,9 @@ DECLARED: dict[tuple[Code, ...], Rule] = {
     ("stale", "nothing_received"): Rule(
         Trait.GONE | Trait.UNHEARD | Trait.LINK_EFFECT, step="check its agent and the network to it"
     ),
+    ("not_publishing",): Rule(
+        Trait.UNHEARD | Trait.LINK_EFFECT, step="`replicator status --at {}` shows the cause"
+    ),
     ("late",): Rule(
         Trait.LINK_EFFECT, step="check whether the connection or either agent is overloaded"
     ),
@@ -146,6 +149,7 @@ DECLARED: dict[tuple[Code, ...], Rule] = {
     ("certificate_ends",): Rule(Trait.OWN_ENTRY),
     ("certificate_renewal_due",): Rule(Trait.WARNING | Trait.LASTING | Trait.OWN_ENTRY),
     # Other warnings
+    ("checkpoint_discarded",): Rule(Trait.WARNING | Trait.LASTING),
     ("agent_crashing", "decisions_near_limit"): Rule(Trait.WARNING | Trait.LASTING),
     ("addresses_not_exported", "addresses_not_imported", "imports_waiting"): Rule(Trait.WARNING),
     ("annotation_ignored", "export_ignored"): Rule(Trait.WARNING | Trait.OWN_ENTRY),

@@ -71,8 +71,11 @@ def _of_agent(agent: AgentRow | None, explained: set[object]) -> Iterator[Findin
             yield Finding("not_ready", f"not ready: {reason}", _NOT_READY_HINTS.get(reason, ""))
 
 
-def _of_link(peer: PeerRow, error: Problem) -> Iterator[Finding]:
-    """Report that the connection to another cluster's agent is down, rejected or silent."""
+def _of_link(peer: PeerRow, error: Problem, *, is_known: bool) -> Iterator[Finding]:
+    """Report that the connection to another cluster's agent is down, rejected or silent.
+
+    ``is_known`` means that this agent has state of that cluster, perhaps from before a restart.
+    """
     name, state = peer.get("cluster"), peer.get("state")
     silent = peer.get("last_beat_age_seconds") or 0
     gone = peer.get("unreachable_seconds") or 0
@@ -82,7 +85,8 @@ def _of_link(peer: PeerRow, error: Problem) -> Iterator[Finding]:
     if state == "never_connected":
         url = peer.get("url") or ""
         where = "" if url in message else f" ({url})"
-        text = f"peer {name}: never connected{where}{detail}"
+        what = "not connected since this agent started" if is_known else "never connected"
+        text = f"peer {name}: {what}{where}{detail}"
         yield Symptom("never_connected", text, cure, reason=error.reason, facts=facts)
     elif state in {"unreachable", "connecting"} and gone > SILENT_SECONDS:
         since = spoken(gone)
@@ -95,6 +99,9 @@ def _of_link(peer: PeerRow, error: Problem) -> Iterator[Finding]:
         yield Symptom(
             error.code or "refused", text, cure, REFUSED, reason=error.reason, facts=facts
         )
+    elif peer.get("withholds_heartbeats"):
+        text = f"peer {name}: connected, but it cannot publish, so its endpoints may be outdated"
+        yield Symptom("not_publishing", text, about=name, facts=facts)
     elif silent > SILENT_SECONDS:
         status = CHECK_FAILED if silent > LATE_SECONDS else 0
         yield Symptom(
@@ -148,12 +155,14 @@ def _all(status: Status) -> Iterator[Finding]:
     problems = status.get("problems") or []
     yield from _of_agent(status.get("agent"), {error.get("code") for error in problems})
     explained: set[object] = set()
-    named = False
+    named = any(error.get("code") == "journal_failing" for error in problems)
+    known = {row.get("cluster") for row in status.get("clusters") or [] if row.get("head")}
     for peer in status.get("peers") or []:
         error = problem_of(peer.get("last_error"), status)
-        for finding in tuple(_of_link(peer, error)) or _of_peer(peer):
+        link = _of_link(peer, error, is_known=peer.get("cluster") in known)
+        for finding in tuple(link) or _of_peer(peer):
             explained.add(peer.get("cluster"))
-            named = named or finding.code in {"digests_differ", "late", "silent"}
+            named = named or finding.code in {"digests_differ", "late", "silent", "not_publishing"}
             yield replace(finding, about=peer.get("cluster"))
     for cluster in status.get("clusters") or []:
         for finding in _of_cluster(cluster, explained):

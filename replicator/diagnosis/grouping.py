@@ -30,6 +30,7 @@ _EXPLAINED_BY = {
     Kind.BLOCKED: (Kind.PODS_UNREACHABLE,),
 }
 """For each kind of failing path, the kinds that can explain it. Those must be listed earlier."""
+_UNPUBLISHED = "unpublished"
 _HEAVY_LOSS = 30
 """From this percentage, loss can make single services and endpoints fail their probes."""
 
@@ -54,8 +55,9 @@ def group(reports: Reports, found: Mapping[Finding, list[str]]) -> list[RootCaus
     for kind in _EXPLAINED_BY:
         grouper.add_path_faults(kind)
 
-    # 2. Silent clusters. The cause may be one of step 1, or that cluster's API server.
+    # 2. Silent clusters. The cause may be one of step 1, or that cluster's API server or disk.
     grouper.add_api_server_faults()
+    grouper.add_publishing_faults()
     grouper.assign_link_effects()
     grouper.assign_failed_queries(next(iter(reports), ""))
 
@@ -249,6 +251,22 @@ class _Grouper:
             own = (one for one in self._unassigned if one.observer == cause.suspect.blamed)
             cause.effects += self._take(one for one in own if one.finding.has(Trait.API_EFFECT))
 
+    def add_publishing_faults(self) -> None:
+        """Create a cause for each running agent whose journal fails, or that cannot publish."""
+        for one in self._take_coded("journal_failing"):
+            name = _UNPUBLISHED, one.observer
+            cause = self._cause_named(name, Kind.OTHER, _blaming(""))
+            cause.evidence.append(one)
+            own = (other for other in self._unassigned if other.observer == one.observer)
+            cause.effects += self._take(o for o in own if o.code == "checkpoint_failing")
+        for one in self._take_coded("not_publishing"):
+            name = _UNPUBLISHED, one.facts.cluster
+            known = self._named.get((Kind.API_SERVER, one.facts.cluster)) or self._named.get(name)
+            if known:
+                known.effects.append(one)
+            else:
+                self._cause_named(name, Kind.OTHER, _blaming("")).evidence.append(one)
+
     def assign_link_effects(self) -> None:
         """Assign missing or late updates from a cluster to the fault that cuts off its agent."""
         effects = (
@@ -289,6 +307,7 @@ class _Grouper:
         """Return the known cause that stops a cluster's direct or relayed updates to an agent."""
         cause = self._cause_on_path(one.path, _BREAK_LINKS)
         cause = cause or self._named.get((Kind.API_SERVER, one.facts.cluster))
+        cause = cause or self._named.get((_UNPUBLISHED, one.facts.cluster))
         if cause or not one.finding.has(Trait.UNHEARD):
             return cause
         for other in self._of_kind(_BREAK_LINKS):

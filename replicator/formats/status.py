@@ -63,6 +63,7 @@ class LinkRow(TypedDict):
     rtt_ms: float | None
     clock_offset_ms: float | None
     last_beat_age_seconds: float | None
+    withholds_heartbeats: NotRequired[bool]
     digest_equal: bool | None
     in_transit: Transit | None
     software: str | None

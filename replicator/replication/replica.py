@@ -246,6 +246,7 @@ class Replica:
 
     def _heads(self, session: Session, heads: m.Heads, now: float) -> list[Effect]:
         effects: list[Effect] = []
+        session.heard_adverts(now)
         for advert in heads.adverts:
             former = session.adverts.get(advert.origin)
             session.adverts[advert.origin] = advert

@@ -27,6 +27,7 @@ LAGGING_DIRECT_SECONDS = 5.0
 LAGGING_RELAYED_SECONDS = 25.0
 BEAT_BUSY_SECONDS = 1.0
 BEAT_IDLE_SECONDS = 2.0
+_BEAT_JITTER_SECONDS = 0.5
 HELLO_SECONDS = 5.0
 SILENCE_SECONDS = 10.0
 """A link is closed after this long without input (five idle heartbeat intervals)."""
@@ -73,6 +74,8 @@ class Session:
         self.clock = ClockFilter()
         self.heard_at = now
         self.beat_heard_at: float | None = None
+        self.keepalive_at: float | None = None
+        """When adverts last came in place of a heartbeat; None if a heartbeat has followed."""
         self.peer_digest: bytes | None = None
         self._outbox: deque[bytes] = deque()
         self._outbox_bytes = 0
@@ -136,10 +139,25 @@ class Session:
     def has_outbox(self) -> bool:
         return bool(self._outbox)
 
+    def beat_age(self, now: float) -> float:
+        """Return the seconds since the last heartbeat, or since the link opened without one."""
+        return now - (self.opened_at if self.beat_heard_at is None else self.beat_heard_at)
+
+    def heard_adverts(self, now: float) -> None:
+        """Record adverts, with which a peer that withholds its heartbeats keeps the link open."""
+        if self.beat_age(now) >= BEAT_IDLE_SECONDS - _BEAT_JITTER_SECONDS:
+            self.keepalive_at = now
+
+    def withholds_beats(self, now: float) -> bool:
+        """Whether the peer is running, but has stopped confirming its state."""
+        if self.keepalive_at is None or self.beat_age(now) < LAGGING_DIRECT_SECONDS:
+            return False
+        return now - self.keepalive_at <= BEAT_IDLE_SECONDS + 2 * _BEAT_JITTER_SECONDS
+
     def heard_beat(self, beat: m.Beat, now: float, wall_ns: int) -> None:
         """Record a heartbeat's digest, and a clock sample if it echoes a local heartbeat."""
         self._last_beat, self._last_beat_received = beat, wall_ns
-        self.beat_heard_at = now
+        self.beat_heard_at, self.keepalive_at = now, None
         self.peer_digest = beat.digest
         if beat.echo_sent:
             sample = exchange(beat.echo_sent, beat.echo_received, beat.sent_at, wall_ns)

@@ -86,6 +86,8 @@ class ClusterViews:
     others: RemoteView
     routes: Router
     clock: Clock
+    blocked_seconds: Callable[[], float | None]
+    """How long this agent has been unable to publish; None if it can."""
 
     def _origins(self) -> list[OwnOrigin | RemoteOrigin]:
         known: list[OwnOrigin | RemoteOrigin] = [self.own, *self.remotes.values()]
@@ -97,7 +99,7 @@ class ClusterViews:
         """Return one row per known or expected cluster, sorted by name."""
         since = 0 if within is None else self.clock.wall_ns() - int(within * 1e9)
         rows = [self._remote(remote, since) for remote in self.remotes.values()]
-        rows.append(self._row(self.own.origin, self.own.elements, self.own.index, self.own.head))
+        rows.append(self._local())
         known = {row["cluster"] for row in rows}
         missing = self.others.expected() - known
         rows += [self._row(cluster, OriginSet(), None, None) for cluster in missing]
@@ -133,6 +135,13 @@ class ClusterViews:
             "convergence_ms": None,
             "clock_offset_ms": None,
         }
+
+    def _local(self) -> ClusterRow:
+        row = self._row(self.own.origin, self.own.elements, self.own.index, self.own.head)
+        if (seconds := self.blocked_seconds()) is not None:
+            state = Freshness.STALE if seconds >= self.config.stale.after else Freshness.LAGGING
+            row["state"], row["staleness_seconds"] = state.value, round(seconds, 3)
+        return row
 
     def _remote(self, remote: RemoteOrigin, since: int) -> ClusterRow:
         origin = remote.origin

@@ -115,11 +115,9 @@ class Health:
 
     def problems(self) -> list[Problem]:
         """Return the problems that need an operator's attention, each with a hint."""
-        found = [
-            Problem("journal_failing", failing.message, failing.cure)
-            for failing in (self.publisher.failing, self.recorder.failing)
-            if failing is not None
-        ]
+        found = self.publisher.problems()
+        if failing := self.recorder.failing:
+            found.append(Problem("journal_failing", failing.message, failing.cure))
         if self.leadership is not None:
             found += self.leadership.problems()
         found += outdated_view(self.local.source.health())

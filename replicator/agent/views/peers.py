@@ -29,6 +29,7 @@ _UNLINKED: LinkRow = {
     "rtt_ms": None,
     "clock_offset_ms": None,
     "last_beat_age_seconds": None,
+    "withholds_heartbeats": False,
     "digest_equal": None,
     "in_transit": None,
     "bytes_sent": 0,
@@ -116,6 +117,7 @@ class PeerViews:
             "rtt_ms": None if best is None else milliseconds(best.rtt_ns),
             "clock_offset_ms": None if best is None else milliseconds(best.offset_ns),
             "last_beat_age_seconds": None if heard is None else round(now - heard, 3),
+            "withholds_heartbeats": session.withholds_beats(now),
             "digest_equal": None if differing is None else not differing,
             "in_transit": None
             if moving is None
@@ -132,7 +134,7 @@ class PeerViews:
 def converged(peers: list[PeerRow]) -> bool | None:
     """Return whether connected peers have the local state, apart from changes in transit."""
     linked = [peer for peer in peers if peer["state"] == "connected"]
-    if any(peer["digest_equal"] is False for peer in linked):
+    if any(peer["digest_equal"] is False or peer.get("withholds_heartbeats") for peer in linked):
         return False
     if any(peer["in_transit"] and peer["in_transit"]["late"] for peer in linked):
         return False

@@ -79,7 +79,7 @@ class Views:
         problems, standby = self.health.problems(), self.health.failover.standby
         return {
             "agent": self._agent(),
-            "converged": converged(peers),
+            "converged": self.health.publisher.blocked_seconds() is None and converged(peers),
             "digest": self.replica.announcements.digest().hex(),
             "clusters": self.state.clusters(),
             "peers": peers,

@@ -2,7 +2,8 @@
 "use strict";
 
 const DENSE = 12; // with more clusters, each gets one line of text below its name
-const STATES = { unreachable: "disconnected", cluster_unreachable: "pods unreachable" }; // by finding code
+// By finding code.
+const STATES = { never_connected: "not connected", unreachable: "disconnected", cluster_unreachable: "pods unreachable" };
 
 /** Returns the links between clusters. A link is faulty if either end reports a fault. */
 function links() {

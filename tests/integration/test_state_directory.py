@@ -1,0 +1,158 @@
+"""Agents that restart from their state directory, or cannot write to it."""
+
+import asyncio
+import gzip
+
+import pytest
+
+from replicator.api.views import Selection
+from replicator.errors import JournalError
+from testbed.virtual.virtual_loop import in_virtual_time
+from tests.integration.probed_clusterset import ProbedClusterset, probed_clusterset
+
+PAIR = ("iad", "sin")
+
+
+def in_use(agents, at="sin", service="cart"):
+    items = agents[at].views.state.routed(Selection("shop", service))
+    return {item["cluster"] for item in items if item["ready"]}
+
+
+def standing(agents, at):
+    """Return iad's state, and whether the agent says that it has converged."""
+    status = agents[at].views.status()
+    return status["clusters"][0]["state"], status["converged"]
+
+
+def break_disk(agents, name, *, hangs=False):
+    """Fail the journal's writes, with a change pending, until the returned event is set."""
+    journal, repaired = agents[name].journal, asyncio.Event()
+    persist = journal.persist_own
+
+    async def broken(batch):
+        if hangs:
+            await repaired.wait()
+        if not repaired.is_set():
+            raise JournalError("the disk is full", cure="free up space", code="journal_full")
+        return await persist(batch)
+
+    journal.persist_own = broken
+    agents.run_service(name, "new")
+    return repaired
+
+
+@pytest.mark.parametrize("mode", ["directory", "shadow", "none"])
+@in_virtual_time
+async def test_a_dead_cluster_stays_off_after_a_restart_until_it_recovers(tmp_path, capsys, mode):
+    async with ProbedClusterset(tmp_path, PAIR, capsys) as agents:
+        agents.settings["target"] = {"mode": mode, "path": "target"}
+        agents.run_everywhere("cart")
+        await agents.settle()
+        dark = {"iad"}
+        agents.drop(lambda _, pod: pod.cluster in dark)
+        await agents.kill("iad")
+        await asyncio.sleep(10)
+        files = agents.file_versions("sin")
+        await agents.kill("sin")
+        await agents.start("sin")
+        await asyncio.sleep(35)
+        assert (in_use(agents), agents.file_versions("sin")) == ({"sin"}, files)
+        assert "never connected" not in (await agents.doctor("sin", "-o", "wide")).out
+        dark.clear()
+        await agents.until(lambda: in_use(agents) == {"iad", "sin"})
+
+
+@pytest.mark.parametrize(
+    "content", [b"", b"junk", gzip.compress(b'{"version": 2}', mtime=0), None], ids=range(4)
+)
+async def test_an_unusable_checkpoint_is_replaced_with_a_warning(agents, content):
+    path = agents.folder / "mesa/state/checkpoint.json.gz"
+    (path if content is None else path.parent).mkdir(parents=True)
+    if content is not None:
+        path.write_bytes(content)
+    agents.export("fjord", "10.1.0.1")
+    await agents.start_all()
+    await agents.wait_replicated("fjord", "10.1.0.1")
+    assert (await agents.decide("mesa", "weight", "tundra", 50))["durable"]
+    [found] = (await agents.query("mesa", "status"))["findings"]
+    assert (found["code"], found["exit_status"]) == ("checkpoint_discarded", 0)
+    assert b"tundra" in gzip.decompress(path.read_bytes())
+    path.with_name(f"{path.name}.discarded").rename(agents.folder / "elsewhere")
+    assert (await agents.query("mesa", "status"))["findings"] == []
+
+
+async def test_an_unwritable_checkpoint_is_reported_and_routing_continues(agents):
+    (agents.folder / "mesa/state/checkpoint.json.gz.new").mkdir(parents=True)
+    await agents.start_all()
+    await agents.decide("mesa", "weight", "tundra", 50)
+    agents.export("fjord", "10.1.0.1")
+    await agents.wait_replicated("fjord", "10.1.0.1")
+    [found] = (await agents.query("mesa", "status"))["findings"]
+    assert found["code"] == "checkpoint_failing"
+    assert "ConfigMap" not in str(found)
+
+
+@pytest.mark.parametrize("hangs", [False, True])
+@in_virtual_time
+async def test_a_cluster_that_cannot_publish_is_stale_until_it_can(tmp_path, capsys, hangs):
+    async with ProbedClusterset(tmp_path, PAIR, capsys) as agents:
+        agents.settings = {"stale": {"policy": "not-ready", "after": "10s"}}
+        agents.run_everywhere("cart")
+        await agents.settle()
+        repaired = break_disk(agents, "iad", hangs=hangs)
+        await agents.until(lambda: agents["iad"].agent.replica.own.sealing)
+        await asyncio.sleep(4.5)
+        assert (standing(agents, "iad") == ("fresh", True)) is hangs
+        await asyncio.sleep(1)
+        assert standing(agents, "iad") == ("lagging", False)
+        await asyncio.sleep(15)
+        assert standing(agents, "sin") == standing(agents, "iad") == ("stale", False)
+        assert in_use(agents) == {"sin"}
+        [cause] = await agents.causes("sin")
+        assert (cause["code"], cause["clusters"]) == ("journal_failing", ["iad"])
+        repaired.set()
+        await asyncio.sleep(8)
+        assert standing(agents, "sin") == standing(agents, "iad") == ("fresh", True)
+        assert in_use(agents) == {"iad", "sin"}
+
+
+@in_virtual_time
+async def test_full_disks_everywhere_keep_links_and_traffic_and_failover(tmp_path, capsys):
+    async with probed_clusterset(tmp_path, capsys, PAIR, "cart") as agents:
+        before = agents.file_versions("sin"), agents.network.dials.copy()
+        for name in PAIR:
+            break_disk(agents, name)
+        await asyncio.sleep(70)
+        assert standing(agents, "sin") == ("stale", False)
+        assert (agents.file_versions("sin"), agents.network.dials) == before
+        assert "drain" not in (await agents.doctor("sin")).out
+        agents.drop_uplink("iad")
+        await agents.until(lambda: in_use(agents) == {"sin"}, 10)
+
+
+@in_virtual_time
+async def test_withheld_heartbeats_are_no_witness_of_an_outage_but_silence_is(tmp_path, capsys):
+    async with ProbedClusterset(tmp_path, PAIR, capsys) as agents:
+        for name in PAIR:
+            agents.run_service(name, "cart", nodes=["a1"])
+            agents.run_service(name, "unprobed", port=22)
+        await agents.settle()
+        break_disk(agents, "iad")
+        agents.drop_pods(cluster="iad", service="cart")
+        await asyncio.sleep(40)
+        assert in_use(agents, service="unprobed") == {"iad", "sin"}
+        agents.cut_links("iad")
+        await asyncio.sleep(40)
+        assert in_use(agents, service="unprobed") == {"sin"}
+
+
+@in_virtual_time
+async def test_a_peer_that_restarts_meanwhile_sees_that_a_cluster_cannot_publish(tmp_path, capsys):
+    async with probed_clusterset(tmp_path, capsys, PAIR, "cart") as agents:
+        break_disk(agents, "iad")
+        await asyncio.sleep(7)
+        await agents.stop("sin")
+        await agents.start("sin")
+        await asyncio.sleep(15)
+        assert standing(agents, "sin") == ("lagging", False)
+        assert in_use(agents) == {"iad", "sin"}
