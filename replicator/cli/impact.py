@@ -170,14 +170,18 @@ def _unmoved(items: list[Json]) -> list[Json]:
 
 def unmoved_notes(unmoved: list[Json], cluster: str) -> list[str]:
     """Describe the clients that stay on ``cluster``, with one line for each cause and place."""
-    groups: dict[tuple[str, str], list[str]] = {}
+    groups: dict[tuple[str, str, str], list[str]] = {}
     for row in unmoved:
-        groups.setdefault((row["clients_in"], row["cause"]), []).append(row["service"])
+        # xDS applies a weight exactly, so its clients do move.
+        who = (
+            "HTTP discovery and EndpointSlice clients" if row["effect"] == "rounded" else "clients"
+        )
+        groups.setdefault((who, row["clients_in"], row["cause"]), []).append(row["service"])
     return [
-        f"cannot move the local clients of {', '.join(names)}: {cause}"
+        f"cannot move the local {who} of {', '.join(names)}: {cause}"
         if place == cluster
-        else f"cannot move the clients of {', '.join(names)} in {place}: {cause}"
-        for (place, cause), names in groups.items()
+        else f"cannot move the {who} of {', '.join(names)} in {place}: {cause}"
+        for (who, place, cause), names in groups.items()
     ]
 
 

@@ -20,6 +20,7 @@ from typer.main import get_group
 
 from replicator import __version__
 from replicator.cli.examples import examples_of
+from replicator.cli.late_context import with_context_first
 from replicator.errors import (
     CheckFailedError,
     ConfigError,
@@ -99,6 +100,7 @@ _AGENT_COMMANDS = frozenset(COMMANDS) - {
     "node-agent",
 }
 """The commands that may contact an agent."""
+_CONTEXT_COMMANDS = _AGENT_COMMANDS | {"prepare-rollback"}
 _NAME = "replicator"
 _PLUGIN = "kubectl-replicator"
 _STATUSES: tuple[tuple[type[Exception], int], ...] = (
@@ -152,15 +154,27 @@ class _Commands(TyperGroup):
         for name, (_, summary) in COMMANDS.items():
             self.add_command(TyperCommand(name, short_help=summary))
 
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:  # noqa: ANN401  Typer's internal type.
+        """Accept ``--context`` anywhere. ``join`` has its own option of that name."""
+        if not ctx.resilient_parsing and any(word.startswith("--context") for word in args):
+            args = with_context_first(
+                self, args, lambda name: self._load(name) if name in _CONTEXT_COMMANDS else None
+            )
+        return super().parse_args(ctx, args)
+
+    def _load(self, wanted: str) -> object:
+        module = import_module(f"replicator.{COMMANDS[wanted][0]}")
+        app = typer.Typer(rich_markup_mode=None)
+        module.register(app)
+        for name, command in get_group(app).commands.items():
+            _add_examples(command, name)
+            self.commands[name] = command
+        return self.commands[wanted]
+
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:  # noqa: ANN401  Typer's internal type.
         """Load the requested command, for both execution and shell completion."""
         if args[0] in COMMANDS:
-            module = import_module(f"replicator.{COMMANDS[args[0]][0]}")
-            app = typer.Typer(rich_markup_mode=None)
-            module.register(app)
-            for name, command in get_group(app).commands.items():
-                _add_examples(command, name)
-                self.commands[name] = command
+            self._load(args[0])
         elif not ctx.resilient_parsing and (meant := _meant(args)):
             ctx.fail(f"No such command {args[0]!r}. Run `{ctx.command_path} {meant}`.")
         return super().resolve_command(ctx, args)
@@ -268,13 +282,14 @@ def _hint_at_misplaced_option(error: BaseException | None) -> None:
     option = getattr(error, "option_name", None)
     ctx = getattr(error, "ctx", None)
     path = getattr(ctx, "command_path", "").split()
-    has_formats = ctx and any("--output" in one.opts for one in ctx.command.params)
+    parameters = ctx.command.params if ctx else ()
+    has_formats = any("--output" in one.opts for one in parameters)
     if has_formats and option in {"--json", "--yaml", "--wide", "--format"}:
         _print_error(f"use -o {'FORMAT' if option == '--format' else option[2:]}")
     if not _AGENT_COMMANDS.intersection(path):
         return
-    if option == "--context":
-        _print_error("put --context before the command")
+    if option == "--at" and not any(option in one.opts for one in parameters):
+        _print_error("agents do not forward this command; use that cluster's --context or --agent")
     elif option in {"--namespace", "-n"}:
         _print_error(
             f"put {option} before the command to set the agents' namespace; "

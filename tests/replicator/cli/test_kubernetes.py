@@ -102,9 +102,36 @@ def test_the_kubectl_plugin_uses_the_current_context(tools: Path) -> None:
     assert calls(tools)[0][0][:4] == ["get", "pods", "--namespace", "replicator-system"]
 
 
-def test_a_global_option_after_the_command_gets_a_hint(capsys: Capture) -> None:
-    done = run(capsys, "doctor", "--context", "east")
-    assert (done.status, "put --context before the command" in done.err) == (2, True)
+@pytest.mark.parametrize(
+    "line",
+    [
+        "services --context east -o json",
+        "-n status config show --context=east",
+        "--context west endpoints -n shop --context east",
+    ],
+)
+def test_context_after_the_command_selects_the_cluster(capsys, tools, line):
+    assert run(capsys, *line.split()).status == 0
+    assert calls(tools)[0][0][:2] == ["--context", "east"]
+    assert "shop" not in calls(tools)[0][0]
+
+
+@pytest.mark.parametrize(
+    ("line", "status"),
+    [
+        ("status --context", 2),
+        ("status -o --context east", 2),
+        ("status -- --context east", 2),
+        ("status --context east --help", 0),
+    ],
+)
+def test_context_as_a_value_or_without_a_use_runs_no_kubectl(capsys, tools, line, status):
+    assert run(capsys, *line.split()).status == status
+    assert not (tools / "log").exists()
+
+
+def test_a_misplaced_option_gets_a_hint(capsys: Capture) -> None:
+    assert "that cluster's --context or --agent" in run(capsys, "endpoints", "--at", "east").err
     assert "name a service as NAMESPACE/SERVICE" in run(capsys, "explain", "-n", "shop", "cart").err
     assert "before the command" not in run(capsys, "doctor", "--contest", "east").err
     assert "before the command" not in run(capsys, "init", "--context", "east").err
