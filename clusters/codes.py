@@ -175,6 +175,9 @@ Code = Literal[
     "bad_manifest",  # A Kubernetes manifest is invalid.
     "annotation_ignored",  # Warning: `replicator.dev/global` or `replicator.dev/export` is misspelled, has an invalid value, is set as a label or is on the wrong object. The first five cases are shown.
     "export_ignored",  # Warning: a ServiceExport has no Service, the Service has the type ExternalName, or `source.export` expects the other way to export.
+    "policy_ignored",  # Warning: the files of `target.mode: directory` do not follow a Service's routing policy. Set the mode to `mcs`.
+    "endpoints_ignored",  # Warning: an EndpointSlice in the source directory hides addresses of its service's Endpoints object.
+    "needs_api_server",  # Warning: an object or annotation in the source directory works only on Kubernetes.
     "file_ignored",  # Warning: a file or link in the source directory is not read. Check its name.
     "target_unwritable", "bad_name",  # The target directory is not writable, or an object has no valid file name.
     "exists", "not_written",  # An output file already exists or cannot be written.

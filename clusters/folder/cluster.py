@@ -137,6 +137,11 @@ class DirectoryCluster:
     def owned(self, key: ServiceKey) -> tuple[Manifest, ...]:
         return () if self._target is None else self._target.catalog.owned(key)
 
+    @property
+    def source_catalog(self) -> ServiceCatalog | None:
+        """The objects of the source directory, for reading only."""
+        return None if self._source is None else self._source.catalog
+
     def ignored_files(self) -> list[str]:
         """Return warnings about source paths that are not read."""
         return [] if self._source is None else self._source.ignored

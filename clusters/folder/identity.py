@@ -19,15 +19,19 @@ UID_FILE = ".replicator-uid"
 _MAX_BYTES = 100
 
 
+def read_uid(directories: Sequence[Path]) -> str | None:
+    """Return the first UID found in ``directories``. Raises like :func:`read_or_make_uid`."""
+    return next(filter(None, (_read(directory / UID_FILE) for directory in directories)), None)
+
+
 def read_or_make_uid(directories: Sequence[Path]) -> str:
     """Return the first UID found in ``directories``, or create one in the first writable one.
 
     No directory is created, because an unmounted volume must not look empty. Raises
     :class:`~clusters.errors.ClusterUnavailableError` if the file is corrupt or cannot be created.
     """
-    for directory in directories:
-        if (found := _read(directory / UID_FILE)) is not None:
-            return found
+    if (found := read_uid(directories)) is not None:
+        return found
     if not os.path.isdir(directories[0]):  # noqa: PTH112 - never raises
         message = f"the directory {directories[0]} does not exist"
         raise ClusterUnavailableError(message, cure="create it")

@@ -502,6 +502,24 @@ class ServiceCatalog:
         leftovers = sorted(str(ref) for ref, one in filled.items() if one.from_selector)
         return beside_unmanaged(service, leftovers) if filled else service
 
+    def superseded_addresses(self, key: ServiceKey) -> list[str]:
+        """Return the addresses of an Endpoints object that its service's slices hide (rule E9)."""
+        if not self.has("Endpoints", key) or not self._slice_count(key):
+            return []
+        found = {Role.ENDPOINTS: set[str](), Role.SLICE: set[str]()}
+        for record in self._by_service[key].values():
+            if record.role in found:
+                found[record.role].update(one.endpoint.address for one in record.content.claims)
+        return sorted(found[Role.ENDPOINTS] - found[Role.SLICE])
+
+    def has(self, kind: str, key: ServiceKey) -> bool:
+        """Return whether an object of this kind has the service's name."""
+        return Reference(kind, *key) in self._objects
+
+    def named(self, kind: str) -> set[ServiceKey]:
+        """Return the namespace and name of each object of a kind."""
+        return {ServiceKey(ref.namespace, ref.name) for ref in self._objects if ref.kind == kind}
+
     def pods(self) -> Mapping[str, Mapping[Reference, str]]:
         """Return a live view of the local pods by address, with the slices that list them."""
         return self._addresses.pods

@@ -35,7 +35,7 @@ async def open_clusters(
 ) -> tuple[Cluster, Cluster | None]:
     """Return the source and the optional target, which may be the same object."""
     source, target = config.source, config.target
-    written = target.path if target.form == "directory" else None
+    written = config.target_directory
     if source.kind == "directory":
         both = _directory(config, clock, source.path, written)
         return both, both if written is not None else None
@@ -116,7 +116,7 @@ def open_checkpoint(config: Config, source: Cluster) -> Store:
 def open_node_agents(config: Config, source: Cluster, clock: Clock) -> tuple[Store, Nodes] | None:
     """Return the ConfigMap that node agents read, and the node agents; None if there are none."""
     name, namespace = config.target.node_agents, config.lease.namespace
-    if name is None or config.target.mode != "mcs":
+    if name is None or config.target.mode != "mcs" or config.source.kind != "kubernetes":
         return None
     cluster = cast("KubernetesCluster", source)
     # The chart owns this ConfigMap, and Helm refuses to adopt one that the agent has recreated.

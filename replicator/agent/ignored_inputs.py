@@ -9,12 +9,15 @@ from itertools import islice
 import structlog
 
 from clusters.addresses import opt_in_range
+from clusters.base import Cluster
 from clusters.clock import Clock
 from clusters.folder.cluster import DirectoryCluster
 from clusters.folder.walk import IGNORED_CURE
+from clusters.model import ServiceKey
 from clusters.problem import Problem
 from replicator.agent.failed_opt_ins import FailedOptIns
 from replicator.agent.failover import ProbeSettings
+from replicator.agent.ignored_manifests import ignored_objects, ignored_policy, keys_of
 from replicator.agent.local_cluster import LocalCluster
 from replicator.config import Config
 from replicator.config.references import unmatched_settings
@@ -46,6 +49,7 @@ class IgnoredInputs:
     def problems(self) -> list[Problem]:
         """Return the current warnings."""
         inputs = [*self._settings(), *self._files(), *FailedOptIns(self.local).problems()]
+        inputs += manifest_problems(self.config, self.local.source)
         return [*inputs, *self._not_exported(), *self._not_imported()]
 
     async def log(self, clock: Clock) -> None:
@@ -108,6 +112,18 @@ class IgnoredInputs:
                     "; ".join(cures),
                     clusters=(cluster,),
                 )
+
+
+def manifest_problems(
+    config: Config, source: Cluster, only: ServiceKey | None = None
+) -> Iterator[Problem]:
+    """Report the manifests that lack their effect, of all services or ``only`` one."""
+    if config.target.mode == "directory":
+        for key in [only] if only else sorted(source.services()):
+            yield from ignored_policy(config, source.local(key))
+    if isinstance(source, DirectoryCluster) and (catalog := source.source_catalog):
+        for key in [only] if only else keys_of(catalog):
+            yield from ignored_objects(config, catalog, key)
 
 
 def _import_cure(cluster: str, address: str) -> str:

@@ -11,7 +11,7 @@ from clusters.base import Apply, Cluster
 from clusters.clock import Clock
 from clusters.concurrency import Concurrency
 from clusters.defects import Defects
-from clusters.model import Endpoints, Priority, ServiceKey, SliceChange
+from clusters.model import Endpoints, ExportValidity, Priority, ServiceKey, SliceChange
 from clusters.settings import NamespaceFilter
 from clusters.work_queue import WorkQueue
 from replicator.agent.cilium import CiliumCheck
@@ -79,6 +79,9 @@ class ImportPipeline:
         self.queue: WorkQueue[ServiceKey] = WorkQueue(
             clock, concurrency=Concurrency(config.target.max_concurrent_writes)
         )
+        self._unread: set[ServiceKey] = set()
+        """Written services whose Service may be in a file that has been invalid since startup."""
+        files = config.target_directory is not None
         settings = InventorySettings(
             cluster=config.cluster,
             mcs=self._mode == "mcs",
@@ -86,7 +89,9 @@ class ImportPipeline:
             guard=config.guard,
             allowed=config.allowed,
             namespaces=config.target.namespaces,
-            fallback=config.target.fallback,
+            # A directory has no Cilium to detect, and no kube-proxy to suggest the setting for.
+            fallback=bool(config.target.fallback) if files else config.target.fallback,
+            files=files,
         )
         self.planner = build_planner(
             settings,
@@ -144,6 +149,9 @@ class ImportPipeline:
     ) -> Sequence[SliceChange]:
         if self.companions is not None and (companion := companion_in(key)):
             return self.companions.plan(companion)
+        if key in self._unread and self._source.local(key).standing is ExportValidity.NO_SERVICE:
+            return ()
+        self._unread.discard(key)
         return () if self._target is None else self.planner.plan(key, refusal, again)
 
     async def run(self) -> None:
@@ -152,6 +160,8 @@ class ImportPipeline:
         if self._target is not None:
             await self._target.wait_synced()
             self.planner.rerouting.update(self._target.owned_services())
+            if self._mode == "mcs" and self._source.health().partial:
+                self._unread = set(self._target.owned_services())
         self.review()
         self.started = True
         async with asyncio.TaskGroup() as group:
@@ -159,7 +169,8 @@ class ImportPipeline:
                 group.create_task(self.writer.run())
             if self.companions is not None:
                 group.create_task(self.defects.keep("storing node ports", self.companions.run))
-            if self._mode == "mcs" and self.inventory.settings.fallback:
+            settings = self.inventory.settings
+            if settings.mcs and settings.fallback and not settings.files:
                 cluster = cast("KubernetesCluster", self._source)
                 check = partial(self.cilium.run, cluster.api_resources)
                 group.create_task(self.defects.keep("detecting Cilium", check))
@@ -210,6 +221,8 @@ class ImportPipeline:
         if self._mode == "mcs" and (now >= self._next_crd_poll or not self.inventory.listed):
             self._next_crd_poll = now + _CRD_POLL_SECONDS
             self.defects.step("checking for the ServiceImport CRD", self._poll_import_crd)
+        if self._unread:
+            self.defects.step("waiting for invalid source files", self._release_unread)
         if self.shadow is not None:
             self.defects.step("judging the canary", self._judge_canary)
         self.inventory.staleness.silence.note_running(now)
@@ -218,6 +231,11 @@ class ImportPipeline:
         if self.companions is not None:
             self.defects.step("reviewing companions", self.companions.review)
         self.defects.review()
+
+    def _release_unread(self) -> None:
+        if not self._source.health().partial:
+            self.write(self._unread)
+            self._unread = set()
 
     def _judge_canary(self) -> None:
         if self.shadow is not None and self.writer is not None:

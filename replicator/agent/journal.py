@@ -17,6 +17,7 @@ import fcntl
 import os
 import sqlite3
 from collections.abc import Iterable, Sequence
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 from zlib import crc32
@@ -27,6 +28,7 @@ from replicator.agent.database import Database, check_of, corrupt, explain_os
 from replicator.errors import JournalError
 from replicator.replication.effects import Store
 
+OWN_FILE = "own.db"
 _ROWS_AT_ONCE = (512, 32, 4, 1)
 _REMOVE = 1
 _OWN_SCHEMA = f"""
@@ -111,7 +113,7 @@ class Journal:
         ``journal_corrupt``, ``journal_failed``.
         """
         lock = _lock_directory(folder)
-        own = Database(folder / "own.db", _OWN_SCHEMA, synchronous="FULL")
+        own = Database(folder / OWN_FILE, _OWN_SCHEMA, synchronous="FULL")
         remote = Database(folder / "remote.db", _REMOTE_SCHEMA, synchronous="NORMAL")
         journal = cls(folder, lock, own, remote)
         try:
@@ -189,6 +191,19 @@ class Journal:
         if lock >= 0:
             (self._folder / "agent.pid").unlink(missing_ok=True)
             os.close(lock)
+
+
+def peek(folder: Path, key: str) -> bytes | None:
+    """Return a metadata value of a cleanly closed journal, or None, without locking it."""
+    if os.path.lexists(folder / f"{OWN_FILE}-wal"):
+        return None
+    uri = f"{(folder / OWN_FILE).absolute().as_uri()}?mode=ro&immutable=1"
+    try:
+        with closing(sqlite3.connect(uri, uri=True)) as rows:
+            row = rows.execute("SELECT value FROM facts WHERE name = ?", (key,)).fetchone()
+    except sqlite3.Error:
+        return None
+    return row[0] if row and isinstance(row[0], bytes) else None
 
 
 def _lock_directory(folder: Path) -> int:

@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from clusters.clock import Clock, SystemClock
-from clusters.folder.walk import IGNORED_CURE, walk_below
 from replicator.agent.heap import COLLECT_AFTER, keep_trimmed
 from replicator.agent.log import log_to_stderr
 from replicator.cli.compat import lock_source
@@ -190,8 +189,10 @@ def _warn_of_ignored_inputs(config: Config) -> None:
             "knows keys, operators and indirectly connected clusters"
         )
     if config.source.kind == "directory" and config.source.path is not None:
-        for message in sorted(walk_below(config.source.path).ignored):
-            warn(f"warning: {message}; {IGNORED_CURE}")
+        from replicator.cli.source_check import source_warnings  # noqa: PLC0415 - slow to import
+
+        for message in source_warnings(config, config.source.path):
+            warn(f"warning: {message}")
 
 
 def check_config(

@@ -135,7 +135,8 @@ def explain(
     if not _has_endpoints(document):
         raise no_endpoint(connect(agent), subject, f"{namespace}/{name}", document)
     if probe:
-        check_probes(document["probe"], subject)
+        source = connect(agent).config().get("source") or {}
+        check_probes(document["probe"], subject, kubernetes=source.get("kind") != "directory")
 
 
 def _check_explained(document: Json, output: Format) -> None:

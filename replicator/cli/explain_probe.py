@@ -12,6 +12,7 @@ from replicator.console import tables as c
 from replicator.console.output import Format, say, show_rows
 from replicator.diagnosis.mtu_findings import black_hole, mtu_cure
 from replicator.diagnosis.probe_findings import NODE_PORT_HINT
+from replicator.diagnosis.without_kubernetes import reworded
 from replicator.errors import CheckFailedError
 from replicator.formats import Json
 
@@ -88,7 +89,7 @@ def show_probes(report: Json, output: Format) -> None:
         say(f"Skipped in {one['cluster']}: {one['message']}.")
 
 
-def check_probes(report: Json, subject: str) -> None:
+def check_probes(report: Json, subject: str, *, kubernetes: bool = True) -> None:
     """Raise :class:`CheckFailedError` for a failed connection, a black hole or no attempt."""
     results = report["results"]
     if not results:
@@ -109,7 +110,9 @@ def check_probes(report: Json, subject: str) -> None:
         if all(result["result"] == "refused" for result in failed):
             cure = "check the Service's targetPort there, and on which port and address the pods "
             cure += f"listen; a firewall or policy may also reject connections; {NODE_PORT_HINT}"
-        raise CheckFailedError(message, cure=cure, code="probe_failed")
+        raise CheckFailedError(
+            message, cure=cure if kubernetes else reworded(cure), code="probe_failed"
+        )
     if holes := [one for one in report.get("mtu") or [] if one["result"] == "black_hole"]:
         clusters = ", ".join(sorted({one["cluster"] for one in holes}))
         cure = mtu_cure(min(one["passes"] or 0 for one in holes))

@@ -228,11 +228,7 @@ def _conflicts(config: Config) -> Iterator[tuple[Place, str]]:
     source, target, stale, limits = config.source, config.target, config.stale, config.limits
     if source.kind == "directory" and source.path is None:
         yield ("source", "path"), "is missing; set it to a directory of manifests"
-    if target.mode == "directory" and target.path is None:
-        yield ("target", "path"), "is missing; set it to the output directory"
-    if target.form in {"mcs", "endpointslices"} and source.kind != "kubernetes":
-        needs = "a source of kind kubernetes" + (" or target.path" * (target.mode == "shadow"))
-        yield ("target", "mode"), f"{target.mode} needs {needs}"
+    yield from _target_errors(config)
     if source.advertise != "pods" and source.kind != "kubernetes":
         yield ("source", "advertise"), f"{source.advertise} needs a source of kind kubernetes"
     elif source.advertise != "pods" and source.export == "all":
@@ -248,6 +244,17 @@ def _conflicts(config: Config) -> Iterator[tuple[Place, str]]:
         yield ("limits", "links_per_peer"), "must not exceed limits.links"
     yield from _peer_errors(config)
     yield from _overlaps(config)
+
+
+def _target_errors(config: Config) -> Iterator[tuple[Place, str]]:
+    """Yield an error if the target mode has nowhere to write."""
+    kind, target = config.source.kind, config.target
+    if target.mode == "directory" or (target.mode, kind) == ("mcs", "directory"):
+        if target.path is None:
+            yield ("target", "path"), "is missing; set it to the output directory"
+    elif target.form in {"mcs", "endpointslices"} and kind != "kubernetes":
+        other = {"mcs": " or directory", "shadow": " or target.path"}.get(target.mode or "", "")
+        yield ("target", "mode"), f"{target.mode} needs a source of kind kubernetes{other}"
 
 
 def _source_errors(config: Config) -> Iterator[tuple[Place, str]]:
@@ -279,8 +286,8 @@ def _overlaps(config: Config) -> Iterator[tuple[Place, str]]:
     folders = [("state", config.state)]
     if config.source.kind == "directory" and config.source.path:
         folders.append(("source.path", config.source.path))
-    if config.target.form == "directory" and config.target.path:
-        folders.append(("target.path", config.target.path))
+    if config.target_directory:
+        folders.append(("target.path", config.target_directory))
     for (other, above), (key, path) in combinations(folders, 2):
         if path.is_relative_to(above) or above.is_relative_to(path):
             what = f"{path} overlaps with {other}; use separate, non-nested directories"

@@ -37,6 +37,12 @@ def unmatched_settings(config: Config, seen: Collection[str] = ()) -> Iterator[P
             "target.fallback has no effect: this agent writes no global Services",
             "set target.mode to mcs, or remove target.fallback",
         )
+    if config.target.node_agents and config.source.kind != "kubernetes":
+        yield Problem(
+            "unmatched_setting",
+            "target.node_agents has no effect without an API server, so no connection is closed",
+            "remove target.node_agents",
+        )
     known = {config.cluster, *(peer.cluster for peer in config.peers), *seen}
     for setting, kind, name in _references(config):
         if name in known:

@@ -188,8 +188,8 @@ class Target(Section):
     to `directory` if `target.path` is set, otherwise to `none`. The deprecated `endpointslices`
     writes plain EndpointSlices for every remote Service."""
     path: Path | None = None
-    """Output directory in `directory` mode. In `shadow` mode, a directory to compare with instead
-    of the cluster."""
+    """Output directory in `directory` mode, which ignores routing policy, and in `mcs` mode with a
+    `directory` source. In `shadow` mode, a directory to compare with instead of the cluster."""
     namespaces: NamespaceFilter = Field(default_factory=NamespaceFilter)
     canary: tuple[NamespacePattern, ...] = ()
     """Patterns of the namespaces in which `shadow` mode does write, for a gradual migration."""
@@ -369,6 +369,13 @@ class Config(Section):
     def allowed(self) -> AllowLists:
         """The `networks` and `accept` restrictions on imported endpoints."""
         return AllowLists(self.cluster, self.networks, self.accept)
+
+    @property
+    def target_directory(self) -> Path | None:
+        """The directory that takes the place of an API server as the target, if any."""
+        form = self.target.form
+        is_used = form == "directory" or (form == "mcs" and self.source.kind == "directory")
+        return self.target.path if is_used else None
 
     def deprecations(self) -> Iterator[str]:
         """Yield a warning for each deprecated setting in use."""

@@ -39,7 +39,9 @@ def build_planner(  # noqa: PLR0913 - injected dependencies
     ``queue`` is the plan writer's. In shadow mode, ``shadow`` wraps the renderer.
     """
     _, target = clusters
-    renderer: Renderer = ObjectRenderer(settings.namespaces, clock.wall_ns, others.member)
+    renderer: Renderer = ObjectRenderer(
+        settings.namespaces, clock.wall_ns, others.member, files=settings.files
+    )
     owned = _nothing_owned if target is None else target.owned
     if shadow is not None:
         renderer = shadow(renderer)

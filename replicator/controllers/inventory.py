@@ -44,6 +44,8 @@ class InventorySettings:
     namespaces: NamespaceFilter = field(default_factory=NamespaceFilter)
     fallback: bool | Literal["auto"] | None = False
     """None if ``target.fallback`` is not set: it is off, and ``doctor`` suggests it."""
+    files: bool = False
+    """The target is a directory, which holds nothing but EndpointSlices."""
 
 
 class Inventory:

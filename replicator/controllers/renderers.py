@@ -10,7 +10,7 @@ from clusters.model import ChangeOp, Endpoints, Manifest, ServiceKey, SliceChang
 from clusters.multicluster.conditions import export_change, instant
 from clusters.multicluster.plan import Circumstances, managed, observed_of
 from clusters.multicluster.plan import full_plan as import_plan
-from clusters.names import NOWHERE, SliceOwner, is_joined
+from clusters.names import NOWHERE, SliceOwner, is_joined, source_cluster_of
 from clusters.settings import NamespaceFilter
 from clusters.slices.plan import full_plan
 from clusters.slices.plan_cache import PlanCaches
@@ -59,9 +59,18 @@ class ObjectRenderer:
     """Renders the slices of every written output, and the objects of the MCS API."""
 
     def __init__(
-        self, namespaces: NamespaceFilter, wall_ns: Callable[[], int], member: Callable[[str], bool]
+        self,
+        namespaces: NamespaceFilter,
+        wall_ns: Callable[[], int],
+        member: Callable[[str], bool],
+        *,
+        files: bool = False,
     ) -> None:
-        """``member(cluster)`` says whether a cluster may belong to the clusterset."""
+        """``member(cluster)`` says whether a cluster may belong to the clusterset.
+
+        ``files`` means that the target is a directory.
+        """
+        self._files = files
         self._namespaces = namespaces
         self._wall_ns = wall_ns
         self._member = member
@@ -95,6 +104,10 @@ class ObjectRenderer:
         else:
             self._slice_memories.pop(routed.key, None)
             writes = _deletes(joined)
+        if self._files:
+            # These remain from mode `directory`, and would keep forbidden and dead clusters ready.
+            # The slices that replace them are not written while their cluster is unconfirmed.
+            writes += _deletes([m for m in rest if source_cluster_of(m) not in view.unconfirmed])
         if view.imported is None or (view.imported.merged is None and not rest):
             self._import_memories.pop(routed.key, None)
             return writes

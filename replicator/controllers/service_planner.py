@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence
 
 from clusters.clock import Clock
-from clusters.model import Priority, Remark, ServiceKey, SliceChange
+from clusters.model import ExportValidity, Priority, Remark, ServiceKey, SliceChange
 from clusters.names import API_VERSION, IMPORT_KIND
 from clusters.problem import Problem
 from clusters.work_queue import WorkQueue
@@ -101,7 +101,7 @@ class ServicePlanner:
             results[output] = routes[output], [*results[output][1], gap]
         reports = self._reports(view, results, retention)
         self.warn(key, "routes", [warning for report in reports for warning in report.warnings])
-        events = self._events.plan(key, reports, moved=moved)
+        events = [] if settings.files else self._events.plan(key, reports, moved=moved)
         return [*changes, *events] if self.renderer.writes(key) else changes
 
     def warn(self, key: ServiceKey, topic: str, warnings: Sequence[Remark]) -> None:
@@ -125,7 +125,7 @@ class ServicePlanner:
             route, warnings = results[Output.GLOBAL]
             warnings = [*own, *warnings, *addresses]
             reports.append(ServiceReport("v1", "Service", view.local.uid, warnings, route.summary))
-        elif own and view.local.uid:
+        elif own and (view.local.uid or self._is_declared_in_file(view)):
             reports.append(ServiceReport("v1", "Service", view.local.uid, own, None))
         if view.imported is None or (manifest := view.imported.manifest) is None:
             return reports
@@ -138,6 +138,11 @@ class ServicePlanner:
             warnings = [*import_warnings(view), *warnings, *addresses]
             reports.append(ServiceReport(version, IMPORT_KIND, uid, warnings, route.summary))
         return reports
+
+    def _is_declared_in_file(self, view: ServiceView) -> bool:
+        """Whether the Service exists, although it has no UID."""
+        exists = view.local.standing is not ExportValidity.NO_SERVICE
+        return exists and self.inventory.settings.files
 
     def problems(self) -> list[Problem]:
         """Report unknown and unconfirmed clusters, and held withdrawals."""

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from itertools import islice
 from operator import attrgetter
 
-from clusters.model import Remark
+from clusters.model import LocalService, Remark
 from clusters.reading.combining import port_sets
 from replicator.controllers.service_view import ServiceView, matching_ports
 from replicator.routing.model import Output
@@ -15,9 +15,8 @@ _NAMED = 5
 _ADDRESS = attrgetter("address")
 
 
-def service_warnings(view: ServiceView) -> Iterator[Remark]:
-    """Return the warnings that concern the local Service object."""
-    local = view.local
+def declaration_warnings(local: LocalService) -> Iterator[Remark]:
+    """Return the warnings that follow from the local objects alone."""
     if local.misplaced and local.export is not None:
         yield Remark(
             "PolicyHasNoEffect",
@@ -28,6 +27,12 @@ def service_warnings(view: ServiceView) -> Iterator[Remark]:
         )
     if local.joined is not None:
         yield from local.joined.remarks
+
+
+def service_warnings(view: ServiceView) -> Iterator[Remark]:
+    """Return the warnings that concern the local Service object."""
+    local = view.local
+    yield from declaration_warnings(local)
     if local.joined is not None and Output.GLOBAL in view.outputs:
         found, sources = [], dict(view.remote)
         if local.joined.backend is not None:

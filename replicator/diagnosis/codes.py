@@ -153,6 +153,9 @@ DECLARED: dict[tuple[Code, ...], Rule] = {
     ("agent_crashing", "decisions_near_limit"): Rule(Trait.WARNING | Trait.LASTING),
     ("addresses_not_exported", "addresses_not_imported", "imports_waiting"): Rule(Trait.WARNING),
     ("annotation_ignored", "export_ignored"): Rule(Trait.WARNING | Trait.OWN_ENTRY),
+    ("policy_ignored", "endpoints_ignored", "needs_api_server"): Rule(
+        Trait.WARNING | Trait.LASTING | Trait.OWN_ENTRY
+    ),
     ("file_ignored", "unmatched_setting"): Rule(Trait.WARNING),
     ("certificate_id_refused", "xds_unknown_resource"): Rule(Trait.WARNING),
     ("fallback_on_cilium", "node_not_covered"): Rule(Trait.WARNING),

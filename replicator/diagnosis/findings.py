@@ -22,6 +22,7 @@ from replicator.diagnosis.mtu_findings import of_mtu, untested_mtu
 from replicator.diagnosis.probe_findings import of_local_cluster, of_path
 from replicator.diagnosis.services import TRACED_WARNINGS, of_traces
 from replicator.diagnosis.undrain_advice import TO_END, without_undrain
+from replicator.diagnosis.without_kubernetes import has_source_directory, reworded
 from replicator.formats import Json
 from replicator.routing.reasons import UNREACHABLE_REASONS, wording_of
 from replicator.units import moment, spoken
@@ -296,7 +297,9 @@ def _of_routing(status: Status, others: list[Finding]) -> Iterator[Finding]:
             yield Finding("service_warning", message)
 
 
-def _keyed(finding: Finding) -> Finding:
+def _keyed(finding: Finding, status: Status) -> Finding:
+    if has_source_directory(status):
+        finding = reworded(finding)
     kind = "gone" if finding.has(Trait.GONE) else finding.code
     return replace(finding, key=f"{kind} {finding.key or finding.about or finding.message}")
 
@@ -304,7 +307,7 @@ def _keyed(finding: Finding) -> Finding:
 def assess(status: Status) -> list[Finding]:
     """Return the distinct faults and warnings in a ``/v1/status`` document, most severe first."""
     others = list(_all(status))
-    found = {one.message: _keyed(one) for one in (*_of_routing(status, others), *others)}
+    found = {one.message: _keyed(one, status) for one in (*_of_routing(status, others), *others)}
     return sorted(found.values(), key=lambda finding: -finding.exit_status)
 
 
@@ -382,7 +385,7 @@ def notices_of(status: Status) -> list[Finding]:
         else:
             cure = "set target.fallback to auto so that kube-proxy fails over by itself"
             found.append(Finding("fallback_unset", message, f"{cure}, {hide}"))
-    return [_keyed(one) for one in found]
+    return [_keyed(one, status) for one in found]
 
 
 def with_findings(status: Status) -> Json:

@@ -14,6 +14,7 @@ from replicator.diagnosis.steps import Trace
 from replicator.diagnosis.tls_causes import differing_bundles
 from replicator.diagnosis.tls_facts import TlsFacts, tls_facts
 from replicator.diagnosis.undrain_advice import without_undrain
+from replicator.diagnosis.without_kubernetes import has_source_directory
 from replicator.errors import ReplicatorError
 from replicator.units import listed
 
@@ -57,6 +58,7 @@ class Diagnosis:
     """The clusters in which its clients use only database members, which no drain moves."""
     members: Mapping[str, Sample] = field(default_factory=dict)
     """The services whose members in each cluster have DNS names for its clients."""
+    has_source_directory: bool = False
 
 
 Reports = Mapping[str, Diagnosis | ReplicatorError]
@@ -92,6 +94,7 @@ def diagnosis_of(status: StatusResponse) -> Diagnosis:
         relayed=frozenset(str(row.get("cluster")) for row in fresh) - chosen,
         unexported=unexported_of(status),
         tls=tls_facts(status),
+        has_source_directory=has_source_directory(status),
         only_members=frozenset(str(row["cluster"]) for row in members if row["only"]),
         members={str(row["cluster"]): Sample.of(row["services"]) for row in members},
         drain_leaves={

@@ -13,6 +13,7 @@ from replicator.diagnosis.probe_findings import NODE_PORT_HINT
 from replicator.diagnosis.reports import Reports, answered
 from replicator.diagnosis.root_causes import Observation, RootCause, has_expired, union_of
 from replicator.diagnosis.steps import Step
+from replicator.diagnosis.without_kubernetes import reworded
 from replicator.protocol.renewal_advice import renewal_commands
 from replicator.units import listed, plural
 
@@ -359,6 +360,10 @@ def _consequences(cause: RootCause, reports: Reports) -> Iterator[str]:
 def words_of(cause: RootCause, reports: Reports) -> Words:
     """Return the subject, message, advice and details that ``doctor`` shows for a root cause."""
     words = _WORDS.get(cause.kind, _other)(cause)
-    return words._replace(
-        details=tuple(filter(None, (*words.details, *_consequences(cause, reports))))
-    )
+    texts = [words.message, words.cure, *words.details, *_consequences(cause, reports)]
+    views = answered(reports)
+    involved = views.keys() & {name for one in cause.evidence for name in one.path}
+    if involved and all(views[name].has_source_directory for name in involved):
+        texts = reworded(texts)
+    message, cure, *details = texts
+    return Words(words.subject, message, cure, tuple(filter(None, details)))

@@ -196,7 +196,11 @@ def plan_objects(
     if config is not None:
         namespaces, fallback = config.target.namespaces, bool(config.target.fallback)
         settings = replace(
-            settings, allowed=config.allowed, namespaces=namespaces, fallback=fallback
+            settings,
+            allowed=config.allowed,
+            namespaces=namespaces,
+            fallback=fallback,
+            files=config.source.kind == "directory" and config.target.mode == "mcs",
         )
     target = _FileCluster(settings, config, existing)
     guessed, warnings = _assumed_exports(inputs, target) if mcs else ({}, [])
@@ -205,7 +209,7 @@ def plan_objects(
     clusters = (cast("Cluster", target),) * 2
     planner = build_planner(settings, clusters, others, clock, inventory_type=_FileInventory)
     inventory = planner.inventory
-    inventory.listed, inventory.imports_served = True, mcs
+    inventory.listed, inventory.imports_served = True, mcs and not settings.files
     planned = Planned(warnings + others.warnings)
     for key in sorted(inventory.services() | others.local.keys() | target.owned_services()):
         before = target.objects(key)

@@ -17,5 +17,6 @@ def renewal_commands(cluster: str, host: str = "HOST") -> str:
         f"in the directory that init created, run `rm {cluster}/tls.crt {cluster}/tls.key`, "
         f"`replicator pki issue {cluster} --ca ca --cluster {cluster} --host {host}` and, "
         f"on Kubernetes, `replicator join . --context {cluster}`; "
+        "elsewhere, copy both files to the agent; "
         "with cert-manager or SPIRE, check that issuer instead"
     )

@@ -25,6 +25,7 @@ EXTENDED = (
     "crdt/testing/test_real_stores.py",
     "explorer/*",
     "integration/*",
+    "modes/*",
     "replicator/companions/test_service_changes.py",
     "replicator/lab/simulation/test_determinism.py",
     "replicator/lab/simulation/test_routing.py",

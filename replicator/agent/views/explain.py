@@ -18,6 +18,7 @@ from clusters.names import source_cluster_of
 from clusters.slices.plan import MOST_PORT_SETS
 from crdt import Stamp, Version
 from replicator.agent.failover import ProbeSettings
+from replicator.agent.ignored_inputs import manifest_problems
 from replicator.agent.local_cluster import LocalCluster
 from replicator.agent.mtu_tests import MtuTests
 from replicator.agent.views.explain_probe import probe_service
@@ -30,6 +31,7 @@ from replicator.api.schema.explain import ExplainedEndpoint, Explanation
 from replicator.api.schema.explain_probe import ProbeReport
 from replicator.config import Config
 from replicator.controllers.shadow import OURS, ShadowDifference
+from replicator.diagnosis.without_kubernetes import reworded
 from replicator.formats.items import item_of
 from replicator.formats.status import Difference
 from replicator.origins.elements import (
@@ -96,7 +98,7 @@ class Explanations:
                     f"An internal error keeps {cluster} from publishing {key}, so its last written "
                     f"endpoints stay in use. Run `replicator doctor` for the error."
                 )
-        return found
+        return reworded(found) if self.config.source.kind == "directory" else found
 
     def _unexplained(self, key: ServiceKey, address: str | None) -> Explanation:
         return {
@@ -134,6 +136,7 @@ class Explanations:
             removed = {} if address is None else self.feed.removed()
             notes = [*self._missing(key, address, removed), *notes]
         reader, warnings = self.facts(), list(routes.warnings())
+        warnings += (f"{one}." for one in manifest_problems(self.config, self.local.source, key))
         cause = trace_of(reader, key)
         if not cause and (obstacle := failover_obstacle(reader, key)):
             warnings.insert(0, f"Local {obstacle.prediction()}; {obstacle.cure}.")

@@ -52,7 +52,7 @@ class DemoWorld(World):
         """Use directories as the source and the target, with probes and fallback endpoints."""
         return super().config(region, ports) | {
             "source": {"kind": "directory", "path": "source", "export": "all"},
-            "target": {"mode": "directory", "path": "target", "fallback": True},
+            "target": {"mode": "mcs", "path": "target", "fallback": True},
             "probes": {"enabled": True},
         }
 

@@ -1,0 +1,98 @@
+"""Finds valid manifests that lack their effect because the source or the target is a directory.
+
+``config check``, ``doctor`` and ``explain`` all show these warnings.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from clusters.model import LocalService, ServiceKey
+from clusters.names import IMPORT_KIND
+from clusters.policy import (
+    AFFINITY,
+    CLOSE_AFTER,
+    FAILOVER,
+    GLOBAL_DEFAULT,
+    HEALTH_SERVICE,
+    MIN_READY,
+    REST,
+    Affinity,
+    read_policy,
+)
+from clusters.problem import Problem
+from clusters.reading.catalog import ServiceCatalog
+from clusters.reading.opt_in import GLOBAL_ANNOTATION
+from replicator.config import Config
+from replicator.units import listed
+
+_MAKE_GLOBAL = f'annotate the Service with {GLOBAL_ANNOTATION}: "true"'
+
+
+def ignored_policy(config: Config, service: LocalService) -> Iterator[Problem]:
+    """Report a routing policy that the files of ``target.mode: directory`` do not follow."""
+    if config.target.mode != "directory" or not config.target.namespaces.admits_service(
+        service.key
+    ):
+        return
+    if not (names := _restrictions(service)):
+        return
+    cure = "set target.mode to mcs, which writes files only for global Services"
+    if config.source.kind != "directory":
+        cure = "use xDS or HTTP discovery, or set target.mode to mcs, which writes to the cluster"
+    yield Problem(
+        "policy_ignored",
+        f"{service.key}: the target files ignore {', '.join(names)}, and can list any cluster "
+        "as ready",
+        cure if service.joined else f"{_MAKE_GLOBAL}, and {cure}",
+        services=(str(service.key),),
+    )
+
+
+def _restrictions(service: LocalService) -> list[str]:
+    """Return the annotations that would keep some cluster out of use."""
+    names = AFFINITY, MIN_READY, FAILOVER
+    if service.joined is None:
+        return [name for name in names if name in service.misplaced]
+    annotations = service.joined.annotations
+    policy, _ = read_policy(annotations, GLOBAL_DEFAULT)
+    if policy.affinity is Affinity.NONE:
+        return [] if REST in policy.failover.order else [FAILOVER]
+    return [name for name in names if name in annotations] or ["the default affinity local"]
+
+
+def ignored_objects(config: Config, source: ServiceCatalog, key: ServiceKey) -> Iterator[Problem]:
+    """Report what has no effect among one service's objects in a source directory."""
+    if hidden := source.superseded_addresses(key):
+        yield Problem(
+            "endpoints_ignored",
+            f"Endpoints {key} is ignored with its addresses {listed(hidden)}, because the service "
+            "also has an EndpointSlice",
+            "list all addresses in one kind of object, and delete the other",
+            services=(str(key),),
+        )
+    for what, cure in _needing_api_server(config, source, key):
+        message = f"{key}: {what} without an API server"
+        yield Problem("needs_api_server", message, cure, services=(str(key),))
+
+
+def _needing_api_server(
+    config: Config, source: ServiceCatalog, key: ServiceKey
+) -> Iterator[tuple[str, str]]:
+    service = source.local(key).joined
+    if source.has(IMPORT_KIND, key):
+        cure = "delete it; a policy needs a global Service, and target.mode mcs for the files"
+        yield "the ServiceImport and its policy have no effect", cure
+    if service is None:
+        if config.target.mode == "mcs" and source.has("ServiceExport", key):
+            cure = f"if local clients need its target files, {_MAKE_GLOBAL}"
+            yield "the ServiceExport creates no ServiceImport here", cure
+        return
+    for name in (HEALTH_SERVICE, CLOSE_AFTER):
+        if name in service.annotations:
+            yield f"{name} has no effect", "remove the annotation"
+
+
+def keys_of(source: ServiceCatalog) -> list[ServiceKey]:
+    """Return the services of a source directory, including those with only a ServiceImport."""
+    return sorted(source.services() | source.named(IMPORT_KIND))

@@ -1,0 +1,71 @@
+"""The warnings of ``config check`` about a source directory."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from pathlib import Path
+
+from clusters.errors import ClusterUnavailableError
+from clusters.folder.identity import UID_FILE, read_uid
+from clusters.folder.manifest_file import read_manifests
+from clusters.folder.walk import IGNORED_CURE, walk_below
+from clusters.model import LocalService, Remark
+from clusters.policy import GLOBAL_DEFAULT, read_policy
+from clusters.reading.catalog import ServiceCatalog
+from clusters.reading.opt_in import BAD_ANNOTATION, IGNORED_EXPORT
+from replicator.agent.ignored_manifests import ignored_objects, ignored_policy, keys_of
+from replicator.agent.journal import OWN_FILE, peek
+from replicator.config import Config
+from replicator.controllers.service_warnings import declaration_warnings
+from replicator.diagnosis.without_kubernetes import reworded
+from replicator.routing.applicability import applicable_policy
+from replicator.routing.model import Output
+
+
+def source_warnings(config: Config, directory: Path) -> Iterator[str]:
+    """Yield each warning with its fix. The manifests must be valid."""
+    yield from _identity_warnings(config, directory)
+    walk = walk_below(directory)
+    yield from (f"{message}; {IGNORED_CURE}" for message in sorted(walk.ignored))
+    catalog = ServiceCatalog(
+        cluster=config.cluster, export=config.source.export, namespaces=config.source.namespaces
+    )
+    for path in sorted(walk.found):
+        for _, located in read_manifests(path).objects:
+            catalog.upsert(located.manifest)
+    for key in keys_of(catalog):
+        service = catalog.local(key)
+        yield from map(str, ignored_policy(config, service))
+        yield from map(str, ignored_objects(config, catalog, key))
+        for item in service.skipped:
+            if item.reason in {BAD_ANNOTATION, IGNORED_EXPORT}:
+                yield f"{item.object}: {item.detail}"
+        if config.target.mode == "mcs":
+            yield from (f"{key}: {reworded(one.message)}" for one in _policy_warnings(service))
+
+
+def _policy_warnings(service: LocalService) -> Iterator[Remark]:
+    yield from declaration_warnings(service)
+    if service.joined is not None:
+        policy, invalid = read_policy(service.joined.annotations, GLOBAL_DEFAULT)
+        _, overridden = applicable_policy(policy, service, Output.GLOBAL, headless=False)
+        yield from (*invalid, *overridden)
+
+
+def _identity_warnings(config: Config, directory: Path) -> Iterator[str]:
+    """Warn if the agent would start with another UID than the one that its peers have pinned."""
+    stored = (peek(config.state, "uid") or b"").decode(errors="replace")
+    path = directory / UID_FILE
+    restore = f"write {stored} into {path}" if stored else f"restore {path}"
+    target = None if config.target.mode == "shadow" else config.target_directory
+    try:
+        uid = read_uid([directory] if target is None else [directory, target])
+    except ClusterUnavailableError as error:
+        yield f"{error.message}; {restore if stored else error.cure}"
+        return
+    effect = f"so peers will reject this cluster after a restart; {restore}, or readmit the cluster"
+    if uid is None and os.path.lexists(config.state / OWN_FILE):
+        yield f"{config.state} has a journal, but {UID_FILE} is missing, {effect}"
+    elif stored and uid != stored:
+        yield f"{UID_FILE} has changed since the agent last ran, {effect}"

@@ -1,0 +1,1 @@
+"""Compares agents on directories with agents on API servers."""

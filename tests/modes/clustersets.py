@@ -1,0 +1,138 @@
+"""The same three agents on directories and on API servers, in virtual time."""
+
+import asyncio
+import json
+from contextlib import nullcontext
+from dataclasses import replace
+from itertools import combinations, count
+from random import Random
+
+import yaml
+
+from clusters.kubernetes.cluster import KubernetesCluster
+from replicator.agent.clusters import kubernetes_settings
+from replicator.agent.surroundings import Surroundings
+from replicator.api.queries import Queries
+from replicator.origins.decisions import Decision, Subject
+from replicator.probing.result import Result
+from testbed.virtual.agent_harness import AgentHarness
+from testbed.virtual.object_store import ObjectStore
+from testbed.world.api_server import ApiServer, MemorySession
+from testbed.world.loop import LoopClock
+from tests.modes.history import CLUSTERS, HOME, WITH_BACKEND, cluster_of
+
+
+class _Clusterset(AgentHarness):
+    def __init__(self, folder, facts):
+        super().__init__(folder, CLUSTERS)
+        self.facts, self._orders = facts, count(1)
+        self.surroundings = Surroundings(
+            dial=self._dial, serving=lambda *_: nullcontext(), cpu_seconds=lambda: 0.0
+        )
+
+    def config(self, name):
+        return super().config(name) | {"probes": {"enabled": name == HOME}}
+
+    async def _dial(self, address, _port, seconds):
+        is_lost = cluster_of(address) in self.facts.dark
+        await asyncio.sleep(delay := seconds if is_lost else 0.01)
+        return Result.TIMEOUT if is_lost else Result.ACCEPTED, delay
+
+    async def apply(self, kind, cluster):
+        if kind in {"stop", "kill"}:
+            await getattr(self, kind)(cluster)
+            await self.start(cluster)
+        elif kind == "outage":
+            for pair in combinations(CLUSTERS, 2):
+                (self.network.heal if self.facts.dark.isdisjoint(pair) else self.network.cut)(*pair)
+        elif kind == "drain":
+            setting = "drained" if cluster in self.facts.drained else "undrained"
+            order, now = next(self._orders), self.clock.wall_ns()
+            decision = Decision("drain", Subject(cluster), setting, order, "kim", now)
+            await self[HOME].views.operations.decide(decision.signed(self.operator))
+        else:
+            self.publish(cluster)
+
+    def _own(self, service):
+        """Return the local pods that a Service with a selector lists without the agent."""
+        return set() if service == WITH_BACKEND else self.facts.ready(HOME, service)
+
+    def in_slices(self, service):
+        return self._own(service) | {
+            endpoint["addresses"][0]
+            for one in self.slices()
+            if one["metadata"]["labels"]["kubernetes.io/service-name"] == service
+            for endpoint in one["endpoints"]
+            if endpoint["conditions"]["ready"]
+        }
+
+    def _get(self, path, service):
+        parameters = {"namespace": "shop", "service": service}
+        return Queries(self[HOME].views).answer(path, parameters.items())
+
+    def routed(self, service):
+        return {item["address"] for item in self._get("routed", service) if item["ready"]}
+
+    def explained(self, service):
+        """Return the addresses that are said to be written as ready, and those of each route."""
+        document = self._get("explain", service)
+        rows = (row for row in document["endpoints"] if any(at["ready"] for at in row["written"]))
+        found = {"explain": self._own(service) | {row["item"]["address"] for row in rows}}
+        for route in document["routes"]:
+            used = (part["cluster"] for part in route["clusters"] if part["in_use"])
+            found[route["title"]] = {a for name in used for a in self.facts.ready(name, service)}
+        return found
+
+
+class OnDirectories(_Clusterset):
+    def config(self, name):
+        return super().config(name) | {
+            "source": {"kind": "directory", "path": "source"},
+            "target": {"mode": "mcs", "path": "target"},
+        }
+
+    def publish(self, cluster):
+        document = {"apiVersion": "v1", "kind": "List", "items": [*self.facts.manifests(cluster)]}
+        temporary = self.folder / cluster / "shop.new"
+        temporary.write_text(json.dumps(document))
+        temporary.replace(self.folder / cluster / "source/shop.json")
+
+    def slices(self):
+        return [yaml.load(text, yaml.CSafeLoader) for text in self.contents(HOME).values()]
+
+
+class OnApiServers(_Clusterset):
+    def __init__(self, folder, facts):
+        super().__init__(folder, facts)
+        self.surroundings = replace(self.surroundings, open_clusters=self._open_clusters)
+        self._stores, self._servers = {}, {}
+        for number, name in enumerate(CLUSTERS):
+            store = self._stores[name] = ObjectStore(number)
+            self._servers[name] = ApiServer(store, LoopClock(), Random(number))
+            for namespace in ("kube-system", "replicator-system", "shop"):
+                store.put({"kind": "Namespace", "metadata": {"name": namespace}})
+
+    def config(self, name):
+        return super().config(name) | {"source": {"kind": "kubernetes"}, "target": {"mode": "mcs"}}
+
+    async def _open_clusters(self, config, clock, rng, _environ):
+        cluster = KubernetesCluster(
+            cluster=config.cluster,
+            connection=self._servers[config.cluster],
+            export=config.source.export,
+            namespaces=config.source.namespaces,
+            clock=clock,
+            rng=rng,
+            settings=kubernetes_settings(config),
+            session_class=MemorySession,
+        )
+        return cluster, cluster
+
+    def publish(self, cluster):
+        for manifest in self.facts.manifests(cluster):
+            self._stores[cluster].put(manifest)
+
+    def slices(self):
+        label = "endpointslice.kubernetes.io/managed-by"
+        stored = self._stores[HOME].list("EndpointSlice")
+        return [one for one in stored if label in one["metadata"]["labels"]]
