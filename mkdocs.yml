@@ -57,6 +57,7 @@ nav:
       - guides/migrate.md
       - guides/inspect-state.md
       - guides/directory-mode.md
+      - guides/three-machines.md
       - guides/chaos.md
   - Operations:
       - operations/monitoring.md

@@ -75,7 +75,7 @@ def _of_agent(agent: AgentRow | None, explained: set[object]) -> Iterator[Findin
 def _of_link(peer: PeerRow, error: Problem, *, is_known: bool) -> Iterator[Finding]:
     """Report that the connection to another cluster's agent is down, rejected or silent.
 
-    ``is_known`` means that this agent has state of that cluster, perhaps from before a restart.
+    ``is_known`` means that this agent has older state of that cluster, as from before a restart.
     """
     name, state = peer.get("cluster"), peer.get("state")
     silent = peer.get("last_beat_age_seconds") or 0
@@ -157,7 +157,8 @@ def _all(status: Status) -> Iterator[Finding]:
     yield from _of_agent(status.get("agent"), {error.get("code") for error in problems})
     explained: set[object] = set()
     named = any(error.get("code") == "journal_failing" for error in problems)
-    known = {row.get("cluster") for row in status.get("clusters") or [] if row.get("head")}
+    rows = status.get("clusters") or []
+    known = {row.get("cluster") for row in rows if row.get("state") in {"lagging", "stale"}}
     for peer in status.get("peers") or []:
         error = problem_of(peer.get("last_error"), status)
         link = _of_link(peer, error, is_known=peer.get("cluster") in known)
