@@ -143,6 +143,13 @@ class RemoteView:
         times = remote.fresh_at, *(one.keepalive_at for one in sessions if one.cluster == cluster)
         return max((at for at in times if at is not None), default=None)
 
+    def sharing_a_fault(self, now: float) -> set[str]:
+        """Return the peers that cannot publish, if this agent cannot either, or no peer can."""
+        sessions = self._replica.sessions.values()
+        blocked = {one.cluster for one in sessions if one.withholds_beats(now)}
+        is_general = len(blocked) > 1 and all(one.cluster in blocked for one in sessions)
+        return blocked if is_general or not self._replica.vouching else set()
+
     def dropped(self, cluster: str) -> bool:
         """Whether a cluster is forgotten, or its state was dropped since startup."""
         decisions = self._replica.decisions

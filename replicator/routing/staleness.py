@@ -15,6 +15,9 @@ from typing import Annotated
 from replicator.routing.heartbeats import STATIC_SECONDS, Heartbeats, Liveness
 from replicator.units import seconds
 
+_SUSPENSION_SECONDS = 30.0
+"""Outlasts a reconnect, and the two heartbeats that end staleness."""
+
 
 class Policy(StrEnum):
     """How the endpoints of a stale cluster are routed."""
@@ -58,6 +61,7 @@ class Staleness:
         self.silent_since: dict[str, float] = {}
         """When each stale cluster was last heard. An entry stays until the cluster has resumed."""
         self._heard_while_stale: dict[str, float | None] = {}
+        self._suspended_until: dict[str, float] = {}
         self._verdicts: dict[str, dict[Policy, bool | None]] = {
             cluster: {} for cluster in self.unconfirmed
         }
@@ -77,6 +81,13 @@ class Staleness:
         """
         self.silent_since.update(silent_since)
         self.silence.expect(silent_since)
+
+    def suspend_withdrawal(self, clusters: Iterable[str], now: float) -> None:
+        """Keep ``withdraw`` from applying to these clusters for a while.
+
+        A fault that all agents share, such as full disks, must not delete every remote slice.
+        """
+        self._suspended_until.update(dict.fromkeys(clusters, now + _SUSPENSION_SECONDS))
 
     def is_stale(self, cluster: str, policy: Policy) -> bool | None:
         """Whether a cluster has sent no heartbeat for so long that ``policy`` applies to it.
@@ -132,10 +143,13 @@ class Staleness:
             self._resume(cluster)
         since = self.silent_since.get(cluster)
         otherwise = None if heard is None or liveness is Liveness.UNSURE else False
-        return {
+        verdicts = {
             policy: (since is not None and now - since >= rule.limit(policy)) or otherwise
             for policy in (Policy.NOT_READY, Policy.WITHDRAW)
         }
+        if now < self._suspended_until.get(cluster, now):
+            verdicts[Policy.WITHDRAW] = False
+        return verdicts
 
     def _resume(self, cluster: str) -> None:
         self.silent_since.pop(cluster, None)

@@ -156,3 +156,25 @@ async def test_a_peer_that_restarts_meanwhile_sees_that_a_cluster_cannot_publish
         await asyncio.sleep(15)
         assert standing(agents, "sin") == ("lagging", False)
         assert in_use(agents) == {"iad", "sin"}
+
+
+@pytest.mark.parametrize(
+    ("full", "written"),
+    [("iad", ["fra"]), ("iad sin", ["fra", "iad"]), ("fra iad", ["fra", "iad"])],
+)
+@in_virtual_time
+async def test_withdraw_deletes_no_slices_if_disks_fill_together(tmp_path, capsys, full, written):
+    async with ProbedClusterset(tmp_path, ("fra", *PAIR), capsys) as agents:
+        times = {"after": "15s", "withdraw_after": "15s"}
+        agents.settings = {"stale": {"policy": "withdraw", "withdraw_last": True, **times}}
+        agents.run_everywhere("cart")
+        await agents.start_all()
+        await asyncio.sleep(3)
+        repairs = [break_disk(agents, name) for name in full.split()]
+        await asyncio.sleep(22)
+        assert sorted(agents.written("sin")) == written
+        before = agents.file_versions("sin")
+        for repaired in repairs:
+            repaired.set()
+        await asyncio.sleep(6)
+        assert before.items() <= agents.file_versions("sin").items()
