@@ -74,7 +74,9 @@ class DrainViews:
 
     def _prediction(self, what: WhatIf, key: ServiceKey) -> list[ImpactRow]:
         """Return the rows of a service. One that meets a bug cannot be expected to move."""
-        rows = self.imports.defects.attempt("predicting", key, lambda: [*self._rows(what, key)])
+        rows = self.imports.router.defects.attempt(
+            "predicting", key, lambda: [*self._rows(what, key)]
+        )
         if rows is not None:
             return rows
         output = next(iter(self.imports.router.summaries.get(key, ())), Output.GLOBAL)
