@@ -67,7 +67,8 @@ class LWWElementSet(AbstractSet[E], Generic[E]):
 
     It is a :class:`collections.abc.Set` of the present elements. Operators such as ``|`` and ``&``
     return a frozenset, and ``<=`` compares elements, but ``==`` compares all entries of two LWW
-    sets. Values are copied when they are stored and when they are read.
+    sets. ``a |= b`` also makes ``a`` a frozenset, and ignores the removes of ``b``; use
+    :meth:`update`. Values are copied when they are stored and when they are read.
     """
 
     __slots__ = ("_entries", "same_stamp_conflicts")
@@ -125,15 +126,28 @@ class LWWElementSet(AbstractSet[E], Generic[E]):
 
     def merge(self, other: LWWElementSet[E]) -> LWWElementSet[E]:
         """Return a new set with the winning entry of each element; both inputs are unchanged."""
-        _require_set(other)
         result: LWWElementSet[E] = LWWElementSet()
         result._entries = dict(self._entries)
-        for element, entry in other._entries.items():
-            result.put(element, entry)
+        result.update(other)
         return result
 
+    def update(self, delta: LWWElementSet[E]) -> bool:
+        """Merge a delta or a whole set in place; return True if the set's state changed.
+
+        A new stamp or tombstone is a change too. The cost is proportional to the size of ``delta``.
+        """
+        _require_set(delta)
+        changed = False
+        for element, entry in delta._entries.items():
+            if self.put(element, entry):
+                changed = True
+        return changed
+
     def delta(self, known: LWWElementSet[E]) -> LWWElementSet[E]:
-        """Return the entries that ``known`` lacks; merging them equals merging the whole set."""
+        """Return the entries that ``known`` lacks; merging them equals merging the whole set.
+
+        A delta that holds only removes is false, so test for news with ``any(delta.entries())``.
+        """
         _require_set(known)
         result: LWWElementSet[E] = LWWElementSet()
         for element, entry in self._entries.items():
@@ -145,8 +159,9 @@ class LWWElementSet(AbstractSet[E], Generic[E]):
     def to_bytes(self) -> bytes:
         """Encode a set or a delta, with its stamps and tombstones, in the versioned wire form.
 
-        Raises :class:`~crdt.errors.CanonicalError` unless each element is a string, bytes, a
-        number, None or a tuple of these.
+        Raises :class:`~crdt.errors.CanonicalError` unless each element is a string, bytes, an
+        integer within 64 bits, a float other than NaN, a boolean, None or a tuple of these. That
+        includes removed elements.
         """
         entries = self._entries.items()
         return encode((element, one.stamp, one.removed, one.value) for element, one in entries)

@@ -92,9 +92,10 @@ class StampClock:
     The values increase strictly even if the wall clock steps back. Stamps from other clusters never
     advance this clock, so one bad clock cannot affect the others.
 
-    The *ceiling* is an upper bound on all issued values. The caller must persist it with each batch
-    before sending the batch. A restarted clock resumes at the ceiling, so no stamp is reused within
-    an epoch.
+    To reuse no stamp after a restart, persist ``last`` before sending each change, and resume with
+    it. The only writer of a set may persist the *ceiling* instead, an upper bound that changes less
+    often. Each restart from the ceiling can put the clock another 5 s ahead, so its stamps would
+    win against the later changes of other writers.
     """
 
     __slots__ = ("_ceiling", "_last")
@@ -122,7 +123,7 @@ class StampClock:
 
     @property
     def ceiling(self) -> int:
-        """The upper bound that must be persisted before the latest stamp is sent."""
+        """An upper bound on the issued nanotimes, at most 5 s above ``last``."""
         return self._ceiling
 
     def stamp(self, cluster: str, wall_ns: int) -> Stamp:

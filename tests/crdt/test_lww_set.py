@@ -173,3 +173,18 @@ def test_the_larger_value_wins_between_equal_stamps(order: tuple[int, int]) -> N
         assert both.same_stamp_conflicts == 1
     else:
         assert both.same_stamp_conflicts == 0
+
+
+@given(sets, sets)
+def test_update_merges_in_place_and_tells_whether_an_entry_changed(a: Set, b: Set) -> None:
+    before, delta = a.copy(), b.copy()
+    assert a.update(delta) is (a != before)
+    assert a == set_of([*before.entries(), *b.entries()])
+    assert delta == b
+    assert not a.update(delta)
+    assert not a.update(a)
+
+
+def test_update_with_a_plain_set_is_rejected() -> None:
+    with pytest.raises(TypeError, match="expected an LWWElementSet, not set"):
+        Set().update({"x"})

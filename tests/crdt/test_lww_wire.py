@@ -3,8 +3,10 @@
 import re
 import subprocess
 import sys
+from contextlib import closing
 from functools import reduce
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import given
@@ -103,3 +105,16 @@ def test_the_guide_syncs_two_processes_with_only_the_standard_library(tmp_path):
     (tmp_path / "sync.py").write_text(code)
     command, env = [sys.executable, "-S", tmp_path / "sync.py"], {"PYTHONPATH": str(ROOT)}
     assert subprocess.check_output(command, env=env, text=True, timeout=120) == printed
+
+
+def test_the_replica_of_the_guide_restarts_without_running_ahead_or_reusing_a_stamp(tmp_path):
+    page = (ROOT / "docs/crdt-kit/library.md").read_text("utf-8")
+    space = {"__name__": "page"}
+    exec(re.findall(r"```python\n(.*?)```", page, re.DOTALL)[0], space)  # noqa: S102 - our own page
+    space["time"] = SimpleNamespace(time_ns=iter([100, 200, 50]).__next__)
+    sent = []
+    for pod in "xyz":
+        with closing(space["Replica"]("east", tmp_path)) as east:
+            sent += LWWElementSet.from_bytes(east.change(pod)).entries()
+    assert [entry.stamp.nanotime for _, entry in sent] == [100, 200, 201]
+    assert sorted(east.pods) == ["x", "y", "z"]
