@@ -16,6 +16,7 @@ from bench.render import print_table
 from crdt.testing.planted import PLANTED
 from testbed.specimens import deep, deep_messages, deep_states, deep_untuned, mixed_paths
 from testbed.specimens.delta_protocols import PROTOCOLS
+from testbed.specimens.expiry import EXPIRING
 from testbed.specimens.three_writers import THREE_WRITERS
 
 GROUPS: dict[str, Sequence[Make]] = {
@@ -24,6 +25,7 @@ GROUPS: dict[str, Sequence[Make]] = {
     "Lists and trees with three writers": THREE_WRITERS,
     "Delta protocols with packets or buffers": PROTOCOLS,
     "Mixed paths and batches": (*mixed_paths.MIXING, *mixed_paths.BATCHING),
+    "Tombstones and IDs that expire after a year of nanoseconds": EXPIRING,
 }
 TIMED: dict[str, Make] = {
     "`merge`": deep_states.one_sibling,

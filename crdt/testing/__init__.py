@@ -3,6 +3,7 @@
 Describe your type with :class:`Crdt`, then call :func:`check_laws`. The kit requires Hypothesis.
 """
 
+from crdt.testing.assumptions import AssumptionWarning
 from crdt.testing.catalogue import NAMES, skipped_laws
 from crdt.testing.check import (
     Budget,
@@ -23,6 +24,7 @@ from crdt.testing.schedule import (
     Do,
     Event,
     Heal,
+    Pause,
     Pull,
     Receive,
     Restart,
@@ -51,6 +53,7 @@ from crdt.testing.subject import (
 __all__ = [
     "NAMES",
     "Allowed",
+    "AssumptionWarning",
     "At",
     "Budget",
     "Contrast",
@@ -69,6 +72,7 @@ __all__ = [
     "LawBroken",
     "Network",
     "Operation",
+    "Pause",
     "Pull",
     "Receive",
     "Recording",

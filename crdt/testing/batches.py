@@ -25,8 +25,13 @@ S = TypeVar("S")
 BATCH = "batch"
 
 
+def may_join(crdt: Crdt[S]) -> bool:
+    """Return whether the description leaves the law turned on."""
+    return crdt.batch is None or bool(crdt.batch)
+
+
 def _is_merge(crdt: Crdt[S], function: object) -> bool:
-    return bool(crdt.batch) and bool(unwrapped(function) == unwrapped(crdt.merge))
+    return may_join(crdt) and bool(unwrapped(function) == unwrapped(crdt.merge))
 
 
 def joins_messages(crdt: Crdt[S]) -> bool:

@@ -7,7 +7,7 @@ from typing import TypeVar
 
 from crdt.testing import laws
 from crdt.testing import run_laws as runs
-from crdt.testing.batches import BATCH, batch, joins_messages, joins_replies
+from crdt.testing.batches import BATCH, batch, joins_messages, joins_replies, may_join
 from crdt.testing.laws import RunLaw, StateLaw
 from crdt.testing.meanings import check_names, ignored_operations
 from crdt.testing.mixed import MIXED, mixed_paths, paths
@@ -69,7 +69,7 @@ def _path_need(crdt: Crdt[S], law: str) -> str | None:
     if law == MIXED and not crdt.mixed:
         return "`mixed=True`"
     if law == BATCH and not joins_messages(crdt) and not joins_replies(crdt):
-        return "`effect`" if crdt.effect is None and crdt.batch else "`batch`"
+        return "`effect`" if crdt.effect is None and may_join(crdt) else "`batch`"
     return None
 
 
@@ -85,6 +85,7 @@ def skipped_laws(crdt: Crdt[S], *, operations: bool = True) -> dict[str, str]:
         if field in {"order", "delta"} and not crdt.merges:
             field = "merge"
         given = crdt.merges if field == "merge" else getattr(crdt, field) is not None
+        given = given or name == BATCH  # an unset `batch` is checked too
         if crdt.only_deltas and name in _OWN_MERGE:
             skipped[name] = "`merge`"
         elif need := _path_need(crdt, name):

@@ -1,15 +1,15 @@
 """Checks the laws of a type, then shrinks and reports their violations.
 
 :func:`examine` returns a result for each law; :func:`check_laws` raises :class:`LawBroken` with a
-readable report. The search depends on the seed in its :class:`Budget`, and uses no example database
-and no clock. A law that "held" had no counterexample within the budget, which is not a proof.
+readable report. The search depends on the seed in its :class:`Budget`, and uses no example
+database. A law that "held" had no counterexample within the budget, which is not a proof.
 """
 
 from __future__ import annotations
 
 import sys
 import warnings
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
@@ -21,6 +21,8 @@ from hypothesis.strategies import SearchStrategy
 
 from crdt.testing import wiring
 from crdt.testing.arguments import Pools, drawn, search
+from crdt.testing.assumptions import caveat, is_assumed, warn
+from crdt.testing.batches import BATCH
 from crdt.testing.catalogue import (
     NAMES,
     coverage,
@@ -36,6 +38,7 @@ from crdt.testing.laws import Contrast, Law, StateLaw, Statement, ends_with_drai
 from crdt.testing.lifetimes import check_released, scope, tracked
 from crdt.testing.long_runs import LongRuns
 from crdt.testing.path_schedules import PERIODS, PathSchedules, limits
+from crdt.testing.pauses import PauseSchedules
 from crdt.testing.render import short
 from crdt.testing.report import (
     STOPPED,
@@ -86,7 +89,10 @@ class LawBroken(AssertionError):  # noqa: N818 - public name
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """The result for one law; ``report`` is None if no counterexample was found."""
+    """The result for one law; ``report`` is None if no counterexample was found.
+
+    A counterexample that is only an :class:`AssumptionWarning` does not count.
+    """
 
     law: str
     words: str
@@ -104,7 +110,8 @@ class Budget:
 
     Two long schedules follow for every three, each of ``longest`` steps and checked at its end.
     A type with ``delta`` also gets interrupted transfers, in proportion to ``examples``. Some
-    follow a run of up to four times ``longest`` operations.
+    follow a run of up to four times ``longest`` operations. One schedule with pauses follows for
+    every five.
     """
 
     examples: int = SCHEDULES
@@ -190,7 +197,7 @@ def prepared(
 
 
 def first_breach(crdt: Crdt[S], budget: Budget) -> Breach[S] | None:
-    """Return the first violation that :func:`examine` would find, without shrinking it."""
+    """Return the first violation that :func:`examine` would find or warn of, unshrunk."""
     laws: list[Law[S]] = [*state_laws(crdt), *run_laws(crdt)]
     with checking(crdt, laws) as subject:
         pools, mistakes = prepared(subject, laws, budget)
@@ -200,7 +207,11 @@ def first_breach(crdt: Crdt[S], budget: Budget) -> Breach[S] | None:
 
 
 def _search(
-    crdt: Crdt[S], laws: Sequence[Law[S]], pools: Pools, budget: Budget
+    crdt: Crdt[S],
+    laws: Sequence[Law[S]],
+    pools: Pools,
+    budget: Budget,
+    note: Callable[[str], object] = lambda _: None,
 ) -> Iterator[Breach[S]]:
     cases = generated(crdt, pools, budget.replicas, budget.longest, budget.seed)
     transfers = Transfers(crdt, pools, budget.replicas, budget.longest, budget.seed)
@@ -208,8 +219,17 @@ def _search(
     paths = PathSchedules(
         crdt, pools, budget.replicas, budget.longest, budget.seed, rounds=budget.examples
     )
+    pauses = PauseSchedules(crdt, pools, budget.replicas, budget.longest, budget.seed, note=note)
     return breaches(
-        crdt, laws, cases, pools, budget.examples, transfers=transfers, long=long, paths=paths
+        crdt,
+        laws,
+        cases,
+        pools,
+        budget.examples,
+        transfers=transfers,
+        long=long,
+        paths=paths,
+        pauses=pauses,
     )
 
 
@@ -237,9 +257,12 @@ def examine(
     without operations, use :func:`examine_states`. Raises ValueError if a law is unknown or needs a
     function that ``crdt`` does not provide. If a function in ``crdt`` is wired wrongly, the report
     of each affected law explains that mistake. An interrupt or a timeout gets the violations found
-    so far as a note on its exception.
+    so far as a note on its exception. A search may issue an :class:`AssumptionWarning`.
     """
-    return _examined(crdt, schedule, laws, budget, Interim(prints=False))[0]
+    interim = Interim(prints=False)
+    findings = _examined(crdt, schedule, laws, budget, interim)
+    warn(interim.assumed)
+    return findings
 
 
 def _examined(
@@ -248,34 +271,35 @@ def _examined(
     laws: Iterable[str] | None,
     budget: Budget,
     interim: Interim,
-) -> tuple[list[Finding], list[str]]:
-    """Return the results of :func:`examine`, and notes about what weakened its checks."""
+) -> list[Finding]:
+    """Return the results of :func:`examine`, and give ``interim`` the warnings and notes."""
     _check_call(crdt, budget)
     wiring.check_operations(crdt)
     known: list[Law[S]] = [*state_laws(crdt), *run_laws(crdt)]
     chosen = _select(known, laws, skipped_laws(crdt))
     if schedule is not None and laws is None:
         chosen = _replaying(crdt, chosen, schedule)
+    if laws is not None and crdt.batch is None:  # to name the law is to ask for it
+        crdt = replace(crdt, batch=True)
     reports = interim.reports
-    notes: list[str] = []
     with interim.attached(), checking(crdt) as subject:
         try:
             sampled = replace(budget, examples=1) if schedule else budget
             pools, mistakes = prepared(subject, chosen, sampled)
             reports |= mistakes
             pending = [law for law in chosen if law.name not in reports]
-            notes = _randomness(subject, pending, pools)
+            interim.notes += _randomness(subject, pending, pools)
             if schedule is None:
-                notes += limits(subject, pools, [law.name for law in pending])
+                interim.notes += limits(subject, pools, [law.name for law in pending])
             _find_violations(subject, pending, pools, schedule or budget, interim)
         except Stopped as stopped:
             for report in _stopped(crdt, chosen, stopped):
                 reports.setdefault(
                     report.law, replace(report, seed=None if schedule else budget.seed)
                 )
-    if not reports:
+    if not reports and not interim.stopped:
         check_released(subject)
-    return [Finding(law.name, law.words, reports.get(law.name)) for law in chosen], notes
+    return [Finding(law.name, law.words, reports.get(law.name)) for law in chosen]
 
 
 def _replaying(crdt: Crdt[S], laws: Sequence[Law[S]], schedule: Schedule) -> list[Law[S]]:
@@ -308,15 +332,22 @@ def _find_violations(
             if (found := checked(crdt, law, within)) is not None:
                 interim.reports[law.name] = reported(crdt, law, within, found)
         return
-    for number, breach in enumerate(_search(crdt, laws, pools, within), 1):
+    for number, breach in enumerate(_search(crdt, laws, pools, within, interim.notes.append), 1):
         try:
-            report = shrunk(crdt, breach, pools)
+            report = replace(shrunk(crdt, breach, pools), seed=within.seed)
         except BaseException as error:
             remark = STOPPED if isinstance(error, Stopped) else _UNSHRUNK
             report = reported_unreplayed(crdt, *breach[:3])
-            interim.add(replace(report, seed=within.seed, remark=remark), last=True)
+            report = replace(report, seed=within.seed, remark=remark)
+            if isinstance(error, Stopped) and is_assumed(crdt, report):
+                interim.assumed.append(report)
+                return
+            interim.add(report, last=True)
             raise
-        interim.add(replace(report, seed=within.seed), last=number == len(laws))
+        if is_assumed(crdt, report):
+            interim.assumed.append(report)
+        else:
+            interim.add(report, last=number == len(laws))
 
 
 def examine_states(
@@ -389,7 +420,7 @@ def weakest_delivery(
 
     The second item says whether it also converged with duplicates in that order. Returns None if it
     diverged even in causal order without duplicates. Runs up to four searches. Raises
-    :class:`LawBroken` for a mistake in the description.
+    :class:`LawBroken` for a mistake in the description. It tries pauses only if ``pauses`` is set.
     """
     _check_call(crdt, budget)
     _check_effect(crdt)
@@ -397,7 +428,8 @@ def weakest_delivery(
     wiring.check_operations(crdt)
 
     def converges(delivery: Delivery, *, duplicates: bool = False) -> bool:
-        variant = replace(subject, delivery=delivery, duplicates=duplicates)
+        pauses = crdt.pauses or False
+        variant = replace(subject, delivery=delivery, duplicates=duplicates, pauses=pauses)
         with checking(variant, laws):
             return next(_search(variant, laws, pools, budget), None) is None
 
@@ -431,7 +463,8 @@ def check_laws(
     """Raise :class:`LawBroken` if any applicable law, or any one in ``laws``, is violated.
 
     States are produced by the type's operations or drawn from the strategy ``states``. To replay a
-    failure, pass the schedule from its report as ``states``.
+    failure, pass the schedule from its report as ``states``. A search may issue an
+    :class:`AssumptionWarning`, but a replay raises for every violation.
 
     While the search continues for other laws, each violation goes to standard error as soon as it
     is shrunk. An interrupt or a timeout also gets the violations as a note on its exception.
@@ -444,23 +477,26 @@ def check_laws(
         raise TypeError("pass the budget by keyword: check_laws(crdt, budget=Budget(...))")
     if weakest:
         _check_effect(crdt)
-    notes: list[str] = []
     interim = Interim(prints=True)
     if states is None or isinstance(states, Schedule):
-        findings, notes = _examined(crdt, states, laws, budget, interim)
+        findings = _examined(crdt, states, laws, budget, interim)
     else:
         examples = EXAMPLES if budget is _DEFAULT_BUDGET else budget.examples
         findings = _examined_states(crdt, states, laws, examples, budget.seed, interim=interim)
     reports = [finding.report for finding in findings if finding.report is not None]
     if any(report.recording is None and not report.states for report in reports):
         raise LawBroken(reports)  # a mistake in the description needs no summary
-    if weakest and not any(report.remark == STOPPED for report in reports):
+    with interim.attached():
+        warn(interim.assumed)
+    notes = [f"  warning: {caveat(report)}" for report in interim.assumed] + interim.notes
+    if weakest and not interim.stopped:
         with interim.attached():
             notes.append(_weakest(crdt, budget))
     if laws is None and not isinstance(states, Schedule):
         notes += coverage(crdt, operations=states is None)
     if notes:
-        notes.insert(0, f"{crdt.name}: {len(findings) - len(reports)} of {len(findings)} laws held")
+        broken = len(reports) + sum(report.law == BATCH for report in interim.assumed)
+        notes.insert(0, f"{crdt.name}: {len(findings) - broken} of {len(findings)} laws held")
     if reports:
         raise LawBroken(reports, notes)
     sys.stderr.writelines(f"{line}\n" for line in notes)

@@ -6,7 +6,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from crdt.testing.report import Report, combined
+from crdt.testing.report import STOPPED, Report, combined
 
 
 class Interim:
@@ -14,6 +14,10 @@ class Interim:
 
     def __init__(self, *, prints: bool) -> None:
         self.reports: dict[str, Report] = {}
+        self.assumed: list[Report] = []
+        """The violations that are only warnings."""
+        self.notes: list[str] = []
+        """Lines about what weakened the checks."""
         self._prints = prints
         self._printed = False
 
@@ -29,6 +33,11 @@ class Interim:
             sys.stderr.write(f"{report.text()}\n\nthe search continues for the other laws\n")
         sys.stderr.flush()
         self._printed = True
+
+    @property
+    def stopped(self) -> bool:
+        """Whether the type has stopped working."""
+        return any(one.remark == STOPPED for one in (*self.reports.values(), *self.assumed))
 
     @contextmanager
     def attached(self) -> Iterator[None]:

@@ -24,7 +24,7 @@ from crdt.testing.copies import clone, fingerprint
 from crdt.testing.failures import is_failure
 from crdt.testing.network import Network, delta_rounds
 from crdt.testing.render import call, detail, differing, short
-from crdt.testing.schedule import Do, Schedule
+from crdt.testing.schedule import Do, Schedule, paused_ticks
 from crdt.testing.subject import At, Crdt, Delta
 
 S = TypeVar("S")
@@ -215,7 +215,7 @@ def any_order(crdt: Crdt[S], states: States[S], _: Schedule) -> Contrast | None:
 def later(schedule: Schedule, replica: str = "a") -> list[tuple[Do, At]]:
     """Return the schedule's operations, each with a time after the run at ``replica``."""
     does = [event for event in schedule.events if isinstance(event, Do)]
-    end = sum(event.ticks for event in does)
+    end = sum(event.ticks for event in does) + paused_ticks(schedule)
     return [(event, At(replica, end + number)) for number, event in enumerate(does, 1)]
 
 

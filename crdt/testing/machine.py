@@ -16,14 +16,17 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, precondition, rule
 
 from crdt.testing.arguments import Pools
+from crdt.testing.assumptions import is_assumed, warn
 from crdt.testing.catalogue import run_laws
 from crdt.testing.check import Budget, LawBroken, checking, prepared, shrunk
 from crdt.testing.laws import RunLaw
 from crdt.testing.lifetimes import check_released
+from crdt.testing.pauses import pause_limit, within_limit
 from crdt.testing.schedule import (
     Deliver,
     Event,
     Heal,
+    Pause,
     Pull,
     Receive,
     Schedule,
@@ -118,22 +121,27 @@ class _Judge(Generic[S]):
     def __init__(self, crdt: Crdt[S], laws: list[RunLaw[S]], pools: Pools) -> None:
         self.crdt, self.laws, self.pools = crdt, laws, pools
         self.failures: dict[str, LawBroken] = {}
+        self.warned: set[str] = set()
         self.stopped: LawBroken | None = None
 
     def breach(self, schedule: Schedule) -> LawBroken | None:
         if self.stopped is None:
             try:
                 with checking(self.crdt, self.laws):
-                    return self._first(schedule)
+                    return self._first(within_limit(self.crdt, schedule))
             except LawBroken as stopped:
                 self.stopped = stopped
         return self.stopped
 
     def _first(self, drawn: Schedule) -> LawBroken | None:
         for law, schedule in product(self.laws, _permitted(self.crdt, drawn)):
-            if (found := checked(self.crdt, law, schedule)) is not None:
+            if law.name not in self.warned and (found := checked(self.crdt, law, schedule)):
                 if law.name not in self.failures:
                     report = shrunk(self.crdt, Breach(law, schedule, found, self.crdt), self.pools)
+                    if is_assumed(self.crdt, report):
+                        warn([report])
+                        self.warned.add(law.name)
+                        continue
                     self.failures[law.name] = LawBroken([report])
                 return self.failures[law.name]
         check_released(self.crdt)
@@ -144,6 +152,7 @@ def convergence_machine(crdt: Crdt[S], replicas: int = 3) -> type[ConvergenceMac
     """Create a state machine with 2 to 8 ``replicas``; its ``TestCase`` runs under pytest.
 
     Raises ValueError if ``replicas`` is out of range or no operation changes the type's view.
+    The machine tries pauses only if ``pauses`` is set.
     """
     laws, budget = run_laws(crdt), Budget(examples=1, replicas=replicas)
     check_operations(crdt)
@@ -154,6 +163,9 @@ def convergence_machine(crdt: Crdt[S], replicas: int = 3) -> type[ConvergenceMac
         any_event |= pairs(replicas).flatmap(
             lambda pair: st.builds(Pull, *map(st.just, pair), st.booleans())
         )
+    if crdt.pauses:
+        limit = pause_limit(crdt)
+        any_event |= st.integers(0, limit.bit_length() - 1).map(lambda bits: Pause(limit >> bits))
 
     judge = _Judge(subject, laws, pools)
 

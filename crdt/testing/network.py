@@ -24,6 +24,7 @@ from crdt.testing.schedule import (
     Do,
     Event,
     Heal,
+    Pause,
     Pull,
     Receive,
     Restart,
@@ -109,7 +110,7 @@ class Network(Generic[S]):
             summary = self._deltas.summary
             self._known = [[clone(summary(s)) for s in self.states] for _ in names]
 
-    def step(self, event: Event) -> bool:  # noqa: C901 - one case per event
+    def step(self, event: Event) -> bool:  # noqa: C901, PLR0912 - one case per event
         """Apply ``event``; return False if it was not applicable or its message was lost."""
         self.touched, happened = None, True
         match event:
@@ -140,6 +141,8 @@ class Network(Generic[S]):
                 self._restart(replica)
             case Rewind(replica, ticks):
                 self.clocks[replica] = max(0, self.clocks[replica] - ticks)
+            case Pause(ticks):
+                self.clocks = [clock + ticks for clock in self.clocks]
             case _:
                 assert_never(event)
         return happened

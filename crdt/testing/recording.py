@@ -23,6 +23,7 @@ from crdt.testing.schedule import (
     Do,
     Event,
     Heal,
+    Pause,
     Pull,
     Receive,
     Restart,
@@ -235,6 +236,8 @@ def _shape(network: Network[S], event: Event) -> Drawn | None:
             return Band(f"{network.names[replica]} is partitioned")
         case Heal():
             return Band("the partition heals")
+        case Pause(ticks):
+            return Band("a pause of 1 tick" if ticks == 1 else f"a pause of {ticks:,} ticks")
         case _:
             assert_never(event)
 

@@ -21,7 +21,7 @@ from crdt.testing.mixed import MIXED, is_mixed
 from crdt.testing.network import by_deltas, played
 from crdt.testing.recording import EXCHANGE, FOLDED, Recording, folded, outline, record
 from crdt.testing.render import short
-from crdt.testing.schedule import Schedule
+from crdt.testing.schedule import Schedule, paused_ticks
 from crdt.testing.subject import Crdt
 from crdt.testing.wiring import culprit
 
@@ -251,6 +251,8 @@ def _exemption(law: Law[S], schedule: Schedule, contrast: Contrast) -> str:
         return "if your replicas never use these paths together, pass Crdt(mixed=False)"
     if law.name == BATCH and contrast.then:
         return "if your replicas never join deltas with each other, pass Crdt(batch=False)"
+    if paused_ticks(schedule):
+        return "if your system limits delays or times, pass the longest pause as Crdt(pauses=TICKS)"
     return ""
 
 

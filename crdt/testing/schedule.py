@@ -121,7 +121,14 @@ class Rewind:
     ticks: int = 1
 
 
-Event = Do | Sync | Send | Pull | Deliver | Split | Heal | Receive | Save | Restart | Rewind
+@dataclass(frozen=True, slots=True)
+class Pause:
+    """The clocks of all replicas advance by ``ticks``, and no message arrives meanwhile."""
+
+    ticks: int
+
+
+Event = Do | Sync | Send | Pull | Deliver | Split | Heal | Receive | Save | Restart | Rewind | Pause
 """Any event in a schedule."""
 
 
@@ -148,6 +155,11 @@ class Schedule:
     def names(self) -> tuple[str, ...]:
         """The replicas' names."""
         return tuple(NAMES[: self.replicas])
+
+
+def paused_ticks(schedule: Schedule) -> int:
+    """Return the total length of the pauses in ``schedule``."""
+    return sum(event.ticks for event in schedule.events if isinstance(event, Pause))
 
 
 def pairs(replicas: int) -> SearchStrategy[tuple[int, int]]:

@@ -6,6 +6,9 @@ run uses a faster copy than ``deepcopy``. Each suspect is confirmed with the typ
 as a replay would check it. :mod:`crdt.testing.long_runs` adds suspects, and so does
 :mod:`crdt.testing.transfers` for a type with deltas. The laws mixed paths and batch get their
 schedules from :mod:`crdt.testing.path_schedules`.
+
+Batches that the user did not ask for come last, followed by :mod:`crdt.testing.pauses`. A correct
+type may crash on either, and the other checks are complete by then.
 """
 
 from __future__ import annotations
@@ -13,6 +16,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from copy import deepcopy
 from dataclasses import replace
+from functools import partial
 from itertools import chain, count, islice
 from random import Random
 from typing import Generic, NamedTuple, TypeVar
@@ -21,6 +25,7 @@ from hypothesis import strategies as st
 from hypothesis.errors import Frozen, InvalidState
 
 from crdt.testing.arguments import Pools, is_pooled, redrawn, search
+from crdt.testing.batches import BATCH
 from crdt.testing.catalogue import laws_of
 from crdt.testing.copies import clone
 from crdt.testing.failures import Stopped
@@ -31,7 +36,8 @@ from crdt.testing.lifetimes import scope
 from crdt.testing.long_runs import LongRuns
 from crdt.testing.network import Watched, operands, played
 from crdt.testing.path_schedules import PERIODS, PathSchedules
-from crdt.testing.schedule import Do, Schedule
+from crdt.testing.pauses import PauseSchedules
+from crdt.testing.schedule import Do, Schedule, paused_ticks
 from crdt.testing.subject import Crdt
 from crdt.testing.transfers import Transfers
 from crdt.testing.trials import check_running
@@ -227,6 +233,8 @@ class _Search(Generic[S]):
         ordinary = sum(law.name not in PERIODS for law in laws)
         self.cuts = max(1, _CUTS // max(1, ordinary))
         self.only_paths = not ordinary
+        self.postponed: list[Schedule] = []
+        """The schedules of the law batch, if the user did not ask for it."""
 
     def rounds(self, cases: Iterator[Case], paths: PathSchedules[S]) -> Iterator[_Round]:
         """Number the cases, and add histories while a law about deltas is pending."""
@@ -238,14 +246,16 @@ class _Search(Generic[S]):
                 if law.name in PERIODS
                 and (schedule := paths.due(law.name, number, alone=self.only_paths))
             }
+            if BATCH in own and self.crdt.batch is None:
+                self.postponed.append(own.pop(BATCH))
             yield _Round(number, case, self.transfers.due() if wanted else [], own)
+
+    def _redrawn(self, schedule: Schedule, data: st.DataObject | None) -> Schedule:
+        return schedule if data is None else redrawn(self.crdt, self.long.pools, schedule, data)
 
     def suspects(self, one: _Round, data: st.DataObject | None) -> list[Breach[S]]:
         """Return the apparent violations of one round; ``data`` draws its unpooled arguments."""
-
-        def redraw(old: Schedule) -> Schedule:
-            return old if data is None else redrawn(self.crdt, self.long.pools, old, data)
-
+        redraw = partial(self._redrawn, data=data)
         schedule = redraw(one.case.schedule)
         try:
             found = self._scheduled(one.number, one.case._replace(schedule=schedule))
@@ -262,6 +272,14 @@ class _Search(Generic[S]):
                 stopped.schedule = self.previous
             raise
         return found
+
+    def batch_suspects(
+        self, law: Law[S], schedule: Schedule, data: st.DataObject | None
+    ) -> list[Breach[S]]:
+        """Like :meth:`suspects`, but for a postponed schedule."""
+        schedule = self._redrawn(schedule, data)
+        found = checked(self.fast, law, schedule)
+        return [Breach(law, schedule, found, self.fast)] if found else []
 
     def long_suspects(self, batch: int, data: st.DataObject | None) -> list[Breach[S]]:
         """Like :meth:`suspects`, but for a batch of long schedules."""
@@ -363,6 +381,43 @@ def _in_examples(
     return suspects
 
 
+def _searched(
+    pools: Pools, run: Suspects[T, S], cases: Iterator[T], examples: int
+) -> Iterator[list[Breach[S]]]:
+    return (_pooled if is_pooled(pools) else _redrawing)(run, cases, examples)
+
+
+def _in_batches(state: _Search[S], law: Law[S], pools: Pools) -> Iterator[Breach[S]]:
+    run = partial(state.batch_suspects, law)
+    for suspects in _searched(pools, run, iter(state.postponed), len(state.postponed)):
+        yield from state.confirmed(suspects)
+
+
+def _after_pauses(state: _Search[S], pauses: PauseSchedules[S], most: int) -> Iterator[Breach[S]]:
+    """Yield the violations in ``most`` schedules with pauses.
+
+    An exception often means that the time overflowed, which would hide what shorter pauses break.
+    The search therefore continues with those, and yields the exception last.
+    """
+    rounds = (_Round(n, case, [], {}) for n, case in enumerate(pauses.cases(), _THOROUGH))
+    errors: list[Breach[S]] = []
+    for suspects in _searched(pauses.pools, state.suspects, rounds, most):
+        if suspects and all(one.contrast.error and paused_ticks(one.schedule) for one in suspects):
+            errors = suspects
+            pauses.limit = max(1, paused_ticks(suspects[0].schedule) // 4)
+        else:
+            yield from state.confirmed(suspects)
+    yield from state.confirmed([one for one in errors if one.law in state.pending])
+
+
+def _first(crdt: Crdt[S], law: Law[S], found: Iterator[Breach[S]]) -> Iterator[Breach[S]]:
+    """Yield one violation, which is enough for a warning; ``law`` is blamed if the type stops."""
+    try:
+        yield from islice(found, 1)
+    except Stopped as stopped:
+        yield Breach(law, stopped.schedule, raised(stopped.error), crdt)
+
+
 def breaches(  # noqa: PLR0913 - one argument per source of schedules
     crdt: Crdt[S],
     laws: Sequence[Law[S]],
@@ -373,13 +428,23 @@ def breaches(  # noqa: PLR0913 - one argument per source of schedules
     transfers: Transfers[S],
     long: LongRuns[S],
     paths: PathSchedules[S],
+    pauses: PauseSchedules[S],
 ) -> Iterator[Breach[S]]:
     """Yield the first violation of each law in ``examples`` schedules, without shrinking it."""
     state = _Search(crdt, laws, transfers, long)
-    searched = _pooled if is_pooled(pools) else _redrawing
     rounds: Iterator[list[Breach[S]]] = chain(  # long failures take longer to shrink
-        searched(state.suspects, state.rounds(cases, paths), examples),
-        searched(state.long_suspects, count(), long.batches(examples)),
+        _searched(pools, state.suspects, state.rounds(cases, paths), examples),
+        _searched(pools, state.long_suspects, count(), long.batches(examples)),
     )
     while state.pending and (suspects := next(rounds, None)) is not None:
         yield from state.confirmed(suspects)
+    passed = len(state.pending) == len(laws)
+    for law in laws:
+        if law.name == BATCH:
+            yield from _first(crdt, law, _in_batches(state, law, pools))
+    ordinary = [law for law in state.pending if law.name not in PERIODS]
+    if ordinary and (most := pauses.count(examples)):
+        if crdt.pauses:
+            yield from _after_pauses(state, pauses, most)
+        elif passed:
+            yield from _first(crdt, ordinary[-1], _after_pauses(state, pauses, most))

@@ -17,6 +17,7 @@ from crdt.testing.schedule import (
     Do,
     Event,
     Heal,
+    Pause,
     Pull,
     Receive,
     Restart,
@@ -152,7 +153,7 @@ def _participants(event: Event) -> tuple[int, ...]:
             return (event.replica,)
         case Sync() | Send() | Pull():
             return (event.source, event.target)
-        case Deliver() | Heal():
+        case Deliver() | Heal() | Pause():
             return ()
         case _:
             assert_never(event)
@@ -171,7 +172,7 @@ def remapped(event: Event, place: Mapping[int, int]) -> Event:
             return replace(event, replica=place[event.replica])
         case Pull():
             return replace(event, source=place[event.source], target=place[event.target])
-        case Deliver() | Heal():
+        case Deliver() | Heal() | Pause():
             return event
         case _:
             assert_never(event)
@@ -230,6 +231,27 @@ def _repeating(schedule: Schedule, breaks: Callable[[Schedule], bool]) -> Schedu
             schedule = variant
         elif len(part) > 1:
             parts += [part[len(part) // 2 :], part[: len(part) // 2]]
+    return schedule
+
+
+def with_short_pauses(schedule: Schedule, breaks: Callable[[Schedule], bool]) -> Schedule:
+    """Shorten each pause until one tick less would pass, which reveals the type's time limit."""
+
+    def lasting(at: int, ticks: int) -> Schedule:
+        events = schedule.events
+        return replace(schedule, events=(*events[:at], Pause(ticks), *events[at + 1 :]))
+
+    for at, event in enumerate(schedule.events):
+        if isinstance(event, Pause):
+            passes, fails = 0, event.ticks
+            while fails - passes > 1:
+                # Doubling before bisecting finds the lowest of several limits.
+                ticks = min(2 * passes + 1, (passes + fails) // 2)
+                if breaks(lasting(at, ticks)):
+                    fails = ticks
+                else:
+                    passes = ticks
+            schedule = lasting(at, fails)
     return schedule
 
 

@@ -24,8 +24,8 @@ from crdt.testing.generator import generated
 from crdt.testing.laws import Contrast
 from crdt.testing.network import played, remaining
 from crdt.testing.render import render
-from crdt.testing.schedule import Do, Event, Pull, Receive, Schedule, Sync, alike
-from crdt.testing.shorten import is_long, shorten, without
+from crdt.testing.schedule import Do, Event, Pull, Receive, Schedule, Sync, alike, paused_ticks
+from crdt.testing.shorten import is_long, shorten, with_short_pauses, without
 from crdt.testing.subject import Crdt
 from crdt.testing.trials import trial
 
@@ -151,7 +151,7 @@ def _single_writers(schedule: Schedule, pools: Pools) -> Iterator[Schedule]:
 def _searched_again(crdt: Crdt[S], schedule: Schedule, breaks: Breaks, pools: Pools) -> Schedule:
     """Try new schedules that are one event shorter; the shortest may not resemble ``schedule``."""
     length = len(schedule.events)
-    if length not in _SEARCHED or not is_pooled(pools):
+    if length not in _SEARCHED or not is_pooled(pools) or paused_ticks(schedule):
         return schedule
     pushes = not crdt.merges or any(isinstance(event, Receive) for event in schedule.events)
     cases = islice(generated(crdt, pools, schedule.replicas, length - 1, 0), _CASES)
@@ -217,7 +217,7 @@ def _with_plain_arguments(
 def simplified(
     crdt: Crdt[S], schedule: Schedule, judge: Judge, pools: Pools, *, drains: bool = False
 ) -> Schedule:
-    """Shrink a schedule that ``judge`` rejects: first its events, then their arguments.
+    """Shrink a schedule that ``judge`` rejects: first its events, then arguments and pauses.
 
     If the law ``drains`` the remaining messages, the result lists those that the failure needs.
     """
@@ -231,6 +231,7 @@ def simplified(
 
     schedule = shorten(schedule, breaks)
     if is_long(schedule):  # the other steps would run it thousands of times
+        schedule = with_short_pauses(schedule, breaks)
         return next(filter(breaks, islice(_substituted(schedule, pools), FEW)), schedule)
     schedule = _walked(schedule, breaks, pools)
     schedule = _searched_again(crdt, schedule, breaks, pools)
@@ -240,5 +241,6 @@ def simplified(
         with trial(crdt, events, schedule.replicas):  # the failure may be an exception of the type
             events += tuple(remaining(played(crdt, schedule)))
         if breaks_early(spelled_out := replace(schedule, events=events)):
-            return _distinguished(crdt, shorten(spelled_out, breaks_early), breaks_early, pools)
-    return _distinguished(crdt, schedule, breaks, pools)
+            schedule = with_short_pauses(shorten(spelled_out, breaks_early), breaks_early)
+            return _distinguished(crdt, schedule, breaks_early, pools)
+    return _distinguished(crdt, with_short_pauses(schedule, breaks), breaks, pools)

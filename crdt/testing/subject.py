@@ -134,6 +134,14 @@ def _itself(state: object) -> object:
     return state
 
 
+def _check_pauses(name: str, pauses: object) -> None:
+    if pauses is not None and (not isinstance(pauses, int) or pauses < 0):
+        raise ValueError(
+            f"{name}: `pauses` is {pauses!r}; pass True, False, "
+            "or the longest pause in ticks as a positive integer"
+        )
+
+
 def _no_merge(_mine: S, _theirs: S) -> S:
     raise TypeError("the type has no `merge`")
 
@@ -213,8 +221,12 @@ class Crdt(Generic[S]):
     ``duplicates`` is set. For pushed deltas, pass the join as both ``merge`` and ``effect``.
 
     A type with several of these paths is also checked with all of them in one run, unless ``mixed``
-    is False. If ``merge`` is also ``effect`` or ``delta.apply``, it must join deltas into a batch,
-    unless ``batch`` is False. If messages have a join of their own, pass it as ``batch``.
+    is False. If ``merge`` is also ``effect`` or ``delta.apply``, ``batch`` says whether it must
+    join deltas with each other. If messages have a join of their own, pass it as ``batch``.
+
+    ``pauses`` says whether up to 10**18 ticks may pass between operations; an integer sets another
+    limit. If ``batch`` or ``pauses`` is None, the kit tries it, but a violation that needs it is
+    only an :class:`AssumptionWarning`.
 
     ``restarts`` lets a replica return to an earlier saved state, through ``form`` if there is one.
     Pass a function ``(saved, at)`` instead of True to run recovery code, which must keep the view.
@@ -243,7 +255,8 @@ class Crdt(Generic[S]):
     clock_steps: bool = False
     release: Callable[[S], object] | None = None
     mixed: bool = True
-    batch: bool | Callable[[Any, Any], object] = True
+    batch: bool | Callable[[Any, Any], object] | None = None
+    pauses: bool | int | None = None
 
     def __post_init__(self) -> None:
         """Reject a description that cannot replicate, or whose options would be ignored."""
@@ -271,6 +284,7 @@ class Crdt(Generic[S]):
             raise TypeError(f"{self.name}: `delta` must be Delta(make, apply, summary)")
         if self.form and not hasattr(self.form, "dump"):
             raise TypeError(f"{self.name}: `form` must be Form(dump, load)")
+        _check_pauses(self.name, self.pauses)
 
     @property
     def merges(self) -> bool:

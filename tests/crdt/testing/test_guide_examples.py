@@ -14,6 +14,7 @@ import pytest
 from crdt.testing import Budget, check, examine
 from crdt.testing.generator import generated
 from crdt.testing.long_runs import LongRuns
+from crdt.testing.pauses import PauseSchedules
 
 ROOT = Path(__file__).parents[3]
 PAGES = [ROOT / "docs/crdt-kit/guide.md", ROOT / "kit/README.md", ROOT / "docs/crdt-kit/stores.md"]
@@ -35,7 +36,7 @@ BLOCKS = [
     for page in PAGES
     for found in _BLOCK.finditer(page.read_text("utf-8"))
 ]
-IDS = ["own", "mutable", "operations", "pushed", "deltas", "broken", "machine", "readme"]
+IDS = ["own", "mutable", "operations", "pushed", "deltas", "batch", "broken", "machine", "readme"]
 IDS += ["sqlite", "async", "subprocess"]
 
 
@@ -54,6 +55,7 @@ def test_an_example_runs_and_prints_the_documented_output(
         most *= 8
     if most:
         monkeypatch.setattr(LongRuns, "batches", lambda *_: 0)
+        monkeypatch.setattr(PauseSchedules, "count", lambda *_: 2)
     monkeypatch.setattr(check, "generated", lambda *given: islice(generated(*given), most))
     if block.needs is not None:
         pytest.importorskip(
