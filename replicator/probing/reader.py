@@ -61,8 +61,11 @@ class Reader:
 
     @property
     def is_complete(self) -> bool:
-        """Whether the list of pods to probe reflects all endpoint changes so far."""
-        return not self._unread
+        """Whether the list of pods to probe reflects all endpoint changes so far.
+
+        It does not while a bug hides a probed service, whose pods would be taken for deleted.
+        """
+        return not self._unread and self._table.services.keys().isdisjoint(self._failed)
 
     def refresh(self) -> None:
         """Update the pods to probe for as many changed services as one call's work limit allows."""

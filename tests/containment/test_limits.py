@@ -156,3 +156,17 @@ def test_a_bug_in_all_probing_keeps_the_verdict_on_a_dark_region(monkeypatch, tm
         assert bug.raised == 3 * 5  # For each cluster, after 0, 1, 3, 7 and 15 s.
 
     play(story, tmp_path)
+
+
+def test_a_dark_region_stays_off_while_a_bug_hides_its_pods_from_the_probes(monkeypatch, tmp_path):
+    bug = Bug(monkeypatch, PROBING[1])
+
+    async def story(scene):
+        scene.begin(scene.act.drop(scene.west, "all", "1000"))
+        await scene.wait(6)
+        bug.active = True
+        await scene.act.leader(scene.east, "stop", "new-disk")
+        await scene.wait(45)
+        assert scene.reached("web") == set(scene.north.ready_pods("web"))
+
+    play(story, tmp_path)
