@@ -56,7 +56,7 @@ class Staleness:
         """
         self.rule = rule
         self.silence = Heartbeats(start, rule.after, stored)
-        self._wait_until = start + STATIC_SECONDS
+        self._started_at, self._wait_until = start, start + STATIC_SECONDS
         self.unconfirmed = self.silence.unheard
         self.silent_since: dict[str, float] = {}
         """When each stale cluster was last heard. An entry stays until the cluster has resumed."""
@@ -86,8 +86,12 @@ class Staleness:
         """Keep ``withdraw`` from applying to these clusters for a while.
 
         A fault that all agents share, such as full disks, must not delete every remote slice.
+        An earlier withdrawal stays, unless this agent made it before it could know of the fault.
         """
-        self._suspended_until.update(dict.fromkeys(clusters, now + _SUSPENSION_SECONDS))
+        is_starting = now < self._started_at + _SUSPENSION_SECONDS
+        for cluster in clusters:
+            if is_starting or not self.is_stale(cluster, Policy.WITHDRAW):
+                self._suspended_until[cluster] = now + _SUSPENSION_SECONDS
 
     def is_stale(self, cluster: str, policy: Policy) -> bool | None:
         """Whether a cluster has sent no heartbeat for so long that ``policy`` applies to it.

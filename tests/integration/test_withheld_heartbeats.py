@@ -1,0 +1,22 @@
+"""The outdated endpoints of a cluster that cannot publish must not be taken for current ones."""
+
+import asyncio
+
+from testbed.virtual.virtual_loop import in_virtual_time
+from tests.integration.probed_clusterset import ProbedClusterset
+from tests.integration.test_state_directory import PAIR, break_disk, in_use
+
+
+@in_virtual_time
+async def test_a_local_fault_does_not_undo_an_earlier_withdrawal(tmp_path, capsys):
+    async with ProbedClusterset(tmp_path, PAIR, capsys) as agents:
+        stale = {"after": "10s", "withdraw_after": "20s", "withdraw_last": True}
+        agents.settings = {"stale": {"policy": "withdraw", **stale}}
+        agents.run_everywhere("cart")
+        await agents.settle()
+        break_disk(agents, "iad")
+        await asyncio.sleep(60)
+        assert in_use(agents) == {"sin"}
+        break_disk(agents, "sin")
+        await asyncio.sleep(10)
+        assert in_use(agents) == {"sin"}
