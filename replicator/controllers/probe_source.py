@@ -39,8 +39,8 @@ class ProbeSource:
         return self._inventory.services_of(cluster)
 
     def last_heard(self, cluster: str) -> float | None:
-        """Return when a cluster's agent was last heard. Withheld heartbeats suggest no outage."""
-        return self._inventory.others.alive_at(cluster)
+        """Return the monotonic time of a cluster's last heartbeat; None if there was none."""
+        return self._inventory.others.heard_at().get(cluster)
 
     def in_use(self, cluster: str, key: ServiceKey) -> bool:
         """Whether clients of a service go to a cluster, or would if it had no fault."""

@@ -10,7 +10,6 @@ from collections import defaultdict
 from collections.abc import Callable, Collection
 from functools import partial
 from inspect import getargvalues
-from math import inf
 from traceback import walk_tb
 
 from clusters.defects import Defects, Guard
@@ -22,6 +21,8 @@ from replicator.probing.saved_state import PathState
 
 _READMIT_SECONDS = 10.0
 """The shortest time between two retries, each of which may cost the cluster its table again."""
+_PATIENCE_SECONDS = 600.0
+"""A cluster that is never calm gets its retry after this long."""
 
 
 class Quarantine:
@@ -31,7 +32,7 @@ class Quarantine:
         self._defects = defects
         self.excluded = defaultdict[str, dict[ServiceKey, None]](dict)
         """By cluster, in the order of their retries."""
-        self._readmitted_at: dict[str, float] = {}
+        self._due_since: dict[str, float] = {}
 
     def read(
         self,
@@ -72,13 +73,15 @@ class Quarantine:
         """Retry one service, unless a new table would delay a verdict or a recovery."""
         excluded, task = self.excluded[cluster], _task(cluster)
         key = next((one for one in excluded if not self._defects.is_waiting(task, one)), None)
-        if key is None or now < self._readmitted_at.get(cluster, -inf) + _READMIT_SECONDS:
+        if key is None:
+            self._due_since.pop(cluster, None)
             return
+        waited = now - self._due_since.setdefault(cluster, now)
         path = monitor.path
         recovers = path.recovering or any(one.recovering for one in path.verdicts.values())
-        if not (recovers or path.loss.percent or monitor.schedule.suspicious):
-            del excluded[key]
-            self._readmitted_at[cluster] = now
+        is_calm = not (recovers or path.loss.percent or monitor.schedule.suspicious)
+        if waited >= (_READMIT_SECONDS if is_calm else _PATIENCE_SECONDS):
+            del excluded[key], self._due_since[cluster]
             monitor.changed((key,))
             self._defects.resumed(task, key)
 

@@ -70,7 +70,7 @@ class ProbeTargets(Protocol):
         ...
 
     def last_heard(self, cluster: str) -> float | None:
-        """Return the monotonic time at which a cluster's agent was last heard, or None."""
+        """Return the monotonic time of a cluster's last heartbeat; None if there was none."""
         ...
 
     def probeable(self, cluster: str, key: ServiceKey) -> Sequence[Endpoint]:

@@ -60,7 +60,7 @@ def _of_authority(authority: x509.Certificate, now: datetime) -> Problem:
 def _of_leaf(leaf: x509.Certificate, cluster: str, now: datetime) -> Problem:
     end = leaf.not_valid_after_utc
     cure = "issue a new certificate, which the agent reloads without a restart: "
-    cure += renewal_commands(cluster, _host_of(leaf))
+    cure += renewal_commands(cluster, _hosts_of(leaf))
     if end <= now:
         message = f"this agent's certificate expired at {rfc3339(end)}; peers reject {cluster}"
         return Problem("certificate_ends", message, cure, reason="expired")
@@ -69,7 +69,7 @@ def _of_leaf(leaf: x509.Certificate, cluster: str, now: datetime) -> Problem:
     return Problem(_code(leaf, now), message, cure)
 
 
-def _host_of(leaf: x509.Certificate) -> str:
+def _hosts_of(leaf: x509.Certificate) -> str:
     names = leaf.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     hosts = (name.value for name in names if isinstance(name, x509.DNSName | x509.IPAddress))
-    return shlex.quote(str(next(hosts, "HOST")))
+    return " --host ".join(shlex.quote(str(host)) for host in hosts) or "HOST"

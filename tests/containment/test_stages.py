@@ -105,7 +105,7 @@ async def others_keep_working(scene, service):
 async def everything_recovers(scene, bug, service):
     bug.active = False
     await scene.act.scale(scene.north, service, "abc")
-    await scene.wait(100)
+    await scene.wait(110)
     assert scene.reporting() == []
     pods = {*scene.west.ready_pods(service), *scene.north.ready_pods(service)}
     assert scene.reached(service) == pods

@@ -103,9 +103,9 @@ async def test_a_cluster_that_never_accepted_a_probe_is_a_fault_once_clients_dep
         assert alone.out.startswith("path from fjord to mesa: no probe has been accepted")
         assert "1 service possibly failing for clients in fjord (shop/cart)" in alone.out
         assert (shared.status, alone.status) == (0, 1)
-        for setting in ("source.advertise", "probes.exclude"):
-            assert setting in shared.out
-            assert setting in alone.out
+        for advice in (shared.out, alone.out):
+            assert "probes.exclude" in advice
+            assert "source.advertise" not in advice  # A directory source rejects that setting.
         faults.probes_return(agents, Result.ACCEPTED)
         await agents.clock.sleep(5)
         assert (await run_cli(agents, capsys, "doctor")).status == 0

@@ -20,3 +20,17 @@ async def test_a_local_fault_does_not_undo_an_earlier_withdrawal(tmp_path, capsy
         break_disk(agents, "sin")
         await asyncio.sleep(10)
         assert in_use(agents) == {"sin"}
+
+
+@in_virtual_time
+async def test_the_detector_takes_a_keepalive_for_a_sign_of_life_but_not_for_current_pods(
+    tmp_path, capsys
+):
+    async with ProbedClusterset(tmp_path, PAIR, capsys) as agents:
+        agents.run_everywhere("cart")
+        await agents.settle()
+        break_disk(agents, "iad")
+        await asyncio.sleep(20)
+        monitor = agents["sin"].failover.prober.monitors["iad"]
+        assert not monitor.schedule.agent_missing
+        assert agents.clock.monotonic() - monitor.eligibility.heard() > 10

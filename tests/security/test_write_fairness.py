@@ -176,6 +176,7 @@ async def test_initial_sync_does_not_delay_live_changes() -> None:
 
 @pytest.mark.covers("P51", "T1")
 @in_virtual_time
+@pytest.mark.defects
 async def test_exception_in_one_service_does_not_block_writes_of_others() -> None:
     fjord = ImportingAgent(0)
     async with asyncio.TaskGroup() as group:

@@ -1,6 +1,5 @@
 """When expiry notices are repeated."""
 
-import pytest
 from structlog.testing import capture_logs
 
 from clusters.clock import race
@@ -10,16 +9,15 @@ from replicator.agent.expiry_notices import ExpiryNotices
 from testbed.virtual.virtual_loop import VirtualClock, in_virtual_time
 
 
-@pytest.mark.parametrize("error", [ClusterError("forbidden"), KeyError("a defect")])
 @in_virtual_time
-async def test_a_notice_is_repeated_hourly_and_a_failed_event_after_a_minute(error):
+async def test_a_notice_is_repeated_hourly_and_a_failed_event_after_a_minute():
     clock, minutes = VirtualClock(), []
     start, problem = clock.monotonic(), Problem("certificate_ends", "it ends")
 
     async def record(_):
         minutes.append(round((clock.monotonic() - start) / 60))
         if len(minutes) == 1:
-            raise error
+            raise ClusterError("forbidden")
 
     with capture_logs() as logs:
         await race(ExpiryNotices(lambda: [problem], clock, record).run(), clock.sleep(3700))

@@ -6,6 +6,7 @@ import copy
 from base64 import b64decode, b64encode
 from collections.abc import Callable
 from dataclasses import replace
+from datetime import UTC, datetime
 from typing import Any
 
 import pytest
@@ -16,13 +17,14 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from clusters.model import Endpoint
 from crdt import Entry, pack
 from crdt.entries import ADD, NIL, REMOVE, entry_bytes
-from replicator.formats.snapshot import OriginSnapshot, parse
+from replicator.formats.snapshot import OriginSnapshot, entry_json, parse
 from replicator.offline.verify import Verdict, verify
+from replicator.origins.decisions import Decision, Subject
 from replicator.origins.elements import endpoint_element, endpoint_value
 from replicator.protocol import codec
 from replicator.protocol.messages import Record
-from replicator.protocol.signatures import Verifier, key_id_of
-from replicator.transport.certificate_authority import Issued
+from replicator.protocol.signatures import CertificateSigner, Verifier, der, key_id_of
+from replicator.transport.certificate_authority import Issued, create_ca, issue_operator
 from tests.replicator.api.signed_snapshots import (
     CART,
     HTTP,
@@ -576,3 +578,14 @@ def test_unparsable_origin_does_not_also_report_its_items(
 def test_key_order_in_items_does_not_affect_verification(document: Json) -> None:
     document["items"] = [dict(reversed(item.items())) for item in document["items"]]
     assert codes(reread(document)) == {}
+
+
+@pytest.mark.parametrize(("reason", "expected"), [("", {}), ("edited", {"": ["bad_entry"]})])
+def test_a_kept_decision_must_match_its_operators_signature(document, reason, expected):
+    now = datetime.now(UTC)
+    operator = issue_operator(create_ca("prod", now), "kim", now)
+    signer = CertificateSigner(operator.key, [der(operator.certificate)])
+    decision = Decision("drain", Subject("mesa"), "drained", 1, "kim", STAMP, 0).signed(signer)
+    stated = replace(decision, reason=reason)
+    document["kept_decisions"] = [entry_json((stated.element("gone"), STAMP, ADD, stated.value))]
+    assert codes(document) == expected
