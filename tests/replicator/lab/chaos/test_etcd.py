@@ -102,6 +102,7 @@ async def wait_for_view(etcd: FakeEtcd, region: str, holds: Callable[[View], boo
     return views[region]
 
 
+@pytest.mark.linux("listening on a reserved port")
 async def test_each_region_reads_the_endpoints_written_by_the_others(
     etcd: FakeEtcd,
 ) -> None:
@@ -113,6 +114,7 @@ async def test_each_region_reads_the_endpoints_written_by_the_others(
     assert (await etcd.look())[HERE].shown == ()
 
 
+@pytest.mark.linux("listening on a reserved port")
 async def test_an_unavailable_member_reports_outages_until_it_recovers(etcd: FakeEtcd) -> None:
     etcd.silent.add(THERE)
     began = etcd.clock.monotonic()
@@ -128,6 +130,7 @@ async def test_an_unavailable_member_reports_outages_until_it_recovers(etcd: Fak
     await wait_for_view(etcd, THERE, lambda view: view == View((), ()))
 
 
+@pytest.mark.linux("listening on a reserved port")
 async def test_a_member_that_lost_its_data_rejoins_as_a_new_member(
     etcd: FakeEtcd, tmp_path: Path
 ) -> None:
@@ -139,6 +142,7 @@ async def test_a_member_that_lost_its_data_rejoins_as_a_new_member(
     assert document["initial-cluster-state"] == "existing"
 
 
+@pytest.mark.linux("listening on a reserved port")
 async def test_a_lost_region_has_its_member_and_keys_removed(
     etcd: FakeEtcd,
 ) -> None:
@@ -150,6 +154,7 @@ async def test_a_lost_region_has_its_member_and_keys_removed(
     assert (set(etcd.members), etcd.keys, set(await etcd.look())) == ({"1"}, set(), {THERE})
 
 
+@pytest.mark.linux("listening on a reserved port")
 async def test_members_reach_each_other_through_the_relay_between_them(etcd: FakeEtcd) -> None:
     async def greet(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(b"member")
