@@ -49,8 +49,11 @@ def test_the_failover_times_repeat_the_benchmarks_medians_and_name_their_release
     shown = sorted(map(float, re.findall(r"\| ([\d.]+) s \|$", README, re.MULTILINE)))
     assert shown
     assert shown == pytest.approx(measured, abs=0.051)
-    release = re.search(r"Release: (\S+)\.", section)[1]
-    assert f"runs of release {release}" in README
+    # The table has a column of releases if they differ, and a footnote otherwise.
+    releases = set(re.findall(r"(?:Release:|\|) (\d+\.\d+\.\d+)", section))
+    method = README.split("Each figure is the median")[1].split("\n\n")[0]
+    assert releases
+    assert set(re.findall(r"release (\d+\.\d+\.\d+)", method)) == releases
 
 
 def test_the_comparison_with_etcd_repeats_the_benchmark_and_names_its_release():
