@@ -122,7 +122,7 @@ FAULTS: dict[Fault, set[str]] = {
     faults.expiring_certificate: {"ReplicatorCertificateEnds"},
     faults.clock_skew: {"ReplicatorClockOff"},
     faults.slow_agent: {"ReplicatorSlow"},
-    faults.full_disk: {"ReplicatorNotReady"},
+    faults.full_disk: {"ReplicatorClusterStale", "ReplicatorNotReady"},
     faults.corrupt_replica: {"ReplicatorStateRefused"},
     missing_node_agent: {"ReplicatorNodesNotCovered"},
 }
