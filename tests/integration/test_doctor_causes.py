@@ -37,11 +37,11 @@ async def short_output(agents, at):
     return done.out
 
 
-async def until_reported(agents, *observers, code):
-    """Wait until each of these agents has a finding with the code."""
+async def until_reported(agents, *observers, code, count=1):
+    """Wait until each of these agents has ``count`` findings with the code."""
     for _ in range(60):
         findings = [(await agents.query(name, "status"))["findings"] for name in observers]
-        if all(any(one["code"] == code for one in found) for found in findings):
+        if all(sum(one["code"] == code for one in found) >= count for found in findings):
             return
         await agents.clock.sleep(4)
     pytest.fail(f"not all of {observers} report {code}")
@@ -77,6 +77,8 @@ async def test_a_lossy_uplink_is_blamed_and_drained_only_if_that_strands_no_serv
     async with probed_clusterset(folder, capsys, names, "web", "pay") as agents:
         agents.drop_uplink(lossy, 0.2)
         await until_reported(agents, *names, code="packet_loss")
+        # Timeouts on a path whose loss is still being measured can look like overload.
+        await until_reported(agents, lossy, code="packet_loss", count=len(names) - 1)
         assert blamed(await agents.causes(names[0])) == [("packet_loss", "cluster", lossy)]
         await short_output(agents, lossy)
         for form in ("table", "wide", "json"):
