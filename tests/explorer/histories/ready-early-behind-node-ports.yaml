@@ -1,4 +1,5 @@
-# A node port whose new pod is Ready 9 s before it listens is used as soon as it answers.
+# A node port whose new pod is Ready 9 s before it listens is rechecked every second.
+# It still waits for its recovery delay, so some seeds miss the usual bound on goodput.
 services: {api: /abcabcab/, db: /abcabcab/}
 node_ports: [west]
 steps:
