@@ -208,7 +208,7 @@ async def test_a_leader_serves_xds_through_an_api_server_outage(tmp_path, progra
         former, server = await east.holder(), east.plane.programs[1]
         await server.kill()
         await eventually(lambda: east.reports(FIRST, "leader_cut_off"))
-        await eventually(lambda: east.reports(WEST, "silent"))
+        await eventually(lambda: east.reports(WEST, "not_publishing"))
 
         async def disconnected():
             return east.agents[FIRST].log.read_text().count("xds_listening") > 1
