@@ -5,7 +5,8 @@ agent's monotonic clock; clocks of different agents are never compared.
 
 Leadership ends on evidence and not on a timer. A leader steps down only when the lease names
 another holder. A standby asks the leader directly, and :mod:`clusters.lease.takeover_rules` decides
-when it may take over.
+when it may take over. A standby whose certificate is out of date waits longer, so that one with a
+valid certificate wins. It still leads if no other does, because local pods need a leader too.
 
 Replication is safe without timing: each acquisition uses a higher fencing number, which becomes the
 epoch, and peers reject a lower epoch once they have seen a higher one. Epochs do not fence writes
@@ -47,6 +48,8 @@ _PROMPT_SECONDS = 0.25
 _OUTAGE_SECONDS = 5.0
 """After this long without a read, a standby starts its waits again, so the leader can reconnect."""
 _RELEASED_SECONDS = 1.0
+_DEFER_SECONDS = 2 * RENEW_SECONDS
+"""How long an out-of-date agent leaves a free lease to others: their next read, and one retry."""
 
 
 class Elector:
@@ -66,6 +69,8 @@ class Elector:
         """``me`` is the instance ID, which must be unique across processes and restarts."""
         self.me = me
         self.contact = contact
+        self.is_out_of_date = False
+        """Whether this agent's certificate is outside its validity. The caller updates this."""
         self._timing = timing or LeaseTiming()
         self.number: int | None = None
         """The fencing number while this agent is the leader."""
@@ -141,7 +146,7 @@ class Elector:
     def answer(self, now: float) -> Answer:
         """Return this agent's response to a standby."""
         leading = self.number is not None and not self.cut_off(now)
-        return Answer(self.me, leading, self._version)
+        return Answer(self.me, leading, self._version, self.is_out_of_date)
 
     @property
     def wake_at(self) -> float:
@@ -164,9 +169,14 @@ class Elector:
 
     @property
     def _free_at(self) -> float:
-        if self._last is None or self._last.holder in {"", self.me}:
-            return -math.inf
-        return self._evidence.free_at(self._last.duration)
+        """The time from which this agent may acquire the lease."""
+        if self._last is not None and self._last.holder not in {"", self.me}:
+            return self._evidence.free_at(self._last.duration) + self._deferral
+        return self._evidence.free_at(0) + self._deferral if self._deferral else -math.inf
+
+    @property
+    def _deferral(self) -> float:
+        return _DEFER_SECONDS if self.is_out_of_date else 0.0
 
     # ---- requests ------------------------------------------------------------------------------
 
@@ -261,6 +271,8 @@ class Elector:
     def was_read(self, step: ReadLease, record: LeaseRecord | None, now: float) -> None:
         """Record the result of a read; ``record`` is None if the lease does not exist."""
         self._end(step, now)
+        if self._read_ended == -math.inf:
+            self._evidence.renewed(now)  # The waits begin here, even if there is no lease.
         if (gap := now - self._watched_until - _PROMPT_SECONDS) > 0:
             self._evidence.discount(gap if gap < _OUTAGE_SECONDS else math.inf, now)
         self._read_failed, self._read_ended = False, now
@@ -268,7 +280,8 @@ class Elector:
         # A read that overlapped a change may have returned the earlier record.
         if record == self._record or step.began >= self._changed_at:
             self._observe(record, now)
-            self._fresh = step.began >= max(self._free_at, self._doubted_at) or not self.holder
+            need_not_wait = not self.holder and not self._deferral
+            self._fresh = need_not_wait or step.began >= max(self._free_at, self._doubted_at)
         self._confirm(step, record, now)
         if self._stopping and not self._is_holder and not self._writes:
             self.finished = True

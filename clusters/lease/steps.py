@@ -72,7 +72,7 @@ class Answer:
     version: str = field(default="", compare=False)
     """The version of the lease that it last saw, which tells a standby when to read."""
     certificate_out_of_date: bool = False
-    """Whether its certificate has expired or is not valid yet. The election ignores this."""
+    """Whether its certificate has expired or is not valid yet."""
 
 
 REFUSED = Answer("", leading=False)

@@ -59,7 +59,7 @@ class HolderEvidence:
             self._doubted_at = question.began
         if question.began > self._latest_at:
             self._latest_at, self._latest = question.began, answer
-        if answer == Answer(self.holder, leading=True):
+        if answer.instance == self.holder and answer.leading:
             self._doubted_at = max(self._doubted_at, question.began + TICK_SECONDS)
             self._yes_at = max(self._yes_at, question.began)
 

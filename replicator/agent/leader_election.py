@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
-from dataclasses import replace
 
 import structlog
 
@@ -97,8 +96,7 @@ class Leadership:
 
     def answer(self) -> Answer:
         """Return the response to a standby's question."""
-        answer = self.elector.answer(self._clock.monotonic())
-        return replace(answer, certificate_out_of_date=self._is_out_of_date())
+        return self.elector.answer(self._clock.monotonic())
 
     @property
     def is_holder_out_of_date(self) -> bool:
@@ -191,6 +189,7 @@ class Leadership:
         try:
             while not self.elector.finished:
                 self._wake.clear()
+                self.elector.is_out_of_date = self._is_out_of_date()
                 while (step := self.elector.step(self._clock.monotonic())) is not None:
                     requests.add(asyncio.create_task(self._execute(step)))
                 self._announce()

@@ -132,3 +132,22 @@ async def test_a_standby_with_bad_dates_is_unready_only_while_its_leader_is_vali
         assert await reasons() == []
         await agents.stop("fjord-a", "mesa-a")
         await agents.until(lambda: agents.is_synced("fjord-b"))
+
+
+@pytest.mark.parametrize("expired", ["fjord-b", "fjord-c"])
+@in_virtual_time
+async def test_the_standby_with_a_valid_certificate_succeeds_a_stopped_leader(
+    tmp_path_factory, expired
+):
+    [valid] = {"fjord-b", "fjord-c"} - {expired}
+    async with AgentHarness(tmp_path_factory.mktemp("e"), (*WITH_STANDBY, "fjord-c")) as agents:
+        await agents.start_all("fjord-a", "mesa-a")
+        certify(agents, expired, leaf=(-365, -1))
+        for name in ("fjord-b", "fjord-c"):
+            await agents.start(name)
+            await agents.clock.sleep(2.7)
+        await agents.stop("fjord-a")
+        await agents.until(lambda: agents.is_synced(valid), 15)
+        await agents.clock.sleep(5)
+        status = await agents.query(expired, "status")
+        assert status["agent"]["reasons"] == ["certificate_out_of_date"]
