@@ -6,6 +6,7 @@ import json
 import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager
+from datetime import UTC, datetime, timedelta
 
 from clusters.problem import Problem
 from replicator.console.cluster_access import AGENTS, ALIASED_AGENTS, kubectl
@@ -15,6 +16,8 @@ from replicator.units import listed
 
 _REPEATED_RESTARTS = 2
 """A leader that loses its Lease restarts once, which is no crash loop."""
+_STABLE_AFTER = timedelta(minutes=10)
+"""A run of this length resets the kubelet's back-off, but not the pod's restart count."""
 
 
 def crashing_agents(context: str | None, namespace: str) -> Problem | None:
@@ -23,7 +26,8 @@ def crashing_agents(context: str | None, namespace: str) -> Problem | None:
         pods = _pods(context, namespace, AGENTS) or _pods(context, namespace, ALIASED_AGENTS)
     except (UnreachableError, ValueError, KeyError):
         return None
-    names = sorted(pod["metadata"]["name"] for pod in pods if _is_crashing(pod))
+    now = datetime.now(UTC)
+    names = sorted(pod["metadata"]["name"] for pod in pods if _is_crashing(pod, now))
     if not names:
         return None
     where = [*(["--context", context] if context else []), "--namespace", namespace]
@@ -52,14 +56,30 @@ def _pods(context: str | None, namespace: str, selector: str) -> list[Json]:
     return list(json.loads(kubectl(context, "get", "pods", *options, "--output", "json"))["items"])
 
 
-def _is_crashing(pod: Json) -> bool:
-    """Between its back-off periods, a crashing container is running or terminated."""
-    for container in pod.get("status", {}).get("containerStatuses", ()):
-        state = container.get("state", {})
-        if state.get("waiting", {}).get("reason") == "CrashLoopBackOff":
-            return True
-        ended = state.get("terminated") or container.get("lastState", {}).get("terminated", {})
-        has_failed = ended.get("exitCode") and not container.get("ready")
-        if has_failed and container.get("restartCount", 0) >= _REPEATED_RESTARTS:
-            return True
-    return False
+def _is_crashing(pod: Json, now: datetime) -> bool:
+    status = pod.get("status", {})
+    if status.get("phase") in {"Succeeded", "Failed"} or "deletionTimestamp" in pod["metadata"]:
+        return False
+    return any(_keeps_restarting(one, now) for one in status.get("containerStatuses", ()))
+
+
+def _keeps_restarting(container: Json, now: datetime) -> bool:
+    """Between its back-off periods, a crashing container is running or terminated.
+
+    Its exit code says nothing, because an agent that fails its liveness probe stops cleanly.
+    """
+    state = container.get("state", {})
+    if state.get("waiting", {}).get("reason") == "CrashLoopBackOff":
+        return True
+    ended = state.get("terminated") or container.get("lastState", {}).get("terminated")
+    if not ended or container.get("ready") or container.get("restartCount", 0) < _REPEATED_RESTARTS:
+        return False
+    finished = _time(ended, "finishedAt") or _time(state.get("running", {}), "startedAt") or now
+    started = _time(ended, "startedAt") or finished
+    return now - finished < _STABLE_AFTER and finished - started < _STABLE_AFTER
+
+
+def _time(state: Json, field: str) -> datetime | None:
+    """The kubelet reports an unknown time as null or as the Unix epoch."""
+    text = state.get(field)
+    return datetime.fromisoformat(text) if text and not text.startswith("1970-") else None

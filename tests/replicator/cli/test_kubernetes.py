@@ -8,6 +8,7 @@ import os
 import subprocess
 import sys
 from collections.abc import Iterator
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -224,6 +225,39 @@ def test_doctor_names_agent_pods_only_if_they_keep_crashing(
     done = run(capsys, "--context", "east", "-n", "mesh", "doctor", "-o", "wide")
     command = "kubectl --context east --namespace mesh logs agent-0 --previous"
     assert (command in done.out + done.err, done.status == 3) == (is_named, leader != "answers")
+
+
+def restarted_pod(*, ended=1, ran=1, exit_code=1, phase="Running", **metadata):
+    """Return an unready pod whose previous container ran and ended so many minutes ago."""
+    finished = datetime.now(UTC) - timedelta(minutes=ended)
+    started = datetime.fromtimestamp(0, UTC) if ran is None else finished - timedelta(minutes=ran)
+    times = {"startedAt": f"{started:%FT%TZ}", "finishedAt": f"{finished:%FT%TZ}"}
+    container = {"restartCount": 6, "lastState": {"terminated": {"exitCode": exit_code, **times}}}
+    status = {"phase": phase, "containerStatuses": [container]}
+    return {"metadata": {"name": "agent-0", **metadata}, "status": status}
+
+
+@pytest.mark.parametrize(
+    ("history", "is_named"),
+    [
+        ({"ended": 9}, True),
+        ({"ended": 11}, False),
+        ({"ran": 9}, True),
+        ({"ran": 11}, False),
+        ({"ran": None}, True),
+        ({"exit_code": 0}, True),
+        ({"phase": "Failed"}, False),
+        ({"phase": "Succeeded"}, False),
+        ({"deletionTimestamp": "2026-01-01T00:00:00Z"}, False),
+    ],
+    ids=str,
+)
+def test_doctor_takes_restarts_for_a_crash_loop_only_after_a_recent_short_run_of_a_live_pod(
+    capsys, tools, history, is_named
+):
+    (tools / "pods.json").write_text(json.dumps({"items": [restarted_pod(**history)]}))
+    (tools / "pods").write_text("")
+    assert ("keep crashing" in run(capsys, "--context", "east", "doctor").err) == is_named
 
 
 @pytest.mark.usefixtures("tools")
