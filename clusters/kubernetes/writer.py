@@ -306,8 +306,8 @@ class SliceWriter:
             with self._tracking(change):
                 return await self._read(change)
         except ApiRefusedError as error:
-            # A 404 without this reason means an unserved API version, not a deleted object.
-            if error.status.reason != "NotFound":
+            # A 404 that names no kind means an unserved API version, not a deleted object.
+            if error.status.reason != "NotFound" or not error.status.kind:
                 raise self._error_for(change, error) from error
             self._on_change(self._catalog.delete(change.manifest))
             return None

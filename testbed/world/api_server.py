@@ -125,8 +125,9 @@ class ApiServer:
 
     def _read(self, kind: str, namespace: str, name: str, query: Mapping[str, str]) -> _Response:
         if name:
-            found = self._store.get(kind, namespace, name)
-            return _Response(200, found) if found else _refusal(404, "NotFound", "not found")
+            if found := self._store.get(kind, namespace, name):
+                return _Response(200, found)
+            return _refusal(404, "NotFound", "not found", kind=kind)
         if "watch" in query:
             return self._watch(kind, int(query["resourceVersion"]), int(query["timeoutSeconds"]))
         items = self._store.list(kind)
@@ -183,8 +184,8 @@ def _line(event: str, manifest: Manifest) -> bytes:
     return orjson.dumps({"type": event, "object": manifest}) + b"\n"
 
 
-def _refusal(code: int, reason: str, message: str) -> _Response:
-    status = {"kind": "Status", "apiVersion": "v1", "status": "Failure"}
+def _refusal(code: int, reason: str, message: str, **details: str) -> _Response:
+    status = {"kind": "Status", "apiVersion": "v1", "status": "Failure", "details": details}
     return _Response(code, status | {"code": code, "reason": reason, "message": message})
 
 

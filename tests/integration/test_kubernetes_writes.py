@@ -338,6 +338,20 @@ async def test_a_failed_read_after_a_409_already_exists_raises_a_write_error() -
         assert raised.value.code == "api_forbidden"
 
 
+@pytest.mark.parametrize("reason", ["", "NotFound"], ids=["until 1.37", "from 1.38"])
+async def test_a_404_for_an_unserved_api_version_leaves_the_object_cached(reason) -> None:
+    async with running_backend() as backend:
+        await backend.cluster.wait_synced()
+        await write(backend, "10.9.0.1")
+        await backend.api.time_passes(1)
+        backend.memory.refuse_writes = [(404, reason, {})]
+        backend.memory.refuse_reads = [(404, reason)]
+        with pytest.raises(WriteError) as raised:
+            await write(backend, "10.9.0.2")
+        assert raised.value.retryable
+        assert not planned(backend, "10.9.0.1")
+
+
 async def test_the_cluster_uid_is_read_once_from_kube_system() -> None:
     async with running_backend(run=False) as backend:
         uid = backend.memory.objects("namespaces")["", "kube-system"]["metadata"]["uid"]
