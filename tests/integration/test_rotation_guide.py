@@ -19,7 +19,8 @@ from tests.support import certificates
 pytestmark = pytest.mark.skipif(not shutil.which("jq"), reason="the guide needs jq")
 
 GUIDE = (Path(__file__).parents[2] / "docs/guides/certificates.md").read_text()
-BLOCKS = re.findall(r"```sh\n(.*?)```", GUIDE, re.DOTALL)
+ROTATION = GUIDE.partition("## Rotate the CA\n")[2].partition("\n## ")[0]
+BLOCKS = re.findall(r"```sh\n(.*?)```", ROTATION, re.DOTALL)
 (HELPER,) = (block for block in BLOCKS if block.startswith("everywhere()"))
 GUARDED_STEPS = [block for block in BLOCKS if block.startswith("everywhere ")]
 TRUSTED, REISSUED, REMOVED = re.findall(r"publish && (everywhere .*)", GUIDE)
