@@ -37,6 +37,9 @@ RUN if command -v apt-get >/dev/null; then \
     fi
 RUN rm -rf /usr/local/bin/pip* /usr/local/lib/python3*/ensurepip /usr/local/lib/python3*/site-packages/pip* \
     && install --directory --owner=65532 --group=65532 /var/lib/replicator
+# The official images omit the standard library's bytecode, so every start would compile it.
+RUN library="$(python3 -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')" \
+    && python3 -m compileall -q -x '/(site-packages|tests?|idlelib)/' "$library"
 COPY --from=build /opt/replicator /opt/replicator
 ENV PATH=/opt/replicator/bin:$PATH:/usr/sbin PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
 USER 65532:65532

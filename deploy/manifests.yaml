@@ -10,6 +10,7 @@ metadata:
     app.kubernetes.io/instance: replicator
 spec:
   maxUnavailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow  # Broken agents must not block a node drain.
   selector:
     matchLabels:
       app.kubernetes.io/name: crdt-replicator
@@ -245,6 +246,10 @@ spec:
           ports:
             - {name: peers, containerPort: 7443}
             - {name: health, containerPort: 7481}
+          startupProbe:  # Five minutes, for a busy node or a large journal.
+            httpGet: {path: /healthz, port: health}
+            periodSeconds: 2
+            failureThreshold: 150
           livenessProbe:
             httpGet: {path: /healthz, port: health}
             failureThreshold: 6

@@ -161,10 +161,16 @@ class KubernetesCluster:
         """Return access to one ConfigMap; usable without :meth:`run`."""
         return ConfigMapStore(self._session, namespace, name, self._settings, create=create)
 
-    async def label_pod(self, namespace: str, name: str, labels: Mapping[str, str | None]) -> None:
-        """Set labels of a pod, and remove those that are None; usable without :meth:`run`."""
+    async def label_pod(
+        self,
+        namespace: str,
+        name: str,
+        labels: Mapping[str, str | None],
+        annotations: Mapping[str, str | None] | None = None,
+    ) -> None:
+        """Set a pod's labels and annotations, where None removes one; needs no :meth:`run`."""
         path = f"/api/v1/namespaces/{quote(namespace, safe='')}/pods/{quote(name, safe='')}"
-        body = {"metadata": {"labels": dict(labels)}}
+        body = {"metadata": {"labels": dict(labels), "annotations": dict(annotations or {})}}
         async with self._session(self._settings.write_seconds) as session:
             await session.call("PATCH", path, body=body, limit=_MAX_RESPONSE_BYTES)
 

@@ -17,7 +17,7 @@ from clusters.folder.cluster import DirectoryCluster
 from clusters.kubernetes import KubernetesSettings
 from clusters.lease.store import LeaseStore
 from clusters.simulated import SimulatedCluster
-from replicator.agent.leader_labels import LabelPod
+from replicator.agent.leader_labels import LEADER, LabelPod
 from replicator.checkpoint.file_store import FileStore
 from replicator.checkpoint.keeper import Store
 from replicator.config import Config
@@ -28,6 +28,8 @@ if TYPE_CHECKING:
     from clusters.kubernetes.cluster import KubernetesCluster
 
 ROLE_LABEL = "replicator.dev/role"
+_DELETION_COST = "controller.kubernetes.io/pod-deletion-cost"
+"""A ReplicaSet stops its cheapest ready pod first, so a rollout changes the leader only once."""
 
 
 async def open_clusters(
@@ -144,10 +146,20 @@ async def open_lease(
     source = await _kubernetes(config, clock, rng, environ)
     namespace = environ.get("POD_NAMESPACE", "")
 
+    async def patch(pod: str, role: str | None) -> None:
+        labels, cost = {ROLE_LABEL: role}, {_DELETION_COST: "1" if role == LEADER else None}
+        try:
+            await source.label_pod(namespace, pod, labels, cost)
+        except ApiRefusedError as error:
+            if not error.status.denied:
+                raise
+            # An admission policy may forbid the cost, but the Services depend on the label.
+            await source.label_pod(namespace, pod, labels)
+
     async def label(pod: str, role: str | None) -> None:
         try:
             if namespace:
-                await source.label_pod(namespace, pod, {ROLE_LABEL: role})
+                await patch(pod, role)
         except ApiRefusedError as error:
             if role is not None or not error.status.not_found:
                 raise

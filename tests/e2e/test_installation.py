@@ -91,7 +91,9 @@ def test_upgrade_reuses_the_values_of_the_previous_chart(helm, name, tmp_path):
     helm("install", "replicator", previous, "--values", EXAMPLE, "--set=networkPolicy=true")
     before = crd_state()
     helm("upgrade", "replicator", CHART, "--reuse-values")
-    assert "podAntiAffinity" in kubectl(f"get deployment replicator -n {name} -o json")
+    upgraded = kubectl(f"get deployment,poddisruptionbudget replicator -n {name} -o json")
+    for addition in ("podAntiAffinity", "startupProbe", "AlwaysAllow"):
+        assert addition in upgraded
     agent = f"-n {name} --as=system:serviceaccount:{name}:replicator"
     kubectl(f"create configmap replicator-east-state {agent}")
     kubectl(f"auth can-i update configmap/replicator-east-state {agent}")

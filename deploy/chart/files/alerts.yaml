@@ -149,7 +149,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The certificate of {{ $labels.instance }} or its CA expires in {{ $value | humanizeDuration }}.
-          command: replicator pki check
+          command: replicator doctor
       - alert: ReplicatorCertificateRenewalDue
         expr: replicator_cert_expiry_seconds and replicator_cert_renewal_due == 1 unless replicator_cert_ends_soon == 1
         labels: {severity: warning}

@@ -72,6 +72,10 @@ spec:
             {{- range $listener, $port := include "crdt-replicator.clientPorts" . | fromYaml }}
             - {name: {{ $listener }}, containerPort: {{ $port }}}
             {{- end }}
+          startupProbe:  # Five minutes, for a busy node or a large journal.
+            httpGet: {path: /healthz, port: health}
+            periodSeconds: 2
+            failureThreshold: 150
           livenessProbe:
             httpGet: {path: /healthz, port: health}
             failureThreshold: 6
@@ -140,6 +144,7 @@ metadata:
   labels: {{- include "crdt-replicator.labels" . | nindent 4 }}
 spec:
   maxUnavailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow  # Broken agents must not block a node drain.
   selector:
     matchLabels: {{- include "crdt-replicator.labels" . | nindent 6 }}
 {{- end }}
