@@ -22,7 +22,6 @@ from hypothesis.strategies import SearchStrategy
 from crdt.testing import wiring
 from crdt.testing.arguments import Pools, drawn, search
 from crdt.testing.assumptions import caveat, is_assumed, warn
-from crdt.testing.batches import BATCH
 from crdt.testing.catalogue import (
     NAMES,
     coverage,
@@ -422,6 +421,7 @@ def weakest_delivery(
     diverged even in causal order without duplicates. Runs up to four searches. Raises
     :class:`LawBroken` for a mistake in the description. It tries pauses only if ``pauses`` is set.
     """
+    __tracebackhide__ = True
     _check_call(crdt, budget)
     _check_effect(crdt)
     laws = _select(run_laws(crdt), ["operation convergence"], skipped_laws(crdt))
@@ -472,6 +472,7 @@ def check_laws(
     A search of all laws ends with a summary of the skipped laws, in the exception or on standard
     error. ``weakest`` adds the result of :func:`weakest_delivery` to it.
     """
+    __tracebackhide__ = True  # pytest would print this function before the report
     _check_call(crdt, budget)
     if isinstance(cast("object", states), Budget):
         raise TypeError("pass the budget by keyword: check_laws(crdt, budget=Budget(...))")
@@ -495,7 +496,7 @@ def check_laws(
     if laws is None and not isinstance(states, Schedule):
         notes += coverage(crdt, operations=states is None)
     if notes:
-        broken = len(reports) + sum(report.law == BATCH for report in interim.assumed)
+        broken = len({report.law for report in (*reports, *interim.assumed)})
         notes.insert(0, f"{crdt.name}: {len(findings) - broken} of {len(findings)} laws held")
     if reports:
         raise LawBroken(reports, notes)

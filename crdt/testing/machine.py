@@ -100,6 +100,7 @@ class ConvergenceMachine(RuleBasedStateMachine):
 
     def teardown(self) -> None:
         """Run the collected events and raise if they violate a law."""
+        __tracebackhide__ = True
         broken = self.breach(Schedule(self.replicas, tuple(self.events)))
         if broken is not None:
             raise broken

@@ -49,8 +49,13 @@ def test_an_unset_option_warns_at_the_callers_line_even_if_warnings_are_errors(o
     assert (warning.category, warning.filename) == (AssumptionWarning, __file__)
     for part in ("picky: ", f"Crdt({option}=True)", "shortest history found (2 steps)"):
         assert part in str(warning.message)
-    held = 11 if option == "batch" else 12
-    assert f"{held} of 12 laws held\n  warning: the law" in capsys.readouterr().err
+    assert "11 of 12 laws held\n  warning: the law" in capsys.readouterr().err
+
+
+def test_pytest_shows_a_failure_without_the_source_of_the_kit():
+    with pytest.raises(LawBroken) as failure:
+        check_laws(replace(relying_on_no("batch"), batch=True), budget=FEW)
+    assert [str(entry.path) for entry in failure.traceback.filter(failure)] == [__file__]
 
 
 @OPTIONS
