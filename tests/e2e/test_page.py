@@ -177,3 +177,32 @@ async def test_the_status_page_shows_a_drain_that_moves_no_traffic_in_headline_a
             views.status_document["routing"] = {"paths": [], "restrictions": []}
             await tab.until(f"{GOOD} && !{marks}.length")
             assert tab.errors == []
+
+
+async def test_the_headline_shows_a_new_fault_while_the_diagnosis_is_still_awaited(tmp_path):
+    views = FakeViews()
+    delay_the_diagnosis = """{
+        const original = fetch;
+        const released = new Promise((go) => { window.release = go; });
+        window.fetch = async (url, options) => {
+            if (url != '/v1/causes') return original(url, options);
+            window.delayed = true;
+            await released;
+            return original(url);
+        };
+    }"""
+    headline = "document.getElementById('sentence').textContent"
+    with ServedViews(views) as served:
+        async with browsing(tmp_path) as tab:
+            await tab.open(f"http://{served.address}/")
+            await tab.until(GOOD)
+            await tab.value(delay_the_diagnosis)
+            await tab.until("window.delayed")
+            views.status_document["problems"] = [{"code": "odd", "message": "it broke", "cure": ""}]
+            await tab.until("known.status.findings.length")
+            assert await tab.value(headline) == "It broke."
+            assert await tab.value("document.getElementById('verdict').className") == "bad"
+            views.status_document["problems"] = []
+            await tab.value("release()")
+            await tab.until(GOOD)
+            assert tab.errors == []

@@ -27,6 +27,7 @@ const known = {
   others: new Map(), // cluster -> { status, at }
   causes: null, // of all clusters' findings, the most harmful first
   unchecked: [], // the clusters whose findings are missing from the causes
+  diagnosed: new Set(), // the findings that were known when the causes were requested
   diagnosing: false, // a request for them is under way
   decisions: [],
   search: "", // the filter that produced rows
@@ -108,7 +109,15 @@ function notices() {
   return [...found.values()];
 }
 
-/** Returns a notice as a headline with the sentences that follow it. */
+/** Returns the findings of all agents, the most severe first. */
+function findings() {
+  const withAgent = (status) => (status.findings ?? []).map((one) => ({ ...one, by: status.agent.cluster }));
+  return known.status ? statuses().flatMap(withAgent).sort((a, b) => b.exit_status - a.exit_status) : [];
+}
+
+const identity = (finding) => [finding.by, finding.key, finding.exit_status].join();
+
+/** Returns a notice or a finding as a headline with the sentences that follow it. */
 function describeNotice(one) {
   const startsWithName = isImpact(one) || isExclusion(one) || one.code === "cluster_weighted";
   const local = startsWithName ? one.message : sentence(one.message);
@@ -148,7 +157,10 @@ function showVerdict() {
   const isUrgent = (cause) => Boolean(cause.exit_status || cause.services.failing);
   const [urgent, warnings] = [true, false].map((wanted) => causes.filter((cause) => isUrgent(cause) === wanted).map(describeCause));
   const moving = [...noted.filter(isImpact), ...noted.filter(isExclusion)];
-  const ranked = [...urgent, ...moving.map(describeNotice), ...warnings];
+  // The causes lag while a peer does not answer. Until then, a newer fault stands in for them.
+  const isNewFault = (one) => one.exit_status && !known.diagnosed.has(identity(one));
+  const undiagnosed = urgent.length || !known.causes ? [] : findings().filter(isNewFault).slice(0, 1);
+  const ranked = [...urgent, ...[...undiagnosed, ...moving].map(describeNotice), ...warnings];
   let [headline, cure, state] = ["Loading …", "", "waiting"];
   if (known.failed) {
     const since = age((Date.now() - known.failed) / 1000);
@@ -156,7 +168,7 @@ function showVerdict() {
     cure = "Check that it is running and read its log. The data below is outdated.";
   } else if (ranked.length) {
     [headline, cure] = [`${ranked[0].headline}.`, sentences(ranked[0].rest)];
-    state = causes.some((cause) => cause.exit_status) ? "bad" : "warning";
+    state = undiagnosed.length || causes.some((cause) => cause.exit_status) ? "bad" : "warning";
   } else if (status && known.causes) {
     [headline, cure, state] = [...healthyHeadline(status), "good"];
   }
@@ -371,7 +383,9 @@ async function repeat(ms, poll, rest = 9) {
 async function pollCauses() {
   if (known.diagnosing) return;
   known.diagnosing = true;
+  const covered = new Set(findings().map(identity));
   const data = await request("causes").catch(() => null);
+  known.diagnosed = covered;
   known.causes = data?.items ?? null;
   known.unchecked = (data?.unchecked ?? []).map((one) => one.cluster);
   known.diagnosing = false;
