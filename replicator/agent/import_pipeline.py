@@ -92,6 +92,7 @@ class ImportPipeline:
             # A directory has no Cilium to detect, and no kube-proxy to suggest the setting for.
             fallback=bool(config.target.fallback) if files else config.target.fallback,
             files=files,
+            source_directory=config.source.kind == "directory",
         )
         self.planner = build_planner(
             settings,

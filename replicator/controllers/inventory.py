@@ -46,6 +46,8 @@ class InventorySettings:
     """None if ``target.fallback`` is not set: it is off, and ``doctor`` suggests it."""
     files: bool = False
     """The target is a directory, which holds nothing but EndpointSlices."""
+    source_directory: bool = False
+    """The local endpoints come from a directory."""
 
 
 class Inventory:

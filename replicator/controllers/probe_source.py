@@ -30,6 +30,11 @@ class ProbeSource:
         """The name of the agent's own cluster."""
         return self._router.local_cluster
 
+    @property
+    def without_kubernetes(self) -> bool:
+        """Whether the local endpoints come from a directory."""
+        return self._inventory.settings.source_directory
+
     def remote_clusters(self) -> Collection[str]:
         """Return the remote clusters, including those known only from our own slices."""
         return self._inventory.remote_clusters()

@@ -50,6 +50,11 @@ class ProbeTargets(Protocol):
         """The name of the agent's own cluster, whose zones are probed too."""
         ...
 
+    @property
+    def without_kubernetes(self) -> bool:
+        """Whether the local endpoints come from a directory, so no NetworkPolicy guards them."""
+        ...
+
     def in_use(self, cluster: str, key: ServiceKey) -> bool:
         """Whether clients of a service go to a cluster, or would if that cluster had no fault.
 

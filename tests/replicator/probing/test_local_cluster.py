@@ -183,6 +183,16 @@ def test_local_service_whose_pods_are_all_dead_is_set_aside_while_other_pods_ans
     assert path.run(10).monitor.path.set_aside == {VerdictScope(service=CART)}
 
 
+@pytest.mark.parametrize("result", FAILURES)
+@pytest.mark.parametrize("without_kubernetes", [False, True])
+def test_all_local_pods_are_set_aside_only_for_refusals_on_machines(without_kubernetes, result):
+    path = with_services({CART: spread("a")[:1], VAULT: spread("a", net=2)})
+    path.source.without_kubernetes = without_kubernetes
+    set_aside = path.fail(lambda _: True, result).run(15).monitor.path.set_aside
+    moves = without_kubernetes and result is Result.REFUSED
+    assert {scope.service for scope in set_aside} == ({CART, VAULT} if moves else set())
+
+
 def test_local_service_that_times_out_on_answering_nodes_is_reported_and_stays_in_use():
     path = with_services({CART: spread("a"), VAULT: spread(net=2)})
     path.fail(lambda one: one.kind.service == CART)
