@@ -87,7 +87,15 @@ def build_views(  # noqa: PLR0913 - one argument per collaborator
             replica, links, agent.remote_queries, agent.agreement, others, clock, tls
         ),
         explanations=Explanations(
-            config, replica, local, clock, agent.feed, failover.settings, mtu, facts
+            config,
+            replica,
+            local,
+            clock,
+            agent.feed,
+            failover.settings,
+            mtu,
+            facts,
+            failover.prober,
         ),
         drains=DrainViews(imports, replica.decisions),
         census=NoCensus() if connections is None else connections.census,

@@ -20,6 +20,7 @@ from replicator.agent.failover import ProbeSettings
 from replicator.agent.ignored_manifests import ignored_objects, ignored_policy, keys_of
 from replicator.agent.local_cluster import LocalCluster
 from replicator.config import Config
+from replicator.config.edits import unapplied_edits
 from replicator.config.references import unmatched_settings
 from replicator.origins.elements import may_be_visible, place_of
 from replicator.protocol.revocation import OPERATOR_PREFIX
@@ -70,6 +71,7 @@ class IgnoredInputs:
         tls = replace(self.config.tls, refused=refused.entries)
         reloaded = {"tls": tls, "probes": self.probes.current}
         yield from unmatched_settings(self.config.model_copy(update=reloaded), seen)
+        yield from unapplied_edits(self.config, self.probes.latest)
         yield from self.local.imports.cilium.problems()
         for entry, key in refused.certificate_entries():
             yield Problem(

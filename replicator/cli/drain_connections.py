@@ -45,7 +45,7 @@ def forecast(agent: str, spared: str | None, *, delayed: bool) -> list[str]:
 
 def _stay(clusters: Sequence[str], why: str) -> str:
     if why == open_connections.NO_NODE_AGENTS:
-        why = "no node agents run there"
+        why = "no node agents run there; xDS clients do send new requests elsewhere"
     return f"only new connections move in {', '.join(clusters)}, and open ones stay: {why}"
 
 

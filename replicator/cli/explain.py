@@ -126,7 +126,7 @@ def explain(
         show_document(document | policies_json(policies), output)
     else:
         show_cause(document)
-        _show_routes(document)
+        _show_routes(document, kubernetes=_has_kubernetes(agent))
         if policies:
             show_policies(policies, complete=output is Format.WIDE)
         _show_endpoints(document, subject)
@@ -135,8 +135,12 @@ def explain(
     if not _has_endpoints(document):
         raise no_endpoint(connect(agent), subject, f"{namespace}/{name}", document)
     if probe:
-        source = connect(agent).config().get("source") or {}
-        check_probes(document["probe"], subject, kubernetes=source.get("kind") != "directory")
+        check_probes(document["probe"], subject, kubernetes=_has_kubernetes(agent))
+
+
+def _has_kubernetes(agent: str) -> bool:
+    source = connect(agent).config().get("source") or {}
+    return bool(source.get("kind") != "directory")
 
 
 def _check_explained(document: Json, output: Format) -> None:
@@ -159,7 +163,7 @@ def _title(route: Json, cause: Json | None) -> str:
     return str(route["title"])
 
 
-def _show_routes(document: Json) -> None:
+def _show_routes(document: Json, *, kubernetes: bool) -> None:
     for route in document.get("routes", ()):
         since = "" if route["outcome"] == "normal" else f" Since {tables.moment(route['since'])}."
         dated = route.get("dated_message") if since else None
@@ -168,8 +172,11 @@ def _show_routes(document: Json) -> None:
         if route["clusters"]:
             show_rows(tables.ROUTE, route["clusters"], Format.TABLE)
         say("")
-    if "connections" in document:
-        _show_connections(document["connections"], document["cluster"])
+    if found := document.get("connections"):
+        # Node agents need Kubernetes, and xDS clients follow a route without them.
+        needed = kubernetes and any(route["output"] != "xds" for route in document["routes"])
+        if needed or found["node_agents"] is not False:
+            _show_connections(found, document["cluster"])
     for warning in document.get("warnings", ()):
         if warning != document.get("out_of_use"):  # That one is printed first.
             say(f"Warning: {warning}")

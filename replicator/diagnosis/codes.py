@@ -156,7 +156,7 @@ DECLARED: dict[tuple[Code, ...], Rule] = {
     ("policy_ignored", "endpoints_ignored", "needs_api_server"): Rule(
         Trait.WARNING | Trait.LASTING | Trait.OWN_ENTRY
     ),
-    ("file_ignored", "unmatched_setting"): Rule(Trait.WARNING),
+    ("file_ignored", "unmatched_setting", "restart_needed"): Rule(Trait.WARNING),
     ("certificate_id_refused", "xds_unknown_resource"): Rule(Trait.WARNING),
     ("fallback_on_cilium", "node_not_covered"): Rule(Trait.WARNING),
     ("crd_missing", "crd_outdated", "setup_unchecked"): Rule(Trait.WARNING),
@@ -172,8 +172,8 @@ DECLARED: dict[tuple[Code, ...], Rule] = {
     ("failover_off",): Rule(Trait.WARNING | Trait.BESIDE_FAULTS),
     ("open_connections_stay",): Rule(
         Trait.WARNING | Trait.SUGGESTION | Trait.BESIDE_FAULTS,
-        step="restart the clients that keep connections open; if target.mode is mcs, "
-        "you can set nodeAgent.enabled to true instead",
+        step="restart the clients that keep connections open, unless they follow xDS; "
+        "if target.mode is mcs, you can set nodeAgent.enabled to true instead",
     ),
     ("fallback_off", "fallback_unset", "path_mtu_unknown"): Rule(Trait.WARNING | Trait.SUGGESTION),
 }

@@ -98,7 +98,7 @@ def entries_of(reports: Reports, found: Mapping[Finding, list[str]], now_ns: int
             message=words.message,
             since=_since(one, now_ns),
             details=list(words.details),
-            impact=_impact_text(one, impact) if status and not one.traces else "",
+            impact=_impact_text(one, impact, groups) if status and not one.traces else "",
             services={
                 h.name.lower(): impact[h].services.size if h in impact else 0 for h in _HARMS
             },
@@ -160,10 +160,22 @@ def _since(cause: RootCause, now_ns: int) -> str | None:
     return str(min(times)) if times else None
 
 
-def _impact_text(cause: RootCause, impact: Impact) -> str:
+def _may_have_unlisted_routes(cause: RootCause, groups: list[RootCause]) -> bool:
+    """Whether the services that a fault has moved could be missing from abbreviated reports."""
+    routes = (seen.facts for one in groups for seen in one.members if seen.facts.reasons)
+    return any(
+        not route.services.exact
+        or (cause.suspect.blamed in dict(route.reasons) and not route.services.is_complete)
+        for route in routes
+    )
+
+
+def _impact_text(cause: RootCause, impact: Impact, groups: list[RootCause]) -> str:
     if not impact:
         known = cause.kind in _BETWEEN_CLUSTERS or cause.kind in PLACES
         if not known or any(one.facts.harm for one in cause.members):
+            return ""
+        if _may_have_unlisted_routes(cause, groups):
             return ""
         return "no route has changed in the clusters that answered"
     return "; ".join(
@@ -181,7 +193,7 @@ def _drain_candidate(cause: RootCause, reports: Reports) -> tuple[str, str] | No
     second value is a phrase for the advice, such as "if east is down".
     """
     blamed = cause.suspect.blamed
-    if any(seen.facts.overloaded for seen in cause.members):
+    if any(seen.facts.overloaded or seen.facts.crowded for seen in cause.members):
         return None
     for one in cause.members:
         cluster = one.facts.cluster

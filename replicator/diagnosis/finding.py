@@ -84,6 +84,16 @@ class Sample(NamedTuple):
         size = max([len(names), *(one.size for one in distinct)])
         return cls(size, names, complete and all(one.exact for one in distinct))
 
+    @property
+    def is_complete(self) -> bool:
+        """Whether every member is named."""
+        return self.exact and self.size == len(self.names)
+
+    def intersection(self, other: Sample) -> Sample:
+        """Return the names that both lists have. Abbreviated lists may share further ones."""
+        names = tuple(name for name in self.names if name in other.names)
+        return Sample(len(names), names, self.is_complete and other.is_complete)
+
     def within(self, other: Sample) -> bool:
         """Whether this list is non-empty and not abbreviated, and ``other`` has all its names."""
         return 0 < self.size == len(self.names) and set(self.names) <= set(other.names)
@@ -122,6 +132,10 @@ class Facts(NamedTuple):
     outputs: tuple[str, ...] = ()
     trace: Trace | None = None
     """Why the services have no endpoint, or without ``harm``, why they cannot fail over."""
+    refused: bool = False
+    """All failing probes are refused, so packets do arrive at the pods or at a firewall."""
+    crowded: bool = False
+    """The clusters that would take a lossy one's traffic time out too, from loss or from load."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -350,6 +350,19 @@ def _of_restrictions(status: Status) -> Iterator[Finding]:
         yield Finding("restrictions_omitted", message)
 
 
+def _needs_node_agents(status: Status, *, drained: bool) -> bool:
+    """Whether a route has moved away from connections that only node agents would close.
+
+    Node agents need Kubernetes, and xDS clients follow a route by themselves.
+    """
+    if status.get("node_agents") is not False or has_source_directory(status):
+        return False
+    groups = routing_of(status).get("affected")
+    if not groups:
+        return drained
+    return any(one["outcome"] != "no_endpoints" and one["outputs"] != ["xds"] for one in groups)
+
+
 def notices_of(status: Status) -> list[Finding]:
     """Return notes that are not faults: planned reroutes, drains, and failover that is off."""
     routing = routing_of(status)
@@ -361,10 +374,8 @@ def notices_of(status: Status) -> list[Finding]:
         )
     found += _of_restrictions(status)
     found += untested_mtu(status)
-    outcomes = {group["outcome"] for group in routing.get("affected") or []}
     drained = any(one.code == "cluster_excluded" for one in found)
-    moved = bool(outcomes - {"no_endpoints"}) if outcomes else drained
-    if moved and status.get("node_agents") is False:
+    if _needs_node_agents(status, drained=drained):
         message = "only new connections move, and open ones stay: no node agents run here"
         found.append(Finding("open_connections_stay", message))
     unverified: dict[str, list[str]] = {}

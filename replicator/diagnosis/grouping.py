@@ -16,7 +16,7 @@ from replicator.diagnosis.root_causes import PLACES, Observation, RootCause, has
 from replicator.diagnosis.services import is_idle, split_by_export_cause
 from replicator.diagnosis.steps import Step, Trace
 from replicator.diagnosis.tls_causes import TlsCause, tls_causes
-from replicator.routing.reasons import wording_of
+from replicator.routing.reasons import PARTIAL_REASONS, wording_of
 
 _BREAK_LINKS = (Kind.REJECTED, Kind.PODS_UNREACHABLE, Kind.MTU, Kind.LOSS, Kind.LINK)
 _LINKS = (Kind.REJECTED, Kind.LINK)
@@ -214,7 +214,16 @@ class _Grouper:
             if cause := next((one for one in wider if self._absorbs(one, suspect, kind)), None):
                 cause.effects += members
             else:
-                self._cause_named((kind, suspect), kind, suspect).evidence += members
+                located = suspect._replace(blamed=suspect.blamed or self._refusing(members))
+                self._cause_named((kind, suspect), kind, located).evidence += members
+
+    def _refusing(self, seen: list[Observation]) -> str:
+        """Return the cluster that refuses all these probes and its own agent's too, if any."""
+        local = (one for one in self._unassigned if one.observer == one.facts.cluster)
+        own = {o.observer for o in local if o.code == "service_unreachable" and o.facts.refused}
+        cluster = seen[0].facts.cluster
+        is_refused = all(one.facts.refused and one.facts.cluster == cluster for one in seen)
+        return cluster if is_refused and cluster in own else ""
 
     def _absorbs(self, cause: RootCause, suspect: Suspect, kind: Kind) -> bool:
         """Whether ``cause`` also explains the failing cluster-to-cluster paths in ``suspect``.
@@ -447,6 +456,9 @@ class _Grouper:
             causes = list(dict.fromkeys(self._causes_of_route(one)))
             for cause in causes:
                 cause.effects.append(one)
+            for cause in self._of_kind([Kind.NODE, Kind.SERVICE]):
+                if cause not in causes:
+                    cause.effects += _also_moved_by(cause, one)
             if not causes:
                 self._cause_named(
                     (one.code, one.observer), Kind.OTHER, _blaming("")
@@ -492,6 +504,24 @@ class _Grouper:
                 yield self.causes[min(matches)[-1]]
             elif codes and (cause := self._cause_on_path((route.observer, cluster), _BREAK_LINKS)):
                 yield cause
+
+
+def _also_moved_by(cause: RootCause, route: Observation) -> Iterator[Observation]:
+    """Yield the part of a rerouted group of services that failing nodes or pods affect.
+
+    A route names only the widest outage in each cluster, but a narrower one can lie beside it.
+    """
+    if dict(route.facts.reasons).get(cause.suspect.blamed) not in PARTIAL_REASONS:
+        return
+    avoided = (
+        seen
+        for seen in cause.evidence
+        if seen.code in {"node_unreachable", "service_endpoint_unreachable"}
+        if seen.observer == route.observer and not seen.facts.harm
+    )
+    shared = route.facts.services.intersection(union_of(avoided, "services"))
+    if shared.size:
+        yield route._replace(facts=route.facts._replace(services=shared))
 
 
 def _shares_services(one: Observation, other: Observation) -> bool:

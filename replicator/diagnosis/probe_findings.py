@@ -35,11 +35,18 @@ _SERVICE_FAULTS: dict[str, tuple[Code, str]] = {
 """The code and the description, by the state of a group of services."""
 
 
+def refusal_cure(where: str) -> str:
+    """Return the next step for refused connections. ``where`` is a place, such as "in west"."""
+    return f"check that the servers {where} listen, and that no firewall rejects connections"
+
+
 def _of_zone(cluster: str, row: UnreachableZone) -> Finding:
     subject = f"cluster {cluster}: zone {row['zone']} unreachable"
     message = f"{subject} since {moment(int(row['since']))}: "
     message += "its pods failed probes while another zone accepted them"
     cure = f"{rule_of('zone_unreachable').step}; {RETURNS}"
+    if refused := bool(row.get("refused")):
+        cure = f"{refusal_cure('in that zone')}; {RETURNS}"
     if row.get("withheld"):
         message += f"; clients in {cluster} still use it, because the leader itself may be cut "
         message += "off, or because another local zone is already set aside"
@@ -47,6 +54,7 @@ def _of_zone(cluster: str, row: UnreachableZone) -> Finding:
         subject += " and in use"
     harm = Harm.AT_RISK if row.get("withheld") else Harm.NONE
     facts = Facts(cluster, int(row["since"]), harm=harm, zones=Sample(1, (str(row["zone"]),)))
+    facts = facts._replace(refused=refused)
     return Symptom("zone_unreachable", message, cure, about=cluster, key=subject, facts=facts)
 
 
@@ -59,6 +67,8 @@ def _of_nodes(cluster: str, row: UnreachableNodes) -> Finding:
     if row["services"]["count"]:
         message += f" ({named(row['services'])})"
     cure = f"check the {noun}, and the routes and firewalls to {its} pods; {RETURNS}"
+    if refused := bool(row.get("refused")):
+        cure = f"{refusal_cure(f'on the {noun}')}; {RETURNS}"
     if row.get("withheld"):
         message += f"; clients in {cluster} still use those pods, because the leader itself may "
         message += "be cut off"
@@ -71,6 +81,7 @@ def _of_nodes(cluster: str, row: UnreachableNodes) -> Finding:
         services=Sample.of(row["services"]),
         zones=Sample.of(row.get("zones")),
         nodes=nodes,
+        refused=refused,
     )
     return Symptom("node_unreachable", message, cure, about=cluster, key=subject, facts=facts)
 
@@ -114,6 +125,7 @@ def of_services(cluster: str, row: FailingServices) -> Finding:
         zones=Sample.of(row.get("zones")),
         nodes=Sample.of(row.get("nodes")),
         parts=Sample.of(row["endpoints"]) if endpoints else ports,
+        refused=bool(row.get("refused")),
     )
     return Symptom(code, message, cure, status, key=f"{subject} {status}", facts=facts)
 
@@ -126,7 +138,7 @@ def of_packet_loss(cluster: str, loss: PacketLoss, serves: ServiceSample | None 
     message += f"probes {whose}time out, at endpoints that answer at other times; "
     cure = f"check the links to {cluster}, and the load and conntrack tables of the nodes; "
     cure += "the loss may be at either end of the path"
-    kept = Sample.of(loss.get("kept"))
+    kept, crowded = Sample.of(loss.get("kept")), Sample.of(loss.get("crowded"))
     if (overloaded := Sample.of(loss.get("overloaded"))).size:
         message += f"traffic stays, because the other pods of {overloaded.listed()} time out too, "
         message += "or did in the last two minutes, which suggests overload"
@@ -134,7 +146,7 @@ def of_packet_loss(cluster: str, loss: PacketLoss, serves: ServiceSample | None 
         cure += f"check the links to {cluster}"
     elif kept.size:
         message += f"it stays in use for {kept.listed()}, because the other clusters have too "
-        message += "few endpoints"
+        message += "few endpoints that answer reliably" if crowded.size else "few endpoints"
     elif loss["set_aside"]:
         # Agents up to 1.6 do not say whether any service stays.
         where = "" if "kept" in loss else " where the other clusters can take its load"
@@ -147,7 +159,9 @@ def of_packet_loss(cluster: str, loss: PacketLoss, serves: ServiceSample | None 
     if overloaded.size:
         facts = facts._replace(harm=Harm.AT_RISK, services=overloaded, overloaded=True)
     elif kept.size:
-        facts = facts._replace(harm=Harm.AT_RISK, services=kept, kept=True)
+        facts = facts._replace(
+            harm=Harm.AT_RISK, services=kept, kept=True, crowded=bool(crowded.size)
+        )
     elif not loss["set_aside"] and (served := Sample.of(serves)).size:
         facts = facts._replace(harm=Harm.AT_RISK, services=only if only.size else served)
     return Symptom("packet_loss", message, cure, key=subject, facts=facts)
@@ -162,9 +176,11 @@ def _of_blocked_path(path: PathRow) -> Finding:
     name, at_risk = path["cluster"], path.get("at_risk")
     cure = (
         f"if clients cannot reach {name} either, add routes or set source.advertise to nodes "
-        f"there, which headless Services cannot use ({NODE_PORT_HINT}); if only the agent is "
-        f"blocked, allow it or list {name} in probes.exclude"
+        f"there, which headless Services cannot use ({NODE_PORT_HINT})"
     )
+    if path.get("refused"):
+        cure = f"{refusal_cure(f'in {name}')} ({NODE_PORT_HINT})"
+    cure += f"; if only the agent is blocked, allow it or list {name} in probes.exclude"
     if at_risk and at_risk["count"]:
         message = f"{named(at_risk)}: clients depend on {name}, but none of its endpoints has "
         message += "accepted a probe, so requests may be failing"
@@ -183,10 +199,10 @@ def _of_unreachable_path(path: PathRow) -> Finding:
     if path.get("recovering"):
         cure = "no action is needed; repeated outages lengthen this delay"
     elif path.get("cause") == "refused":
-        cure += f"; {NODE_PORT_HINT}"
+        cure = f"{refusal_cure(f'in {name}')}; {NODE_PORT_HINT}"
     facts = Facts(name, int(path["since"] or 0), detail=str(path["detail"]))
-    facts = facts._replace(recovering=bool(path.get("recovering")))
     reason = str(path.get("cause") or "")
+    facts = facts._replace(recovering=bool(path.get("recovering")), refused=reason == "refused")
     return Symptom("cluster_unreachable", message, cure, about=name, reason=reason, facts=facts)
 
 

@@ -31,7 +31,6 @@ PHRASES = {
     "the pods' ingress rules": "the firewalls",
     "kube-proxy always uses": "the target files cannot turn off",
     "kube-proxy falls back": "a reader of the files can fall back",
-    "; if target.mode is mcs, you can set nodeAgent.enabled to true instead": "",
     "check the agent pods in": "check the agent in",
     "; delete the leader's pod to let the standby take over": "",
     "Kubernetes still lists": "the source directory still lists",

@@ -9,7 +9,7 @@ from replicator.diagnosis.attribution import Suspect
 from replicator.diagnosis.codes import RETURNS, Kind, Trait, rule_of
 from replicator.diagnosis.finding import Sample, Symptom
 from replicator.diagnosis.member_findings import members_cure
-from replicator.diagnosis.probe_findings import NODE_PORT_HINT
+from replicator.diagnosis.probe_findings import NODE_PORT_HINT, refusal_cure
 from replicator.diagnosis.reports import Reports, answered
 from replicator.diagnosis.root_causes import Observation, RootCause, has_expired, union_of
 from replicator.diagnosis.steps import Step
@@ -67,6 +67,10 @@ def _lost_links(cause: RootCause) -> bool:
     return any(one.finding.has(Trait.GONE) and one.finding.exit_status for one in cause.effects)
 
 
+def _is_refused(cause: RootCause) -> bool:
+    return all(one.facts.refused for one in cause.evidence)
+
+
 def _rejected(cause: RootCause) -> Words:
     if tls := cause.tls:
         authorities = [one.finding for one in cause.evidence if one.finding.reason == "ca_expired"]
@@ -105,7 +109,9 @@ def _pods_unreachable(cause: RootCause) -> Words:
     elif blamed:
         links = "its agent is silent too, so it is down or cut off"
         cure = rule_of(lead.code).step.format(blamed)
-    if lead.finding.reason == "refused":
+    if _is_refused(cause):
+        cure = refusal_cure(f"in {names_of(sorted(one.facts.cluster for one in cause.evidence))}")
+    if lead.facts.refused:
         cure += f"; {NODE_PORT_HINT}"
     if all(one.facts.recovering for one in cause.evidence):
         cure = lead.finding.cure
@@ -142,6 +148,8 @@ def _loss(cause: RootCause) -> Words:
     elif kept := [seen for seen in cause.evidence if seen.facts.kept]:
         services = union_of(kept, "services").listed(MAX_NAMES)
         detail += f"; for lack of other endpoints, those paths stay in use for {services}"
+        if any(seen.facts.crowded for seen in kept):
+            detail += "; the other clusters time out too, from loss or from load"
     elif all(one.facts.parts.size for one in cause.evidence):
         detail += f", measured only at {union_of(cause.evidence, 'parts').listed(MAX_NAMES)}"
         cure += ", and whether those pods are overloaded"
@@ -191,7 +199,7 @@ def _until_repaired(cause: RootCause, cure: str) -> str:
     """
     if all(one.facts.harm for one in cause.evidence):
         return cause.evidence[0].finding.cure
-    return f"{cure}; {RETURNS}"
+    return f"{refusal_cure('there') if _is_refused(cause) else cure}; {RETURNS}"
 
 
 def _zone(cause: RootCause) -> Words:
@@ -227,7 +235,8 @@ def _service(cause: RootCause) -> Words:
     nodes = union_of(evidence, "nodes")
     if nodes.size == 1 and (node := _counted("node", nodes)):
         message += f" on {node}"
-        cure = f"check that the pods listen, the route to {node}, and NetworkPolicies"
+        if not _is_refused(cause):
+            cure = f"check that the pods listen, the route to {node}, and NetworkPolicies"
     return Words(_subject(cause.suspect), message, cure)
 
 

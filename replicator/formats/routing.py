@@ -41,10 +41,14 @@ class AffectedServices(RouteSummary):
 
 
 class UnreachableZone(TypedDict):
-    """A zone of a remote cluster that fails probes while another zone accepts them."""
+    """A zone of a remote cluster that fails probes while another zone accepts them.
+
+    ``refused`` means that all failing probes are refused.
+    """
 
     zone: str
     since: str
+    refused: NotRequired[bool]
 
 
 class LocalZone(UnreachableZone):
@@ -59,6 +63,7 @@ class UnreachableNodes(TypedDict):
 
     ``names`` are the first few. ``since`` is the time of the earliest verdict. ``services`` are
     those that have endpoints on these nodes, and ``zones`` are the nodes' zones.
+    ``refused`` means that all failing probes are refused.
     """
 
     count: int
@@ -66,6 +71,7 @@ class UnreachableNodes(TypedDict):
     since: str
     services: ServiceSample
     zones: NotRequired[ServiceSample]
+    refused: NotRequired[bool]
 
 
 class LocalNodes(UnreachableNodes):
@@ -84,6 +90,7 @@ class FailingServices(TypedDict):
     ``since`` is the time of its latest verdict, or of the earliest among several services.
     ``endpoints`` are the addresses that fail while others of their service accept.
     ``zones`` and ``nodes`` are where the failing endpoints are; an unknown place is an empty name.
+    ``refused`` means that all failing probes are refused.
     """
 
     state: str
@@ -94,6 +101,7 @@ class FailingServices(TypedDict):
     endpoints: NotRequired[ServiceSample]
     zones: NotRequired[ServiceSample]
     nodes: NotRequired[ServiceSample]
+    refused: NotRequired[bool]
     services: ServiceSample
 
 
@@ -107,7 +115,8 @@ class PacketLoss(TypedDict):
     """The share of probes that time out. It applies to all services, or else to ``only``.
 
     ``kept`` are the services that still use the cluster although the loss is severe.
-    ``overloaded`` are the services that stay, because their other pods time out too.
+    ``crowded`` are those of them whose pods time out in another cluster too.
+    ``overloaded`` are the services that stay, and whose local pods time out too.
     ``set_aside`` means that the loss is severe, and that no service is kept.
     """
 
@@ -117,6 +126,7 @@ class PacketLoss(TypedDict):
     only: ServiceSample
     overloaded: NotRequired[ServiceSample]
     kept: NotRequired[ServiceSample]
+    crowded: NotRequired[ServiceSample]
 
 
 class Remainder(TypedDict):
@@ -142,6 +152,7 @@ class PathRow(TypedDict):
 
     ``cause`` is timeout, refused or no_route for an unreachable cluster, no_answer or no_targets
     for an unverified one, or none. ``detail`` is for display.
+    ``refused`` means that all failing probes are refused.
     """
 
     cluster: str
@@ -150,6 +161,7 @@ class PathRow(TypedDict):
     detail: str
     cause: NotRequired[str]
     blocked: bool
+    refused: NotRequired[bool]
     recovering: bool
     serves: ServiceSample
     at_risk: ServiceSample

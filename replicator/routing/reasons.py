@@ -53,15 +53,11 @@ class Reason(StrEnum):
     """The cluster has ready endpoints only in an address family that the clients do not use."""
 
 
-UNREACHABLE_REASONS = frozenset(
-    {
-        Reason.UNREACHABLE,
-        Reason.ZONE_UNREACHABLE,
-        Reason.NODE_UNREACHABLE,
-        Reason.SERVICE_UNREACHABLE,
-        Reason.ENDPOINT_UNREACHABLE,
-    }
+PARTIAL_REASONS = frozenset(
+    {Reason.ZONE_UNREACHABLE, Reason.NODE_UNREACHABLE, Reason.ENDPOINT_UNREACHABLE}
 )
+"""The outages that can leave some of a service's endpoints in a cluster in use."""
+UNREACHABLE_REASONS = PARTIAL_REASONS | {Reason.UNREACHABLE, Reason.SERVICE_UNREACHABLE}
 
 
 class Wording(NamedTuple):

@@ -156,11 +156,11 @@ class LiveTls:
         """Report a failed reload and the :meth:`date_problems`."""
         found, error = [], self.last_error
         if error is not None:
-            kept = (
-                "tls.refused and certificate" if isinstance(error, ConfigError) else "certificate"
-            )
-            message = f"TLS reload failed; still using the previous {kept}: {error.message}"
-            found.append(Problem(error.code, message, error.cure))
+            what = "TLS reload failed; still using the previous certificate"
+            if isinstance(error, ConfigError):
+                what = "the configuration is invalid, so the agent reloads neither settings nor "
+                what += "certificates, and could not restart"
+            found.append(Problem(error.code, f"{what}: {error.message}", error.cure))
         return found + self.date_problems()
 
     def _switch(self, state: TlsState) -> None:
@@ -181,7 +181,8 @@ class LiveTls:
             return
         self._failed = (contents, error.message)
         self.reload_errors += 1
-        _log.warning("tls_reload_failed", code=error.code, why=str(error))
+        event = "config_reload_failed" if isinstance(error, ConfigError) else "tls_reload_failed"
+        _log.warning(event, code=error.code, why=str(error))
 
     async def run(self, clock: Clock) -> None:
         """Watch and reload the files until cancelled."""

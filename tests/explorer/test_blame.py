@@ -10,6 +10,7 @@ from replicator.diagnosis import grouping
 from replicator.diagnosis.attribution import Suspect
 from testbed.world.schedule import CLUSTERS, Schedule, Step
 from tests.explorer.single_faults import FAULTS, draw, play
+from tests.support.slow_cases import slow_after_first
 
 SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in (1, 2, 3))]
 MAY_GO_UNREPORTED = ("leader", "api", "slow")
@@ -34,6 +35,16 @@ SECOND_FAULTS = (
     "api north writes 500 40",
     "unready east service=web 40",
 )
+OVERLAPS = {
+    "third-choice": ("a/ab/ab", "refuse east pod=api", "cut west"),
+    "last-resort": ("/aabb/aabb", "drop west service=api", "cut north"),
+    "zone-and-pod": ("/abbb/ab", "drop west zone=a", "drop west node=b1"),
+    "third-choice-for-one-service": ("a/ab/ab", "refuse east pod=api", "drop west service=api"),
+    "zone-and-node": ("/aabb/ab", "drop west zone=a", "drop west node=b1"),
+    "node-and-zone": ("/aab/ab", "drop west node=a1", "drop west zone=b"),
+    "zone-of-the-backup": ("/aabb/aabb", "cut west", "drop north zone=a"),
+}
+"""The pods of a service, and two faults that move its clients in east one after the other."""
 
 
 def draw_outage(outage, second):
@@ -59,6 +70,18 @@ def test_the_first_entry_reports_a_single_fault_and_blames_nothing_healthy(fault
     violations, named = play(schedule)
     assert violations == {}, str(schedule)
     assert named or fault.startswith(MAY_GO_UNREPORTED), str(schedule)
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("overlap", slow_after_first(OVERLAPS))
+def test_each_of_two_overlapping_faults_is_named_with_the_service_that_it_moved(overlap, seed):
+    pods, first, second = OVERLAPS[overlap]
+    steps = "1 annotate east api failover=west,north", f"12 {first} 28", f"26 {second} 14"
+    others = "ab/aabb/ab" if overlap == "zone-and-node" else "ab/a/ab"
+    schedule = Schedule({"web": others, "api": pods}, tuple(map(Step.parse, steps)), seed)
+    violations, named = play(schedule)
+    assert violations == {}, str(schedule)
+    assert sum(isinstance(one, tuple) for one in named) == 2, "a fault moved no client"
 
 
 def test_the_oracle_notices_when_each_observer_is_believed(monkeypatch):

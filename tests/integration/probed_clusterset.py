@@ -25,6 +25,9 @@ class Pod(NamedTuple):
     node: str
     address: str
 
+    def is_in(self, place):
+        return all(getattr(self, key) in values.split() for key, values in place.items())
+
 
 class ProbedClusterset(AgentHarness):
     def __init__(self, folder, names, capsys):
@@ -32,6 +35,7 @@ class ProbedClusterset(AgentHarness):
         self.settings = {"probes": {"enabled": True}}
         self.surroundings = replace(self.surroundings, dial=self._dial)
         self.pods, self._faults, self._rng, self._capsys = {}, [], Random(0), capsys
+        self._refusing = []
 
     def run_service(self, cluster, service, nodes=NODES, port=8080):
         """Publish a service with one pod on each node."""
@@ -67,7 +71,14 @@ class ProbedClusterset(AgentHarness):
 
     def drop_pods(self, **place):
         """Drop the probes of the pods that have these attributes."""
-        self.drop(lambda _, pod: all(getattr(pod, key) in place[key].split() for key in place))
+        self.drop(lambda _, pod: pod.is_in(place))
+
+    def refuse_pods(self, **place):
+        """Let the pods that have these attributes refuse connections."""
+        self._refusing.append(place)
+
+    def repair(self):
+        self._faults, self._refusing = [], []
 
     def drop_uplink(self, cluster, share=1.0):
         self.drop(lambda source, pod: (source == cluster) != (pod.cluster == cluster), share)
@@ -83,10 +94,15 @@ class ProbedClusterset(AgentHarness):
         )
         delay = seconds if lost else 0.01
         await asyncio.sleep(delay)
+        if not lost and any(map(pod.is_in, self._refusing)):
+            return Result.REFUSED, delay
         return Result.TIMEOUT if lost else Result.ACCEPTED, delay
 
     async def doctor(self, at, *words):
-        command = "doctor", "--agent", self.address(at), *words
+        return await self.command_at(at, "doctor", *words)
+
+    async def command_at(self, at, *words):
+        command = *words, "--agent", self.address(at)
         with capture_logs():  # The agents would log to the command's standard output.
             return await self.run_client(run, self._capsys, *command)
 

@@ -84,7 +84,9 @@ async def test_doctor_and_status_report_an_unreachable_zone_until_it_recovers(tm
         assert "reachable except mesa-1a" in status.out
         routing = views.status()["routing"]
         (path,), (affected,) = routing["paths"], routing["affected"]
-        assert path["unreachable_zones"] == [{"zone": "mesa-1a", "since": affected["since"]}]
+        assert path["unreachable_zones"] == [
+            {"zone": "mesa-1a", "since": affected["since"], "refused": False}
+        ]
         assert "shop/pay" in path["serves"]["names"]
         assert b'zone_unreachable{cluster="mesa",zone="mesa-1a"} 1.0' in views.metrics()
         faults.probes_return(agents, Result.ACCEPTED)

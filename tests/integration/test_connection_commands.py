@@ -60,7 +60,9 @@ async def test_a_drain_without_node_agents_says_that_open_connections_stay(run, 
     assert "only new connections move in mesa, tundra, and open ones stay" in done.err
 
 
-async def test_explain_and_doctor_without_node_agents_say_that_open_connections_stay(run):
+async def test_explain_and_doctor_say_that_open_connections_stay_in_kubernetes(run, monkeypatch):
+    monkeypatch.setattr("replicator.cli.explain._has_kubernetes", lambda _: True)
+    monkeypatch.setattr("replicator.diagnosis.findings.has_source_directory", lambda _: False)
     assert "open ones stay" not in (await run("doctor")).out
     await run("drain", "fjord", "--wait")
     for words in (("explain", "shop/cart"), ("doctor",)):

@@ -15,6 +15,7 @@ from tests.integration.probed_clusterset import NODES, ProbedClusterset, probed_
 from tests.integration.test_agent_certificate_rotation import TlsClusterset
 from tests.replicator.cli.command import run
 from tests.support.certificates import now
+from tests.support.slow_cases import slow_after_first
 
 TWO, THREE = ("oslo", "lima"), ("c1", "c2", "c3")
 FOUR = ("zeta", "alpha", "mid", "beta")
@@ -37,11 +38,11 @@ async def short_output(agents, at):
     return done.out
 
 
-async def until_reported(agents, *observers, code, count=1):
-    """Wait until each of these agents has ``count`` findings with the code."""
+async def until_reported(agents, *observers, code):
+    """Wait until each of these agents has a finding with the code."""
     for _ in range(60):
         findings = [(await agents.query(name, "status"))["findings"] for name in observers]
-        if all(sum(one["code"] == code for one in found) >= count for found in findings):
+        if all(any(one["code"] == code for one in found) for found in findings):
             return
         await agents.clock.sleep(4)
     pytest.fail(f"not all of {observers} report {code}")
@@ -77,8 +78,6 @@ async def test_a_lossy_uplink_is_blamed_and_drained_only_if_that_strands_no_serv
     async with probed_clusterset(folder, capsys, names, "web", "pay") as agents:
         agents.drop_uplink(lossy, 0.2)
         await until_reported(agents, *names, code="packet_loss")
-        # Timeouts on a path whose loss is still being measured can look like overload.
-        await until_reported(agents, lossy, code="packet_loss", count=len(names) - 1)
         assert blamed(await agents.causes(names[0])) == [("packet_loss", "cluster", lossy)]
         await short_output(agents, lossy)
         for form in ("table", "wide", "json"):
@@ -110,6 +109,57 @@ async def test_timeouts_at_local_pods_too_are_reported_as_overload(folder, capsy
         out = await short_output(agents, "oslo")
         assert "shop/pay, shop/web may be overloaded" in out.splitlines()[0]
         assert ("add pods" in out, "drain" in out) == (True, False)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("first", "delay", "later"), [(0.25, 0, [0.35]), (0.22, 40, [0.22] * 4)], ids=["severe", "mild"]
+)
+@in_virtual_time
+async def test_loss_on_several_paths_is_never_called_overload(folder, capsys, first, delay, later):
+    names = [f"c{number}" for number in range(2 + len(later))]
+    async with probed_clusterset(folder, capsys, names, "web", "pay") as agents:
+
+        def lose(cluster, share):
+            agents.drop(lambda source, pod: (source, pod.cluster) == ("c0", cluster), share)
+
+        lose("c1", first)
+        await agents.clock.sleep(delay)
+        for name, share in zip(names[2:], later, strict=True):
+            lose(name, share)
+        for _ in range(45):
+            await agents.clock.sleep(2)
+            findings = (await agents.query("c0", "status"))["findings"]
+            assert not re.findall("add pods|overload", str(findings))
+        assert sum(one["code"] == "packet_loss" for one in findings) == len(names) - 1
+
+
+@pytest.mark.parametrize(
+    ("place", "code"),
+    slow_after_first(
+        [
+            ({}, "cluster_unreachable"),
+            ({}, "path_unverified"),
+            ({"node": "a1 a2"}, "zone_unreachable"),
+            ({"node": "a1"}, "node_unreachable"),
+            ({"node": "a1", "service": "web"}, "service_endpoint_unreachable"),
+        ]
+    ),
+)
+@in_virtual_time
+async def test_refused_connections_are_not_blamed_on_routes(folder, capsys, place, code):
+    async with ProbedClusterset(folder, TWO, capsys) as agents:
+        agents.run_everywhere("web", "pay")
+        if code == "path_unverified":
+            agents.refuse_pods(cluster="lima")
+        await agents.settle()
+        agents.refuse_pods(cluster="lima", **place)
+        await agents.clock.sleep(14)
+        cures = {one["code"]: one["cure"] for one in await agents.causes("oslo")}
+        assert "listen" in cures[code]
+        assert not re.findall(
+            ".*(?:routes|route to).*", (await agents.doctor("oslo", "-o", "wide")).out
+        )
 
 
 @in_virtual_time

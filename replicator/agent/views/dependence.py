@@ -10,7 +10,7 @@ from replicator.controllers.probe_source import ReportingSource
 from replicator.controllers.router import Router
 from replicator.probing.ports import probed_numbers
 from replicator.routing.impact import is_needed
-from replicator.routing.model import Cause, Reachability, VerdictScope
+from replicator.routing.model import Cause, DataPath, Reachability, VerdictScope
 
 
 def without_alternative(router: Router) -> dict[str, set[ServiceKey]]:
@@ -40,12 +40,14 @@ def without_alternative(router: Router) -> dict[str, set[ServiceKey]]:
 
 
 def overloaded(router: Router, lossy: str) -> set[ServiceKey]:
-    """Return the services that use a lossy cluster, and time out elsewhere on a clean path."""
-    clean = (path for path in router.paths.values() if not path.loss.percent)
+    """Return the services that use a lossy cluster, and whose local pods time out too.
+
+    Timeouts in another remote cluster prove nothing, because its loss may not be measured yet.
+    """
+    local = router.paths.get(router.local_cluster, DataPath())
     return {
         key
-        for path in clean
-        for key in path.congested
+        for key in local.congested
         if any(lossy in summary.active for summary in router.summaries.get(key, {}).values())
     }
 

@@ -23,6 +23,7 @@ from replicator.agent.local_cluster import LocalCluster
 from replicator.agent.mtu_tests import MtuTests
 from replicator.agent.views.explain_probe import probe_service
 from replicator.agent.views.explain_routes import ServiceRoutes
+from replicator.agent.views.probe_failures import current_failures
 from replicator.agent.views.routing_report import RoutingReport
 from replicator.agent.views.service_facts import FactReader
 from replicator.agent.views.traces import failover_obstacle, trace_of
@@ -43,6 +44,7 @@ from replicator.origins.own_origin import OwnOrigin
 from replicator.origins.remote_origin import RemoteOrigin
 from replicator.origins.service_index import MOST_SHOWN
 from replicator.probing.dialer import dial_tcp
+from replicator.probing.prober import Prober
 from replicator.protocol.signatures import signing_key
 from replicator.replication.replica import Replica
 from replicator.units import moment, spoken
@@ -80,11 +82,14 @@ class Explanations:
     probes: ProbeSettings
     mtu: MtuTests
     facts: Callable[[], FactReader]
+    prober: Prober
 
     @property
     def routing(self) -> RoutingReport:
         """The client impact across all services."""
-        return RoutingReport(self.local.imports.planner, self.replica.decisions, self.clock)
+        planner = self.local.imports.planner
+        failures = cache(partial(current_failures, self.prober))
+        return RoutingReport(planner, self.replica.decisions, self.clock, failures)
 
     def explain(self, key: ServiceKey, address: str | None) -> Explanation:
         """Explain a service, or one of its addresses. Its internal errors are the first warning."""

@@ -245,7 +245,7 @@ class ServiceRoutes:
 
     def _reason(self, cluster: str, reason: Reason) -> str:
         text = f"{cluster} {WORDING[reason].state}"
-        if reason is Reason.UNREACHABLE and (detail := self._report.path(cluster).detail):
+        if reason is Reason.UNREACHABLE and (detail := self._report.current_path(cluster).detail):
             return f"{text} ({detail})"
         return text + self._author(DECISION_KINDS.get(reason, ""), cluster)
 

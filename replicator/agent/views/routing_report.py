@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from heapq import nsmallest
 
@@ -30,12 +30,14 @@ from replicator.formats.routing import (
     ServiceSample,
     ServiceWarning,
     UnreachableNodes,
+    UnreachableZone,
 )
 from replicator.origins.decisions import DRAIN, EVACUATE, WEIGHT, Decision, Subject
 from replicator.replication.decisions import Decisions
 from replicator.routing.applicability import allows_fallback
 from replicator.routing.describe import describe
 from replicator.routing.model import (
+    DETAILS,
     Cause,
     DataPath,
     Output,
@@ -46,14 +48,13 @@ from replicator.routing.model import (
     Verdict,
     VerdictScope,
 )
-from replicator.routing.reasons import UNREACHABLE_REASONS
+from replicator.routing.reasons import PARTIAL_REASONS, UNREACHABLE_REASONS
 from replicator.units import moment
 
 MAX_NAMES = 5
 MAX_GROUPS = 10
 DECISION_KINDS = {Reason.DRAINED: DRAIN, Reason.ZERO_WEIGHT: WEIGHT}
 _FAULTS = UNREACHABLE_REASONS | {Reason.PACKET_LOSS, Reason.STALE, Reason.WITHDRAWN}
-_PARTIAL = {Reason.ZONE_UNREACHABLE, Reason.NODE_UNREACHABLE, Reason.ENDPOINT_UNREACHABLE}
 _UNUSABLE = frozenset({Reason.ADDRESS_OVERLAP, Reason.ADDRESS_REJECTED, Reason.ADDRESS_FAMILY})
 _SEVERITY = {outcome: rank for rank, outcome in enumerate(RouteOutcome)}
 _NOT_PROBED = DataPath(detail="it has not been probed yet")
@@ -98,6 +99,8 @@ class RoutingReport:
     planner: ServicePlanner
     decisions: Decisions
     clock: Clock
+    failures: Callable[[str], Mapping[VerdictScope, Cause]] = lambda _: {}
+    """Returns how the latest probes of a cluster and of its parts have failed."""
 
     def status(self) -> RoutingStatus:
         """Return the ``routing`` part of the status document."""
@@ -170,6 +173,20 @@ class RoutingReport:
         """Return the probe verdict on a remote cluster."""
         path = self.planner.router.paths.get(cluster, _NOT_PROBED)
         return _NOT_PROBED if path == DataPath() else path
+
+    def current_path(self, cluster: str) -> DataPath:
+        """Like :meth:`path`, but say how probes fail now instead of at the time of the verdict."""
+        path = self.path(cluster)
+        if path.state is Reachability.UNREACHABLE and not path.recovering:
+            if cause := self.failures(cluster).get(VerdictScope()):
+                return replace(path, cause=cause, detail=DETAILS[cause])
+        elif path.cause is Cause.NO_ANSWER and self._refuses(cluster, [VerdictScope()]):
+            return replace(path, detail=DETAILS[Cause.REFUSED])
+        return path
+
+    def _refuses(self, cluster: str, scopes: Iterable[VerdictScope]) -> bool:
+        failures = self.failures(cluster)
+        return {failures[scope] for scope in scopes if scope in failures} == {Cause.REFUSED}
 
     def decision(self, kind: str, cluster: str, key: ServiceKey) -> Decision | None:
         """Return the most specific decision of this kind about a cluster's service."""
@@ -269,7 +286,7 @@ class RoutingReport:
         sole: Collection[ServiceKey],
         left: Remainder | None,
     ) -> PathRow:
-        path, serves, at_risk = self.path(cluster), set[ServiceKey](), set[ServiceKey]()
+        path, serves, at_risk = self.current_path(cluster), set[ServiceKey](), set[ServiceKey]()
         for group in groups:
             if _serves(group.summary, cluster):
                 serves |= group.keys
@@ -283,15 +300,14 @@ class RoutingReport:
             "detail": path.detail,
             "cause": path.cause.value,
             "blocked": path.cause is Cause.NO_ANSWER,
+            "refused": self._refuses(cluster, [VerdictScope()]),
             "recovering": path.recovering,
             "serves": _sample(serves),
             "at_risk": _sample(at_risk),
             "without_alternative": _sample(sole),
             "suspect": unprobed is not None,
             "unprobed": _sample(unprobed or ()),
-            "unreachable_zones": [
-                {"zone": scope.zone, "since": str(path.since(scope))} for scope in _zones(path)
-            ],
+            "unreachable_zones": [self._zone(cluster, scope) for scope in _zones(path)],
             "unreachable_nodes": self._nodes(cluster, [s for s in path.verdicts if s.node]),
             "failing_services": self.failing_services(cluster),
             "packet_loss": self.packet_loss(cluster),
@@ -307,7 +323,7 @@ class RoutingReport:
         if not path.loss.percent or path.state is not Reachability.REACHABLE:
             return None
         kept = kept_on(cluster, self._routes() if routes is None else routes)
-        busy = {key for key, why in kept if why.congested}
+        busy = {key for key, why in kept if self.planner.router.local_cluster in why.congested}
         return {
             "percent": path.loss.percent,
             "since": str(path.loss.since_ns),
@@ -317,6 +333,7 @@ class RoutingReport:
                 busy if path.loss.severe else overloaded(self.planner.router, cluster)
             ),
             "kept": _sample({key for key, _ in kept}),
+            "crowded": _sample({key for key, why in kept if why.congested}),
         }
 
     def _members(self, routes: Routes) -> list[Members]:
@@ -342,12 +359,18 @@ class RoutingReport:
         return [
             {
                 "cluster": cluster,
-                "zone": scope.zone,
-                "since": str(path.since(scope)),
+                **self._zone(cluster, scope),
                 "withheld": path.verdicts[scope].withheld,
             }
             for scope in _zones(path)
         ]
+
+    def _zone(self, cluster: str, scope: VerdictScope) -> UnreachableZone:
+        return {
+            "zone": scope.zone,
+            "since": str(self.path(cluster).since(scope)),
+            "refused": self._refuses(cluster, [scope]),
+        }
 
     def _local_nodes(self) -> list[LocalNodes]:
         cluster = self.planner.router.local_cluster
@@ -373,6 +396,7 @@ class RoutingReport:
             "since": str(min(map(path.since, scopes))),
             "services": _sample(keys),
             "zones": _sample({one.zone or "" for one in endpoints if one.node in names}),
+            "refused": self._refuses(cluster, scopes),
         }
 
     def failing_services(
@@ -415,6 +439,7 @@ class RoutingReport:
                     "zones": _sample({one.zone or "" for one in places}),
                     "nodes": _sample({one.node or "" for one in places}),
                     "services": _sample(keys),
+                    "refused": self._refuses(cluster, scopes),
                 }
             )
         return rows
@@ -456,7 +481,7 @@ def _scopes(key: ServiceKey, summary: Summary, cluster: str) -> list[VerdictScop
 
 def _serves(summary: Summary, cluster: str) -> bool:
     """Whether clients go to a cluster, or to its reachable part, other than as a last resort."""
-    impaired = summary.causes.get(cluster) in _PARTIAL or cluster in summary.kept_lossy
+    impaired = summary.causes.get(cluster) in PARTIAL_REASONS or cluster in summary.kept_lossy
     partly = impaired and summary.outcome is not RouteOutcome.LAST_RESORT
     return cluster in summary.active and (partly or cluster not in summary.causes)
 

@@ -12,6 +12,7 @@ from replicator.diagnosis.reports import diagnosis_of, examine
 from replicator.errors import UnreachableError
 from testbed.world.kubernetes import NAMESPACE
 from testbed.world.schedule import CLUSTERS, PROFILES
+from tests.explorer.oracle.moves import Moves
 
 _OF_AGENTS = {"api", "reject", "leader"}
 _OF_LINKS = {"cut", "silence", "leader"}
@@ -31,8 +32,9 @@ class Blame:
         self._steps = [step for step in steps if not step.arguments[-1].startswith("affinity=")]
         self._served_at, self._unserved_at = {}, {}
         self._faulty_pods = set()
+        self._moves = Moves(world, report)
         self.named = set()
-        """The scopes of the first faults so far, and the services that had to be shown."""
+        """The scopes of the first faults so far, and the services and faults that had to show."""
 
     def tick(self):
         world = self._world
@@ -46,6 +48,8 @@ class Blame:
             entries = self._doctor(name, views)
             if name in world.schedule.clients:
                 self._check_shown(name, entries)
+                self._moves.check(name, entries)
+                self.named |= self._moves.judged
             faults = [entry for entry in entries if entry.exit_status or entry.services["failing"]]
             self.named.update(entry.scope for entry in faults[:1])
             for entry in faults:

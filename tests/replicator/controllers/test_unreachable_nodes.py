@@ -209,6 +209,7 @@ def test_status_gives_a_bounded_sample_of_the_nodes_with_their_services(east):
     north, west = status["paths"]
     assert north["unreachable_nodes"] is None
     assert west["unreachable_nodes"] == {
+        "refused": False,
         "count": 7,
         "names": ["a", "c", "d", "e", "f"],
         "since": "7",

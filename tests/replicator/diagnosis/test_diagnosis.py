@@ -228,6 +228,43 @@ def test_no_drain_is_advised_for_a_blamed_cluster_under_overload(overloaded, adv
     assert (entry.clusters, "drain" in entry.cure) == (["c"], advised)
 
 
+def test_timeouts_in_other_remote_clusters_advise_neither_pods_nor_a_drain():
+    path = {"packet_loss": loss(40) | dict.fromkeys(("kept", "crowded"), sample("shop/web"))}
+    (entry,) = entries(**{name: view(name, paths={"c": path}) for name in "abc"})
+    assert (entry.clusters, "drain" in entry.cure, "pods" in entry.cure) == (["c"], False, False)
+
+
+def left_b(*outputs):
+    """Return a group of routes that have failed over from cluster b."""
+    route = {"outcome": "failover", "active": ["a"], "causes": {"b": "unreachable"}, "fault": True}
+    return route | {"since": "5", "message": "", "outputs": [*outputs], "services": sample("a/b")}
+
+
+@pytest.mark.parametrize("omitted", [0, 1])
+def test_no_route_is_said_to_have_changed_only_if_all_routes_are_listed(omitted):
+    routing = {"affected": [left_b("global")], "affected_omitted": omitted}
+    found = entries(
+        a=view(
+            "a", "abcd", paths={"b": DARK, "c": {"unreachable_nodes": nodes("n1")}}, routing=routing
+        )
+    )
+    assert any("no route has changed" in entry.impact for entry in found) == (not omitted)
+
+
+@pytest.mark.parametrize(
+    ("source", "outputs", "advised"),
+    [
+        ("kubernetes", ["global", "xds"], True),
+        ("kubernetes", ["xds"], False),
+        ("directory", ["global"], False),
+    ],
+)
+def test_a_restart_is_advised_only_where_node_agents_are_missing(source, outputs, advised):
+    routing = {"affected": [left_b(*outputs)]}
+    notices = view("a", routing=routing, node_agents=False, source={"kind": source}).notices
+    assert any("restart" in notice.cure for notice in notices) == advised
+
+
 def test_drain_advice_gives_the_smallest_share_of_endpoints_that_any_cluster_would_keep():
     def leaving(endpoints):
         return {
