@@ -1,8 +1,10 @@
 """Help text: command groups, examples that parse, and the bounds of settings."""
 
 import shlex
+from pathlib import Path
 
 import pytest
+import yaml
 from typer import BadParameter, Context, TyperException
 from typer.main import get_command
 
@@ -91,3 +93,10 @@ def test_numeric_arguments_accept_a_unit_and_invalid_ones_get_an_example(command
     for value in invalid.split():
         with pytest.raises(BadParameter, match="such as"):
             parse(f"replicator {command} {value}")
+
+
+def test_the_command_of_every_alert_is_complete():
+    alerts = Path(__file__).parents[3] / "deploy/chart/files/alerts.yaml"
+    [group] = yaml.safe_load(alerts.read_text("utf-8"))["groups"]
+    for command in {rule["annotations"]["command"] for rule in group["rules"]}:
+        parse(command)
