@@ -23,6 +23,7 @@ from pathlib import Path
 import structlog
 
 from clusters.clock import Clock
+from clusters.defects import CURE, describe
 from clusters.file_watch import RESCAN_SECONDS, Moves, watching
 from clusters.folder.identity import UID_FILE, keep_uid
 from clusters.folder.manifest_file import (
@@ -34,7 +35,7 @@ from clusters.folder.manifest_file import (
     read_manifests,
 )
 from clusters.folder.walk import Walk, duplicate_error, stat_files, walk_below
-from clusters.model import Manifest
+from clusters.model import Manifest, ServiceKey
 from clusters.names import Reference
 from clusters.reading.catalog import ServiceCatalog, Touched
 
@@ -145,6 +146,12 @@ class Folder:
         yield from (errors[path] for path in sorted(errors))
         for ref in sorted(self._duplicates):
             yield duplicate_error(ref, sorted(self._holders[ref]))
+        for key, error in self._defects().items():
+            yield f"cannot read the files of {key} in {self.root}: {describe(error)}; {CURE}"
+
+    def _defects(self) -> dict[ServiceKey, Exception]:
+        """Return a target's unreadable services. The exporter handles those of a source."""
+        return {} if self._belongs is None else self.catalog.defects()
 
     @property
     def last_event_age(self) -> float | None:
@@ -254,6 +261,8 @@ class Folder:
                     settled = await self._load(path, file, inline=inline) and settled
             for path in gone:  # Delete last, so that a rename never removes objects.
                 self._replace_objects(path, self._files.pop(path), {})
+            for key in self._defects() if full else ():
+                self._notify(self.catalog.reread(key))
             self._log_new_problems()
             if settled and self._missing is None:
                 # A scan of renamed files alone says nothing about the files that it skipped.

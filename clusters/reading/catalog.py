@@ -199,6 +199,11 @@ class ServiceCatalog:
             self._results.pop(one, None)
         return Touched(keys, keys)
 
+    def defects(self) -> dict[ServiceKey, Exception]:
+        """Return the services with an object that a bug kept from being read, and the errors."""
+        errors = ((key, self._unreadable.error_of(key)) for key in self._unreadable.services)
+        return {key: error for key, error in errors if error is not None}
+
     def reread(self, key: ServiceKey) -> Touched:
         """Try again to read a service that has a ``defect``."""
         failures = list(self._unreadable.services.get(key, {}).items())

@@ -227,7 +227,7 @@ class ImportPipeline:
         if self.shadow is not None:
             self.defects.step("judging the canary", self._judge_canary)
         self.inventory.staleness.silence.note_running(now)
-        self.inventory.staleness.suspend_withdrawal(self._others.sharing_a_fault(now), now)
+        self.inventory.staleness.suspend(self._others.sharing_a_fault(now), now)
         self.planner.review()
         self.defects.step("logging failovers", self._failovers.review)
         if self.companions is not None:

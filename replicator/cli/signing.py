@@ -14,7 +14,7 @@ from replicator.console.output import (
     connect,
 )
 from replicator.console.suggestions import suggesting_services
-from replicator.errors import InputError, PkiError, ProtocolError, RefusedError
+from replicator.errors import CheckFailedError, InputError, PkiError, ProtocolError, RefusedError
 from replicator.formats import Json
 from replicator.origins.decisions import (
     CLOSE,
@@ -182,6 +182,12 @@ def submit(
         if evacuate:
             _extend(client, wanted, operator, EVACUATE, EVACUATED)
         response = client.decide(described(wanted.signed(operator.signer)))
+    if until and not (response["holds"] or wanted.only_undoes):  # Agents up to 1.9 accept it.
+        raise CheckFailedError(
+            "the decision has already ended by the agent's clock, so the default setting applies",
+            cure="check your clock, and repeat the command with a longer --for or without it",
+            code="clock_off",
+        )
     before = [row for row in rows if row["cluster"] == cluster and row["in_force"]]
     return DecisionOutcome(response, before, delayed)
 

@@ -142,6 +142,11 @@ class Decision:
         """Whether the setting differs from the default."""
         return self.setting not in WITHOUT_EFFECT
 
+    @property
+    def only_undoes(self) -> bool:
+        """Whether it merely supersedes an earlier decision, which it does even after it ends."""
+        return self.setting in {ADMITTED, UNDRAINED}
+
     def holds(self, wall_ns: int) -> bool:
         """Return whether the decision has not expired at ``wall_ns``."""
         return self.until == 0 or wall_ns < self.until

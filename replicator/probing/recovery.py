@@ -106,6 +106,11 @@ class Status:
         """Let traffic return as soon as this outage ends, because its pods were only starting."""
         self.outages, self.delay = 0, 0.0
 
+    def waive_first_delay(self) -> None:
+        """Let traffic return as soon as this outage ends, unless it follows another one."""
+        if self.down and self.outages == 1:
+            self.delay = 0.0
+
     def advance_recovery(self, seconds: float, wall_ns: int) -> None:
         """Let traffic return after an outage, if ``seconds`` of successful probes are enough."""
         if seconds >= self.delay:

@@ -3,20 +3,60 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from clusters.problem import Problem
-from replicator.errors import ProtocolError, RefusedError
+from replicator.errors import CheckFailedError, ProtocolError, RefusedError
 from replicator.origins.decisions import MEMBER, Decision, Topic
 from replicator.protocol.signatures import UnknownIssuerError
 from replicator.replication.effects import Notice
-from replicator.units import plural
+from replicator.units import plural, spoken
 
 DAY_NS = 86400 * 10**9
 REISSUE = (
     "issue a certificate from this clusterset's CA with "
     "`replicator pki issue DIR --ca CA --operator NAME`"
 )
+_TOLERATED_SKEW_SECONDS = 60
+"""Far longer than a command takes to submit what it has signed."""
+
+
+def _skew(decision: Decision, wall_ns: int) -> str:
+    """Describe the operator's clock if a new decision shows that it differs from the agent's."""
+    seconds = (decision.at - wall_ns) / 1e9
+    if abs(seconds) <= _TOLERATED_SKEW_SECONDS:
+        return ""
+    direction = "ahead of" if seconds > 0 else "behind"
+    return f"your clock is {spoken(abs(seconds))} {direction} the agent's"
+
+
+def check_not_ended(decision: Decision, wall_ns: int) -> None:
+    """Raise :class:`CheckFailedError` (``clock_off``) if a new decision would never apply."""
+    if decision.holds(wall_ns) or decision.only_undoes:
+        return
+    why = _skew(decision, wall_ns) or "its end has passed by the agent's clock"
+    raise CheckFailedError(
+        f"nothing was changed, because the decision has already ended: {why}",
+        cure="correct the wrong clock, or lengthen or omit --for",
+        code="clock_off",
+    )
+
+
+def clock_notes(decision: Decision, wall_ns: int, offsets_ns: Mapping[str, int]) -> list[str]:
+    """Name the clocks that distort a new decision. ``offsets_ns`` are how far peers are ahead."""
+    notes = []
+    if skew := _skew(decision, wall_ns):
+        notes.append(
+            f"{skew}; correct the wrong one, because yours sets the end of --for, and orders "
+            "decisions across a partition"
+        )
+    for cluster, offset in sorted(offsets_ns.items()):
+        if not (decision.holds(wall_ns + offset) or decision.only_undoes):
+            notes.append(
+                f"it has no effect in {cluster}, whose clock is {spoken(offset / 1e9)} ahead; "
+                "correct that clock, or omit --for"
+            )
+    return notes
 
 
 def signature_refusal(decision: Decision, error: ProtocolError) -> RefusedError:

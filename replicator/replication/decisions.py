@@ -54,6 +54,7 @@ from replicator.replication.decision_limits import check_room, limit_problems, t
 from replicator.replication.decision_reports import (
     DAY_NS,
     REISSUE,
+    check_not_ended,
     expiry_problems,
     notice,
     signature_refusal,
@@ -328,8 +329,8 @@ class Decisions:
 
         Raises :class:`RefusedError` without a valid operator signature (``not_an_operator``), and
         :class:`NotFoundError` for an unknown cluster or Service. Raises :class:`CheckFailedError`
-        if the decision is superseded (``overtaken``), concerns a forgotten cluster's traffic or
-        exceeds the limit (``too_many_decisions``).
+        if the decision is superseded (``overtaken``), has ended (``clock_off``), concerns a
+        forgotten cluster's traffic or exceeds the limit (``too_many_decisions``).
         """
         try:
             span = self.verifier.verify_operator(decision.word)
@@ -338,6 +339,7 @@ class Decisions:
         if not span.holds(wall_ns):
             message = f"the certificate of operator {decision.by} is expired or not yet valid"
             raise RefusedError(message, cure=REISSUE, code="not_an_operator")
+        check_not_ended(decision, wall_ns)
         known = self.table.get(decision.topic)
         if known is not None and known.order >= decision.order and known != decision:
             message = f"{known.by} changed the same setting at the same time"

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from enum import StrEnum
+from itertools import product
 from typing import Annotated
 
 from replicator.routing.heartbeats import STATIC_SECONDS, Heartbeats, Liveness
@@ -25,6 +26,9 @@ class Policy(StrEnum):
     KEEP = "keep"
     NOT_READY = "not-ready"
     WITHDRAW = "withdraw"
+
+
+_MOVING_TRAFFIC = Policy.NOT_READY, Policy.WITHDRAW
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +65,7 @@ class Staleness:
         self.silent_since: dict[str, float] = {}
         """When each stale cluster was last heard. An entry stays until the cluster has resumed."""
         self._heard_while_stale: dict[str, float | None] = {}
-        self._suspended_until: dict[str, float] = {}
+        self._suspended_until: dict[tuple[str, Policy], float] = {}
         self._verdicts: dict[str, dict[Policy, bool | None]] = {
             cluster: {} for cluster in self.unconfirmed
         }
@@ -82,16 +86,16 @@ class Staleness:
         self.silent_since.update(silent_since)
         self.silence.expect(silent_since)
 
-    def suspend_withdrawal(self, clusters: Iterable[str], now: float) -> None:
-        """Keep ``withdraw`` from applying to these clusters for a while.
+    def suspend(self, clusters: Iterable[str], now: float) -> None:
+        """Keep the stale policies from applying to these clusters for a while.
 
-        A fault that all agents share, such as full disks, must not delete every remote slice.
-        An earlier withdrawal stays, unless this agent made it before it could know of the fault.
+        A fault that all agents share, such as full disks, must not end all remote traffic. A policy
+        that already applies stays, unless this agent applied it before it could know of the fault.
         """
         is_starting = now < self._started_at + _SUSPENSION_SECONDS
-        for cluster in clusters:
-            if is_starting or not self.is_stale(cluster, Policy.WITHDRAW):
-                self._suspended_until[cluster] = now + _SUSPENSION_SECONDS
+        for cluster, policy in product(clusters, _MOVING_TRAFFIC):
+            if is_starting or not self.is_stale(cluster, policy):
+                self._suspended_until[cluster, policy] = now + _SUSPENSION_SECONDS
 
     def is_stale(self, cluster: str, policy: Policy) -> bool | None:
         """Whether a cluster has sent no heartbeat for so long that ``policy`` applies to it.
@@ -149,10 +153,11 @@ class Staleness:
         otherwise = None if heard is None or liveness is Liveness.UNSURE else False
         verdicts = {
             policy: (since is not None and now - since >= rule.limit(policy)) or otherwise
-            for policy in (Policy.NOT_READY, Policy.WITHDRAW)
+            for policy in _MOVING_TRAFFIC
         }
-        if now < self._suspended_until.get(cluster, now):
-            verdicts[Policy.WITHDRAW] = False
+        for policy in verdicts:
+            if now < self._suspended_until.get((cluster, policy), now):
+                verdicts[policy] = False
         return verdicts
 
     def _resume(self, cluster: str) -> None:

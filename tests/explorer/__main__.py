@@ -3,7 +3,6 @@
 # ruff: noqa: T201 - a command prints its results
 import argparse
 import gc
-import os
 import re
 import signal
 import sys
@@ -121,7 +120,5 @@ def main():
 
 
 if __name__ == "__main__":
-    if "PYTHONHASHSEED" not in os.environ:  # The order of sets affects the agents' timing.
-        os.execve(sys.executable, sys.orig_argv, os.environ | {"PYTHONHASHSEED": "0"})  # noqa: S606
     signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # A trace is often piped to head.
     sys.exit(main())

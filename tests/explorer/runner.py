@@ -33,16 +33,17 @@ class _FoundError(Exception):
     """The wanted violation has occurred."""
 
 
-def play(schedule, *, until=None, trace=lambda _: None, excused=None):
+def play(schedule, *, until=None, trace=lambda _: None, excused=None, prepare=lambda _: None):
     """Return the first violation of each rule. Stop at a rule that starts with ``until``.
 
     ``excused`` is a ``Counter``, to which each failing service-second adds its excuse, and each
-    one whose goodput is judged adds its outcome.
+    one whose goodput is judged adds its outcome. ``prepare`` gets the world before the agents start.
     """
     excused = Counter() if excused is None else excused
 
     async def main(folder):
-        return await _Run(World(schedule, folder, trace), until, excused).play()
+        prepare(world := World(schedule, folder, trace))
+        return await _Run(world, until, excused).play()
 
     with (
         tempfile.TemporaryDirectory(dir=_MEMORY_DISK if _MEMORY_DISK.is_dir() else None) as folder,

@@ -8,7 +8,6 @@ import yaml
 
 from testbed.world.schedule import Schedule
 from tests.explorer.generator import STYLES, draw, style_of
-from tests.explorer.oracle import goodput
 from tests.explorer.planted_bugs import PLANTED_BUGS
 from tests.explorer.runner import HISTORIES, play
 from tests.support.slow_cases import slow_after_first
@@ -19,8 +18,6 @@ ONE_QUICK_SEED_PER_STYLE = [
     for seed in SEEDS
 ]
 KNOWN = yaml.safe_load(Path(__file__).with_name("known_violations.yaml").read_text()) or {}
-TOLERATED_POINTS = {"ready-early-behind-node-ports": 6}
-"""The histories in which the manual admits that probes cost goodput, with a bound on that cost."""
 
 
 def _assert_only_known_violations(schedule, name, options="", *, own_seed=True):
@@ -35,9 +32,7 @@ def _assert_only_known_violations(schedule, name, options="", *, own_seed=True):
     "offset", [0, pytest.param(1, marks=pytest.mark.slow)], ids=["own-seed", "next-seed"]
 )
 @pytest.mark.parametrize("name", HISTORIES)
-def test_a_history_that_once_failed_violates_no_guarantee(name, offset, monkeypatch):
-    if name in TOLERATED_POINTS:
-        monkeypatch.setattr(goodput, "TOLERATED_POINTS", TOLERATED_POINTS[name])
+def test_a_history_that_once_failed_violates_no_guarantee(name, offset):
     schedule = Schedule.parse(HISTORIES[name].read_text())
     seed = schedule.seed + offset
     schedule = replace(schedule, seed=seed)

@@ -1,11 +1,17 @@
 """A failure can be saved, shortened and replayed."""
 
+import os
 import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
 
 from testbed.world.schedule import Schedule
-from tests.explorer.generator import draw
+from tests.explorer.generator import STYLES, draw
 from tests.explorer.minimizer import minimize
-from tests.explorer.runner import play
+from tests.explorer.runner import HISTORIES, play
 
 
 def test_a_schedule_survives_its_text_form():
@@ -22,6 +28,30 @@ def test_two_plays_of_a_schedule_have_the_same_trace():
     first = trace()
     assert any(" uses " in line for line in first)
     assert trace() == first
+
+
+@pytest.mark.parametrize(
+    "names",
+    [
+        pytest.param(["ready-early-behind-node-ports"], id="one-history"),
+        pytest.param(list(HISTORIES)[::3], id="histories", marks=pytest.mark.slow),
+        pytest.param(list(map(str, range(len(STYLES)))), id="seeds", marks=pytest.mark.slow),
+    ],
+)
+@pytest.mark.timeout(900)
+def test_probes_and_writes_are_the_same_under_two_hash_seeds(names):
+    def transcript(hash_seed):
+        return subprocess.check_output(
+            [sys.executable, "-m", "tests.explorer.transcript", *names],
+            cwd=Path(__file__).parents[2],
+            env=os.environ | {"PYTHONHASHSEED": hash_seed},
+            text=True,
+        ).splitlines()
+
+    first = transcript("1")
+    assert {"probe", "MODIFIED"} <= {line.split()[2] for line in first}
+    for one, other in zip(first, transcript("2"), strict=True):
+        assert one == other
 
 
 def test_the_minimizer_keeps_only_what_a_failure_needs():

@@ -9,6 +9,7 @@ import pytest
 import yaml
 from structlog.testing import capture_logs
 
+from clusters.reading.catalog import ServiceCatalog
 from replicator.diagnosis.probe_findings import NODE_PORT_HINT
 from replicator.diagnosis.without_kubernetes import PHRASES
 from testbed.virtual.virtual_loop import in_virtual_time
@@ -180,3 +181,23 @@ def test_each_reworded_phrase_still_occurs_in_a_message():
         texts += (re.sub(r'"\n\s*(cure \+= )?f?"', "", path.read_text("utf-8")) for path in paths)
     source = "".join(texts).replace("{NODE_PORT_HINT}", NODE_PORT_HINT)
     assert [phrase for phrase in PHRASES if phrase not in source] == []
+
+
+@in_virtual_time
+async def test_a_bug_in_reading_a_target_file_is_reported_until_it_ends(
+    tmp_path, capsys, monkeypatch
+):
+    async with ProbedClusterset(tmp_path, ("fjord", "mesa"), capsys) as agents:
+        agents.settings = {}
+        await agents.start_all()
+        with monkeypatch.context() as patch, capture_logs() as logs:
+            patch.setattr(ServiceCatalog, "_read_owned", lambda *_: 1 / 0)
+            agents.export("mesa", "10.2.0.1")
+            await asyncio.sleep(8)
+            assert "ZeroDivisionError" in str(logs)
+            done = await agents.doctor("fjord", "-o", "wide")
+        assert done.status == 1
+        assert "ZeroDivisionError" in done.out
+        await asyncio.sleep(8)
+        assert "ZeroDivisionError" not in (await agents.doctor("fjord", "-o", "wide")).out
+        assert ready(agents) == ["10.2.0.1"]

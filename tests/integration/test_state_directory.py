@@ -178,3 +178,17 @@ async def test_withdraw_deletes_no_slices_if_disks_fill_together(tmp_path, capsy
             repaired.set()
         await asyncio.sleep(6)
         assert before.items() <= agents.file_versions("sin").items()
+
+
+@pytest.mark.parametrize(("full", "used"), [("iad", "fra sin"), ("fra iad sin", "fra iad sin")])
+@in_virtual_time
+async def test_not_ready_avoids_no_cluster_if_disks_fill_together(tmp_path, capsys, full, used):
+    async with ProbedClusterset(tmp_path, ("fra", *PAIR), capsys) as agents:
+        agents.settings = {"stale": {"policy": "not-ready", "after": "15s"}}
+        agents.run_everywhere("cart")
+        await agents.start_all()
+        await asyncio.sleep(35)
+        for name in full.split():
+            break_disk(agents, name)
+        await asyncio.sleep(50)
+        assert in_use(agents) == set(used.split())

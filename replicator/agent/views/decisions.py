@@ -39,6 +39,7 @@ from replicator.origins.decisions import (
     Decision,
     described,
 )
+from replicator.replication.decision_reports import clock_notes
 from replicator.replication.replica import Replica
 from replicator.routing.decide import route
 from replicator.routing.model import Output
@@ -120,8 +121,8 @@ class Operations:
         Raises the errors of :meth:`~replicator.replication.decisions.Decisions.accept`, and
         ``decision_not_stored`` or ``decision_unconfirmed``.
         """
-        register = self.replica.decisions
-        register.accept(decision, self.clock.wall_ns())
+        register, received_ns = self.replica.decisions, self.clock.wall_ns()
+        register.accept(decision, received_ns)
         about, notes = self._membership(decision)
         impact = self._impact(decision)
         self.learn([decision])
@@ -145,6 +146,8 @@ class Operations:
             notes.append(
                 f"it expires with the certificate of {decision.by}; repeat it with a newer one"
             )
+        offsets = {one.cluster: one.offset_ns for one in self.replica.sessions.values()}
+        notes += clock_notes(decision, received_ns, offsets)
         return {
             **self._described(decision),
             **impact,

@@ -1,5 +1,4 @@
-# A node port whose new pod is Ready 9 s before it listens is rechecked every second.
-# It still waits for its recovery delay, so some seeds miss the usual bound on goodput.
+# A node port whose new pod is Ready 9 s before it listens is used as soon as it answers.
 services: {api: /abcabcab/, db: /abcabcab/}
 node_ports: [west]
 steps:

@@ -1,5 +1,6 @@
 """Pods that drop SYNs because they are full, and pods that are Ready before they listen."""
 
+from dataclasses import replace
 from random import Random
 
 import pytest
@@ -142,3 +143,27 @@ def test_pod_that_refuses_after_it_has_accepted_serves_a_recovery_delay():
     path.publish(CART, pods(4))
     path.run(5).fail(lambda target: target.address == "10.1.0.4", Result.REFUSED).run(25)
     assert path.heal().run(9).monitor.path.set_aside
+
+
+def behind_node_ports():
+    nodes = [replace(one, node=f"n{number}") for number, one in enumerate(pods(3, port=30080))]
+    return simulated(nodes, 2).run(10)
+
+
+def interrupt_node_port(path, result):
+    path.fail(lambda target: target.node == "n0", result).run(22)
+    assert path.monitor.path.set_aside
+    return path.heal()
+
+
+def test_node_port_that_refuses_once_serves_no_recovery_delay_but_a_crash_loop_does():
+    path = behind_node_ports()
+    assert not interrupt_node_port(path, Result.REFUSED).run(2).monitor.path.set_aside
+    for _ in range(5):
+        interrupt_node_port(path, Result.REFUSED)
+        assert all(path.run(1).monitor.path.set_aside for _ in range(9))
+
+
+def test_node_port_that_timed_out_serves_a_recovery_delay():
+    path = interrupt_node_port(behind_node_ports(), Result.TIMEOUT)
+    assert path.run(10).monitor.path.set_aside
