@@ -114,7 +114,7 @@ exhaustive: $(STAMP) ## Check every interleaving of small scenarios
 	$(PY) -m tests.exhaustive $(ARGS)
 
 mutants: $(STAMP) ## Remove each replication rule and require a test to fail
-	$(PY) -m pytest -n auto tests/test_mutants.py $(ARGS)
+	$(PY) -m pytest -n auto tests/project/test_mutants.py $(ARGS)
 
 fuzz: $(STAMP) ## Fuzz the parsers (ARGS="--seconds 3600 frame")
 	$(PY) -m pip install --quiet --disable-pip-version-check "atheris>=3"

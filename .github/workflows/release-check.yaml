@@ -32,6 +32,7 @@ jobs:
           sudo apt-get update
           sudo apt-get install --yes buildah conntrack debian-archive-keyring debootstrap \
             ipset iptables nftables vde-switch vde-wirefilter
+          python -m pip install pipx uv
           sudo modprobe --all br_netfilter nf_conntrack
       - run: make .venv/.made
       - run: sudo env "PATH=$PATH" make release-check ARGS=--part=${{ matrix.part }}

@@ -167,6 +167,8 @@ class Folder:
             while True:
                 now = self._clock.monotonic()
                 full = moves.more or not moves.placed or now >= due
+                for key in self._defects() if full else ():
+                    self._notify(self.catalog.reread(key))
                 settled = await self._scan(moves.placed, full=full)
                 rest = now + (RESCAN_SECONDS if settled else QUIET_SECONDS)
                 due = rest if full else min(due, rest)
@@ -261,8 +263,6 @@ class Folder:
                     settled = await self._load(path, file, inline=inline) and settled
             for path in gone:  # Delete last, so that a rename never removes objects.
                 self._replace_objects(path, self._files.pop(path), {})
-            for key in self._defects() if full else ():
-                self._notify(self.catalog.reread(key))
             self._log_new_problems()
             if settled and self._missing is None:
                 # A scan of renamed files alone says nothing about the files that it skipped.

@@ -18,10 +18,6 @@ from testbed.waiting import wait_for
 
 ROOT = Path(__file__).parents[2]
 FIXTURES = ROOT / "tests" / "data" / "releases"
-RELEASES = (
-    *("152549c", "fbdcfeb", "9a7b799", "c92441f4"),
-    *("fd328b95", "b0fcd177", "2ac9c78a", "069e6751", "9fc5b7bc", "009b695b"),
-)
 CLUSTERS = ("east", "west", "north", "south")
 ROUTES = (
     *("status", "peers", "clusters", "services", "endpoints", "routed", "policies", "decisions"),

@@ -9,7 +9,8 @@ import pytest
 from hypothesis import strategies as st
 
 from crdt.testing import AssumptionWarning, Budget, Crdt, check_laws, operation
-from tests.compat.agents import RELEASES, ROOT
+from tests.compat.agents import ROOT
+from tests.compat.releases import RELEASES
 
 PAGES = (
     "docs/testing-kit.md",

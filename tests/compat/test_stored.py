@@ -19,7 +19,8 @@ from replicator.config import parse_config, unknown_variables
 from replicator.diagnosis.findings import findings_of
 from replicator.errors import InputError, JournalError
 from replicator.origins import compat
-from tests.compat.agents import FIXTURES, RELEASES
+from tests.compat.agents import FIXTURES
+from tests.compat.releases import RELEASES
 
 OLDEST = FIXTURES / "152549c"
 

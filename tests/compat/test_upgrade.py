@@ -8,8 +8,9 @@ import pytest
 import yaml
 
 from replicator.cli.main import main
-from tests.compat.agents import FIXTURES, RELEASES, eventually
+from tests.compat.agents import FIXTURES, eventually
 from tests.compat.record import DECISIONS, JSON_COMMANDS, command_keys, extract
+from tests.compat.releases import RELEASES
 from tests.compat.surface import static_surface
 from tests.e2e.releases import skip_unless_it_runs_here
 from tests.integration.advised_clusterset import commands_in
@@ -59,7 +60,7 @@ def test_state_and_public_surface_survive_an_upgrade(
             surface.update(command_keys(line, capsys.readouterr().out))
         surface.update(agents.surface("west"))
 
-    removed = yaml.safe_load((FIXTURES / "removed.yaml").read_bytes())[release]
+    removed = yaml.safe_load((FIXTURES / "removed.yaml").read_bytes()).get(release, {})
     promised = set((FIXTURES / release / "surface.txt").read_text().splitlines())
     missing = promised.difference(surface, *removed.values())
     assert not missing, "\n".join(sorted(missing))

@@ -23,7 +23,7 @@ from replicator.lab.chaos.folders import manifest
 from replicator.lab.chaos.run import Run
 from replicator.lab.chaos.script import Fault, Script, parse
 from replicator.lab.chaos.world import ChaosWorld
-from tests.compat.agents import RELEASES
+from tests.compat.releases import RELEASES
 
 FORMER_RELEASES = (os.environ.get("REPLICATOR_FORMER") or f"fbdcfeb {RELEASES[-1]}").split()
 """By default, the oldest release that replicates with this one, and the latest."""

@@ -37,7 +37,7 @@ def play(schedule, *, until=None, trace=lambda _: None, excused=None, prepare=la
     """Return the first violation of each rule. Stop at a rule that starts with ``until``.
 
     ``excused`` is a ``Counter``, to which each failing service-second adds its excuse, and each
-    one whose goodput is judged adds its outcome. ``prepare`` gets the world before the agents start.
+    one whose goodput is judged adds its outcome. ``prepare`` first receives the world.
     """
     excused = Counter() if excused is None else excused
 

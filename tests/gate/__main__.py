@@ -2,8 +2,6 @@
 
 import argparse
 import io
-import os
-import shutil
 import subprocess
 import sys
 import tempfile
@@ -13,10 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.gate.journal import Result, append, current_commit, current_product, latest, read
+from tests.gate import requirements
+from tests.gate.journal import Result, append, latest, read
 from tests.gate.parts import IN_RELEASE_CHECK, parts_of_item
-
-INSTALL_PROGRAMS = ("go", "buildah", "kubectl", "debootstrap", "nft", "iptables")
 
 
 def collect(selection: list[str]) -> dict[str, list[str]]:
@@ -36,27 +33,20 @@ def collect(selection: list[str]) -> dict[str, list[str]]:
     return tests
 
 
-def missing_requirements(part: str) -> list[str]:
-    """Name what the installation tests lack. The other tests skip themselves."""
-    if part != "install":
-        return []
-    missing = [program for program in INSTALL_PROGRAMS if not shutil.which(program)]
-    return ["root", *missing] if os.geteuid() else missing
+def pending_of(tests: list[str], journal: Path) -> list[str]:
+    return [test for test, result in latest(journal, tests).items() if result.outcome != "passed"]
+
+
+def require(parts: list[str]) -> None:
+    """Exit with all that these parts lack, before hours have passed."""
+    lacking = {part: requirements.missing(part) for part in parts}
+    if lines := [f"  {part} needs {', '.join(names)}" for part, names in lacking.items() if names]:
+        sys.exit("\n".join(["release-check: no test ran; provide these first:", *lines]))
 
 
 def run(part: str, tests: list[str], journal: Path) -> bool:
     """Run the tests that have not passed yet, and return whether pytest succeeded."""
-    pending = [
-        test for test, result in latest(journal, tests).items() if result.outcome != "passed"
-    ]
-    if not pending:
-        return True
-    if missing := missing_requirements(part):
-        skipped = Result(
-            "skipped", current_commit(), f"needs {', '.join(missing)}", product=current_product()
-        )
-        for test in pending:
-            append(journal, test, skipped)
+    if not (pending := pending_of(tests, journal)):
         return True
     with tempfile.NamedTemporaryFile("w", encoding="utf-8") as names:
         names.write("\n".join(pending))
@@ -72,7 +62,7 @@ def run(part: str, tests: list[str], journal: Path) -> bool:
 
 
 def report(part: str, tests: list[str], journal: Path) -> bool:
-    """Print a part's results, and return whether each test has passed or was skipped."""
+    """Print a part's results, and return whether each test has passed or may be skipped."""
     results = read(journal)
     last = latest(journal, sorted(tests))
     minutes = sum(result.seconds for result in last.values()) / 60
@@ -85,13 +75,22 @@ def report(part: str, tests: list[str], journal: Path) -> bool:
     for test, result in last.items():
         if result.outcome in {"failed", "skipped"}:
             lines.append(f"  {result.outcome} at {result.commit}: {test}: {result.reason}")
+        if result.outcome == "skipped":
+            excuse = requirements.excuse_of(result.reason)
+            lines.append(f"    allowed: {excuse}" if excuse else "    This skip fails the check.")
         lines.extend(
             f"  failed earlier at {earlier.commit}: {test}: {earlier.reason}"
             for earlier in results.get(test, [])[:-1]
             if earlier.outcome == "failed"
         )
     sys.stdout.write("\n".join(lines) + "\n")
-    return all(result.outcome in {"passed", "skipped"} for result in last.values())
+    return all(map(_is_acceptable, last.values()))
+
+
+def _is_acceptable(result: Result) -> bool:
+    if result.outcome == "skipped":
+        return requirements.excuse_of(result.reason) is not None
+    return result.outcome == "passed"
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -114,6 +113,9 @@ def main() -> int:
     selected = {part: found[part] for part in options.part or found if found[part]}
     if not selected:
         sys.exit("release-check: none of its tests match; check --part, -k and the paths")
+    if not options.report:
+        unfinished = [part for part in selected if pending_of(selected[part], options.journal)]
+        require(list(selected) if options.again else unfinished)
     if options.again:
         for tests in selected.values():
             for test in tests:

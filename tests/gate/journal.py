@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+import re
 import subprocess
 from pathlib import Path
 from typing import NamedTuple
@@ -96,7 +97,7 @@ class Recorder:
         seconds = round(sum(phase.duration for phase in reports), 1)
         append(
             self._journal,
-            report.nodeid,
+            re.sub(r"@\w+$", "", report.nodeid),  # xdist appends the test's group.
             Result(outcome, self._commit, reason, seconds, self._product),
         )
 

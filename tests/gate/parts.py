@@ -7,14 +7,16 @@ from pathlib import Path
 TESTS = Path(__file__).parents[1]
 MARKERS = frozenset({"e2e", "sim", "slow"})
 IN_CI = ("quick", "extended", "quick-e2e")
+_BY_GROUP = ("-n", "4", "--dist", "loadgroup", "--no-loadscope-reorder")
 IN_RELEASE_CHECK = {
     "slow": ("-n", "auto", "--dist", "worksteal"),
-    "slow-e2e": (),
-    "kernel": (),
+    "slow-e2e": _BY_GROUP,
+    "kernel": _BY_GROUP,
     "install": (),
 }
 """The parts in running order, with their options for pytest."""
 EXTENDED = (
+    "bench/*",
     "clusters/slices/test_plan_cache.py",
     "compat/test_upgrade.py",
     "containment/*",
@@ -38,7 +40,6 @@ EXTENDED = (
     "replicator/probing/test_zone_reachability.py",
     "replicator/replication/test_work_per_step.py",
     "security/*",
-    "test_bench*",
 )
 """The files that CI runs, but that take too much CPU time for ``make test``."""
 ALWAYS_QUICK = (

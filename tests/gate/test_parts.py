@@ -60,12 +60,12 @@ def test_the_scheduled_workflow_runs_every_part_of_the_release_check():
 @pytest.mark.parametrize(
     ("file", "markers", "parts"),
     [
-        ("test_mutants.py", {"covers"}, {"quick"}),
+        ("project/test_mutants.py", {"covers"}, {"quick"}),
         ("explorer/test_blame.py", set(), {"extended"}),
         ("explorer/test_blame.py", {"slow"}, {"slow"}),
         ("integration/test_agents.py", set(), {"quick"}),
-        ("test_mutants.py", {"sim"}, {"slow"}),
-        ("test_mutants.py", {"e2e"}, {"slow-e2e"}),
+        ("project/test_mutants.py", {"sim"}, {"slow"}),
+        ("project/test_mutants.py", {"e2e"}, {"slow-e2e"}),
         ("e2e/test_upgrade.py", {"e2e"}, {"quick-e2e"}),
         ("e2e/test_mtu.py", {"e2e"}, {"quick-e2e", "kernel"}),
         ("install/test_upgrade.py", {"e2e"}, {"install"}),

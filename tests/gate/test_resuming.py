@@ -2,7 +2,8 @@
 
 import pytest
 
-from tests.gate.__main__ import report, run
+from tests.gate import requirements
+from tests.gate.__main__ import report, require, run
 from tests.gate.journal import Result, append, read
 from tests.gate.parts import TESTS
 
@@ -35,25 +36,37 @@ def test_a_second_run_repeats_only_what_has_not_passed(tmp_path, monkeypatch, ca
     journal, tests = tmp_path / "journal", [f"test_suite.py::test_{name}" for name in NAMES]
     append(journal, tests[0], Result("passed", "abc123"))
 
-    assert not run("kernel", tests, journal)
-    assert not report("kernel", tests, journal)
+    assert not run("install", tests, journal)
+    assert not report("install", tests, journal)
     printed = capsys.readouterr().out
     for expected in ("1 passed at abc123", "1 not run", "test_skips: needs a browser", "leaked"):
         assert expected in printed
 
     (tmp_path / "fixed").touch()
-    assert run("kernel", tests, journal)
-    assert report("kernel", tests, journal)
+    assert run("install", tests, journal)
+    assert not report("install", tests, journal)
+    monkeypatch.setitem(requirements.ALLOWED_SKIPS, "needs a browser", "CI has one")
+    assert report("install", tests, journal)
     assert "failed earlier" in capsys.readouterr().out
     outcomes = [" ".join(result.outcome for result in read(journal)[test]) for test in tests]
     assert outcomes == ["passed", "passed", "skipped skipped", "failed passed", "passed"]
 
 
-def test_installation_tests_are_skipped_with_the_missing_program_as_reason(tmp_path, monkeypatch):
-    monkeypatch.setattr("tests.gate.__main__.INSTALL_PROGRAMS", ["no-such-program"])
-    assert run("install", ["test"], tmp_path / "journal")
-    [result] = read(tmp_path / "journal")["test"]
-    assert (result.outcome, result.reason.split()[-1]) == ("skipped", "no-such-program")
+def test_all_missing_requirements_are_named_at_once(tmp_path, monkeypatch):
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setattr("os.geteuid", lambda: 1000)
+    with pytest.raises(SystemExit, match=r"slow needs .*uv.*Git.*\n.*buildah.*wirefilter, root"):
+        require(["slow", "install"])
+
+
+@pytest.mark.slow
+def test_a_test_in_a_group_of_xdist_is_recorded_under_its_own_name(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PYTHONPATH", str(TESTS.parent))
+    (tmp_path / "test_suite.py").write_text(f"{SUITE}pytestmark = pytest.mark.xdist_group('one')")
+    check = "kernel", ["test_suite.py::test_passes"], tmp_path / "journal"
+    assert run(*check)
+    assert report(*check)
 
 
 def test_a_truncated_journal_is_rejected_with_its_line_number(tmp_path):
@@ -70,7 +83,7 @@ def test_a_pass_counts_only_until_the_product_changes(tmp_path, monkeypatch, cap
     template = tmp_path / "deploy/chart/templates/rbac.yaml"
     template.parent.mkdir(parents=True)
     template.write_text("first")
-    check = "kernel", ["test_suite.py::test_passes"], tmp_path / "journal"
+    check = "install", ["test_suite.py::test_passes"], tmp_path / "journal"
     assert run(*check)
     (tmp_path / "README.md").write_text("Documentation is not the product.")
     assert report(*check)

@@ -19,6 +19,17 @@ from testbed.kube.build import BuildError
 Installed = dict[str, Cluster]
 
 
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Keep the tests of each setup together, so that its clusters are built once."""
+
+    def setup(item: pytest.Item) -> str:
+        is_ours = item.path.parent.name == "install" and hasattr(item, "callspec")
+        return item.callspec.params.get("regions", "") if is_ours else ""
+
+    items.sort(key=setup)
+
+
 @pytest_asyncio.fixture(scope="session", loop_scope="session")
 async def regions(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory

@@ -9,18 +9,8 @@ from deploy.release import Commit, export
 from testbed.install import outages
 from testbed.install.clusters import IMAGE, image_archive, in_parallel
 from testbed.waiting import wait_for
+from tests.compat.releases import COMMITS
 
-COMMITS = {
-    "1.0": "fbdcfeb",
-    "1.1": "9a7b799",
-    "1.2": "c92441f4",
-    "1.3": "fd328b95",
-    "1.4": "b0fcd177",
-    "1.5": "2ac9c78a",
-    "1.6": "069e6751",
-    "1.7": "9fc5b7bc",
-    "1.8": "009b695b",
-}
 WITHOUT_AUTO_FALLBACK = {COMMITS[version] for version in ("1.0", "1.1", "1.2", "1.3")}
 OURS = "--selector=endpointslice.kubernetes.io/managed-by=crdt-replicator"
 CRDS = "serviceexports.multicluster.x-k8s.io", "serviceimports.multicluster.x-k8s.io"

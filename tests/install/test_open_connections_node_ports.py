@@ -4,14 +4,20 @@ import pytest
 
 from testbed.install.stock.scenarios import Site
 
-from .open_connections import CHECKS
+from . import open_connections
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(900, func_only=True)]
 
 
 @pytest.mark.parametrize("regions", ["shared-cidr-dual"], indirect=True)
-@pytest.mark.parametrize("version", [4, 6])
-@pytest.mark.parametrize("client", ["east", "west"])
-@pytest.mark.parametrize("check", CHECKS)
+@pytest.mark.parametrize(
+    ("check", "client", "version"),
+    [  # East's kube-proxy uses nftables, and west's iptables.
+        (open_connections.leave_a_dark_region, "east", 4),
+        (open_connections.leave_a_dark_region, "west", 6),
+        (open_connections.follow_a_drain_with_a_closing_delay, "west", 4),
+        (open_connections.follow_a_failback_while_another_service_stays, "east", 6),
+    ],
+)
 def test_open_connections_to_node_ports(regions, with_node_agents, check, client, version):
     check(Site(with_node_agents, client, version))

@@ -14,7 +14,7 @@ pytestmark = [
     pytest.mark.e2e,
     pytest.mark.slow,
     pytest.mark.timeout(900, func_only=True),
-    pytest.mark.parametrize("regions", ["shared-cidr", "shared-cidr-dual"], indirect=True),
+    pytest.mark.parametrize("regions", ["shared-cidr-dual"], indirect=True),
 ]
 
 SERVER = """

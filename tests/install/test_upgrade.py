@@ -11,10 +11,11 @@ from testbed.install.stock.scenarios import Site
 from testbed.install.traffic import sending
 from testbed.install.workload import HEALTHY, SCOPE, WEB, WITHOUT_NORTH
 from testbed.nodes import faults
+from tests.compat.releases import PREVIOUS
 
 from .diagnosis import diagnosed, pods_unreachable
 from .open_connections import leave_a_dark_region
-from .releases import COMMITS, CRDS, load, uninstall
+from .releases import CRDS, load, uninstall
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(900, func_only=True)]
 
@@ -115,7 +116,7 @@ def test_an_upgrade_from_1_2_with_node_agents_and_a_rollback_lose_no_connection(
         clients.assert_undisturbed("north")
 
 
-@pytest.mark.parametrize("version", ["1.3", "1.4", "1.5", "1.6", "1.7", "1.8"])
+@pytest.mark.parametrize("version", ["1.3", PREVIOUS])  # 1.3 has version 1 of the closing orders.
 def test_an_upgrade_and_a_rollback_keep_connections_drains_and_failover(
     stock, release, east, north, version
 ):
@@ -144,7 +145,7 @@ def test_an_upgrade_and_a_rollback_keep_connections_drains_and_failover(
 
 
 @pytest.mark.timeout(1500, func_only=True)
-@pytest.mark.parametrize("version", ["1.4", "1.5", "1.6", "1.7", "1.8"])
+@pytest.mark.parametrize("version", [PREVIOUS])
 def test_an_upgrade_and_a_rollback_during_an_outage_send_no_traffic_to_the_dark_region(
     deployed, release, east, west, north, version
 ):
@@ -165,7 +166,7 @@ def test_an_upgrade_and_a_rollback_during_an_outage_send_no_traffic_to_the_dark_
                 traffic.settles(HEALTHY, within=RECOVERY)
 
 
-@pytest.mark.parametrize("version", ["1.4", "1.5", "1.6", "1.7", "1.8"])
+@pytest.mark.parametrize("version", [PREVIOUS])
 def test_node_agents_of_an_earlier_release_close_dead_connections_under_the_new_leader(
     stock, release, east, version
 ):
@@ -188,7 +189,7 @@ def without_crds(east):
     workload.deploy(east)
 
 
-@pytest.mark.parametrize("version", COMMITS)
+@pytest.mark.parametrize("version", ["1.0", PREVIOUS])  # 1.0 needs `prepare-rollback`.
 def test_a_rollback_keeps_the_endpoints_of_silent_peers(release, without_crds, version):
     """The old release can learn remote endpoints only from the slices that the new one left."""
     east, old = without_crds, release(version)

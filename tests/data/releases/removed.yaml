@@ -36,9 +36,3 @@ fbdcfeb: &not_a_code
     - code wrong_key_usage
 9a7b799: *not_a_code
 c92441f4: *not_a_code
-fd328b95: {}
-b0fcd177: {}
-2ac9c78a: {}
-069e6751: {}
-9fc5b7bc: {}
-009b695b: {}

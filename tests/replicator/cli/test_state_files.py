@@ -6,7 +6,8 @@ import pytest
 
 from replicator.origins.decisions import FORGOTTEN, MEMBER, Subject
 from testbed.virtual.agent_harness import manifest
-from tests.compat.test_stored import FIXTURES, RELEASES
+from tests.compat.agents import FIXTURES
+from tests.compat.releases import RELEASES
 from tests.replicator.api.signed_snapshots import STAMP, SignedClusterset
 from tests.replicator.cli.command import run
 from tests.support.decisions import decision

@@ -17,7 +17,7 @@ from clusters.errors import ClusterError
 from clusters.problem import Problem
 from deploy.reference.error_codes import sections
 
-ROOT = Path(__file__).parent.parent
+ROOT = Path(__file__).parents[2]
 DECLARED = get_args(codes.Code)
 
 

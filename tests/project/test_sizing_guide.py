@@ -7,7 +7,7 @@ import pytest
 
 from bench.results import RECORDED, Results
 
-DOCS = Path(__file__).parent.parent / "docs"
+DOCS = Path(__file__).parents[2] / "docs"
 GUIDE = (DOCS / "operations/sizing.md").read_text("utf-8")
 IMPORTING = "ten peers", "exports", "probes"
 

@@ -15,7 +15,7 @@ import replicator
 from deploy import schema, version
 from replicator.config import parse_config
 
-ROOT = Path(__file__).parents[1]
+ROOT = Path(__file__).parents[2]
 CHART = ROOT / "deploy" / "chart"
 _PINNED = re.compile(r"^([a-z0-9-]+==\S+)", re.MULTILINE)
 

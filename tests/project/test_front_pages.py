@@ -9,7 +9,7 @@ from crdt.testing import LawBroken
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.probed_clusterset import ProbedClusterset
 
-ROOT = Path(__file__).parent.parent
+ROOT = Path(__file__).parents[2]
 README, INDEX = ((ROOT / name).read_text("utf-8") for name in ("README.md", "docs/index.md"))
 _TIME = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+Z")
 

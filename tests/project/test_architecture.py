@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-ROOT = Path(__file__).parents[1]
+ROOT = Path(__file__).parents[2]
 PROJECT: dict[str, Any] = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))
 KIT: dict[str, Any] = tomllib.loads((ROOT / "kit" / "pyproject.toml").read_text("utf-8"))
 XDS = PROJECT["project"]["optional-dependencies"]["xds"]

@@ -12,7 +12,7 @@ from replicator.api.address import TcpAddress
 from replicator.cli.main import main
 from replicator.config import load_config
 
-ROOT = Path(__file__).parents[1]
+ROOT = Path(__file__).parents[2]
 COMPOSE: dict[str, Any] = yaml.safe_load((ROOT / "docker-compose.yml").read_text(encoding="utf-8"))
 SERVICES = COMPOSE["services"]
 AGENTS = {name: entry for name, entry in SERVICES.items() if "agent" in entry.get("command", [])}

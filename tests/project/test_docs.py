@@ -10,7 +10,7 @@ import yaml
 
 from deploy import reference
 
-ROOT = Path(__file__).parent.parent
+ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
 REQUIREMENTS = ROOT / "tests/REQUIREMENTS.md"
 PAGES = [

@@ -1,0 +1,24 @@
+"""The only list of earlier releases."""
+
+COMMITS = {
+    "0.1": "152549c",
+    "1.0": "fbdcfeb",
+    "1.1": "9a7b799",
+    "1.2": "c92441f4",
+    "1.3": "fd328b95",
+    "1.4": "b0fcd177",
+    "1.5": "2ac9c78a",
+    "1.6": "069e6751",
+    "1.7": "9fc5b7bc",
+    "1.8": "009b695b",
+    "1.9": "1c0d453c",
+}
+"""The commit of each version, oldest first."""
+RELEASES = tuple(COMMITS.values())
+PREVIOUS = next(reversed(COMMITS))
+
+
+def since(version):
+    """Return a version and all later ones."""
+    versions = list(COMMITS)
+    return versions[versions.index(version) :]
