@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 
 import structlog
 
@@ -28,6 +28,7 @@ from replicator.metrics import Metrics
 from replicator.origins.decisions import Decision
 from replicator.replication.agreement import Agreement
 from replicator.replication.effects import Changed, Drop, Effect, Notice, Remember, Spoken, Store
+from replicator.replication.identities import Pin
 from replicator.replication.loop import TICK_SECONDS, Loop
 from replicator.replication.receiving import PendingChanges
 from replicator.replication.replica import Replica
@@ -148,6 +149,11 @@ class Agent:
         """Verify and apply decisions from an operator or the checkpoint."""
         now, wall_ns = self._clock.monotonic(), self._clock.wall_ns()
         self.perform(self.replica.learn(decisions, now, wall_ns))
+
+    @fatal("restoring the clusters' identities")
+    def restore_pins(self, pins: Mapping[str, Pin]) -> None:
+        """Apply the checkpoint's pinned UIDs."""
+        self.perform(self.replica.restore_pins(pins, self._clock.monotonic()))
 
     def perform(self, effects: list[Effect]) -> None:
         """Execute effects in order, without blocking."""

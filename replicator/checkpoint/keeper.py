@@ -69,7 +69,7 @@ class Subject(Protocol):
         ...
 
     def merge(self, checkpoint: Checkpoint, *, health: bool) -> None:
-        """Verify and apply stored decisions, and with ``health`` also the cluster health."""
+        """Verify and apply stored decisions, and with ``health`` also the rest of the state."""
         ...
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -16,6 +16,7 @@ from replicator.errors import ProtocolError
 from replicator.origins.decisions import DRAIN, Decision, Subject, Table, counting, holding
 from replicator.probing.prober import Prober
 from replicator.replication.decisions import Decisions
+from replicator.replication.identities import Pin
 
 
 @dataclass(slots=True)
@@ -28,6 +29,8 @@ class AgentState:
     clock: Clock
     learn: Callable[[Sequence[Decision]], None]
     is_leader: Callable[[], bool]
+    pins: Callable[[], Mapping[str, Pin]]
+    restore_pins: Callable[[Mapping[str, Pin]], None]
     _rejected: list[Decision] = field(default_factory=list)
     """Stored decisions that failed verification. They stay stored and are tried at every read,
     because the cause may be a wrong trust bundle or clock."""
@@ -57,10 +60,11 @@ class AgentState:
             paths=self.prober.states(),
             stale_since=self.router.stale_since(),
             link_bands=self.router.inputs.link_bands,
+            pins=self.pins(),
         )
 
     def merge(self, checkpoint: Checkpoint, *, health: bool) -> None:
-        """Verify and apply stored decisions, and with ``health`` also the cluster health."""
+        """Verify and apply stored decisions, and with ``health`` also the rest of the state."""
         decisions = self.decisions
         current = set(decisions.table.values())
         if news := [one for one in checkpoint.decisions if one not in current]:
@@ -73,6 +77,7 @@ class AgentState:
         self._rejected = [one for one in news if one not in known and one not in past]
         self._table = None
         if health:
+            self.restore_pins(checkpoint.pins)
             self._restore_paths(checkpoint)
             self.router.set_link_bands({**checkpoint.link_bands, **self.router.inputs.link_bands})
             if checkpoint.stale_since:

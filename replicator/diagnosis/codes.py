@@ -107,6 +107,7 @@ DECLARED: dict[tuple[Code, ...], Rule] = {
         "clusters with `replicator diff CLUSTER CLUSTER`",
     ),
     ("view_unconfirmed", "companions_retained"): Rule(Trait.LINK_EFFECT),
+    ("cluster_id_conflict",): Rule(Trait.OWN_ENTRY),
     ("own_clock_off", "clock_off"): Rule(kind=Kind.CLOCK),
     ("trust_bundles_differ",): Rule(
         Trait.WARNING, step="give all clusters the same ca.crt before you reissue a certificate"

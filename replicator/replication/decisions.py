@@ -119,6 +119,8 @@ class Decisions:
         """The winning decisions that have not expired."""
         self._contested: set[Topic] = set()
         """The topics for which some cluster still publishes a superseded decision."""
+        self._orders: dict[str, int] | None = None
+        """The cached result of :meth:`membership_orders`."""
         self._next_change = ALWAYS.end
         """The next time at which a decision becomes valid or expires."""
         self._gather((), wall_ns)
@@ -165,6 +167,7 @@ class Decisions:
             known.pop(decision.content, None)
         latest = sorted(known.values(), key=attrgetter("at", "order", "content"))
         self.replaced = latest[-REPLACED_LIMIT:]
+        self._orders = None
 
     def recall(self, kept: bytes) -> None:
         """Restore the history of superseded decisions from the journal."""
@@ -234,6 +237,13 @@ class Decisions:
     def _has_membership(self, cluster: str) -> bool:
         """Return whether an operator has ever forgotten or admitted the cluster."""
         return (MEMBER, Subject(cluster)) in self.table
+
+    def membership_orders(self) -> dict[str, int]:
+        """Return the order of each cluster's latest membership decision, even an expired one."""
+        if self._orders is None:
+            known = (one for one in (*self.table.values(), *self.replaced) if one.kind == MEMBER)
+            self._orders = {one.subject.cluster: one.order for one in counting(known).values()}
+        return self._orders
 
     def _blocks_replay(self, decision: Decision) -> bool:
         """Return whether a superseded decision could be replayed after this one expires."""
@@ -496,6 +506,13 @@ class Decisions:
             adverts = [a for o, a in session.adverts.items() if o == cluster]
             for advert in adverts:
                 effects += advertised(session, advert, now)
+        return effects
+
+    def discard_state(self, cluster: str) -> list[Effect]:
+        """Drop the state that a copy of a cluster has sent. The cluster's written slices stay."""
+        remote = self._remotes.get(cluster)
+        effects = [] if remote is None else self._drop(remote)
+        self.wiped.discard(cluster)
         return effects
 
     def _drop(self, remote: RemoteOrigin) -> list[Effect]:

@@ -9,7 +9,7 @@ Stamping is in ``own_origin`` and verification in ``signatures``. The host store
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 
 from clusters.problem import ForeignCode
 from replicator.errors import ProtocolError
@@ -21,9 +21,10 @@ from replicator.protocol.codec import decode
 from replicator.protocol.signatures import Verifier
 from replicator.replication.decisions import Decisions, Written
 from replicator.replication.effects import Close, Effect, Notice, Remember, Spoken, Wake
+from replicator.replication.identities import Identities, Pin
 from replicator.replication.receiving import Receiving, confirm
 from replicator.replication.sending import Announcements, Outflow, reach_of
-from replicator.replication.session import Self, Session, check_hello, surplus_of
+from replicator.replication.session import Self, Session, check_hello, id_conflict, surplus_of
 from replicator.replication.subscriptions import Subscriptions
 from replicator.replication.tombstones import Acknowledged, Tombstones
 from replicator.replication.writers import Writers
@@ -91,6 +92,7 @@ class Replica:
             wall_ns=wall_ns,
             written=written,
         )
+        self.identities = Identities(me.cluster, self.uids, self.decisions)
         self.writers = Writers(
             own, self.remotes, self._subscriptions.take_from, self.decisions.last_epoch
         )
@@ -215,6 +217,7 @@ class Replica:
             raise ProtocolError(detail, code="too_large")
 
     def _hello(self, session: Session, hello: m.Hello, now: float) -> list[Effect]:
+        self.identities.note(session.cluster, hello, now)
         check_hello(self.me, session, hello, self.uids)
         self.decisions.check(hello.cluster)
         session.peer = hello
@@ -241,6 +244,23 @@ class Replica:
             return []
         self.uids[cluster] = uid
         return [Remember(f"uid/{cluster}", uid.encode())]
+
+    def restore_pins(self, pins: Mapping[str, Pin], now: float) -> list[Effect]:
+        """Apply a previous leader's pins. Learn its decisions first.
+
+        If the checkpoint is read late, a copy may have connected and been pinned already.
+        """
+        effects: list[Effect] = []
+        for cluster, uid in self.identities.unreleased(pins).items():
+            if self.identities.conflicts(cluster, uid):
+                effects += self.decisions.discard_state(cluster)
+            self.uids[cluster] = uid
+            effects.append(Remember(f"uid/{cluster}", uid.encode()))
+        for session in self.sessions.values():
+            cluster, hello = session.cluster, session.peer
+            if hello and not session.closing and self.identities.conflicts(cluster, hello.uid):
+                effects += self._reject(session, id_conflict(cluster), now)
+        return effects
 
     # ---- announcements and wants ---------------------------------------------------------------
 

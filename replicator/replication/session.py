@@ -220,6 +220,18 @@ class Self:
         )
 
 
+def id_conflict(cluster: str) -> ProtocolError:
+    """Build the error that is sent to a cluster whose UID is not the pinned one."""
+    detail = f"cluster ID {cluster} is already used by a cluster with a different UID"
+    cure = (
+        "if the cluster's source directory was replaced, restore .replicator-uid in it; if "
+        f"the cluster was rebuilt, run `replicator forget {cluster}`, then `replicator "
+        f"admit {cluster}`, against another cluster's agent; if two clusters share the "
+        "ID, rename one"
+    )
+    return ProtocolError(detail, cure=cure, code="cluster_id_conflict")
+
+
 def check_hello(me: Self, session: Session, hello: Hello, uids: Mapping[str, str]) -> None:
     """Validate the peer's Hello, or raise :class:`ProtocolError`.
 
@@ -245,14 +257,7 @@ def check_hello(me: Self, session: Session, hello: Hello, uids: Mapping[str, str
             "the agent connected to itself; check the peer URLs", code="peer_is_self_or_duplicate"
         )
     if uids.get(hello.cluster, "") not in {"", hello.uid}:
-        detail = f"cluster ID {hello.cluster} is already used by a cluster with a different UID"
-        cure = (
-            "if the cluster's source directory was replaced, restore .replicator-uid in it; if "
-            f"the cluster was rebuilt, run `replicator forget {hello.cluster}`, then `replicator "
-            f"admit {hello.cluster}`, against another cluster's agent; if two clusters share the "
-            "ID, rename one"
-        )
-        raise ProtocolError(detail, cure=cure, code="cluster_id_conflict")
+        raise id_conflict(hello.cluster)
     if hello.cluster == me.cluster:
         detail = (
             "the peer is a second agent of this cluster; run one agent per cluster, or set "

@@ -126,6 +126,7 @@ class Health:
         found += self._problems_of(self.ignored)
         found += clock_problems(clock_offsets(sessions, me))
         found += self.replica.writers.problems(self.clock.monotonic())
+        found += self.replica.identities.problems(self.clock.monotonic())
         found += mismatch_problems(self.replica.remotes)
         found += self.replica.receiving.problems()
         found += self._quotas()
