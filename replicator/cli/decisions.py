@@ -210,7 +210,11 @@ def admit(
     reason: ReasonOption = "",
     duration: ForOption = None,
 ) -> None:
-    """Allow a forgotten cluster to rejoin. Its earlier state is not restored."""
+    """Allow a forgotten cluster to rejoin, or announce a new one.
+
+    A forgotten cluster's earlier state is not restored. A new cluster needs this command only if
+    you want to drain or weight it before it connects.
+    """
     options = Options(agent, operator, reason, duration, output)
     outcome = submit(MEMBER, cluster, None, ADMITTED, options)
     still = [row for row in outcome.before if row["kind"] != MEMBER]

@@ -60,6 +60,7 @@ from replicator.replication.decision_reports import (
     signature_refusal,
 )
 from replicator.replication.effects import Changed, Drop, Effect, Remember, Review, Wake
+from replicator.replication.new_clusters import looks_mistyped, unknown_cluster
 from replicator.replication.session import Session
 from replicator.replication.subscriptions import Subscriptions
 from replicator.replication.tombstones import Acknowledged
@@ -368,9 +369,17 @@ class Decisions:
         if known is not None:
             return
         check_room(self.table, decision.topic)
-        if cluster and not self._has_membership(cluster):
-            self.check_known(cluster)
+        if cluster and self.is_new(cluster):
+            self._check_name(decision)
         self.check_service(decision.subject)
+
+    def _check_name(self, decision: Decision) -> None:
+        """Refuse an unknown cluster, unless the decision admits a new one."""
+        cluster, known = decision.subject.cluster, {*self._known_clusters(), *self._members}
+        if is_forgotten(decision):
+            self.check_known(cluster)
+        elif decision.kind != MEMBER or looks_mistyped(cluster, known):
+            raise unknown_cluster(cluster, known)
 
     def check_service(self, subject: Subject) -> None:
         """Raise :class:`NotFoundError` if the subject names a service that its cluster lacks."""
@@ -391,7 +400,13 @@ class Decisions:
             raise CheckFailedError(told.message, cure=told.cure, code=told.code)
 
     def _known_clusters(self) -> set[str]:
-        return {self._own.origin, *self._uids, *self._acknowledged, *self._remotes, *self.written()}
+        admitted = (cluster for cluster in self._members if not self.forgotten(cluster))
+        peers = (*self._uids, *self._acknowledged, *self._remotes)
+        return {self._own.origin, *peers, *admitted, *self.written()}
+
+    def is_new(self, cluster: str) -> bool:
+        """Return whether a cluster is neither known nor forgotten."""
+        return not self._has_membership(cluster) and cluster not in self._known_clusters()
 
     def check_known(self, cluster: str) -> None:
         """Raise :class:`NotFoundError` for an unknown cluster."""

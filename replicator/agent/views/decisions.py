@@ -195,6 +195,8 @@ class Operations:
     def _membership(self, decision: Decision) -> tuple[str, list[str]]:
         """Return the local effect of a membership decision, and notes for the operator."""
         replica, cluster = self.replica, decision.subject.cluster
+        if decision.setting == ADMITTED and replica.decisions.is_new(cluster):
+            return "it is new here, and can be drained or weighted before it connects", []
         if decision.setting == ADMITTED:
             return "if it was forgotten, it rejoins once it has opened a new epoch", []
         if decision.setting != FORGOTTEN:

@@ -1,5 +1,6 @@
-"""A cluster is restored into another control plane, first as a drill and then for good."""
+"""Clusters that are copied, rebuilt and added. The third control plane plays the new one."""
 
+import asyncio
 import shutil
 from contextlib import AsyncExitStack
 
@@ -7,8 +8,10 @@ import pytest
 import pytest_asyncio
 import yaml
 
+from replicator.cli.main import main
 from testbed.agent_programs import change_config
 from testbed.kube.ports import free_ports
+from testbed.objects import SERVICE_LABEL, SLICES, imported, readiness
 
 from .cluster import Cluster, start_mesh
 
@@ -71,3 +74,27 @@ async def test_a_restored_copy_stays_refused_by_a_new_pod_until_it_is_admitted(o
     await fjord.decide("admit", "mesa")
     await fjord.routes("cart", LOCAL, COPY)
     await fjord.doctor("fjord", without=["refuses"])
+
+
+async def test_an_admitted_cluster_joins_at_weight_zero_and_is_never_ready(own_clusters):
+    fjord, _, green = own_clusters
+    await delete_pod(green)
+    await fjord.decide("forget", "tundra")
+    await fjord.deploy("cart", LOCAL, affinity="none")
+    await green.deploy("cart", COPY, affinity="none")
+    assert "replicator admit green" in await fjord.decide("weight", "green", "0", exits=2)
+    assert "it is new here" in await fjord.decide("admit", "green")
+    assert "did you mean green?" in await fjord.decide("weight", "gren", "0", exits=2)
+    assert "could not check" not in await fjord.decide("weight", "green", "0")
+
+    mesh = green.config.parents[1]
+    issue = ["pki", "issue", str(mesh / "green"), f"--ca={mesh / 'ca'}", "--cluster=green"]
+    assert await asyncio.to_thread(main, [*issue, "--host=127.0.0.1"]) == 0
+    shutil.copytree(mesh / "green", green.config.parent, dirs_exist_ok=True)
+    change_config(green.config, {"cluster": "green"})
+    green.agent.launch()
+    query = imported(SERVICE_LABEL, "cart", "green")
+    first = await fjord.api.wait_for(SLICES, bool, what="green has a slice", query=query)
+    assert (readiness(first), first[0]["metadata"]["generation"]) == ({COPY: False}, 1)
+    await fjord.decide("weight", "green", "100")
+    await fjord.routes("cart", LOCAL, COPY)
