@@ -175,6 +175,7 @@ Code = Literal[
     "cannot_listen", "listen_failed",  # A listen address is in use or is not local.
     "bad_manifest",  # A Kubernetes manifest is invalid.
     "annotation_ignored",  # Warning: `replicator.dev/global` or `replicator.dev/export` is misspelled, has an invalid value, is set as a label or is on the wrong object. The first five cases are shown.
+    "annotation_lost",  # Warning: an object was recreated without your annotations, or a Node lacks the `replicator.dev/address` that others have.
     "export_ignored",  # Warning: a ServiceExport has no Service, the Service has the type ExternalName, or `source.export` expects the other way to export.
     "policy_ignored",  # Warning: the files of `target.mode: directory` do not follow a Service's routing policy. Set the mode to `mcs`.
     "endpoints_ignored",  # Warning: an EndpointSlice in the source directory hides addresses of its service's Endpoints object.

@@ -11,6 +11,7 @@ from clusters.defects import fatal
 from clusters.problem import Problem
 from crdt import pack
 from replicator.checkpoint.document import Checkpoint
+from replicator.controllers.lost_annotations import LostAnnotations
 from replicator.controllers.router import Router
 from replicator.errors import ProtocolError
 from replicator.origins.decisions import DRAIN, Decision, Subject, Table, counting, holding
@@ -31,6 +32,7 @@ class AgentState:
     is_leader: Callable[[], bool]
     pins: Callable[[], Mapping[str, Pin]]
     restore_pins: Callable[[Mapping[str, Pin]], None]
+    annotations: LostAnnotations
     _rejected: list[Decision] = field(default_factory=list)
     """Stored decisions that failed verification. They stay stored and are tried at every read,
     because the cause may be a wrong trust bundle or clock."""
@@ -61,6 +63,7 @@ class AgentState:
             stale_since=self.router.stale_since(),
             link_bands=self.router.inputs.link_bands,
             pins=self.pins(),
+            annotations=self.annotations.saved(),
         )
 
     def merge(self, checkpoint: Checkpoint, *, health: bool) -> None:
@@ -78,6 +81,7 @@ class AgentState:
         self._table = None
         if health:
             self.restore_pins(checkpoint.pins)
+            self.annotations.restore(checkpoint.annotations)
             self._restore_paths(checkpoint)
             self.router.set_link_bands({**checkpoint.link_bands, **self.router.inputs.link_bands})
             if checkpoint.stale_since:

@@ -34,9 +34,11 @@ from replicator.companions.node_ports import NodePorts
 from replicator.companions.nodes import name_of_node
 from replicator.companions.planner import consequence
 from replicator.companions.sources import Sources, with_property
+from replicator.companions.user_annotations import of_node, of_service
 from replicator.config import Config
 from replicator.controllers.events import Events, ServiceReport
 from replicator.controllers.exporter import Exporter
+from replicator.controllers.lost_annotations import NODE, LostAnnotations
 from replicator.controllers.service_planner import ServicePlanner
 from replicator.late import Late
 from replicator.replication.replica import Replica
@@ -94,6 +96,7 @@ class Companions:
             config.source, self._sources, replica, clock, self._republish, store=port_store
         )
         self.health = HealthServices(self._sources, router)
+        self.annotations = LostAnnotations(clock.monotonic)
         self._events = {purpose: Events(clock, f".{purpose}") for purpose in Purpose}
         self._warned: set[Companion] = set()
         self._errors: dict[Companion, ClusterError] = {}
@@ -112,6 +115,8 @@ class Companions:
 
     def object_changed(self, ref: Reference, manifest: Manifest | None) -> None:
         """See :class:`clusters.base.Observer`."""
+        if ref.kind in {"Service", "ServiceImport"}:
+            self.annotations.update(ref, None if manifest is None else of_service(manifest))
         if ref.kind == "EndpointSlice":
             if self.node_ports.enabled:
                 self.node_ports.slice_changed(ServiceKey(ref.namespace, ref.name), manifest)
@@ -123,12 +128,16 @@ class Companions:
     def node_changed(self, manifest: Manifest, *, deleted: bool) -> None:
         """See :class:`clusters.base.Observer`."""
         refused, name = self.node_ports.refuses_ports, name_of_node(manifest)
+        self.annotations.update(Reference(NODE, "", name), None if deleted else of_node(manifest))
         changed = self.node_ports.nodes.update(name, None if deleted else manifest)
         self._nodes_changed(changed, refused=refused)
 
     def nodes_listed(self, manifests: Iterable[Manifest]) -> bool:
         """See :class:`clusters.base.Observer`."""
-        refused = self.node_ports.refuses_ports
+        refused, manifests = self.node_ports.refuses_ports, list(manifests)
+        self.annotations.replace_nodes(
+            {Reference(NODE, "", name_of_node(one)): of_node(one) for one in manifests}
+        )
         changed = self.node_ports.nodes.replace_all(manifests)
         self._nodes_changed(changed, refused=refused)
         return bool(changed)
@@ -385,4 +394,4 @@ class Companions:
 
     def problems(self) -> list[Problem]:
         """Report problems of the whole cluster. The plan writer reports refused writes."""
-        return list(self.node_ports.problems())
+        return [*self.node_ports.problems(), *self.annotations.problems()]

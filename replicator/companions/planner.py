@@ -27,7 +27,7 @@ from replicator.companions.ingress_annotations import with_copies
 
 FAILING = "replicator.dev/health-check", "failing"
 """The selector label that fails a health companion's check, because no pod has it."""
-_KEEP_FIREWALL_CLOSED = {"kubernetes.digitalocean.com/firewall-managed": "false"}
+KEEP_FIREWALL_CLOSED = {"kubernetes.digitalocean.com/firewall-managed": "false"}
 """Without this annotation, DigitalOcean opens a Service's node ports to the whole internet."""
 _NEVER_WRITTEN = ("externalIPs", "externalName")
 
@@ -167,7 +167,7 @@ def _change(
     marks = {ANNOTATION_COMPANION: f"{key.name}/{name}", ANNOTATION_WRITER: template.writer}
     annotations = texts(before, "annotations")
     if companion.purpose is Purpose.NODES:
-        annotations = annotations | _KEEP_FIREWALL_CLOSED
+        annotations = annotations | KEEP_FIREWALL_CLOSED
     else:
         annotations = with_copies(annotations, dict(template.service.annotations))
     metadata = before["metadata"] | {

@@ -157,6 +157,7 @@ DECLARED: dict[tuple[Code, ...], Rule] = {
     ("policy_ignored", "endpoints_ignored", "needs_api_server"): Rule(
         Trait.WARNING | Trait.LASTING | Trait.OWN_ENTRY
     ),
+    ("annotation_lost",): Rule(Trait.WARNING | Trait.LASTING | Trait.OWN_ENTRY),
     ("file_ignored", "unmatched_setting", "restart_needed"): Rule(Trait.WARNING),
     ("certificate_id_refused", "xds_unknown_resource"): Rule(Trait.WARNING),
     ("fallback_on_cilium", "node_not_covered"): Rule(Trait.WARNING),

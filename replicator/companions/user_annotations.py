@@ -1,0 +1,65 @@
+"""Tells the annotations that a user has put on an object from those that the agent writes."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from clusters import names
+from clusters.companion_marks import ANNOTATION_COMPANION, ANNOTATION_WRITER
+from clusters.json_values import mapping
+from clusters.model import Manifest
+from clusters.policy import PREFIX
+from replicator.companions.ingress_annotations import with_copies
+from replicator.companions.nodes import ADDRESS
+from replicator.companions.planner import KEEP_FIREWALL_CLOSED
+from replicator.controllers.lost_annotations import Annotated
+
+_NOT_BY_USERS = frozenset(
+    {
+        names.ANNOTATION_DERIVED,
+        names.ANNOTATION_DERIVED_SERVICE,
+        names.ANNOTATION_EXPORTED,
+        names.ANNOTATION_SINCE,
+        ANNOTATION_COMPANION,
+        ANNOTATION_WRITER,
+        *KEEP_FIREWALL_CLOSED,
+        "kubectl.kubernetes.io/last-applied-configuration",
+    }
+)
+_MOST_ANNOTATIONS = 20
+_LONGEST_VALUE = 256
+
+
+def of_service(manifest: Manifest) -> Annotated:
+    """Read a Service or ServiceImport.
+
+    Every annotation counts on an object that the agent creates. On the user's own Services only
+    ours do, and those are not saved, or every deployment would rewrite the checkpoint.
+    """
+    found: Mapping[str, str] = names.texts(manifest, "annotations")
+    marks = names.ANNOTATION_EXPORTED, names.ANNOTATION_DERIVED, ANNOTATION_COMPANION
+    is_managed = any(mark in found for mark in marks)
+    if is_managed:
+        _, exported = names.exported_names(manifest)
+        keys = with_copies(found, {}).keys() - exported - _NOT_BY_USERS
+    else:
+        keys = {key for key in found if key.startswith(PREFIX)}
+    ours_first = sorted(keys, key=lambda key: (not key.startswith(PREFIX), key))
+    values = {key: _recorded(key, found[key]) for key in ours_first[:_MOST_ANNOTATIONS]}
+    return Annotated(_uid(manifest), values, is_saved=is_managed)
+
+
+def of_node(manifest: Manifest) -> Annotated:
+    """Read a Node. Its address would be of no use to its replacement."""
+    values = {ADDRESS: ""} if ADDRESS in names.texts(manifest, "annotations") else {}
+    return Annotated(_uid(manifest), values, is_saved=True)
+
+
+def _recorded(key: str, value: str) -> str:
+    """Leave out the values of other software, which may be secret or change often."""
+    is_plain = len(value) <= _LONGEST_VALUE and value.isprintable() and "`" not in value
+    return value if key.startswith(PREFIX) and is_plain else ""
+
+
+def _uid(manifest: Manifest) -> str:
+    return str(mapping(manifest.get("metadata")).get("uid", ""))
