@@ -31,7 +31,8 @@ _NEAREST = "nearest"
 _ROUTING = (AFFINITY, MIN_READY, FAILOVER)
 _OF_CLIENTS = (*_ROUTING, BACKEND, FALLBACK, CLOSE_AFTER, HOSTNAMES)
 """The annotations that belong in the clients' cluster."""
-_NAMES = [name.removeprefix(PREFIX) for name in (*_OF_CLIENTS, PROBE, HEALTH_SERVICE)]
+ANNOTATIONS = (*_OF_CLIENTS, PROBE, HEALTH_SERVICE)
+_NAMES = [name.removeprefix(PREFIX) for name in ANNOTATIONS]
 _SWITCHES = {PROBE: "InvalidProbe", FALLBACK: "InvalidFallback", HOSTNAMES: "InvalidHostnames"}
 """The annotations that are true or false, each with the reason of its warning."""
 _LONGEST_LIST = 256

@@ -87,6 +87,7 @@ class Companions:
         self._queue = queue
         self._clock = clock
         self._shadow = config.target.mode == "shadow"
+        self._exports_annotated = config.source.export == "annotated"
         self.failed_writes = 0
         self._planner, self._inventory, router = planner, planner.inventory, planner.router
         self._sources = Sources(config, lambda key: cluster.local(key).checked())
@@ -116,7 +117,8 @@ class Companions:
     def object_changed(self, ref: Reference, manifest: Manifest | None) -> None:
         """See :class:`clusters.base.Observer`."""
         if ref.kind in {"Service", "ServiceImport"}:
-            self.annotations.update(ref, None if manifest is None else of_service(manifest))
+            read = partial(of_service, exports_annotated=self._exports_annotated)
+            self.annotations.update(ref, None if manifest is None else read(manifest))
         if ref.kind == "EndpointSlice":
             if self.node_ports.enabled:
                 self.node_ports.slice_changed(ServiceKey(ref.namespace, ref.name), manifest)

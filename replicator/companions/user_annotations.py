@@ -8,7 +8,8 @@ from clusters import names
 from clusters.companion_marks import ANNOTATION_COMPANION, ANNOTATION_WRITER
 from clusters.json_values import mapping
 from clusters.model import Manifest
-from clusters.policy import PREFIX
+from clusters.policy import ANNOTATIONS, PREFIX
+from clusters.reading.opt_in import EXPORT_ANNOTATION, GLOBAL_ANNOTATION
 from replicator.companions.ingress_annotations import with_copies
 from replicator.companions.nodes import ADDRESS
 from replicator.companions.planner import KEEP_FIREWALL_CLOSED
@@ -30,11 +31,12 @@ _MOST_ANNOTATIONS = 20
 _LONGEST_VALUE = 256
 
 
-def of_service(manifest: Manifest) -> Annotated:
+def of_service(manifest: Manifest, *, exports_annotated: bool) -> Annotated:
     """Read a Service or ServiceImport.
 
     Every annotation counts on an object that the agent creates. On the user's own Services only
-    ours do, and those are not saved, or every deployment would rewrite the checkpoint.
+    those that the agent reads do. They are not saved, or each deployment would rewrite the
+    checkpoint.
     """
     found: Mapping[str, str] = names.texts(manifest, "annotations")
     marks = names.ANNOTATION_EXPORTED, names.ANNOTATION_DERIVED, ANNOTATION_COMPANION
@@ -43,7 +45,9 @@ def of_service(manifest: Manifest) -> Annotated:
         _, exported = names.exported_names(manifest)
         keys = with_copies(found, {}).keys() - exported - _NOT_BY_USERS
     else:
-        keys = {key for key in found if key.startswith(PREFIX)}
+        keys = found.keys() & {*ANNOTATIONS, GLOBAL_ANNOTATION, EXPORT_ANNOTATION}
+        if not exports_annotated:
+            keys.discard(EXPORT_ANNOTATION)
     ours_first = sorted(keys, key=lambda key: (not key.startswith(PREFIX), key))
     values = {key: _recorded(key, found[key]) for key in ours_first[:_MOST_ANNOTATIONS]}
     return Annotated(_uid(manifest), values, is_saved=is_managed)
