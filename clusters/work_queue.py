@@ -9,9 +9,8 @@ Keys leave in :class:`~clusters.model.Priority` order. Within a priority, the cl
 the work take turns, and so do the namespaces of each cluster. A priority that has had a
 backlog for :data:`STARVED_SECONDS` shares every fourth turn, so no key waits forever.
 
-:class:`~clusters.concurrency.Concurrency` limits the keys in flight. Less urgent keys do not count
-against more urgent ones (except at the ceiling), and one namespace cannot use the whole limit.
-Bulk work uses a quarter of a high limit, because every write in flight delays the others.
+:class:`~clusters.slots.Slots` limits the keys in flight. A namespace that has used up its share
+holds up only its own less urgent keys.
 """
 
 from __future__ import annotations
@@ -22,21 +21,18 @@ from collections import OrderedDict
 from collections.abc import Collection, Container, Hashable, Iterator
 from dataclasses import dataclass
 from itertools import chain
-from math import ceil, inf
-from typing import Generic, NamedTuple, TypeVar
+from math import inf
+from typing import Generic, TypeVar
 
 from clusters.clock import Clock
 from clusters.concurrency import Concurrency
 from clusters.model import Priority, ServiceKey
+from clusters.slots import Flow, Slots
 
 K = TypeVar("K", bound=Hashable)
 
 STARVED_SECONDS = 30.0
 _STARVED_TURN = 4
-_RESERVED = 1 / 16
-"""The share of the ceiling that a priority leaves free for each more urgent one."""
-_BULK_FLOOR = 8
-"""Bulk work may fill a limit of this size."""
 _BULK_KEYS = 64
 """A larger batch without a priority is an initial sync or a resync."""
 _BURST_KEYS, _BURST_GAP_SECONDS = 32, 0.2
@@ -62,14 +58,6 @@ class BackOff:
         """Seconds to wait after ``failures`` earlier failures in a row."""
         doublings = min(failures, 64)
         return float(min(self.first * 2**doublings, self.cap))
-
-
-class Flow(NamedTuple):
-    """The lane that a key was handed out from."""
-
-    priority: Priority
-    cluster: str
-    namespace: str
 
 
 class _FairQueue(Generic[K]):
@@ -130,6 +118,7 @@ class WorkQueue(Generic[K]):
         self._clock = clock
         self._back_off = back_off or BackOff()
         self.concurrency = concurrency or Concurrency()
+        self.slots = Slots(self.concurrency)
         self._classes = [_FairQueue[K](priority) for priority in Priority]
         self._turn = 0
         self._paused_until = [-inf] * len(Priority)
@@ -140,8 +129,6 @@ class WorkQueue(Generic[K]):
         """The keys that were added during their processing, other than by :meth:`notice`."""
         self._moved: set[K] = set()
         """The keys that have had their turn in the current backlog of urgent keys."""
-        self._in_flow: dict[Flow, int] = {}
-        """The number of keys being processed in each flow."""
         self._failures: dict[K, tuple[int, float]] = {}
         """The number of each key's failures in a row, and the time of the first."""
         self._due: dict[K, float] = {}
@@ -309,7 +296,7 @@ class WorkQueue(Generic[K]):
                 for queue in self._classes[self._dirty.pop(key) :]:
                     queue.remove(key)
                 self._processing[key] = flow
-                self._count(flow, 1)
+                self.slots.count(flow, 1)
                 if self._dirty or self._due:
                     self._wake()
                 return key
@@ -324,34 +311,22 @@ class WorkQueue(Generic[K]):
     def _next(self, now: float) -> tuple[Flow, K] | None:
         """Return a key of the most urgent priority that has one, or of a starved priority."""
         queues = [q for q in self._classes if q.lanes and now >= self._paused_until[q.priority]]
-        while len(queues) > 1 and not any(queues[0].heads(self._processing)):
-            del queues[0]
-        if not queues or (queues[0].priority is Priority.BULK and self._holds_bulk(now)):
-            return None
+        if self._holds_bulk(now):
+            queues = [queue for queue in queues if queue.priority is not Priority.BULK]
         starved = [t for t in queues[1:] if now - t.backlog_since >= STARVED_SECONDS]
         starved.sort(key=lambda queue: queue.served_at)
-        order = queues[:1] + starved if self._turn % _STARVED_TURN else starved + queues[:1]
-        ceiling = self.concurrency.ceiling
-        for queue in order:
-            urgent = queue.priority < Priority.LIVE
-            limit = self.concurrency.failover_limit(now) if urgent else self.concurrency.limit
-            per_flow = max(1, limit * 3 // 4)
-            reserved = min(ceil(ceiling * _RESERVED) * queue.priority, ceiling // 2)
-            if len(self._processing) >= ceiling - reserved:
-                continue
-            if self._has_room(queue.priority, limit):
-                for flow, key in queue.heads(self._processing):
-                    if self._in_flow.get(flow, 0) < per_flow:
-                        return flow, key
+        rest = [queue for queue in queues if queue not in starved]
+        waiting = dict[str, Priority]()
+        for queue in rest + starved if self._turn % _STARVED_TURN else starved + rest:
+            for flow, key in queue.heads(self._processing):
+                overtakes = waiting.get(flow.namespace, flow.priority) < flow.priority
+                if (queue in starved or not overtakes) and self.slots.admits(flow, now):
+                    return flow, key
+                if not overtakes:
+                    waiting[flow.namespace] = flow.priority
+                if not self.slots.has_room(flow.priority, now):
+                    break
         return None
-
-    def _has_room(self, priority: Priority, limit: int) -> bool:
-        in_flight = self._in_flow.items()
-        if priority is Priority.BULK:
-            bulk = sum(n for flow, n in in_flight if flow.priority is priority)
-            if bulk >= max(limit // 4, _BULK_FLOOR):
-                return False
-        return sum(n for flow, n in in_flight if flow.priority <= priority) < limit
 
     def flow(self, key: K) -> Flow:
         """Return the flow that ``key`` was handed out from."""
@@ -361,17 +336,13 @@ class WorkQueue(Generic[K]):
         """Finish processing ``key``. If it was added in the meantime, it becomes ready again."""
         self._changed.discard(key)
         if flow := self._processing.pop(key, None):
-            self._count(flow, -1)
+            self.slots.count(flow, -1)
             if not any(queue.lanes for queue in self._classes[: Priority.LIVE]):
                 self._moved.clear()
             elif flow.priority < Priority.LIVE:
                 self._moved.add(key)
             if self._dirty:
                 self._wake()
-
-    def _count(self, flow: Flow, change: int) -> None:
-        if count := self._in_flow.pop(flow, 0) + change:
-            self._in_flow[flow] = count
 
     def _release_due(self, now: float) -> None:
         """Queue the delayed keys that are due, discarding outdated heap entries."""

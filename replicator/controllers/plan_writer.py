@@ -364,27 +364,31 @@ class PlanWriter:
         else:
             self._remember(_object_id(change), content)
             overloaded = self.overloaded and self._queue.flow(key).priority >= Priority.LIVE
-            self._queue.concurrency.succeeded(
-                began, self._clock.monotonic(), backlog=len(self._queue), overloaded=overloaded
+            self._queue.slots.succeeded(
+                key.namespace,
+                began,
+                self._clock.monotonic(),
+                backlog=len(self._queue),
+                overloaded=overloaded,
             )
         return True
 
     def _slow_down(
         self, key: ServiceKey, error: ClusterUnavailableError, priority: Priority, began: float
     ) -> None:
-        # A service that keeps failing says nothing new about the API server's capacity.
-        if error.retry_after or key not in self.failing:
-            self._queue.concurrency.rejected(began, self._clock.monotonic())
-        unreachable, urgent = error.code == "api_unreachable", priority < Priority.LIVE
+        now = self._clock.monotonic()
         if not error.retry_after:
+            self._queue.slots.failed(key.namespace, began, now, again=key in self.failing)
             return
+        self._queue.concurrency.rejected(began, now)
+        unreachable, urgent = error.code == "api_unreachable", priority < Priority.LIVE
         if not (unreachable or urgent):
             self._queue.pause(error.retry_after, priority)
             return
         self._queue.pause(error.retry_after)
         self._queue.forget(key)  # The pause paces these retries; a backoff would delay recovery.
         if not unreachable:
-            self._queue.concurrency.failover_throttled(self._clock.monotonic())
+            self._queue.concurrency.failover_throttled(now)
 
     async def _apply(self, change: SliceChange) -> None:
         try:

@@ -19,6 +19,8 @@ _WINDOW_SECONDS, _WINDOW_ANSWERS = 5.0, 64
 """About as long as a verdict takes, so that past loss does not delay one. Empirical."""
 _LEAST_RETRIES = 3
 """One or two pods that answer late are no evidence of a lossy path. Empirical."""
+_CLEAN_ANSWERS = 6
+"""On a path that loses half of its packets, such a run of prompt answers has odds of 2%."""
 
 
 class ShortTermLoss:
@@ -30,10 +32,23 @@ class ShortTermLoss:
 
     def __init__(self) -> None:
         self._answers: deque[tuple[float, int]] = deque(maxlen=_WINDOW_ANSWERS)
+        self._last_lossy: str | None = None
+        self._clean_elsewhere: deque[float] = deque(maxlen=_CLEAN_ANSWERS)
 
-    def answered(self, now: float, missed: int) -> None:
+    def answered(self, now: float, missed: int, namespace: str) -> None:
         """Record a successful probe, and how many probes its pod had ``missed`` before it."""
         self._answers.append((now, missed if missed < OUTAGE_FAILURES else 0))
+        if namespace != self._last_lossy and missed > 0:
+            self._last_lossy = namespace
+            self._clean_elsewhere.clear()
+        elif namespace != self._last_lossy:
+            self._clean_elsewhere.append(now)
+
+    def lossy_namespace(self, now: float) -> str | None:
+        """Return the only namespace that loses probes, if others have just answered promptly."""
+        clean = self._clean_elsewhere
+        is_confined = len(clean) == _CLEAN_ANSWERS and now - clean[0] < _WINDOW_SECONDS
+        return self._last_lossy if is_confined else None
 
     def required_failures(self, now: float, known_share: float) -> int:
         """Return how many consecutive probe failures are too many to be packet loss.

@@ -7,6 +7,7 @@ from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field, replace
 from itertools import islice
 
+from clusters.fairness import in_turns
 from clusters.model import ServiceKey
 from replicator.probing.eligibility import Eligibility
 from replicator.probing.groups import Group, Place, Service, ServicePort
@@ -18,7 +19,9 @@ from replicator.routing.model import DataPath, Reachability, Verdict, VerdictSco
 ACCEPTED = Verdict(Reachability.REACHABLE)
 """The saved verdict of a scope that has accepted a probe and has had no outage."""
 SAVED_ENTRIES = 4000
-"""The most ports, services and endpoints of a cluster in the checkpoint. Faults come first."""
+"""The most ports, services and endpoints of a cluster in the checkpoint."""
+_FAULT_COST = 0.1
+"""Faults matter more than working ports, but one namespace's faults must not take all entries."""
 _ANCHORS = 8
 """A few suffice, because only releases up to 1.4 depend on them."""
 
@@ -69,12 +72,7 @@ def capture(table: Table, path: DataPath) -> PathState:
     nodes = (one for one in table.nodes.values() if one.status.avoided)
     places = (*(one for one in table.zones.values() if one.ever_accepted), *nodes)
     verdicts = {one.scope: _saved(one) for one in places}
-    room = SAVED_ENTRIES
-    services = [dict(_entries(one)) for one in table.services.values()]
-    for entries in sorted(services, key=lambda one: all(v is ACCEPTED for v in one.values())):
-        if len(entries) <= room:
-            room -= len(entries)
-            verdicts |= entries
+    verdicts |= _within_limit({key: dict(_entries(one)) for key, one in table.services.items()})
     ports = (
         kind
         for service in table.services.values()
@@ -85,6 +83,22 @@ def capture(table: Table, path: DataPath) -> PathState:
     corroborated = frozenset(one.scope for one in wide if one.status.avoided and one.corroborated)
     anchors = tuple(islice(ports, _ANCHORS))
     return PathState(path, anchors, table.cluster.status.outages, verdicts, corroborated)
+
+
+def _within_limit(
+    services: Mapping[ServiceKey, Mapping[VerdictScope, Verdict]],
+) -> dict[VerdictScope, Verdict]:
+    """Return the entries of whole services. Namespaces take turns, each with its faults first."""
+    working = {key for key, one in services.items() if all(v is ACCEPTED for v in one.values())}
+
+    def cost(key: ServiceKey) -> float:
+        return len(services[key]) * (1 if key in working else _FAULT_COST)
+
+    chosen: dict[VerdictScope, Verdict] = {}
+    for key in in_turns(sorted(services, key=working.__contains__), lambda k: k.namespace, cost):
+        if len(chosen) + len(services[key]) <= SAVED_ENTRIES:
+            chosen |= services[key]
+    return chosen
 
 
 def _entries(service: Service) -> Iterator[tuple[VerdictScope, Verdict]]:

@@ -10,12 +10,13 @@ import asyncio
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from itertools import combinations
+from itertools import combinations, count
 from math import ceil
 
 from replicator.origins.decisions import Setting, Subject
 from testbed.world.cluster import PROXIED_NAMES, Cluster, Pod, cluster_of
 from testbed.world.kubernetes import NAMESPACE
+from testbed.world.neighbour import Neighbour
 from testbed.world.network import Fault, Impairment
 from testbed.world.schedule import CLUSTERS, PROFILES, Step
 from testbed.world.world import Episode, World
@@ -35,6 +36,7 @@ class Actions:
     def __init__(self, world: World) -> None:
         self._world, self._clock, self._agents = world, world.clock, world.agents
         self._locks, self._silent = defaultdict(asyncio.Lock), []
+        self._neighbours = count()
 
     async def __call__(self, step: Step) -> None:
         await self._clock.sleep(step.at - self._clock.now)
@@ -52,6 +54,10 @@ class Actions:
         for family in self._world.schedule.families:
             used = {cluster_of(address) for address, _ in cluster.backends(service, family)}
             assert used == set(clusters), f"{service} uses {sorted(used)}"
+
+    async def neighbour(self, cluster: Cluster, mistake: str, *words: str) -> None:
+        """Add a namespace whose team makes a mistake."""
+        await getattr(Neighbour(self._world, next(self._neighbours)), mistake)(cluster, *words)
 
     # Workloads
 

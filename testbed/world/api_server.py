@@ -21,7 +21,7 @@ ORDERS = "orders"
 """The name of the node agents' ConfigMap."""
 _OPERATIONS = {"POST": ChangeOp.CREATE, "PUT": ChangeOp.UPDATE, "DELETE": ChangeOp.DELETE}
 _REASONS = {"403": "Forbidden", "422": "Invalid", "429": "TooManyRequests", "500": "InternalError"}
-_SLOW_SECONDS = 3
+_SLOW_SECONDS, _WEBHOOK_SECONDS = 3, 10
 _WATCH_LATENCY = 0.004
 
 
@@ -65,6 +65,8 @@ class ApiServer:
         """Pairs of the requests that fail and how; see ``Actions.api``."""
         self.rejections = []
         """Pairs of the labels of objects that cannot be stored, and the status code."""
+        self.hanging_webhooks = {}
+        """The failure policy in each namespace whose webhook for slices never answers."""
         self.events = []
         """The created Events, which are not in the store."""
         self.on_write = []
@@ -93,6 +95,10 @@ class ApiServer:
         modes |= {code for wanted, code in self.rejections if wanted.items() <= labels}
         if "flaky" in modes and self._rng.random() < 0.5:
             modes.add("500")
+        if subject == "slices" and (policy := self.hanging_webhooks.get(namespace)):
+            await self._clock.sleep(_WEBHOOK_SECONDS)
+            if policy == "Fail":
+                return _refusal(500, _REASONS["500"], "failed calling webhook: deadline exceeded")
         await self._clock.sleep(_SLOW_SECONDS if "slow" in modes else self._latency())
         if code := min(modes & _REASONS.keys(), default=None):
             message = "a value is invalid" if code == "422" else "a webhook denied the request"

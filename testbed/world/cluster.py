@@ -30,7 +30,7 @@ PROXIED_NAMES = {
 }
 """The Service that the clients of each service connect to."""
 _PREFIX = "replicator.dev/"
-_NODES = ("a1", "a2", "b1", "b2", "c1", "c2")
+NODES = ("a1", "a2", "b1", "b2", "c1", "c2")
 _SECOND_PORT = 9100
 _CONTROLLER_LATENCY = 0.03
 
@@ -106,7 +106,7 @@ class Cluster:
         for namespace in ("kube-system", NAMESPACE, AGENT_NAMESPACE):
             put({"kind": "Namespace", "metadata": {"name": namespace}})
         put({"kind": "ConfigMap", "metadata": {"namespace": AGENT_NAMESPACE, "name": ORDERS}})
-        for number, node in enumerate(_NODES, 1):
+        for number, node in enumerate(NODES, 1):
             addresses = self._addresses(200, number).values()
             self.node_at |= dict.fromkeys(addresses, node)
             metadata = {"name": node, "labels": {"topology.kubernetes.io/zone": node[0]}}

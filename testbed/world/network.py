@@ -103,6 +103,8 @@ class Network:
         self.faults, self.past_faults, self.overloads = [], [], []
         self.shed = {}
         """The share of its SYNs that each full pod drops."""
+        self.external = set()
+        """Published addresses that are served outside all clusters, and so always answer."""
         self.leader_node = dict.fromkeys(clusters, 0)
         """Each cluster's agents run on two nodes of their own, 0 and 1."""
         self._standby_from = dict.fromkeys(clusters, 0 if standby else inf)
@@ -183,6 +185,9 @@ class Network:
         self, source: str, node: int, address: str, port: int, seconds: float
     ) -> tuple[Result, float]:
         cluster = cluster_of(address)
+        if address in self.external:
+            await self._clock.sleep(delay := round_trip(source, cluster))
+            return Result.ACCEPTED, delay
         pods = self.pods_behind((address, port))
         pod = self._rng.choice(pods) if pods else None
         impaired = {fault.how for fault in self._impairments(source, node, pod)} if pod else set()
@@ -204,7 +209,7 @@ class Network:
         return result, delay
 
     def _result(self, source: str, pod: Pod | None) -> Result:
-        if pod is None or PROFILES[pod.service].clients_only:
+        if pod is None or (pod.service in PROFILES and PROFILES[pod.service].clients_only):
             return Result.TIMEOUT
         effects = self.effects(source, pod)
         if effects & {"drop", "cut", "blind"}:

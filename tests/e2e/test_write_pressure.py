@@ -63,9 +63,9 @@ async def pair(run_folder):
         yield pair
 
 
-async def churn(pair, generation):
+async def churn(pair, generation, *, ready=True):
     async def move(n):
-        body = {"endpoints": [endpoint(f"10.1.{generation}.{n + 1}")]}
+        body = {"endpoints": [endpoint(f"10.1.{generation}.{n + 1}", ready=ready)]}
         await pair.planes[SOURCE].admin.patch(f"{slices_in(TENANT)}/s{n}", body)
 
     await concurrently(lambda n=n: move(n) for n in range(COUNT))
@@ -186,3 +186,23 @@ async def test_failover_overtakes_a_tenants_write_backlog_and_no_write_is_lost(
     assert ((await pair.metrics(TARGET))[BUSY] > errors) == (throttled or status != 200)
     after = (await plane.admin.get(LEASE))["spec"]
     assert {**after, "renewTime": ""} == {**lease, "renewTime": ""}
+
+
+async def test_a_tenants_hanging_webhook_holds_up_no_write_of_another_namespace(pair):
+    """A hanging write ends with an error, so a write that waited for one would follow an error."""
+    plane, source = pair.planes[TARGET], pair.planes[SOURCE].admin
+    await plane.admin.create(SERVICES, service("bystander", affinity="none"))
+    await offer(source, "bystander", {"10.4.0.1": True}, joins=False)
+    await imported(pair, "shop", lambda found: found.get("10.4.0.1"))
+    await churn(pair, 4, ready=False)
+    await imported(pair, TENANT, lambda found: not any(found.values()))
+    async with AsyncExitStack() as stack:
+        await webhook(stack, plane, 11, 200)
+        errors = (await pair.metrics(TARGET))[BUSY]
+        await churn(pair, 4)  # Each service regains its only pod, which is the most urgent write.
+        for address in ("10.4.0.2", "10.4.0.3", "10.4.0.4"):
+            await change(source, "bystander", {address: True})
+            await imported(pair, "shop", lambda found, address=address: found.get(address))
+        assert (await pair.metrics(TARGET))[BUSY] == errors
+    await converged(pair, 4)
+    assert (await pair.metrics(TARGET))[BUSY] > errors

@@ -41,9 +41,18 @@ def play(schedule, *, until=None, trace=lambda _: None, excused=None, prepare=la
     """
     excused = Counter() if excused is None else excused
 
+    def judge(world):
+        prepare(world)
+        return _Run(world, until, excused).play()
+
+    return in_world(schedule, judge, trace)
+
+
+def in_world(schedule, work, trace=lambda _: None):
+    """Build a schedule's world in virtual time, and return the result of ``await work(world)``."""
+
     async def main(folder):
-        prepare(world := World(schedule, folder, trace))
-        return await _Run(world, until, excused).play()
+        return await work(World(schedule, folder, trace))
 
     with (
         tempfile.TemporaryDirectory(dir=_MEMORY_DISK if _MEMORY_DISK.is_dir() else None) as folder,

@@ -32,5 +32,5 @@ async def test_the_detector_takes_a_keepalive_for_a_sign_of_life_but_not_for_cur
         break_disk(agents, "iad")
         await asyncio.sleep(20)
         monitor = agents["sin"].failover.prober.monitors["iad"]
-        assert not monitor.schedule.agent_missing
+        assert not monitor.table.agent_missing
         assert agents.clock.monotonic() - monitor.eligibility.heard() > 10

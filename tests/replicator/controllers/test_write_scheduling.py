@@ -2,6 +2,7 @@
 
 import asyncio
 from contextlib import asynccontextmanager
+from itertools import product
 
 import pytest
 from structlog.testing import capture_logs
@@ -70,10 +71,10 @@ class Server:
         if one.op is ChangeOp.DELETE:
             del self.objects[one.name]
 
-    def submit(self, service, *changes, hint=Priority.LIVE):
-        key = ServiceKey("shop", service)
+    def submit(self, service, *changes, hint=Priority.LIVE, namespace="shop", cluster=""):
+        key = ServiceKey(namespace, service)
         self.plans[key] = changes
-        self.queue.add(key, priority=hint)
+        self.queue.add(key, cluster, hint)
 
     def backlog(self, count, priority=Priority.LIVE):
         for number in range(len(self.plans), len(self.plans) + count):
@@ -416,3 +417,54 @@ async def test_a_repeated_write_is_a_revert_only_if_its_owner_was_not_recreated(
             server.submit("cart", SliceChange(ChangeOp.UPDATE, manifest, subresource=subresource))
             await server.finish()
         assert server.writer.counters().conflicts == reverts
+
+
+def fail_in(server, namespaces, priority, services=40):
+    """Queue services from three source clusters, whose writes are answered with 500."""
+    for team, number in product(range(namespaces), range(services)):
+        server.statuses[name := f"ci{team}-{number}"] = ApiStatus(500)
+        where = {"namespace": f"ci{team}", "cluster": "abc"[number % 3]}
+        server.submit(name, change(name, priority=priority), hint=priority, **where)
+
+
+@pytest.mark.parametrize("theirs", Priority)
+@pytest.mark.parametrize("ours", Priority)
+@in_virtual_time
+async def test_a_namespace_whose_writes_hang_neither_delays_others_nor_lowers_their_limit(
+    theirs, ours
+):
+    async with serving() as server:
+        server.latency = lambda one: 10 if one.name.startswith("ci") else 0.01
+        fail_in(server, 1, theirs)
+        for rounds in range(1, 15):
+            await server.clock.sleep(3)
+            server.backlog(10, ours)
+            await server.clock.sleep(0.1)
+            assert len(server.objects) == 10 * rounds
+            assert server.queue.concurrency.limit >= 8
+        assert server.peak <= 32
+
+
+@in_virtual_time
+async def test_many_hanging_namespaces_delay_other_changes_only_until_each_has_timed_out():
+    async with serving() as server:
+        server.latency = lambda one: 10 if one.name.startswith("ci") else 0.01
+        fail_in(server, 6, Priority.LIVE, services=4)
+        while len({key.namespace for key in server.writer.failing}) < 6:
+            await server.clock.sleep(1)
+        for rounds in range(1, 30):
+            server.backlog(1)
+            await server.clock.sleep(1)
+            assert len(server.objects) == rounds
+
+
+@pytest.mark.parametrize(("namespaces", "services"), [(1, 200), (10, 20), (200, 1)])
+@in_virtual_time
+async def test_errors_of_the_whole_server_lower_the_concurrency(namespaces, services):
+    async with serving() as server:
+        server.latency = lambda _: 1
+        fail_in(server, namespaces, Priority.LIVE, services)
+        await server.clock.sleep(5.5)
+        server.peak = 0
+        await server.clock.sleep(20)
+        assert 0 < server.peak <= 3

@@ -1,0 +1,150 @@
+"""Shares the keys in flight among priorities, source clusters and namespaces.
+
+Less urgent keys do not count against more urgent ones, except at the ceiling. Bulk work uses a
+quarter of a high limit, because every write in flight delays the others.
+
+A webhook can make the writes of one namespace hang or fail. Such a namespace fills only three
+quarters of the limit that the others see, and its errors lower only its own limit.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from math import ceil
+from typing import NamedTuple
+
+from clusters.concurrency import Concurrency
+from clusters.model import Priority
+
+_RESERVED = 1 / 16
+"""The share of the ceiling that stays free for each more urgent priority, or other namespaces."""
+_HELD_PER_FREE = 3
+"""A flow leaves a slot free for this many that it holds, so several hanging ones leave some too."""
+_BULK_FLOOR = 8
+"""Bulk work may fill a limit of this size."""
+_FAILING_SECONDS = 120.0
+"""How long a namespace keeps its own limit. This outlasts the longest backoff and a timeout."""
+_SPREAD_SECONDS = 30.0
+"""Errors of two namespaces within one timeout of a write suggest an overloaded server."""
+
+
+class Flow(NamedTuple):
+    """The lane that a key was handed out from."""
+
+    priority: Priority
+    cluster: str
+    namespace: str
+
+
+class _Failing(NamedTuple):
+    concurrency: Concurrency
+    failed_at: float
+
+
+class Slots:
+    """Decides whether a flow may start another key. Pure: times are arguments."""
+
+    def __init__(self, concurrency: Concurrency) -> None:
+        self._shared = concurrency
+        self._in_flight: dict[Flow, int] = {}
+        self._failing: dict[str | None, _Failing] = {}
+        """The namespaces with recent errors, the most recent last."""
+
+    def count(self, flow: Flow, change: int) -> None:
+        """Record that a key has started (1) or ended (-1)."""
+        if count := self._in_flight.pop(flow, 0) + change:
+            self._in_flight[flow] = count
+
+    def succeeded(
+        self, namespace: str, began: float, ended: float, *, backlog: int, overloaded: bool
+    ) -> None:
+        """Record a successful write; see :meth:`Concurrency.succeeded`."""
+        self._expire(ended)
+        self._shared.succeeded(began, ended, backlog=backlog, overloaded=overloaded)
+        if own := self._failing.get(namespace):
+            own.concurrency.succeeded(began, ended, backlog=backlog, overloaded=overloaded)
+
+    def failed(self, namespace: str, began: float, ended: float, *, again: bool) -> None:
+        """Record a 5xx or a timeout. A service that fails ``again`` lowers no limit."""
+        self._expire(ended)
+        if before := self._failing.pop(namespace, None):
+            own = before.concurrency
+        else:
+            own = Concurrency(self._shared.ceiling)
+            own.limit = self._shared.limit
+        other = next(reversed(self._failing.values()), None)
+        self._failing[namespace] = _Failing(own, ended)
+        if not again:
+            own.rejected(began, ended)
+            if other is not None and ended - other.failed_at < _SPREAD_SECONDS:
+                self._shared.rejected(began, ended)
+
+    def _expire(self, now: float) -> None:
+        failing = self._failing
+        while failing and now - failing[oldest := next(iter(failing))].failed_at > _FAILING_SECONDS:
+            del failing[oldest]
+
+    def admits(self, flow: Flow, now: float) -> bool:
+        """Whether a flow may start another key."""
+        priority, _, namespace = flow
+        taken = sum(
+            count
+            for one, count in self._in_flight.items()
+            if one.namespace != namespace or one.priority <= priority
+        )
+        most = min(
+            _share(self._limit(priority, now, namespace)),
+            _HELD_PER_FREE * (self._shared.ceiling - taken),
+        )
+        return self._in_flight.get(flow, 0) < most and self.has_room(priority, now, namespace)
+
+    def has_room(self, priority: Priority, now: float, namespace: str | None = None) -> bool:
+        """Whether a namespace may start a key; by default, one without keys or errors."""
+        ceiling, limit = self._shared.ceiling, self._limit(priority, now, None)
+        if sum(self._in_flight.values()) >= ceiling:
+            return False
+        held, urgent, bulk = self._held(priority)
+        step = min(ceil(ceiling * _RESERVED), ceiling // 2)
+        bounds = [(urgent, limit), (held, ceiling - min(step * priority, ceiling // 2))]
+        if priority is Priority.BULK:
+            bounds.append((bulk, max(limit // 4, _BULK_FLOOR)))
+        return (
+            held[namespace] < ceiling - step
+            and urgent[namespace] < self._limit(priority, now, namespace)
+            and all(self._load(keys, bound, namespace) < bound for keys, bound in bounds)
+        )
+
+    def _held(self, priority: Priority) -> list[Counter[str | None]]:
+        """Count each namespace's keys: all, those at least this urgent, and those of bulk work."""
+        held, urgent, bulk = counts = [Counter[str | None]() for _ in range(3)]
+        for flow, count in self._in_flight.items():
+            held[flow.namespace] += count
+            if flow.priority <= priority:
+                urgent[flow.namespace] += count
+            if flow.priority is Priority.BULK:
+                bulk[flow.namespace] += count
+        return counts
+
+    def _load(self, keys: Counter[str | None], bound: int, namespace: str | None) -> int:
+        """Return how many keys count against a namespace.
+
+        Each other namespace counts with at most its share. For a namespace whose writes work, so do
+        all failing ones together.
+        """
+        share, working, failing = _share(bound), keys[namespace], 0
+        for other, count in keys.items():
+            if other in self._failing and namespace not in self._failing:
+                failing += count
+            elif other != namespace:
+                working += min(count, share)
+        return working + min(failing, share)
+
+    def _limit(self, priority: Priority, now: float, namespace: str | None) -> int:
+        if priority < Priority.LIVE:
+            return self._shared.failover_limit(now)
+        own = self._failing.get(namespace)
+        return min(self._shared.limit, own.concurrency.limit) if own else self._shared.limit
+
+
+def _share(limit: int) -> int:
+    return max(1, limit * 3 // 4)

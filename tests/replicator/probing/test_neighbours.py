@@ -1,0 +1,137 @@
+"""One namespace neither causes, prevents nor delays the verdicts that move another's traffic."""
+
+from dataclasses import replace
+from random import Random
+
+import pytest
+
+from clusters.model import ServiceKey
+from replicator.probing import saved_state
+from replicator.probing.result import Result
+from replicator.routing.model import VerdictScope
+from tests.support.probing import CART, VAULT, SimulatedPath, pods
+from tests.support.slow_cases import slow_after_first
+
+OTHER, DB = ServiceKey("ci", "other"), ServiceKey("shop", "db")
+NODES = "a1", "b1", "c1", "a2", "b2", "c2"
+SEEDS = slow_after_first(range(5))
+
+
+def on_nodes(count, subnet, port=8080):
+    return [
+        replace(one, node=NODES[n % 6], zone=NODES[n % 6][0], pod=f"pod-{subnet}-{n}")
+        for n, one in enumerate(pods(count, f"10.1.{subnet}.", port))
+    ]
+
+
+def team(services, size):
+    return {ServiceKey("ci", f"app{n}"): on_nodes(size, 10 + n) for n in range(services)}
+
+
+SHOP = {CART: on_nodes(6, 1), VAULT: on_nodes(6, 2), DB: on_nodes(1, 3, 3306)}
+
+
+def running(services, seed=0):
+    return SimulatedPath(services, seed=seed, probe_services=True).run(10)
+
+
+def in_ci(target):
+    return target.kind.service.namespace == "ci"
+
+
+def lose(path, share, seed, which=lambda _: True):
+    rng = Random(seed)
+    return path.fail(lambda target: which(target) and rng.random() < share)
+
+
+@pytest.mark.parametrize("size", [6, 60])
+@pytest.mark.parametrize("seed", SEEDS)
+def test_loss_in_one_namespace_is_not_loss_on_the_path(size, seed):
+    path = lose(running(team(4, size) | {CART: on_nodes(1, 1)}, seed), 0.6, seed, in_ci)
+    assert not any(path.run(1).monitor.path.loss.percent for _ in range(90))
+
+
+@pytest.mark.parametrize("beside", [[], on_nodes(1, 1), pods(1)], ids=["none", "tiny", "external"])
+@pytest.mark.parametrize("seed", SEEDS)
+def test_loss_on_the_path_is_found_and_kept_although_one_namespace_dominates(beside, seed):
+    path = lose(running(team(4, 12) | {CART: beside}, seed), 0.5, seed, lambda one: one.node)
+    path.run(30)
+    assert all(path.run(1).monitor.path.loss.severe for _ in range(90))
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_an_overloaded_namespace_does_not_delay_the_verdict_on_anothers_dead_pod(seed):
+    path = lose(running(team(4, 6) | SHOP, seed), 0.8, seed, in_ci).run(20)
+    busy, dead = path.answer, VerdictScope(service=CART, address="10.1.1.1")
+    path.answer = lambda one: Result.TIMEOUT if one.address == dead.address else busy(one)
+    path.probes.clear()
+    while not any(probe.target.address == dead.address for probe in path.probes):
+        path.run(0.25)
+    assert dead in path.run(7).monitor.path.set_aside
+
+
+@pytest.mark.parametrize(
+    ("place", "seconds"), [({}, 3), ({"zone": "a"}, 5), ({"node": "a1"}, 8)], ids=str
+)
+@pytest.mark.parametrize("claims", [{}, {"zone": "a"}, {"zone": "a", "node": "a1"}], ids=str)
+def test_an_external_address_keeps_no_dead_place_in_use(place, seconds, claims):
+    path = running(SHOP | {OTHER: pods(1, **claims)})
+    path.fail(lambda one: not in_ci(one) and all(getattr(one, k) == place[k] for k in place))
+    status = path.run(seconds).monitor.table.place(VerdictScope(**place)).status
+    assert all(status.avoided and path.run(1) for _ in range(30))
+    path.heal().run(25)
+    assert not status.avoided
+
+
+@pytest.mark.parametrize(
+    ("addresses", "silent", "state"),
+    [(12, False, "unreachable"), (13, False, "reachable"), (13, True, "unreachable")],
+)
+def test_a_minority_of_pods_condemns_a_cluster_only_if_its_agent_is_silent_too(
+    addresses, silent, state
+):
+    path = running(SHOP | {OTHER: pods(addresses)})
+    path.silent = silent
+    assert path.fail(lambda one: not in_ci(one)).run(10).state == state
+
+
+def test_a_cluster_whose_dead_pods_are_removed_is_judged_by_its_other_addresses():
+    path = running(SHOP | {OTHER: pods(1)}).fail(lambda one: not in_ci(one)).run(10)
+    for key in SHOP:
+        path.publish(key, [])
+    assert path.run(15).states == ["reachable", "unreachable", "reachable"]
+
+
+@pytest.mark.parametrize(
+    ("subnet", "port", "blamed"), [(1, 8080, False), (1, 9090, False), (7, 8080, True)]
+)
+def test_one_address_is_one_witness(subnet, port, blamed):
+    listed = [replace(one, pod=None) for one in on_nodes(6, subnet, port)]
+    path = running({CART: SHOP[CART], DB: SHOP[DB], OTHER: listed})
+    path.fail(lambda one: one.node == "a1").run(30)
+    assert (VerdictScope(node="a1") in path.ever_failing) == blamed
+
+
+@pytest.mark.parametrize(("services", "size"), [(1, 240), (120, 2)])
+def test_a_crowd_of_suspects_does_not_delay_the_verdict_in_another_namespace(services, size):
+    path = running(team(services, size) | SHOP)
+    path.monitor.schedule.limits.urgent_rate = 20
+    path.fail(lambda one: in_ci(one) and one.address != "10.1.10.1", Result.REFUSED).run(10)
+    crowd, dead = path.answer, VerdictScope(service=CART, address="10.1.1.1")
+    path.answer = lambda one: Result.TIMEOUT if one.address == dead.address else crowd(one)
+    assert dead in path.run(17).monitor.path.set_aside
+
+
+@pytest.mark.parametrize("failing", [False, True])
+def test_a_namespace_cannot_fill_the_checkpoint(failing, monkeypatch):
+    monkeypatch.setattr(saved_state, "SAVED_ENTRIES", 40)
+    path = running(team(50, 1) | SHOP).fail(lambda one: failing and in_ci(one)).run(15)
+    saved = [scope.service for scope in path.monitor.capture().verdicts if scope.service]
+    assert len(saved) == 40
+    assert {CART, VAULT} <= set(saved)
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_heavy_loss_on_the_path_still_excuses_the_pods_of_a_small_namespace(seed):
+    path = lose(running(team(4, 12) | {CART: on_nodes(2, 1)}, seed), 0.6, seed).run(120)
+    assert CART not in {scope.service for scope in path.ever_failing}
