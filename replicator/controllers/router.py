@@ -66,7 +66,7 @@ class Router:
         self._subscribers: list[Callable[[Collection[ServiceKey]], None]] = []
         self._request_subscribers: list[Callable[[Collection[ServiceKey]], None]] = []
         self._due: dict[ServiceKey, float] = {}
-        self._outdated: set[ServiceKey] = set()
+        self._outdated: dict[ServiceKey, None] = {}
         self._overlaps: dict[ServiceKey, set[str]] = {}
         self._stale_since: dict[str, int] = {}
 
@@ -130,7 +130,7 @@ class Router:
         if summaries:
             self.summaries[key] = summaries
         if summaries.keys() & _PULLED == {output}:
-            self._outdated.discard(key)
+            self._outdated.pop(key, None)
         review_at = min(result.summary.review_at, view.names_review_at)
         if review_at < self._due.get(key, inf):
             self._due[key] = review_at
@@ -152,7 +152,8 @@ class Router:
     def touch(self, keys: Collection[ServiceKey]) -> None:
         """Announce that inputs of these services changed."""
         known = self.summaries
-        self._outdated.update(k for k in keys if k in known and known[k].keys() & _PULLED)
+        pulled = (key for key in keys if key in known and known[key].keys() & _PULLED)
+        self._outdated |= dict.fromkeys(sorted(pulled))
         for changed in self._subscribers:
             changed(keys)
 
@@ -171,7 +172,7 @@ class Router:
         if due:
             self._reroute(due, "", None)
         for _ in range(min(len(self._outdated), _REFRESHES)):
-            key = self._outdated.pop()
+            del self._outdated[key := next(iter(self._outdated))]
             self.defects.attempt("routing", key, partial(self._refresh, key))
 
     def _refresh(self, key: ServiceKey) -> None:

@@ -69,3 +69,20 @@ def test_a_small_fleet_leaves_a_dark_region_and_returns_to_it(tmp_path, capsys):
     [result] = Results(tmp_path, "fleet").runs["20_region"]
     assert min(result["dead"], result["failover"], result["recovery"]) > 0
     assert f"| Region goes dark | {result['failover']:g} s | 6 s |" in capsys.readouterr().out
+
+
+@pytest.mark.covers("PM11")
+@pytest.mark.slow
+@pytest.mark.timeout(1200)
+@pytest.mark.parametrize(
+    ("fleet", "scenarios"),
+    [
+        ("200", "region zone node service large-pod loss"),
+        ("200-full", "large-pod"),
+        ("2000", "node"),
+    ],
+)
+def test_each_fault_is_left_within_its_documented_bound(tmp_path, fleet, scenarios):
+    """The times are virtual, so they do not depend on the machine."""
+    options = ["--fleet", fleet, "--scenario", *scenarios.split(), "--seeds", "0"]
+    assert main([*options, "--out", str(tmp_path)]) == 0

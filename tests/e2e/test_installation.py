@@ -60,6 +60,15 @@ def helm(request, name):
     return lambda *arguments: run(tools.helm(request.param), *arguments, "--namespace", name)
 
 
+@pytest.mark.covers("PM35")
+def test_the_checkpoint_survives_an_uninstall(helm, name):
+    helm("upgrade", "--install", "replicator", CHART, "--values", EXAMPLE, "--set=config.cluster=a")
+    agent = f"-n {name} --as=system:serviceaccount:{name}:replicator"
+    kubectl(f"create configmap replicator-a-state --from-literal=drain=west {agent}")
+    helm("uninstall", "replicator")
+    assert "west" in kubectl(f"get configmap replicator-a-state -n {name} -o json")
+
+
 def test_missing_crds_are_created_and_then_left_alone(helm):
     helm("upgrade", "--install", "replicator", CHART, "--values", EXAMPLE)
     assert list(check_cluster(None)) == []

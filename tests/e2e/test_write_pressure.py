@@ -152,6 +152,7 @@ async def restrict(stack, api):
     )
 
 
+@pytest.mark.covers("PM24")
 @pytest.mark.parametrize(
     ("generation", "throttled", "seconds", "status"),
     [
@@ -188,6 +189,7 @@ async def test_failover_overtakes_a_tenants_write_backlog_and_no_write_is_lost(
     assert {**after, "renewTime": ""} == {**lease, "renewTime": ""}
 
 
+@pytest.mark.covers("PM3")
 async def test_a_tenants_hanging_webhook_holds_up_no_write_of_another_namespace(pair):
     """A hanging write ends with an error, so a write that waited for one would follow an error."""
     plane, source = pair.planes[TARGET], pair.planes[SOURCE].admin

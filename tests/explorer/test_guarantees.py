@@ -28,6 +28,7 @@ def _assert_only_known_violations(schedule, name, options="", *, own_seed=True):
         assert known <= violations.keys(), "remove what no longer occurs from known_violations.yaml"
 
 
+@pytest.mark.covers("PM27")
 @pytest.mark.parametrize(
     "offset", [0, pytest.param(1, marks=pytest.mark.slow)], ids=["own-seed", "next-seed"]
 )
@@ -39,6 +40,7 @@ def test_a_history_that_once_failed_violates_no_guarantee(name, offset):
     _assert_only_known_violations(schedule, name, f" --seeds {seed}", own_seed=offset == 0)
 
 
+@pytest.mark.covers("PM27")
 @pytest.mark.parametrize("seed", ONE_QUICK_SEED_PER_STYLE)
 def test_a_random_schedule_violates_no_guarantee(seed):
     _assert_only_known_violations(draw(seed), seed)

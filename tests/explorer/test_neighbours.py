@@ -45,6 +45,7 @@ def play(seed, *steps):
     return experience(schedule, SECONDS)
 
 
+@pytest.mark.covers("PM28")
 @pytest.mark.parametrize(
     ("mistake", "event"),
     [

@@ -54,6 +54,7 @@ def expiry_events(cluster):
     return cluster.agents("get", "events", selector, "--output=name").split()
 
 
+@pytest.mark.covers("PM25")
 def test_local_pods_serve_after_all_certificates_expire_and_renewal_restores_the_rest(
     deployed, east
 ):

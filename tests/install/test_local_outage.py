@@ -42,6 +42,7 @@ def fallback_clusters(cluster):
     return {line.split("=")[0] for line in lines if "true" in line} - {""}
 
 
+@pytest.mark.covers("PM18")
 def test_kube_proxy_fails_over_and_back_while_no_agent_runs(proxy_mode):
     local, other = proxy_mode
     at_home = {"local": {local.name}}
@@ -71,12 +72,14 @@ def test_a_drained_cluster_gets_no_fallback_traffic(proxy_mode):
         assert "north" not in {one.reply for one in traffic.between(start, start + QUIET)}
 
 
+@pytest.mark.covers("PM19")
 def test_an_import_fails_over_after_the_leaders_api_connections_die_silently(traffic, east):
     with scenarios.pods_die_after_api_connections(east):
         traffic.settles(WITHOUT_EAST)
     traffic.settles(HEALTHY)
 
 
+@pytest.mark.covers("PM17")
 def test_an_import_fails_over_while_the_leader_is_frozen(traffic, east):
     before = east.leadership()
     with scenarios.pods_die_as_leader_freezes(east):
@@ -87,6 +90,7 @@ def test_an_import_fails_over_while_the_leader_is_frozen(traffic, east):
     assert before.holder != successor == east.leadership().holder
 
 
+@pytest.mark.covers("PM17")
 def test_traffic_leaves_a_region_that_goes_dark_as_the_local_leader_dies(traffic, east, north):
     leader = east.leader()
     with scenarios.region_goes_dark_as_leader_dies(east, north):
@@ -97,6 +101,7 @@ def test_traffic_leaves_a_region_that_goes_dark_as_the_local_leader_dies(traffic
         diagnosed(east, pods_unreachable(north))
 
 
+@pytest.mark.covers("PM20")
 @pytest.mark.parametrize("delay", [3, 10])
 def test_the_leader_keeps_its_lease_and_leaves_a_dark_region_while_a_webhook_hangs(
     traffic, east, north, delay
@@ -109,6 +114,7 @@ def test_the_leader_keeps_its_lease_and_leaves_a_dark_region_while_a_webhook_han
     assert east.leadership().changes_since(before) == 0
 
 
+@pytest.mark.covers("PM23")
 @pytest.mark.usefixtures("traffic")
 def test_envoy_leaves_a_dark_region_while_the_api_server_is_down(east, west, north):
     before, everywhere = east.leadership(), {xds.NAME: HEALTHY["spread"]}
@@ -130,6 +136,7 @@ def test_terminating_local_pods_serve_while_all_other_regions_are_unreachable(tr
         diagnosed(east, "cluster north: pods unreachable", "as a last resort")
 
 
+@pytest.mark.covers("PM13")
 def test_traffic_survives_the_loss_of_the_zone_with_the_leader_and_all_pods(traffic, east, west):
     spared, lost = east.nodes
     with scenarios.own_zone_goes_dark(east):

@@ -18,6 +18,7 @@ def site(stock):
         yield Site(stock)
 
 
+@pytest.mark.covers("PM10")
 def test_open_connections_stay_in_a_dark_region_and_resume_with_it(site):
     with site.connected() as clients:
         with outages.dark(site.north):

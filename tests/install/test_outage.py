@@ -65,12 +65,14 @@ def test_traffic_avoids_an_unreachable_cluster_and_doctor_and_explain_report_it(
     assert "unreachable" in explanation
 
 
+@pytest.mark.covers("PM16")
 def test_no_traffic_moves_when_only_the_agents_of_a_region_die(traffic, east, north):
     with traffic.stays(HEALTHY), outages.agents_down(north, abruptly=True):
         traffic.holds(HEALTHY, 2 * QUIET)
         diagnosed(east, "peer north")
 
 
+@pytest.mark.covers("PM31")
 def test_a_dark_region_stays_out_when_the_other_agents_are_replaced(traffic, east, west, north):
     with outages.dark(north):
         fails_over(traffic)
@@ -89,6 +91,7 @@ def test_a_region_known_only_from_its_slices_can_be_drained(traffic, east, west,
         traffic.settles(HEALTHY)
 
 
+@pytest.mark.covers("PM29")
 def test_a_drain_survives_the_replacement_of_every_agent(traffic, east, west, north):
     with traffic.lossless(), outages.drained(east, "north", "--reason=maintenance"):
         traffic.settles(WITHOUT_NORTH)
@@ -98,6 +101,7 @@ def test_a_drain_survives_the_replacement_of_every_agent(traffic, east, west, no
         assert "maintenance" in east.replicator("history")
 
 
+@pytest.mark.covers("PM31")
 def test_traffic_leaves_an_unreachable_zone_and_returns_with_it(traffic, east, west, north):
     spared, lost = north.nodes
     without_zone = HEALTHY | {"remote": {west.addresses.name, spared.name}}
@@ -152,6 +156,7 @@ def test_traffic_does_not_return_to_a_cluster_while_its_path_flaps(traffic, east
                 traffic.holds(WITHOUT_NORTH, 4)
 
 
+@pytest.mark.covers("PM14")
 def test_an_isolated_cluster_uses_its_own_pods_and_fails_open_without_any(traffic, east):
     with outages.dark(east):
         traffic.settles(routes() | {"remote": {FAILED}})
@@ -159,6 +164,7 @@ def test_an_isolated_cluster_uses_its_own_pods_and_fails_open_without_any(traffi
         diagnosed(east, "outage/remote", "as a last resort")
 
 
+@pytest.mark.covers("PM23")
 def test_a_failover_needs_the_local_api_server_but_persists_through_its_next_outage(
     traffic, east, west, north
 ):

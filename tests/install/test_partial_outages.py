@@ -42,6 +42,7 @@ def test_only_a_blocked_service_leaves_a_reachable_region_and_returns(traffic, e
             solo.settles(everywhere, within=RECOVERY)
 
 
+@pytest.mark.covers("PM13")
 @pytest.mark.parametrize("with_leader", [False, True])
 def test_imports_backends_and_xds_leave_a_dark_local_zone_before_kubernetes_notices(
     traffic, deployed, east, with_leader

@@ -40,6 +40,7 @@ SOON = 20
 """Seconds within which all clusters must delete an unexported service."""
 
 
+@pytest.mark.covers("PM12")
 async def test_clients_fail_over_when_all_local_pods_are_gone(clusters: Installed) -> None:
     west = clusters["west"]
     wait_for_replies(west, "west", times=50)
@@ -104,6 +105,7 @@ async def test_a_terminating_endpoint_is_imported_as_terminating(clusters: Insta
     east.kubectl(*SHOP, "delete", pod, "--grace-period=0", "--force")
 
 
+@pytest.mark.covers("PM33")
 async def test_a_partitioned_cluster_keeps_its_imports_across_agent_restarts(
     clusters: Installed,
 ) -> None:

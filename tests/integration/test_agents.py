@@ -511,7 +511,7 @@ async def test_admitting_a_cluster_that_is_down_needs_no_confirmation_from_it(
     assert (result["told"], result["untold"], result["notes"]) == (["tundra"], [], [])
 
 
-@pytest.mark.covers("P54", "T2")
+@pytest.mark.covers("P54", "T2", "PM5")
 async def test_a_decision_signed_with_a_cluster_certificate_is_rejected(
     agents: AgentHarness,
 ) -> None:

@@ -85,6 +85,7 @@ def harness():
     return FailoverHarness()
 
 
+@pytest.mark.covers("PM29")
 @pytest.mark.parametrize(
     ("kind", "undone", "setting", "ready"),
     [
@@ -136,6 +137,7 @@ async def test_failover_survives_the_loss_of_all_agents_and_then_recovers(
         assert harness.ready() == 2
 
 
+@pytest.mark.covers("PM21")
 @in_virtual_time
 async def test_an_outdated_checkpoint_does_not_undo_a_failover(harness, tmp_path):
     async with harness.running(tmp_path) as agents:
@@ -169,6 +171,7 @@ async def test_turning_probes_off_discards_the_unreachable_verdict_and_restores_
         assert ("unmatched_setting" in harness.problems()) == ("exclude" in change)
 
 
+@pytest.mark.covers("PM32")
 @in_virtual_time
 async def test_a_stale_cluster_stays_not_ready_after_the_loss_of_all_agents(harness, tmp_path):
     async with harness.running(tmp_path, stale={"policy": "not-ready", "after": "10s"}) as agents:
@@ -287,3 +290,21 @@ async def test_new_leader_keeps_traffic_off_a_dead_zone_of_a_silent_cluster(
         harness.dead = set()
         await asyncio.sleep(24)
         assert harness.ready() == 2
+
+
+@pytest.mark.covers("PM22")
+@in_virtual_time
+async def test_a_leader_without_its_checkpoint_freezes_routes_for_a_minute(harness, tmp_path):
+    async with harness.running(tmp_path) as agents:
+        await harness.decide("weight", 50)
+        await asyncio.sleep(1)
+        await agents.kill(MESA)
+        shutil.rmtree(agents.folder / MESA / "state")
+        harness.checkpoint.read_error = OUTAGE
+        agents.export("fjord", *(f"10.20.2.{number}" for number in range(1, 7)))
+        await agents.start(MESA)
+        await agents.until(lambda: agents.running[MESA].agent)
+        await asyncio.sleep(57)
+        assert harness.ready() == 1
+        await asyncio.sleep(5)
+        assert harness.ready() == 3, "the weight comes from a peer"

@@ -491,6 +491,7 @@ async def test_an_invalid_server_certificate_is_rejected_with_the_reason(
     assert not harness.links
 
 
+@pytest.mark.covers("PM1")
 async def test_a_client_without_a_certificate_is_rejected(harness: TlsHarness) -> None:
     listener = await harness.listen()
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

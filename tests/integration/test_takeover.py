@@ -314,6 +314,7 @@ async def test_a_standby_reloads_its_certificate_and_leads_with_the_latest(
         assert agents.fjord_at_mesa.record.key_id == agents.tls[other].credentials.signer().key_id
 
 
+@pytest.mark.covers("PM8")
 @in_virtual_time
 async def test_a_leader_with_a_superseded_certificate_is_rejected_until_it_reloads(
     tmp_path: Path,

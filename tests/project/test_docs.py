@@ -116,6 +116,6 @@ def test_each_requirement_has_a_test():
 
 
 def test_correctness_properties_are_numbered_consecutively():
-    found = [name for name in identifiers(REQUIREMENTS) if name.startswith("P")]
+    found = [name for name in identifiers(REQUIREMENTS) if re.fullmatch(r"P\d+", name)]
     assert found
     assert found == [f"P{number}" for number in range(1, len(found) + 1)]

@@ -59,7 +59,7 @@ def test_head_signed_with_a_superseded_key_is_rejected_with_a_fix() -> None:
     assert "; give all agents of that cluster the same" in refusal.detail
 
 
-@pytest.mark.covers("P56", "T7")
+@pytest.mark.covers("P56", "T7", "PM9")
 @settings(max_examples=40, deadline=None)
 @given(
     st.sampled_from(["key_succeeded", "certificate_ended", "key_refused"]),

@@ -91,7 +91,7 @@ def test_state_within_the_owners_quota_is_accepted_by_replicas_at_any_chunk_size
     assert follower.index.use == late.index.use == ServiceIndex(again).use
 
 
-@pytest.mark.covers("P57")
+@pytest.mark.covers("P57", "PM4")
 @pytest.mark.parametrize(
     "crowd",
     [

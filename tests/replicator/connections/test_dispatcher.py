@@ -103,6 +103,7 @@ async def test_planned_orders_are_renewed_and_then_end_and_an_idle_agent_writes_
     assert east.config_map.writes == writes
 
 
+@pytest.mark.covers("PM34")
 async def test_a_new_leader_neither_restarts_nor_shortens_a_delay():
     east = Region(close_connections_after="30s")
     east.decide(DRAIN)

@@ -106,7 +106,7 @@ def test_imported_objects_are_deleted_from_an_excluded_namespace() -> None:
     assert harness.plan(namespaces=NamespaceFilter(("shop",), ("kube-*",))) == []
 
 
-@pytest.mark.covers("P62", "T11")
+@pytest.mark.covers("P62", "T11", "PM2")
 @pytest.mark.parametrize(
     "key", [API_SERVER_SERVICE, *(ServiceKey(one, "dns") for one in sorted(CLOSED_NAMESPACES))]
 )

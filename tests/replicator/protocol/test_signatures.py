@@ -281,7 +281,7 @@ def test_corrupted_signature_is_rejected() -> None:
         assert rejection_code(head.signed(bad_length), record) == "bad_signature"
 
 
-@pytest.mark.covers("EC57", "T2")
+@pytest.mark.covers("EC57", "T2", "PM6")
 def test_head_signed_with_another_clusters_key_is_rejected() -> None:
     mesa = pair(ROOT, "mesa")
     head, record = signed(mesa)
@@ -481,6 +481,7 @@ def signed_decision(issued: Issued, by: str = "kim") -> Signed:
     return Signed(by, b"forget", signer.sign(b"forget"), signer.chain)
 
 
+@pytest.mark.covers("PM6")
 def test_decisions_need_an_operator_signature_and_operators_cannot_sign_heads() -> None:
     kim, store = issue_operator(ROOT, "kim", now(), 10), trust()
     good = signed_decision(kim)

@@ -1,0 +1,117 @@
+"""Promises of the security model and of "Failure behaviour", judged by the written slices."""
+
+import asyncio
+import shutil
+
+import pytest
+import yaml
+
+from replicator.protocol.revocation import fingerprint
+from replicator.transport.pem import load_certificates
+from testbed.virtual.agent_harness import manifest
+from testbed.virtual.virtual_loop import in_virtual_time
+from tests.integration.probed_clusterset import ProbedClusterset
+
+REAL, FORGED = "10.1.0.1", "10.66.6.6"
+
+
+def ready(agents, cluster="mesa"):
+    slices = map(yaml.safe_load, agents.contents(cluster).values())
+    entries = (entry for one in slices for entry in one["endpoints"])
+    return {entry["addresses"][0] for entry in entries if entry["conditions"]["ready"]}
+
+
+async def replace_pod(agents, name):
+    await agents.kill(name)
+    shutil.rmtree(agents.folder / name / "state")
+    await agents.start(name)
+    await asyncio.sleep(35)
+
+
+@pytest.mark.covers("PM2")
+async def test_special_addresses_and_system_namespaces_reach_no_other_cluster(agents):
+    source = agents.folder / "fjord/source"
+    for number, address in enumerate(("127.0.0.1", "169.254.1.1", "0.0.0.0", "224.0.0.1")):
+        (source / f"{number}.yaml").write_text(manifest(address, name=f"cart-{number}"))
+    (source / "system.yaml").write_text(manifest(FORGED).replace("shop", "kube-system"))
+    agents.export("fjord", REAL)
+    await agents.start_all()
+    await asyncio.sleep(40)
+    assert ready(agents) == {REAL}
+
+
+@pytest.mark.covers("PM8")
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("knows_new_key", "revoked", "seen"),
+    [(True, False, REAL), (False, True, REAL), (False, False, FORGED)],
+)
+async def test_an_old_key_publishes_nothing_to_a_new_pod_that_knows_of_its_end(
+    agents, knows_new_key, revoked, seen
+):
+    """The pod can learn of the new key only from tundra, because its owner is down."""
+    stolen = {path: path.read_bytes() for path in (agents.folder / "fjord").glob("tls.*")}
+    if revoked:
+        [certificate, *_] = load_certificates(agents.folder / "fjord/tls.crt")
+        agents.settings = {"tls": {"refused": [fingerprint(certificate)]}}
+    agents.renew("fjord")
+    agents.export("fjord", REAL)
+    await agents.start_all("fjord", "mesa", *["tundra"] * knows_new_key)
+    await agents.wait_written("mesa", "fjord", REAL)
+    await agents.kill("fjord")
+    await replace_pod(agents, "mesa")
+
+    for path, content in stolen.items():
+        path.write_bytes(content)
+    agents.settings = {}
+    agents.tls.pop("fjord")
+    agents.export("fjord", FORGED)
+    await agents.start("fjord")
+    await asyncio.sleep(90)
+    assert ready(agents) == {seen}
+
+
+@pytest.mark.covers("PM26")
+@pytest.mark.parametrize("hours", [-3, 3])
+async def test_changes_arrive_despite_a_lost_link_and_a_wrong_clock(agents, hours):
+    agents.export("fjord", REAL)
+    await agents.start_all()
+    await agents.wait_written("mesa", "fjord", REAL)
+    agents.network.cut("fjord", "mesa")
+    agents.clocks["fjord"].began_ns += hours * 3600 * 10**9
+    for number in range(2, 6):
+        agents.export("fjord", address := f"10.1.0.{number}")
+        await asyncio.sleep(20)
+        assert ready(agents) == {address}
+
+
+@pytest.mark.covers("PM15")
+@in_virtual_time
+async def test_an_unverified_region_that_goes_down_keeps_its_share_until_a_drain(tmp_path, capsys):
+    async with ProbedClusterset(tmp_path, ("fjord", "mesa"), capsys) as agents:
+        agents.run_everywhere("cart")
+        agents.drop_uplink("fjord")
+        await agents.settle()
+        await agents.kill("fjord")
+        await asyncio.sleep(70)
+        assert len(ready(agents)) == 4
+        await agents.decide("mesa", "drain", "fjord", "drained")
+        await asyncio.sleep(1)
+        assert ready(agents) == set()
+
+
+@pytest.mark.covers("PM30")
+async def test_a_drain_outlives_forget_and_the_cluster_that_received_it(agents):
+    agents.export("fjord", REAL)
+    await agents.start_all()
+    await agents.wait_replicated("fjord", REAL)
+    await agents.decide("tundra", "drain", "fjord", "drained-last")
+    await agents.kill("tundra")
+    await agents.decide("mesa", "member", "tundra", "forgotten")
+    for setting in ("forgotten", "admitted"):
+        await agents.decide("mesa", "member", "fjord", setting)
+    await asyncio.sleep(70)
+    await replace_pod(agents, "mesa")
+    assert ready(agents) == set()
+    await agents.decide("mesa", "drain", "fjord", "undrained")
+    await agents.until(lambda: ready(agents) == {REAL})
