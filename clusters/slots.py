@@ -19,7 +19,7 @@ from clusters.model import Priority
 _RESERVED = 1 / 16
 """The share of the ceiling that stays free for each more urgent priority, or other namespaces."""
 _HELD_PER_FREE = 3
-"""A flow leaves a slot free for this many that it holds, so several hanging ones leave some too."""
+"""Competing namespaces leave a slot free for this many that each holds, in case they all hang."""
 _BULK_FLOOR = 8
 """Bulk work may fill a limit of this size."""
 _FAILING_SECONDS = 120.0
@@ -87,23 +87,17 @@ class Slots:
     def admits(self, flow: Flow, now: float) -> bool:
         """Whether a flow may start another key."""
         priority, _, namespace = flow
-        taken = sum(
-            count
-            for one, count in self._in_flight.items()
-            if one.namespace != namespace or one.priority <= priority
-        )
-        most = min(
-            _share(self._limit(priority, now, namespace)),
-            _HELD_PER_FREE * (self._shared.ceiling - taken),
-        )
+        most = _share(self._limit(priority, now, namespace))
         return self._in_flight.get(flow, 0) < most and self.has_room(priority, now, namespace)
 
     def has_room(self, priority: Priority, now: float, namespace: str | None = None) -> bool:
         """Whether a namespace may start a key; by default, one without keys or errors."""
         ceiling, limit = self._shared.ceiling, self._limit(priority, now, None)
-        if sum(self._in_flight.values()) >= ceiling:
+        if (free := ceiling - sum(self._in_flight.values())) <= 0:
             return False
         held, urgent, bulk = self._held(priority)
+        if len(held) > 1 and urgent[namespace] and held[namespace] >= _HELD_PER_FREE * free:
+            return False
         step = min(ceil(ceiling * _RESERVED), ceiling // 2)
         bounds = [(urgent, limit), (held, ceiling - min(step * priority, ceiling // 2))]
         if priority is Priority.BULK:

@@ -35,6 +35,8 @@ QUICK = {
     ("overload", "nothing"),
     ("external", "dead-region"),
 }
+COSTLY = {"crashed-pods", "silent-services"}
+"""These mistakes meet only the faults whose probes they compete with."""
 SECONDS = 70
 
 
@@ -52,6 +54,7 @@ def play(seed, *steps):
         pytest.param(mistake, event, marks=() if (mistake, event) in QUICK else pytest.mark.slow)
         for mistake in MISTAKES
         for event in EVENTS
+        if mistake not in COSTLY or event in {"dead-region", "dead-pod"}
     ],
 )
 def test_a_neighbours_mistake_neither_moves_nor_delays_traffic(mistake, event):
