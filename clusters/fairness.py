@@ -23,3 +23,18 @@ def in_turns(
         return spent[owner]
 
     return sorted(items, key=turn)
+
+
+def namespace_of(name: str) -> str:
+    """Return the namespace of ``NAMESPACE/NAME``, or an empty string for a name without one."""
+    return name.rpartition("/")[0]
+
+
+def namespaces_of(names: Iterable[str]) -> frozenset[str]:
+    """Return the namespaces that share the turn of an item about several services."""
+    return frozenset(map(namespace_of, names))
+
+
+def names_in_turns(names: Iterable[object]) -> list[str]:
+    """Sort names for use as examples: the first of each namespace, then the second, and so on."""
+    return in_turns(sorted(map(str, names)), namespace_of)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from clusters.fairness import in_turns
 from clusters.model import ExportValidity, LocalService, ServiceKey
 from clusters.problem import Code, Problem
 from clusters.reading.opt_in import BAD_ANNOTATION, IGNORED_EXPORT
@@ -30,7 +31,7 @@ class FailedOptIns:
 
     def problems(self) -> Iterator[Problem]:
         """Describe the first services, and name the rest."""
-        services = self._services()
+        services = in_turns(self._services(), lambda service: service.key.namespace)
         for service in services[:_DESCRIBED]:
             yield from self.of(service)
         if names := [str(service.key) for service in services[_DESCRIBED:]]:

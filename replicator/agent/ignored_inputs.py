@@ -11,6 +11,7 @@ import structlog
 from clusters.addresses import opt_in_range
 from clusters.base import Cluster
 from clusters.clock import Clock
+from clusters.fairness import in_turns
 from clusters.folder.cluster import DirectoryCluster
 from clusters.folder.walk import IGNORED_CURE
 from clusters.model import ServiceKey
@@ -87,14 +88,16 @@ class IgnoredInputs:
 
     def _not_exported(self) -> Iterator[Problem]:
         skipped = [
-            f"{item.address!a} of {service.key} ({item.reason})"
+            (service.key, item)
             for service in self.local.exporter.with_skipped()
             if service.export is not None
             for item in service.skipped
             if item.address is not None
         ]
         if skipped:
-            examples = listed(skipped, _EXAMPLES)
+            shown = in_turns(skipped, lambda pair: pair[0].namespace)[:_EXAMPLES]
+            names = [f"{item.address!a} of {key} ({item.reason})" for key, item in shown]
+            examples = listed(names, total=len(skipped))
             yield Problem(
                 "addresses_not_exported",
                 f"{self.config.cluster} does not export {examples}",
@@ -103,9 +106,16 @@ class IgnoredInputs:
 
     def _not_imported(self) -> Iterator[Problem]:
         for cluster, remote in sorted(self.replica.remotes.items()):
-            rejected = remote.index.rejected_addresses
-            places = [place_of(element)[1:] for element in islice(rejected, _EXAMPLES)]
-            if places:
+            if not (rejected := remote.index.rejected_addresses):
+                continue
+            # Decoding every element would be slow, and an endpoint can lack its export.
+            first = (place_of(element)[1] for element in islice(rejected, _EXAMPLES))
+            found = (
+                (key, address)
+                for key in sorted({*filter(None, first), *remote.index.services()})
+                for address in islice(remote.index.rejected(key), _EXAMPLES)
+            )
+            if places := in_turns(found, lambda place: place[0].namespace)[:_EXAMPLES]:
                 names = sorted(f"{address!a} of {key}" for key, address in places)
                 cures = sorted({_import_cure(cluster, address) for _, address in places})
                 yield Problem(

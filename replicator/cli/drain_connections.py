@@ -6,6 +6,7 @@ import time
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
+from clusters.fairness import in_turns, namespace_of
 from replicator.cli import open_connections
 from replicator.cli.all_agents import query_all
 from replicator.console.output import connect, show_note
@@ -90,7 +91,7 @@ def awaited(counts: Mapping[str, Json], *, delayed: bool) -> list[Json]:
 
 def _remaining(rows: Sequence[Json]) -> str:
     largest = sorted(rows, key=lambda row: -row["connections"])
-    names = list(dict.fromkeys(row["service"] for row in largest))
+    names = in_turns(dict.fromkeys(row["service"] for row in largest), namespace_of)
     shown = [row for row in rows if row["service"] in names[:_SERVICES]]
     more = f" and {len(names) - _SERVICES} more services" if len(names) > _SERVICES else ""
     total = plural(sum(row["connections"] for row in rows), "open connection")

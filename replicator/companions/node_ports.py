@@ -16,6 +16,7 @@ from clusters.companion_marks import (
     node_companion_name,
 )
 from clusters.errors import ClusterError
+from clusters.fairness import names_in_turns
 from clusters.model import ChangeOp, LocalService, Manifest, Port, Remark, ServiceKey, SliceChange
 from clusters.names import LABEL_PROXIED, text_of
 from clusters.problem import Problem
@@ -341,7 +342,9 @@ class NodePorts:
             yield Problem("node_without_address", message, cure, nodes=(name,))
         services, clusters = self.retirement.overdue(self._clock.monotonic())
         if services := [key for key in services if self._observed(key)]:
-            message = f"the unused node ports of {listed([*map(str, services)])} stay open until "
+            message = (
+                f"the unused node ports of {listed(names_in_turns(services))} stay open until "
+            )
             message += f"{listed(clusters) or 'every cluster'} has acknowledged the change"
             cure = "reconnect that cluster; only if it will never return, "
             cure += "run `replicator forget CLUSTER`"

@@ -11,6 +11,7 @@ from typing import Protocol
 
 from clusters.clock import Clock, give_way, race
 from clusters.errors import ClusterError
+from clusters.fairness import names_in_turns
 from replicator.api.schema.connections import ConnectionCount, OpenConnections, Uncounted
 from replicator.connections.coverage import Coverage
 from replicator.connections.dispatcher import Dispatcher
@@ -197,4 +198,4 @@ def _by_reason(silent: Mapping[str, str]) -> list[Uncounted]:
 
 
 def _sample(names: Collection[str]) -> ServiceSample:
-    return {"count": len(names), "names": sorted(names)[:_NAMES]}
+    return {"count": len(names), "names": names_in_turns(names)[:_NAMES]}

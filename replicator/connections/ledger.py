@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from clusters.defects import Guard
+from clusters.fairness import in_turns
 from clusters.model import Frontend, ServiceKey
 from clusters.reading.pod_addresses import entries_of
 from replicator.connections import direct, reweighting
@@ -255,7 +256,7 @@ class Ledger:
             if due <= wall_ns and not _has_ended(order, due, wall_ns)
         ]
         if self._last_due is None or self._last_due[0] != found:
-            self._last_due = found, sorted(self._with_direct(found, wall_ns), key=_urgency)
+            self._last_due = found, _ranked(self._with_direct(found, wall_ns))
         return self._last_due[1]
 
     def _with_direct(self, orders: list[Order], wall_ns: int) -> Iterator[Order]:
@@ -320,8 +321,18 @@ def _kept(decided: Decided, displaced: set[str], local: str) -> Iterator[Socket]
             yield address, port.port or direct.ANY_PORT
 
 
-def _urgency(order: Order) -> tuple[bool, bool, Target]:
-    return not order.target.outage, order.target.narrow, order.target
+def _ranked(orders: Iterable[Order]) -> list[Order]:
+    """Sort orders by urgency. Namespaces take turns by size, because the last ones may not fit."""
+    shared = in_turns(
+        sorted(orders, key=lambda order: order.target),
+        lambda order: (_urgency(order), order.target.namespace),
+        cost=lambda order: len(order.addresses) + len(order.direct),
+    )
+    return sorted(shared, key=_urgency)
+
+
+def _urgency(order: Order) -> tuple[bool, bool]:
+    return not order.target.outage, order.target.narrow
 
 
 def _has_ended(order: Order, due: int, wall_ns: int) -> bool:

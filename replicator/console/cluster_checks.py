@@ -10,6 +10,7 @@ import json
 import re
 from collections.abc import Iterable, Iterator
 
+from clusters.fairness import names_in_turns
 from replicator.console.address_ranges import overlaps, read_ranges
 from replicator.console.cluster_access import kubectl
 from replicator.console.dns_cache import forwards_clusterset
@@ -108,7 +109,7 @@ def _check_dns(context: str | None, *, has_imports: bool) -> Iterator[Finding]:
 
     if any(map(_runs_kube_dns, found)) and (services := _headless_global_services(context)):
         message = "kube-dns runs here and reads only the Endpoints API, so its answers for "
-        message += f"{listed(services)} have no remote pod"
+        message += f"{listed(names_in_turns(services))} have no remote pod"
         cure = "if pods still resolve names through kube-dns, move them to a DNS server that reads "
         cure += "EndpointSlices, such as CoreDNS; ignore this on GKE 1.36 or later, "
         cure += "whose kube-dns reads them"

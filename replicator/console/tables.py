@@ -11,6 +11,7 @@ from ipaddress import ip_address
 from itertools import groupby
 from typing import Any
 
+from clusters.fairness import in_turns, namespace_of
 from replicator import units
 
 Row = Mapping[str, Any]
@@ -277,6 +278,7 @@ _MAX_DECISIONS = 5
 def in_force(decisions: Sequence[Row]) -> list[str]:
     """Describe the first few decisions in force, one per line."""
     found = [row for row in decisions if row["in_force"]]
+    found = in_turns(found, lambda row: namespace_of(row["service"] or ""))
     lines = [_decided(row) for row in found[:_MAX_DECISIONS]]
     left = len(found) - len(lines)
     return [*lines, f"{left} more, see replicator history"] if left else lines

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import TYPE_CHECKING, NamedTuple
 
+from clusters.fairness import names_in_turns
 from clusters.problem import Problem
 from replicator.diagnosis.codes import Trait, rule_of
 from replicator.diagnosis.steps import Trace
@@ -79,7 +80,7 @@ class Sample(NamedTuple):
         Lists with the same count and the same names are assumed to describe the same set.
         """
         distinct = {one for one in samples if one.size}
-        names = tuple(sorted({name for one in distinct for name in one.names}))
+        names = tuple(names_in_turns({name for one in distinct for name in one.names}))
         complete = len(distinct) == 1 or all(one.size == len(one.names) for one in distinct)
         size = max([len(names), *(one.size for one in distinct)])
         return cls(size, names, complete and all(one.exact for one in distinct))

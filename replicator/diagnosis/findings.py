@@ -291,11 +291,11 @@ def _of_routing(status: Status, others: list[Finding]) -> Iterator[Finding]:
         elif one["reason"] == "SomeClientsHaveNoEndpoints":
             yield Symptom("clients_without_endpoints", message, facts=facts)
         elif one["reason"] == "PodsOutOfUse":
-            yield Finding("pods_out_of_use", message)
+            yield Finding("pods_out_of_use", message, services=facts.services.names)
         elif one["reason"] == "HostnameWithheld":
-            yield Finding("hostname_withheld", message)
+            yield Finding("hostname_withheld", message, services=facts.services.names)
         else:
-            yield Finding("service_warning", message)
+            yield Finding("service_warning", message, services=facts.services.names)
 
 
 def _keyed(finding: Finding, status: Status) -> Finding:

@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator
 from typing import NamedTuple
 
+from clusters.fairness import names_in_turns
 from replicator.diagnosis.codes import Trait
 from replicator.diagnosis.finding import Harm, Sample
 from replicator.diagnosis.reports import Diagnosis, Reports, answered
@@ -48,7 +49,7 @@ def impact_of(cause: RootCause, unwritten: Collection[str]) -> Impact:
         members = [one for level in levels if level >= harm for one in levels[level]]
         total = Sample.union(_services(members))
         if total.size > worse.size:
-            names = tuple(name for name in total.names if name not in worse.names)
+            names = tuple(names_in_turns(set(total.names) - set(worse.names)))
             size = total.size - worse.size
             clients = sorted({one.observer for one in levels[harm]})
             impact[harm] = Affected(Sample(size, names[:size], total.exact), clients)

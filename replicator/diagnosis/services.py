@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING
 
+from clusters.fairness import names_in_turns
 from clusters.problem import Code
 from replicator.diagnosis.compat import unserved_of
 from replicator.diagnosis.document import routing_of
@@ -52,7 +53,7 @@ def of_traces(status: Status) -> Iterator[Finding]:
 
 
 def _services(row: TraceRow) -> Sample:
-    return Sample(len(row["services"]), tuple(map(str, row["services"])))
+    return Sample(len(row["services"]), tuple(names_in_turns(row["services"])))
 
 
 def _unserved(found: Trace, services: Sample, since_ns: int) -> Finding:

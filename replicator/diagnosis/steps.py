@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping
 from enum import StrEnum
 from typing import NamedTuple
 
+from clusters.fairness import names_in_turns
 from replicator.formats.traces import TraceRow
 from replicator.units import listed
 
@@ -78,7 +79,7 @@ class Trace(NamedTuple):
             "clients": self.clients,
             "not_exporting": list(self.not_exporting),
             "details": list(self.details),
-            "services": sorted(map(str, services)),
+            "services": names_in_turns(services),
         }
 
     def sentence(self, where: str = "") -> str:

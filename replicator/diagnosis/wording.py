@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple
 
+from clusters.fairness import in_turns, names_in_turns, namespaces_of
 from replicator.diagnosis.attribution import Suspect
 from replicator.diagnosis.codes import RETURNS, Kind, Trait, rule_of
 from replicator.diagnosis.finding import Sample, Symptom
@@ -258,9 +259,15 @@ def _other(cause: RootCause) -> Words:
     texts: dict[str, list[str]] = {}
     for one in cause.evidence:
         texts.setdefault(one.finding.message, []).append(one.observer)
-    first, *rest = ((names_of(observers), text) for text, observers in texts.items())
-    details = [text if who == first[0] else f"{who}: {text}" for who, text in rest[:_MAX_QUOTED]]
     counts = {seen.finding.message: seen.finding.count for seen in cause.evidence}
+    owners = {
+        seen.finding.message: namespaces_of(seen.finding.services or seen.facts.services.names)
+        for seen in cause.evidence
+    }
+    # A summary of further findings belongs after those that it does not include.
+    quoted = sorted(in_turns(texts, owners.get), key=lambda text: counts[text] > 1)
+    first, *rest = ((names_of(texts[text]), text) for text in quoted)
+    details = [text if who == first[0] else f"{who}: {text}" for who, text in rest[:_MAX_QUOTED]]
     if more := sum(counts[text] for _, text in rest[_MAX_QUOTED:]):
         details[-1] += f" (and {more} more)"
     return Words(*first, lead.cure, tuple(details))
@@ -327,7 +334,7 @@ def _lost_everywhere(cause: RootCause, seen: list[Observation], reports: Reports
             facts = (one.facts for one in view.findings if isinstance(one, Symptom))
             agreed = {name for one in facts if one.cluster == cluster for name in one.lost.names}
             lost -= (set(named.names) if named.size == len(named.names) else lost) - agreed
-    return sorted(lost)[:MAX_NAMES]
+    return names_in_turns(lost)[:MAX_NAMES]
 
 
 def _consequences(cause: RootCause, reports: Reports) -> Iterator[str]:

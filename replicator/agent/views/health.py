@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Protocol, cast
 
 from clusters.base import ClusterHealth
 from clusters.clock import Clock
+from clusters.fairness import in_turns, names_in_turns, namespaces_of
 from clusters.problem import Code, Problem
 from replicator.agent.failover import Failover
 from replicator.agent.ignored_inputs import IgnoredInputs
@@ -34,17 +35,16 @@ _MAX_PER_CODE = 20
 
 
 def readable(found: Iterable[Problem]) -> list[Problem]:
-    """Keep the first problems of each code and summarize the rest as a count."""
-    shown, count = list[Problem](), Counter[Code]()
+    """Keep some problems of each code, from each namespace in turn, and count the rest."""
+    by_code = defaultdict[Code, list[Problem]](list)
     for one in found:
-        count[one.code] += 1
-        if count[one.code] <= _MAX_PER_CODE:
-            shown.append(one)
-    for code, number in count.items():
-        if number > _MAX_PER_CODE:
-            message = f"{number - _MAX_PER_CODE} more of this kind ({code})"
-            shown.append(Problem(code, message, count=number - _MAX_PER_CODE))
-    return shown
+        by_code[one.code].append(one)
+    shown, counts = list[Problem](), list[Problem]()
+    for code, problems in by_code.items():
+        shown += in_turns(problems, lambda one: namespaces_of(one.services))[:_MAX_PER_CODE]
+        if rest := len(problems[_MAX_PER_CODE:]):
+            counts.append(Problem(code, f"{rest} more of this kind ({code})", count=rest))
+    return shown + counts
 
 
 def problem_rows(problems: Iterable[Problem], *, warnings: bool = False) -> list[ErrorText]:
@@ -157,7 +157,7 @@ class Health:
             message = f"quota exceeded; Services not fully exported: {len(own.left_out)}"
             cure = "export fewer endpoints, or raise limits.quota in every agent"
             found.append(Problem(OVER_QUOTA, message, cure))
-        for group in sorted(map(str, own.unfit)):
+        for group in names_in_turns(own.unfit):
             message = f"{group} is not fully exported: other clusters would reject part of it"
             cure = "export fewer or shorter labels and annotations in its ServiceExport"
             found.append(Problem("unfit_export", message, cure))

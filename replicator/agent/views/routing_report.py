@@ -6,8 +6,11 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from heapq import nsmallest
+from itertools import groupby, islice
+from operator import attrgetter
 
 from clusters.clock import Clock
+from clusters.fairness import in_turns, names_in_turns
 from clusters.model import ServiceKey
 from clusters.policy import GLOBAL_DEFAULT, Affinity, read_policy
 from replicator.agent.views.dependence import overloaded, unprobed_on_suspect, without_alternative
@@ -197,7 +200,7 @@ class RoutingReport:
         return holding.get((kind, Subject(cluster)))
 
     def _restrictions(self) -> list[Decision]:
-        """Return the drains and weights in force: cluster-wide ones first, then drains first.
+        """Return the drains and weights in force: cluster-wide ones first, then namespaces in turn.
 
         Those of a forgotten cluster are left out, because they have no effect and cannot be ended.
         """
@@ -208,7 +211,9 @@ class RoutingReport:
             and one.has_effect
             and not self.decisions.forgotten(one.subject.cluster)
         )
-        return sorted(found, key=lambda one: (bool(one.subject.service), one.topic))
+        ordered = sorted(found, key=lambda one: one.topic)
+        shared = in_turns(ordered, lambda one: one.subject.namespace)
+        return sorted(shared, key=lambda one: bool(one.subject.service))
 
     def _restriction(self, decision: Decision) -> Restriction:
         subject, decisions = decision.subject, self.decisions
@@ -270,14 +275,16 @@ class RoutingReport:
         return ((key, summary) for key, _, summary in self._served())
 
     def _groups(self) -> list[_Group]:
-        """Group all routes, worst first."""
+        """Group all routes, worst first. Among equally bad ones, namespaces take turns."""
         groups: dict[object, _Group] = {}
         for key, output, summary in self._served():
             causes = *summary.causes.items(), *summary.zones.items(), summary.still_listed
             shape = summary.outcome, summary.active, *causes
             group = groups.get(shape) or groups.setdefault(shape, _Group(summary))
             group.add(key, output, summary)
-        return sorted(groups.values(), key=_worst_first)
+        largest = sorted(groups.values(), key=lambda one: (-len(one.keys), describe(one.summary)))
+        shared = in_turns(largest, lambda one: (_worst_first(one), _namespaces(one.keys)))
+        return sorted(shared, key=_worst_first)
 
     def _path_row(
         self,
@@ -343,7 +350,7 @@ class RoutingReport:
                 "services": _sample(found.services),
                 "failing": _sample(found.failing),
                 "lost": _sample(found.lost),
-                "pods": _sample(found.pods),
+                "pods": _name_sample(found.pods),
                 "only": found.only,
             }
             for name, found in members_by_cluster(routes).items()
@@ -395,7 +402,7 @@ class RoutingReport:
             "names": nsmallest(MAX_NAMES, names),
             "since": str(min(map(path.since, scopes))),
             "services": _sample(keys),
-            "zones": _sample({one.zone or "" for one in endpoints if one.node in names}),
+            "zones": _name_sample({one.zone or "" for one in endpoints if one.node in names}),
             "refused": self._refuses(cluster, scopes),
         }
 
@@ -435,9 +442,9 @@ class RoutingReport:
                     "set_aside": path.set_aside >= scopes.keys(),
                     "since": str(since) if since and state != "unverified" else None,
                     "ports": sorted(f"{one.port} over {one.family}" for one in details if one.port),
-                    "endpoints": _sample(failing),
-                    "zones": _sample({one.zone or "" for one in places}),
-                    "nodes": _sample({one.node or "" for one in places}),
+                    "endpoints": _name_sample(failing),
+                    "zones": _name_sample({one.zone or "" for one in places}),
+                    "nodes": _name_sample({one.node or "" for one in places}),
                     "services": _sample(keys),
                     "refused": self._refuses(cluster, scopes),
                 }
@@ -451,9 +458,10 @@ class RoutingReport:
             for one in warnings:
                 reasons[one.reason].setdefault(one.message, set()).add(key)
         for reason, messages in sorted(reasons.items()):
-            for text in nsmallest(MAX_NAMES, messages):
-                yield {"reason": reason, "message": text, "services": _sample(messages.pop(text))}
-            if rest := set[ServiceKey]().union(*messages.values()):
+            rows = in_turns(sorted(messages.items()), lambda row: _namespaces(row[1]))
+            for text, keys in rows[:MAX_NAMES]:
+                yield {"reason": reason, "message": text, "services": _sample(keys)}
+            if rest := {key for _, keys in rows[MAX_NAMES:] for key in keys}:
                 text = (
                     f"More {reason} warnings. Run `replicator explain NAMESPACE/SERVICE` on each."
                 )
@@ -490,9 +498,13 @@ def _has_fault(summary: Summary) -> bool:
     return not (_FAULTS | _UNUSABLE).isdisjoint(summary.causes.values())
 
 
-def _worst_first(group: _Group) -> tuple[bool, int, int, str]:
+def _worst_first(group: _Group) -> tuple[bool, int]:
     summary = group.summary
-    return not _has_fault(summary), -_SEVERITY[summary.outcome], -len(group.keys), describe(summary)
+    return not _has_fault(summary), -_SEVERITY[summary.outcome]
+
+
+def _namespaces(keys: Iterable[ServiceKey]) -> frozenset[str]:
+    return frozenset(map(attrgetter("namespace"), keys))
 
 
 def _count(groups: list[_Group]) -> Counter[tuple[RouteOutcome, bool]]:
@@ -503,5 +515,12 @@ def _count(groups: list[_Group]) -> Counter[tuple[RouteOutcome, bool]]:
     return counts
 
 
-def _sample(keys: Collection[ServiceKey] | Collection[str]) -> ServiceSample:
-    return {"count": len(keys), "names": [str(key) for key in nsmallest(MAX_NAMES, keys)]}
+def _sample(keys: Collection[ServiceKey]) -> ServiceSample:
+    """Count services and name a few. Only candidates are ranked, as there can be thousands."""
+    namespaces = islice(groupby(sorted(keys), attrgetter("namespace")), MAX_NAMES)
+    candidates = [key for _, members in namespaces for key in islice(members, MAX_NAMES)]
+    return {"count": len(keys), "names": names_in_turns(candidates)[:MAX_NAMES]}
+
+
+def _name_sample(names: Collection[str]) -> ServiceSample:
+    return {"count": len(names), "names": names_in_turns(names)[:MAX_NAMES]}

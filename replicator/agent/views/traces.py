@@ -10,6 +10,7 @@ from collections.abc import Collection, Hashable, Iterable, Iterator
 from functools import partial
 from itertools import chain, islice, zip_longest
 
+from clusters.fairness import in_turns
 from clusters.model import Endpoints, ExportValidity, ServiceKey
 from replicator.agent.views.service_facts import FactReader
 from replicator.controllers.coverage_gaps import UNPROTECTED, UNSERVED
@@ -154,14 +155,18 @@ class _Survey:
         )
 
     def unexported(self) -> Iterator[tuple[ServiceKey, str, str]]:
-        """Yield the local Services that only other clusters export, the unserved ones first."""
+        """Yield the local Services that only other clusters export.
+
+        Namespaces take turns, each with its unserved Services first.
+        """
         source = self._inventory.source
         keys = (
             key
             for key in {*self._shared, *self._reader.kept}
             if (local := source.local(key)).export is None and local.defect is None
         )
-        for key in sorted(keys, key=lambda key: (bool(self.ready_in(key)), key)):
+        ordered = sorted(keys, key=lambda key: (bool(self.ready_in(key)), key))
+        for key in in_turns(ordered, lambda key: key.namespace):
             cure, cause = self._reader.export_advice(key)
             if cure:
                 yield key, cure, cause
@@ -177,11 +182,14 @@ class _Survey:
         return exporters == 1 and self._inventory.settings.mcs and key not in self._summaries
 
     def varied(self, keys: Collection[ServiceKey]) -> Iterable[ServiceKey]:
-        """Choose services of each kind in turn, so that a common cause cannot hide a rare one."""
+        """Choose services so that no common cause or large namespace hides another.
+
+        Kinds of symptoms take turns, and so do the namespaces within each kind.
+        """
         if len(keys) <= MAX_TRACED:
             return keys
         kinds = defaultdict[Hashable, list[ServiceKey]](list)
-        for key in sorted(keys):
+        for key in in_turns(sorted(keys), lambda key: key.namespace):
             summaries = self._summaries.get(key, {}).values()
             routes = tuple((found.active, *found.causes.items()) for found in summaries)
             failures = key in self._reader.failing, key in self._refusing

@@ -168,12 +168,23 @@ async function fetchImpact(cluster, clientsIn, stillWanted) {
   throw new Error("the list is incomplete; run replicator impact");
 }
 
+// Numbers each row within its group, so that sorting by that number lets the groups take turns.
+function turnsOf(rows, groupOf) {
+  const counts = new Map();
+  return new Map(rows.map((row) => {
+    const group = groupOf(row);
+    counts.set(group, (counts.get(group) ?? 0) + 1);
+    return [row, counts.get(group)];
+  }));
+}
+
 function renderImpact(cluster, clientsIn, { items, automatic }) {
   if (!items.length) return [make("p", {}, `Clients in ${clientsIn}: no traffic would move.`)];
   const order = Object.keys(EFFECTS);
   const nameOf = (row) => `${row.namespace}/${row.service}`;
   const count = (effect) => new Set(items.filter((row) => row.effect === effect).map(nameOf)).size;
-  items.sort((a, b) => order.indexOf(a.effect) - order.indexOf(b.effect));
+  const turns = turnsOf(items, (row) => `${row.effect} ${row.namespace}`);
+  items.sort((a, b) => order.indexOf(a.effect) - order.indexOf(b.effect) || turns.get(a) - turns.get(b));
   const titles = ["Service", "Effect", "Output", "Traffic would go to"].map((text) => make("th", { scope: "col" }, text));
   const rows = items.slice(0, MAX_IMPACT_ROWS).map((row) => make("tr", { className: row.effect === "moved" ? "" : "bad" },
     ...[nameOf(row), EFFECTS[row.effect] ?? row.effect, row.output, row.after.join(", ") || "–"].map((text) => make("td", {}, text))));

@@ -7,6 +7,7 @@ from dataclasses import replace
 from functools import cache
 
 from clusters.addresses import numeric_key
+from clusters.fairness import names_in_turns
 from replicator.diagnosis.policies.audience import narrowed, separate_policy
 from replicator.diagnosis.policies.blocking import Blocked, Gap, gaps
 from replicator.diagnosis.policies.destinations import (
@@ -122,8 +123,8 @@ def _describe(
 ) -> tuple[_Names, _Names, _Names, Json]:
     """Summarise blocked endpoints: services, failing services, clusters, and the rule to add."""
     return (
-        tuple(sorted({one.service for one in blocked})),
-        tuple(sorted({one.service for one in blocked if one.in_use})),
+        tuple(names_in_turns({one.service for one in blocked})),
+        tuple(names_in_turns({one.service for one in blocked if one.in_use})),
         tuple(sorted({cluster for one in blocked for cluster in one.clusters})),
         writer.rule(blocked),
     )

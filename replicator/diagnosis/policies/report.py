@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Iterator
-from heapq import nsmallest
 from typing import TYPE_CHECKING, NamedTuple
 
+from clusters.fairness import in_turns, names_in_turns, namespace_of
 from replicator.diagnosis.finding import Facts, Finding, Harm, Sample, Symptom
 from replicator.formats import Json
 from replicator.units import listed, plural
@@ -23,7 +23,7 @@ _MAX_DESCRIBED = 5
 
 def pod_names(pods: Iterable[Pod]) -> tuple[str, ...]:
     """Return the first names of some pods."""
-    return tuple(nsmallest(MAX_CLIENTS, (f"{pod.namespace}/{pod.name}" for pod in pods)))
+    return tuple(names_in_turns(f"{pod.namespace}/{pod.name}" for pod in pods)[:MAX_CLIENTS])
 
 
 class BlockingPolicy(NamedTuple):
@@ -153,6 +153,9 @@ class PolicyReport(NamedTuple):
     def findings(self, *, complete: bool = False) -> Iterator[Finding]:
         """Yield warnings for the first few blocking policies, or for all if ``complete``."""
         rows: list[BlockingPolicy | ClosedService] = [*self.blocking, *self.closed]
+        rows = in_turns(rows, lambda row: namespace_of(row.policy))
+        # A policy that already fails connections precedes those that only could.
+        rows.sort(key=lambda row: not (isinstance(row, BlockingPolicy) and row.failing))
         shown = rows if complete else rows[:_MAX_DESCRIBED]
         yield from (one.finding() for one in shown)
         if rest := list(dict.fromkeys(one.policy for one in rows[len(shown) :])):
