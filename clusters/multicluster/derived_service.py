@@ -4,7 +4,8 @@ The Service has no selector; kube-proxy routes it through the imported slices th
 The ServiceImport owns it. Allocated IPs and families are never changed, except to request a second
 family when the winning export is dual-stack. A selector or external address added by another client
 is removed, because it would redirect traffic. ``trafficDistribution`` is never set: it has no
-effect without zone hints, and each API server version accepts different values.
+effect without zone hints, and each API server version accepts different values. A value that
+an admission policy sets causes no write.
 
 A headless import has a headless derived Service. It exists only for DNS: a reverse lookup of an
 imported pod returns a name under this Service, and clients expect that name to resolve.
@@ -155,7 +156,7 @@ def _normalized(spec: Manifest) -> list[object]:
         config,
         spec.get("internalTrafficPolicy") or "Cluster",
         spec.get("ipFamilyPolicy"),
-        *(spec.get(name) or None for name in ("trafficDistribution", *_NEVER_WRITTEN)),
+        *(spec.get(name) or None for name in _NEVER_WRITTEN),
     ]
 
 

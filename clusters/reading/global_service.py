@@ -95,7 +95,7 @@ def _obstacles(spec: Manifest, annotations: Mapping[str, str]) -> Iterator[Remar
         yield Remark(
             "RemoteEndpointsExcluded",
             "External traffic cannot fail over: externalTrafficPolicy Local excludes the endpoints "
-            "of other clusters. Set it to Cluster.",
+            "of other clusters, and can make kube-vip withdraw the address. Set it to Cluster.",
         )
     if spec.get("publishNotReadyAddresses") is True:
         yield publishes_not_ready("this Service")

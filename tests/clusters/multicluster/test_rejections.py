@@ -11,14 +11,13 @@ NO_IPV6 = (
 
 
 @pytest.mark.parametrize("value", ["PreferClose", "PreferSameZone", "PreferSameNode"])
-def test_traffic_distribution_is_set_on_the_import_and_removed_from_the_derived_service(value):
+def test_traffic_distribution_is_set_on_the_import_and_tolerated_on_the_derived_service(value):
     server, exports = ImportStore(), {"mesa": export(trafficDistribution=value)}
     server.sync(exports)
     assert server.of("ServiceImport")["spec"]["trafficDistribution"] == value
     assert "trafficDistribution" not in server.of("Service")["spec"]
     server.of("Service")["spec"]["trafficDistribution"] = value
-    assert server.sync(exports) == ["update Service"]
-    assert "trafficDistribution" not in server.of("Service")["spec"]
+    assert server.sync(exports) == []
 
 
 def test_an_import_uses_another_exports_ip_family_if_the_cluster_rejects_the_first():
