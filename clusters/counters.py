@@ -17,6 +17,7 @@ class Count(Enum):
             "gone",
             "line_too_long",
             "not_found",
+            "outage",
             "start",
             "too_large_version",
             "watch_useless",

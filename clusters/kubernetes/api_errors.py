@@ -37,6 +37,7 @@ _FORBIDDEN = 403
 _NOT_FOUND = 404
 _CONFLICT = 409
 _SERVER_ERRORS = 500
+_GATEWAY_ERRORS = frozenset({502, 503, 504})
 _REDIRECTS = range(300, 400)
 _REPEATABLE = frozenset({408, 421, 425})
 """Request Timeout, Misdirected Request and Too Early."""
@@ -92,6 +93,11 @@ class ApiStatus:
     def misrouted(self) -> bool:
         """Whether a proxy did not forward the request, so that a new connection may succeed."""
         return self.code in _REDIRECTS or self.code in _REPEATABLE
+
+    @property
+    def is_gateway_error(self) -> bool:
+        """Whether a proxy found no API server, whose own errors have a reason."""
+        return self.code in _GATEWAY_ERRORS and not self.reason
 
     @property
     def transient(self) -> bool:
@@ -335,6 +341,13 @@ def silent(resource: Resource, age: float) -> Trouble:
     """Describe a watch that has neither delivered data nor closed in time."""
     cure = "check the API server and any proxy in front of it; the agent will reopen the watch"
     return Trouble("watch_silent", f"{resource.name}: no watch data received for {age:.0f} s", cure)
+
+
+def unconfirmed(resource: Resource, cause: str) -> Trouble:
+    """Describe a watch that may miss changes although its API server accepts it."""
+    message = f"{resource.name}: the API server did not confirm that the watch is current: {cause}"
+    cure = "check each API server's load and its connection to etcd; the agent will reconnect"
+    return Trouble("watch_silent", message, cure)
 
 
 def lease_error_of(verb: str, where: str, status: ApiStatus) -> ClusterError:

@@ -182,7 +182,8 @@ class ApiSession:
         """Open a watch and yield an iterator over its raw chunks.
 
         The iterator raises :class:`StreamBrokenError` if the stream is interrupted, and stops
-        normally if the server closes it.
+        normally if the server closes it. Afterwards this session uses new connections, so that a
+        load balancer can choose another API server. Other sessions keep theirs.
         """
         try:
             async with Deadline(self._clock, self._clock.monotonic() + self._response_timeout):
@@ -193,6 +194,12 @@ class ApiSession:
             yield _chunks(response)
         finally:
             response.close()
+            self.reconnect()
+
+    def reconnect(self) -> None:
+        """Send later requests on new connections. Requests in flight continue."""
+        if self._pool is not None:
+            self._pool.retire_connections()
 
     def _timeout_error(self, method: str, path: str) -> ApiUnreachableError:
         text = f"{method} {path}: no response within {self._response_timeout:.0f} s"
@@ -225,8 +232,8 @@ class ApiSession:
         finally:
             response.close()
         status = status_of_response(response.status, response.headers, body)
-        if status.misrouted and self._pool is not None:
-            self._pool.retire_connections()
+        if status.misrouted:
+            self.reconnect()
         raise ApiRefusedError(status)
 
     async def _send(self, route: ConnectionSettings, request: _Request) -> aiohttp.ClientResponse:

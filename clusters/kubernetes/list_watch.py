@@ -1,11 +1,11 @@
-"""The list-watch state machine for one resource (rules W1 to W13).
+"""The list-watch state machine for one resource (rules W1 to W13, and W17).
 
 It starts with a full list, then watches from that resourceVersion and resumes each watch where the
-last one ended. It relists only if the version expired, the stream is unreliable or an audit is due.
-After other errors it backs off and resumes from the same version.
+last one ended. It relists only if the version expired, the server was down or restored, the stream
+is unreliable or an audit is due. After other errors it backs off and resumes from the same version.
 
-Invariants: versions are compared only for equality, and a watch never starts from None, "0" or a
-computed maximum. A list is applied only after its last page. A Status is never treated as an
+Invariants: the order of versions can only cause a list, and a watch never starts from None, "0" or
+a computed maximum. A list is applied only after its last page. A Status is never treated as an
 object. The reflector does all I/O: it runs each step and reports the result.
 """
 
@@ -27,9 +27,11 @@ from clusters.kubernetes.api_errors import (
     silent,
     status_of,
     too_long,
+    unconfirmed,
     unwatchable,
 )
 from clusters.kubernetes.back_off import BackOff, JitterSource
+from clusters.kubernetes.freshness import CHECK_SECONDS, Freshness, is_rewound
 from clusters.kubernetes.list_steps import (
     Listing,
     ListPage,
@@ -80,6 +82,8 @@ class ListWatch:
         self._settings = settings
         self._server = server
         self._backoff = BackOff(settings, rng)
+        self._freshness = Freshness(settings)
+        self._outages = server.outages
         self._rng = rng
         self._served = 0
         self._missing_rounds = 0
@@ -148,11 +152,19 @@ class ListWatch:
         age = self.last_event_age(now) or 0.0
         if stalled or age > overdue:
             return silent(self.resource, now - self._current_at if self.served else age)
+        if self.served and self._freshness.is_doubted:
+            return unconfirmed(self.resource, self._freshness.cause)
+        if self.served and self._reason in {Relist.OUTAGE, Relist.TOO_LARGE_VERSION}:
+            return unconfirmed(self.resource, "it was down or restored, and a list is pending")
         return None
 
     def outdated_seconds(self, now: float) -> float | None:
         """During an error, return the seconds since the cached objects were known to be current."""
-        return now - self._current_at if self.served and self.trouble(now) is not None else None
+        if self._listed_at is None or not self.served or self.trouble(now) is None:
+            return None
+        if self._freshness.is_doubted:
+            return now - max(self._freshness.confirmed_at, self._listed_at)
+        return now - self._current_at
 
     def _is_long_lived(self, now: float) -> bool:
         return now - self._began >= self._settings.short_seconds
@@ -169,7 +181,10 @@ class ListWatch:
         self._began = now
         path = self.resource.path(self.served_version)
         if self._reason is None and self._version is not None:
+            self._watch_seconds = self._freshness.watch_seconds(self._watch_seconds)
             return OpenWatch(path, watch_query(self._version, self._watch_seconds))
+        if self._token is None:
+            self._outages = self._server.outages
         return ListPage(path, list_query(self._page_items, self._token))
 
     def reset_back_off(self) -> None:
@@ -178,7 +193,9 @@ class ListWatch:
         self._backoff.reset()
 
     def _relist_if_due(self, now: float) -> None:
-        if now >= self._relist_at:
+        if self._outages != self._server.outages:
+            self._relist(Relist.OUTAGE)
+        elif now >= self._relist_at:
             self._relist(Relist.LINE_TOO_LONG)
         elif now >= self._audit_at:
             self._relist(Relist.AUDIT)
@@ -209,6 +226,8 @@ class ListWatch:
         if page is None or self._repeats_page(page):
             self.unreadable(now)
             return None
+        if self._token is None and now - self._began <= CHECK_SECONDS:
+            self._freshness.confirmed(now)
         self._add_items(page.items)
         self._list_version = self._list_version or page.version
         self._token = page.token
@@ -266,6 +285,33 @@ class ListWatch:
         else:
             self._page_items = self._page_items // 2
 
+    # ---- checks --------------------------------------------------------------------------------
+
+    def needs_check(self, now: float) -> bool:
+        """Whether the server must show that it is up to date before the next watch or relist."""
+        return self.served and self._freshness.is_due(now)
+
+    def checked(self, document: Any, now: float) -> None:
+        """Process the response to a check. Its objects are never applied."""
+        if (page := page_of(document, self.resource)) is None:
+            self.check_failed("the response is not a list", now)
+            return
+        self._freshness.confirmed(now)
+        if is_rewound(page.version, self._version or ""):
+            self._relist(Relist.TOO_LARGE_VERSION)
+
+    def check_refused(self, status: ApiStatus, now: float) -> None:
+        """Record a rejected check. The watch reports any error that concerns it too."""
+        self.check_failed(str(status), now)
+        if status.is_server_wide and not status.too_large:
+            self.refused(status, now)
+            self._freshness.postpone(self._server.not_before)
+
+    def check_failed(self, cause: str, now: float) -> None:
+        """Record a check without a prompt and valid response."""
+        self.counters[Series(Count.ERRORS, "watch_silent")] += 1
+        self._freshness.failed(cause, now)
+
     # ---- errors --------------------------------------------------------------------------------
 
     def refused(self, status: ApiStatus, now: float, *, in_stream: bool = False) -> None:
@@ -274,6 +320,10 @@ class ListWatch:
         watching = self._reason is None
         verb = "watch" if watching else "list"
         trouble = refusal(self.resource, verb, status, in_stream=in_stream)
+        if watching and status.is_gateway_error and not in_stream:
+            self._server.outages += 1
+        if status.too_large:
+            self._reset_list()  # A restored server cannot continue an earlier list.
         if status.gone:
             self._gone(trouble, now)
         elif status.too_large and self._reason is None:
@@ -326,7 +376,12 @@ class ListWatch:
             self._fail("not_found", None if self.resource.optional else trouble, now)
 
     def unreachable(self, error: ClusterError, now: float) -> None:
-        """Record a request that did not get a complete response."""
+        """Record a request that did not get a complete response.
+
+        A failed list is no outage, or one slow resource would make all others list again.
+        """
+        if self._reason is None:
+            self._server.outages += 1
         self._fail_server(failure(self.resource, error), now, 0.0)
         self._open = False
 

@@ -25,6 +25,7 @@ from clusters.kubernetes.client import (
     ResponseTooLargeError,
     StreamBrokenError,
 )
+from clusters.kubernetes.freshness import CHECK_QUERY, CHECK_SECONDS
 from clusters.kubernetes.list_steps import Listing, ListPage, OpenWatch, Relist, Wait
 from clusters.kubernetes.list_watch import ListWatch
 from clusters.kubernetes.objects import Resource, WatchSettings
@@ -87,6 +88,8 @@ class Reflector:
             match step:
                 case Wait():
                     await self._wait(step.until)
+                case ListPage() | OpenWatch() if self.machine.needs_check(self._now):
+                    await self._check(session, step.path)
                 case ListPage():
                     async with self._lists:
                         await self._list(session)
@@ -122,6 +125,7 @@ class Reflector:
             try:
                 document = await session.call("GET", step.path, query=step.query, limit=limit)
             except ApiRefusedError as error:
+                session.reconnect()
                 self.machine.refused(error.status, self._now)
             except ResponseTooLargeError:
                 self.machine.page_too_large(self._now)
@@ -144,6 +148,25 @@ class Reflector:
             _log.warning("watch_history_rewound", resource=name, reason=reason.value)
         _log.debug("listed", resource=name, reason=reason.value, items=len(listing.items))
 
+    async def _check(self, session: ApiSession, path: str) -> None:
+        """Make a consistent read, and keep its connection for the next request if it succeeds."""
+        limit = self._settings.page_bytes
+        try:
+            async with Deadline(self._clock, self._now + CHECK_SECONDS):
+                document = await session.call("GET", path, query=CHECK_QUERY, limit=limit)
+        except TimeoutError:
+            self.machine.check_failed(f"no response within {CHECK_SECONDS} s", self._now)
+        except ApiRefusedError as error:
+            self.machine.check_refused(error.status, self._now)
+        except (InvalidResponseError, ResponseTooLargeError) as error:
+            self.machine.check_failed(error.message, self._now)
+        except ClusterError as error:
+            self.machine.unreachable(error, self._now)
+        else:
+            self.machine.checked(document, self._now)
+            return
+        session.reconnect()
+
     async def _watch(self, session: ApiSession, step: OpenWatch) -> None:
         decoder = WatchDecoder(self._settings.line_bytes)
         try:
@@ -154,6 +177,7 @@ class Reflector:
         except TimeoutError:
             self.machine.timed_out(self._now)
         except ApiRefusedError as error:
+            session.reconnect()
             self.machine.refused(error.status, self._now)
         except StreamBrokenError as error:
             _log.debug("watch_broken", resource=self.machine.resource.name, detail=str(error))

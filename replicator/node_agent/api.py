@@ -40,6 +40,10 @@ class _OneObject(ListWatch):
         self._path = object_path(_CONFIG_MAPS, namespace)
         self._selector = {"fieldSelector": f"metadata.name={name}"}
 
+    def needs_check(self, now: float) -> bool:  # noqa: ARG002 - overrides
+        """Orders expire unless they are renewed, so an outdated view closes no connection."""
+        return False
+
     def step(self, now: float) -> Wait | ListPage | OpenWatch:
         step = super().step(now)
         if isinstance(step, Wait):

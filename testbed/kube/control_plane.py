@@ -10,8 +10,8 @@ The audit log records its requests.
 from __future__ import annotations
 
 import secrets
-from collections.abc import Sequence
-from contextlib import AsyncExitStack
+from collections.abc import AsyncIterator, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
@@ -98,7 +98,8 @@ class ControlPlane:
         self._etcd_health = self._api(f"http://127.0.0.1:{etcd}", "")
         self._manager_health = self._api(f"https://127.0.0.1:{manager}", "")
         self.etcd = self._etcd(etcd, etcd_peer)
-        self.apiserver = self._apiserver(server, etcd)
+        self.etcd_port = etcd
+        self.apiserver = self._apiserver("apiserver", server, etcd, self.admin)
         self.controller_manager = self._controller_manager(manager)
 
     async def __aenter__(self) -> Self:
@@ -126,6 +127,19 @@ class ControlPlane:
     def programs(self) -> tuple[Program, Program, Program]:
         """The three programs in startup order."""
         return self.etcd, self.apiserver, self.controller_manager
+
+    @asynccontextmanager
+    async def second_apiserver(self, etcd_port: int) -> AsyncIterator[int]:
+        """Run another API server, which reaches etcd at ``etcd_port``, and yield its port."""
+        port = self._ports.take()
+        address = f"{self.server.rpartition(':')[0]}:{port}"
+        async with self._api(address, self._credentials.admin_token) as api:
+            program = self._apiserver("second-apiserver", port, etcd_port, api)
+            await program.start()
+            try:
+                yield port
+            finally:
+                await program.kill()
 
     async def create_namespace(self, name: str) -> None:
         """Create a namespace and wait until pods can be created in it."""
@@ -227,10 +241,10 @@ class ControlPlane:
             health=(self._etcd_health, "/health"),
         )
 
-    def _apiserver(self, port: int, etcd_port: int) -> Program:
+    def _apiserver(self, name: str, port: int, etcd_port: int, api: Api) -> Program:
         files: Credentials = self._credentials
         return self._program(
-            "apiserver",
+            name,
             self.built.apiserver,
             {
                 "etcd-servers": f"http://127.0.0.1:{etcd_port}",
@@ -256,7 +270,7 @@ class ControlPlane:
                 "audit-log-maxsize": 10_000,
                 "profiling": "false",
             },
-            health=(self.admin, "/readyz"),
+            health=(api, "/readyz"),
         )
 
     def _controller_manager(self, port: int) -> Program:

@@ -140,6 +140,8 @@ class ApiServer:
         if selector := query.get("labelSelector"):
             label = tuple(selector.split("="))
             items = [one for one in items if label in one["metadata"].get("labels", {}).items()]
+        if query.get("limit") == "1":
+            items = items[:1]
         metadata = {"resourceVersion": str(self._store.version)}
         return _Response(200, {"kind": "List", "metadata": metadata, "items": items})
 

@@ -111,7 +111,9 @@ class MemoryApi:
             namespace, rest = rest[1], rest[2:]
         plural, name = rest[0], rest[1] if len(rest) > 1 else None
         if plural in self.scripted and name is None and exchange.method == "GET":
-            return False
+            if exchange.is_check:
+                exchange.answer({"metadata": {"resourceVersion": "current"}, "items": []})
+            return exchange.is_check
         if plural in self.not_served:
             exchange.answer_bytes(b"404 page not found\n", 404)
         elif exchange.method != "GET":

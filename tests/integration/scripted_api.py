@@ -41,6 +41,11 @@ class Exchange:
         return self.query.get("watch") == "true"
 
     @property
+    def is_check(self) -> bool:
+        """Whether this is the read with which the client checks the server before a watch."""
+        return "timeout" in self.query
+
+    @property
     def token(self) -> str | None:
         return self.headers.get("Authorization")
 

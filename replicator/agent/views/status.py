@@ -145,11 +145,12 @@ def _health(kind: str, cluster: Cluster | None) -> SideRow:
     resources: list[ResourceRow] = [
         {
             "name": resource.name,
-            "synced": resource.synced,
+            "synced": resource.synced and resource.outdated_seconds is None,
             "last_event_age_seconds": resource.last_event_age,
             "error": resource.error,
         }
         for resource in health.resources
     ]
     counters = dict(sorted(health.counters.items()))
-    return {"kind": kind, "synced": health.synced, "resources": resources, "counters": counters}
+    synced = health.synced and all(one.outdated_seconds is None for one in health.resources)
+    return {"kind": kind, "synced": synced, "resources": resources, "counters": counters}

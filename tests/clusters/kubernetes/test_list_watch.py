@@ -407,7 +407,7 @@ def test_error_responses_to_a_watch_do_not_reset_how_long_the_cache_is_outdated(
 ) -> None:
     driver.watching()
     for _ in range(5):
-        driver.machine.refused(ApiStatus(503), driver.now)
+        driver.machine.refused(ApiStatus(503, "ServiceUnavailable"), driver.now)
         driver.expect_watch()
 
     assert driver.machine.outdated_seconds(driver.now) == driver.now
@@ -580,7 +580,7 @@ def test_429_5xx_and_401_on_a_watch_do_not_trigger_a_relist(driver: Driver) -> N
     driver.list()
     for code in (429, 500, 503, None, 401) * 2:
         assert driver.expect_watch() == "500"
-        driver.machine.refused(ApiStatus(code), driver.now)
+        driver.machine.refused(ApiStatus(code, "FromTheApiServer"), driver.now)
 
 
 def test_a_watch_cut_by_a_proxy_resumes_within_a_second(driver: Driver) -> None:
@@ -758,7 +758,7 @@ def test_version_too_large_on_a_list_only_backs_off(driver: Driver) -> None:
 
 
 @pytest.mark.covers("EC13")
-def test_watchers_share_one_backoff_in_an_outage_and_resume_without_lists() -> None:
+def test_watchers_share_one_backoff_in_an_outage_and_then_list_once() -> None:
     rng = Random(3)
     server = BackOff(SETTINGS, rng)
     watchers = [Driver(server=server) for _ in range(50)]
@@ -773,14 +773,15 @@ def test_watchers_share_one_backoff_in_an_outage_and_resume_without_lists() -> N
         rounds += 1
         for watcher in watchers:
             watcher.now = now
-            assert isinstance(watcher.machine.step(now), OpenWatch)
+            assert isinstance(watcher.machine.step(now), OpenWatch if rounds == 1 else ListPage)
         for watcher in watchers:
             watcher.machine.unreachable(ClusterUnavailableError("refused"), now + 0.01)
 
     assert rounds <= 15
     for watcher in watchers:
-        assert watcher.watch() == "500"
-        assert watcher.relists(Relist.GONE) == 0
+        watcher.list("600")
+        assert watcher.watch() == "600"
+        assert watcher.relists(Relist.OUTAGE) == 1
 
 
 def test_a_failing_resource_delays_others_only_on_a_401() -> None:
@@ -887,3 +888,77 @@ def test_a_removed_and_reinstalled_crd_is_relisted() -> None:
     assert driver.machine.served
     assert driver.reason() is None
     assert driver.watch() == "9"
+
+
+# ---- restored and lagging servers ------------------------------------------------------------
+
+
+def test_an_outage_that_one_watch_meets_makes_every_resource_list_once(driver):
+    other = Driver(SERVICE_EXPORTS, server=driver.server).watching()
+    driver.watching().machine.unreachable(ClusterUnavailableError("refused"), driver.now)
+    other.machine.ended(other.now, clean=True)
+    for one in (driver, other):
+        one.machine.reset_back_off()
+        one.expect_list()
+        assert one.machine.outdated_seconds(one.now) is not None
+        assert one.list("20").reason is Relist.OUTAGE
+        assert (one.watch(), one.reason()) == ("20", None)
+
+
+def test_a_failed_list_makes_no_other_resource_list(driver):
+    other = Driver(SERVICE_EXPORTS, server=driver.server).watching()
+    driver.expect_list()
+    driver.machine.unreachable(ClusterUnavailableError("timeout"), driver.now)
+    assert other.expect_watch() == "500"
+
+
+@pytest.mark.parametrize(("reason", "step"), [("", ListPage), ("ServiceUnavailable", OpenWatch)])
+def test_a_503_is_an_outage_only_if_it_comes_from_a_proxy(driver, reason, step):
+    driver.watching().machine.refused(ApiStatus(503, reason), driver.now)
+    assert isinstance(driver.action(), step)
+
+
+@pytest.mark.parametrize(
+    ("version", "lists"),
+    [("99", True), ("499", True), ("500", False), ("1000", False), ("a", False)],
+)
+def test_a_check_causes_a_list_only_if_the_version_went_back(driver, version, lists):
+    driver.watching().machine.checked(listing(version), driver.now)
+    assert isinstance(driver.action(), ListPage) == lists
+    assert driver.machine.version == "500"
+
+
+def test_two_failed_checks_outdate_the_view_and_shorten_watches_until_one_passes(driver):
+    machine = driver.watching().machine
+    machine.ended(driver.now, clean=True)
+    machine.check_failed("timeout", driver.now)
+    assert driver.reason() is None
+    for seconds in (5, 10, 20):
+        assert machine.needs_check(driver.now)
+        machine.check_failed("timeout", driver.now)
+        assert not machine.needs_check(driver.now)
+        assert driver.action().query["timeoutSeconds"] == str(seconds)
+        assert driver.watch() == "500"
+        driver.now += seconds
+        driver.event(Bookmark("500"))
+        machine.ended(driver.now, clean=True)
+        assert machine.outdated_seconds(driver.now) == driver.now
+    machine.checked(listing("600"), driver.now)
+    assert (driver.watch(), driver.reason()) == ("500", None)
+
+
+def test_throttled_checks_wait_as_asked_and_do_not_prevent_the_watch(driver):
+    machine = driver.watching().machine
+    for _ in range(2):
+        machine.check_refused(ApiStatus(429, retry_after=8), driver.now)
+        driver.expect_watch()
+        assert driver.waited >= 8
+    assert not machine.needs_check(driver.now)
+
+
+@pytest.mark.parametrize(("seconds", "needed"), [(2.4, False), (2.6, True)])
+def test_only_a_prompt_list_replaces_the_check(driver, seconds, needed):
+    driver.expect_list()
+    driver.machine.page(listing("500"), seconds)
+    driver.machine.applied(seconds)
+    assert driver.machine.needs_check(seconds) == needed
