@@ -1,18 +1,11 @@
 """Runs the shell blocks of the getting-started guides on clusters that resemble kind's."""
 
-import os
-import re
-import subprocess
-import sys
-from pathlib import Path
-
 import pytest
 
-from replicator import __version__
 from testbed.install import outages, workload
-from testbed.install.clusters import IMAGE, NAMESPACE, RESTRICTED, ROOT, in_parallel
-from testbed.kube.tools import helm
+from testbed.install.clusters import NAMESPACE, RESTRICTED, ROOT, in_parallel
 
+from .guides import run_blocks, shell_blocks
 from .releases import CRDS, uninstall
 
 pytestmark = [
@@ -27,7 +20,7 @@ def commands(page, *skipped):
     """Return a guide's shell blocks, except those under headings that start with ``skipped``."""
     text = (ROOT / "docs/getting-started" / page).read_text(encoding="utf-8")
     sections = [one for one in text.split("\n## ") if not one.startswith(skipped)]
-    return re.findall(r"^```sh\n(.*?)^```", "\n".join(sections), re.DOTALL | re.MULTILINE)
+    return shell_blocks("\n".join(sections))
 
 
 @pytest.fixture
@@ -61,23 +54,9 @@ def test_the_guides_commands_install_the_agents_and_fail_over(fresh, tmp_path):
         *commands("install.md", "1. Install", "2. Build"),
         *commands("first-failover.md"),
     ]
-    for name in ("deploy", "examples"):
-        (tmp_path / name).symlink_to(ROOT / name)
-    path = f"{Path(sys.executable).parent}:{helm().parent}:{os.environ['PATH']}"
-    variables = {"KUBECONFIG": str(fresh), "PATH": path, "REPOSITORY": IMAGE, "TAG": __version__}
-    done = subprocess.run(
-        ["/bin/bash", "-euc", "".join(script)],
-        cwd=tmp_path,
-        env=os.environ | variables,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        text=True,
-        check=False,
-    )
-    sys.stdout.write(done.stdout)
-    assert done.returncode == 0
-    joined = done.stdout.partition("stored the certificate")[2].partition("replicator-tls   ")[0]
+    output = run_blocks(script, tmp_path, fresh)
+    joined = output.partition("stored the certificate")[2].partition("replicator-tls   ")[0]
     assert "for a first install" in joined
     assert "warning" not in joined
     for line in ("east has no ready endpoints", "west is unreachable", "exit status 1"):
-        assert line in done.stdout
+        assert line in output
