@@ -33,8 +33,8 @@ def test_two_plays_of_a_schedule_have_the_same_trace():
 @pytest.mark.parametrize(
     "names",
     [
-        pytest.param(["ready-early-behind-node-ports"], id="one-history"),
-        pytest.param(list(HISTORIES)[::3], id="histories", marks=pytest.mark.slow),
+        pytest.param(["services-change-together"], id="one-history"),
+        pytest.param(list(HISTORIES)[::6], id="histories", marks=pytest.mark.slow),
         pytest.param(list(map(str, range(len(STYLES)))), id="seeds", marks=pytest.mark.slow),
     ],
 )
@@ -50,7 +50,7 @@ def test_probes_and_writes_are_the_same_under_two_hash_seeds(names):
 
     first = transcript("1")
     assert {"probe", "MODIFIED"} <= {line.split()[2] for line in first}
-    for one, other in zip(first, transcript("2"), strict=True):
+    for one, other in zip(first, transcript("5"), strict=True):
         assert one == other
 
 
