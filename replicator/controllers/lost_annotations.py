@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
+from clusters.fairness import in_turns
 from clusters.names import Reference
 from clusters.problem import Problem
 from replicator.units import listed
@@ -125,12 +126,9 @@ class LostAnnotations:
         """Return what the next leader needs. Namespaces take turns up to the limit."""
         self._expire()
         if self._saved is None:
-            turns, ranked = Counter[str](), []
             # ServiceImports come before Services, because their annotations route traffic.
-            for row in sorted(self._rows(), reverse=True):
-                turns[row.namespace] += 1
-                ranked.append((turns[row.namespace], row))
-            self._saved = tuple(row for _, row in sorted(ranked)[:SAVED_LIMIT])
+            ranked = in_turns(sorted(self._rows(), reverse=True), lambda row: row.namespace)
+            self._saved = tuple(ranked[:SAVED_LIMIT])
         return self._saved
 
     def _rows(self) -> Iterator[SavedAnnotation]:
