@@ -42,6 +42,7 @@ async def delete_pod(cluster):
     shutil.rmtree(cluster.config.parent / settings(cluster)["state"])
 
 
+@pytest.mark.covers("PM36")
 async def test_a_restored_copy_stays_refused_by_a_new_pod_until_it_is_admitted(own_clusters):
     fjord, mesa, copy = own_clusters
     await delete_pod(copy)
