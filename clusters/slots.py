@@ -98,6 +98,8 @@ class Slots:
         held, urgent, bulk = self._held(priority)
         if len(held) > 1 and urgent[namespace] and held[namespace] >= _HELD_PER_FREE * free:
             return False
+        if len(held) > 1 and self._is_reserved(priority, is_first=not urgent[namespace]):
+            return False
         step = min(ceil(ceiling * _RESERVED), ceiling // 2)
         bounds = [(urgent, limit), (held, ceiling - min(step * priority, ceiling // 2))]
         if priority is Priority.BULK:
@@ -107,6 +109,16 @@ class Slots:
             and urgent[namespace] < self._limit(priority, now, namespace)
             and all(self._load(keys, bound, namespace) < bound for keys, bound in bounds)
         )
+
+    def _is_reserved(self, priority: Priority, *, is_first: bool) -> bool:
+        """Whether routine work has all the slots that it may have, in all namespaces together.
+
+        It leaves the last one to failovers, and the one before to a namespace's first key.
+        """
+        if priority < Priority.LIVE:
+            return False
+        routine = sum(n for flow, n in self._in_flight.items() if flow.priority >= Priority.LIVE)
+        return self._shared.ceiling - routine <= (1 if is_first else 2)
 
     def _held(self, priority: Priority) -> list[Counter[str | None]]:
         """Count each namespace's keys: all, those at least this urgent, and those of bulk work."""

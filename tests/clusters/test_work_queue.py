@@ -454,3 +454,30 @@ def test_retry_now_releases_delayed_keys_and_resets_their_backoff() -> None:
     queue.retry("a")
     clock.advance(10)
     assert ready(queue) == ["a"]
+
+
+def _with_hanging_namespaces(ceiling: int, namespaces: int) -> WorkQueue:
+    """Let one namespace after another start all it can, at a limit that has reached the ceiling."""
+    queue = WorkQueue(FakeClock(), concurrency=Concurrency(ceiling))
+    queue.concurrency.limit = ceiling
+    for team in range(namespaces):
+        for number in range(ceiling):
+            queue.add(ServiceKey(f"ci{team}", f"app{number}"), "ab"[number % 2], Priority.LIVE)
+        while _fetch(queue):
+            pass
+    return queue
+
+
+@pytest.mark.parametrize("priority", [Priority.RESTORE, Priority.REROUTE])
+@pytest.mark.parametrize("namespaces", [1, 2, 3, 8])
+@pytest.mark.parametrize("ceiling", [8, 16, 32])
+def test_hanging_routine_writes_leave_a_slot_for_a_failover(ceiling, namespaces, priority):
+    queue = _with_hanging_namespaces(ceiling, namespaces)
+    queue.add(ServiceKey("shop", "cart"), "a", priority)
+    assert _fetch(queue) == "shop/cart"
+
+
+def test_two_hanging_namespaces_leave_a_slot_for_a_routine_write():
+    queue = _with_hanging_namespaces(32, 2)
+    queue.add(ServiceKey("shop", "cart"), "a", Priority.LIVE)
+    assert _fetch(queue) == "shop/cart"
