@@ -21,6 +21,11 @@ class Silence:
         self._intervals: deque[float] = deque(maxlen=3)
         self._linked, self._closed_at = False, -inf
 
+    @property
+    def heard(self) -> float | None:
+        """When the last heartbeat came, or the wait for the first one began."""
+        return self._heard
+
     def note_link(self, now: float, *, linked: bool) -> None:
         """Record whether the direct connection to the remote agent is open.
 

@@ -135,3 +135,11 @@ def test_a_namespace_cannot_fill_the_checkpoint(failing, monkeypatch):
 def test_heavy_loss_on_the_path_still_excuses_the_pods_of_a_small_namespace(seed):
     path = lose(running(team(4, 12) | {CART: on_nodes(2, 1)}, seed), 0.6, seed).run(120)
     assert CART not in {scope.service for scope in path.ever_failing}
+
+
+@pytest.mark.parametrize(("earlier", "state"), [(0, "unreachable"), (20, "reachable")])
+def test_a_pod_that_died_before_its_agent_fell_silent_does_not_condemn_the_cluster(earlier, state):
+    path = running({CART: pods(10), OTHER: on_nodes(1, 1)}).fail(in_ci).run(earlier)
+    path.silent = True
+    assert path.run(40).states[-1] == state
+    assert path.fail().run(3).state == "unreachable"
