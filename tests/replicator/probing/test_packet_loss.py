@@ -7,6 +7,7 @@ from random import Random
 import pytest
 
 from clusters.model import Port
+from replicator.probing.result import Result
 from replicator.routing.model import Loss
 from tests.replicator.probing.test_service_reachability import (
     new_leader,
@@ -142,3 +143,15 @@ def test_cluster_that_returns_over_a_lossy_path_gets_no_verdict_on_its_nodes_or_
     path = SimulatedPath(services(6, size=2), probe_services=True, seed=seed).run(10)
     losing(path.fail().run(5), 0.5, seed).run(30)
     assert {scope.kind for scope in path.ever_failing} <= {"service"}
+
+
+@pytest.mark.parametrize(("result", "prompt"), [(Result.REFUSED, True), (Result.TIMEOUT, False)])
+def test_packet_loss_delays_the_verdict_on_a_silent_pod_but_not_on_a_refusing_one(result, prompt):
+    path = losing(SimulatedPath({CART: pods(12)}, probe_services=True).run(10), 0.6).run(30)
+    lossy, dead = path.answer, "10.1.0.1"
+    path.answer = lambda target: Result.ACCEPTED if target.address == dead else lossy(target)
+    path.run(11).probes.clear()
+    path.answer = lambda target: result if target.address == dead else lossy(target)
+    while not any(probe.target.address == dead for probe in path.probes):
+        path.run(0.25)
+    assert any(scope.address == dead for scope in path.run(7).monitor.path.set_aside) == prompt
