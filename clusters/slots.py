@@ -105,7 +105,7 @@ class Slots:
         if priority is Priority.BULK:
             bounds.append((bulk, max(limit // 4, _BULK_FLOOR)))
         return (
-            held[namespace] < ceiling - step
+            (held[namespace] < ceiling - step or not urgent[namespace])
             and urgent[namespace] < self._limit(priority, now, namespace)
             and all(self._load(keys, bound, namespace) < bound for keys, bound in bounds)
         )

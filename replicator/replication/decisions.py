@@ -378,7 +378,10 @@ class Decisions:
         cluster, known = decision.subject.cluster, {*self._known_clusters(), *self._members}
         if is_forgotten(decision):
             self.check_known(cluster)
-        elif decision.kind != MEMBER or looks_mistyped(cluster, known):
+            return
+        # An admission of a cluster that never connected may itself have been the slip.
+        former = {name for name, one in self._members.items() if one.epoch}
+        if decision.kind != MEMBER or looks_mistyped(cluster, self._seen_clusters() | former):
             raise unknown_cluster(cluster, known)
 
     def check_service(self, subject: Subject) -> None:
@@ -401,8 +404,10 @@ class Decisions:
 
     def _known_clusters(self) -> set[str]:
         admitted = (cluster for cluster in self._members if not self.forgotten(cluster))
-        peers = (*self._uids, *self._acknowledged, *self._remotes)
-        return {self._own.origin, *peers, *admitted, *self.written()}
+        return self._seen_clusters().union(admitted)
+
+    def _seen_clusters(self) -> set[str]:
+        return {self._own.origin, *self._uids, *self._acknowledged, *self._remotes, *self.written()}
 
     def is_new(self, cluster: str) -> bool:
         """Return whether a cluster is neither known nor forgotten."""

@@ -28,7 +28,7 @@ def unknown_cluster(name: str, known: Collection[str]) -> NotFoundError:
     """Build the error for a decision about an unknown cluster, with the way to announce one."""
     step = f"run `replicator admit {name}`"
     if looks_mistyped(name, known):
-        step = "add it to this agent's peers (config.peers in the chart)"
+        step = "add it to this agent's peers (config.peers in the chart) and restart the agent"
     suggestion = did_you_mean(name, sorted(known))
     start = f"{suggestion} If" if suggestion else "see replicator clusters; if"
     cure = f"{start} {name} has yet to join, first {step}"

@@ -481,3 +481,10 @@ def test_two_hanging_namespaces_leave_a_slot_for_a_routine_write():
     queue = _with_hanging_namespaces(32, 2)
     queue.add(ServiceKey("shop", "cart"), "a", Priority.LIVE)
     assert _fetch(queue) == "shop/cart"
+
+
+@pytest.mark.parametrize("ceiling", [2, 3, 4, 32])
+def test_a_namespaces_routine_writes_leave_a_slot_for_its_own_failover(ceiling):
+    queue = _with_hanging_namespaces(ceiling, 1)
+    queue.add(ServiceKey("ci0", "cart"), "a", Priority.RESTORE)
+    assert _fetch(queue) == "ci0/cart"

@@ -143,3 +143,15 @@ def test_a_pod_that_died_before_its_agent_fell_silent_does_not_condemn_the_clust
     path.silent = True
     assert path.run(40).states[-1] == state
     assert path.fail().run(3).state == "unreachable"
+
+
+def test_a_pod_that_dies_long_after_its_agent_does_not_condemn_the_cluster():
+    path = running({CART: pods(10), OTHER: on_nodes(1, 1)})
+    path.silent = True
+    assert path.run(30).fail(in_ci).run(30).states == ["reachable"]
+
+
+@pytest.mark.parametrize(("addresses", "state"), [(0, "unreachable"), (1, "reachable")])
+def test_pods_that_refuse_do_not_take_an_answering_address_with_them(addresses, state):
+    path = running(team(2, 2) | {CART: pods(addresses)}).fail(in_ci, Result.REFUSED)
+    assert path.run(30).states[-1] == state

@@ -28,9 +28,17 @@ def test_a_new_cluster_takes_a_weight_after_the_advised_admit(fjord, name):
 
 @pytest.mark.parametrize("name", ["msea", "mes", "messa", "nesa", "fjrod", "east1"])
 def test_admit_refuses_a_near_miss_unless_it_is_a_configured_peer(fjord, name):
-    submit_decision(fjord, MEMBER, Subject("mesa"), FORGOTTEN)
+    submit_decision(fjord, MEMBER, Subject("mesa"), FORGOTTEN, epoch=1)  # It had connected.
     with pytest.raises(NotFoundError, match=r"did you mean .*config\.peers"):
         submit_decision(fjord, MEMBER, Subject(name), ADMITTED)
     fjord.replica.expect_members([name], fjord.mesh.now)
     submit_decision(fjord, WEIGHT, Subject(name), 0)
     submit_decision(fjord, MEMBER, Subject(name), ADMITTED)
+
+
+@pytest.mark.parametrize("then", [ADMITTED, FORGOTTEN])
+def test_a_mistyped_admission_does_not_block_the_right_name(fjord, then):
+    for name, setting in (("nroth", ADMITTED), ("nroth", then), ("north", ADMITTED)):
+        submit_decision(fjord, MEMBER, Subject(name), setting)
+    weight = submit_decision(fjord, WEIGHT, Subject("north"), 0)
+    assert fjord.replica.decisions.rules.settings == {weight.topic: 0}
