@@ -15,7 +15,7 @@ steps:
 - 29 unready north service=db 4
 - 37 port east api at-once
 - 37.5 drain north api plain 4
-seed: 500032
+seed: 3
 node_ports:
 - west
 fallback: true
