@@ -17,26 +17,21 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from testbed.install import additions, workload, xds
+from testbed.install import additions, workload
 from testbed.install.clusters import Cluster, in_parallel
 from testbed.install.scenarios import restore, restore_all_zones
 from testbed.install.setups import SETUPS, installed_commit, kept_or_installed
 from testbed.install.traffic import Traffic, sending
 from testbed.kube import build
 from testbed.nodes.files import PROXY_SYNC_MS
-from testbed.waiting import wait_for
 
 from . import machine, outage_fleet, outage_goodput, outage_report, outage_stress, pages, render
 from .outage_report import CALM_SECONDS, STRESS, summarize
 from .outage_scenarios import FLEET_SCENARIOS, GOODPUT_SCENARIOS, SCENARIOS, Scenario, Stage
 from .results import Results
 
-_SETUP_OF = {name: scenario.setup for name, scenario in SCENARIOS.items()}
-_SETUP_OF |= dict.fromkeys((*GOODPUT_SCENARIOS, *FLEET_SCENARIOS, STRESS), "routed")
+_NAMES = (*SCENARIOS, *GOODPUT_SCENARIOS, *FLEET_SCENARIOS, STRESS)
 _BEFORE_SECONDS = 3.0
-_AFTER_SECONDS = 10.0
-"""The end of a fault must not cause a change of leader either."""
-_DOCTOR_PAUSE = 2.0
 
 
 def _watch(traffic: Traffic, scenario: Scenario, start: float, at_least: float) -> None:
@@ -48,40 +43,16 @@ def _watch(traffic: Traffic, scenario: Scenario, start: float, at_least: float) 
             return
 
 
-def _named_after(local: Cluster, scenario: Scenario, start: float) -> float | None:
-    while time.monotonic() < start + scenario.seconds:
-        if scenario.finding in local.findings():
-            return time.monotonic() - start
-        time.sleep(_DOCTOR_PAUSE)
-    return None
-
-
 def _run(clusters: Mapping[str, Cluster], scenario: Scenario, seconds: float) -> dict[str, Any]:
     """Apply a fault to healthy traffic. Time counts from just before the fault is applied."""
-    local, north = clusters[scenario.client], clusters["north"]
-    routes = workload.HEALTHY | additions.HEALTHY | {"local": {local.name}, xds.NAME: set(clusters)}
-    run: dict[str, Any] = {}
-    restore_all_zones(local, clusters.values())
-    with sending(local, scenario.services, limit=seconds + 900) as traffic:
-        restore(traffic, {name: routes[name] for name in scenario.services}, local)
-        if scenario.finding:  # An earlier scenario's finding must not count for this one.
-            wait_for(
-                lambda: scenario.finding not in local.findings(), "earlier findings to end", 180
-            )
-        before = local.leadership()
-        with scenario.fault(Stage(local, north, clusters["west"], traffic)) as start:
-            if scenario.finding:
-                run["named"] = _named_after(local, scenario, start)
-            else:
-                _watch(traffic, scenario, start, seconds)
+    east, routes = clusters["east"], workload.HEALTHY | additions.HEALTHY
+    restore_all_zones(east, clusters.values())
+    with sending(east, scenario.services, limit=seconds + 900) as traffic:
+        restore(traffic, {name: routes[name] for name in scenario.services}, east)
+        with scenario.fault(Stage(east, clusters["north"], clusters["west"])) as start:
+            _watch(traffic, scenario, start, seconds)
             requests = traffic.between(start - _BEFORE_SECONDS, time.monotonic())
-    run |= summarize(requests, start, workload.server_nodes(north))
-    if scenario.bystanders:
-        run["strays"] = outage_report.strays(requests, routes)
-    if scenario.keeps_leader:
-        time.sleep(_AFTER_SECONDS)
-        run["leader_changes"] = local.leadership().changes_since(before)
-    return run | {"success": outage_report.success(requests, start)}
+    return summarize(requests, start) | {"success": outage_report.success(requests, start)}
 
 
 def _stress(
@@ -131,7 +102,7 @@ def _measure(
 
 async def _on_clusters(options: argparse.Namespace, results: Results) -> None:
     with tempfile.TemporaryDirectory(prefix="replicator-outage-") as directory:
-        async with kept_or_installed(Path(directory), SETUPS[options.setup]) as clusters:
+        async with kept_or_installed(Path(directory), SETUPS["routed"]) as clusters:
             _measure(clusters, options, results)
 
 
@@ -140,7 +111,7 @@ def _options() -> argparse.Namespace:
         description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter
     )
     add = parser.add_argument
-    add("--scenario", action="extend", nargs="+", choices=_SETUP_OF, help="else all on routed pods")
+    add("--scenario", action="extend", nargs="+", choices=_NAMES, help="else all")
     add("--repetitions", type=int, default=5, help="runs of each fault")
     add("--seconds", type=float, default=0, help="minimum duration of each fault")
     add("--stress-minutes", type=float, default=60, help="0 skips the stress run")
@@ -149,10 +120,7 @@ def _options() -> argparse.Namespace:
     options = parser.parse_args()
     if options.repetitions < 1 or options.stress_minutes < 0 or options.longest_pause < 0.1:  # noqa: PLR2004
         parser.error("the minimums are --repetitions 1, --stress-minutes 0, --longest-pause 0.1")
-    options.scenario = options.scenario or [n for n, on in _SETUP_OF.items() if on == "routed"]
-    options.setup, *others = sorted({_SETUP_OF[name] for name in options.scenario})
-    if others:
-        parser.error("these scenarios need different clusters; run them separately")
+    options.scenario = options.scenario or _NAMES
     return options
 
 

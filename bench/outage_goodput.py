@@ -60,7 +60,7 @@ def run(clusters: Mapping[str, Cluster], scenario: GoodputScenario) -> dict[str,
 
         wait_for(is_steady, "all endpoints to serve the load", RECOVERY)
         before = east.leadership()
-        stage = Stage(east, clusters["north"], clusters["west"], traffic)
+        stage = Stage(east, clusters["north"], clusters["west"])
         with timed(scenario.fault(stage)) as start:
             requests = traffic.between(start, start + scenario.seconds)
             turned_off = sum(usage.last_change([address], start) > 0 for address in healthy)

@@ -10,7 +10,7 @@ from statistics import fmean
 from typing import Any
 
 from testbed.install.load import FAILED
-from testbed.install.traffic import Request, Routes
+from testbed.install.traffic import Request
 
 from . import outage_goodput_report, plots
 from .outage_scenarios import (
@@ -18,20 +18,18 @@ from .outage_scenarios import (
     GOODPUT_SCENARIOS,
     SCENARIOS,
     FleetScenario,
-    Scenario,
 )
 from .render import Cell, times
 from .results import Run, Runs
 
 NAME = "failover"
+FROM_TESTS = "failover-tests"
+"""The results of the installation tests, which the release check records."""
 STRESS = "stress"
 CALM_SECONDS = 5
 """A run may end after this long without a failure."""
-_HEADLINES = (
-    *("no-agent", "dark", "remote-zone", "dead-pod", "loss-50", "own-zone"),
-    *("fleet-node", "fleet-region"),
-)
-_PLOTTED = "dark", "pod-network", "remote-agents"
+_HEADLINES = (*SCENARIOS, "fleet-node", "fleet-region")
+_PLOTTED = "dark", "remote-zone", "loss-50"
 _ABSENCE = 60
 """A cluster with a third of the traffic misses this many requests in a row once in 10**10."""
 _ZONE_ABSENCE = 130
@@ -71,11 +69,6 @@ def summarize(
     }
 
 
-def strays(requests: Iterable[Request], routes: Routes) -> int:
-    """Count the connections that a cluster outside their Service's route answered."""
-    return sum(one.reply not in {FAILED, *routes[one.service]} for one in requests)
-
-
 def _absences(replies: Sequence[str], names: Iterable[str], length: int) -> int:
     return sum(
         not answered and len(list(run)) >= length
@@ -107,40 +100,14 @@ def _total(runs: Iterable[Mapping[str, Any]], *keys: str) -> int:
     return sum(run[key] for run in runs for key in keys)
 
 
-def _judge_failures(scenario: Scenario, runs: Sequence[Run]) -> _Judgement:
+def _judge_failures(worst: float | None, runs: Sequence[Run]) -> _Judgement:
     last = [run["last_failure"] for run in runs]
-    if scenario.worst == 0:
-        failed, target = _total(runs, "failed"), "no failure"
-        measured, met = f"{failed} of {_total(runs, 'requests'):,} connections failed", not failed
-    else:
-        measured = times(last, 2)
-        target = "traffic recovers" if scenario.worst is None else f"{scenario.worst} s worst"
-        met = scenario.worst is None or max(last) <= scenario.worst
-        if any(run["last_failure"] > run["seconds"] - 2 for run in runs):
-            measured, met = "still failing when a run ended", False
-        elif scenario.must_fail and not all(run["failed"] for run in runs):
-            measured, met = "a run's fault did not affect the client", False
-    for applies, what, keys in (
-        (scenario.keeps_routes, "failover", ("failovers", "zone_failovers")),
-        (scenario.bystanders, "moved connection", ("strays",)),
-        (scenario.keeps_leader, "leader change", ("leader_changes",)),
-    ):
-        if applies:
-            count = _total(runs, *keys)
-            measured, target = f"{measured}; {what}s: {count}", f"{target}; no {what}"
-            met = met and not count
-    return measured, target, met
-
-
-def _judge_finding(scenario: Scenario, runs: Sequence[Run]) -> _Judgement:
-    named = [run["named"] for run in runs]
-    if None in named:
-        measured, met = "not named when a run ended", False
-    else:
-        measured = times(named, 0)
-        met = max(named) <= scenario.worst
-    target = f"`doctor` names it within {scenario.worst} s"
-    return measured, target, met
+    target = "traffic recovers" if worst is None else f"{worst} s worst"
+    if any(run["last_failure"] > run["seconds"] - 2 for run in runs):
+        return "still failing when a run ended", target, False
+    if not all(run["failed"] for run in runs):
+        return "a run's fault did not affect the client", target, False
+    return times(last, 2), target, worst is None or max(last) <= worst
 
 
 def _judge_fleet(scenario: FleetScenario, runs: Sequence[Run]) -> _Judgement:
@@ -188,18 +155,25 @@ def cells(runs: Runs) -> Iterator[Cell]:
     for name, scenario in (SCENARIOS | FLEET_SCENARIOS | GOODPUT_SCENARIOS).items():
         if name not in runs:
             continue
-        table = "main-faults" if name in _HEADLINES else "other-faults"
+        table = "main-faults" if name in _HEADLINES else "large-faults"
         if name in GOODPUT_SCENARIOS:
-            table, judge = "goodput", outage_goodput_report.judge
+            table = "goodput"
+            measured, target, met = outage_goodput_report.judge(scenario, runs[name])
         elif name in FLEET_SCENARIOS:
-            judge = _judge_fleet
+            measured, target, met = _judge_fleet(scenario, runs[name])
         else:
-            judge = _judge_finding if scenario.finding else _judge_failures
-        measured, target, met = judge(scenario, runs[name])
+            measured, target, met = _judge_failures(scenario.worst, runs[name])
         yield Cell(table, scenario.title, measured, runs[name], target, met)
     if STRESS in runs:
         yield stress_cell(runs[STRESS])
         yield from _memory(runs[STRESS][-1])
+
+
+def cells_of_tests(runs: Runs) -> Iterator[Cell]:
+    """Compare the runs of the installation tests, which carry their titles and targets."""
+    for title, own in sorted(runs.items()):
+        measured, target, met = _judge_failures(own[0]["worst"], own)
+        yield Cell("other-faults", title, measured, own, target, met)
 
 
 def plot(runs: Runs) -> str:

@@ -29,9 +29,9 @@ def files() -> dict[Path, str]:
     parts, outages, fleets = (
         Results(RECORDED, one.NAME).runs for one in (report, outage_report, fleet_report)
     )
-    tables = render.tables(
-        [*report.cells(parts), *outage_report.cells(outages), *fleet_report.cells(fleets)]
-    )
+    cells = [*report.cells(parts), *outage_report.cells(outages), *fleet_report.cells(fleets)]
+    cells += outage_report.cells_of_tests(Results(RECORDED, outage_report.FROM_TESTS).runs)
+    tables = render.tables(cells)
     pages = {path: path.read_text(encoding="utf-8") for path in DOCS.glob("*.md")}
     marked = {found[2] for page in pages.values() for found in _TABLE.finditer(page)}
     if unmatched := marked ^ tables.keys():

@@ -28,13 +28,7 @@ SOLO, PAIR, BACKED, ORDERED = "solo", "pair", "backed", "ordered"
 PRIMARY = "primary"
 DATABASE, REMOTE_DATABASE = "database", "remote-database"
 DATABASES = {DATABASE: {CLIENT_CLUSTER}, REMOTE_DATABASE: {"north"}}
-HEALTHY = DATABASES | {
-    SOLO: workload.HEALTHY["spread"],
-    PAIR: {"c1", "c1b", "c2", "c3", "c3b"},
-    BACKED: {CLIENT_CLUSTER},
-    ORDERED: {"north"},
-    PRIMARY: {"north"},
-}
+HEALTHY = {PAIR: {"c1", "c1b", "c2", "c3", "c3b"}}
 LIMITED = "limited", "limited-backed"
 LIMITED_PODS = 2
 """The pods of each limited Service in each cluster."""

@@ -15,6 +15,8 @@ from .scenarios import timed
 
 SUPPLIED = "imported", BACKED, xds.NAME
 """The Services whose local endpoints come from the agent."""
+WITH_LEADER = 12
+"""The target in seconds for leaving a local zone that goes dark with the leader."""
 PROBE_LEAD = 6
 """Seconds in which the leader probes every Service in use and checkpoints its zones."""
 

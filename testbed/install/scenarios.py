@@ -16,7 +16,7 @@ from . import outages, workload
 from .additions import ORDERED
 from .clusters import NAMESPACE, RECOVERY, Cluster
 from .traffic import Routes, Traffic, sending
-from .workload import SCOPE, WEB
+from .workload import SCOPE
 
 WEBHOOK_LEAD = 20
 """Seconds of slow writes before the region goes dark, which is longer than a Lease lasts."""
@@ -54,11 +54,18 @@ def timed(fault: AbstractContextManager[object]) -> Iterator[float]:
 
 
 @contextmanager
-def pods_die_without_agents(local: Cluster) -> Iterator[float]:
-    """Kill the local pods while no local agent runs."""
-    with outages.agents_down(local), outages.server_killer(local) as kill_pods:
+def pods_die(local: Cluster) -> Iterator[float]:
+    """Kill the local pods."""
+    with outages.server_killer(local) as kill_pods:
         start = time.monotonic()
         kill_pods()
+        yield start
+
+
+@contextmanager
+def pods_die_without_agents(local: Cluster) -> Iterator[float]:
+    """Kill the local pods while no local agent runs."""
+    with outages.agents_down(local), pods_die(local) as start:
         yield start
 
 
@@ -141,20 +148,6 @@ def packets_to_region_are_lost(remote: Cluster, percent: int) -> AbstractContext
 def remote_zone_is_unreachable(remote: Cluster) -> AbstractContextManager[float]:
     """Disconnect the second zone of a region from other clusters. Its pods stay Ready."""
     return timed(faults.node_cut_off(remote.nodes[1]))
-
-
-@contextmanager
-def pods_terminate_while_isolated(local: Cluster, traffic: Traffic) -> Iterator[float]:
-    """Make all other regions unreachable, and then delete the local pods, which keep serving.
-
-    ``traffic`` must include ``spread``.
-    """
-    with outages.dark(local), outages.pods_not_replaced(local):
-        traffic.settles({"spread": {local.name}})
-        time.sleep(5)  # fallback endpoints are rewritten after those that carry traffic
-        start = time.monotonic()
-        local.kubectl(SCOPE, "delete", "pods", WEB, "--grace-period=600", "--wait=false")
-        yield start
 
 
 @contextmanager

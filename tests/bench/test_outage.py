@@ -5,7 +5,7 @@ from unittest.mock import ANY, MagicMock
 import pytest
 
 from bench import outage
-from bench.outage_report import cells, strays, success, summarize
+from bench.outage_report import cells, cells_of_tests, success, summarize
 from bench.results import RECORDED, Results
 from testbed.install.traffic import Request
 
@@ -21,18 +21,18 @@ def requests(failing, absent):
 @pytest.mark.parametrize(
     ("failing", "absent", "met"),
     [
-        (2, 15, [True, True, False, False]),
-        (6, 15, [False, False, False, False]),
-        (15, 15, [False, False, False, False]),
-        (0, 10, [False, False, False, False]),
-        (0, 0, [False, False, True, True]),
+        (2, 15, [True, False]),
+        (6, 15, [False, False]),
+        (15, 15, [False, False]),
+        (0, 10, [False, False]),
+        (0, 0, [False, True]),
     ],
 )
 def test_outage_targets_are_met_or_missed_according_to_failed_requests_and_moved_traffic(
     failing, absent, met
 ):
     run = result(**summarize(list(requests(failing, absent)), 100))
-    runs = {name: [run] for name in ("dark", "pod-network", "remote-agents", "stress")}
+    runs = {name: [run] for name in ("dark", "stress")}
     assert [row.met for row in cells(runs)] == met
 
 
@@ -47,15 +47,6 @@ def result(**changes):
     [
         ("no-agent", {"last_failure": 2.0}, True),
         ("no-agent", {"last_failure": 2.001}, False),
-        ("webhook-3s", {"last_failure": 11}, True),
-        ("webhook-3s", {"leader_changes": 1}, False),
-        ("blip", {"failed": 0, "last_failure": 0}, True),
-        ("blip", {"last_failure": 10.7}, False),
-        ("stops-listening", {"failed": 0, "strays": 0}, True),
-        ("stops-listening", {"failed": 0, "strays": 1}, False),
-        ("loss-20", {"named": 120}, True),
-        ("loss-20", {"named": 121}, False),
-        ("loss-20", {"named": None}, False),
         ("fleet-node", {"dead": 33, "left": 0, "unlisted": 10}, True),
         ("fleet-node", {"dead": 33, "left": 0, "unlisted": 10.1}, False),
         ("fleet-node", {"dead": 33, "left": 0, "unlisted": 5, "last_failure": 10.1}, False),
@@ -63,8 +54,6 @@ def result(**changes):
         ("fleet-node", {"dead": 33, "left": 0, "unlisted": 5, "failed": 0}, False),
         ("fleet-zone", {"dead": 33, "left": 0, "unlisted": 30}, True),
         ("fleet-zone", {"dead": 33, "left": 1, "unlisted": 5}, False),
-        ("terminating", {}, False),
-        ("terminating", {"failed": 0}, True),
         ("own-zone", {"last_failure": 60, "seconds": 80}, True),
         ("own-zone", {"last_failure": 79, "seconds": 80}, False),
     ],
@@ -89,8 +78,12 @@ def test_a_zone_without_traffic_counts_as_a_zone_failover_and_not_a_cluster_fail
     assert (run["failovers"], run["zone_failovers"]) == (0, 1)
 
 
-def test_only_replies_from_outside_the_route_count_as_moved_connections():
-    assert strays(requests(15, 15), {"spread": {"east"}}) == 100
+@pytest.mark.parametrize(("last_failure", "met"), [(5, True), (5.01, False)])
+def test_a_run_of_an_installation_test_is_compared_with_the_target_that_it_carries(
+    last_failure, met
+):
+    [row] = cells_of_tests({"A fault": [result(last_failure=last_failure, worst=5)]})
+    assert (row.row, row.target, row.met) == ("A fault", "5 s worst", met)
 
 
 @pytest.mark.parametrize(

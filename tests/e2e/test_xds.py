@@ -8,11 +8,11 @@ import aiohttp
 import pytest
 import yaml
 
-from bench.outage_scenarios import SCENARIOS
 from testbed.agent_programs import COMMAND
 from testbed.agents import ACCOUNT
 from testbed.envoy import envoy as install_envoy
 from testbed.install.outages import frozen
+from testbed.install.partial_outages import WITH_LEADER
 from testbed.kube import prometheus as prometheus_package
 from testbed.kube.control_plane import ControlPlane
 from testbed.objects import SERVICES, SLICES, service
@@ -193,7 +193,7 @@ def test_the_timers_of_the_envoy_example_fit_the_target_for_a_zone_lost_with_its
     [stream] = config["dynamic_resources"]["ads_config"]["grpc_services"]
     backoff = stream["envoy_grpc"]["retry_policy"]["retry_back_off"]["max_interval"]
     waits = keepalive["interval"], keepalive["timeout"], agent["connect_timeout"], backoff
-    assert sum(float(wait.rstrip("s")) for wait in waits) < SCENARIOS["local-zone-leader"].worst
+    assert sum(float(wait.rstrip("s")) for wait in waits) < WITH_LEADER
 
 
 def health_checked(directory, port, name, eds_config):

@@ -2,17 +2,22 @@
 
 import argparse
 import io
+import json
 import subprocess
 import sys
 import tempfile
 from collections import Counter
 from contextlib import redirect_stdout, suppress
+from itertools import chain
 from pathlib import Path
 
 import pytest
 
+from bench import pages
+from bench.outage_report import FROM_TESTS
+from bench.results import RECORDED
 from tests.gate import requirements
-from tests.gate.journal import Result, append, latest, read
+from tests.gate.journal import Result, append, elapsed, latest, read
 from tests.gate.parts import IN_RELEASE_CHECK, parts_of_item
 
 
@@ -66,7 +71,8 @@ def report(part: str, tests: list[str], journal: Path) -> bool:
     results = read(journal)
     last = latest(journal, sorted(tests))
     minutes = sum(result.seconds for result in last.values()) / 60
-    lines = [f"{part} ({minutes:.1f} minutes in tests)"]
+    took = elapsed(last.values()) / 60
+    lines = [f"{part} ({took:.1f} minutes; {minutes:.1f} for all workers together)"]
     counts = Counter((result.outcome, result.commit) for result in last.values())
     for (outcome, commit), count in sorted(counts.items()):
         lines.append(f"  {count} {outcome}" + (f" at {commit}" if commit else ""))
@@ -93,6 +99,14 @@ def _is_acceptable(result: Result) -> bool:
     return result.outcome == "passed"
 
 
+def record_figures(tests: list[str], journal: Path, folder: Path) -> None:
+    """Replace the figures in ``folder`` with those of the tests, which must all have passed."""
+    runs = (run for result in latest(journal, sorted(tests)).values() for run in result.figures)
+    lines = "".join(f"{json.dumps(run)}\n" for run in runs)
+    (folder / f"{FROM_TESTS}.jsonl").write_text(lines, encoding="utf-8")
+    pages.update(folder)
+
+
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="release-check", description=__doc__)
     parser.add_argument("paths", nargs="*", help="only these test files or directories")
@@ -117,9 +131,8 @@ def main() -> int:
         unfinished = [part for part in selected if pending_of(selected[part], options.journal)]
         require(list(selected) if options.again else unfinished)
     if options.again:
-        for tests in selected.values():
-            for test in tests:
-                append(options.journal, test, Result())
+        for test in chain(*selected.values()):
+            append(options.journal, test, Result())
     succeeded = True
     if not options.report:
         with suppress(KeyboardInterrupt):
@@ -129,6 +142,9 @@ def main() -> int:
         succeeded &= report(part, tests, options.journal)
     if options.part or options.paths or options.k:
         sys.stdout.write("This is only a selection; --report alone shows the whole check.\n")
+    elif succeeded:
+        record_figures(selected["install"], options.journal, RECORDED)
+        sys.stdout.write("The check has passed. Commit the figures in bench/ and docs/.\n")
     return 0 if succeeded else 1
 
 

@@ -4,6 +4,8 @@ import hashlib
 import json
 import re
 import subprocess
+from collections.abc import Iterable
+from math import inf
 from pathlib import Path
 from typing import NamedTuple
 
@@ -20,6 +22,10 @@ class Result(NamedTuple):
     seconds: float = 0.0
     product: str = ""
     """The digest of the product's files when the run began."""
+    ended: float = 0.0
+    """The Unix time at which the test ended."""
+    figures: tuple[dict, ...] = ()
+    """The faults that the test measured; see ``tests/install/figures.py``."""
 
 
 def append(journal: Path, test: str, result: Result) -> None:
@@ -69,6 +75,15 @@ def latest(journal: Path, tests: list[str]) -> dict[str, Result]:
     return found
 
 
+def elapsed(results: Iterable[Result]) -> float:
+    """Return the seconds during which at least one of these tests ran."""
+    total, covered = 0.0, -inf
+    for began, ended in sorted((one.ended - one.seconds, one.ended) for one in results):
+        total += max(0, ended - max(began, covered))
+        covered = max(covered, ended)
+    return total
+
+
 class Recorder:
     """Records a failure at once, and any other result when the test's teardown has passed."""
 
@@ -95,10 +110,11 @@ class Recorder:
             return  # The test was interrupted.
         reason = reason.removeprefix("Skipped: ").partition("\n")[0]
         seconds = round(sum(phase.duration for phase in reports), 1)
+        figures = tuple(value for key, value in report.user_properties if key == "figures")
         append(
             self._journal,
             re.sub(r"@\w+$", "", report.nodeid),  # xdist appends the test's group.
-            Result(outcome, self._commit, reason, seconds, self._product),
+            Result(outcome, self._commit, reason, seconds, self._product, report.stop, figures),
         )
 
 

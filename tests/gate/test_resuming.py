@@ -2,9 +2,11 @@
 
 import pytest
 
+from bench.outage_report import FROM_TESTS
+from bench.results import Results
 from tests.gate import requirements
-from tests.gate.__main__ import report, require, run
-from tests.gate.journal import Result, append, read
+from tests.gate.__main__ import record_figures, report, require, run
+from tests.gate.journal import Result, append, elapsed, read
 from tests.gate.parts import TESTS
 
 SUITE = """
@@ -18,7 +20,7 @@ def resource():
     assert not BROKEN, "leaked"
 
 def test_done_before(): assert False
-def test_passes(): pass
+def test_passes(record_property): record_property("figures", {"about": {"scenario": "A fault"}})
 def test_skips(): pytest.skip("needs a browser")
 def test_leaks(resource): pass
 def test_interrupted():
@@ -50,6 +52,14 @@ def test_a_second_run_repeats_only_what_has_not_passed(tmp_path, monkeypatch, ca
     assert "failed earlier" in capsys.readouterr().out
     outcomes = [" ".join(result.outcome for result in read(journal)[test]) for test in tests]
     assert outcomes == ["passed", "passed", "skipped skipped", "failed passed", "passed"]
+
+    record_figures(tests, journal, tmp_path)
+    assert Results(tmp_path, FROM_TESTS).runs == {"A fault": [{"about": {"scenario": "A fault"}}]}
+
+
+def test_the_elapsed_time_counts_parallel_tests_once_and_omits_pauses():
+    spans = (100, 130), (110, 120), (125, 140), (500, 505)
+    assert elapsed(Result(seconds=end - start, ended=end) for start, end in spans) == 45
 
 
 def test_all_missing_requirements_are_named_at_once(tmp_path, monkeypatch):

@@ -16,18 +16,24 @@ from testbed.install.stock import servers
 from testbed.install.traffic import Traffic, sending
 from testbed.kube.build import BuildError
 
+from .figures import Stopwatch
+
 Installed = dict[str, Cluster]
+ADDED = {"stock", "with_node_agents"}
+"""The fixtures that change the clusters for all later tests. The second includes the first."""
 
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Keep the tests of each setup together, so that its clusters are built once."""
+    """Order the tests so that each setup, and each fixture in ``ADDED``, is built once."""
 
-    def setup(item: pytest.Item) -> str:
-        is_ours = item.path.parent.name == "install" and hasattr(item, "callspec")
-        return item.callspec.params.get("regions", "") if is_ours else ""
+    def needs(item: pytest.Item) -> tuple[str, int]:
+        if item.path.parent.name != "install":
+            return "", 0
+        setup = item.callspec.params.get("regions", "") if hasattr(item, "callspec") else ""
+        return setup, len(ADDED.intersection(item.fixturenames))
 
-    items.sort(key=setup)
+    items.sort(key=needs)
 
 
 @pytest_asyncio.fixture(scope="session", loop_scope="session")
@@ -95,14 +101,19 @@ def traffic(east: Cluster, west: Cluster, north: Cluster) -> Iterator[Traffic]:
         yield client
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
+def measured(east: Cluster, record_property) -> Stopwatch:
+    return Stopwatch(east, record_property)
+
+
+@pytest.fixture(scope="session")
 def stock(deployed: Installed) -> Iterator[Installed]:
     """The clusters with the pods of the stock clients and their servers."""
     with servers.deployed(deployed.values()):
         yield deployed
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture(scope="session")
 def with_node_agents(stock: Installed) -> Iterator[Installed]:
     """The same, with node agents in every cluster."""
     with node_agents.switched(stock.values(), on=True):

@@ -6,14 +6,17 @@ from testbed.install.clusters import RECOVERY
 from testbed.install.traffic import sending
 
 
-def only_the_dead_pod_loses_its_traffic(clusters, traffic):
+def only_the_dead_pod_loses_its_traffic(clusters, traffic, measured=None):
+    """The clusters must have ``twenty_services``. The benchmark measures pod addresses."""
     east, north, nodes = clusters["east"], clusters["north"], additions.HEALTHY[PAIR]
     without_pod = {PAIR: nodes - {north.nodes[1].name}}
-    with additions.twenty_services(clusters.values()), sending(east, [PAIR]) as pair:
+    title = "One remote pod is dead but Ready, with 20 services in use (node ports)"
+    with sending(east, [PAIR]) as pair:
         pair.settles({PAIR: nodes})
+        fault = partial_outages.pod_is_dead(north)
         with (
             traffic.stays({"remote": {"c2", "c3", "c3b"}}),
-            partial_outages.pod_is_dead(north) as start,
+            measured(title, pair, fault, worst=20) if measured else fault as start,
         ):
             pair.settles(without_pod)
             assert pair.failures(start), "the fault did not affect the client"

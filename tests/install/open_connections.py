@@ -1,6 +1,7 @@
 """The checks of closing that run on every network, and for clients behind both proxy modes."""
 
 import re
+import time
 
 from testbed.install import outages
 from testbed.install.stock import servers
@@ -22,9 +23,12 @@ def all_in(cluster):
     return {name: {cluster} for name in CLIENTS}
 
 
-def stay_in_north(clients):
-    assert clients.watch(QUIET) == all_in("north")
-    clients.assert_undisturbed("north")
+def stay_in_north(*groups):
+    start = time.monotonic()
+    groups[0].watch(QUIET)
+    for clients in groups:
+        assert clients.answered_by(start) == all_in("north")
+        clients.assert_undisturbed("north")
 
 
 def leave_a_dark_region(site):
@@ -49,10 +53,3 @@ def follow_a_failback_while_another_service_stays(site):
         clients.settle(site.client)
         site.wait_for_route(site.client, "other")
         stay_in_north(bystanders)
-
-
-CHECKS = (
-    leave_a_dark_region,
-    follow_a_drain_with_a_closing_delay,
-    follow_a_failback_while_another_service_stays,
-)

@@ -56,6 +56,13 @@ class Release(NamedTuple):
         wait_for(lambda: leader_image(cluster) == self.image, "a leader of the earlier release")
 
 
+def in_two_waves(action, clusters):
+    """Change the first cluster and then the others, so that both states run side by side."""
+    first, *others = clusters
+    action(first)
+    in_parallel(action, others)
+
+
 def leader_image(cluster):
     """Return the image of the cluster's leader, or None during a handover."""
     pod = cluster.agent_pods().get(cluster.leader())

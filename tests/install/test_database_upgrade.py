@@ -9,7 +9,7 @@ from testbed.install.databases import clients, members
 from testbed.install.databases.members import ETCD, NATS
 from testbed.waiting import wait_for
 
-from .releases import load, uninstall
+from .releases import in_two_waves, load, uninstall
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(1800, func_only=True)]
 
@@ -38,8 +38,7 @@ def test_writes_continue_during_an_upgrade_from_1_6_and_a_rollback(
 
     def replace_agents(how):
         with ETCD.names_kept(east):
-            for cluster in clusters:
-                how(cluster)
+            in_two_waves(how, clusters)
             east.agree()
 
     with ExitStack() as stack:

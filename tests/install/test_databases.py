@@ -1,5 +1,7 @@
 """The databases of the guide accept writes whenever two members are healthy and connected."""
 
+from contextlib import ExitStack
+
 import pytest
 
 from testbed.install import outages
@@ -40,20 +42,18 @@ def test_a_member_rejoins_in_a_drained_cluster_and_keeps_the_quorum(database, ea
                 expect_writes()
 
 
-def test_writes_continue_and_members_keep_their_names_while_a_region_is_dark(database, east, north):
-    with database.written_to(east) as expect_writes, database.names_kept(east):
-        with outages.dark(north):
+def test_writes_continue_while_a_region_is_dark_and_a_restarted_member_restores_the_quorum(
+    database, east, west, north
+):
+    with ExitStack() as outage:
+        with database.written_to(east) as expect_writes, database.names_kept(east):
+            outage.enter_context(outages.dark(north))
             eventually_diagnosed(east, pods_unreachable(north))
             expect_writes()
-        database.wait_for(north)
-
-
-def test_a_restarted_member_restores_the_quorum_while_a_region_is_dark(database, east, west, north):
-    with outages.dark(north):
-        eventually_diagnosed(east, pods_unreachable(north))
         database.restart(west)
-        with database.written_to(east):
-            pass
+        with database.written_to(east), database.names_kept(east):
+            outage.close()
+            database.wait_for(north)
 
 
 def take_over(cluster):

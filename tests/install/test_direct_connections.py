@@ -92,11 +92,8 @@ def test_direct_connections_stay_while_another_service_uses_the_pod(with_node_ag
             site.local.replicator("undrain", "north", service)
 
 
-def test_peers_of_a_member_stay_in_a_drain_although_a_client_service_lists_it(
-    with_node_agents, request
-):
+def test_peers_of_a_member_stay_in_a_drain_although_a_client_service_lists_it(with_node_agents):
     site = Site(with_node_agents)
-    request.addfinalizer(lambda: servers.unexpose(with_node_agents.values(), "other"))
     with (
         site.connected("other") as clients,
         servers.as_member(site.north) as name,

@@ -20,6 +20,7 @@ NEVER_GATHERED = 32
 """The leader writes the orders of this many Services without waiting for others."""
 NEIGHBOURS = [*(f"early-{n}" for n in range(120)), *(f"next-{n}" for n in range(80))]
 """A namespace's Services fail over in the order of their names, so these surround the clients'."""
+LABELS = {"labels": {"test": "neighbour"}}
 
 
 def neighbour(site, cluster, name):
@@ -27,7 +28,8 @@ def neighbour(site, cluster, name):
     return {
         "apiVersion": "v1",
         "kind": "Service",
-        "metadata": {"name": name, "namespace": servers.NAMESPACE, "annotations": annotations},
+        "metadata": {"name": name, "namespace": servers.NAMESPACE, "annotations": annotations}
+        | LABELS,
         "spec": {
             "selector": {"app": "absent" if cluster == site.local else "servers"},
             "ports": [{"name": "http", "port": servers.PORTS["http"]}],
@@ -43,7 +45,7 @@ def imported_from(site, source):
 
 @pytest.fixture
 def site(with_node_agents):
-    """The clients' place, with the neighbours. The module's fixture deletes their namespace."""
+    """The clients' place, with the neighbours."""
     site = Site(with_node_agents)
     in_parallel(
         lambda cluster: cluster.apply(*(neighbour(site, cluster, name) for name in NEIGHBOURS)),
@@ -54,7 +56,9 @@ def site(with_node_agents):
         "the neighbours' remote endpoints",
         180,
     )
-    return site
+    yield site
+    delete = servers.SCOPE, "delete", "services", "--selector=test=neighbour", "--wait=false"
+    in_parallel(lambda cluster: cluster.kubectl(*delete), site.clusters.values())
 
 
 @contextmanager

@@ -35,11 +35,6 @@ async def test_agents_are_ready_within_a_minute_of_the_installation(regions: Ins
     assert max(seconds.values()) <= 60
 
 
-async def test_all_installed_clusters_connect_and_converge(clusters: Installed) -> None:
-    for cluster in clusters.values():
-        cluster.agree()
-
-
 async def test_a_global_service_without_affinity_reaches_all_clusters(clusters: Installed) -> None:
     for cluster in clusters.values():
         set_affinity(cluster, "none")

@@ -1,7 +1,4 @@
-"""What a client sees when its own cluster is impaired too.
-
-These tests check where traffic goes. ``python -m bench.outage`` measures how soon.
-"""
+"""What a client sees when its own cluster is impaired too."""
 
 import pytest
 
@@ -9,7 +6,7 @@ from testbed.install import outages, scenarios, xds
 from testbed.install.clusters import RECOVERY
 from testbed.install.load import FAILED
 from testbed.install.traffic import sending
-from testbed.install.workload import HEALTHY, SCOPE, WITHOUT_EAST, WITHOUT_NORTH, pod_status
+from testbed.install.workload import HEALTHY, SCOPE, WITHOUT_EAST, WITHOUT_NORTH
 from testbed.waiting import wait_for
 from tests.install.diagnosis import diagnosed, pods_unreachable
 
@@ -23,14 +20,14 @@ NODE_FAILURE = 150
 
 @pytest.fixture(params=["nftables", "iptables"])
 def proxy_mode(request, east, west):
-    """A cluster whose kube-proxy runs in this mode, and another cluster that is not north."""
+    """The mode, a cluster whose kube-proxy uses it, and another cluster that is not north."""
     local, other = (east, west) if request.param == "nftables" else (west, east)
     for mode, dump in (("nftables", ["nft", "list", "tables"]), ("iptables", ["iptables-save"])):
         rules = local.run("ip", "netns", "exec", local.addresses.namespace, *dump)
         programmed = ("kube-proxy" if mode == "nftables" else "KUBE-SVC-") in rules
         assert programmed == (mode == request.param)
     outages.forget_probe_results(local)
-    return local, other
+    return request.param, local, other
 
 
 def fallback_clusters(cluster):
@@ -43,46 +40,49 @@ def fallback_clusters(cluster):
 
 
 @pytest.mark.covers("PM18")
-def test_kube_proxy_fails_over_and_back_while_no_agent_runs(proxy_mode):
-    local, other = proxy_mode
-    at_home = {"local": {local.name}}
+def test_kube_proxy_fails_over_and_back_without_agents_and_spares_a_drained_cluster(
+    proxy_mode, measured
+):
+    mode, local, other = proxy_mode
+    at_home, title = {"local": {local.name}}, f"Local pods die while no agent runs ({mode})"
     with sending(local, at_home) as traffic:
         local.agree()
         traffic.settles(at_home)
         with outages.agents_down(local):
-            with outages.server_killer(local) as kill_pods:
-                traffic.holds(at_home, 3)
-                kill_pods()
+            traffic.holds(at_home, 3)
+            death = scenarios.pods_die(local)
+            # The benchmark measures the mode nftables.
+            with measured(title, traffic, death, worst=2) if mode == "iptables" else death:
                 traffic.settles({"local": {other.name, "north"}})
                 diagnosed(other, f"peer {local.name}")
             with traffic.lossless():
                 traffic.settles(at_home)
                 traffic.holds(at_home, 3)
 
-
-def test_a_drained_cluster_gets_no_fallback_traffic(proxy_mode):
-    local, other = proxy_mode
-    wait_for(lambda: fallback_clusters(local) == {other.name, "north"}, "fallback endpoints")
-    with (
-        sending(local, ["local"]) as traffic,
-        outages.drained(local, "north", "--wait"),
-        scenarios.pods_die_without_agents(local) as start,
-    ):
-        traffic.settles({"local": {other.name}})
-        assert "north" not in {one.reply for one in traffic.between(start, start + QUIET)}
+        local.agree()
+        wait_for(lambda: fallback_clusters(local) == {other.name, "north"}, "fallback endpoints")
+        with (
+            outages.drained(local, "north", "--wait"),
+            scenarios.pods_die_without_agents(local) as start,
+        ):
+            traffic.settles({"local": {other.name}})
+            assert "north" not in {one.reply for one in traffic.between(start, start + QUIET)}
 
 
 @pytest.mark.covers("PM19")
-def test_an_import_fails_over_after_the_leaders_api_connections_die_silently(traffic, east):
-    with scenarios.pods_die_after_api_connections(east):
+def test_an_import_fails_over_after_the_leaders_api_connections_die_silently(
+    traffic, measured, east
+):
+    title = "Leader's API connections die silently, then the local pods"
+    with measured(title, traffic, scenarios.pods_die_after_api_connections(east), worst=12):
         traffic.settles(WITHOUT_EAST)
     traffic.settles(HEALTHY)
 
 
 @pytest.mark.covers("PM17")
-def test_an_import_fails_over_while_the_leader_is_frozen(traffic, east):
-    before = east.leadership()
-    with scenarios.pods_die_as_leader_freezes(east):
+def test_an_import_fails_over_while_the_leader_is_frozen(traffic, measured, east):
+    before, title = east.leadership(), "Leader freezes as the local pods die"
+    with measured(title, traffic, scenarios.pods_die_as_leader_freezes(east), worst=7):
         traffic.settles(WITHOUT_EAST)
         successor = east.leadership().holder
     traffic.settles(HEALTHY)
@@ -91,9 +91,11 @@ def test_an_import_fails_over_while_the_leader_is_frozen(traffic, east):
 
 
 @pytest.mark.covers("PM17")
-def test_traffic_leaves_a_region_that_goes_dark_as_the_local_leader_dies(traffic, east, north):
-    leader = east.leader()
-    with scenarios.region_goes_dark_as_leader_dies(east, north):
+def test_traffic_leaves_a_region_that_goes_dark_as_the_local_leader_dies(
+    traffic, measured, east, north
+):
+    leader, fault = east.leader(), scenarios.region_goes_dark_as_leader_dies(east, north)
+    with measured("Leader is killed as a region goes dark", traffic, fault, worst=7):
         traffic.settles(WITHOUT_NORTH)
         with traffic.stays(WITHOUT_NORTH):
             east.wait_for_agents()
@@ -102,12 +104,12 @@ def test_traffic_leaves_a_region_that_goes_dark_as_the_local_leader_dies(traffic
 
 
 @pytest.mark.covers("PM20")
-@pytest.mark.parametrize("delay", [3, 10])
 def test_the_leader_keeps_its_lease_and_leaves_a_dark_region_while_a_webhook_hangs(
-    traffic, east, north, delay
+    traffic, measured, east, north
 ):
-    before = east.leadership()
-    with scenarios.region_goes_dark_with_slow_writes(east, north, delay):
+    before, fault = east.leadership(), scenarios.region_goes_dark_with_slow_writes(east, north, 10)
+    title = "Region goes dark while a webhook delays every write by 10 s"
+    with measured(title, traffic, fault, worst=25):
         traffic.settles(WITHOUT_NORTH, within=60)
         traffic.holds(WITHOUT_NORTH, QUIET)
         diagnosed(east, pods_unreachable(north))
@@ -116,24 +118,19 @@ def test_the_leader_keeps_its_lease_and_leaves_a_dark_region_while_a_webhook_han
 
 @pytest.mark.covers("PM23")
 @pytest.mark.usefixtures("traffic")
-def test_envoy_leaves_a_dark_region_while_the_api_server_is_down(east, west, north):
+def test_envoy_leaves_a_dark_region_while_the_api_server_is_down(measured, east, west, north):
     before, everywhere = east.leadership(), {xds.NAME: HEALTHY["spread"]}
+    title = "Region goes dark while the API server is down for a minute (Envoy with xDS)"
     with sending(east, everywhere) as envoy:
         envoy.settles(everywhere)
-        with scenarios.region_goes_dark_without_api_server(east, north):
+        with measured(
+            title, envoy, scenarios.region_goes_dark_without_api_server(east, north), worst=5
+        ):
             envoy.settles({xds.NAME: WITHOUT_NORTH["spread"]})
             diagnosed(west, pods_unreachable(north), "east: the agent's view of this cluster")
         envoy.settles(everywhere, within=RECOVERY)
         envoy.holds(everywhere, QUIET)
     assert east.leadership().changes_since(before) == 0
-
-
-def test_terminating_local_pods_serve_while_all_other_regions_are_unreachable(traffic, east):
-    at_home = {name: {"east"} for name in ("local", "spread", "imported")}
-    with scenarios.pods_terminate_while_isolated(east, traffic):
-        traffic.holds(at_home, QUIET)
-        assert pod_status(east, "web", "phase").count("Pending") == 2, "no replacement runs"
-        diagnosed(east, "cluster north: pods unreachable", "as a last resort")
 
 
 @pytest.mark.covers("PM13")

@@ -7,7 +7,7 @@ from ipaddress import ip_address
 
 import pytest
 
-from testbed.install import outages, workload
+from testbed.install import additions, outages, workload
 from testbed.install.clusters import in_parallel
 from testbed.install.workload import SCOPE
 from testbed.waiting import wait_for
@@ -124,5 +124,6 @@ def test_tcp_and_udp_over_ipv4_and_ipv6_cross_only_one_cluster_boundary(echo):
                 assert_one_hop(cluster, protocol, address, set(echo))
 
 
-def test_only_the_node_port_of_a_dead_pod_loses_its_traffic(deployed, traffic):
-    only_the_dead_pod_loses_its_traffic(deployed, traffic)
+def test_only_the_node_port_of_a_dead_pod_loses_its_traffic(deployed, traffic, measured):
+    with additions.twenty_services(deployed.values()):
+        only_the_dead_pod_loses_its_traffic(deployed, traffic, measured)

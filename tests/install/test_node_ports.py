@@ -1,21 +1,17 @@
-"""Failover and traffic control through node ports, on clusters that share one pod CIDR.
-
-These tests check where traffic goes. ``python -m bench.outage`` measures how soon.
-"""
+"""Failover and traffic control through node ports, on clusters that share one pod CIDR."""
 
 import json
-import sys
 
 import pytest
 
 from testbed.install import outages, scenarios, workload, xds
-from testbed.install.clusters import READY, RECOVERY, in_parallel
+from testbed.install.clusters import READY, RECOVERY, Cluster, in_parallel
 from testbed.install.traffic import sending
 from testbed.install.workload import HEALTHY, SCOPE, WEB, WITHOUT_EAST, WITHOUT_NORTH
 from testbed.waiting import wait_for
 from tests.install.diagnosis import diagnosed, pods_unreachable, zone_unreachable
 
-from .releases import load, uninstall
+from .releases import in_two_waves, load, uninstall
 
 pytestmark = [
     pytest.mark.e2e,
@@ -62,36 +58,31 @@ def test_doctor_finds_no_problem_and_standby_paths_can_be_probed(traffic, deploy
     assert probed(east, "local") == {"zone-2a": True, "zone-3a": True, "zone-3b": True}
 
 
-def test_clients_reach_remote_pods_when_the_local_pods_die(traffic, east):
-    with outages.server_killer(east) as kill_pods:
-        kill_pods()
+def test_clients_reach_remote_pods_when_the_local_pods_die_with_or_without_agents(traffic, east):
+    with scenarios.pods_die(east):
         traffic.settles(WITHOUT_EAST)
         traffic.holds(WITHOUT_EAST, 3)
     traffic.settles(HEALTHY)
-
-
-def test_fallback_endpoints_lead_to_remote_pods_while_no_agent_runs(traffic, east):
     with scenarios.pods_die_without_agents(east):
         traffic.settles({"local": {"west", "north"}})
     traffic.settles(HEALTHY)
 
 
-def test_traffic_leaves_a_dark_region_as_impact_predicts(traffic, east, north):
-    prediction = predicted(east, "spread", "impact", "north")
-    with scenarios.timed(outages.dark(north)) as start:
-        traffic.settles(WITHOUT_NORTH)
-        failed = traffic.failures(start)
-        diagnosed(east, pods_unreachable(north))
-    assert failed, "the fault did not affect the client"
-    sys.stdout.write(f"last failed connection: after {failed[-1].began - start:.1f} s\n")
-    assert prediction == WITHOUT_NORTH["spread"]
-    with traffic.lossless():
-        traffic.settles(HEALTHY, within=RECOVERY)
-
-
-def test_no_traffic_moves_when_only_the_agents_of_a_region_die(traffic, north):
-    with traffic.stays(HEALTHY), outages.agents_down(north, abruptly=True):
-        traffic.holds(HEALTHY, 2 * QUIET)
+def test_kube_proxy_and_envoy_leave_a_dark_region_as_impact_predicts(
+    traffic, measured, east, north
+):
+    assert predicted(east, "spread", "impact", "north") == WITHOUT_NORTH["spread"]
+    everywhere = {xds.NAME: HEALTHY["spread"]}
+    title = "Region goes dark (node ports, one pod CIDR in all clusters)"
+    with sending(east, everywhere) as envoy:
+        envoy.settles(everywhere)
+        with measured(title, traffic, scenarios.timed(outages.dark(north)), worst=5) as start:
+            traffic.settles(WITHOUT_NORTH)
+            envoy.settles({xds.NAME: WITHOUT_NORTH["spread"]})
+            assert traffic.failures(start), "the fault did not affect the client"
+            diagnosed(east, pods_unreachable(north))
+        with traffic.lossless():
+            traffic.settles(HEALTHY, within=RECOVERY)
 
 
 def test_a_rolling_update_loses_no_connection(traffic, west, north):
@@ -128,10 +119,15 @@ def test_moving_the_only_pod_to_another_node_loses_no_connection(request, east, 
                 client.holds({"moving": {node.name}}, 4)
 
 
-def test_replacing_all_agents_changes_no_node_port(traffic, deployed, east):
+@pytest.mark.covers("PM37")
+def test_dead_or_replaced_agents_move_no_traffic_and_change_no_node_port(
+    traffic, deployed, east, west, north
+):
     before = [node_ports(cluster) for cluster in deployed.values()]
     with traffic.stays(HEALTHY):
-        outages.replace_agents(*deployed.values())
+        with outages.agents_down(north, abruptly=True):
+            traffic.holds(HEALTHY, 2 * QUIET)
+        outages.replace_agents(east, west, north)
         east.agree()
     assert all(before)
     assert [node_ports(cluster) for cluster in deployed.values()] == before
@@ -156,16 +152,6 @@ def test_traffic_leaves_an_unreachable_zone_and_a_probe_names_it(traffic, east, 
     assert connected == {west.addresses.zone: True, spared.zone: True, lost.zone: False}
 
 
-@pytest.mark.usefixtures("traffic")
-def test_envoy_reaches_all_clusters_and_leaves_a_dark_region(east, north):
-    everywhere = {xds.NAME: HEALTHY["spread"]}
-    with sending(east, everywhere) as envoy:
-        envoy.settles(everywhere)
-        with outages.dark(north):
-            envoy.settles({xds.NAME: WITHOUT_NORTH["spread"]})
-            diagnosed(east, pods_unreachable(north))
-
-
 def test_doctor_reports_advertised_pod_addresses_and_advertising_nodes_restores_traffic(
     traffic, deployed, east
 ):
@@ -175,9 +161,8 @@ def test_doctor_reports_advertised_pod_addresses_and_advertising_nodes_restores_
         wait_for(lambda: not any(map(node_ports, clusters)), "the companions to go", RECOVERY)
         diagnosis = east.replicator("doctor", "--output=wide", statuses=(1,))
     finally:
-        for cluster in clusters:
-            cluster.install()
-            cluster.wait_for_agents()
+        in_two_waves(Cluster.install, clusters)
+        in_parallel(Cluster.wait_for_agents, clusters)
     assert "source.advertise" in diagnosis
     traffic.settles(HEALTHY, within=RECOVERY)
     assert all(probed(east, "local").values())

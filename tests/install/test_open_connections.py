@@ -16,8 +16,9 @@ from testbed.install.stock.scenarios import Site
 from testbed.nodes import faults
 from testbed.waiting import wait_for
 
+from . import open_connections
 from .diagnosis import diagnosed, eventually_diagnosed, pods_unreachable
-from .open_connections import CHECKS, PATIENT, QUIET, all_in, stay_in_north
+from .open_connections import PATIENT, QUIET, all_in, stay_in_north
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(900, func_only=True)]
 
@@ -27,23 +28,35 @@ def site(with_node_agents):
     return Site(with_node_agents)
 
 
-@pytest.mark.parametrize("client", ["east", "west"])
-@pytest.mark.parametrize("check", CHECKS)
+@pytest.mark.parametrize(
+    ("check", "client"),
+    [  # The other tests cover outages and drains behind east's nftables. West uses iptables.
+        (open_connections.leave_a_dark_region, "west"),
+        (open_connections.follow_a_drain_with_a_closing_delay, "west"),
+        (open_connections.follow_a_failback_while_another_service_stays, "west"),
+        (open_connections.follow_a_failback_while_another_service_stays, "east"),
+    ],
+)
 def test_open_connections_to_pod_addresses(with_node_agents, check, client):
     check(Site(with_node_agents, client))
 
 
-def test_a_drain_without_the_flag_closes_only_the_connections_of_an_annotated_service(site):
+def test_a_drain_without_the_flag_closes_only_the_connections_of_a_valid_annotation(site):
     with (
         site.connected(close_after="2s") as clients,
         site.connected("other") as bystanders,
+        site.connected("invalid", close_after="soon") as mistaken,
         site.drained("--wait") as result,
     ):
-        [row] = result["connections"]["east"]["items"]
-        assert (row["service"], row["stay"]) == ("stock/other", "no closing delay is set")
-        assert row["connections"] == len(CLIENTS)
+        rows = {row["service"]: row for row in result["connections"]["east"]["items"]}
+        assert rows.keys() == {"stock/other", "stock/invalid"}
+        assert rows["stock/other"]["stay"] == "no closing delay is set"
+        assert rows["stock/other"]["connections"] == len(CLIENTS)
         clients.settle(site.spare)
-        stay_in_north(bystanders)
+        site.wait_for_route(site.spare, "invalid")
+        stay_in_north(bystanders, mistaken)
+        assert "soon" in site.local.replicator("doctor", "-o", "wide", statuses=(0, 1))
+        assert "soon" in site.local.kubectl(servers.SCOPE, "get", "events")
 
 
 def test_connections_of_a_service_marked_never_outlast_a_drain_with_a_closing_delay(site):
@@ -56,14 +69,6 @@ def test_connections_of_a_service_marked_never_outlast_a_drain_with_a_closing_de
         stay_in_north(exempt)
 
 
-def test_an_invalid_closing_delay_closes_no_connection_in_a_drain(site):
-    with site.connected(close_after="soon") as clients, site.drained():
-        site.wait_for_route(site.spare)
-        stay_in_north(clients)
-        assert "soon" in site.local.replicator("doctor", "-o", "wide", statuses=(0, 1))
-        assert "soon" in site.local.kubectl(servers.SCOPE, "get", "events")
-
-
 def test_an_undrain_within_the_delay_cancels_the_closing(site):
     with site.connected(close_after="25s") as clients:
         with site.drained():
@@ -72,28 +77,22 @@ def test_an_undrain_within_the_delay_cancels_the_closing(site):
         stay_in_north(clients)
 
 
-def test_connections_of_a_service_marked_never_resume_after_an_outage(site):
-    with site.connected(close_after="never") as exempt, site.connected("other") as others:
+def test_connections_resume_after_an_outage_if_marked_never_or_without_another_cluster(site):
+    with (
+        site.connected(close_after="never") as exempt,
+        site.connected("single", only_north=True) as stranded,
+        site.connected("other") as others,
+    ):
         since = datetime.now(UTC)
         with outages.dark(site.north):
             others.settle(site.spare)
             site.wait_for_route(site.spare)
             seen = exempt.watch(QUIET / 2)
-        exempt.settle("north", only=PATIENT)
+            diagnosed(site.local, pods_unreachable(site.north), "stock/single", "as a last resort")
         assert not [name for name in PATIENT if site.spare in seen[name]]
-        assert not exempt.closed().keys() & set(PATIENT)
-        assert node_agents.closed_services(site.local, since) == {"stock/other"}
-
-
-def test_connections_resume_after_the_outage_of_the_only_cluster_of_a_service(site):
-    with site.connected(only_north=True) as clients, site.connected("other") as others:
-        since = datetime.now(UTC)
-        with outages.dark(site.north):
-            others.settle(site.spare)
-            clients.watch(QUIET / 2)
-            diagnosed(site.local, pods_unreachable(site.north), "stock/main", "as a last resort")
-        clients.settle("north", only=PATIENT)
-        assert not clients.closed().keys() & set(PATIENT)
+        for clients in (exempt, stranded):
+            clients.settle("north", only=PATIENT)
+            assert not clients.closed().keys() & set(PATIENT)
         assert node_agents.closed_services(site.local, since) == {"stock/other"}
 
 
@@ -102,27 +101,17 @@ def test_a_graceful_rollout_of_the_servers_closes_no_connection(site):
         stay_in_north(clients)
 
 
-def test_replacing_all_agents_closes_no_connection(site):
+def test_dead_or_replaced_agents_and_node_agents_close_no_connection_until_an_outage(site):
     with site.connected(close_after="2s") as clients:
+        with outages.agents_down(site.north, abruptly=True):
+            assert clients.watch(QUIET) == all_in("north")
+            stay_in_north(clients)
         outages.replace_agents(*site.clusters.values())
         stay_in_north(clients)
-
-
-def test_replaced_node_agents_close_no_connection_and_still_act_in_an_outage(site):
-    with site.connected(close_after="2s") as clients:
         in_parallel(node_agents.replace, site.clusters.values())
         stay_in_north(clients)
         with outages.dark(site.north):
             clients.settle(site.spare)
-
-
-def test_the_death_of_the_remote_agents_closes_no_connection(site):
-    with (
-        site.connected(close_after="2s") as clients,
-        outages.agents_down(site.north, abruptly=True),
-    ):
-        assert clients.watch(QUIET) == all_in("north")
-        stay_in_north(clients)
 
 
 def test_a_verdict_that_only_the_agents_see_closes_nothing_and_doctor_says_so(site):

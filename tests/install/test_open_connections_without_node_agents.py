@@ -19,36 +19,30 @@ def site(stock):
 
 
 @pytest.mark.covers("PM10")
-def test_open_connections_stay_in_a_dark_region_and_resume_with_it(site):
-    with site.connected() as clients:
+def test_open_connections_stay_in_a_dark_region_and_resume_with_it_unless_they_have_keepalives(
+    site,
+):
+    with site.connected() as clients, site.connected("tuned", tuned=True) as tuned:
         with outages.dark(site.north):
             site.wait_for_route(site.spare)
             clients.settle(site.spare, only=["http"])
             seen = clients.watch(QUIET / 2)
             diagnosed(site.local, pods_unreachable(site.north), "open ones stay")
             assert "open ones stay" in site.explained()
+            tuned.settle(site.spare)
         clients.settle("north", only=PATIENT)
         assert not [name for name in HOLDING if site.spare in seen[name]]
         assert not clients.closed().keys() & set(PATIENT)
 
 
-def test_open_connections_follow_neither_a_drain_nor_a_failback(site):
-    with site.connected(close_after="2s") as clients:
+def test_open_connections_follow_no_drain_or_failback_unless_their_server_limits_their_age(site):
+    with site.connected(close_after="2s") as clients, site.connected("tuned", tuned=True) as tuned:
         with site.drained("--wait") as result:
             assert "only new connections move in east, west" in " ".join(result["notes"])
             site.wait_for_route(site.spare)
             stay_in_north(clients)
+            tuned.settle(site.spare, only=["grpc", "grpc-stream", "http", "http2"])
+            tuned.settle("north", only=["postgres", "redis"])
         servers.add_local_pods(site.local, SERVICE)
         site.wait_for_route(site.client)
         stay_in_north(clients)
-
-
-def test_clients_with_keepalives_leave_a_dark_region(site):
-    with site.connected(tuned=True) as clients, outages.dark(site.north):
-        clients.settle(site.spare)
-
-
-def test_clients_of_servers_that_limit_the_age_of_a_connection_follow_a_drain(site):
-    with site.connected(tuned=True) as clients, site.drained():
-        clients.settle(site.spare, only=["grpc", "grpc-stream", "http", "http2"])
-        clients.settle("north", only=["postgres", "redis"])

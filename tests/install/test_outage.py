@@ -1,9 +1,5 @@
-"""What a client in east sees when a region, a path, an agent or an API server fails.
+"""What a client in east sees when a region, a path, an agent or an API server fails."""
 
-These tests check where traffic goes.  ``python -m bench.outage`` measures how soon.
-"""
-
-import sys
 import time
 from contextlib import ExitStack
 
@@ -12,7 +8,16 @@ import pytest
 from testbed.install import outages, scenarios
 from testbed.install.clusters import RECOVERY
 from testbed.install.load import FAILED
-from testbed.install.workload import HEALTHY, SCOPE, WITHOUT_NORTH, pod_status, remote_nodes, routes
+from testbed.install.scenarios import timed
+from testbed.install.workload import (
+    HEALTHY,
+    SCOPE,
+    WEB,
+    WITHOUT_NORTH,
+    pod_status,
+    remote_nodes,
+    routes,
+)
 from testbed.nodes import faults
 from testbed.waiting import wait_for
 from tests.install.diagnosis import (
@@ -34,7 +39,6 @@ def fails_over(traffic, expected=WITHOUT_NORTH):
     failed = traffic.failures(start)
     assert failed, "the fault did not affect the client"
     assert "local" not in {request.service for request in failed}
-    sys.stdout.write(f"last failed connection: after {failed[-1].began - start:.1f} s\n")
 
 
 def all_remote_pods_are_ready(east):
@@ -43,52 +47,64 @@ def all_remote_pods_are_ready(east):
     return east.kubectl(SCOPE, "get", *slices, ready).split() == ["true"] * 4
 
 
-def test_traffic_leaves_a_dark_region_and_returns_with_it(traffic, east, north):
+@pytest.mark.covers("PM31")
+def test_traffic_leaves_a_dark_region_stays_out_with_new_agents_and_returns(
+    traffic, east, west, north
+):
     with outages.dark(north):
         fails_over(traffic)
         diagnosed(east, pods_unreachable(north))
-    with traffic.lossless():
-        traffic.settles(HEALTHY, within=RECOVERY)
-
-
-@pytest.mark.parametrize("fault", [outages.pod_network_cut, outages.one_way_loss])
-def test_traffic_avoids_an_unreachable_cluster_and_doctor_and_explain_report_it(
-    traffic, east, north, fault
-):
-    with fault(north):
-        fails_over(traffic)
-        with traffic.stays(WITHOUT_NORTH):
-            explanation = east.replicator("explain", "outage/spread")
-            diagnosed(east, pods_unreachable(north))
-            if fault is outages.pod_network_cut:
-                assert "east" in east.replicator("peers", "--at=north"), "the agents stay linked"
-    assert "unreachable" in explanation
-
-
-@pytest.mark.covers("PM16")
-def test_no_traffic_moves_when_only_the_agents_of_a_region_die(traffic, east, north):
-    with traffic.stays(HEALTHY), outages.agents_down(north, abruptly=True):
-        traffic.holds(HEALTHY, 2 * QUIET)
-        diagnosed(east, "peer north")
-
-
-@pytest.mark.covers("PM31")
-def test_a_dark_region_stays_out_when_the_other_agents_are_replaced(traffic, east, west, north):
-    with outages.dark(north):
-        fails_over(traffic)
         with traffic.stays(WITHOUT_NORTH):
             outages.replace_agents(east, west)
         diagnosed(east, pods_unreachable(north))
         assert "north" in east.replicator("explain", "outage/spread")
+    with traffic.lossless():
+        traffic.settles(HEALTHY, within=RECOVERY)
 
 
-def test_a_region_known_only_from_its_slices_can_be_drained(traffic, east, west, north):
-    with outages.agents_down(north), traffic.lossless():
+def north_is_avoided_and_reported(traffic, east, north):
+    fails_over(traffic)
+    with traffic.stays(WITHOUT_NORTH):
+        assert "unreachable" in east.replicator("explain", "outage/spread")
+        diagnosed(east, pods_unreachable(north))
+
+
+def test_traffic_avoids_a_cluster_that_can_receive_but_not_send(traffic, east, north):
+    with outages.one_way_loss(north):
+        north_is_avoided_and_reported(traffic, east, north)
+
+
+def test_traffic_avoids_a_cut_pod_network_and_does_not_return_while_it_flaps(
+    traffic, measured, east, north
+):
+    """West needs both its pods: a recovery delay removes at most half of the endpoints."""
+    wait_for(lambda: all_remote_pods_are_ready(east), "the end of earlier delays", RECOVERY)
+    with measured("Pod network is cut", traffic, timed(outages.pod_network_cut(north)), worst=5):
+        north_is_avoided_and_reported(traffic, east, north)
+        assert "east" in east.replicator("peers", "--at=north"), "the agents stay linked"
+    with traffic.stays(WITHOUT_NORTH):
+        for _ in range(3):
+            traffic.holds(WITHOUT_NORTH, 3)
+            with outages.pod_network_cut(north):
+                traffic.holds(WITHOUT_NORTH, 4)
+
+
+@pytest.mark.covers("PM16")
+def test_a_region_whose_agents_die_keeps_its_traffic_and_new_agents_can_drain_it(
+    traffic, east, west, north
+):
+    """The new agents know north only from its slices."""
+    with traffic.lossless(), ExitStack() as outage:
         with traffic.stays(HEALTHY):
+            outage.enter_context(outages.agents_down(north, abruptly=True))
+            traffic.holds(HEALTHY, 2 * QUIET)
+            diagnosed(east, "peer north")
             outages.replace_agents(east, west)
         with outages.drained(east, "north"):
             traffic.settles(WITHOUT_NORTH)
         traffic.settles(HEALTHY)
+        with traffic.stays(HEALTHY):
+            outage.close()
 
 
 @pytest.mark.covers("PM29")
@@ -143,25 +159,20 @@ def test_probes_that_are_blocked_from_the_start_move_no_traffic(traffic, east, n
     wait_for(lambda: not has_unverified_clusters(east), "the first accepted probes")
 
 
-def test_traffic_does_not_return_to_a_cluster_while_its_path_flaps(traffic, east, north):
-    """West needs both its pods: a recovery delay removes at most half of the endpoints."""
-    wait_for(lambda: all_remote_pods_are_ready(east), "the end of earlier delays", RECOVERY)
-    with outages.pod_network_cut(north):
-        fails_over(traffic)
-        diagnosed(east, pods_unreachable(north))
-    with traffic.stays(WITHOUT_NORTH):
-        for _ in range(3):
-            traffic.holds(WITHOUT_NORTH, 3)
-            with outages.pod_network_cut(north):
-                traffic.holds(WITHOUT_NORTH, 4)
-
-
 @pytest.mark.covers("PM14")
-def test_an_isolated_cluster_uses_its_own_pods_and_fails_open_without_any(traffic, east):
-    with outages.dark(east):
+def test_an_isolated_cluster_fails_open_without_pods_and_uses_its_own_while_they_terminate(
+    traffic, east, north
+):
+    at_home = {name: {"east"} for name in ("local", "spread", "imported")}
+    with outages.dark(east), outages.pods_not_replaced(east):
         traffic.settles(routes() | {"remote": {FAILED}})
         assert all_remote_pods_are_ready(east)
         diagnosed(east, "outage/remote", "as a last resort")
+        traffic.holds(at_home, 5)  # Fallback endpoints are rewritten after those in use.
+        with traffic.stays(at_home, then=QUIET):
+            east.kubectl(SCOPE, "delete", "pods", WEB, "--grace-period=600", "--wait=false")
+        assert pod_status(east, "web", "phase").count("Pending") == 2, "no replacement runs"
+        diagnosed(east, pods_unreachable(north), "as a last resort")
 
 
 @pytest.mark.covers("PM23")

@@ -1,7 +1,4 @@
-"""What a client in east sees when a pod, a service, a zone or a part of the packets fails.
-
-These tests check where traffic goes. ``python -m bench.outage`` measures how soon.
-"""
+"""What a client in east sees when a pod, a service, a zone or a part of the packets fails."""
 
 import time
 
@@ -10,7 +7,8 @@ import pytest
 from testbed.install import additions, outages, partial_outages, scenarios, xds
 from testbed.install.additions import BACKED, DATABASES, ORDERED, PRIMARY, SOLO
 from testbed.install.clusters import RECOVERY
-from testbed.install.partial_outages import SUPPLIED
+from testbed.install.partial_outages import SUPPLIED, WITH_LEADER
+from testbed.install.scenarios import timed
 from testbed.install.traffic import sending
 from testbed.install.workload import HEALTHY, WITHOUT_NORTH, pod_status
 from testbed.waiting import wait_for
@@ -22,38 +20,41 @@ pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(900, func_o
 READY = 'conditions[?(@.type=="Ready")].status'
 
 
-@pytest.fixture
-def twenty_services(deployed):
-    with additions.twenty_services(deployed.values()):
-        yield
-
-
-@pytest.mark.usefixtures("twenty_services")
-def test_only_a_blocked_service_leaves_a_reachable_region_and_returns(traffic, east, north):
+def test_only_a_blocked_service_and_only_a_dead_pod_lose_their_traffic_among_twenty_services(
+    deployed, traffic, measured, east, north
+):
     everywhere, without_north = {SOLO: HEALTHY["spread"]}, {SOLO: {"east", "west"}}
-    with sending(east, everywhere) as solo, traffic.stays(HEALTHY):
-        solo.settles(everywhere)
-        with partial_outages.service_is_blocked(north) as start:
-            solo.settles(without_north)
-            assert solo.failures(start), "the fault did not affect the client"
-            with solo.stays(without_north):
-                diagnosed(east, "outage/solo: the service no longer accepts probes in north")
-        with solo.lossless():
-            solo.settles(everywhere, within=RECOVERY)
+    title = "One of 20 services in use is blocked in a reachable region"
+    with additions.twenty_services(deployed.values()):
+        with sending(east, everywhere) as solo, traffic.stays(HEALTHY):
+            solo.settles(everywhere)
+            with measured(
+                title, solo, partial_outages.service_is_blocked(north), worst=15
+            ) as start:
+                solo.settles(without_north)
+                assert solo.failures(start), "the fault did not affect the client"
+                with solo.stays(without_north):
+                    diagnosed(east, "outage/solo: the service no longer accepts probes in north")
+            with solo.lossless():
+                solo.settles(everywhere, within=RECOVERY)
+        only_the_dead_pod_loses_its_traffic(deployed, traffic)
 
 
 @pytest.mark.covers("PM13")
 @pytest.mark.parametrize("with_leader", [False, True])
 def test_imports_backends_and_xds_leave_a_dark_local_zone_before_kubernetes_notices(
-    traffic, deployed, east, with_leader
+    traffic, measured, deployed, east, with_leader
 ):
     spared, lost = east.nodes
     nodes = {node.name for cluster in deployed.values() for node in cluster.nodes}
     healthy = {"imported": nodes, xds.NAME: nodes, BACKED: {spared.name, lost.name}}
     without_zone = {name: route - {lost.name} for name, route in healthy.items()}
+    title = "Local zone goes dark with the leader" if with_leader else "Local zone goes dark"
+    title += " (import, backend Service and xDS)"
     with additions.backed(deployed.values()), sending(east, SUPPLIED) as supplied:
         supplied.settles(healthy, within=RECOVERY)
-        with partial_outages.local_zone_goes_dark(east, with_leader=with_leader) as start:
+        fault = partial_outages.local_zone_goes_dark(east, with_leader=with_leader)
+        with measured(title, supplied, fault, worst=WITH_LEADER if with_leader else 7) as start:
             supplied.settles(without_zone)
             assert pod_status(east, "web", READY) == ["True", "True"]
             assert supplied.failures(start), "the fault did not affect the client"
@@ -61,10 +62,6 @@ def test_imports_backends_and_xds_leave_a_dark_local_zone_before_kubernetes_noti
             diagnosed(east, zone_unreachable(east, lost), "Kubernetes still lists")
             assert "local" in {one.service for one in traffic.failures(asked - 2)}
         supplied.settles(healthy, within=RECOVERY)
-
-
-def test_only_a_dead_pod_that_is_still_ready_loses_its_traffic(deployed, traffic):
-    only_the_dead_pod_loses_its_traffic(deployed, traffic)
 
 
 def test_a_pod_that_stops_listening_moves_no_other_service_of_its_zone(
@@ -79,11 +76,12 @@ def test_a_pod_that_stops_listening_moves_no_other_service_of_its_zone(
 
 
 def test_a_region_that_answers_again_beats_a_dark_one_during_its_recovery_delay(
-    deployed, east, west, north
+    deployed, measured, east, west, north
 ):
     with additions.ordered(deployed.values()), sending(east, [ORDERED, "spread"]) as traffic:
         scenarios.restore(traffic, {ORDERED: {"north"}, "spread": set(deployed)}, east)
-        with scenarios.spare_region_blips(north, west, traffic):
+        title = f"Preferred region is dark, and the other returns from a {scenarios.BLIP} s outage"
+        with measured(title, traffic, scenarios.spare_region_blips(north, west, traffic), worst=4):
             # The Service with local pods avoids west for as long as the delay lasts.
             traffic.settles({ORDERED: {"west"}, "spread": {"east"}})
 
@@ -95,10 +93,15 @@ def test_traffic_leaves_a_region_that_loses_half_its_packets_and_returns(traffic
     traffic.settles(HEALTHY, within=RECOVERY)
 
 
-def test_http_client_leaves_a_lossy_primary_for_a_smaller_backup_and_stays(deployed, east, north):
+def test_http_client_leaves_a_lossy_primary_for_a_smaller_backup_and_stays(
+    deployed, measured, east, north
+):
+    title = "A primary with 12 pods loses 70% of its packets, and the backup has 5 (HTTP)"
     with additions.primary(deployed.values()), sending(east, [PRIMARY]) as http:
         scenarios.restore(http, {PRIMARY: {"north"}}, east, within=20)
-        with scenarios.packets_to_region_are_lost(north, 70) as start:
+        with measured(
+            title, http, scenarios.packets_to_region_are_lost(north, 70), worst=30
+        ) as start:
             http.settles({PRIMARY: {"west"}}, within=90)
             assert http.failures(start), "the fault did not affect the client"
             http.holds({PRIMARY: {"west"}}, 30)
@@ -110,31 +113,38 @@ def test_doctor_names_the_loss_of_a_fifth_of_a_regions_packets(traffic, east, no
         wait_for(lambda: "packet_loss" in east.findings(), "doctor to name the loss", RECOVERY)
 
 
-def test_traffic_leaves_a_dark_region_that_has_one_pod(deployed, traffic, north):
+def test_traffic_leaves_a_dark_region_that_has_one_pod(deployed, traffic, measured, north):
+    title = "Region goes dark (one pod per cluster)"
     with additions.one_pod(deployed.values()):
         traffic.settles(HEALTHY)
-        with outages.dark(north):
+        with measured(title, traffic, timed(outages.dark(north)), worst=5):
             traffic.settles(WITHOUT_NORTH)
 
 
-def test_traffic_leaves_an_unreachable_zone_that_has_one_pod(deployed, traffic, east, north):
+def test_traffic_leaves_an_unreachable_zone_that_has_one_pod(
+    deployed, traffic, measured, east, north
+):
     everywhere = {SOLO: set(deployed)}
+    title = "One remote zone is unreachable (one pod per service and cluster)"
     with (
         additions.one_pod_and_solo(deployed.values(), same_zone=False),
         sending(east, everywhere) as solo,
     ):
         solo.settles(everywhere)
-        with solo.stays(everywhere), scenarios.remote_zone_is_unreachable(north):
+        fault = scenarios.remote_zone_is_unreachable(north)
+        with solo.stays(everywhere), measured(title, traffic, fault, worst=7):
             traffic.settles(WITHOUT_NORTH)
 
 
 def test_a_blocked_service_with_one_pod_moves_without_the_other_pod_of_its_cluster(
-    deployed, traffic, east, north
+    deployed, traffic, measured, east, north
 ):
+    title = "One service is blocked (one pod per service and cluster)"
     with (
         additions.one_pod_and_solo(deployed.values(), same_zone=True),
         sending(east, [SOLO]) as solo,
     ):
         solo.settles({SOLO: set(deployed)})
-        with traffic.stays(HEALTHY), partial_outages.service_is_blocked(north):
+        fault = partial_outages.service_is_blocked(north)
+        with traffic.stays(HEALTHY), measured(title, solo, fault, worst=15):
             solo.settles({SOLO: {"east", "west"}})

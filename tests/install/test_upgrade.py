@@ -15,12 +15,13 @@ from tests.compat.releases import PREVIOUS
 
 from .diagnosis import diagnosed, pods_unreachable
 from .open_connections import leave_a_dark_region
-from .releases import CRDS, load, uninstall
+from .releases import CRDS, in_two_waves, load, uninstall
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(900, func_only=True)]
 
 AFTER_HANDOVER = 20
 """Seconds of observation, in which a new leader would have written its own routes."""
+NODE_AGENTS = "--set=nodeAgent.enabled=true"
 
 
 @pytest.fixture(scope="module")
@@ -37,9 +38,8 @@ def release(deployed, load_once):
 
 
 def upgrade(clusters, old):
-    """Upgrade one cluster at a time with its existing values, and then turn on fallback."""
-    for cluster in clusters:
-        old.upgrade(cluster)
+    """Upgrade the clusters with their existing values, and then turn on fallback."""
+    in_two_waves(old.upgrade, clusters)
     in_parallel(Cluster.install, clusters)
     in_parallel(Cluster.wait_for_agents, clusters)
 
@@ -76,8 +76,7 @@ def test_an_upgrade_from_1_1_and_a_rollback_lose_no_connection_and_no_drain(
             traffic.settles(WITHOUT_NORTH, within=RECOVERY)
 
             with traffic.stays(WITHOUT_NORTH):
-                for cluster in clusters:
-                    old.roll_back(cluster)
+                in_two_waves(old.roll_back, clusters)
                 east.agree()
             with outages.server_killer(east) as kill_pods:
                 kill_pods()
@@ -108,62 +107,52 @@ def test_an_upgrade_from_1_2_with_node_agents_and_a_rollback_lose_no_connection(
                 traffic.settles(WITHOUT_NORTH)
                 with traffic.stays(WITHOUT_NORTH):
                     upgrade([one for one in clusters if one is not east], old)
-                    for cluster in clusters:
-                        old.roll_back(cluster)
+                    in_two_waves(old.roll_back, clusters)
                     east.agree()
                 assert "maintenance" in east.replicator("history")
             traffic.settles(HEALTHY, within=RECOVERY)
         clients.assert_undisturbed("north")
 
 
+@pytest.mark.timeout(1500, func_only=True)
 @pytest.mark.parametrize("version", ["1.3", PREVIOUS])  # 1.3 has version 1 of the closing orders.
 def test_an_upgrade_and_a_rollback_keep_connections_drains_and_failover(
-    stock, release, east, north, version
+    stock, release, east, west, north, version
 ):
     clusters, old, site = stock.values(), release(version), Site(stock)
-    enabled = "--set=nodeAgent.enabled=true"
     in_parallel(uninstall, clusters)
     label = "label", "--overwrite", "namespace", NAMESPACE, node_agents.PRIVILEGED
     in_parallel(lambda one: one.kubectl(*label), clusters)
-    in_parallel(lambda one: old.install(one, enabled), clusters)
+    in_parallel(lambda one: old.install(one, NODE_AGENTS), clusters)
     with sending(east, HEALTHY) as traffic, site.connected() as clients:
         traffic.settles(HEALTHY)
         with traffic.lossless(), site.drained("--close-connections-after=1h"):
             traffic.settles(WITHOUT_NORTH)
             with traffic.stays(WITHOUT_NORTH):
-                for cluster in clusters:
-                    old.upgrade(cluster, enabled)
+                in_two_waves(lambda one: old.upgrade(one, NODE_AGENTS), clusters)
                 east.agree()
-                for cluster in clusters:
-                    old.roll_back(cluster)
+                in_two_waves(old.roll_back, clusters)
                 east.agree()
         traffic.settles(HEALTHY, within=RECOVERY)
         clients.assert_undisturbed("north")
         with outages.dark(north):
             traffic.settles(WITHOUT_NORTH)
             clients.settle(site.spare)
+        if version == PREVIOUS:
+            traffic.settles(HEALTHY, within=RECOVERY)
+            inherit_outages(old, traffic, east, west, north)
 
 
-@pytest.mark.timeout(1500, func_only=True)
-@pytest.mark.parametrize("version", [PREVIOUS])
-def test_an_upgrade_and_a_rollback_during_an_outage_send_no_traffic_to_the_dark_region(
-    deployed, release, east, west, north, version
-):
+def inherit_outages(old, traffic, east, west, north):
     """Each release inherits an outage that the other detected. A request to north would fail."""
-    clusters, old = deployed.values(), release(version)
-    in_parallel(uninstall, clusters)
-    in_parallel(old.install, clusters)
-    with sending(east, HEALTHY) as traffic:
-        traffic.settles(HEALTHY)
-        for replace_agents in (old.upgrade, old.roll_back):
-            with outages.dark(north):
-                traffic.settles(WITHOUT_NORTH)
-                with traffic.stays(WITHOUT_NORTH, then=AFTER_HANDOVER):
-                    replace_agents(east)
-                    replace_agents(west)
-                diagnosed(east, pods_unreachable(north))
-            with traffic.lossless():
-                traffic.settles(HEALTHY, within=RECOVERY)
+    for replace_agents in (lambda one: old.upgrade(one, NODE_AGENTS), old.roll_back):
+        with outages.dark(north):
+            traffic.settles(WITHOUT_NORTH)
+            with traffic.stays(WITHOUT_NORTH, then=AFTER_HANDOVER):
+                in_two_waves(replace_agents, (east, west))
+            diagnosed(east, pods_unreachable(north))
+        with traffic.lossless():
+            traffic.settles(HEALTHY, within=RECOVERY)
 
 
 @pytest.mark.parametrize("version", [PREVIOUS])

@@ -63,10 +63,8 @@ class Site:
         everywhere, headless = self.clusters.values(), self.via == "headless"
         servers.expose(everywhere, self.local, service, policy, tuned=tuned, headless=headless)
         with ExitStack() as stack:
-            if (
-                self.via != "cluster-ip"
-            ):  # Every Service of a pod decides on its direct connections.
-                stack.callback(servers.unexpose, everywhere, service)
+            # Every Service of a pod decides on its direct connections.
+            stack.callback(servers.unexpose, everywhere, service)
             if self.via == "ingress":
                 stack.enter_context(ingress.serving(self.local, service))
             scenarios.restore_all_zones(self.local, everywhere)
