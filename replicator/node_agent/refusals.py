@@ -8,6 +8,7 @@ with a reset, so they need no scan, and never touch a handshake that loses at mo
 from __future__ import annotations
 
 import asyncio
+import socket
 from math import inf
 from typing import NamedTuple
 
@@ -48,6 +49,19 @@ class Refusals:
             await nft(_rules(refused))
 
 
+def _is_address(text: str, ip: str) -> bool:
+    """Return whether ``text`` is a plain address of a family, and so safe in an nft script.
+
+    Orders come from a ConfigMap, whose writers must not be able to add rules. ``ipaddress`` would
+    accept almost any text as an IPv6 scope.
+    """
+    try:
+        socket.inet_pton(socket.AF_INET6 if ip == "ip6" else socket.AF_INET, text)
+    except (OSError, ValueError):
+        return False
+    return True
+
+
 def _rules(refused: Refused) -> str:
     """Return the rules. Each key is a concatenation, because other keys crash a host's old nft."""
     lines = [
@@ -68,7 +82,7 @@ def _rules(refused: Refused) -> str:
                 f"flush set {_TABLE} {name}_{ip}",
             ]
             for address, port in sorted(sockets):
-                if (":" in address) == (ip == "ip6"):
+                if _is_address(address, ip):
                     element = f"{address} . {port} timeout {_LONGEST_SECONDS}s"
                     lines.append(f"add element {_TABLE} {name}_{ip} {{ {element} }}")
         seen = f"type {end} . {end}; flags dynamic, timeout; timeout 40s; size 262144;"

@@ -2,6 +2,7 @@
 
 import asyncio
 import errno
+import select
 import socket
 import time
 from contextlib import ExitStack
@@ -14,12 +15,12 @@ from clusters.clock import SystemClock
 from replicator.node_agent.closer import Closer
 from replicator.node_agent.host import Host
 from replicator.node_agent.metrics import NodeMetrics
-from replicator.node_agent.orders import Document, Order, Target
+from replicator.node_agent.orders import Document, Order, Target, decode, encode
 from replicator.node_agent.refusals import Refused
 from replicator.node_agent.report import count_open
 from replicator.probing.dialer import dial_tcp
 from replicator.probing.result import Result
-from testbed.lone_node import BACKEND_PORT, IPV4, IPV6, LoneNode, missing
+from testbed.lone_node import BACKEND_PORT, IPV4, IPV6, PORT, LoneNode, missing
 from testbed.waiting import eventually
 from tests.e2e.test_node_agent_closer import synced
 from tests.e2e.test_node_agent_host import is_reset, works
@@ -61,12 +62,13 @@ async def closer(net):
     await asyncio.gather(task, return_exceptions=True)
 
 
-def order(net, closer, *, outage):
+def order(net, closer, *, outage, also=()):
     target = Target(
         "shop", "cart", "west", "http", "TCP", BACKEND_PORT, outage, probe=True, since_ns=1
     )
-    addresses = frozenset([net.ips.backend])
-    closer.update(Document(time.time_ns(), (Order(target, (), addresses, addresses),)))
+    addresses = frozenset([net.ips.backend, *also])
+    entries = encode(Document(time.time_ns(), (Order(target, (), addresses, addresses),)))
+    closer.update(decode(entries))
 
 
 def handshake(origin, to):
@@ -113,6 +115,36 @@ async def test_an_outage_resets_clients_and_refuses_their_stuck_handshakes_but_n
     assert errors == [0, errno.ECONNREFUSED, errno.ECONNREFUSED]
     closer.update(Document())
     await eventually(lambda: "replicator" not in net.node.run("nft", "list", "tables"), seconds=40)
+
+
+@pytest.mark.covers("PM38")
+@pytest.mark.slow
+@pytest.mark.parametrize("net", [(IPV4, False), (IPV6, False)], ids=["ipv4", "ipv6"], indirect=True)
+async def test_an_order_with_firewall_rules_in_an_address_adds_none_and_redirects_no_client(
+    net, closer
+):
+    ips, ip = net.ips, net.ips.nft
+    elsewhere = ips.at(2, 4)
+    net.backends.ip(f"address add {elsewhere}/{ips.prefix} dev eth0")
+    net.route_to(ips.spare)
+    with_rules = f"""{elsewhere} . 1 }}
+        add table {ip} foreign
+        add chain {ip} foreign pre {{ type nat hook prerouting priority -110; }}
+        add rule {ip} foreign pre tcp dport {PORT} dnat to {elsewhere}
+        add element inet replicator-refuse endpoints_{ip} {{ {elsewhere}"""
+    redirected = net.backends.socket(elsewhere)
+    redirected.bind((elsewhere, PORT))
+    redirected.listen()
+    client, _ = net.connect(net.pod, net.backend)
+    net.darken()
+    order(net, closer, outage=True, also=[with_rules])
+    await eventually(lambda: is_reset(client), seconds=40)
+    await eventually(lambda: "replicator-refuse" in net.node.run("nft", "list", "tables"))
+
+    client = net.pod.socket(ips.service)
+    client.connect((ips.service, PORT))
+    assert select.select([net.listener, redirected], [], [], 20)[0] == [net.listener]
+    assert "foreign" not in net.node.run("nft", "list", "tables")
 
 
 @pytest.mark.parametrize(("lost", "error"), [(0, 0), (1, 0), (2, errno.ECONNREFUSED)])
