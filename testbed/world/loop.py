@@ -100,6 +100,10 @@ class LoopClock:
     def wall_ns(self) -> int:
         return self._began_ns + round(self.now * 1e9)
 
+    def step_wall_clock(self, seconds: int) -> None:
+        """Move the date forward without running the timers in between."""
+        self._began_ns += seconds * 10**9
+
     async def sleep(self, seconds: float) -> None:
         future = self._loop.create_future()
         self._loop.call_at(self._loop._now + max(seconds, _SHORTEST_WAIT), _resolve, future)

@@ -2,11 +2,14 @@
 
 import asyncio
 import shutil
+from datetime import timedelta
 
 import pytest
 import yaml
 
 from replicator.protocol.revocation import fingerprint
+from replicator.protocol.signatures import CertificateSigner, der
+from replicator.transport.certificate_authority import issue, issue_operator
 from replicator.transport.pem import load_certificates
 from testbed.virtual.agent_harness import manifest
 from testbed.virtual.virtual_loop import in_virtual_time
@@ -38,6 +41,56 @@ async def test_special_addresses_and_system_namespaces_reach_no_other_cluster(ag
     await agents.start_all()
     await asyncio.sleep(40)
     assert ready(agents) == {REAL}
+
+
+@pytest.mark.covers("PM4")
+async def test_a_namespace_that_asks_for_the_whole_quota_leaves_room_for_a_later_one(agents):
+    agents.settings = {"limits": {"quota": {"objects": 100}}}
+    crowd = (manifest(f"10.9.0.{n}", name=f"toy{n}-a", service=f"toy{n}") for n in range(1, 61))
+    source = agents.folder / "fjord/source"
+    (source / "crowd.yaml").write_text("---\n".join(crowd).replace("shop", "sandbox"))
+    await agents.start_all("fjord", "mesa")
+    await agents.until(lambda: agents.contents("mesa"))
+    agents.export("fjord", REAL)
+    await asyncio.sleep(10)
+    written = ready(agents)
+    assert REAL in written
+    assert 0 < len(written - {REAL}) < 60
+
+
+@pytest.mark.covers("PM6")
+@pytest.mark.parametrize(
+    ("holder", "seen"), [("fjord", FORGED), ("tundra", REAL), ("operator", REAL)]
+)
+async def test_a_change_is_written_only_if_a_key_of_its_own_cluster_signed_it(agents, holder, seen):
+    """The key is the newest one, and the change arrives on fjord's own link."""
+    agents.export("fjord", REAL)
+    await agents.start_all("fjord", "mesa")
+    await agents.wait_written("mesa", "fjord", REAL)
+    later = agents.now + timedelta(minutes=1)
+    if holder == "operator":
+        pair = issue_operator(agents.authority, "fjord", later)
+    else:
+        pair = issue(agents.authority, holder, ["127.0.0.1"], later)
+    agents["fjord"].agent.replica.own.signer = CertificateSigner(pair.key, [der(pair.certificate)])
+    agents.export("fjord", FORGED)
+    await asyncio.sleep(20)
+    assert ready(agents) == {seen}
+
+
+@pytest.mark.covers("PM9")
+@pytest.mark.parametrize(("hours_expired", "seen"), [(-1, FORGED), (25, REAL)])
+async def test_a_key_that_expired_over_a_day_ago_publishes_nothing_on_a_link_that_stays_open(
+    agents, hours_expired, seen
+):
+    agents.renew("fjord", days=1)
+    agents.export("fjord", REAL)
+    await agents.start_all("fjord", "mesa")
+    await agents.wait_written("mesa", "fjord", REAL)
+    agents.clocks["mesa"].began_ns += (24 + hours_expired) * 3600 * 10**9
+    agents.export("fjord", FORGED)
+    await asyncio.sleep(20)
+    assert ready(agents) == {seen}
 
 
 @pytest.mark.covers("PM8")
