@@ -6,6 +6,8 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from statistics import median, mode
 from typing import TYPE_CHECKING, NamedTuple
 
+from replicator.units import natural_order
+
 if TYPE_CHECKING:
     from .results import Run
 
@@ -70,7 +72,7 @@ def _grouped(cells: Iterable[Cell], key: Callable[[Cell], str]) -> dict[str, lis
 
 
 def _distinct(values: Iterable[str] | Iterable[int]) -> str:
-    return " or ".join(map(str, sorted(set(values))))
+    return " or ".join(sorted(set(map(str, values)), key=natural_order))
 
 
 def _result(row: Sequence[Cell], column: str) -> str:

@@ -24,6 +24,12 @@ _SIZE_UNITS: Mapping[str, int] = {"GiB": 1 << 30, "MiB": 1 << 20, "KiB": 1 << 10
 _SIZE = re.compile(r"(\d{1,15})(GiB|MiB|KiB|B)", re.ASCII)
 
 
+def natural_order(text: str) -> list[tuple[int, str]]:
+    """Return a sort key that compares runs of digits as numbers, so that 1.9 precedes 1.10."""
+    parts = re.split(r"([0-9]+)", text)
+    return [(len(part) if index % 2 else 0, part) for index, part in enumerate(parts)]
+
+
 def spoken(seconds: float) -> str:
     """Format a duration for display: 40 ms, 3.2 s, 4 m 10 s, 3 h 5 m, 2 d 1 h."""
     minutes, left = divmod(int(seconds), 60)

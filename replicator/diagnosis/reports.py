@@ -16,7 +16,7 @@ from replicator.diagnosis.tls_facts import TlsFacts, tls_facts
 from replicator.diagnosis.undrain_advice import without_undrain
 from replicator.diagnosis.without_kubernetes import has_source_directory
 from replicator.errors import ReplicatorError
-from replicator.units import listed
+from replicator.units import listed, natural_order
 
 if TYPE_CHECKING:
     from replicator.diagnosis.document import StatusResponse
@@ -171,6 +171,7 @@ def examine(reports: Reports) -> dict[Finding, list[str]]:
             message = f"no answer: {result.message}"
             found[Finding(result.code, message, result.cure, key=f"query {cluster}")] = [cluster]
     if len(versions) > 1:
-        text = "; ".join(f"{one} in {', '.join(versions[one])}" for one in sorted(versions))
+        ordered = sorted(versions, key=natural_order)
+        text = "; ".join(f"{one} in {', '.join(versions[one])}" for one in ordered)
         found[Finding("versions_differ", f"versions differ: {text}")] = ["all"]
     return found | differing_bundles({name: view.tls for name, view in views.items()})

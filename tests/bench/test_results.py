@@ -50,6 +50,14 @@ def test_a_run_of_another_commit_does_not_get_this_checkouts_release(commit, rel
     assert machine.release(commit) == release
 
 
+def test_a_row_from_two_releases_lists_1_9_before_1_10():
+    runs = [
+        {"about": {"release": release, "machine": {"cpu": "Z80", "cores": 2}}}
+        for release in ("1.10.0", "1.9.0")
+    ]
+    assert "Release: 1.9.0 or 1.10.0." in tables([Cell("t", "Node", "4 s", runs)])["t"]
+
+
 def test_a_table_marks_misses_and_gives_each_rows_runs_and_release():
     old, new = (
         {"about": {"release": release, "machine": {"cpu": "Z80", "cores": 2}}}

@@ -41,10 +41,14 @@ def test_every_versioned_file_has_the_current_version() -> None:
     assert {place for place, count in found.items() if count != 1} == set()
 
 
-def test_a_version_bump_updates_every_versioned_file_and_the_changelog(tmp_path: Path) -> None:
+def copy_versioned_files(folder: Path) -> None:
     for name in version.PLACES:
-        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
-        shutil.copy(ROOT / name, tmp_path / name)
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(ROOT / name, folder / name)
+
+
+def test_a_version_bump_updates_every_versioned_file_and_the_changelog(tmp_path: Path) -> None:
+    copy_versioned_files(tmp_path)
     changes = tmp_path / "CHANGELOG.md"
     changes.write_text("# Changes\n\n## [Unreleased]\n- New.\n\n## [0.0.1] - 2025-01-01\n")
     version.change(tmp_path, replicator.__version__, "12.3.4rc5", date(2026, 1, 2))
@@ -53,6 +57,14 @@ def test_a_version_bump_updates_every_versioned_file_and_the_changelog(tmp_path:
         assert [place for place in places if place.format("12.3.4rc5") not in text] == []
     released = "## [12.3.4rc5] - 2026-01-02\n- New.\n\n## [0.0.1] - 2025-01-01\n"
     assert changes.read_text() == f"# Changes\n\n{released}"
+
+
+def test_a_minor_version_of_two_digits_stays_a_string_in_the_chart(tmp_path: Path) -> None:
+    copy_versioned_files(tmp_path)
+    (tmp_path / "CHANGELOG.md").write_text(version.UNRELEASED)
+    version.change(tmp_path, replicator.__version__, "1.10.0", date(2026, 1, 2))
+    chart = yaml.safe_load((tmp_path / "deploy/chart/Chart.yaml").read_text("utf-8"))
+    assert (chart["version"], chart["appVersion"]) == ("1.10.0", "1.10.0")
 
 
 def test_a_version_bump_needs_an_unreleased_changelog_section(tmp_path: Path) -> None:

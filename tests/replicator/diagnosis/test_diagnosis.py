@@ -302,13 +302,13 @@ async def test_the_api_groups_the_findings_of_the_peers_that_send_a_valid_status
     assert cause["seen_in"] == ["mesa", "fjord", "tundra"][: 3 if body is None else 2]
 
 
-def test_different_versions_are_a_note_that_names_the_clusters_of_each():
-    versions = {"a": "1.4.0", "b": "1.5.0"}
+def test_different_versions_are_a_note_that_names_the_clusters_of_each_oldest_first():
+    versions = {"a": "1.10.0", "b": "1.9.0"}
     found = examine(
         {name: replace(view(name, "ab"), version=one) for name, one in versions.items()}
     )
     [note] = [one for one in found if one.code == "versions_differ"]
-    assert (note.message, note.exit_status) == ("versions differ: 1.4.0 in a; 1.5.0 in b", 0)
+    assert (note.message, note.exit_status) == ("versions differ: 1.9.0 in b; 1.10.0 in a", 0)
 
 
 def test_a_fault_that_traffic_has_left_comes_before_a_warning_about_failing_clients():
