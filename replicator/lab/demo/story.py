@@ -21,6 +21,10 @@ _CUES = (0.07, 0.22, 0.4, 0.85, 0.97)
 _DWELL = 0.05
 """The fraction of the planned duration for which each result stays before the next act."""
 _TWO = 2
+_NEXT_STEPS = (
+    "Next, inject faults yourself: replicator demo --keep (or make demo ARGS=--keep)",
+    "To install it on your clusters, see docs/getting-started/install.md.",
+)
 
 
 class Story:
@@ -41,7 +45,7 @@ class Story:
             stage.screen.say("", *picture.lines(self._chart()))
             if stage.plan.picture is not None:
                 write_file(stage.plan.picture, picture.svg(self._chart(), _ACTS))
-        stage.screen.say("", *self._results)
+        stage.screen.say("", *self._results, "", *_NEXT_STEPS)
 
     def _chart(self) -> picture.Picture:
         stage = self._stage

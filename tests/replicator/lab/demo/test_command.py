@@ -30,7 +30,7 @@ def test_demo_exits_with_1_if_clients_do_not_fail_over(monkeypatch, capsys):
 @pytest.mark.slow
 def test_demo_shows_each_failover_and_exits_with_0(capsys):
     assert main(SMALL) == 0
-    pods, dark, returns, drain = capsys.readouterr().out.splitlines()[-4:]
+    pods, dark, returns, drain = capsys.readouterr().out.splitlines()[-7:-3]
     assert "failover in" in pods
     assert "failover in" in dark
     assert "converged in" in returns

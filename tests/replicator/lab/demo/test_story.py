@@ -93,9 +93,10 @@ async def test_demo_reports_the_duration_and_failed_requests_of_each_act(tmp_pat
     out = io.StringIO()
     await play(stage_of(out, picture=tmp_path / "demo.svg"))
     lines = out.getvalue().splitlines()
-    results = [[float(n) for n in re.findall(r" ([\d.]+) ", line)] for line in lines[-4:]]
+    results = [[float(n) for n in re.findall(r" ([\d.]+) ", line)] for line in lines[-7:-3]]
     expected = [[1.0, 10], [DETECTION_SECONDS, 20], [0.0], [0.3, 0]]
     assert results == [pytest.approx(one, rel=0.11, abs=0.11) for one in expected]
+    assert "replicator demo --keep" in lines[-2]
     rows = {line[:15].strip(): line[15:] for line in lines}
     assert re.match(r"V+x+O+x+I+O+I+ ", rows[HOME])
     assert re.match(r"V+x+ ", rows["local only"])
