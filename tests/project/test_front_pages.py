@@ -11,6 +11,14 @@ from tests.integration.probed_clusterset import ProbedClusterset
 
 ROOT = Path(__file__).parents[2]
 README, INDEX = ((ROOT / name).read_text("utf-8") for name in ("README.md", "docs/index.md"))
+FAULTS = {
+    "local pods die": "Local pods die while no agent runs (nftables)",
+    "region goes down | 4": "Region goes dark",
+    "region goes down | 200": "At 200 services, a region goes dark",
+    "zone is unreachable": "One remote zone is unreachable, its pods still Ready",
+    "pod is dead": "One remote pod is dead but Ready, with 20 services in use",
+}
+"""Words from each row of the README's table, and the row of the results that it repeats."""
 _TIME = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+Z")
 
 
@@ -45,12 +53,18 @@ async def test_doctor_prints_the_lines_shown_when_a_region_goes_dark(tmp_path_fa
 
 def test_the_failover_times_repeat_the_benchmarks_medians_and_name_their_release():
     section = (ROOT / "docs/results/failover.md").read_text("utf-8").split("\n## ")[0]
-    measured = sorted(map(float, re.findall(r"([\d.]+) s median", section)))
-    shown = sorted(map(float, re.findall(r"\| ([\d.]+) s \|$", README, re.MULTILINE)))
-    assert shown
-    assert shown == pytest.approx(measured, abs=0.051)
+    table = README.split("New connections fail for")[1].split("\n\n")[0]
+    shown = re.findall(r"^\| (.+) \| ([\d.]+) s \|$", table, re.MULTILINE)
+    assert len(shown) == len(FAULTS)
     # The table has a column of releases if they differ, and a footnote otherwise.
-    releases = set(re.findall(r"(?:Release:|\|) (\d+\.\d+\.\d+)", section))
+    releases = set(re.findall(r"Release: (\d+\.\d+\.\d+)", section))
+    for (label, seconds), (words, measurement) in zip(shown, FAULTS.items(), strict=True):
+        row = re.search(
+            rf"^\| {re.escape(measurement)} \| ([\d.]+) s median.*", section, re.MULTILINE
+        )
+        assert words in label
+        assert float(seconds) == pytest.approx(float(row[1]), abs=0.051)
+        releases.update(re.findall(r"\| (\d+\.\d+\.\d+)", row[0]))
     method = README.split("Each figure is the median")[1].split("\n\n")[0]
     assert releases
     assert set(re.findall(r"release (\d+\.\d+\.\d+)", method)) == releases
