@@ -66,7 +66,6 @@ nav:
       - operations/high-availability.md
       - operations/sizing.md
       - operations/upgrade.md
-      - operations/earlier-releases.md
       - operations/uninstall.md
   - Concepts:
       - concepts/failure-behaviour.md
@@ -107,6 +106,7 @@ nav:
   - Results:
       - results/failover.md
       - results/fleet.md
+      - results/open-connections.md
       - results/takeover.md
       - results/benchmarks.md
       - results/benchmarks-kubernetes.md
