@@ -12,33 +12,60 @@ import pytest
 ROOT = Path(__file__).parents[2]
 GUIDE = (ROOT / "docs/guides/three-machines.md").read_text("utf-8")
 RELOADED = "until ssh fra grep tls_reloaded /srv/replicator.log; do sleep 1; done"
+NGINX_INSTALLED = """
+ssh fra 'mount -t tmpfs tmpfs /var/log/nginx; mount -t tmpfs tmpfs /var/lib/nginx; nginx'
+"""
+SERVERS_STOPPED = "ssh fra systemctl stop cart; ssh iad systemctl stop cart replicator"
+"""What step 4 leaves behind."""
+
+pytestmark = [
+    pytest.mark.e2e,
+    pytest.mark.slow,
+    pytest.mark.skipif(
+        os.geteuid() != 0 or not shutil.which("systemd-analyze"), reason="needs root and systemd"
+    ),
+]
 
 
 def blocks(language):
     return re.findall(rf"```{language}\n(.*?)```", GUIDE, re.DOTALL)
 
 
-@pytest.mark.e2e
-@pytest.mark.slow
-@pytest.mark.skipif(
-    os.geteuid() != 0 or not shutil.which("systemd-analyze"), reason="needs root and systemd"
-)
-def test_the_guides_client_fails_over_and_its_certificates_are_renewed(tmp_path):
-    assert blocks("yaml")[0] in (ROOT / "examples/directory/global-cart.yaml").read_text()
-    assert blocks("ini")[0] in (ROOT / "examples/directory/replicator.service").read_text()
-    (tmp_path / "examples").symlink_to(ROOT / "examples")
-    _installation, *steps = blocks("sh")
-    script = "\n".join([(ROOT / "tests/e2e/three_machines.sh").read_text(), *steps, RELOADED])
+def run(folder, *steps):
+    (folder / "examples").symlink_to(ROOT / "examples")
+    script = "\n".join([(ROOT / "tests/e2e/three_machines.sh").read_text(), *steps])
     limited = ["timeout", "--signal=KILL", "150"]
     isolated = ["unshare", "--net", "--mount", "--pid", "--mount-proc", "--kill-child"]
     done = subprocess.run(
         [*limited, *isolated, "bash", "-c", script],
-        cwd=tmp_path,
+        cwd=folder,
         env={"PATH": os.environ["PATH"], "PYTHON": sys.executable, "PYTHONPATH": str(ROOT)},
         capture_output=True,
         text=True,
         check=False,
     )
     assert done.returncode == 0, done.stdout + done.stderr
-    assert re.findall(r'\{"\w+": \d+\}', done.stdout) == blocks("json")[0].splitlines()
     assert not re.findall(r"kube-proxy|NetworkPolic|warning", done.stdout + done.stderr)
+    return done.stdout
+
+
+def test_the_guides_client_fails_over_and_its_certificates_are_renewed(tmp_path):
+    assert blocks("yaml")[0] in (ROOT / "examples/directory/global-cart.yaml").read_text()
+    assert blocks("ini")[0] in (ROOT / "examples/directory/replicator.service").read_text()
+    _installation, *steps, _start_nginx, _use_nginx = blocks("sh")
+    printed = run(tmp_path, *steps, RELOADED)
+    assert re.findall(r'\{"\w+": \d+\}', printed) == blocks("json")[0].splitlines()
+
+
+@pytest.mark.skipif(
+    not all(map(shutil.which, ("curl", "jq", "nginx"))), reason="needs curl, jq and nginx"
+)
+def test_the_guides_nginx_leaves_a_stopped_server_for_the_next_machine_that_works(tmp_path):
+    assert blocks("nginx")[0] in (ROOT / "examples/directory/nginx-web.conf").read_text()
+    _installation, configure, start, fail_over, _renew, *steps = blocks("sh")
+    call = fail_over.partition("\ncall\n")[0]
+    # nginx would also reach sin by retrying, if its list had every server.
+    steps.append("ssh fra cat /etc/nginx/web.servers")
+    printed = run(tmp_path, NGINX_INSTALLED, configure, start, call, SERVERS_STOPPED, *steps)
+    assert re.findall(r"^server (.+);$", printed, re.MULTILINE) == ["192.0.2.3:8080"]
+    assert re.findall(r"^(?:fra|iad|sin)$", printed, re.MULTILINE) == ["fra", "sin"]
