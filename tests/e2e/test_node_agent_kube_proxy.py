@@ -1,6 +1,7 @@
 """A node agent beside the real kube-proxy and API server, in namespaces without a route out."""
 
 import asyncio
+import select
 import shutil
 import socket
 import sys
@@ -18,6 +19,7 @@ from testbed.kube.control_plane import COLLECTIONS, ControlPlane
 from testbed.kube.processes import Program
 from testbed.lone_node import BACKEND_PORT, IPV4, PORT, LoneNode, missing
 from testbed.nodes.programs import kubernetes
+from testbed.waiting import eventually
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(300)]
 
@@ -177,3 +179,27 @@ async def test_a_slow_kube_proxy_costs_one_reset_per_client_and_one_read_per_ser
     # An outage order relies on kube-proxy to end UDP flows.
     flows = net.node.run("conntrack", "--dump", "--proto=udp")
     assert (IPV4.backend in flows) == KEEPS_UDP_FLOWS
+
+
+@pytest.mark.covers("PM40")
+@pytest.mark.skipif(KEEPS_UDP_FLOWS, reason="this kube-proxy is too old for UDP services")
+async def test_a_udp_flow_moves_without_an_order_when_its_endpoint_is_turned_off(node):
+    net, plane, _ = node
+    servers = {}
+    for address in (IPV4.backend, IPV4.spare):
+        server = net.backends.socket(address, socket.SOCK_DGRAM)
+        server.bind((address, BACKEND_PORT))
+        servers[server] = address
+    client = net.pod.socket(IPV4.service, socket.SOCK_DGRAM)
+    client.connect((SERVICES["s10"], PORT))
+
+    def answered_by():
+        client.send(b"?")
+        [server] = select.select(servers, [], [], 20)[0]
+        server.sendto(*server.recvfrom(1))
+        assert client.recv(1) == b"?"
+        return servers[server]
+
+    assert answered_by() == IPV4.backend
+    await plane.admin.patch(f"{SLICES}/s10", {"endpoints": endpoints(IPV4.spare)})
+    await eventually(lambda: answered_by() == IPV4.spare, seconds=40)

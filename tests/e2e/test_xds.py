@@ -4,25 +4,30 @@ import asyncio
 import json
 import sys
 
-import aiohttp
 import pytest
 import yaml
 
 from bench.outage_scenarios import SCENARIOS
 from testbed.agent_programs import COMMAND
-from testbed.agents import ACCOUNT
 from testbed.envoy import envoy as install_envoy
 from testbed.install.outages import frozen
 from testbed.kube import prometheus as prometheus_package
-from testbed.kube.control_plane import ControlPlane
-from testbed.objects import SERVICES, SLICES, service
 from testbed.waiting import eventually
 
-from .multicluster import RBAC
-from .xds_testbed import EXAMPLES, XdsTestbed, isolated, output
+from .xds_testbed import (
+    EAST,
+    EXAMPLES,
+    SUCCESSOR,
+    WEST,
+    XdsTestbed,
+    east_on_kubernetes,
+    get,
+    isolated,
+    output,
+    xds_connections,
+)
 
 pytestmark = pytest.mark.e2e
-EAST, WEST, SUCCESSOR = 7480, 7482, 7484
 
 
 @pytest.fixture
@@ -38,11 +43,6 @@ def prometheus():
     return directory / "prometheus"
 
 
-async def get(port, path):
-    async with aiohttp.request("GET", f"http://127.0.0.1:{port}{path}") as response:
-        return response.status, await response.json() if response.ok else None
-
-
 async def has_routes(port):
     status, body = await get(port, "/v1/routed?service=cart")
     return status == 200 and {item["cluster"] for item in body["items"]} == {"east", "west"}
@@ -50,26 +50,6 @@ async def has_routes(port):
 
 async def reach(clients, *clusters):
     await asyncio.gather(*(client.reaches(*clusters) for client in clients))
-
-
-async def east_on_kubernetes(env, programs):
-    """Start an API server with the global Service cart; return the settings of its agents."""
-    plane = await env.enter_async_context(ControlPlane("east", 0, programs, env.directory / "kube"))
-    await plane.create_namespace("shop")
-    rbac = env.directory / "rbac.yaml"
-    rbac.write_text(RBAC.read_text().replace("replicator-one", "replicator-east"))
-    await plane.create_from(rbac)
-    cart = service("cart", affinity="none")
-    cart["spec"]["ports"].append({"name": "grpc", "port": 50051})
-    await plane.admin.create(SERVICES, cart)
-    await plane.admin.create(SLICES, yaml.safe_load((EXAMPLES / "cart-east.yaml").read_text()))
-    kubeconfig = str(await plane.service_account_kubeconfig(*ACCOUNT))
-    return {
-        "source": {"kind": "kubernetes", "kubeconfig": kubeconfig},
-        "target": {},
-        "lease": {"enabled": True},
-        "discovery": None,
-    }
 
 
 @isolated
@@ -155,12 +135,6 @@ async def test_rest_eds_obeys_a_drain_and_xds_clients_keep_endpoints_across_an_a
         assert (await get(SUCCESSOR, "/v1/routed"))[0] == 503
         assert (await get(18001, "/prometheus"))[0] == 503
         await reach(clients, "west")
-
-
-async def xds_connections():
-    """Return the client address of each established connection to the xDS port."""
-    lines = await output("ss", "-Htn", "state", "established", "dport = 18000")
-    return {line.split()[2] for line in lines.splitlines()}
 
 
 @pytest.mark.slow

@@ -12,13 +12,21 @@ from collections import Counter
 
 import aiohttp
 import grpc
+import yaml
 
 from testbed.agent_programs import COMMAND, ENVIRONMENT, ROOT, change_config, init
+from testbed.agents import ACCOUNT
+from testbed.kube.control_plane import ControlPlane
 from testbed.kube.processes import Program
+from testbed.objects import SERVICES, SLICES, service
 from testbed.waiting import eventually
+
+from .multicluster import RBAC
 
 EXAMPLES = ROOT / "examples" / "xds"
 PODS = {"east": "10.1.0.1", "west": "10.2.0.1"}
+EAST, WEST, SUCCESSOR = 7480, 7482, 7484
+"""The ports of the agents' operator APIs."""
 _INSIDE = "XDS_TEST_NAMESPACE"
 
 
@@ -147,6 +155,37 @@ class XdsTestbed(contextlib.AsyncExitStack):
     async def decide(self, port, *arguments):
         where = f"--agent=127.0.0.1:{port}", f"--operator={self.directory / 'operator'}"
         await output(*COMMAND, *arguments, *where)
+
+
+async def get(port, path):
+    async with aiohttp.request("GET", f"http://127.0.0.1:{port}{path}") as response:
+        return response.status, await response.json() if response.ok else None
+
+
+async def xds_connections():
+    """Return the client address of each established connection to the xDS port."""
+    lines = await output("ss", "-Htn", "state", "established", "dport = 18000")
+    return {line.split()[2] for line in lines.splitlines()}
+
+
+async def east_on_kubernetes(env, programs):
+    """Start an API server with the global Service cart; return the settings of its agents."""
+    plane = await env.enter_async_context(ControlPlane("east", 0, programs, env.directory / "kube"))
+    await plane.create_namespace("shop")
+    rbac = env.directory / "rbac.yaml"
+    rbac.write_text(RBAC.read_text().replace("replicator-one", "replicator-east"))
+    await plane.create_from(rbac)
+    cart = service("cart", affinity="none")
+    cart["spec"]["ports"].append({"name": "grpc", "port": 50051})
+    await plane.admin.create(SERVICES, cart)
+    await plane.admin.create(SLICES, yaml.safe_load((EXAMPLES / "cart-east.yaml").read_text()))
+    kubeconfig = str(await plane.service_account_kubeconfig(*ACCOUNT))
+    return {
+        "source": {"kind": "kubernetes", "kubeconfig": kubeconfig},
+        "target": {},
+        "lease": {"enabled": True},
+        "discovery": None,
+    }
 
 
 async def _listens(host, port):
