@@ -20,6 +20,11 @@ def token_of(kubeconfig):
     return yaml.safe_load(Path(kubeconfig).read_text())["users"][0]["user"]["token"]
 
 
+async def ask(path):
+    """Query west's agent, and repeat while it or east's agent cannot answer yet."""
+    return await eventually(lambda: get(WEST, path), lambda answer: answer[0] < 500)
+
+
 @pytest.mark.covers("PM39")
 @isolated
 async def test_a_member_gets_neither_the_token_nor_the_objects_of_another_clusters_api_server(
@@ -33,11 +38,11 @@ async def test_a_member_gets_neither_the_token_nor_the_objects_of_another_cluste
 
         paths = [f"/v1/{at}{name}" for at in ("", "at/east/") for name in QUERIES]
         answers = {
-            path + query: await get(WEST, path + query) for path in paths for query in ("", OF_CART)
+            path + query: await ask(path + query) for path in paths for query in ("", OF_CART)
         }
         assert answers["/v1/at/east/status"][0] == answers["/v1/snapshot"][0] == 200
         assert [path for path, answer in answers.items() if token in json.dumps(answer)] == []
         stored = (path for path in (tmp_path / "west").rglob("*") if path.is_file())
         assert [path for path in stored if token.encode() in path.read_bytes()] == []
         for path in ("config", "version", "api%2Fv1%2Fnamespaces%2Fshop%2Fservices"):
-            assert 400 <= (await get(WEST, f"/v1/at/east/{path}"))[0] < 500
+            assert (await ask(f"/v1/at/east/{path}"))[0] >= 400
