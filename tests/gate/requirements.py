@@ -13,7 +13,7 @@ from tests.support.browser import PROGRAM as CHROMIUM
 _NETWORK = "conntrack", "ip", "iptables", "nft", "unshare"
 PROGRAMS = {
     "slow": ("jq", "pipx", "uv"),
-    "slow-e2e": (*_NETWORK, "go", "ipset", "kubectl", "systemd-analyze"),
+    "slow-e2e": (*_NETWORK, "curl", "go", "ipset", "jq", "kubectl", "nginx", "systemd-analyze"),
     "kernel": (*_NETWORK, "go", "ipset", "setpriv"),
     "install": (*_NETWORK, "buildah", "debootstrap", "go", "kubectl", "vde_switch", "wirefilter"),
 }
