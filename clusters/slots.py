@@ -9,7 +9,6 @@ quarters of the limit that the others see, and its errors lower only its own lim
 
 from __future__ import annotations
 
-from collections import Counter
 from math import ceil
 from typing import NamedTuple
 
@@ -26,6 +25,9 @@ _FAILING_SECONDS = 120.0
 """How long a namespace keeps its own limit. This outlasts the longest backoff and a timeout."""
 _SPREAD_SECONDS = 30.0
 """Errors of two namespaces within one timeout of a write suggest an overloaded server."""
+
+_Counts = dict[str | None, int]
+"""Keys in flight by namespace. A Counter would make each admission several times as costly."""
 
 
 class Flow(NamedTuple):
@@ -96,18 +98,18 @@ class Slots:
         if (free := ceiling - sum(self._in_flight.values())) <= 0:
             return False
         held, urgent, bulk = self._held(priority)
-        if len(held) > 1 and urgent[namespace] and held[namespace] >= _HELD_PER_FREE * free:
+        own, own_urgent = held.get(namespace, 0), urgent.get(namespace, 0)
+        if len(held) > 1 and own_urgent and own >= _HELD_PER_FREE * free:
             return False
-        if len(held) > 1 and self._is_reserved(priority, is_first=not urgent[namespace]):
+        if len(held) > 1 and self._is_reserved(priority, is_first=not own_urgent):
             return False
         step = min(ceil(ceiling * _RESERVED), ceiling // 2)
-        bounds = [(urgent, limit), (held, ceiling - min(step * priority, ceiling // 2))]
-        if priority is Priority.BULK:
-            bounds.append((bulk, max(limit // 4, _BULK_FLOOR)))
         return (
-            (held[namespace] < ceiling - step or not urgent[namespace])
-            and urgent[namespace] < self._limit(priority, now, namespace)
-            and all(self._load(keys, bound, namespace) < bound for keys, bound in bounds)
+            (own < ceiling - step or not own_urgent)
+            and own_urgent < self._limit(priority, now, namespace)
+            and self._fits(urgent, limit, namespace)
+            and self._fits(held, ceiling - min(step * priority, ceiling // 2), namespace)
+            and self._fits(bulk, max(limit // 4, _BULK_FLOOR), namespace)
         )
 
     def _is_reserved(self, priority: Priority, *, is_first: bool) -> bool:
@@ -120,30 +122,35 @@ class Slots:
         routine = sum(n for flow, n in self._in_flight.items() if flow.priority >= Priority.LIVE)
         return self._shared.ceiling - routine <= (1 if is_first else 2)
 
-    def _held(self, priority: Priority) -> list[Counter[str | None]]:
-        """Count each namespace's keys: all, those at least this urgent, and those of bulk work."""
-        held, urgent, bulk = counts = [Counter[str | None]() for _ in range(3)]
-        for flow, count in self._in_flight.items():
-            held[flow.namespace] += count
-            if flow.priority <= priority:
-                urgent[flow.namespace] += count
-            if flow.priority is Priority.BULK:
-                bulk[flow.namespace] += count
-        return counts
+    def _held(self, priority: Priority) -> tuple[_Counts, _Counts, _Counts]:
+        """Count each namespace's keys: all, those at least this urgent, and competing bulk work."""
+        held: _Counts = {}
+        urgent: _Counts = {}
+        bulk: _Counts = {}
+        is_bulk = priority is Priority.BULK
+        for (other, _, namespace), count in self._in_flight.items():
+            held[namespace] = held.get(namespace, 0) + count
+            if other <= priority:
+                urgent[namespace] = urgent.get(namespace, 0) + count
+            if is_bulk and other is priority:
+                bulk[namespace] = bulk.get(namespace, 0) + count
+        return held, urgent, bulk
 
-    def _load(self, keys: Counter[str | None], bound: int, namespace: str | None) -> int:
-        """Return how many keys count against a namespace.
+    def _fits(self, keys: _Counts, bound: int, namespace: str | None) -> bool:
+        """Whether fewer than ``bound`` keys count against a namespace.
 
         Each other namespace counts with at most its share. For a namespace whose writes work, so do
         all failing ones together.
         """
-        share, working, failing = _share(bound), keys[namespace], 0
+        if sum(keys.values()) < bound:
+            return True
+        share, working, failing = _share(bound), keys.get(namespace, 0), 0
         for other, count in keys.items():
             if other in self._failing and namespace not in self._failing:
                 failing += count
             elif other != namespace:
                 working += min(count, share)
-        return working + min(failing, share)
+        return working + min(failing, share) < bound
 
     def _limit(self, priority: Priority, now: float, namespace: str | None) -> int:
         if priority < Priority.LIVE:
