@@ -6,6 +6,7 @@ from collections import Counter
 import pytest
 
 from replicator.probing import reader
+from replicator.probing.groups import Target
 from replicator.probing.prober import MOST_SOCKETS, Prober, Scope
 from replicator.probing.result import Result
 from replicator.routing.model import VerdictScope
@@ -143,6 +144,21 @@ def test_dark_region_gets_few_probes_while_its_failover_is_written():
     before = len(path.probes)
     assert path.state == "unreachable"
     assert len(path.run(10).probes) - before <= 110
+
+
+def test_a_service_in_a_dark_region_is_explained_without_examining_each_pod(monkeypatch):
+    path = SimulatedPath({CART: pods(50), VAULT: pods(2, "10.1.1.")}, probe_services=True).run(5)
+    path.fail()
+    table = path.run(5).monitor.table
+    examined, is_set_aside = [], Target.is_set_aside
+
+    def counted(target, above):
+        examined.append(target)
+        return is_set_aside(target, above)
+
+    monkeypatch.setattr(Target, "is_set_aside", counted)
+    assert table.services[CART].under_wider_outage
+    assert len(examined) == 1
 
 
 def test_healthy_services_are_not_read_again():
