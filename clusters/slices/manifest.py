@@ -294,10 +294,11 @@ class Desired:
             return published.FORMAT_1_2
         return published.FORMAT
 
-    def manifest(self) -> Manifest:
+    def manifest(self, name: str = "") -> Manifest:
+        """Render the slice. ``name`` saves computing the name again."""
         ports = None if self.ports is None else [_port_manifest(port) for port in self.ports]
         metadata: Manifest = {
-            "name": self.belonging.slice_name(self.service, self.group, self.shard),
+            "name": name or self.belonging.slice_name(self.service, self.group, self.shard),
             "namespace": self.service.namespace,
             "labels": self.labels(),
             "annotations": self.annotations(),
@@ -317,8 +318,8 @@ class Desired:
 
 
 def updated(observed: Manifest, desired: Desired) -> Manifest:
-    """Apply ``desired`` to ``observed``, preserving its UID, version and unmanaged metadata."""
-    fresh = desired.manifest()
+    """Apply ``desired`` to ``observed``, keeping its name, UID, version and unmanaged metadata."""
+    fresh = desired.manifest(observed["metadata"]["name"])
     metadata = {**observed["metadata"], **fresh["metadata"]}
     metadata.pop("managedFields", None)
     metadata["ownerReferences"] = desired.owners(observed)

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from enum import Enum, auto
 
 from clusters.model import ChangeOp, Manifest, Priority, SliceChange
-from clusters.names import source_cluster_of
+from clusters.names import LABEL_SOURCE_CLUSTER, source_cluster_of, text_of
 from replicator.controllers.own_slices import OwnSlice, ready_addresses, serving_addresses
 from replicator.routing.model import Reason, Route, State
 from replicator.routing.reasons import UNREACHABLE_REASONS
@@ -92,7 +92,10 @@ def is_leaving(route: Route, slices: Sequence[OwnSlice]) -> bool:
 
 
 def _source(change: SliceChange) -> str:
-    return source_cluster_of(change.manifest) or ""
+    if change.op is ChangeOp.DELETE:
+        return source_cluster_of(change.manifest) or ""
+    # A planned slice has a correct label, which is cheaper to read than its key annotation.
+    return text_of(change.manifest, "labels", LABEL_SOURCE_CLUSTER) or ""
 
 
 def _is_set_aside(route: Route, cluster: str) -> bool:
