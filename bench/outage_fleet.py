@@ -25,36 +25,49 @@ from .usage import Usage
 
 _RECOVERY_SECONDS = 45
 """After this wait for an earlier outage's recovery delay, restarting the agents is quicker."""
-_PROBE_LEAD = 30
+PROBE_LEAD = 30
 """Seconds in which a leader that is new to the endpoints probes them all."""
 
 
-def _wait_until_used(clusters: Mapping[str, Cluster], usage: Usage, seconds: float) -> None:
+def _wait_until_used(
+    clusters: Mapping[str, Cluster], sizes: Sequence[int], usage: Usage, seconds: float
+) -> None:
     remotes = clusters["west"], clusters["north"]
-    wanted = [one.address for remote in remotes for one in fleet.endpoints(remote, FLEET_SIZES)]
+    wanted = [one.address for remote in remotes for one in fleet.endpoints(remote, sizes)]
     wait_for(lambda: usage.count(wanted) == len(wanted), "all endpoints to be in use", seconds)
 
 
 @contextmanager
-def deployed(clusters: Mapping[str, Cluster]) -> Iterator[None]:
+def deployed(clusters: Mapping[str, Cluster], sizes: Sequence[int] = FLEET_SIZES) -> Iterator[None]:
     """Publish the fleet, and wait until the client's cluster uses and probes all of it."""
-    with fleet.deployed(clusters.values(), FLEET_SIZES):
+    with fleet.deployed(clusters.values(), sizes):
         with watching(clusters["east"], fleet.NAMESPACE) as usage:
-            _wait_until_used(clusters, usage, RECOVERY)
-        time.sleep(_PROBE_LEAD)
+            _wait_until_used(clusters, sizes, usage, RECOVERY)
+        time.sleep(PROBE_LEAD)
         yield
 
 
-def _restore(clusters: Mapping[str, Cluster], usage: Usage) -> None:
+def restore(clusters: Mapping[str, Cluster], sizes: Sequence[int], usage: Usage) -> None:
+    """Wait until the client's cluster uses every endpoint again."""
     with suppress(TimeoutError):
-        _wait_until_used(clusters, usage, _RECOVERY_SECONDS)
+        _wait_until_used(clusters, sizes, usage, _RECOVERY_SECONDS)
         return
     outages.forget_probe_results(clusters["east"])
-    _wait_until_used(clusters, usage, RECOVERY)
-    time.sleep(_PROBE_LEAD)
+    _wait_until_used(clusters, sizes, usage, RECOVERY)
+    time.sleep(PROBE_LEAD)
 
 
-def _observe(
+def wait_until_healthy(traffic: Traffic) -> None:
+    """Wait until both remote clusters answer, and no connection fails."""
+
+    def is_healthy() -> bool:
+        now = time.monotonic()
+        return {one.reply for one in traffic.between(now, now + 3)} == {"west", "north"}
+
+    wait_for(is_healthy, "three seconds without a failed connection", RECOVERY)
+
+
+def observe(
     traffic: Traffic, usage: Usage, dead: Sequence[str], start: float, target: float
 ) -> dict[str, Any]:
     """Watch until the target time has passed and the dead endpoints are no longer used."""
@@ -84,15 +97,9 @@ def run(clusters: Mapping[str, Cluster], scenario: FleetScenario, turn: int) -> 
     dead = [one for one in fleet.endpoints(north, FLEET_SIZES) if one.node in nodes]
     fault = outages.dark(north) if len(nodes) == fleet.NODES else fleet.nodes_dark(north, nodes)
     with watching(east, fleet.NAMESPACE) as usage:
-        _restore(clusters, usage)
+        restore(clusters, FLEET_SIZES, usage)
         with fleet.sending(east, sorted({one.service for one in dead})) as traffic:
-
-            def is_healthy() -> bool:
-                now = time.monotonic()
-                replies = {one.reply for one in traffic.between(now, now + 3)}
-                return replies == {"west", "north"}
-
-            wait_for(is_healthy, "three seconds without a failed connection", RECOVERY)
+            wait_until_healthy(traffic)
             with timed(fault) as start:
                 addresses = [one.address for one in dead]
-                return _observe(traffic, usage, addresses, start, scenario.worst or CALM_SECONDS)
+                return observe(traffic, usage, addresses, start, scenario.worst or CALM_SECONDS)

@@ -13,6 +13,7 @@ import threading
 import time
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
+from itertools import groupby
 from typing import Any, NamedTuple
 
 from testbed.nodes import faults
@@ -26,6 +27,8 @@ NAMESPACE = "fleet"
 NODES, ZONES = 60, 3
 _PORT = 8090
 _SLICE_SIZE = 100
+_MOST_IN_DEFAULT_RANGE = 200
+"""More Services need another ServiceCIDR, because a cluster's own is a /24."""
 _LISTENER = """
 import contextlib, socket, sys
 server = socket.create_server(("", int(sys.argv[2])), backlog=4096)
@@ -80,12 +83,19 @@ def _slice(cluster: Cluster, number: int, some: Sequence[Endpoint]) -> dict[str,
 
 def _objects(cluster: Cluster, sizes: Sequence[int]) -> Iterator[dict[str, Any]]:
     yield {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}}
-    is_remote, everything = cluster.name != workload.CLIENT_CLUSTER, endpoints(cluster, sizes)
-    for name in dict.fromkeys(one.service for one in everything):
+    if len(sizes) > _MOST_IN_DEFAULT_RANGE:
+        yield {
+            "apiVersion": "networking.k8s.io/v1",
+            "kind": "ServiceCIDR",
+            "metadata": {"name": NAMESPACE},
+            "spec": {"cidrs": [f"{_prefix(cluster)}.128.0/21"]},
+        }
+    is_remote = cluster.name != workload.CLIENT_CLUSTER
+    for name, some in groupby(endpoints(cluster, sizes), lambda one: one.service):
         service = workload.service(name, None if is_remote else "absent", {"global": "true"}, _PORT)
         service["metadata"]["namespace"] = NAMESPACE
         yield service
-        own = [one for one in everything if one.service == name and is_remote]
+        own = list(some) if is_remote else []
         for number, start in enumerate(range(0, len(own), _SLICE_SIZE)):
             yield _slice(cluster, number, own[start : start + _SLICE_SIZE])
 
@@ -105,11 +115,11 @@ def _answer(remote: Cluster, clusters: Iterable[Cluster], stack: ExitStack) -> N
 @contextmanager
 def deployed(clusters: Collection[Cluster], sizes: Sequence[int]) -> Iterator[None]:
     """Publish Services with these numbers of endpoints in each remote cluster."""
+    kinds = ["namespace", "servicecidr"] if len(sizes) > _MOST_IN_DEFAULT_RANGE else ["namespace"]
 
     def remove(cluster: Cluster) -> None:
-        cluster.kubectl(
-            "delete", "namespace", NAMESPACE, "--ignore-not-found", f"--timeout={READY}"
-        )
+        for kind in kinds:
+            cluster.kubectl("delete", kind, NAMESPACE, "--ignore-not-found", f"--timeout={READY}")
 
     def create(cluster: Cluster) -> None:
         """Create the objects, for which ``kubectl apply`` would take several times as long."""

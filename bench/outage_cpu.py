@@ -1,0 +1,86 @@
+"""Records the CPU time of the processes that a large failover keeps busy."""
+
+from __future__ import annotations
+
+import os
+import time
+from bisect import bisect_left
+from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from threading import Event
+
+from testbed.install import fleet_load
+from testbed.install.clusters import Cluster
+
+from .members import cpu_seconds
+
+Processes = Mapping[str, Sequence[int]]
+"""Process IDs by role."""
+_PROGRAMS = {"kube-apiserver": "api_server", "etcd": "etcd", "kube-proxy": "kube_proxy"}
+_SAMPLE_SECONDS = 0.05
+
+
+def processes_of(local: Cluster) -> dict[str, list[int]]:
+    """Find a cluster's control plane and proxies, the load, and this process, which watches."""
+    found = {"benchmark": [os.getpid()]}
+    networks = {Path("/run/netns", node.namespace).stat().st_ino for node in local.nodes}
+    for folder in Path("/proc").glob("[0-9]*"):
+        with suppress(FileNotFoundError, ProcessLookupError, PermissionError):
+            words = (folder / "cmdline").read_text(errors="replace").split("\0")
+            role = _PROGRAMS.get(Path(words[0]).name)
+            if fleet_load.__name__ in words:
+                found.setdefault("load", []).append(int(folder.name))
+            elif role and (folder / "ns/net").stat().st_ino in networks:
+                found.setdefault(role, []).append(int(folder.name))
+    if missing := {"load", *_PROGRAMS.values()} - found.keys():
+        raise ProcessLookupError(f"no process in {local.name} for {', '.join(sorted(missing))}")
+    return found
+
+
+def _busy_seconds() -> float:
+    """Return the CPU time of the whole machine, which includes kube-proxy's calls of nft."""
+    with Path("/proc/stat").open(encoding="ascii") as file:
+        user, nice, system, _, _, irq, softirq = map(int, file.readline().split()[1:8])
+    return (user + nice + system + irq + softirq) / os.sysconf("SC_CLK_TCK")
+
+
+class CpuTimes:
+    """Samples of the CPU time by role. The role ``machine`` stands for all processes."""
+
+    def __init__(self, processes: Processes) -> None:
+        self._processes = processes
+        self._samples: list[tuple[float, dict[str, float]]] = []
+
+    def sample(self) -> None:
+        """Read the current times."""
+        used = {role: sum(map(cpu_seconds, pids)) for role, pids in self._processes.items()}
+        self._samples.append((time.monotonic(), used | {"machine": _busy_seconds()}))
+
+    def between(self, start: float, end: float) -> dict[str, float]:
+        """Return the seconds used between the first samples after two monotonic times."""
+        before, after = (
+            self._samples[bisect_left(self._samples, at, key=lambda one: one[0])][1]
+            for at in (start, end)
+        )
+        return {role: round(after[role] - before[role], 2) for role in after}
+
+
+@contextmanager
+def sampling(processes: Processes) -> Iterator[CpuTimes]:
+    """Sample during the block and at its end."""
+    times, stop = CpuTimes(processes), Event()
+
+    def repeat() -> None:
+        while not stop.wait(_SAMPLE_SECONDS):
+            times.sample()
+
+    with ThreadPoolExecutor() as pool:
+        sampler = pool.submit(repeat)
+        try:
+            yield times
+        finally:
+            stop.set()
+        sampler.result()
+    times.sample()
