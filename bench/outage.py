@@ -26,13 +26,24 @@ from testbed.kube import build
 from testbed.nodes.files import PROXY_SYNC_MS
 from testbed.waiting import wait_for
 
-from . import machine, outage_fleet, outage_goodput, outage_report, outage_stress, pages, render
+from . import (
+    machine,
+    outage_fleet,
+    outage_floor,
+    outage_goodput,
+    outage_report,
+    outage_stress,
+    pages,
+    render,
+)
+from .outage_floor_report import FLOOR_SCENARIOS
 from .outage_report import CALM_SECONDS, STRESS, summarize
 from .outage_scenarios import FLEET_SCENARIOS, GOODPUT_SCENARIOS, SCENARIOS, Scenario, Stage
 from .results import Results
 
 _SETUP_OF = {name: scenario.setup for name, scenario in SCENARIOS.items()}
 _SETUP_OF |= dict.fromkeys((*GOODPUT_SCENARIOS, *FLEET_SCENARIOS, STRESS), "routed")
+_SETUP_OF |= dict.fromkeys(FLOOR_SCENARIOS, "routed")
 _BEFORE_SECONDS = 3.0
 _AFTER_SECONDS = 10.0
 """The end of a fault must not cause a change of leader either."""
@@ -125,6 +136,7 @@ def _measure(
                 run = partial(outage_fleet.run, clusters, FLEET_SCENARIOS[name], turn)
                 with results.attempting(name):
                     results.measure(name, about, run)
+    outage_floor.measure(clusters, options.scenario, options.repetitions, results, about)
     if STRESS in options.scenario and options.stress_minutes:
         _stress(clusters, options, results, about)
 

@@ -12,7 +12,7 @@ from typing import Any
 from testbed.install.load import FAILED
 from testbed.install.traffic import Request, Routes
 
-from . import outage_goodput_report, plots
+from . import outage_floor_report, outage_goodput_report, plots
 from .outage_scenarios import (
     FLEET_SCENARIOS,
     GOODPUT_SCENARIOS,
@@ -197,6 +197,7 @@ def cells(runs: Runs) -> Iterator[Cell]:
             judge = _judge_finding if scenario.finding else _judge_failures
         measured, target, met = judge(scenario, runs[name])
         yield Cell(table, scenario.title, measured, runs[name], target, met)
+    yield from outage_floor_report.cells(runs)
     if STRESS in runs:
         yield stress_cell(runs[STRESS])
         yield from _memory(runs[STRESS][-1])
