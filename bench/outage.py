@@ -25,12 +25,22 @@ from testbed.install.traffic import Traffic, sending
 from testbed.kube import build
 from testbed.nodes.files import PROXY_SYNC_MS
 
-from . import machine, outage_fleet, outage_goodput, outage_report, outage_stress, pages, render
+from . import (
+    machine,
+    outage_fleet,
+    outage_floor,
+    outage_goodput,
+    outage_report,
+    outage_stress,
+    pages,
+    render,
+)
+from .outage_floor_report import FLOOR_SCENARIOS
 from .outage_report import CALM_SECONDS, STRESS, summarize
 from .outage_scenarios import FLEET_SCENARIOS, GOODPUT_SCENARIOS, SCENARIOS, Scenario, Stage
 from .results import Results
 
-_NAMES = (*SCENARIOS, *GOODPUT_SCENARIOS, *FLEET_SCENARIOS, STRESS)
+_NAMES = (*SCENARIOS, *GOODPUT_SCENARIOS, *FLEET_SCENARIOS, *FLOOR_SCENARIOS, STRESS)
 _BEFORE_SECONDS = 3.0
 
 
@@ -96,6 +106,7 @@ def _measure(
                 run = partial(outage_fleet.run, clusters, FLEET_SCENARIOS[name], turn)
                 with results.attempting(name):
                     results.measure(name, about, run)
+    outage_floor.measure(clusters, options.scenario, options.repetitions, results, about)
     if STRESS in options.scenario and options.stress_minutes:
         _stress(clusters, options, results, about)
 
