@@ -219,8 +219,8 @@ def stored_key(manifest: Manifest) -> tuple[str, GroupKey, int] | None:
     if text is None:
         return None
     try:
-        key = json.loads(text)
-    except (ValueError, RecursionError):
+        key = orjson.loads(text)
+    except orjson.JSONDecodeError:
         return None
     if not isinstance(key, list) or [type(item) for item in key] != [str, str, str, str, int]:
         return None

@@ -63,10 +63,10 @@ def merge(
     ``since`` is the previous :attr:`Merged.since`, if a ServiceImport exists.
     """
     found = (read_offer(cluster, export) for cluster, export in exports.items())
-    added_at = dict(since or {})
-    offers = _ranked({offer.cluster: offer for offer in found if offer is not None}, added_at, now)
-    if not offers:
+    if not (by_cluster := {offer.cluster: offer for offer in found if offer is not None}):
         return None
+    added_at = dict(since or {})
+    offers = _ranked(by_cluster, added_at, now)
     owners = _union(offers)
     ports = tuple(sorted(owners, key=Port.sort_key))
     return Merged(

@@ -33,6 +33,8 @@ class MtuTests:
         packets: Packets | None,
         clock: Clock,
         instance: str,
+        *,
+        is_failing_over: Callable[[], bool] = lambda: False,
     ) -> None:
         def current() -> Scope:
             # Opt-outs are unknown until the local Services are listed.
@@ -42,7 +44,11 @@ class MtuTests:
         self._peers = PeerPaths(links.round_trips, clock)
         rng = Random(instance)  # noqa: S311 - it only chooses endpoints
         targets = ReportingSource(router)
-        self._pods = None if packets is None else PodPaths(targets, current, packets, clock, rng)
+        self._pods: PodPaths | None = None
+        if packets is not None:
+            self._pods = PodPaths(
+                targets, current, packets, clock, rng, is_failing_over=is_failing_over
+            )
 
     def rows(self) -> list[MtuRow]:
         """Return the results for the status document."""

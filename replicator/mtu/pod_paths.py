@@ -20,6 +20,7 @@ from replicator.routing.source import ProbeTargets
 
 INTERVAL_SECONDS = 15.0
 _FIRST_SECONDS = 3.0
+_FAILOVER_POLL_SECONDS = 1.0
 _START_SECONDS = 10.0
 """A round spreads its tests over this time, so that they normally end before the next round."""
 _SERVICES_PER_STEP = 16
@@ -56,7 +57,11 @@ class PodPaths:
         packets: Packets,
         clock: Clock,
         rng: Random,
+        *,
+        is_failing_over: Callable[[], bool] = lambda: False,
     ) -> None:
+        """No round starts while ``is_failing_over``, because a round reads many services."""
+        self._is_failing_over = is_failing_over
         self._source, self._scope, self._packets = source, scope, packets
         self._clock, self._rng = clock, rng
         self._known: dict[str, _Known] = {}
@@ -81,6 +86,8 @@ class PodPaths:
                     for name in names
                 }
                 for name, cluster in self._clusters.items():
+                    while self._is_failing_over():
+                        await self._clock.sleep(_FAILOVER_POLL_SECONDS)
                     group.create_task(self._round(name, cluster))
                     await self._clock.sleep(INTERVAL_SECONDS / len(names))
                 if not names:
