@@ -15,10 +15,10 @@ from replicator.lab.harness.child_process import ChildProcess, last_lines
 _TICKS = os.sysconf("SC_CLK_TCK")
 
 
-def cpu_seconds(pid: int) -> float:
-    """Return a process's total CPU time."""
+def cpu_seconds(pid: int, *, children: bool = False) -> float:
+    """Return a process's total CPU time, optionally with that of its finished children."""
     fields = Path(f"/proc/{pid}/stat").read_text(encoding="ascii").rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / _TICKS
+    return sum(map(int, fields[11 : 15 if children else 13])) / _TICKS
 
 
 def status_of(folder: Path) -> dict[str, int]:

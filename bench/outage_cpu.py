@@ -13,34 +13,50 @@ from threading import Event
 
 from testbed.install import fleet_load
 from testbed.install.clusters import Cluster
+from testbed.nodes.topology import Addresses
 
 from .members import cpu_seconds
 
 Processes = Mapping[str, Sequence[int]]
 """Process IDs by role."""
 _PROGRAMS = {"kube-apiserver": "api_server", "etcd": "etcd", "kube-proxy": "kube_proxy"}
-_SAMPLE_SECONDS = 0.05
+_SAMPLE_SECONDS = 0.1
 
 
-def processes_of(local: Cluster) -> dict[str, list[int]]:
-    """Find a cluster's control plane and proxies, the load, and this process, which watches."""
-    found = {"benchmark": [os.getpid()]}
-    networks = {Path("/run/netns", node.namespace).stat().st_ino for node in local.nodes}
+def _commands() -> Iterator[tuple[int, list[str], int]]:
+    """Yield the ID, the command line and the network namespace of each process."""
     for folder in Path("/proc").glob("[0-9]*"):
         with suppress(FileNotFoundError, ProcessLookupError, PermissionError):
             words = (folder / "cmdline").read_text(errors="replace").split("\0")
-            role = _PROGRAMS.get(Path(words[0]).name)
-            if fleet_load.__name__ in words:
-                found.setdefault("load", []).append(int(folder.name))
-            elif role and (folder / "ns/net").stat().st_ino in networks:
-                found.setdefault(role, []).append(int(folder.name))
-    if missing := {"load", *_PROGRAMS.values()} - found.keys():
-        raise ProcessLookupError(f"no process in {local.name} for {', '.join(sorted(missing))}")
+            yield int(folder.name), words, (folder / "ns/net").stat().st_ino
+
+
+def programs_on(node: Addresses) -> dict[str, list[int]]:
+    """Find the control plane and the proxy of a node."""
+    own = Path("/run/netns", node.namespace).stat().st_ino
+    return {
+        role: [pid]
+        for pid, words, network in _commands()
+        if network == own and (role := _PROGRAMS.get(Path(words[0]).name))
+    }
+
+
+def processes_of(local: Cluster) -> dict[str, list[int]]:
+    """Find the programs of a cluster's first node, the load, and this process, which watches."""
+    found = programs_on(local.addresses) | {"benchmark": [os.getpid()]}
+    found["load"] = [pid for pid, words, _ in _commands() if fleet_load.__name__ in words]
+    if missing := [role for role in ("load", *_PROGRAMS.values()) if not found.get(role)]:
+        raise ProcessLookupError(f"no process in {local.name} for {', '.join(missing)}")
     return found
 
 
+def _seconds_of(role: str, pid: int) -> float:
+    """Return a process's CPU time. That of kube-proxy includes its finished calls of nft."""
+    return cpu_seconds(pid, children=role == "kube_proxy")
+
+
 def _busy_seconds() -> float:
-    """Return the CPU time of the whole machine, which includes kube-proxy's calls of nft."""
+    """Return the CPU time of the whole machine."""
     with Path("/proc/stat").open(encoding="ascii") as file:
         user, nice, system, _, _, irq, softirq = map(int, file.readline().split()[1:8])
     return (user + nice + system + irq + softirq) / os.sysconf("SC_CLK_TCK")
@@ -55,7 +71,10 @@ class CpuTimes:
 
     def sample(self) -> None:
         """Read the current times."""
-        used = {role: sum(map(cpu_seconds, pids)) for role, pids in self._processes.items()}
+        used = {
+            role: sum(_seconds_of(role, pid) for pid in pids)
+            for role, pids in self._processes.items()
+        }
         self._samples.append((time.monotonic(), used | {"machine": _busy_seconds()}))
 
     def between(self, start: float, end: float) -> dict[str, float]:

@@ -38,9 +38,11 @@ def _wait_until_used(
 
 
 @contextmanager
-def deployed(clusters: Mapping[str, Cluster], sizes: Sequence[int] = FLEET_SIZES) -> Iterator[None]:
+def deployed(
+    clusters: Mapping[str, Cluster], sizes: Sequence[int] = FLEET_SIZES, *, fallback: bool = True
+) -> Iterator[None]:
     """Publish the fleet, and wait until the client's cluster uses and probes all of it."""
-    with fleet.deployed(clusters.values(), sizes):
+    with fleet.deployed(clusters.values(), sizes, fallback=fallback):
         with watching(clusters["east"], fleet.NAMESPACE) as usage:
             _wait_until_used(clusters, sizes, usage, RECOVERY)
         time.sleep(PROBE_LEAD)

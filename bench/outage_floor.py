@@ -10,6 +10,7 @@ from __future__ import annotations
 import re
 import time
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from contextlib import AbstractContextManager
 from datetime import UTC, datetime
 from functools import partial
 from typing import Any, NamedTuple
@@ -21,12 +22,14 @@ from testbed.install.traffic import Traffic
 from testbed.kube.api import Object
 
 from . import outage_fleet, outage_slices
-from .outage_cpu import processes_of, sampling
+from .outage_cpu import processes_of, programs_on, sampling
 from .outage_floor_report import FLOOR_SCENARIOS
 from .outage_report import CALM_SECONDS
 from .results import Results
 from .usage import Usage
 
+RATE = 50
+"""Connections a second. Even the last sync of kube-proxy covers enough Services to be seen."""
 _VERDICT = re.compile(r'(zone|node)_unreachable"|"state": "unreachable"')
 
 
@@ -51,6 +54,12 @@ def verdict_in(log: Iterable[str], cluster: str, began: float) -> float:
         if (seconds := datetime.fromisoformat(line.split()[0]).timestamp() - began) > 0:
             return seconds
     raise AssertionError(f"the leader logged no verdict on {cluster}")
+
+
+def one_proxy(east: Cluster) -> AbstractContextManager[None]:
+    """Suspend the kube-proxy of the node without the client, which would have its own cores."""
+    [pid] = programs_on(east.nodes[1])["kube_proxy"]
+    return outages.frozen(pid)
 
 
 def _slices(east: Cluster) -> dict[str, Object]:
@@ -95,7 +104,7 @@ def run(clusters: Mapping[str, Cluster], sizes: Sequence[int]) -> dict[str, Any]
     with outage_slices.watching(east, fleet.NAMESPACE) as usage:
         outage_fleet.restore(clusters, sizes, usage)
         healthy = _slices(east)
-        with fleet.sending(east, sorted(services)) as traffic:
+        with fleet.sending(east, sorted(services), rate=RATE) as traffic:
             stage = _Stage(east, north, traffic, usage, dead)
             agent, slices = _with_agents(stage)
             names = [n for n in healthy if slices[n]["endpoints"] != healthy[n]["endpoints"]]
@@ -120,7 +129,10 @@ def measure(
     """Save the runs of the chosen scenarios, each on a fleet of its own."""
     for name, sizes in FLOOR_SCENARIOS.items():
         if name in chosen:
-            with outage_fleet.deployed(clusters, sizes):
+            with (
+                outage_fleet.deployed(clusters, sizes, fallback=False),
+                one_proxy(clusters["east"]),
+            ):
                 for _ in range(repetitions):
                     with results.attempting(name):
                         results.measure(name, about, partial(run, clusters, sizes))

@@ -19,7 +19,7 @@ _ROLES = {
     "leader": "Leader",
     "api_server": "API server",
     "etcd": "etcd",
-    "kube_proxy": "kube-proxy",
+    "kube_proxy": "kube-proxy with nft",
     "benchmark": "Watcher and bare client",
     "load": "Load",
     "machine": "Whole machine",

@@ -81,7 +81,7 @@ def _slice(cluster: Cluster, number: int, some: Sequence[Endpoint]) -> dict[str,
     }
 
 
-def _objects(cluster: Cluster, sizes: Sequence[int]) -> Iterator[dict[str, Any]]:
+def _objects(cluster: Cluster, sizes: Sequence[int], *, fallback: bool) -> Iterator[dict[str, Any]]:
     yield {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}}
     if len(sizes) > _MOST_IN_DEFAULT_RANGE:
         yield {
@@ -91,8 +91,9 @@ def _objects(cluster: Cluster, sizes: Sequence[int]) -> Iterator[dict[str, Any]]
             "spec": {"cidrs": [f"{_prefix(cluster)}.128.0/21"]},
         }
     is_remote = cluster.name != workload.CLIENT_CLUSTER
+    policy = {"global": "true"} | ({"fallback": "false"} if is_remote and not fallback else {})
     for name, some in groupby(endpoints(cluster, sizes), lambda one: one.service):
-        service = workload.service(name, None if is_remote else "absent", {"global": "true"}, _PORT)
+        service = workload.service(name, None if is_remote else "absent", policy, _PORT)
         service["metadata"]["namespace"] = NAMESPACE
         yield service
         own = list(some) if is_remote else []
@@ -113,8 +114,13 @@ def _answer(remote: Cluster, clusters: Iterable[Cluster], stack: ExitStack) -> N
 
 
 @contextmanager
-def deployed(clusters: Collection[Cluster], sizes: Sequence[int]) -> Iterator[None]:
-    """Publish Services with these numbers of endpoints in each remote cluster."""
+def deployed(
+    clusters: Collection[Cluster], sizes: Sequence[int], *, fallback: bool = True
+) -> Iterator[None]:
+    """Publish Services with these numbers of endpoints in each remote cluster.
+
+    Without ``fallback`` endpoints there, a fault causes writes only in the client's cluster.
+    """
     kinds = ["namespace", "servicecidr"] if len(sizes) > _MOST_IN_DEFAULT_RANGE else ["namespace"]
 
     def remove(cluster: Cluster) -> None:
@@ -124,7 +130,8 @@ def deployed(clusters: Collection[Cluster], sizes: Sequence[int]) -> Iterator[No
     def create(cluster: Cluster) -> None:
         """Create the objects, for which ``kubectl apply`` would take several times as long."""
         manifest = cluster.kubeconfig.with_name(f"{cluster.name}-{NAMESPACE}.json")
-        manifest.write_text("\n".join(map(json.dumps, _objects(cluster, sizes))), encoding="utf-8")
+        objects = _objects(cluster, sizes, fallback=fallback)
+        manifest.write_text("\n".join(map(json.dumps, objects)), encoding="utf-8")
         remove(cluster)  # An interrupted run leaves its objects behind.
         cluster.kubectl("create", "--validate=false", f"--filename={manifest}")
 
@@ -145,7 +152,10 @@ def nodes_dark(remote: Cluster, nodes: Iterable[int]) -> AbstractContextManager[
 
 @contextmanager
 def sending(
-    local: Cluster, services: Collection[str], namespace: str = NAMESPACE
+    local: Cluster,
+    services: Collection[str],
+    namespace: str = NAMESPACE,
+    rate: int = fleet_load.RATE,
 ) -> Iterator[Traffic]:
     """Connect to these Services in turn from the client pod, during the block."""
     listed = json.loads(local.kubectl(f"--namespace={namespace}", "get", "services", "-o=json"))
@@ -154,7 +164,7 @@ def sending(
     command = [*workload.in_client_network(local), sys.executable, "-m", fleet_load.__name__]
     traffic = Traffic()
     with subprocess.Popen(
-        [*command, *targets], cwd=ROOT, stdout=subprocess.PIPE, text=True
+        [*command, str(rate), *targets], cwd=ROOT, stdout=subprocess.PIPE, text=True
     ) as load:
         reader = threading.Thread(target=traffic.read, args=(load.stdout,))
         reader.start()
