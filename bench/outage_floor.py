@@ -9,8 +9,8 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import Collection, Iterable, Mapping, Sequence
-from contextlib import AbstractContextManager
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
 from datetime import UTC, datetime
 from functools import partial
 from typing import Any, NamedTuple
@@ -56,10 +56,14 @@ def verdict_in(log: Iterable[str], cluster: str, began: float) -> float:
     raise AssertionError(f"the leader logged no verdict on {cluster}")
 
 
-def one_proxy(east: Cluster) -> AbstractContextManager[None]:
-    """Suspend the kube-proxy of the node without the client, which would have its own cores."""
-    [pid] = programs_on(east.nodes[1])["kube_proxy"]
-    return outages.frozen(pid)
+@contextmanager
+def one_proxy(clusters: Mapping[str, Cluster]) -> Iterator[None]:
+    """Suspend each kube-proxy but the client's. Real nodes would not share their cores."""
+    nodes = {node for one in clusters.values() for node in one.nodes} - {clusters["east"].addresses}
+    with ExitStack() as stack:
+        for node in nodes:
+            stack.enter_context(outages.frozen(*programs_on(node)["kube_proxy"]))
+        yield
 
 
 def _slices(east: Cluster) -> dict[str, Object]:
@@ -129,10 +133,7 @@ def measure(
     """Save the runs of the chosen scenarios, each on a fleet of its own."""
     for name, sizes in FLOOR_SCENARIOS.items():
         if name in chosen:
-            with (
-                outage_fleet.deployed(clusters, sizes, fallback=False),
-                one_proxy(clusters["east"]),
-            ):
+            with one_proxy(clusters), outage_fleet.deployed(clusters, sizes, fallback=False):
                 for _ in range(repetitions):
                     with results.attempting(name):
                         results.measure(name, about, partial(run, clusters, sizes))
