@@ -97,7 +97,7 @@ def run(clusters: Mapping[str, Cluster], scenario: FleetScenario, turn: int) -> 
     east, north = clusters["east"], clusters["north"]
     nodes = {(node + turn * scenario.shift) % fleet.NODES for node in scenario.nodes}
     dead = [one for one in fleet.endpoints(north, FLEET_SIZES) if one.node in nodes]
-    fault = outages.dark(north) if len(nodes) == fleet.NODES else fleet.nodes_dark(north, nodes)
+    fault = fleet.nodes_dark(north, nodes)
     with watching(east, fleet.NAMESPACE) as usage:
         restore(clusters, FLEET_SIZES, usage)
         with fleet.sending(east, sorted({one.service for one in dead})) as traffic:

@@ -33,7 +33,7 @@ def _judge(runs: Sequence[Run]) -> tuple[str, bool]:
     if not all(one["failed"] for one in turns):
         return "a run's fault did not affect the client", False
     ours, floor = (median(run[turn]["last_failure"] for run in runs) for turn in _TURNS)
-    measured = f"{ours:.1f} s, and {floor:.1f} s with bare writes: {ours / floor:.2f} times"
+    measured = f"{ours:.1f} s median, and {floor:.1f} s with bare writes: {ours / floor:.2f} times"
     return measured, ours <= MOST_OVER_FLOOR * floor
 
 

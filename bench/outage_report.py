@@ -28,7 +28,6 @@ FROM_TESTS = "failover-tests"
 STRESS = "stress"
 CALM_SECONDS = 5
 """A run may end after this long without a failure."""
-_HEADLINES = (*SCENARIOS, "fleet-node", "fleet-region")
 _PLOTTED = "dark", "remote-zone", "loss-50"
 _ABSENCE = 60
 """A cluster with a third of the traffic misses this many requests in a row once in 10**10."""
@@ -155,13 +154,14 @@ def cells(runs: Runs) -> Iterator[Cell]:
     for name, scenario in (SCENARIOS | FLEET_SCENARIOS | GOODPUT_SCENARIOS).items():
         if name not in runs:
             continue
-        table = "main-faults" if name in _HEADLINES else "large-faults"
         if name in GOODPUT_SCENARIOS:
             table = "goodput"
             measured, target, met = outage_goodput_report.judge(scenario, runs[name])
         elif name in FLEET_SCENARIOS:
+            table = "large-faults"
             measured, target, met = _judge_fleet(scenario, runs[name])
         else:
+            table = "main-faults"
             measured, target, met = _judge_failures(scenario.worst, runs[name])
         yield Cell(table, scenario.title, measured, runs[name], target, met)
     yield from outage_floor_report.cells(runs)

@@ -60,7 +60,6 @@ FLEET_SCENARIOS = {
     "fleet-zone": FleetScenario(
         "At 200 services, a zone is unreachable", None, range(0, fleet.NODES, fleet.ZONES)
     ),
-    "fleet-region": FleetScenario("At 200 services, a region goes dark", None, range(fleet.NODES)),
 }
 
 

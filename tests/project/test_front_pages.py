@@ -14,7 +14,7 @@ README, INDEX = ((ROOT / name).read_text("utf-8") for name in ("README.md", "doc
 FAULTS = {
     "local pods die": "Local pods die while no agent runs (nftables)",
     "region goes down | 4": "Region goes dark",
-    "region goes down | 200": "At 200 services, a region goes dark",
+    "region goes down; the [floor]": "At 200 services, a region goes dark",
     "zone is unreachable": "One remote zone is unreachable, its pods still Ready",
     "pod is dead": "One remote pod is dead but Ready, with 20 services in use",
 }
@@ -64,6 +64,8 @@ def test_the_failover_times_repeat_the_benchmarks_medians_and_name_their_release
         )
         assert words in label
         assert float(seconds) == pytest.approx(float(row[1]), abs=0.051)
+        floors = re.findall(r"([\d.]+) s with bare writes", row[0])
+        assert re.findall(r"on this machine is ([\d.]+) s", label) == floors
         releases.update(re.findall(r"\| (\d+\.\d+\.\d+)", row[0]))
     method = README.split("Each figure is the median")[1].split("\n\n")[0]
     assert releases

@@ -23,7 +23,9 @@ class Mesa:
 
     def __init__(self, endpoints):
         self.endpoints, self.packets, self.scope = endpoints, FakePackets(), Scope()
-        self.paths = PodPaths(self, lambda: self.scope, self.packets, VirtualClock(), Random(0))
+        self.failing_over, self.reads = False, 0
+        arguments = self, lambda: self.scope, self.packets, VirtualClock(), Random(0)
+        self.paths = PodPaths(*arguments, is_failing_over=lambda: self.failing_over)
 
     def remote_clusters(self):
         return ["mesa"]
@@ -32,6 +34,7 @@ class Mesa:
         return [ServiceKey("shop", "cart")]
 
     def probeable(self, _cluster, _key):
+        self.reads += 1
         return self.endpoints
 
     async def after(self, rounds):
@@ -63,6 +66,15 @@ async def test_a_black_hole_at_one_node_is_reported_steadily_until_it_is_repaire
         assert [await mesa.after(1) for _ in range(10)] == [[found]] * 10
         mesa.packets.limits.clear()
         assert await mesa.after(1) == []
+
+
+@in_virtual_time
+async def test_no_service_is_read_during_a_failover_and_the_tests_resume_after_it():
+    async with running(PODS[:1]) as mesa:
+        mesa.failing_over, mesa.packets.limits = True, {PODS[0].address: 1400}
+        assert (await mesa.after(2), mesa.reads) == ([], 0)
+        mesa.failing_over = False
+        assert await mesa.after(1)
 
 
 @in_virtual_time
