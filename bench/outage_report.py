@@ -99,12 +99,12 @@ def _total(runs: Iterable[Mapping[str, Any]], *keys: str) -> int:
     return sum(run[key] for run in runs for key in keys)
 
 
-def _judge_failures(worst: float | None, runs: Sequence[Run]) -> _Judgement:
+def _judge_failures(worst: float | None, runs: Sequence[Run], *, must_fail: bool) -> _Judgement:
     last = [run["last_failure"] for run in runs]
     target = "traffic recovers" if worst is None else f"{worst} s worst"
     if any(run["last_failure"] > run["seconds"] - 2 for run in runs):
         return "still failing when a run ended", target, False
-    if not all(run["failed"] for run in runs):
+    if must_fail and not all(run["failed"] for run in runs):
         return "a run's fault did not affect the client", target, False
     return times(last, 2), target, worst is None or max(last) <= worst
 
@@ -162,7 +162,7 @@ def cells(runs: Runs) -> Iterator[Cell]:
             measured, target, met = _judge_fleet(scenario, runs[name])
         else:
             table = "main-faults"
-            measured, target, met = _judge_failures(scenario.worst, runs[name])
+            measured, target, met = _judge_failures(scenario.worst, runs[name], must_fail=True)
         yield Cell(table, scenario.title, measured, runs[name], target, met)
     yield from outage_floor_report.cells(runs)
     if STRESS in runs:
@@ -173,7 +173,8 @@ def cells(runs: Runs) -> Iterator[Cell]:
 def cells_of_tests(runs: Runs) -> Iterator[Cell]:
     """Compare the runs of the installation tests, which carry their titles and targets."""
     for title, own in sorted(runs.items()):
-        measured, target, met = _judge_failures(own[0]["worst"], own)
+        # The test itself asserts that its fault had an effect.
+        measured, target, met = _judge_failures(own[0]["worst"], own, must_fail=False)
         yield Cell("other-faults", title, measured, own, target, met)
 
 

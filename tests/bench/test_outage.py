@@ -78,11 +78,12 @@ def test_a_zone_without_traffic_counts_as_a_zone_failover_and_not_a_cluster_fail
     assert (run["failovers"], run["zone_failovers"]) == (0, 1)
 
 
-@pytest.mark.parametrize(("last_failure", "met"), [(5, True), (5.01, False)])
+@pytest.mark.parametrize(("last_failure", "met"), [(0, True), (5, True), (5.01, False)])
 def test_a_run_of_an_installation_test_is_compared_with_the_target_that_it_carries(
     last_failure, met
 ):
-    [row] = cells_of_tests({"A fault": [result(last_failure=last_failure, worst=5)]})
+    run = result(last_failure=last_failure, failed=int(last_failure > 0), worst=5)
+    [row] = cells_of_tests({"A fault": [run]})
     assert (row.row, row.target, row.met) == ("A fault", "5 s worst", met)
 
 

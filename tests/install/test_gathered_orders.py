@@ -47,18 +47,20 @@ def imported_from(site, source):
 def site(with_node_agents):
     """The clients' place, with the neighbours."""
     site = Site(with_node_agents)
-    in_parallel(
-        lambda cluster: cluster.apply(*(neighbour(site, cluster, name) for name in NEIGHBOURS)),
-        site.clusters.values(),
-    )
-    wait_for(
-        lambda: imported_from(site, "north") & imported_from(site, site.spare) >= set(NEIGHBOURS),
-        "the neighbours' remote endpoints",
-        180,
-    )
-    yield site
-    delete = servers.SCOPE, "delete", "services", "--selector=test=neighbour", "--wait=false"
-    in_parallel(lambda cluster: cluster.kubectl(*delete), site.clusters.values())
+
+    def are_imported():
+        return imported_from(site, "north") & imported_from(site, site.spare) >= set(NEIGHBOURS)
+
+    try:
+        in_parallel(
+            lambda cluster: cluster.apply(*(neighbour(site, cluster, name) for name in NEIGHBOURS)),
+            site.clusters.values(),
+        )
+        wait_for(are_imported, "the neighbours' remote endpoints", 180)
+        yield site
+    finally:
+        delete = servers.SCOPE, "delete", "services", "--selector=test=neighbour", "--wait=false"
+        in_parallel(lambda cluster: cluster.kubectl(*delete), site.clusters.values())
 
 
 @contextmanager

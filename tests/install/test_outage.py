@@ -69,9 +69,11 @@ def north_is_avoided_and_reported(traffic, east, north):
         diagnosed(east, pods_unreachable(north))
 
 
-def test_traffic_avoids_a_cluster_that_can_receive_but_not_send(traffic, east, north):
+def test_traffic_avoids_a_cluster_that_can_receive_but_not_send_and_returns(traffic, east, north):
     with outages.one_way_loss(north):
         north_is_avoided_and_reported(traffic, east, north)
+    with traffic.lossless():
+        traffic.settles(HEALTHY, within=RECOVERY)
 
 
 def test_traffic_avoids_a_cut_pod_network_and_does_not_return_while_it_flaps(

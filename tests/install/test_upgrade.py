@@ -24,7 +24,7 @@ AFTER_HANDOVER = 20
 NODE_AGENTS = "--set=nodeAgent.enabled=true"
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture(scope="session")
 def load_once(deployed, tmp_path_factory):
     return cache(lambda version: load(version, deployed.values(), tmp_path_factory.mktemp("old")))
 
