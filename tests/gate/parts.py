@@ -77,10 +77,10 @@ def parts_of(path: Path, markers: set[str]) -> set[str]:
         return {"extended" if is_extended(path) else "quick"}
     if "e2e" not in markers:
         return {"slow"}
+    if _needs_root(path):
+        return {"kernel"}
     # CI looks for end-to-end tests only in their directory.
     quick = "slow" not in markers and path.is_relative_to(TESTS / "e2e")
-    if _needs_root(path):  # CI may lack root, so the release check repeats the quick ones.
-        return {"kernel", "quick-e2e"} if quick else {"kernel"}
     return {"quick-e2e" if quick else "slow-e2e"}
 
 

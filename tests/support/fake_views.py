@@ -293,6 +293,7 @@ class ServedViews:
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever, daemon=True)
         self._server: OperatorServer | None = None
+        self._stopping: asyncio.Task[None] | None = None
 
     async def _start(self) -> OperatorServer:
         server = OperatorServer(self.views, self._wanted)
@@ -319,7 +320,11 @@ class ServedViews:
     def stop(self) -> None:
         """Stop listening and end the watches."""
         if self._server is not None:
-            asyncio.run_coroutine_threadsafe(self._server.stop(), self._loop).result(10)
+            asyncio.run_coroutine_threadsafe(self._stop(), self._loop).result(10)
+
+    async def _stop(self) -> None:
+        """Wait for a stop that has begun, because aiohttp cannot clean up twice at once."""
+        await (self._stopping or self._server.stop())
 
     def close_soon(self) -> None:
         """Begin to stop. Call this from the server's thread."""
