@@ -44,5 +44,5 @@ async def test_a_member_gets_neither_the_token_nor_the_objects_of_another_cluste
         assert [path for path, answer in answers.items() if token in json.dumps(answer)] == []
         stored = (path for path in (tmp_path / "west").rglob("*") if path.is_file())
         assert [path for path in stored if token.encode() in path.read_bytes()] == []
-        for path in ("config", "version", "api%2Fv1%2Fnamespaces%2Fshop%2Fservices"):
+        for path in ("config", "version", "api%2Fv1%2Fnamespaces%2Fshop%2Fsecrets"):
             assert (await ask(f"/v1/at/east/{path}"))[0] >= 400
