@@ -39,7 +39,6 @@ _INVALID_MESSAGES = {
 
 def instant(wall_ns: int) -> str:
     """Format a time as a Kubernetes timestamp with whole seconds."""
-    # strftime would make a system call for the local time zone.
     return datetime.fromtimestamp(wall_ns // 1_000_000_000, UTC).isoformat().replace("+00:00", "Z")
 
 
