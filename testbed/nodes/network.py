@@ -28,7 +28,7 @@ LOCK = Path(f"/run/{PREFIX}.lock")
 def joined(topology: Topology) -> Iterator[None]:
     """Create the connected namespaces of all nodes, after removing those of earlier runs.
 
-    Raises BuildError while another set of clusters runs, because all sets use the same names.
+    Raises BuildError while another set of clusters with the same names runs.
     """
     with LOCK.open("w") as lock:
         try:

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-PREFIX = "mcsconf"
+WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
+"""Each worker of pytest has its own names and addresses, so that it can run a set of clusters."""
+PREFIX = f"mcsconf{WORKER or ''}"
+NETWORK = 215 + WORKER
 MOST_CLUSTERS = 9
 
 
@@ -21,7 +25,9 @@ class Addresses:
     shared_cidr: bool = False
 
     def _at(self, part: int, host: int) -> str:
-        return f"fd00:10:215:{part:x}::{host:x}" if self.six else f"10.215.{part}.{host}"
+        if self.six:
+            return f"fd00:10:{NETWORK}:{part:x}::{host:x}"
+        return f"10.{NETWORK}.{part}.{host}"
 
     @property
     def _block(self) -> int:
