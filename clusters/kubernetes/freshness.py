@@ -48,12 +48,12 @@ class Freshness:
     def failed(self, cause: str, now: float) -> None:
         """Record a failed check. The first one is repeated at once."""
         self._failures, self.cause = self._failures + 1, cause
-        self.postpone(now)
-
-    def postpone(self, start: float) -> None:
-        """Let a watch begin at ``start`` without another check, if its view counts as outdated."""
         if self.is_doubted:
-            self._due_at = start + self._settings.short_seconds
+            self.postpone(now, 0.0)
+
+    def postpone(self, now: float, seconds: float) -> None:
+        """Let the next watch begin without a check, and make none for at least ``seconds``."""
+        self._due_at = now + max(seconds, self._settings.short_seconds)
 
     def watch_seconds(self, usual: int) -> int:
         """Return the length of the next watch, which doubles while checks keep failing."""

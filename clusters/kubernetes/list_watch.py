@@ -301,11 +301,13 @@ class ListWatch:
             self._relist(Relist.TOO_LARGE_VERSION)
 
     def check_refused(self, status: ApiStatus, now: float) -> None:
-        """Record a rejected check. The watch reports any error that concerns it too."""
+        """Record a rejected check. The watch reports any error that concerns it too.
+
+        Throttling delays only the next check, because a server may throttle lists and not watches.
+        """
         self.check_failed(str(status), now)
         if status.is_server_wide and not status.too_large:
-            self.refused(status, now)
-            self._freshness.postpone(self._server.not_before)
+            self._freshness.postpone(now, min(_retry_after(status), self._settings.retry_after_max))
 
     def check_failed(self, cause: str, now: float) -> None:
         """Record a check without a prompt and valid response."""

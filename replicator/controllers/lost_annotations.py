@@ -179,5 +179,6 @@ def _loss(ref: Reference, missing: Mapping[str, _Missing]) -> Problem:
         "annotation_lost",
         f"{ref} was recreated without its annotations {listed(keys)}",
         f"run `kubectl -n {ref.namespace} annotate {ref.kind.lower()} {ref.name} {pairs}` in this "
-        f"cluster; if the change is intended, this warning ends after {REMEMBER_HOURS} hours",
+        f"cluster; if the change is intended, this warning ends after {REMEMBER_HOURS} hours "
+        "without a change of leader",
     )

@@ -88,16 +88,22 @@ def capture(table: Table, path: DataPath) -> PathState:
 def _within_limit(
     services: Mapping[ServiceKey, Mapping[VerdictScope, Verdict]],
 ) -> dict[VerdictScope, Verdict]:
-    """Return the entries of whole services. Namespaces take turns, each with its faults first."""
+    """Return the entries of whole services. Namespaces take turns, each with its faults first.
+
+    Half of the entries go to faults before any working port is saved.
+    """
     working = {key for key, one in services.items() if all(v is ACCEPTED for v in one.values())}
 
     def cost(key: ServiceKey) -> float:
         return len(services[key]) * (1 if key in working else _FAULT_COST)
 
     chosen: dict[VerdictScope, Verdict] = {}
-    for key in in_turns(sorted(services, key=working.__contains__), lambda k: k.namespace, cost):
-        if len(chosen) + len(services[key]) <= SAVED_ENTRIES:
-            chosen |= services[key]
+    order = in_turns(sorted(services, key=working.__contains__), lambda k: k.namespace, cost)
+    faulty = [key for key in order if key not in working]
+    for keys, limit in ((faulty, SAVED_ENTRIES // 2), (order, SAVED_ENTRIES)):
+        for key in keys:
+            if len(chosen) + len(services[key]) <= limit:
+                chosen |= services[key]
     return chosen
 
 

@@ -947,13 +947,13 @@ def test_two_failed_checks_outdate_the_view_and_shorten_watches_until_one_passes
     assert (driver.watch(), driver.reason()) == ("500", None)
 
 
-def test_throttled_checks_wait_as_asked_and_do_not_prevent_the_watch(driver):
+def test_a_throttled_check_waits_as_asked_and_delays_no_watch(driver):
+    other = Driver(SERVICE_EXPORTS, server=driver.server).watching()
     machine = driver.watching().machine
-    for _ in range(2):
-        machine.check_refused(ApiStatus(429, retry_after=8), driver.now)
-        driver.expect_watch()
-        assert driver.waited >= 8
-    assert not machine.needs_check(driver.now)
+    machine.check_refused(ApiStatus(429, retry_after=8), driver.now)
+    for one in (driver, other):
+        assert (one.expect_watch(), one.waited) == ("500", 0)
+    assert [machine.needs_check(driver.now + seconds) for seconds in (7.9, 8)] == [False, True]
 
 
 @pytest.mark.parametrize(("seconds", "needed"), [(2.4, False), (2.6, True)])

@@ -60,6 +60,13 @@ def test_loss_on_the_path_is_found_and_kept_although_one_namespace_dominates(bes
 
 
 @pytest.mark.parametrize("seed", SEEDS)
+def test_a_neighbour_in_the_only_clean_zone_does_not_hide_the_loss_in_the_others(seed):
+    path = running(team(4, 6) | {CART: on_nodes(1, 1)}, seed)
+    lose(path, 0.8, seed, lambda one: one.zone != "a")
+    assert any(path.run(1).monitor.path.loss.severe for _ in range(90))
+
+
+@pytest.mark.parametrize("seed", SEEDS)
 def test_an_overloaded_namespace_does_not_delay_the_verdict_on_anothers_dead_pod(seed):
     path = lose(running(team(4, 6) | SHOP, seed), 0.8, seed, in_ci).run(20)
     busy, dead = path.answer, VerdictScope(service=CART, address="10.1.1.1")
@@ -112,6 +119,12 @@ def test_one_address_is_one_witness(subnet, port, blamed):
     assert (VerdictScope(node="a1") in path.ever_failing) == blamed
 
 
+def test_two_pods_on_the_host_network_are_two_witnesses():
+    beside = [replace(one, pod=f"other-{one.pod}") for one in on_nodes(6, 1, 9090)]
+    path = running({CART: SHOP[CART], DB: SHOP[DB], OTHER: beside})
+    assert VerdictScope(node="a1") in path.fail(lambda one: one.node == "a1").run(30).ever_failing
+
+
 @pytest.mark.parametrize(("services", "size"), [(1, 240), (120, 2)])
 def test_a_crowd_of_suspects_does_not_delay_the_verdict_in_another_namespace(services, size):
     path = running(team(services, size) | SHOP)
@@ -129,6 +142,14 @@ def test_a_namespace_cannot_fill_the_checkpoint(failing, monkeypatch):
     saved = [scope.service for scope in path.monitor.capture().verdicts if scope.service]
     assert len(saved) == 40
     assert {CART, VAULT} <= set(saved)
+
+
+def test_the_working_ports_of_many_namespaces_leave_room_for_anothers_faults(monkeypatch):
+    monkeypatch.setattr(saved_state, "SAVED_ENTRIES", 40)
+    crowd = {ServiceKey(f"team{n}", "app"): on_nodes(1, 10 + n) for n in range(50)}
+    dead = {f"10.1.1.{n}" for n in range(1, 13)}
+    path = running(crowd | {CART: on_nodes(24, 1)}).fail(lambda one: one.address in dead).run(30)
+    assert dead <= {scope.address for scope in path.monitor.capture().verdicts}
 
 
 @pytest.mark.parametrize("seed", SEEDS)
