@@ -7,12 +7,12 @@ from pathlib import Path
 TESTS = Path(__file__).parents[1]
 MARKERS = frozenset({"e2e", "sim", "slow"})
 IN_CI = ("quick", "extended", "quick-e2e")
-_BY_GROUP = ("-n", "4", "--dist", "loadgroup", "--no-loadscope-reorder")
+_BY_GROUP = ("--dist", "loadgroup", "--no-loadscope-reorder")
 IN_RELEASE_CHECK = {
     "slow": ("-n", "auto", "--dist", "worksteal"),
-    "slow-e2e": _BY_GROUP,
-    "kernel": _BY_GROUP,
-    "install": (),
+    "slow-e2e": ("-n", "4", *_BY_GROUP),
+    "kernel": ("-n", "4", *_BY_GROUP),
+    "install": ("-n", "2", *_BY_GROUP),
 }
 """The parts in running order, with their options for pytest."""
 EXTENDED = (

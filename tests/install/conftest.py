@@ -21,18 +21,27 @@ from .figures import Stopwatch
 Installed = dict[str, Cluster]
 ADDED = {"stock", "with_node_agents"}
 """The fixtures that change the clusters for all later tests. The second includes the first."""
+PLAIN = "", 0
 
 
-@pytest.hookimpl(trylast=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Order the tests so that each setup, and each fixture in ``ADDED``, is built once."""
+def needs(item: pytest.Item) -> tuple[str, int]:
+    """Return a test's setup, unless it is the default, and how many of ``ADDED`` it uses."""
+    if item.path.parent.name != "install":
+        return PLAIN
+    setup = item.callspec.params.get("regions", "") if hasattr(item, "callspec") else ""
+    return setup, len(ADDED.intersection(item.fixturenames))
 
-    def needs(item: pytest.Item) -> tuple[str, int]:
-        if item.path.parent.name != "install":
-            return "", 0
-        setup = item.callspec.params.get("regions", "") if hasattr(item, "callspec") else ""
-        return setup, len(ADDED.intersection(item.fixturenames))
 
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> Iterator[None]:
+    """Order the tests so that each setup, and each fixture in ``ADDED``, is built once.
+
+    With ``--dist loadgroup``, the plain clusters have a worker of their own.
+    """
+    for item in items:
+        if item.path.parent.name == "install":
+            item.add_marker(pytest.mark.xdist_group("plain" if needs(item) == PLAIN else "other"))
+    yield
     items.sort(key=needs)
 
 
