@@ -63,6 +63,7 @@ def test_a_scenario_that_no_selected_fleet_can_run_is_rejected(capsys):
     assert "standby-pod needs one of these fleets: 20, 200" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_a_small_fleet_leaves_a_dark_region_and_returns_to_it(tmp_path, capsys):
     words = ["--fleet", "20", "--scenario", "region", "--seeds", "0", "--out", str(tmp_path)]
     assert main(words) == 0

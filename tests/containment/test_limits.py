@@ -13,6 +13,7 @@ pytestmark = pytest.mark.defects
 EXPORT, ROUTE = "replicator.origins.elements:elements_of", "replicator.routing.decide:_route"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "stage", cases([*ROUTING[:3], *READING[:5], *PROBING[:2], CLOSING[0], CHECKPOINT[1]])
 )

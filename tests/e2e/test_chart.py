@@ -195,6 +195,7 @@ def test_a_release_name_that_is_invalid_for_a_service_is_rejected(name: str) -> 
     assert "begin its name with a letter" in done.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.asyncio(loop_scope="session")
 async def test_chart_variants_can_be_applied_over_each_other(planes: Planes, name: str) -> None:
     """Server-side defaults of one variant's Deployment must not invalidate the next."""

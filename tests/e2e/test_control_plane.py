@@ -83,6 +83,7 @@ async def test_the_controller_manager_maintains_slices_for_pods(planes: Planes, 
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("program", "how"),
     [
@@ -106,6 +107,7 @@ async def test_objects_survive_a_restart_of_a_control_plane_component(
     assert versions(after) == before
 
 
+@pytest.mark.slow
 async def test_wait_for_survives_an_api_server_restart(planes: Planes, name: str) -> None:
     plane = planes["c"]
     async with asyncio.TaskGroup() as tasks:
@@ -188,6 +190,7 @@ async def test_the_agents_account_can_read_endpoints_but_not_secrets_or_pods(
                 await api.get(path)
 
 
+@pytest.mark.slow
 async def test_leaving_a_control_plane_stops_all_its_processes(
     planes: Planes, tmp_path_factory: pytest.TempPathFactory
 ) -> None:

@@ -14,6 +14,7 @@ from .multicluster import RBAC
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(600, func_only=True)]
 
 
+@pytest.mark.slow
 async def test_endpointslices_mode_writes_slices_without_crds_or_a_local_service(
     programs, tmp_path
 ):

@@ -139,6 +139,7 @@ class LeaderTestbed(XdsTestbed):
         await eventually(lambda: self.labelled({FIRST: None, SECOND: "leader"}))
 
 
+@pytest.mark.slow
 @isolated
 async def test_a_standby_moves_traffic_when_the_leader_dies_as_a_remote_region_goes_dark(
     tmp_path, programs

@@ -58,6 +58,7 @@ async def test_restarting_all_agents_rewrites_no_import_object(
         assert [call for call in writes if call.name in made or name in str(call.name)] == []
 
 
+@pytest.mark.slow
 @pytest.mark.covers("K13")
 async def test_an_agent_restarted_twice_without_peers_deletes_no_import_object(
     mcs: MulticlusterMesh, name: str

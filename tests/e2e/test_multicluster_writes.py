@@ -128,6 +128,7 @@ async def test_exporting_changing_and_unexporting_a_service_make_only_the_necess
         }
 
 
+@pytest.mark.slow
 async def test_deletions_during_an_agent_outage_are_not_resurrected(
     mcs: MulticlusterMesh, name: str
 ) -> None:

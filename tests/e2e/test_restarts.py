@@ -13,6 +13,7 @@ import pytest
 from testbed.agents import Mesh
 from testbed.kube.audit import Call
 from testbed.objects import SERVICES, SLICES, change, names, offer, readiness, versions
+from tests.support.slow_cases import slow_after_first
 
 pytestmark = [
     pytest.mark.e2e,
@@ -94,6 +95,7 @@ async def test_a_killed_exporter_publishes_missed_changes_after_its_restart(
         assert not touched(await mesh.writes_since(marks, cluster)) & set(unchanged)
 
 
+@pytest.mark.slow
 async def test_a_service_recreated_while_all_agents_are_down_has_only_new_endpoints(
     mesh: Mesh, name: str
 ) -> None:
@@ -134,7 +136,7 @@ async def test_stopping_an_agent_withdraws_no_endpoints(mesh: Mesh, name: str) -
     await mesh.expect("a", name, {"10.2.24.1": True}, source="b")
 
 
-@pytest.mark.parametrize("how", ["stopped", "killed"])
+@pytest.mark.parametrize("how", slow_after_first(["stopped", "killed"]))
 async def test_agents_survive_a_restart_of_their_api_server(
     mesh: Mesh, name: str, how: str
 ) -> None:

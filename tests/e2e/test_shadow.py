@@ -50,6 +50,7 @@ class ShadowClient:
         await eventually(lambda: asyncio.to_thread(condition), seconds=EXPECT_SECONDS)
 
 
+@pytest.mark.slow
 async def test_shadow_mode_reports_only_real_differences_and_writes_nothing(
     mcs: MulticlusterMesh, run_folder: Path, name: str
 ) -> None:

@@ -52,6 +52,7 @@ async def reach(clients, *clusters):
     await asyncio.gather(*(client.reaches(*clusters) for client in clients))
 
 
+@pytest.mark.slow
 @isolated
 async def test_xds_clients_obey_weights_and_a_drain_across_a_leader_change(
     tmp_path, envoy, programs

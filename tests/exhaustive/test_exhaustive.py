@@ -27,6 +27,7 @@ def test_every_event_order_in_a_small_scope_satisfies_all_properties(name: str) 
     assert outcome.transitions >= outcome.states - 1
 
 
+@pytest.mark.slow
 def test_exhaustive_search_is_deterministic() -> None:
     """Copies of a replica must not share caches that are keyed by object address."""
     scope = Scope("pair", 2, changes=2, losses=0, crashes=0, floors=1, ticks=0)

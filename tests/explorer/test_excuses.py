@@ -4,6 +4,8 @@ import re
 from collections import Counter
 from pathlib import Path
 
+import pytest
+
 from testbed.world.schedule import Schedule
 from tests.explorer.oracle.excuses import Excuse, Shortfall
 from tests.explorer.oracle.goodput import SETTLING_SECONDS, TOLERATED_POINTS
@@ -47,6 +49,7 @@ def test_a_remote_policy_that_omits_the_agents_counts_as_blocked_probes():
     assert excused == {Shortfall.BLOCKED_PROBES: 15}
 
 
+@pytest.mark.slow
 def test_long_pauses_count_as_an_exception_only_if_the_rest_is_too_small():
     history = HISTORIES["long-pauses-with-a-tiny-backup"].read_text()
     busy, idle = Counter(), Counter()

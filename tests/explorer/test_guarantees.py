@@ -10,13 +10,9 @@ from testbed.world.schedule import Schedule
 from tests.explorer.generator import STYLES, draw, style_of
 from tests.explorer.planted_bugs import PLANTED_BUGS
 from tests.explorer.runner import HISTORIES, play
-from tests.support.slow_cases import slow_after_first
+from tests.support.slow_cases import slow_after_first, slow_except_every
 
 SEEDS = range(len(STYLES))
-ONE_QUICK_SEED_PER_STYLE = [
-    pytest.param(seed, marks=pytest.mark.slow) if STYLES[seed] in STYLES[:seed] else seed
-    for seed in SEEDS
-]
 KNOWN = yaml.safe_load(Path(__file__).with_name("known_violations.yaml").read_text()) or {}
 
 
@@ -32,7 +28,7 @@ def _assert_only_known_violations(schedule, name, options="", *, own_seed=True):
 @pytest.mark.parametrize(
     "offset", [0, pytest.param(1, marks=pytest.mark.slow)], ids=["own-seed", "next-seed"]
 )
-@pytest.mark.parametrize("name", HISTORIES)
+@pytest.mark.parametrize("name", slow_except_every(4, HISTORIES))
 def test_a_history_that_once_failed_violates_no_guarantee(name, offset):
     schedule = Schedule.parse(HISTORIES[name].read_text())
     seed = schedule.seed + offset
@@ -41,7 +37,7 @@ def test_a_history_that_once_failed_violates_no_guarantee(name, offset):
 
 
 @pytest.mark.covers("PM27")
-@pytest.mark.parametrize("seed", ONE_QUICK_SEED_PER_STYLE)
+@pytest.mark.parametrize("seed", slow_except_every(8, SEEDS))
 def test_a_random_schedule_violates_no_guarantee(seed):
     _assert_only_known_violations(draw(seed), seed)
 

@@ -30,6 +30,7 @@ def test_two_plays_of_a_schedule_have_the_same_trace():
     assert trace() == first
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "names",
     [

@@ -22,6 +22,7 @@ def run_every_action(machine):
         machine.teardown()
 
 
+@pytest.mark.slow
 def test_every_check_agrees_with_the_model_after_each_kind_of_action():
     run_every_action(Inspection(share=1))
 

@@ -8,6 +8,7 @@ import pytest
 from testbed.virtual.object_store import clone
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.advised_clusterset import BALANCED, CLUSTERS, advised_clusterset
+from tests.support.slow_cases import slow_after_first
 
 MEMBERS = {"annotations": BALANCED | {"replicator.dev/hostnames": "true"}, "clusterIP": "None"}
 
@@ -50,7 +51,7 @@ async def follow_doctor(agents, *options):
     return out
 
 
-@pytest.mark.parametrize("crashed", [1, 2, 3])
+@pytest.mark.parametrize("crashed", slow_after_first([1, 2, 3]))
 @in_virtual_time
 async def test_the_advice_for_crashed_members_removes_no_healthy_one(clusterset, crashed):
     async with clusterset as agents:

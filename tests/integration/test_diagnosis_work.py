@@ -69,6 +69,7 @@ def paths():
     yield "causes"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [200, pytest.param(4000, marks=pytest.mark.slow)])
 @pytest.mark.timeout(1800)
 @in_virtual_time

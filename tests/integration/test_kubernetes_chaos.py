@@ -14,6 +14,7 @@ from clusters.model import Endpoint, Port, ServiceKey
 from clusters.slices.plan import plan
 from tests.integration.backend_harness import BackendHarness, cart_slice, running_backend
 from tests.integration.scripted_api import Exchange, eventually
+from tests.support.slow_cases import slow_after_first
 
 STEPS = 120
 WRITE_ERRORS = (ClusterUnavailableError, NamespaceUnavailableError, WriteError)
@@ -93,7 +94,7 @@ def written(backend: BackendHarness) -> list[dict[str, Any]]:
     ]
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", slow_after_first(range(8)))
 async def test_the_catalog_and_written_slices_converge_after_random_api_faults(seed: int) -> None:
     rng = Random(seed)
     settings = KubernetesSettings(watch=WatchSettings(page_items=2))

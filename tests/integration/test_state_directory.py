@@ -9,6 +9,7 @@ from replicator.api.views import Selection
 from replicator.errors import JournalError
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.probed_clusterset import ProbedClusterset, probed_clusterset
+from tests.support.slow_cases import slow_after_first
 
 PAIR = ("iad", "sin")
 
@@ -41,7 +42,7 @@ def break_disk(agents, name, *, hangs=False):
     return repaired
 
 
-@pytest.mark.parametrize("mode", ["directory", "shadow", "none"])
+@pytest.mark.parametrize("mode", slow_after_first(["directory", "shadow", "none"]))
 @in_virtual_time
 async def test_a_dead_cluster_stays_off_after_a_restart_until_it_recovers(tmp_path, capsys, mode):
     async with ProbedClusterset(tmp_path, PAIR, capsys) as agents:

@@ -134,6 +134,7 @@ def written(service: ChangingService) -> set[tuple[str | None, str, PortSet]]:
     return {(one.cluster, address, one.ports) for one in found for address in one.addresses}
 
 
+@pytest.mark.slow
 @settings(max_examples=150, deadline=None)
 @given(st.data())
 def test_batched_plans_lose_no_endpoints_and_converge(data: st.DataObject) -> None:

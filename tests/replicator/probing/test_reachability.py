@@ -43,6 +43,7 @@ def test_cluster_stays_reachable_through_a_short_run_of_failed_probes(size, star
     assert path.heal().run(5).states == ["reachable"]
 
 
+@pytest.mark.slow
 @given(seeds, sizes)
 def test_five_percent_loss_changes_neither_routing_nor_checkpoint(seed, size):
     rng = Random(seed)
@@ -53,6 +54,7 @@ def test_five_percent_loss_changes_neither_routing_nor_checkpoint(seed, size):
     assert path.states == ["reachable"]
 
 
+@pytest.mark.slow
 @given(st.floats(0.1, 40), st.floats(20, 30))
 def test_path_with_repeated_long_outages_stays_off_after_the_third(up, down):
     path = SimulatedPath({CART: pods(1)}).run(2)

@@ -35,7 +35,8 @@ def test_a_cluster_also_returns_if_only_the_pods_that_were_dead_answer():
     assert path.fail(lambda one: one.kind.service == CART).run(30).state is Reachability.REACHABLE
 
 
-@pytest.mark.parametrize("seed", slow_after_first(range(3)))
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(3))
 @pytest.mark.parametrize(
     ("place", "result"),
     [

@@ -52,6 +52,7 @@ def without_verdict(crowd, found):
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("services", "nodes", "in_two_zones"),
     slow_after_first(
@@ -72,6 +73,7 @@ def test_a_place_with_one_survivor_returns_only_when_its_dead_pods_have_verdicts
     assert scope not in path.run(11).monitor.path.set_aside
 
 
+@pytest.mark.slow
 def test_a_place_returns_after_40_seconds_if_the_rate_limit_prevents_the_verdicts():
     crowd = crowd_of(300, 0)
     path, scope = darken(crowd, 0)

@@ -13,6 +13,7 @@ from replicator.lab.demo.world import DemoWorld
 SMALL = ("demo", "--regions=2", "--seconds=10", "--no-wan")
 
 
+@pytest.mark.slow
 def test_demo_exits_with_1_if_clients_do_not_fail_over(monkeypatch, capsys):
     set_stopped = DemoWorld.set_stopped
 

@@ -34,6 +34,7 @@ def output(directory: Path, hash_seed: int, arguments: list[str]) -> tuple[bytes
     return trace.read_bytes(), done.stdout
 
 
+@pytest.mark.slow
 @pytest.mark.covers("P48")
 @pytest.mark.parametrize("name", sorted(SHAPES))
 def test_simulation_output_does_not_depend_on_the_python_hash_seed(

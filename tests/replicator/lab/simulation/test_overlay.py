@@ -28,6 +28,7 @@ def changes(number: int, begin: float, count: int = 50) -> list[Step]:
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.covers("P46")
 @pytest.mark.parametrize("count", [MESH_CLUSTERS + 2, pytest.param(50, marks=pytest.mark.slow)])
 def test_overlay_converges_with_about_one_copy_of_each_change(count: int) -> None:

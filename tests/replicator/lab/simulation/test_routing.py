@@ -121,6 +121,7 @@ def test_simulator_reports_the_violated_property_for_each_injected_routing_bug(
     assert found.rule == rule, found
 
 
+@pytest.mark.slow
 def test_generated_schedules_detect_an_injected_bug_that_makes_routing_ignore_probes(monkeypatch):
     monkeypatch.setattr(Router, "set_paths", lambda *_: None)
     found = (run(make_plan(seed, shape_of(seed))).found for seed in range(30))

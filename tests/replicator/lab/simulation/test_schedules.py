@@ -9,6 +9,7 @@ import pytest
 from replicator.lab.simulation.plan import KINDS, Shape, make_plan
 from replicator.lab.simulation.run import Cut, SimulationReport, command_of, run, shrunk
 from tests.long.shapes import SHAPES, shape_of
+from tests.support.slow_cases import slow_after_first
 
 QUICK_SHAPES = (SHAPES[2], Shape(regions=3, seconds=2.0, steps=60, churn=0.0))
 QUICK, PARTS = 100, 5
@@ -26,7 +27,7 @@ def run_checked(seed: int, shape: Shape) -> SimulationReport:
 
 
 @pytest.mark.covers("P8", "P12", "P13", "P14", "P17", "P22", "P28")
-@pytest.mark.parametrize("part", range(PARTS))
+@pytest.mark.parametrize("part", slow_after_first(range(PARTS)))
 def test_short_fault_schedules_satisfy_all_properties(part: int) -> None:
     reports = [run_checked(seed, QUICK_SHAPES[seed % 2]) for seed in range(part, QUICK, PARTS)]
     assert min(report.checks for report in reports) > 50
@@ -60,7 +61,7 @@ def test_minutes_of_churn_and_faults_satisfy_all_properties(seed: int) -> None:
 
 
 @pytest.mark.covers("P24", "P27", "P55")
-@pytest.mark.parametrize("part", range(2))
+@pytest.mark.parametrize("part", slow_after_first(range(2)))
 def test_random_membership_decisions_converge(part: int) -> None:
     """Properties 24 and 27. With only two or three regions, some forget each other."""
     shape = Shape(2 + part, 6.0, 40, 0.0, ("forget", "admit", "traffic", "crash", "break", "disk"))
