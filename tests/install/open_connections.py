@@ -4,6 +4,7 @@ import re
 import time
 
 from testbed.install import outages
+from testbed.install.scenarios import timed
 from testbed.install.stock import servers
 from testbed.install.stock.outages import QUIET
 from testbed.install.stock.results import CLIENTS
@@ -31,25 +32,31 @@ def stay_in_north(*groups):
         clients.assert_undisturbed("north")
 
 
-def leave_a_dark_region(site):
-    with site.connected() as clients, outages.dark(site.north):
+def leave_a_dark_region(site, measured):
+    with site.connected() as clients, timed(outages.dark(site.north)) as start:
         clients.settle(site.spare)
+        measured.moved(f"A region goes dark ({site.path})", clients, start, site.spare, worst=6)
 
 
-def follow_a_drain_with_a_closing_delay(site):
+def follow_a_drain_with_a_closing_delay(site, measured):
     with site.connected() as clients:
         assert re.search(r"Open connections: \d+ to north \(the route uses", site.explained())
-        with site.drained("--close-connections-after=2s", "--wait", "--timeout=60s"):
+        with timed(
+            site.drained("--close-connections-after=2s", "--wait", "--timeout=60s")
+        ) as start:
             assert not [seen for seen in clients.watch(1).values() if "north" in seen]
             clients.settle(site.spare)
+            measured.moved(f"A drain ({site.path})", clients, start, site.spare, worst=12)
             shown = site.explained()
             assert " to north" not in shown.partition("Open connections:")[2], shown
 
 
-def follow_a_failback_while_another_service_stays(site):
+def follow_a_failback_while_another_service_stays(site, measured):
     with site.connected(close_after="2s") as clients, site.connected("other") as bystanders:
+        start = time.monotonic()
         for service in (SERVICE, "other"):
             servers.add_local_pods(site.local, service)
         clients.settle(site.client)
+        measured.moved(f"Local pods return ({site.path})", clients, start, site.client, worst=22)
         site.wait_for_route(site.client, "other")
         stay_in_north(bystanders)

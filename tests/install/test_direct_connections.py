@@ -1,13 +1,15 @@
 """Stock clients that reach pods through Traefik or a headless name, instead of kube-proxy.
 
-The servers' own sockets are the oracle for counts. ``bench.outage_connections`` measures the times.
+The servers' own sockets are the oracle for counts.
 """
 
 import json
+import time
 
 import pytest
 
 from testbed.install import outages
+from testbed.install.scenarios import timed
 from testbed.install.stock import outages as stock_outages
 from testbed.install.stock import servers
 from testbed.install.stock.results import CLIENTS
@@ -28,12 +30,14 @@ def counted(site):
     return sum(row["connections"] for row in count["items"] if row["cluster"] == "north")
 
 
-def leave_a_dark_region(site):
-    with site.connected() as clients, outages.dark(site.north):
+def leave_a_dark_region(site, measured):
+    with site.connected() as clients, timed(outages.dark(site.north)) as start:
         clients.settle(site.spare, within=90)
+        worst = 15 if site.via == "ingress" else None
+        measured.moved(f"A region goes dark ({site.path})", clients, start, site.spare, worst=worst)
 
 
-def are_counted_and_follow_a_drain(site):
+def are_counted_and_follow_a_drain(site, measured):
     orphans = servers.sockets(site.north)  # A server keeps its end of what an outage closed.
     with site.connected() as clients:
 
@@ -41,10 +45,12 @@ def are_counted_and_follow_a_drain(site):
             return len(servers.sockets(site.north) - orphans)
 
         wait_for(lambda: counted(site) == held() > 0, "the count to equal the servers' sockets", 30)
+        start, worst = time.monotonic(), 22 if site.via == "ingress" else None
         with site.drained(*CLOSING) as result:
             assert "no connection to north remains open in east, west" in result["notes"]
             assert held() == 0
             clients.settle(site.spare)
+            measured.moved(f"A drain ({site.path})", clients, start, site.spare, worst=worst)
 
 
 CHECKS = are_counted_and_follow_a_drain, leave_a_dark_region
@@ -52,8 +58,8 @@ CHECKS = are_counted_and_follow_a_drain, leave_a_dark_region
 
 @pytest.mark.parametrize("via", ["ingress", "headless"])
 @pytest.mark.parametrize("check", CHECKS)
-def test_direct_connections_to_pod_addresses(with_node_agents, check, via):
-    check(Site(with_node_agents, via=via))
+def test_direct_connections_to_pod_addresses(with_node_agents, measured, check, via):
+    check(Site(with_node_agents, via=via), measured)
 
 
 def test_an_open_round_robin_channel_stops_calling_a_dark_region(with_node_agents):

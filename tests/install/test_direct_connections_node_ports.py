@@ -11,5 +11,5 @@ pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(900, func_o
 
 @pytest.mark.parametrize("regions", ["shared-cidr-dual"], indirect=True)
 @pytest.mark.parametrize("check", CHECKS)
-def test_direct_connections_to_node_ports(regions, with_node_agents, check):
-    check(Site(with_node_agents, via="ingress"))
+def test_direct_connections_to_node_ports(regions, with_node_agents, measured, check):
+    check(Site(with_node_agents, via="ingress"), measured)

@@ -1,7 +1,4 @@
-"""Which connections of stock clients the node agents close, and which they leave alone.
-
-These tests check where traffic goes.  ``python -m bench.outage_connections`` measures how soon.
-"""
+"""Which connections of stock clients the node agents close, and which they leave alone."""
 
 from datetime import UTC, datetime
 
@@ -37,8 +34,8 @@ def site(with_node_agents):
         (open_connections.follow_a_failback_while_another_service_stays, "east"),
     ],
 )
-def test_open_connections_to_pod_addresses(with_node_agents, check, client):
-    check(Site(with_node_agents, client))
+def test_open_connections_to_pod_addresses(with_node_agents, measured, check, client):
+    check(Site(with_node_agents, client), measured)
 
 
 def test_a_drain_without_the_flag_closes_only_the_connections_of_a_valid_annotation(site):
@@ -146,14 +143,16 @@ def test_idle_connections_to_a_dark_region_are_closed(site):
     assert node_agents.closed_services(site.local, since) == {"stock/main"}
 
 
-def test_connections_to_a_blocked_service_move_to_another_region(site):
-    with site.connected() as clients, stock_outages.service_is_blocked(site):
+def test_connections_to_a_blocked_service_move_to_another_region(site, measured):
+    with site.connected() as clients, stock_outages.service_is_blocked(site) as start:
         clients.settle(site.spare)
+        measured.moved("A service is blocked", clients, start, site.spare)
 
 
-def test_connections_to_a_dead_pod_move_to_another_pod_of_its_region(site):
-    with site.connected() as clients, stock_outages.pod_dies(site):
+def test_connections_to_a_dead_pod_move_to_another_pod_of_its_region(site, measured):
+    with site.connected() as clients, stock_outages.pod_dies(site) as start:
         clients.settle(servers.SECOND)
+        measured.moved("A pod is dead", clients, start, servers.SECOND)
 
 
 def test_nodes_whose_pod_security_level_forbids_node_agents_are_named_and_not_counted(site):

@@ -19,5 +19,7 @@ pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(900, func_o
         (open_connections.follow_a_failback_while_another_service_stays, "east", 6),
     ],
 )
-def test_open_connections_to_node_ports(regions, with_node_agents, check, client, version):
-    check(Site(with_node_agents, client, version))
+def test_open_connections_to_node_ports(
+    regions, with_node_agents, measured, check, client, version
+):
+    check(Site(with_node_agents, client, version), measured)

@@ -1,8 +1,11 @@
 """Without node agents, only the settings of clients and servers move an open connection."""
 
+import time
+
 import pytest
 
 from testbed.install import node_agents, outages
+from testbed.install.scenarios import timed
 from testbed.install.stock import servers
 from testbed.install.stock.scenarios import SERVICE, Site
 
@@ -20,28 +23,33 @@ def site(stock):
 
 @pytest.mark.covers("PM10")
 def test_open_connections_stay_in_a_dark_region_and_resume_with_it_unless_they_have_keepalives(
-    site,
+    site, measured
 ):
     with site.connected() as clients, site.connected("tuned", tuned=True) as tuned:
-        with outages.dark(site.north):
+        with timed(outages.dark(site.north)) as start:
             site.wait_for_route(site.spare)
             clients.settle(site.spare, only=["http"])
             seen = clients.watch(QUIET / 2)
             diagnosed(site.local, pods_unreachable(site.north), "open ones stay")
             assert "open ones stay" in site.explained()
             tuned.settle(site.spare)
+            measured.moved("Without node agents, a region goes dark", tuned, start, site.spare)
         clients.settle("north", only=PATIENT)
         assert not [name for name in HOLDING if site.spare in seen[name]]
         assert not clients.closed().keys() & set(PATIENT)
 
 
-def test_open_connections_follow_no_drain_or_failback_unless_their_server_limits_their_age(site):
+def test_open_connections_follow_no_drain_or_failback_unless_their_server_limits_their_age(
+    site, measured
+):
     with site.connected(close_after="2s") as clients, site.connected("tuned", tuned=True) as tuned:
+        start, aged = time.monotonic(), ["grpc", "grpc-stream", "http", "http2"]
         with site.drained("--wait") as result:
             assert "only new connections move in east, west" in " ".join(result["notes"])
             site.wait_for_route(site.spare)
             stay_in_north(clients)
-            tuned.settle(site.spare, only=["grpc", "grpc-stream", "http", "http2"])
+            tuned.settle(site.spare, only=aged)
+            measured.moved("Without node agents, a drain", tuned, start, site.spare, only=aged)
             tuned.settle("north", only=["postgres", "redis"])
         servers.add_local_pods(site.local, SERVICE)
         site.wait_for_route(site.client)

@@ -14,7 +14,6 @@ from testbed.nodes import faults
 from tests.compat.releases import PREVIOUS
 
 from .diagnosis import diagnosed, pods_unreachable
-from .open_connections import leave_a_dark_region
 from .releases import CRDS, in_two_waves, load, uninstall
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(900, func_only=True)]
@@ -159,11 +158,12 @@ def inherit_outages(old, traffic, east, west, north):
 def test_node_agents_of_an_earlier_release_close_dead_connections_under_the_new_leader(
     stock, release, east, version
 ):
-    old = release(version)
+    old, site = release(version), Site(stock)
     node_agents.switch(east, on=True)
     east.agents("set", "image", node_agents.DAEMON_SET, f"*={old.image}")
     east.agents("rollout", "status", node_agents.DAEMON_SET, f"--timeout={READY}")
-    leave_a_dark_region(Site(stock))
+    with site.connected() as clients, outages.dark(site.north):
+        clients.settle(site.spare)
 
 
 @pytest.fixture

@@ -47,6 +47,13 @@ class Site:
         [name] = set(self.clusters) - {self.client, "north"}
         return name
 
+    @property
+    def path(self) -> str:
+        """The way from the clients to the pods, as the results pages name it."""
+        proxy = "nftables" if self.client == "east" else "iptables"
+        way = {"ingress": "Traefik", "headless": "headless name"}.get(self.via, proxy)
+        return f"{way}, IPv{self.version} node ports" if self.north.addresses.shared_cidr else way
+
     @contextmanager
     def connected(
         self,
