@@ -104,8 +104,10 @@ soak: $(STAMP) ## Check for leaks during an hour of changes and faults (ARGS="--
 sim: $(STAMP) ## Run the long seeded simulations
 	$(PY) -m pytest -n auto -m sim $(ARGS)
 
-sim-long: $(STAMP) ## Simulate 20,000 schedules on one core (ARGS="--schedules 500")
-	$(PY) -m tests.long $(ARGS)
+sim-long: $(STAMP) ## Simulate 21,000 schedules on one core (ARGS="--seeds 1..500")
+	for regions in 2 3 4; do \
+	  $(PY) -m replicator simulate --regions $$regions --seconds 8 --steps 60 --seeds 1..7000 $(ARGS) || exit; \
+	done
 
 explore: $(STAMP) ## Check the failover guarantees under random faults (ARGS="0-1999 --minimize")
 	$(PY) -m tests.explorer $(or $(ARGS),0-199)

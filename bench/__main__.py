@@ -8,7 +8,6 @@ sustained   sustained throughput, compared with etcd
 regions     CPU use with 2 to 20 clusters
 scale       an empty agent joins ten clusters with up to 1,000,000 endpoints
 xds         latency of an endpoint change to 200 xDS streams
-shedding    peer connection success during a burst of anonymous connections
 kubernetes  latency, CPU and memory between two real API servers
 writes      initial sync, drain and mass failover, compared with a bare client
 nodeports   publishing through node ports, compared with a bare client
@@ -39,7 +38,6 @@ from bench import (
     render,
     report,
     scale,
-    shedding,
     sustained,
     xds,
 )
@@ -70,7 +68,6 @@ _ROWS: dict[str, Callable[[Run], dict[str, Any]]] = {
     "regions": lambda _: asyncio.run(regions.measure(REGION_COUNTS, 30.0)),
     "scale": lambda run: scale.measure(SCALE_SIZES[: 2 if run.quick else None]),
     "xds": lambda _: asyncio.run(xds.measure(200, 200)),
-    "shedding": lambda _: shedding.measure(),
     "kubernetes": lambda _: kubernetes.measure(_SEED),
     "writes": lambda run: kube_writes.measure({1000: 1}) if run.quick else kube_writes.measure(),
     "nodeports": lambda run: kube_node_ports.measure(quick=run.quick),

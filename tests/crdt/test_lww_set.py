@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import tracemalloc
 from itertools import permutations
 from pathlib import Path
 
@@ -183,6 +184,19 @@ def test_update_merges_in_place_and_tells_whether_an_entry_changed(a: Set, b: Se
     assert delta == b
     assert not a.update(delta)
     assert not a.update(a)
+
+
+def test_update_does_not_copy_a_large_set_as_merge_does():
+    large, delta, peaks = Set(), Set(), []
+    for number in range(10_000):
+        large.add(str(number), Stamp.parse("east:1"))
+    delta.add("0", Stamp.parse("east:2"))
+    for apply in (large.update, large.merge):
+        tracemalloc.start()
+        apply(delta)
+        peaks.append(tracemalloc.get_traced_memory()[1])
+        tracemalloc.stop()
+    assert 10 * peaks[0] < peaks[1]
 
 
 def test_update_with_a_plain_set_is_rejected() -> None:

@@ -12,8 +12,14 @@ def pytest_asyncio_loop_factories(item):
 
 
 @pytest.fixture
-async def agents(tmp_path_factory):
-    """Three clusters in a directory whose path is short enough for Unix sockets."""
-    async with AgentHarness(tmp_path_factory.mktemp("w")) as harness:
+async def agents(folder):
+    """Three clusters."""
+    async with AgentHarness(folder) as harness:
         yield harness
         await harness.stop()
+
+
+@pytest.fixture
+def folder(tmp_path_factory):
+    """A directory whose path is short enough for Unix sockets."""
+    return tmp_path_factory.mktemp("w")

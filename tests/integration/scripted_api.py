@@ -12,7 +12,6 @@ import json
 import ssl
 from collections import deque
 from collections.abc import Callable
-from types import TracebackType
 from typing import Any, Self
 
 from aiohttp import web
@@ -177,12 +176,7 @@ class ScriptedApi:
         self.url = f"{'https' if self._tls else 'http'}://127.0.0.1:{port}"
         return self
 
-    async def __aexit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
+    async def __aexit__(self, *_: object) -> None:
         for exchange in self.log:
             exchange.answer_bytes(b"", 503)
         assert self._runner is not None

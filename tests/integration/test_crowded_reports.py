@@ -14,12 +14,6 @@ FAULTS = {
 }
 
 
-@pytest.fixture
-def folder(tmp_path_factory):
-    """A directory whose path is short enough for Unix sockets."""
-    return tmp_path_factory.mktemp("w")
-
-
 def deploy_previews(agents, cluster, count, **fields):
     agents.stores[cluster].put({"kind": "Namespace", "metadata": {"name": "ci"}})
     for number in range(count):

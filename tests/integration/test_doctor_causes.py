@@ -22,12 +22,6 @@ FOUR = ("zeta", "alpha", "mid", "beta")
 MAX_LINES = 10
 
 
-@pytest.fixture
-def folder(tmp_path_factory):
-    """A directory whose path is short enough for Unix sockets."""
-    return tmp_path_factory.mktemp("w")
-
-
 def blamed(causes):
     return [(one["code"], one["scope"], *one["clusters"]) for one in causes]
 

@@ -8,12 +8,6 @@ from tests.integration.probed_clusterset import ProbedClusterset, probed_cluster
 from tests.integration.test_doctor_causes import blamed
 
 
-@pytest.fixture
-def folder(tmp_path_factory):
-    """A directory whose path is short enough for Unix sockets."""
-    return tmp_path_factory.mktemp("w")
-
-
 class Spokes(ProbedClusterset):
     """Each cluster dials only the hub, which dials nobody."""
 

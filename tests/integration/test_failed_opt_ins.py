@@ -66,12 +66,6 @@ ATTEMPTS = {
 QUICK = ("label", "other-name")
 
 
-@pytest.fixture
-def folder(tmp_path_factory):
-    """A directory whose path is short enough for Unix sockets."""
-    return tmp_path_factory.mktemp("o")
-
-
 def clear(store):
     store.remove("EndpointSlice", "shop", "cart-ipv4")
     for kind in ("Service", "ServiceExport"):

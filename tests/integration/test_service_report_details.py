@@ -6,12 +6,6 @@ from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.mistaken_clusterset import mistaken_clusterset
 
 
-@pytest.fixture
-def folder(tmp_path_factory):
-    """A directory whose path is short enough for Unix sockets."""
-    return tmp_path_factory.mktemp("w")
-
-
 @in_virtual_time
 async def test_a_wrong_target_port_that_only_a_peer_probes_is_named_everywhere(folder, capsys):
     async with mistaken_clusterset(folder, capsys) as agents:

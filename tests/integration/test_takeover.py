@@ -21,16 +21,22 @@ A, B = "10.20.1.4", "10.20.1.5"
 M, N = "10.40.1.4", "10.40.1.5"
 
 
+async def exchanging(agents):
+    """Return fjord's leader and standby, once each cluster has the other's endpoint."""
+    agents.export("fjord", A)
+    agents.export("mesa", M)
+    leader, other = await agents.start_with_standby()
+    await agents.wait_written("mesa", "fjord", A)
+    await agents.wait_written("fjord", "mesa", M)
+    return leader, other
+
+
 @in_virtual_time
 async def test_one_agent_leads_and_the_standby_runs_only_the_election(
     tmp_path: Path,
 ) -> None:
     async with AgentHarness(tmp_path, WITH_STANDBY) as agents:
-        agents.export("fjord", A)
-        agents.export("mesa", M)
-        leader, other = await agents.start_with_standby()
-        await agents.wait_written("mesa", "fjord", A)
-        await agents.wait_written("fjord", "mesa", M)
+        leader, other = await exchanging(agents)
         await agents.clock.sleep(60)
         assert agents.leaders() == [leader]
         assert agents.running[other].agent is None
@@ -49,11 +55,7 @@ async def test_takeover_after_a_clean_stop_takes_under_3_s_and_rewrites_no_slice
     tmp_path: Path,
 ) -> None:
     async with AgentHarness(tmp_path, WITH_STANDBY) as agents:
-        agents.export("fjord", A)
-        agents.export("mesa", M)
-        leader, other = await agents.start_with_standby()
-        await agents.wait_written("mesa", "fjord", A)
-        await agents.wait_written("fjord", "mesa", M)
+        leader, other = await exchanging(agents)
         before, epoch = (
             (agents.file_versions("mesa"), agents.file_versions("fjord")),
             agents.fjord_at_mesa.version.epoch,
@@ -73,11 +75,7 @@ async def test_takeover_after_a_clean_stop_takes_under_3_s_and_rewrites_no_slice
 @in_virtual_time
 async def test_takeover_after_a_crash_takes_under_4_s_and_rewrites_no_slice(tmp_path: Path) -> None:
     async with AgentHarness(tmp_path, WITH_STANDBY) as agents:
-        agents.export("fjord", A)
-        agents.export("mesa", M)
-        leader, other = await agents.start_with_standby()
-        await agents.wait_written("mesa", "fjord", A)
-        await agents.wait_written("fjord", "mesa", M)
+        leader, other = await exchanging(agents)
         before, epoch = (
             (agents.file_versions("mesa"), agents.file_versions("fjord")),
             agents.fjord_at_mesa.version.epoch,

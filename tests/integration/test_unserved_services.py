@@ -19,12 +19,6 @@ DUAL = ["IPv4", "IPv6"]
 WITHOUT_SHOP = {"namespaces": {"exclude": ["shop"]}}
 
 
-@pytest.fixture
-def folder(tmp_path_factory):
-    """A directory whose path is short enough for Unix sockets."""
-    return tmp_path_factory.mktemp("w")
-
-
 async def check_report(agents, cause, step, status):
     """Check that all three tools open with cart, its cause and the step. Return doctor's text."""
     done = await agents.command("doctor")

@@ -13,21 +13,11 @@ from replicator.origins.decisions import (
     last_epoch,
 )
 from tests.support.decisions import submit_decision
-from tests.support.replica_mesh import ReplicaMesh
+from tests.support.replica_mesh import ReplicaMesh, settle
 from tests.support.scripted_peers import ScriptedOrigin, ScriptedPeer
 
 LEASE_LIMIT = 2**31
 """Epochs follow a Lease's transition count, which is a signed 32-bit integer."""
-
-
-def settle(mesh: ReplicaMesh, seconds: float = 5.0) -> None:
-    """Advance the time, publishing pending changes."""
-    end = mesh.now + seconds
-    while mesh.now < end:
-        for node in mesh.nodes.values():
-            if node.replica.own.dirty and not node.replica.own.sealing:
-                node.publish()
-        mesh.run(0.25)
 
 
 def connected_clusters() -> ReplicaMesh:

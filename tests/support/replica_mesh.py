@@ -326,3 +326,13 @@ class ReplicaMesh(Stage):
     def snapshots(self) -> list[Sent]:
         """Return the snapshot chunks that were sent."""
         return [x for x in self.sent if isinstance(x.message, m.Transfer) and x.message.snapshot]
+
+
+def settle(mesh: ReplicaMesh, seconds: float = 5.0) -> None:
+    """Advance the time, publishing pending changes."""
+    end = mesh.now + seconds
+    while mesh.now < end:
+        for node in mesh.nodes.values():
+            if node.replica.own.dirty and not node.replica.own.sealing:
+                node.publish()
+        mesh.run(0.25)

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
 from pathlib import Path
-from tempfile import TemporaryDirectory
 
 import pytest
 from structlog.testing import capture_logs
@@ -22,44 +20,36 @@ def root(tmp_path: Path) -> Path:
     return folder
 
 
-@pytest.fixture
-def open_root() -> Iterator[Path]:
-    """A temporary directory that every user can read."""
-    with TemporaryDirectory() as folder:
-        Path(folder).chmod(0o755)
-        yield Path(folder)
-
-
-async def test_unreadable_files_and_subdirectories_keep_their_endpoints(open_root: Path) -> None:
-    inner = open_root / "inner"
+async def test_unreadable_files_and_subdirectories_keep_their_endpoints(open_folder: Path) -> None:
+    inner = open_folder / "inner"
     inner.mkdir()
     (inner / "cart.yaml").write_text(text_of(ONE))
-    (open_root / "ledger.yaml").write_text(text_of(TWO, service="marker"))
+    (open_folder / "ledger.yaml").write_text(text_of(TWO, service="marker"))
     with unprivileged():
-        async with watch_directory(open_root) as source:
+        async with watch_directory(open_folder) as source:
             assert source.addresses() == [ONE]
-            as_owner(open_root, inner, 0o000)
-            as_owner(open_root, open_root / "ledger.yaml", 0o000)
+            as_owner(open_folder, inner, 0o000)
+            as_owner(open_folder, open_folder / "ledger.yaml", 0o000)
             await source.until(lambda: "\n" in source.error)
             assert f"cannot list {inner}" in source.error
             assert source.addresses() == [ONE]
             assert source.folder.file_errors == 1
-            as_owner(open_root, inner, 0o755)
-            as_owner(open_root, open_root / "ledger.yaml", 0o644)
+            as_owner(open_folder, inner, 0o755)
+            as_owner(open_folder, open_folder / "ledger.yaml", 0o644)
             await source.until(lambda: not source.error)
             assert len(source.history) == 2, "nothing changed"
 
 
-async def test_an_unlistable_source_keeps_its_endpoints(open_root: Path) -> None:
-    inner = open_root / "inner"
+async def test_an_unlistable_source_keeps_its_endpoints(open_folder: Path) -> None:
+    inner = open_folder / "inner"
     inner.mkdir()
     (inner / "cart.yaml").write_text(text_of(ONE))
     with unprivileged():
         async with watch_directory(inner) as source:
-            as_owner(open_root, inner, 0o000)
+            as_owner(open_folder, inner, 0o000)
             await source.until(lambda: "give the agent read permission" in source.error)
             assert source.addresses() == [ONE]
-            as_owner(open_root, inner, 0o755)
+            as_owner(open_folder, inner, 0o755)
             await source.until(lambda: not source.error)
             assert source.addresses() == [ONE]
 

@@ -3,23 +3,16 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
 
 import pytest
 
 from replicator.origins.decisions import Subject
 from tests.replicator.cli.command import CommandResult, run
 from tests.support.decisions import decision, shown
-from tests.support.fake_views import FakeViews, ServedViews, change, cluster, item, peer
+from tests.support.fake_views import ServedViews, change, cluster, item, peer
 
 Capture = pytest.CaptureFixture[str]
 SHADOW = {"services": 0, "agree": 0, "canary": [], "delay_ms": {}}
-
-
-@pytest.fixture
-def served() -> Iterator[ServedViews]:
-    with ServedViews(FakeViews()) as agent:
-        yield agent
 
 
 def ask(capsys: Capture, served: ServedViews, *arguments: str) -> CommandResult:

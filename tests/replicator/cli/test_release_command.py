@@ -2,21 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 import pytest
 
 from clusters.model import ServiceKey
 from tests.replicator.cli.command import run
-from tests.support.fake_views import FakeViews, ServedViews
+from tests.support.fake_views import ServedViews
 
 Capture = pytest.CaptureFixture[str]
-
-
-@pytest.fixture
-def served() -> Iterator[ServedViews]:
-    with ServedViews(FakeViews()) as agent:
-        yield agent
 
 
 def test_release_prints_the_withdrawals_that_it_applies(

@@ -7,7 +7,6 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -28,12 +27,6 @@ from tests.support.fake_views import (
 
 Capture = pytest.CaptureFixture[str]
 ROOT = Path(__file__).parents[3]
-
-
-@pytest.fixture
-def served() -> Iterator[ServedViews]:
-    with ServedViews(FakeViews()) as agent:
-        yield agent
 
 
 def status(capsys: Capture, served: ServedViews, *more: str) -> CommandResult:

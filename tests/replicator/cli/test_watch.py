@@ -7,23 +7,16 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 import yaml
 
 from tests.replicator.cli.command import CommandResult, run
-from tests.support.fake_views import FakeViews, ServedViews, change
+from tests.support.fake_views import ServedViews, change
 
 Capture = pytest.CaptureFixture[str]
 ROOT = Path(__file__).parents[3]
-
-
-@pytest.fixture
-def served() -> Iterator[ServedViews]:
-    with ServedViews(FakeViews()) as agent:
-        yield agent
 
 
 def watch(capsys: Capture, served: ServedViews, *more: str) -> CommandResult:

@@ -31,7 +31,7 @@ from replicator.protocol import messages as m
 from replicator.replication.decisions import REPLACED_LIMIT
 from testbed.signers import FakeSigner, operator
 from tests.support.decisions import decision, submit_decision
-from tests.support.replica_mesh import CART, Node, ReplicaMesh
+from tests.support.replica_mesh import CART, Node, ReplicaMesh, settle
 from tests.support.scripted_peers import ScriptedOrigin, ScriptedPeer
 
 STALE_SECONDS = 61.0
@@ -47,16 +47,6 @@ def membership_of(cluster: str) -> Topic:
 def decide(node: Node, setting: str, cluster: str) -> Decision:
     """Forget or admit a cluster at ``node``."""
     return submit_decision(node, MEMBER, Subject(cluster), setting, by=f"at-{node.name}")
-
-
-def settle(mesh: ReplicaMesh, seconds: float = 5.0) -> None:
-    """Advance the time, publishing pending changes."""
-    end = mesh.now + seconds
-    while mesh.now < end:
-        for node in mesh.nodes.values():
-            if node.replica.own.dirty and not node.replica.own.sealing:
-                node.publish()
-        mesh.run(0.25)
 
 
 def started(*clusters: str, meshed: bool = True) -> ReplicaMesh:

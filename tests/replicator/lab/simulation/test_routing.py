@@ -22,7 +22,7 @@ from replicator.probing import reachability as monitor
 from replicator.routing import decide
 from replicator.routing.model import Output, Reason
 from replicator.routing.selection import Rank
-from tests.long.shapes import shape_of
+from tests.replicator.lab.simulation.shapes import shape_of
 
 PLAN = Plan(
     seed=1,

@@ -8,7 +8,7 @@ import pytest
 
 from replicator.lab.simulation.plan import KINDS, Shape, make_plan
 from replicator.lab.simulation.run import Cut, SimulationReport, command_of, run, shrunk
-from tests.long.shapes import SHAPES, shape_of
+from tests.replicator.lab.simulation.shapes import SHAPES, shape_of
 from tests.support.slow_cases import slow_after_first
 
 QUICK_SHAPES = (SHAPES[2], Shape(regions=3, seconds=2.0, steps=60, churn=0.0))
