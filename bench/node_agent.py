@@ -1,7 +1,6 @@
 """The cost of a node agent's closings, in network namespaces: ``python -m bench.node_agent``.
 
 Half of the other conntrack entries are translated UDP flows, and half are direct TCP connections.
-``--against CHECKOUT`` alternates each closing with one by that checkout's node agent.
 Throughput is one TCP stream without segmentation offload, so that the rules see every packet. The
 benchmark needs root, nft, conntrack, ip and iperf3.
 """
@@ -58,7 +57,7 @@ def _fill(net: LoneNode) -> None:
 
 
 def _close(
-    net: LoneNode, root: Path, ends: Sequence[socket.socket], cause: str = "planned"
+    net: LoneNode, ends: Sequence[socket.socket], cause: str = "planned"
 ) -> dict[str, float]:
     """Measure one closing, and count the sockets that are not yet reset when it returns."""
     if (entries := int(net.node.run("conntrack", "--count"))) < _ENTRIES:
@@ -69,7 +68,7 @@ def _close(
     command = [sys.executable, "-m", "bench.node_agent_process", str(PORT), cause]
     with (
         net.node.entered(),
-        subprocess.Popen(command, stdout=subprocess.PIPE, cwd=root) as process,  # noqa: S603
+        subprocess.Popen(command, stdout=subprocess.PIPE, cwd=_ROOT) as process,  # noqa: S603
     ):
         assert process.stdout is not None  # noqa: S101 - it is a pipe
         first, reset = json.loads(process.stdout.readline()), len(poll.poll(0))
@@ -80,24 +79,24 @@ def _close(
     return figures | {"missed": len(ends) - reset + len(left.splitlines())}
 
 
-def _open_and_close(net: LoneNode, root: Path, kind: str) -> dict[str, float]:
+def _open_and_close(net: LoneNode, kind: str) -> dict[str, float]:
     if kind == "UDP flows":
         for _ in range(_CONNECTIONS):
             net.pod.socket(IPV4.service, socket.SOCK_DGRAM).sendto(b"", _SERVICE)
-        return _close(net, root, ())
+        return _close(net, ())
     pairs = [net.connect(net.pod, _SERVICE) for _ in range(_CONNECTIONS)]
     if kind == "TCP connections":
-        return _close(net, root, [end for pair in pairs for end in pair])
+        return _close(net, [end for pair in pairs for end in pair])
     net.darken()
-    return _close(net, root, [client for client, _ in pairs], "outage")
+    return _close(net, [client for client, _ in pairs], "outage")
 
 
-def _closing(root: Path, kind: str) -> dict[str, float]:
-    """Measure a closing by the node agent of the checkout ``root``, on a new node."""
+def _closing(kind: str) -> dict[str, float]:
+    """Measure a closing on a new node."""
     with ExitStack() as stack:
         net = _node(stack)
         _fill(net)
-        return _open_and_close(net, root, kind)
+        return _open_and_close(net, kind)
 
 
 def _throughput() -> tuple[list[float], list[float]]:
@@ -131,21 +130,15 @@ def _row(
     return name, f"{middle} {unit}", f"{low} to {high}", str(len(values)), target
 
 
-def _rows(against: Path | None) -> Iterator[Sequence[str]]:
-    roots = [_ROOT, against] if against else [_ROOT]
+def _rows() -> Iterator[Sequence[str]]:
     for kind in _KINDS:
-        rounds = [[_closing(root, kind) for root in roots] for _ in range(_RUNS)]
-        runs = [ours for ours, *_ in rounds]
+        runs = [_closing(kind) for _ in range(_RUNS)]
         name = f"Closing {_CONNECTIONS:,} {kind} among {_ENTRIES:,} entries"
         yield _row(name, [run["wall"] for run in runs], "s", "2 s")
         yield _row("Left open after that time", [run["missed"] for run in runs], "sockets", "0", 0)
         yield _row("CPU time, with programs and cleanup", [run["cpu"] for run in runs], "s")
         yield _row("Peak RSS, without programs", [run["peak"] for run in runs], "MiB", digits=1)
         yield _row("Growth of RSS", [run["growth"] for run in runs], "MiB", digits=1)
-        for key, title, target in (("cpu", "CPU time", "2.5"), ("peak", "Peak RSS", "about 1")):
-            if against:
-                ratios = [ours[key] / theirs[key] for ours, theirs in rounds]
-                yield _row(f"{title}, relative to the other checkout", ratios, "times", target)
     idle, closing = _throughput()
     yield _row("Throughput without rules, as with an idle node agent", idle, "Gbit/s")
     yield _row(
@@ -155,14 +148,12 @@ def _rows(against: Path | None) -> Iterator[Sequence[str]]:
 
 def main() -> None:
     """Print the results as a Markdown table."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--against", type=Path, help="another checkout to compare with")
-    against = parser.parse_args().against
+    argparse.ArgumentParser(description=__doc__).parse_args()
     if reason := missing() or (None if shutil.which("iperf3") else "iperf3 is not installed"):
         sys.exit(f"cannot measure: {reason}")
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-    print_table(("Measurement", "Median", "Range", "Runs", "Target"), _rows(against))
+    print_table(("Measurement", "Median", "Range", "Runs", "Target"), _rows())
     print(f"Load average at the end: {load()[0]}")
 
 

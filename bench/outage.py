@@ -23,7 +23,6 @@ from testbed.install.scenarios import restore, restore_all_zones
 from testbed.install.setups import SETUPS, installed_commit, kept_or_installed
 from testbed.install.traffic import Traffic, sending
 from testbed.kube import build
-from testbed.nodes.files import PROXY_SYNC_MS
 
 from . import (
     machine,
@@ -139,8 +138,7 @@ def main() -> int:
     """Run the benchmark and print its results."""
     options = _options()
     try:
-        setup = {"proxy_sync_ms": PROXY_SYNC_MS}
-        results = Results(options.out, outage_report.NAME, setup)
+        results = Results(options.out, outage_report.NAME)
         asyncio.run(_on_clusters(options, results))
     except build.BuildError as error:
         sys.stderr.write(f"{error}\n")

@@ -109,6 +109,16 @@ def _judge_failures(worst: float | None, runs: Sequence[Run], *, must_fail: bool
     return times(last, 2), target, worst is None or max(last) <= worst
 
 
+def _judge_move(run: Run) -> _Judgement:
+    moved, worst = run["moved"], run["worst"]
+    target = "clients move" if worst is None else f"{worst} s"
+    if failing := [client for client, seconds in moved.items() if seconds is None]:
+        return f"{', '.join(failing)} failed again", target, False
+    last = max(moved, key=moved.get)
+    measured = f"{min(moved.values()):.1f} s to {moved[last]:.1f} s ({last})"
+    return measured, target, worst is None or moved[last] <= worst
+
+
 def _judge_fleet(scenario: FleetScenario, runs: Sequence[Run]) -> _Judgement:
     last = [max(run["last_failure"], run["unlisted"]) for run in runs]
     measured = times(last, 2)
@@ -173,9 +183,12 @@ def cells(runs: Runs) -> Iterator[Cell]:
 def cells_of_tests(runs: Runs) -> Iterator[Cell]:
     """Compare the runs of the installation tests, which carry their titles and targets."""
     for title, own in sorted(runs.items()):
-        # The test itself asserts that its fault had an effect.
-        measured, target, met = _judge_failures(own[0]["worst"], own, must_fail=False)
-        yield Cell("other-faults", title, measured, own, target, met)
+        if "moved" in own[0]:
+            table, (measured, target, met) = "open-connections", _judge_move(own[0])
+        else:
+            table = "other-faults"  # The test itself asserts that its fault had an effect.
+            measured, target, met = _judge_failures(own[0]["worst"], own, must_fail=False)
+        yield Cell(table, title, measured, own, target, met)
 
 
 def plot(runs: Runs) -> str:

@@ -1,7 +1,7 @@
 """The raw results of a benchmark: a file with one line of JSON per run.
 
-A line holds the measured figures, and under ``about`` the scenario, release, commit, date, machine
-and options.
+A line holds the measured figures, and under ``about`` the scenario, release, commit, date and
+machine.
 """
 
 from __future__ import annotations
@@ -29,15 +29,13 @@ RECORDED = Path(__file__).parent / "recorded"
 class Results:
     """The runs in ``FOLDER/NAME.jsonl``. Partial measurements add up."""
 
-    def __init__(self, folder: Path, name: str, options: Mapping[str, Any] | None = None) -> None:
-        """Read the earlier runs; BuildError if they were measured with other ``options``."""
-        self.path, self._options = folder / f"{name}.jsonl", options or {}
+    def __init__(self, folder: Path, name: str) -> None:
+        """Read the earlier runs."""
+        self.path = folder / f"{name}.jsonl"
         self.runs: dict[str, list[Run]] = {}
         self.aborted: list[str] = []
         lines = self.path.read_bytes().splitlines() if self.path.exists() else []
         for run in map(json.loads, lines):
-            if options and (earlier := run["about"]["options"]) != options:
-                raise BuildError(f"{self.path} was measured with {earlier}; choose another --out")
             self.runs.setdefault(run["about"]["scenario"], []).append(run)
 
     def measure(self, name: str, about: Mapping[str, Any], work: Callable[[], Run]) -> None:
@@ -52,7 +50,6 @@ class Results:
         about = {
             "scenario": name,
             "release": machine.release(about["commit"]),
-            "options": self._options,
             **about,
             **machine.describe(),
         }

@@ -14,7 +14,7 @@ from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
 from bench.kit_libraries.adapters import described
-from bench.kit_worker import ROOT, Kit, running
+from bench.kit_search import searched
 from bench.render import print_table
 
 
@@ -44,10 +44,10 @@ def install(bugs: Sequence[Bug], prefix: str) -> None:
     subprocess.run(command, check=True, stdout=sys.stderr)  # noqa: S603 - fixed arguments
 
 
-def row(kit: Kit, bug: Bug, version: str, prefix: str, seeds: int) -> Sequence[str]:
+def row(bug: Bug, version: str, prefix: str, seeds: int) -> Sequence[str]:
     """Check one version, and format the results as a row of a Markdown table."""
     options = {"library": bug.library, "version": version, "prefix": prefix, "batch": bug.batch}
-    results = [kit.searched(described, seed, **options) for seed in range(seeds)]
+    results = [searched(described, seed, **options) for seed in range(seeds)]
     laws = [result.law for result in results if result.law]
     return (
         f"{bug.library} {version}{'' if bug.batch else ', without batches'}",
@@ -69,10 +69,10 @@ def main(argv: Sequence[str] | None = None) -> None:
     if not shutil.which("npm"):
         parser.error("npm is not on PATH; install Node.js 20 or later")
     bugs = [bug for bug in BUGS if options.only in {None, bug.library}]
-    with TemporaryDirectory() as prefix, running(ROOT) as kit:
+    with TemporaryDirectory() as prefix:
         install(bugs, prefix)
         rows = (
-            row(kit, bug, version, prefix, seeds)
+            row(bug, version, prefix, seeds)
             for bug in bugs
             for version, seeds in ((bug.broken, options.seeds), (bug.fixed, options.fixed_seeds))
         )

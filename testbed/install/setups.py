@@ -45,14 +45,12 @@ class Setup:
 
 
 _THREE = Topology(3, two_nodes=(1, 3), iptables=(2,))
-_SHARED = replace(_THREE, shared_cidr=True, bridged=(1,))
-_NODES = ("--advertise=nodes",)
+_SHARED = replace(_THREE, shared_cidr=True, bridged=(1,), dual=True)
 SETUPS = {
     name: Setup(topology, init_options, (xds.HELM_OPTION,))
     for name, topology, init_options in (
         ("routed", replace(_THREE, bridged=(2,)), ()),
-        ("shared-cidr", _SHARED, _NODES),
-        ("shared-cidr-dual", replace(_SHARED, dual=True), _NODES),
+        ("shared-cidr-dual", _SHARED, ("--advertise=nodes",)),
     )
 }
 

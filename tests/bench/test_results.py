@@ -5,7 +5,6 @@ import pytest
 from bench import machine
 from bench.render import Cell, tables
 from bench.results import Results
-from testbed.kube.build import BuildError
 
 
 @pytest.mark.parametrize(
@@ -26,13 +25,6 @@ def test_a_scenarios_runs_add_up_only_if_they_are_distinct_and_of_one_commit(
     saved = Results(tmp_path, "x").runs
     values = {name: [run["n"] for run in runs] for name, runs in saved.items()}
     assert values == {"zone": [0], "dark": kept}
-
-
-def test_results_from_other_conditions_are_not_merged(tmp_path):
-    Results(tmp_path, "x", {"via": "ingress"}).measure("dark", {"commit": "old"}, dict)
-    assert Results(tmp_path, "x", {"via": "ingress"}).runs
-    with pytest.raises(BuildError, match="choose another --out"):
-        Results(tmp_path, "x", {"via": "headless"})
 
 
 def test_an_aborted_scenario_is_reported_without_ending_the_benchmark(tmp_path, capsys):

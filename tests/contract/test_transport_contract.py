@@ -33,6 +33,7 @@ from tests.support.transports import (
     MemoryTransport,
     TlsTransport,
     Transport,
+    closed,
     echo,
     identity,
     url_of,
@@ -81,14 +82,6 @@ async def harness(
     )
     async with AsyncExitStack() as stack:
         yield TransportHarness(transport, stack)
-
-
-async def closed(link: Link) -> LinkClosed:
-    """Wait for the link to close, and return the exception."""
-    with pytest.raises(LinkClosed) as caught:
-        async with asyncio.timeout(DIAL_SECONDS):
-            await link.receive()
-    return caught.value
 
 
 async def test_both_ends_know_the_peer_identity_and_who_dialled(harness: TransportHarness) -> None:

@@ -2,8 +2,10 @@ import asyncio
 
 import pytest
 
-from testbed.virtual.agent_harness import AgentHarness
+from testbed.virtual.agent_harness import CLUSTERS, AgentHarness
 from testbed.virtual.virtual_loop import VirtualLoop
+from tests.integration.advised_clusterset import advised_clusterset
+from tests.integration.tls_clusterset import LoopbackClusterset
 
 
 def pytest_asyncio_loop_factories(item):
@@ -23,3 +25,21 @@ async def agents(folder):
 def folder(tmp_path_factory):
     """A directory whose path is short enough for Unix sockets."""
     return tmp_path_factory.mktemp("w")
+
+
+@pytest.fixture
+def names():
+    return CLUSTERS
+
+
+@pytest.fixture
+async def mesh(folder, capsys, names):
+    """Agents with real TLS on loopback."""
+    async with LoopbackClusterset(folder, capsys, names) as made:
+        yield made
+        await made.stop()
+
+
+@pytest.fixture
+def clusterset(folder, capsys, monkeypatch):
+    return advised_clusterset(folder, capsys, monkeypatch)

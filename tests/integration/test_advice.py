@@ -7,15 +7,10 @@ import pytest
 
 from testbed.virtual.object_store import clone
 from testbed.virtual.virtual_loop import in_virtual_time
-from tests.integration.advised_clusterset import BALANCED, CLUSTERS, advised_clusterset
+from tests.integration.advised_clusterset import BALANCED, CLUSTERS
 from tests.support.slow_cases import slow_after_first
 
 MEMBERS = {"annotations": BALANCED | {"replicator.dev/hostnames": "true"}, "clusterIP": "None"}
-
-
-@pytest.fixture
-def clusterset(tmp_path_factory, capsys, monkeypatch):
-    return advised_clusterset(tmp_path_factory.mktemp("a"), capsys, monkeypatch)
 
 
 async def deploy_db(agents, cluster, count, **fields):

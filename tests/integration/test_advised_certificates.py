@@ -16,18 +16,10 @@ from replicator.transport.certificate_authority import (
 )
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.advised_clusterset import advice, advised_clusterset, commands_in, routes
-from tests.integration.tls_clusterset import LoopbackClusterset
 from tests.replicator.cli.command import run
 from tests.support import certificates
 
 pytestmark = pytest.mark.slow
-
-
-@pytest.fixture
-async def mesh(tmp_path_factory, capsys, names):
-    async with LoopbackClusterset(tmp_path_factory.mktemp("w"), capsys, names) as made:
-        yield made
-        await made.stop()
 
 
 def credentials(folder):

@@ -11,7 +11,6 @@ from tests.integration.advised_clusterset import (
     BALANCED,
     CLUSTERS,
     advice,
-    advised_clusterset,
     commands_in,
     follow,
     routes,
@@ -20,11 +19,6 @@ from tests.integration.advised_clusterset import (
 )
 from tests.replicator.cli.command import run
 from tests.support.slow_cases import slow_after_first
-
-
-@pytest.fixture
-def clusterset(tmp_path_factory, capsys, monkeypatch):
-    return advised_clusterset(tmp_path_factory.mktemp("a"), capsys, monkeypatch)
 
 
 async def doctor(agents, at="fjord"):

@@ -41,6 +41,7 @@ from tests.support.certificates import authority, changed, names, now, pair, uri
 from tests.support.transports import (
     DIAL_SECONDS,
     LinkCollector,
+    closed,
     echo,
     fail_dns_lookups,
     identity,
@@ -785,14 +786,6 @@ def deflated(payload: bytes) -> bytes:
     compressor = zlib.compressobj(wbits=-15)
     data = compressor.compress(payload) + compressor.flush(zlib.Z_SYNC_FLUSH)
     return masked(0xC2, len(data) - 4, data[:-4])
-
-
-async def closed(link: Link) -> LinkClosed:
-    """Wait for ``link`` to close and return the exception."""
-    with pytest.raises(LinkClosed) as caught:
-        async with asyncio.timeout(DIAL_SECONDS):
-            await link.receive()
-    return caught.value
 
 
 @contextmanager

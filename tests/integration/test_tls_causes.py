@@ -15,22 +15,9 @@ from replicator.agent.links import Links
 from replicator.diagnosis.findings import SILENT_SECONDS
 from replicator.transport.certificate_authority import create_ca
 from testbed.virtual.agent_harness import CLUSTERS
-from tests.integration.tls_clusterset import LoopbackClusterset
 from tests.support import certificates
 
 PAIR = ("fjord", "mesa")
-
-
-@pytest.fixture
-def names():
-    return CLUSTERS
-
-
-@pytest.fixture
-async def mesh(tmp_path_factory, capsys, names):
-    async with LoopbackClusterset(tmp_path_factory.mktemp("w"), capsys, names) as made:
-        yield made
-        await made.stop()
 
 
 class BadGateway(BaseRequestHandler):

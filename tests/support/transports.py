@@ -10,10 +10,11 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Protocol
 
+import pytest
 from cryptography import x509
 
 from replicator.protocol.identity import PeerIdentity
-from replicator.transport.base import Admit, Dialer, Link, Listener
+from replicator.transport.base import Admit, Dialer, Link, LinkClosed, Listener
 from replicator.transport.certificate_authority import Authority, Issued
 from replicator.transport.credentials import Tls
 from replicator.transport.dialer import TlsDialer
@@ -161,3 +162,11 @@ def fail_dns_lookups(monkeypatch) -> list[str]:
 
     monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
     return names
+
+
+async def closed(link):
+    """Wait for the link to close, and return the exception."""
+    with pytest.raises(LinkClosed) as caught:
+        async with asyncio.timeout(DIAL_SECONDS):
+            await link.receive()
+    return caught.value

@@ -1,4 +1,4 @@
-"""Faults around the open connections to north, which the tests and the benchmark share."""
+"""Faults around the open connections to north."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The starting point that the tests and the benchmark of open connections share."""
+"""The starting point that the tests of open connections share."""
 
 from __future__ import annotations
 
@@ -15,7 +15,6 @@ from . import clients, ingress, servers
 from .clients import Clients
 
 SERVICE = "main"
-WAYS = "cluster-ip", "ingress", "headless"
 CLOSE_AFTER = "close-connections-after"
 
 
@@ -28,8 +27,8 @@ class Site:
     """East, whose kube-proxy uses nftables, or west, which uses iptables."""
     version: int = 4
     """The IP version of the Services' addresses."""
-    via: str = WAYS[0]
-    """How the clients reach a Service."""
+    via: str = "cluster-ip"
+    """How the clients reach a Service. The other ways are ``ingress`` and ``headless``."""
 
     @property
     def local(self) -> Cluster:

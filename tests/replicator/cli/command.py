@@ -39,3 +39,8 @@ def run(capsys: pytest.CaptureFixture[str], *arguments: object) -> CommandResult
     status = main([str(argument) for argument in arguments])
     out, err = capsys.readouterr()
     return CommandResult(status, out, err)
+
+
+def ask(capsys, served, *arguments):
+    """Run a command against ``served``."""
+    return run(capsys, *arguments, "--agent", served.address)

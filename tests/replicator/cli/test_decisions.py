@@ -20,7 +20,7 @@ from replicator.errors import (
 from replicator.origins.decisions import MEMBER, MOST_NUMBER, Setting, Subject
 from replicator.protocol.signatures import CertificateSigner, TrustStore, der
 from replicator.transport.certificate_authority import issue_operator, save_operator, save_pair
-from tests.replicator.cli.command import CommandResult, run
+from tests.replicator.cli.command import ask
 from tests.support.certificates import authority, now, pair
 from tests.support.decisions import decision, shown
 from tests.support.fake_views import FakeViews, ServedViews
@@ -44,11 +44,6 @@ def served(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[ServedVi
     monkeypatch.setenv("REPLICATOR_OPERATOR", str(tmp_path / "kim"))
     with ServedViews(FakeViews()) as agent:
         yield agent
-
-
-def ask(capsys: Capture, served: ServedViews, *arguments: str) -> CommandResult:
-    """Run a command against ``served``."""
-    return run(capsys, *arguments, "--agent", served.address)
 
 
 @pytest.mark.parametrize(

@@ -7,17 +7,12 @@ import json
 import pytest
 
 from replicator.origins.decisions import Subject
-from tests.replicator.cli.command import CommandResult, run
+from tests.replicator.cli.command import ask, run
 from tests.support.decisions import decision, shown
 from tests.support.fake_views import ServedViews, change, cluster, item, peer
 
 Capture = pytest.CaptureFixture[str]
 SHADOW = {"services": 0, "agree": 0, "canary": [], "delay_ms": {}}
-
-
-def ask(capsys: Capture, served: ServedViews, *arguments: str) -> CommandResult:
-    """Run a command against ``served``."""
-    return run(capsys, *arguments, "--agent", served.address)
 
 
 @pytest.mark.parametrize("command", ["peers", "clusters", "services", "shadow", "endpoints"])

@@ -9,7 +9,6 @@ from replicator.probing.congestion import Congestion
 from replicator.probing.reachability import Result
 from replicator.routing.model import VerdictScope
 from tests.replicator.probing.test_local_cluster import local
-from tests.replicator.probing.test_packet_loss import losing
 from tests.replicator.probing.test_service_reachability import (
     new_leader,
     of_cart,
@@ -17,7 +16,7 @@ from tests.replicator.probing.test_service_reachability import (
     simulated,
 )
 from tests.replicator.probing.test_zone_reachability import services
-from tests.support.probing import CART, SimulatedPath, pods
+from tests.support.probing import CART, SimulatedPath, losing, pods
 from tests.support.slow_cases import slow_after_first
 
 

@@ -1,7 +1,6 @@
 """One namespace neither causes, prevents nor delays the verdicts that move another's traffic."""
 
 from dataclasses import replace
-from random import Random
 
 import pytest
 
@@ -9,7 +8,7 @@ from clusters.model import ServiceKey
 from replicator.probing import saved_state
 from replicator.probing.result import Result
 from replicator.routing.model import VerdictScope
-from tests.support.probing import CART, VAULT, SimulatedPath, pods
+from tests.support.probing import CART, VAULT, SimulatedPath, losing, pods
 from tests.support.slow_cases import slow_after_first
 
 OTHER, DB = ServiceKey("ci", "other"), ServiceKey("shop", "db")
@@ -39,22 +38,17 @@ def in_ci(target):
     return target.kind.service.namespace == "ci"
 
 
-def lose(path, share, seed, which=lambda _: True):
-    rng = Random(seed)
-    return path.fail(lambda target: which(target) and rng.random() < share)
-
-
 @pytest.mark.parametrize("size", [6, 60])
 @pytest.mark.parametrize("seed", SEEDS)
 def test_loss_in_one_namespace_is_not_loss_on_the_path(size, seed):
-    path = lose(running(team(4, size) | {CART: on_nodes(1, 1)}, seed), 0.6, seed, in_ci)
+    path = losing(running(team(4, size) | {CART: on_nodes(1, 1)}, seed), 0.6, seed, in_ci)
     assert not any(path.run(1).monitor.path.loss.percent for _ in range(90))
 
 
 @pytest.mark.parametrize("beside", [[], on_nodes(1, 1), pods(1)], ids=["none", "tiny", "external"])
 @pytest.mark.parametrize("seed", SEEDS)
 def test_loss_on_the_path_is_found_and_kept_although_one_namespace_dominates(beside, seed):
-    path = lose(running(team(4, 12) | {CART: beside}, seed), 0.5, seed, lambda one: one.node)
+    path = losing(running(team(4, 12) | {CART: beside}, seed), 0.5, seed, lambda one: one.node)
     path.run(30)
     assert all(path.run(1).monitor.path.loss.severe for _ in range(90))
 
@@ -62,13 +56,13 @@ def test_loss_on_the_path_is_found_and_kept_although_one_namespace_dominates(bes
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_neighbour_in_the_only_clean_zone_does_not_hide_the_loss_in_the_others(seed):
     path = running(team(4, 6) | {CART: on_nodes(1, 1)}, seed)
-    lose(path, 0.8, seed, lambda one: one.zone != "a")
+    losing(path, 0.8, seed, lambda one: one.zone != "a")
     assert any(path.run(1).monitor.path.loss.severe for _ in range(90))
 
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_an_overloaded_namespace_does_not_delay_the_verdict_on_anothers_dead_pod(seed):
-    path = lose(running(team(4, 6) | SHOP, seed), 0.8, seed, in_ci).run(20)
+    path = losing(running(team(4, 6) | SHOP, seed), 0.8, seed, in_ci).run(20)
     busy, dead = path.answer, VerdictScope(service=CART, address="10.1.1.1")
     path.answer = lambda one: Result.TIMEOUT if one.address == dead.address else busy(one)
     path.probes.clear()
@@ -154,7 +148,7 @@ def test_the_working_ports_of_many_namespaces_leave_room_for_anothers_faults(mon
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_heavy_loss_on_the_path_still_excuses_the_pods_of_a_small_namespace(seed):
-    path = lose(running(team(4, 12) | {CART: on_nodes(2, 1)}, seed), 0.6, seed).run(120)
+    path = losing(running(team(4, 12) | {CART: on_nodes(2, 1)}, seed), 0.6, seed).run(120)
     assert CART not in {scope.service for scope in path.ever_failing}
 
 

@@ -2,7 +2,6 @@
 
 from dataclasses import replace
 from itertools import cycle
-from random import Random
 
 import pytest
 
@@ -16,13 +15,8 @@ from tests.replicator.probing.test_service_reachability import (
     simulated,
 )
 from tests.replicator.probing.test_zone_reachability import services
-from tests.support.probing import CART, VAULT, SimulatedPath, pods
+from tests.support.probing import CART, VAULT, SimulatedPath, losing, pods
 from tests.support.slow_cases import slow_after_first
-
-
-def losing(path, share, seed=0, which=lambda _: True):
-    rng = Random(seed)
-    return path.fail(lambda target: which(target) and rng.random() < share)
 
 
 def loss(path):

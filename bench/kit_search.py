@@ -1,0 +1,31 @@
+"""Runs the CRDT test kit's default search on one specimen, and measures its CPU time."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
+from typing import Any, NamedTuple
+
+from crdt.testing import Budget, Crdt
+from crdt.testing.check import first_breach
+
+Make = Callable[..., Crdt[Any] | AbstractContextManager[Crdt[Any]]]
+
+
+class Result(NamedTuple):
+    """The first law that a search found broken, if any, and its CPU seconds with subprocesses."""
+
+    law: str | None
+    seconds: float
+
+
+def searched(make: Make, seed: int, **options: object) -> Result:
+    """Run the default search on ``make(**options)`` until its first violation."""
+    made, began = make(**options), sum(os.times()[:4])
+    with nullcontext(made) if isinstance(made, Crdt) else made as crdt:
+        breach = first_breach(crdt, Budget(seed=seed))
+    result = Result(breach.law.name if breach else None, sum(os.times()[:4]) - began)
+    print(make.__name__, options, f"seed {seed}:", result, file=sys.stderr, flush=True)
+    return result
