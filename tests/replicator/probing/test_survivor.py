@@ -7,7 +7,6 @@ import pytest
 from clusters.model import ServiceKey
 from replicator.routing.model import VerdictScope
 from tests.support.probing import SimulatedPath, pods
-from tests.support.slow_cases import slow_after_first
 
 SURVIVOR = ServiceKey("shop", "survivor")
 
@@ -25,13 +24,16 @@ def crowd_of(services, nodes):
 def darken(crowd, in_two_zones):
     """Return a path and the scope of its verdict, once the survivor has answered there."""
     services = dict(crowd)
+    # Beside endpoints with nodes, one without a node would count as served elsewhere.
+    has_nodes = next(iter(crowd.values()))[0].node is not None
     for n, key in enumerate(list(crowd)[:in_two_zones]):
-        services[key] = crowd[key] + pods(2, f"10.{61 + n // 250}.{n % 250}.", zone="b")
+        node = f"node-b{n % 50}" if has_nodes else None
+        services[key] = crowd[key] + pods(2, f"10.{61 + n // 250}.{n % 250}.", zone="b", node=node)
     scope = VerdictScope(zone="a" if in_two_zones else "")
     path = SimulatedPath(services, probe_services=True).run(12)
     path.fail(lambda one: one.zone == "a" and one.kind.service != SURVIVOR)
     run_until(path, lambda found: scope in found.set_aside)
-    path.publish(SURVIVOR, pods(1, "10.9.0.", zone="a"))
+    path.publish(SURVIVOR, pods(1, "10.9.0.", zone="a", node="spare" if has_nodes else None))
     run_until(path, lambda found: scope in found.unchecked)
     return path, scope
 
@@ -55,9 +57,7 @@ def without_verdict(crowd, found):
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("services", "nodes", "in_two_zones"),
-    slow_after_first(
-        [(400, 0, 0), (700, 0, 0), (700, 50, 0), (700, 0, 1), (700, 50, 700), (300, 0, 300)]
-    ),
+    [(400, 0, 0), (700, 0, 0), (700, 50, 0), (700, 0, 1), (700, 50, 700), (300, 0, 300)],
     ids=["smaller-cluster", "cluster", "cluster-with-nodes", "zone", "spread-with-nodes", "spread"],
 )
 def test_a_place_with_one_survivor_returns_only_when_its_dead_pods_have_verdicts(
