@@ -112,14 +112,14 @@ def test_dead_or_replaced_agents_and_node_agents_close_no_connection_until_an_ou
 
 
 def test_a_verdict_that_only_the_agents_see_closes_nothing_and_doctor_says_so(site):
-    east = site.local
-    agents = ", ".join(pod["status"]["podIP"] for pod in east.agent_pods().values())
-    probes = f"{faults.entering(site.north.addresses.index)} ip saddr {{ {agents} }}"
-    with site.connected() as clients, faults.dropped(probes, except_port=PORT):
-        site.wait_for_route(site.spare)
-        kept = f"node agents keep {len(CLIENTS)} connections to north"
-        eventually_diagnosed(east, kept, "backends answer")
-        stay_in_north(clients)
+    with site.connected() as clients:  # This can replace the agents, and so their addresses.
+        agents = ", ".join(pod["status"]["podIP"] for pod in site.local.agent_pods().values())
+        probes = f"{faults.entering(site.north.addresses.index)} ip saddr {{ {agents} }}"
+        with faults.dropped(probes, except_port=PORT):
+            site.wait_for_route(site.spare)
+            kept = f"node agents keep {len(CLIENTS)} connections to north"
+            eventually_diagnosed(site.local, kept, "backends answer")
+            stay_in_north(clients)
 
 
 @pytest.mark.parametrize("idle", [False, True], ids=["busy", "idle"])
