@@ -442,5 +442,6 @@ class AgentHarness:
         wall_ns = self.clocks[name].wall_ns()
         wanted = Decision(kind, Subject(subject), setting, 1, "kim", wall_ns, epoch=1)
         signed = outdoing(wanted, known.get(wanted.topic)).signed(self.operator)
-        client = AgentClient(parse_address(self.address(name)))
+        # The answer takes virtual time, whose real length depends on the agents' work.
+        client = AgentClient(parse_address(self.address(name)), patience=900)
         return await self.run_client(client.decide, described(signed))

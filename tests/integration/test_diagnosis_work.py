@@ -70,7 +70,7 @@ def paths():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("size", [200, pytest.param(4000, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("size", [200, 4000])
 @pytest.mark.timeout(1800)
 @in_virtual_time
 async def test_views_and_checks_take_short_steps_and_hints_name_the_meant_service(
