@@ -9,13 +9,13 @@ TESTS = Path(__file__).parents[1]
 MARKERS = frozenset({"e2e", "sim", "slow"})
 IN_CI = ("quick", "extended", "quick-e2e")
 _BY_GROUP = ("--dist", "loadgroup", "--no-loadscope-reorder")
-_CLUSTER_SETS = 2 if (os.cpu_count() or 1) >= 4 else 1
+_FITS_TWO_SETS = (os.cpu_count() or 1) >= 4
 """A set of test clusters needs two cores, or its tests miss their time limits."""
 IN_RELEASE_CHECK = {
     "slow": ("-n", "auto", "--dist", "worksteal"),
     "slow-e2e": ("-n", "4", *_BY_GROUP),
     "kernel": ("-n", "4", *_BY_GROUP),
-    "install": ("-n", str(_CLUSTER_SETS), *_BY_GROUP),
+    "install": ("-n", "2", *_BY_GROUP) if _FITS_TWO_SETS else (),
 }
 """The parts in running order, with their options for pytest."""
 EXTENDED = (

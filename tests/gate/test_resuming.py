@@ -7,7 +7,7 @@ from bench.results import Results
 from tests.gate import requirements
 from tests.gate.__main__ import record_figures, report, require, run
 from tests.gate.journal import Result, append, elapsed, read
-from tests.gate.parts import TESTS
+from tests.gate.parts import IN_RELEASE_CHECK, TESTS
 
 SUITE = """
 import os, pytest
@@ -34,6 +34,7 @@ def test_a_second_run_repeats_only_what_has_not_passed(tmp_path, monkeypatch, ca
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PYTHONPATH", str(TESTS.parent))
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    monkeypatch.setitem(IN_RELEASE_CHECK, "install", ())
     (tmp_path / "test_suite.py").write_text(SUITE)
     journal, tests = tmp_path / "journal", [f"test_suite.py::test_{name}" for name in NAMES]
     append(journal, tests[0], Result("passed", "abc123"))
@@ -89,6 +90,7 @@ def test_a_pass_counts_only_until_the_product_changes(tmp_path, monkeypatch, cap
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PYTHONPATH", str(TESTS.parent))
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    monkeypatch.setitem(IN_RELEASE_CHECK, "install", ())
     (tmp_path / "test_suite.py").write_text(SUITE)
     template = tmp_path / "deploy/chart/templates/rbac.yaml"
     template.parent.mkdir(parents=True)
