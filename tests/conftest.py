@@ -11,7 +11,8 @@ import tempfile
 from pathlib import Path
 
 import pytest
-from hypothesis import HealthCheck, Phase, settings
+from hypothesis import HealthCheck, Phase, find, settings
+from hypothesis import strategies as st
 
 from clusters import immutable
 from tests.gate.parts import IN_CI, IN_RELEASE_CHECK, is_extended, parts_of_item
@@ -98,6 +99,8 @@ def pytest_itemcollected(item):
 
 def pytest_collection_finish():
     """Keep the imported modules and collected tests out of every later garbage collection."""
+    # The first search registers Hypothesis's generator, and warns if its owner is frozen by then.
+    find(st.none(), lambda _: True)
     gc.freeze()
 
 
