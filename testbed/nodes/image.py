@@ -54,8 +54,10 @@ def ensure(folder: Path, contents: Contents = DEFAULT) -> Path:
             return archive
         root = folder / "root"
         shutil.rmtree(root, ignore_errors=True)
-        include = ",".join(contents.packages)
-        run(["debootstrap", "--variant=minbase", f"--include={include}", SUITE, str(root)], folder)
+        # A killed debootstrap would leave /proc mounted in the tree, which fails every later build.
+        isolated = "unshare", "--mount-proc", "--pid", "--kill-child"
+        options = "--variant=minbase", f"--include={','.join(contents.packages)}"
+        run([*isolated, "debootstrap", *options, SUITE, str(root)], folder)
         if contents.wheels:
             _install_wheels(contents.wheels, root)
         for unused in UNUSED:
