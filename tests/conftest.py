@@ -11,8 +11,10 @@ import tempfile
 from pathlib import Path
 
 import pytest
+import structlog
 from hypothesis import HealthCheck, Phase, find, settings
 from hypothesis import strategies as st
+from structlog.dev import ConsoleRenderer, plain_traceback
 
 from clusters import immutable
 from tests.gate.parts import IN_CI, IN_RELEASE_CHECK, is_extended, parts_of_item
@@ -45,6 +47,10 @@ settings.register_profile(
 settings.load_profile("quick")
 
 gc.set_threshold(20_000, 10, 10)
+
+# By default, rich highlights each logged traceback, which is slow.
+_renderer = ConsoleRenderer(colors=False, exception_formatter=plain_traceback)
+structlog.configure(processors=[*structlog.get_config()["processors"][:-1], _renderer])
 
 _SHORT_BASE = pytest.StashKey[str]()
 _LONGEST_BASE = len("/tmp/pytest-of-runner")

@@ -8,7 +8,7 @@ Move a failing input to the corpus along with the fix to make it a regression te
 from __future__ import annotations
 
 import argparse
-import subprocess
+import multiprocessing
 import sys
 from pathlib import Path
 
@@ -18,21 +18,25 @@ GROWN = HERE.parents[1] / "build" / "fuzz"
 _LONGEST = 8192
 
 
-def search(name: str, options: list[str]) -> None:
-    """Fuzz one target in this process. libFuzzer exits the process."""
+def passes(name: str, options: list[str]) -> bool:
+    """Fuzz a target in a fork, because libFuzzer exits. The forks share the instrumented code."""
     import atheris  # noqa: PLC0415 - needed only for fuzzing
 
     with atheris.instrument_imports(include=["crdt", "clusters", "replicator"]):
         from tests.fuzz.targets import TARGETS  # noqa: PLC0415 - instrumented as it is imported
 
-    atheris.Setup([sys.argv[0], *options], TARGETS[name])
-    atheris.Fuzz()
+    def search() -> None:
+        atheris.Setup([sys.argv[0], *options], TARGETS[name])
+        atheris.Fuzz()
+
+    child = multiprocessing.get_context("fork").Process(target=search)
+    child.start()
+    child.join()
+    return child.exitcode == 0
 
 
 def main() -> int:
     """Fuzz each target for an equal share of the time."""
-    if sys.argv[1:2] == ["--target"]:
-        search(sys.argv[2], sys.argv[3:])
     parser = argparse.ArgumentParser(prog="python -m tests.fuzz")
     parser.add_argument("--seconds", type=int, default=60, help="for all targets together")
     parser.add_argument("targets", nargs="*", metavar="TARGET", help="all, unless some are named")
@@ -44,9 +48,8 @@ def main() -> int:
         (GROWN / name).mkdir(parents=True, exist_ok=True)
         # libFuzzer writes only to the first directory.
         places = [f"-artifact_prefix={FOUND}/{name}-", str(GROWN / name), str(CORPUS / name)]
-        command = [sys.executable, "-m", "tests.fuzz", "--target", name]
         options = [*limits, f"-max_len={_LONGEST}", "-print_final_stats=1", *places]
-        if subprocess.run([*command, *options], check=False).returncode != 0:
+        if not passes(name, options):
             failed.append(name)
     for name in failed:
         sys.stdout.write(f"{name}: failed; the input is in {FOUND}\n")
