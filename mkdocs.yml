@@ -110,5 +110,6 @@ nav:
       - results/takeover.md
       - results/benchmarks.md
       - results/benchmarks-kubernetes.md
+      - results/release-check.md
       - results/conformance.md
       - results/soak.md
