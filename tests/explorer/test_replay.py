@@ -35,8 +35,8 @@ def test_two_plays_of_a_schedule_have_the_same_trace():
     "names",
     [
         pytest.param(["services-change-together"], id="one-history"),
-        pytest.param(list(HISTORIES)[::6], id="histories", marks=pytest.mark.slow),
-        pytest.param(list(map(str, range(len(STYLES)))), id="seeds", marks=pytest.mark.slow),
+        pytest.param(list(HISTORIES)[::6], id="histories"),
+        pytest.param(list(map(str, range(len(STYLES)))), id="seeds"),
     ],
 )
 @pytest.mark.timeout(900)

@@ -449,7 +449,6 @@ ENTRIES = st.lists(
     ),
     max_size=3,
 )
-TRIGGERS = st.integers(0, 10**6)
 OBJECTS = st.one_of(
     st.builds(
         lambda name, service, entries: slice_of(name, *entries, service=service),
