@@ -216,15 +216,10 @@ class MulticlusterMesh(Mesh):
         )
         return dict(zip(self.planes, found, strict=True))
 
-    async def expect_nowhere(
-        self, name: str, *, namespace: str = NAMESPACE, seconds: float = REMOVED_SECONDS
-    ) -> None:
+    async def expect_nowhere(self, name: str) -> None:
         """Wait until no cluster has the import, within the conformance suite's time limit."""
         await asyncio.gather(
-            *(
-                self.expect_none(one, name, namespace=namespace, seconds=seconds)
-                for one in self.planes
-            )
+            *(self.expect_none(one, name, seconds=REMOVED_SECONDS) for one in self.planes)
         )
 
     async def offer(

@@ -109,6 +109,7 @@ class Recorder:
         else:
             return  # The test was interrupted.
         reason = reason.removeprefix("Skipped: ").partition("\n")[0]
+        reason = reason.replace(f"{Path.home()}/", "~/")  # The journal is published.
         seconds = round(sum(phase.duration for phase in reports), 1)
         figures = tuple(value for key, value in report.user_properties if key == "figures")
         append(

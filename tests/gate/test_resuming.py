@@ -17,7 +17,7 @@ BROKEN = not os.path.exists("fixed")
 @pytest.fixture
 def resource():
     yield
-    assert not BROKEN, "leaked"
+    assert not BROKEN, os.path.expanduser("~/leaked")
 
 def test_done_before(): assert False
 def test_passes(record_property): record_property("figures", {"about": {"scenario": "A fault"}})
@@ -42,7 +42,7 @@ def test_a_second_run_repeats_only_what_has_not_passed(tmp_path, monkeypatch, ca
     assert not run("install", tests, journal)
     assert not report("install", tests, journal)
     printed = capsys.readouterr().out
-    for expected in ("1 passed at abc123", "1 not run", "test_skips: needs a browser", "leaked"):
+    for expected in ("1 passed at abc123", "1 not run", "test_skips: needs a browser", "~/leaked"):
         assert expected in printed
 
     (tmp_path / "fixed").touch()

@@ -49,10 +49,8 @@ async def session_of(
         yield session
 
 
-async def start_get(
-    session: ApiSession, *, limit: int = 1000, query: dict[str, str] | None = None
-) -> asyncio.Task[Any]:
-    return asyncio.create_task(session.call("GET", PATH, query=query, limit=limit))
+async def start_get(session: ApiSession, *, limit: int = 1000) -> asyncio.Task[Any]:
+    return asyncio.create_task(session.call("GET", PATH, limit=limit))
 
 
 @pytest.fixture

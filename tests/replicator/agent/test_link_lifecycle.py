@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 
 import pytest
 import structlog
@@ -54,17 +54,14 @@ class TwoAgents:
         sessions = self[name].replica.sessions.items()
         return {number: now - session.opened_at for number, session in sessions}
 
-    async def run_for(
-        self, seconds: float, each: Callable[[], None] = lambda: None, step: float = 1.0
-    ) -> None:
-        """Advance the clock, calling ``each`` after every step."""
+    async def run_for(self, seconds: float, step: float = 1.0) -> None:
+        """Advance the clock, and tick each member at every step."""
         for _ in range(round(seconds / step)):
             for member in self.members.values():
                 member.tick()
             await self.clock.settle(12)
             self.clock.advance(step)
             await self.clock.settle(12)
-            each()
 
 
 @pytest.fixture

@@ -19,7 +19,7 @@ from replicator.replication.session import Self
 NAMES = ("r1", "r2", "r3")
 
 
-def churning_plan(*steps: Step, newer: tuple[str, ...] = (), older: tuple[str, ...] = ()) -> Plan:
+def churning_plan(*steps: Step) -> Plan:
     """Return a plan in which three regions change every second, plus ``steps``."""
     changes = tuple(
         Step(0.5 + second, "change", name, "cart", 0.0, READY_BIT * (second % 3 > 0) | second % 64)
@@ -27,7 +27,7 @@ def churning_plan(*steps: Step, newer: tuple[str, ...] = (), older: tuple[str, .
         for name in NAMES
     )
     everything = tuple(sorted((*changes, *steps)))
-    return Plan(7, NAMES, 20.0, newer=newer, older=older, steps=everything)
+    return Plan(7, NAMES, 20.0, steps=everything)
 
 
 def world_of(**releases: Release) -> World:
