@@ -20,7 +20,7 @@ class FakeRemoteView:
         self.view = self.exports = lambda _: {}
         self.deletable = self.member = lambda _: True
         self.dropped = lambda _: False
-        self.release = lambda _: None
+        self.release = self.forget_deleted = lambda _: None
         self.rejected = self.rejecting = lambda _: []
         self.heard_at = dict
         self.expected = frozenset
