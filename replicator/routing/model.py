@@ -143,7 +143,7 @@ class Loss:
     severe: bool = False
     """Routing avoids the cluster."""
     services: tuple[ServiceKey, ...] = ()
-    """The only services that show the loss; they share pods. Empty if it applies to all."""
+    """The only services affected, which share pods or a namespace. Empty if all are."""
     peak: int = 0
     """The highest settled percentage of this severe episode; 0 if only ``percent`` is known."""
 

@@ -72,7 +72,7 @@ class Relay:
         await asyncio.gather(copy(reader, back_writer), copy(back_reader, writer))
 
 
-async def test_watches_behind_a_silent_proxy_are_reported_and_recover(pair, tmp_path):
+async def test_watches_behind_a_silent_proxy_are_reported_and_resume_without_a_list(pair, tmp_path):
     plane, key = pair.planes[SOURCE], ServiceKey("shop", "relayed")
     await offer(plane.admin, key.name, {"10.4.0.1": True}, joins=False)
     async with AsyncExitStack() as stack:
@@ -111,7 +111,7 @@ async def test_watches_behind_a_silent_proxy_are_reported_and_recover(pair, tmp_
         await eventually(is_current, seconds=120)
 
         relists = {name for name in cluster.health().counters if "relists" in name}
-        assert relists <= {f'watch_relists_total{{reason="{why}"}}' for why in ("start", "outage")}
+        assert relists == {'watch_relists_total{reason="start"}'}
 
 
 async def hanging_webhook(stack, plane, seconds):

@@ -20,7 +20,7 @@ async def test_retry_now_retries_a_failed_watch_at_once_and_resets_the_backoff()
         await backend.listed("4100")
         for _ in range(8):
             (await backend.api.next(within=61)).refuse(500)
-        (await backend.api.next(within=61)).refuse(503, "ServiceUnavailable", retryAfterSeconds=30)
+        (await backend.api.next(within=61)).refuse(503, retryAfterSeconds=30)
         await backend.api.nothing_for(5)
 
         backend.cluster.retry_now()

@@ -68,8 +68,7 @@ async def test_a_watch_request_without_a_response_is_retried_after_30_seconds() 
         hole = await kube.api.next()
         assert hole.is_watch
         await kube.api.nothing_for(29)
-        await kube.listed("4200")
-        await kube.watched("4200")
+        await kube.watched("4100")
         assert kube.counter('watch_errors_total{reason="api_unreachable"}') == 1
 
 
@@ -381,12 +380,13 @@ async def test_a_bookmark_only_advances_the_resource_version() -> None:
 
 
 @pytest.mark.covers("EC13", "P42")
-async def test_dropped_watch_requests_back_off_and_each_resource_is_then_listed_once() -> None:
+async def test_dropped_watch_requests_back_off_without_a_relist() -> None:
     memory = MemoryApi()
     async with running_backend(memory=memory) as kube:
         await kube.cluster.wait_synced()
         await eventually(lambda: sum(one.is_watch for one in kube.api.log) == 4)
         await kube.api.time_passes(0.1)  # The server has yet to start the last watch.
+        before = len(kube.api.log)
         memory.scripted = {"endpointslices", "services", "namespaces", "endpoints"}
         memory.end_watches()
         end = kube.clock.monotonic() + 120
@@ -399,14 +399,12 @@ async def test_dropped_watch_requests_back_off_and_each_resource_is_then_listed_
             exchange.drop()
             attempts += 1
         assert attempts <= 4 * 12
-        before = len(kube.api.log)
+        assert all(one.is_watch or one.is_check for one in kube.api.log[before:])
         memory.scripted = set()
         memory.put("endpointslices", cart_slice(None, A))
         await kube.api.nothing_for(61)
         await kube.wait_for_addresses(A)
-        await eventually(lambda: not any(one.error for one in kube.cluster.health().resources))
-        lists = [one.path for one in kube.api.log[before:] if one.query == {"limit": "500"}]
-        assert len(lists) == len(set(lists)) == 4
+        assert all(one.is_watch or one.is_check for one in kube.api.log[before:])
 
 
 @pytest.mark.covers("EC13")

@@ -407,7 +407,7 @@ def test_error_responses_to_a_watch_do_not_reset_how_long_the_cache_is_outdated(
 ) -> None:
     driver.watching()
     for _ in range(5):
-        driver.machine.refused(ApiStatus(503, "ServiceUnavailable"), driver.now)
+        driver.machine.refused(ApiStatus(503), driver.now)
         driver.expect_watch()
 
     assert driver.machine.outdated_seconds(driver.now) == driver.now
@@ -580,7 +580,7 @@ def test_429_5xx_and_401_on_a_watch_do_not_trigger_a_relist(driver: Driver) -> N
     driver.list()
     for code in (429, 500, 503, None, 401) * 2:
         assert driver.expect_watch() == "500"
-        driver.machine.refused(ApiStatus(code, "FromTheApiServer"), driver.now)
+        driver.machine.refused(ApiStatus(code), driver.now)
 
 
 def test_a_watch_cut_by_a_proxy_resumes_within_a_second(driver: Driver) -> None:
@@ -758,7 +758,7 @@ def test_version_too_large_on_a_list_only_backs_off(driver: Driver) -> None:
 
 
 @pytest.mark.covers("EC13")
-def test_watchers_share_one_backoff_in_an_outage_and_then_list_once() -> None:
+def test_watchers_share_one_backoff_in_an_outage_and_resume_without_lists() -> None:
     rng = Random(3)
     server = BackOff(SETTINGS, rng)
     watchers = [Driver(server=server) for _ in range(50)]
@@ -773,15 +773,14 @@ def test_watchers_share_one_backoff_in_an_outage_and_then_list_once() -> None:
         rounds += 1
         for watcher in watchers:
             watcher.now = now
-            assert isinstance(watcher.machine.step(now), OpenWatch if rounds == 1 else ListPage)
+            assert isinstance(watcher.machine.step(now), OpenWatch)
         for watcher in watchers:
             watcher.machine.unreachable(ClusterUnavailableError("refused"), now + 0.01)
 
     assert rounds <= 15
     for watcher in watchers:
-        watcher.list("600")
-        assert watcher.watch() == "600"
-        assert watcher.relists(Relist.OUTAGE) == 1
+        assert watcher.watch() == "500"
+        assert watcher.relists(Relist.GONE) == 0
 
 
 def test_a_failing_resource_delays_others_only_on_a_401() -> None:
@@ -893,29 +892,11 @@ def test_a_removed_and_reinstalled_crd_is_relisted() -> None:
 # ---- restored and lagging servers ------------------------------------------------------------
 
 
-def test_an_outage_that_one_watch_meets_makes_every_resource_list_once(driver):
-    other = Driver(SERVICE_EXPORTS, server=driver.server).watching()
-    driver.watching().machine.unreachable(ClusterUnavailableError("refused"), driver.now)
-    other.machine.ended(other.now, clean=True)
-    for one in (driver, other):
-        one.machine.reset_back_off()
-        one.expect_list()
-        assert one.machine.outdated_seconds(one.now) is not None
-        assert one.list("20").reason is Relist.OUTAGE
-        assert (one.watch(), one.reason()) == ("20", None)
-
-
 def test_a_failed_list_makes_no_other_resource_list(driver):
     other = Driver(SERVICE_EXPORTS, server=driver.server).watching()
     driver.expect_list()
     driver.machine.unreachable(ClusterUnavailableError("timeout"), driver.now)
     assert other.expect_watch() == "500"
-
-
-@pytest.mark.parametrize(("reason", "step"), [("", ListPage), ("ServiceUnavailable", OpenWatch)])
-def test_a_503_is_an_outage_only_if_it_comes_from_a_proxy(driver, reason, step):
-    driver.watching().machine.refused(ApiStatus(503, reason), driver.now)
-    assert isinstance(driver.action(), step)
 
 
 @pytest.mark.parametrize(
@@ -931,8 +912,7 @@ def test_a_check_causes_a_list_only_if_the_version_went_back(driver, version, li
 def test_two_failed_checks_outdate_the_view_and_shorten_watches_until_one_passes(driver):
     machine = driver.watching().machine
     machine.ended(driver.now, clean=True)
-    machine.check_failed("timeout", driver.now)
-    assert driver.reason() is None
+    driver.now += 5
     for seconds in (5, 10, 20):
         assert machine.needs_check(driver.now)
         machine.check_failed("timeout", driver.now)
@@ -942,7 +922,7 @@ def test_two_failed_checks_outdate_the_view_and_shorten_watches_until_one_passes
         driver.now += seconds
         driver.event(Bookmark("500"))
         machine.ended(driver.now, clean=True)
-        assert machine.outdated_seconds(driver.now) == driver.now
+        assert machine.outdated_seconds(driver.now) == (driver.now if seconds > 5 else None)
     machine.checked(listing("600"), driver.now)
     assert (driver.watch(), driver.reason()) == ("500", None)
 
@@ -962,3 +942,11 @@ def test_only_a_prompt_list_replaces_the_check(driver, seconds, needed):
     driver.machine.page(listing("500"), seconds)
     driver.machine.applied(seconds)
     assert driver.machine.needs_check(seconds) == needed
+
+
+@pytest.mark.parametrize(("code", "outdated"), [(429, False), (500, True)])
+def test_refused_checks_outdate_the_view_unless_they_are_throttled(driver, code, outdated):
+    machine = driver.watching().machine
+    for _ in range(3):
+        machine.check_refused(ApiStatus(code), driver.now)
+    assert (machine.outdated_seconds(driver.now) is not None) == outdated
