@@ -10,7 +10,7 @@ Source: discovery.k8s.io/v1 EndpointSlice, v1 Endpoints, KEP-1645.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import field, fields
 from enum import IntEnum, StrEnum
 from functools import cached_property
@@ -182,7 +182,9 @@ class Endpoints(tuple[Endpoint, ...]):  # noqa: SLOT001 - cached properties need
     @staticmethod
     def of(endpoints: Iterable[Endpoint]) -> Endpoints:
         """Convert ``endpoints`` to this type, without copying an existing instance."""
-        return endpoints if isinstance(endpoints, Endpoints) else Endpoints(endpoints)
+        if isinstance(endpoints, Endpoints):
+            return endpoints
+        return endpoints.value if type(endpoints) is LazyEndpoints else Endpoints(endpoints)
 
     def edited(self, edits: Sequence[Edit]) -> Endpoints:
         """Return a copy with ``edits`` applied in order."""
@@ -241,6 +243,36 @@ class Endpoints(tuple[Endpoint, ...]):  # noqa: SLOT001 - cached properties need
     def ready(self) -> int:
         """The number of ready endpoints."""
         return sum(count for (_, _, ready), count in self.census.items() if ready)
+
+
+class LazyEndpoints(Sequence[Endpoint]):
+    """A snapshot of endpoints that is computed on first use, and equals the tuple of them."""
+
+    def __init__(self, compute: Callable[[], Iterable[Endpoint]]) -> None:
+        self._compute = compute
+
+    @cached_property
+    def value(self) -> Endpoints:
+        """The computed endpoints."""
+        return Endpoints.of(self._compute())
+
+    def __getitem__(self, index: Any) -> Any:  # noqa: ANN401 - an index or a slice
+        return self.value[index]
+
+    def __iter__(self) -> Iterator[Endpoint]:
+        return iter(self.value)
+
+    def __len__(self) -> int:
+        return len(self.value)
+
+    def __eq__(self, other: object) -> bool:
+        return self.value == other
+
+    def __hash__(self) -> int:
+        return hash(self.value)
+
+    def __repr__(self) -> str:
+        return repr(self.value)
 
 
 def _census(endpoints: Iterable[Endpoint]) -> Counter[tuple[PortSet, str, bool]]:
@@ -331,7 +363,8 @@ class LocalService:
     """
 
     key: ServiceKey
-    endpoints: tuple[Endpoint, ...] = ()
+    endpoints: Sequence[Endpoint] = ()
+    """Unless the service is exported, any use may parse them. Avoid that for all services."""
     export: ExportedService | None = None
     skipped: tuple[Skipped, ...] = ()
     standing: ExportValidity = ExportValidity.NO_SERVICE

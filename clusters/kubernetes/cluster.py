@@ -92,6 +92,7 @@ class KubernetesCluster:
             namespaces=namespaces,
             multicluster=settings.multicluster,
             shared=settings.shared,
+            lazy=True,
         )
         self._warnings = WarningLog()
         self._sockets = ApiSockets(clock)
@@ -343,6 +344,7 @@ class KubernetesCluster:
         # The list may have replaced the response to a write, which the watch must then restore.
         if resource.kind in self._own_writes:
             self._own_writes[resource.kind].listed()
+            self._writer.listed()
         return changed
 
     def on_event(self, resource: Resource, event: ObjectEvent) -> None:
@@ -350,6 +352,8 @@ class KubernetesCluster:
             if observer := self._catalog.observer:
                 observer.node_changed(event.manifest, deleted=event.op is Op.DELETED)
             return
+        if event.op is Op.DELETED:
+            self._writer.object_deleted(resource.kind, event.manifest)
         now = self._clock.monotonic()
         own_writes = self._own_writes.get(resource.kind)
         if own_writes is not None and own_writes.hides(event, now):

@@ -22,7 +22,8 @@ from typing import Any
 
 from clusters.delta import Delta, difference
 from clusters.endpoint_attributes import attributes_of
-from clusters.model import Edit, Endpoint, Endpoints, PortSet, Skipped
+from clusters.model import Edit, Endpoint, Endpoints, LazyEndpoints, PortSet, Skipped
+from clusters.reading.deferred import Deferred, parsed
 from clusters.reading.objects import Claim, Reading, order_of, skipped_key
 
 _ORDER, _ADDRESS = attrgetter("order"), attrgetter("endpoint.address")
@@ -135,6 +136,18 @@ class Combination:
             return self._endpoints, found[1]
         skipped = {item for reading in slices.values() for item in reading.skipped}
         return self._endpoints, tuple(sorted(skipped, key=skipped_key))
+
+    def on_demand(
+        self, slices: Mapping[Any, Reading | Deferred]
+    ) -> tuple[Sequence[Endpoint], tuple[Skipped, ...]]:
+        """Return :meth:`of` for ``slices``, but parse and merge the endpoints on first use."""
+
+        def merge() -> tuple[Endpoint, ...]:
+            return self.of({name: parsed(one) for name, one in slices.items()}, None)[0]
+
+        readings = (one for one in slices.values() if isinstance(one, Reading))
+        skipped = {item for reading in readings for item in reading.skipped}
+        return LazyEndpoints(merge), tuple(sorted(skipped, key=skipped_key))
 
     def _apply(self, delta: Delta[Claim]) -> bool:
         """Apply removed and added claims. Return False if a full merge is needed."""

@@ -16,7 +16,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from typing import Any, NamedTuple
 
-from clusters.addresses import IPV4, IPV6, canonical, numeric_key
+from clusters.addresses import IPV4, IPV6, canonical, is_ordinary_v4, numeric_key
 from clusters.endpoint_attributes import MANIFEST_KEYS, AttributeValues, attributes_of
 from clusters.errors import AddressError
 from clusters.immutable import immutable
@@ -38,6 +38,8 @@ MAX_ADDRESSES = 100
 MAX_PORTS = 100
 MAX_PORT = 65535
 PROTOCOLS = frozenset({"TCP", "UDP", "SCTP"})
+_TEXT_KEYS = tuple(filter(None, MANIFEST_KEYS))
+_CONDITION_TYPES = frozenset({bool, type(None)})
 _TIME = re.compile(
     r"(\d{4}-\d\d-\d\d)[Tt](\d\d:\d\d):(\d\d)(?:\.(\d{1,9})\d*)?(?:[Zz]|([+-])(\d\d):(\d\d))",
     re.ASCII,
@@ -309,6 +311,34 @@ def read_slice(
     return _reading(manifest, claims, skipped, arrival)
 
 
+def is_plain_slice(manifest: Manifest) -> bool:
+    """Whether :func:`read_slice` is sure to return one claim for each entry and to skip nothing.
+
+    This is much cheaper than parsing. It does not check that the text can be encoded.
+    """
+    family, entries = manifest.get("addressType"), manifest.get("endpoints")
+    skipped: list[Skipped] = []
+    read_ports(manifest.get("ports"), "", skipped)
+    if skipped or family not in (IPV4, IPV6) or not isinstance(entries, list | None):
+        return False
+    try:
+        return all(_is_plain_entry(entry, family) for entry in entries or ())
+    except (AddressError, AttributeError, TypeError):  # A field has the wrong value or type.
+        return False
+
+
+def _is_plain_entry(entry: Manifest, family: str) -> bool:
+    addresses, target = entry.get("addresses"), entry.get("targetRef", {})
+    if type(addresses) is not list or len(addresses) != 1:
+        return False
+    if family != IPV4 or not is_ordinary_v4(addresses[0]):
+        canonical(addresses[0], family)
+    for text in (target.get("name"), target.get("uid"), *map(entry.get, _TEXT_KEYS)):
+        if text is not None and (type(text) is not str or len(text) > LONGEST_TEXT):
+            return False
+    return _CONDITION_TYPES.issuperset(map(type, entry.get("conditions", {}).values()))
+
+
 def _reading(
     manifest: Manifest, claims: list[Claim], skipped: list[Skipped], arrival: int
 ) -> Reading:
@@ -326,7 +356,7 @@ def read_endpoints(manifest: Manifest, reference: Reference, arrival: int) -> Re
     name = str(reference)
     skipped: list[Skipped] = []
     claims: list[Claim] = []
-    if texts(manifest, "annotations").get(ANNOTATION_OVER_CAPACITY) == _TRUNCATED:
+    if is_truncated(manifest):
         skipped.append(Skipped(_TRUNCATED, name))
     subsets = manifest.get("subsets")
     if subsets is not None and not isinstance(subsets, list):
@@ -366,6 +396,11 @@ def _subset_claim(entry: object, ports: PortSet, *, ready: bool) -> Claim:
     fields = _entry_fields(entry, ports, (ready, ready, False))
     family = IPV6 if isinstance(address, str) and ":" in address else IPV4
     return fields.claim(canonical(address, family))
+
+
+def is_truncated(manifest: Manifest) -> bool:
+    """Return whether an Endpoints object omits addresses because it has too many."""
+    return texts(manifest, "annotations").get(ANNOTATION_OVER_CAPACITY) == _TRUNCATED
 
 
 def is_leader_election(manifest: Manifest) -> bool:

@@ -36,10 +36,10 @@ class PodAddresses:
                 if holders.pop(named, None) is not None and not holders:
                     del index[address]
         affected: set[ServiceKey] = set()
-        for address, name in after.items() - before.items():
+        for address, name in after.items() - before.items() if before else after.items():
             (self._written if owner else self.pods).setdefault(address, {})[named] = name
-            if owner is None:
-                users = self._written.get(address, {}).items()
+            if owner is None and address in self._written:
+                users = self._written[address].items()
                 affected.update(ServiceKey(one.namespace, service) for one, service in users)
         return affected
 
@@ -62,7 +62,10 @@ def _addresses(manifest: Manifest, owner: ServiceKey | None) -> dict[str, str]:
         return {address: owner.name for address, _ in entries_of(manifest)}
     namespace, found = manifest["metadata"].get("namespace"), dict[str, str]()
     for address, entry in entries_of(manifest):
-        match entry.get("targetRef"):
-            case {"kind": "Pod", "name": str(pod)}:
-                found[address] = f"{namespace}/{pod}"
+        target = entry.get("targetRef")
+        pod = (
+            target.get("name") if isinstance(target, dict) and target.get("kind") == "Pod" else None
+        )
+        if isinstance(pod, str):
+            found[address] = f"{namespace}/{pod}"
     return {} if found and (is_ours(manifest) or is_imported(manifest)) else found

@@ -8,6 +8,7 @@ from typing import Any
 from clusters.immutable import immutable
 from clusters.model import ExportValidity, Manifest, ServiceKey, Skipped
 from clusters.names import Reference
+from clusters.reading.deferred import Deferred, parsed
 from clusters.reading.exports import ServiceFacts
 from clusters.reading.objects import Reading
 from clusters.settings import API_SERVER_SERVICE
@@ -54,11 +55,14 @@ class Record:
         return mine == others
 
     def is_equivalent(self, other: Record) -> bool:
-        """Compare role, service, content and manifest, ignoring versions and change times."""
+        """Compare with the ``other``, later record, ignoring versions and change times."""
         if (self.role, self.key) != (other.role, other.key):
             return False
-        if isinstance(self.content, Reading) and isinstance(other.content, Reading):
-            return self.content.has_same_content(other.content)
+        if isinstance(other.content, Deferred):
+            # A deferred Endpoints object is superseded, so its changes affect no service anyway.
+            return self.role is Role.SLICE and other.content.has_same_content(self.content)
+        if isinstance(other.content, Reading):
+            return other.content.has_same_content(parsed(self.content))
         if self.whole is not None and other.whole is not None:
             same_facts = self.role is Role.OWNED or self.content == other.content
             return same_facts and _without_versions(self.whole) == _without_versions(other.whole)

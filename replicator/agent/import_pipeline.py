@@ -8,7 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING, cast
 
 from clusters.base import Apply, Cluster
-from clusters.clock import Clock
+from clusters.clock import Clock, give_way
 from clusters.concurrency import Concurrency
 from clusters.defects import Defects
 from clusters.model import Endpoints, ExportValidity, Priority, ServiceKey, SliceChange
@@ -38,6 +38,7 @@ if TYPE_CHECKING:
 
 _CRD_POLL_SECONDS = 1.0
 """Interval between checks for the ServiceImport CRD."""
+_QUEUED_PER_STEP = 100
 
 
 def _shadow_of(
@@ -81,6 +82,8 @@ class ImportPipeline:
         )
         self._unread: set[ServiceKey] = set()
         """Written services whose Service may be in a file that has been invalid since startup."""
+        self._listed: dict[ServiceKey, None] = {}
+        """Local services of the first lists. Only all lists together show which are shared."""
         files = config.target_directory is not None
         settings = InventorySettings(
             cluster=config.cluster,
@@ -163,6 +166,7 @@ class ImportPipeline:
             self.planner.rerouting.update(self._target.owned_services())
             if self._mode == "mcs" and self._source.health().partial:
                 self._unread = set(self._target.owned_services())
+        await self._queue_listed()
         self.review()
         self.started = True
         async with asyncio.TaskGroup() as group:
@@ -178,12 +182,38 @@ class ImportPipeline:
 
     def local_changed(self, key: ServiceKey) -> None:
         """Reroute a service whose local endpoints or annotations changed."""
-        self.router.touch((key,))
         if self._mode == "mcs" or (self._target is not None and self.router.sets_clusters_aside):
-            empty = (
-                self.inventory.listed and not Endpoints.of(self._source.local(key).endpoints).ready
-            )
-            self.queue.add(key, priority=Priority.RESTORE if empty else Priority.LIVE)
+            if not self.started:
+                self._listed[key] = None
+            elif self._is_shared(key):
+                endpoints = self._source.local(key).endpoints
+                empty = self.inventory.listed and not Endpoints.of(endpoints).ready
+                self.queue.add(key, priority=Priority.RESTORE if empty else Priority.LIVE)
+        self.router.touch((key,))
+
+    async def _queue_listed(self) -> None:
+        """Queue the shared services among those that changed before the first plan."""
+        while self._listed:
+            keys, self._listed = self._listed, {}
+            for number, key in enumerate(keys, 1):
+                self.defects.attempt("rerouting", key, partial(self._queue_if_shared, key))
+                if number % _QUEUED_PER_STEP == 0:
+                    await give_way()
+
+    def _queue_if_shared(self, key: ServiceKey) -> None:
+        if self._is_shared(key):
+            self.queue.add(key, priority=Priority.LIVE)
+
+    def _is_shared(self, key: ServiceKey) -> bool:
+        """Whether any cluster shares a service, or an earlier plan has left something to undo."""
+        if key in self.router.summaries or key in self.planner.warnings:
+            return True
+        if self.inventory.owned(key) or (self._target is not None and self._target.owned(key)):
+            return True
+        if any(remote.index.has(key) for remote in self._others.remotes()):
+            return True
+        local = self._source.local(key)
+        return local.export is not None or local.defect is not None
 
     def owned_changed(self, key: ServiceKey) -> None:
         """Check a service again because one of our objects changed."""
