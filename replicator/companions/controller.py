@@ -153,6 +153,8 @@ class Companions:
 
     def _service_changed(self, key: ServiceKey, manifest: Manifest | None) -> None:
         changed, companions = self._index.update(key, manifest)
+        if manifest is None:
+            self._sources.forget(key)
         for companion in companions:
             self._republish(companion.service)
             if companion.purpose is Purpose.NODES:

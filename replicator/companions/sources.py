@@ -73,6 +73,14 @@ class Sources:
             self._dependents.setdefault(key, set()).add(companion)
         return taken
 
+    def forget(self, key: ServiceKey) -> None:
+        """Forget what the companions of a deleted Service have read, which may never change."""
+        own = {Companion(key, purpose) for purpose in Purpose}
+        for source in [one for one, some in self._dependents.items() if not own.isdisjoint(some)]:
+            self._dependents[source] -= own
+            if not self._dependents[source]:
+                del self._dependents[source]
+
     def pop_dependents(self, key: ServiceKey) -> set[Companion]:
         """Return the companions that have read this Service since it last changed."""
         return self._dependents.pop(key, set())

@@ -64,6 +64,41 @@ def test_a_busy_namespace_does_not_displace_the_records_of_another():
     assert (len(namespaces), namespaces.count("shop"), len(leader.advice())) == (2000, 1, 5001)
 
 
+@pytest.mark.parametrize("namespaces_remain", [False, True])
+def test_deleted_previews_do_not_displace_existing_objects(namespaces_remain):
+    leader = Leader()
+    for number in range(20):
+        leader.sees("a", POLICY, Reference("ServiceImport", "payments", f"api-{number}"))
+    for number in range(2100):
+        ref = Reference("ServiceImport", f"pr-{number}", "web")
+        leader.sees("a", POLICY, ref).update(ref, None)
+        if namespaces_remain:
+            leader.sees("a", ref=ref._replace(kind="Service"))
+    namespaces = [one.namespace for one in leader.saved()]
+    assert (len(namespaces), namespaces.count("payments")) == (2000, 20)
+
+
+def test_a_new_deletion_displaces_those_that_earlier_leaders_saved():
+    leader = Leader()
+    rows = (("ServiceImport", f"test-{number}", "web") for number in range(2000))
+    leader.restore(SavedAnnotation(*row, "a", "key", "value") for row in rows)
+    leader.sees("a", POLICY).update(CART, None)
+    assert "shop" in {one.namespace for one in leader.saved()}
+
+
+@pytest.mark.parametrize(("deleted", "kept"), [(199, 199), (201, 200)])
+def test_a_busy_namespace_leaves_room_for_deleted_objects_of_a_namespace_in_use(deleted, kept):
+    leader = Leader()
+    for number in range(2000):
+        leader.sees("a", POLICY, Reference("ServiceImport", "busy", f"api-{number}"))
+    for number in range(deleted):
+        ref = CART._replace(name=f"cart-{number}")
+        leader.sees("a", POLICY, ref).update(ref, None)
+    assert {one.namespace for one in leader.saved()} == {"busy"}
+    namespaces = [one.namespace for one in leader.sees("a").saved()]
+    assert (len(namespaces), namespaces.count("shop")) == (2000, kept)
+
+
 def test_annotations_that_do_not_fit_leave_the_rest_of_the_checkpoint():
     huge = SavedAnnotation(*CART, "a", "key", random.Random(0).randbytes(1 << 20).hex())
     stored = encode(Checkpoint(stale_since={"west": 1}, annotations=(huge,)), "prod/east")
