@@ -1,6 +1,6 @@
 """Runs the benchmarks and prints their results and targets.
 
-``python -m bench`` runs every part except those that need Kubernetes (the last four).
+``python -m bench`` runs every part except those that need Kubernetes (the last five).
 ``python -m bench delay xds --docs`` runs two parts and updates only those in the manual.
 
 delay       replication latency, CPU and bytes, compared with etcd and Serf
@@ -12,6 +12,7 @@ kubernetes  latency, CPU and memory between two real API servers
 writes      initial sync, drain and mass failover, compared with a bare client
 nodeports   publishing through node ports, compared with a bare client
 slices      memory of an agent that writes the EndpointSlices of ten clusters
+unshared    a takeover and relists beside 30,000 endpoints that nobody shares
 
 Serf and the byte and packet counts need root. Everything runs on two cores.
 The run fails if a measurement fails or ``delay`` loses a change, but not for a missed target.
@@ -30,6 +31,7 @@ from typing import Any
 from bench import (
     delay,
     kube_node_ports,
+    kube_unshared,
     kube_writes,
     kubernetes,
     machine,
@@ -72,8 +74,10 @@ _ROWS: dict[str, Callable[[Run], dict[str, Any]]] = {
     "writes": lambda run: kube_writes.measure({1000: 1}) if run.quick else kube_writes.measure(),
     "nodeports": lambda run: kube_node_ports.measure(quick=run.quick),
     "slices": lambda _: scale.measure_slices(SLICE_SIZES),
+    "unshared": lambda run: kube_unshared.measure(rounds=1 if run.quick else 3),
 }
-_USUAL = tuple(row for row in _ROWS if row not in {"kubernetes", "writes", "nodeports", "slices"})
+_NEED_KUBERNETES = {"kubernetes", "writes", "nodeports", "slices", "unshared"}
+_USUAL = tuple(row for row in _ROWS if row not in _NEED_KUBERNETES)
 _QUICK = ("delay", "xds")
 
 

@@ -1,21 +1,30 @@
 """Runs the agent as in a pod: ``python -m bench.kube_agent DIR agent --config CONFIG``.
 
 DIR replaces the pod's service account directory. SIGUSR1 starts measuring the CPU time of event
-loop steps. SIGUSR2 stops and writes the longest, in milliseconds, to a file in DIR.
+loop steps. SIGUSR2 stops and writes the longest, in milliseconds, to a file in DIR. Each signal
+in ``RELISTS`` makes the agent list all resources now, and then create a file in DIR.
 """
 
 from __future__ import annotations
 
+import asyncio
 import signal
 import sys
 from asyncio import Handle
 from pathlib import Path
 from time import thread_time
+from typing import Any
 
+from clusters.clock import Deadline
 from clusters.kubernetes import kubeconfig
+from clusters.kubernetes.list_watch import ListWatch
+from clusters.kubernetes.reflector import Reflector
 from replicator.cli.main import main
 
 LONGEST_STEP = "longest-step"
+RELISTED = "relisted"
+RELISTS = {"periodic": signal.SIGURG, "full": signal.SIGWINCH}
+"""A periodic relist skips known resourceVersions. A full one, as after lost events, does not."""
 
 
 def _time_steps(file: Path) -> None:
@@ -35,8 +44,35 @@ def _time_steps(file: Path) -> None:
     signal.signal(signal.SIGUSR2, end)
 
 
+def _relist_on_signals(done: Path) -> None:
+    plain, watches = Reflector._read, dict[ListWatch, Deadline]()  # noqa: SLF001 - no setting does this
+
+    def read(reflector: Reflector, *arguments: Any) -> Any:  # noqa: ANN401 - passed through
+        watches[reflector.machine] = arguments[-1]
+        return plain(reflector, *arguments)
+
+    async def relist(due: str) -> None:
+        for machine, deadline in watches.items():
+            setattr(machine, due, 0.0)
+            deadline.move(0.0)
+        count = len(watches)
+        watches.clear()
+        while len(watches) < count:  # noqa: ASYNC110 - the agent has no event for this
+            await asyncio.sleep(0.05)
+        await asyncio.to_thread(done.touch)
+
+    def begin(number: int, _: object) -> None:
+        due = "_audit_at" if number == RELISTS["periodic"] else "_relist_at"
+        asyncio.run_coroutine_threadsafe(relist(due), asyncio.get_running_loop())
+
+    Reflector._read = read  # type: ignore[method-assign,assignment]  # noqa: SLF001 - as above
+    for number in RELISTS.values():
+        signal.signal(number, begin)
+
+
 if __name__ == "__main__":
     folder = Path(sys.argv.pop(1))
     kubeconfig._ACCOUNT = folder  # noqa: SLF001 - only root can write to the real path
     signal.signal(signal.SIGUSR1, lambda *_: _time_steps(folder / LONGEST_STEP))
+    _relist_on_signals(folder / RELISTED)
     sys.exit(main())

@@ -44,6 +44,19 @@ def _delay(_: str, __: str) -> float:
     return ONE_WAY_MS
 
 
+def use_service_account(config: Path, account: Path) -> dict[str, str]:
+    """Replace an agent's kubeconfig with files in ``account``. Return the pod's environment."""
+    source = yaml.safe_load(config.read_bytes())["source"]
+    given = yaml.safe_load(Path(source.pop("kubeconfig")).read_bytes())
+    change_config(config, {"source": source})
+    cluster = given["clusters"][0]["cluster"]
+    account.mkdir(mode=0o700, exist_ok=True)
+    (account / "token").write_text(given["users"][0]["user"]["token"], encoding="ascii")
+    (account / "ca.crt").write_bytes(base64.b64decode(cluster["certificate-authority-data"]))
+    host, _, port = urlsplit(cluster["server"]).netloc.rpartition(":")
+    return {"KUBERNETES_SERVICE_HOST": host, "KUBERNETES_SERVICE_PORT": port}
+
+
 class Pair:
     """An async context manager that starts both clusters and agents and waits for readiness."""
 
@@ -120,15 +133,7 @@ class Pair:
 
     def _in_a_pod(self, name: str) -> Program:
         config, account = self.folder / "agents" / name / "agent.yaml", self.folder / f"pod-{name}"
-        source = yaml.safe_load(config.read_bytes())["source"]
-        given = yaml.safe_load(Path(source.pop("kubeconfig")).read_bytes())
-        change_config(config, {"source": source})
-        cluster = given["clusters"][0]["cluster"]
-        account.mkdir(mode=0o700, exist_ok=True)
-        (account / "token").write_text(given["users"][0]["user"]["token"], encoding="ascii")
-        (account / "ca.crt").write_bytes(base64.b64decode(cluster["certificate-authority-data"]))
-        host, _, port = urlsplit(cluster["server"]).netloc.rpartition(":")
-        server = {"KUBERNETES_SERVICE_HOST": host, "KUBERNETES_SERVICE_PORT": port}
+        server = use_service_account(config, account)
         return Program(
             f"agent of {name}",
             [sys.executable, "-m", "bench.kube_agent", str(account), "agent", f"--config={config}"],

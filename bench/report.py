@@ -23,6 +23,8 @@ def _repetitions(figure: Figure, run: Run) -> tuple[int, Sequence[float]]:
         case ["writes", size, *_, key]:
             singles = run[size]["ratios"]
             return len(singles), [one[key] for one in singles if one.get(key) is not None]
+        case ["unshared", size, key]:
+            return len(run[size]["runs"]), [one[key] for one in run[size]["runs"]]
         case ["nodeports", "publishing", key]:
             singles = run["publishing"]["ratios"]
             return len(singles), singles if key == "ratio" else ()

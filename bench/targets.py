@@ -53,6 +53,19 @@ _REPLACED = "kubernetes.one_of_many.per_replacement"
 _ROLLING = "kubernetes.rolling_restart"
 _RESIDENT = "kubernetes.first_sync.mebibytes_resident"
 
+
+def _unshared(size: str, column: str) -> Iterator[Figure]:
+    for key, label, unit in (
+        ("takeover_cpu_seconds", "Takeover, until the failover", "s of CPU"),
+        ("settled_cpu_seconds", "Takeover, with the next 3 s", "s of CPU"),
+        ("periodic_relist_cpu_seconds", "Periodic relist", "s of CPU"),
+        ("full_relist_cpu_seconds", "Full relist", "s of CPU"),
+        ("change_cpu_ms", "Replaced pod of an unshared Service", "ms of CPU"),
+        ("peak_mebibytes", "Peak memory", "MiB"),
+    ):
+        yield Figure(f"unshared.{size}.{key}", label, unit, column=column)
+
+
 FIGURES = (
     Figure("delay.ratio.etcd.at_1.p50", "Latency relative to etcd at 1 change/s, p50", "x", 0.65),
     Figure("delay.ratio.etcd.at_1.p99", "Latency relative to etcd at 1 change/s, p99", "x"),
@@ -122,6 +135,10 @@ FIGURES = (
     Figure("nodeports.changed_pod.cpu_ms.500", "One changed pod of 500: exporter CPU", "ms"),
     Figure("nodeports.changed_pod.cpu_ms.5000", "One changed pod of 5,000: exporter CPU", "ms"),
     Figure("nodeports.changed_pod.ratio", "One pod of 5,000 relative to one of 500", "x", 1),
+    *_unshared("small", "No unshared Services"),
+    *_unshared("large", "30,000 unshared endpoints"),
+    *_unshared("filtered", "With the namespace filter"),
+    *_unshared("baseline", "Baseline, without the filter"),
 )
 
 
