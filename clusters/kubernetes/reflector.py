@@ -25,7 +25,7 @@ from clusters.kubernetes.client import (
     ResponseTooLargeError,
     StreamBrokenError,
 )
-from clusters.kubernetes.freshness import CHECK_QUERY, CHECK_SECONDS
+from clusters.kubernetes.freshness import CHECK_SECONDS
 from clusters.kubernetes.list_steps import Listing, ListPage, OpenWatch, Relist, Wait
 from clusters.kubernetes.list_watch import ListWatch
 from clusters.kubernetes.objects import Resource, WatchSettings
@@ -150,10 +150,10 @@ class Reflector:
 
     async def _check(self, session: ApiSession, path: str) -> None:
         """Make a consistent read, and keep its connection for the next request if it succeeds."""
-        limit = self._settings.page_bytes
+        query, limit = self.machine.check_query, self._settings.page_bytes
         try:
             async with Deadline(self._clock, self._now + CHECK_SECONDS):
-                document = await session.call("GET", path, query=CHECK_QUERY, limit=limit)
+                document = await session.call("GET", path, query=query, limit=limit)
         except TimeoutError:
             self.machine.check_failed(f"no response within {CHECK_SECONDS} s", self._now)
         except ApiRefusedError as error:

@@ -39,10 +39,15 @@ class _OneObject(ListWatch):
         super().__init__(_CONFIG_MAPS, settings=_SETTINGS, server=BackOff(_SETTINGS, rng), rng=rng)
         self._path = object_path(_CONFIG_MAPS, namespace)
         self._selector = {"fieldSelector": f"metadata.name={name}"}
+        self.check_query = self.check_query | self._selector
 
-    def needs_check(self, now: float) -> bool:  # noqa: ARG002 - overrides
+    def needs_check(self, now: float) -> bool:
+        """Check only after an error, when the server may have been restored."""
+        return self._trouble is not None and super().needs_check(now)
+
+    def check_failed(self, cause: str, now: float) -> None:  # noqa: ARG002 - overrides
         """Orders expire unless they are renewed, so an outdated view closes no connection."""
-        return False
+        self._freshness.postpone(now, 0.0)
 
     def step(self, now: float) -> Wait | ListPage | OpenWatch:
         step = super().step(now)

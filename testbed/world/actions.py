@@ -17,13 +17,13 @@ from replicator.origins.decisions import Setting, Subject
 from testbed.world.cluster import PROXIED_NAMES, Cluster, Pod, cluster_of
 from testbed.world.kubernetes import NAMESPACE
 from testbed.world.neighbour import Neighbour
-from testbed.world.network import Fault, Impairment
+from testbed.world.network import Fault, Impairment, NamespaceFault
 from testbed.world.schedule import CLUSTERS, PROFILES, Step
 from testbed.world.world import Episode, World
 
 _START_SECONDS, _PRE_STOP_SECONDS = 2, 6
 _CHURN_SECONDS = 10
-_WITHIN_A_CONDITION = {"expect", "leader", "silence", "api", "reject"}
+_WITHIN_A_CONDITION = {"expect", "leader", "silence", "api", "limit", "reject"}
 """The steps that change nothing about which routes are best."""
 _DRAIN_OPTIONS = {
     "plain": {},
@@ -224,6 +224,16 @@ class Actions:
             await self._clock.sleep(float(seconds))
             cluster.api.faults.remove((requests, mode))
 
+    async def limit(self, cluster: Cluster, what: str, percent: str, seconds: str) -> None:
+        """Refuse a share of the new ``connections`` for reads, or throttle a share of ``lists``.
+
+        Watches on open connections keep working, so this excuses nothing.
+        """
+        assert what in {"connections", "lists"}, f"{what} cannot be limited"
+        cluster.api.limits[what] = int(percent) / 100
+        await self._clock.sleep(float(seconds))
+        cluster.api.limits.pop(what, None)
+
     async def reject(
         self, cluster: Cluster, service: str, source: str, code: str, seconds: str
     ) -> None:
@@ -285,8 +295,12 @@ class Actions:
             await self._clock.sleep(int(period) - float(length))
 
     async def lose(self, cluster: Cluster, place: str, percent: str, seconds: str) -> None:
-        """Lose a share of the round trips."""
-        await self._fault("lose", cluster, place, seconds, loss=int(percent) / 100)
+        """Lose a share of the round trips to a place, or to the schedule's own ``namespace``."""
+        loss = int(percent) / 100
+        if place == "namespace":
+            await self._hold(NamespaceFault("lose", cluster.name, loss=loss), seconds)
+        else:
+            await self._fault("lose", cluster, place, seconds, loss=loss)
 
     async def slow(self, cluster: Cluster, latency: str, seconds: str) -> None:
         """Add seconds to each round trip to a cluster's pods."""

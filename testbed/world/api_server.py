@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Mapping
+from functools import partial
 from random import Random
 from typing import NoReturn, Self
 
@@ -26,13 +27,29 @@ _WATCH_LATENCY = 0.004
 
 
 class MemorySession(ApiSession):
-    """A session whose connection is an :class:`ApiServer`."""
+    """A session with an :class:`ApiServer`. It reuses a connection after a complete response."""
+
+    _idle = _generation = 0
 
     async def __aenter__(self) -> Self:
         return self
 
+    def reconnect(self) -> None:
+        self._idle, self._generation = 0, self._generation + 1
+
     async def _send(self, route: ConnectionSettings, request: _Request) -> _Response:
-        return await self._connection.handle(request)
+        if self._idle:
+            self._idle -= 1
+        elif request.method == "GET" and self._connection.turns_away("connections"):
+            raise ApiUnreachableError("connection refused")
+        keep = partial(self._keep_connection, self._generation)
+        response = await self._connection.handle(request)
+        response.on_complete = keep
+        return response
+
+    def _keep_connection(self, generation: int) -> None:
+        if generation == self._generation:
+            self._idle += 1
 
 
 class _Response:
@@ -42,6 +59,7 @@ class _Response:
         self.status, self.content, self.closed = status, self, False
         self.headers = CIMultiDict({"Retry-After": "1"} if status == 429 else {})
         self.chunks = asyncio.Queue()
+        self.on_complete = lambda: None
         if body is not None:
             self.end(orjson.dumps(body))
 
@@ -52,6 +70,7 @@ class _Response:
     async def iter_any(self) -> AsyncIterator[bytes]:
         while chunk := await self.chunks.get():
             yield chunk
+        self.on_complete()
 
     def close(self) -> None:
         self.closed = True
@@ -63,6 +82,8 @@ class ApiServer:
     def __init__(self, store: ObjectStore, clock: LoopClock, rng: Random) -> None:
         self.faults = []
         """Pairs of the requests that fail and how; see ``Actions.api``."""
+        self.limits = {}
+        """The share of ``connections`` or ``lists`` that is turned away; see ``Actions.limit``."""
         self.rejections = []
         """Pairs of the labels of objects that cannot be stored, and the status code."""
         self.hanging_webhooks = {}
@@ -77,6 +98,9 @@ class ApiServer:
 
     async def route(self) -> ConnectionSettings:
         return ConnectionSettings("memory")
+
+    def turns_away(self, what: str) -> bool:
+        return what in self.limits and self._rng.random() < self.limits[what]
 
     async def handle(self, request: _Request) -> _Response:
         """Answer a request. A write that was sent is applied even if its client dies."""
@@ -136,6 +160,8 @@ class ApiServer:
             return _refusal(404, "NotFound", "not found", kind=kind)
         if "watch" in query:
             return self._watch(kind, int(query["resourceVersion"]), int(query["timeoutSeconds"]))
+        if self.turns_away("lists"):
+            return _refusal(429, _REASONS["429"], "too many requests")
         items = self._store.list(kind)
         if selector := query.get("labelSelector"):
             label = tuple(selector.split("="))

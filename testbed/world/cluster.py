@@ -53,6 +53,8 @@ class Pod:
     """Or ``ready``, ``terminating`` or ``gone``. An unready pod refuses connections."""
     changed_at: float = 0.0
     hostname: str | None = None
+    is_machine: bool = False
+    """Whether its endpoint names no node or pod."""
 
     @property
     def zone(self) -> str:
@@ -140,6 +142,7 @@ class Cluster:
         listens = {port, _SECOND_PORT} if PROFILES[service].second_port else {port}
         node = f"{zone}{serial % 2 + 1}"
         pod = Pod(self.name, service, f"{service}-{serial}", node, addresses, port, listens)
+        pod.is_machine = f"{self.name}/{node}" in self._schedule.machines
         if PROFILES[service].headless:
             names = (f"{service}-{self.name}-{ordinal}" for ordinal in count())
             pod.hostname = next(n for n in names if all(one.hostname != n for one in self.pods))

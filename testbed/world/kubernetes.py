@@ -71,12 +71,12 @@ def _slice(service: Manifest, family: str, main_port: int) -> Manifest:
 
 
 def _endpoint(pod: Pod, family: str, *, always_ready: bool | None) -> Manifest:
+    reference = {"kind": "Pod", "namespace": NAMESPACE, "name": pod.name}
     return {
         "addresses": [pod.addresses[family]],
         **({"hostname": pod.hostname} if pod.hostname else {}),
-        "nodeName": pod.node,
+        **({} if pod.is_machine else {"nodeName": pod.node, "targetRef": reference}),
         "zone": pod.zone,
-        "targetRef": {"kind": "Pod", "namespace": NAMESPACE, "name": pod.name},
         "conditions": {
             "ready": bool(always_ready) or pod.state == "ready",
             "serving": pod.state != "unready",

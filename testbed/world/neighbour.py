@@ -64,6 +64,15 @@ class Neighbour:
         entry = {"addresses": [address], **dict(one.split("=") for one in fields)}
         self._list(cluster, self._declare(0), [entry])
 
+    async def healthy(self, cluster: Cluster, pods: str) -> None:
+        """Export one service, and make no mistake."""
+        metadata = {"namespace": self._namespace, "name": "app"}
+        spec = {"ports": [{"name": "main", "port": _PORT}], "ipFamilies": ["IPv4"]}
+        cluster.store.put({"kind": "Service", "metadata": metadata, "spec": spec})
+        cluster.store.put({"kind": "ServiceExport", "metadata": metadata})
+        running = (self._pod(cluster, f"app-{node}", node) for node in NODES[: int(pods)])
+        self._list(cluster, "app", list(map(_entry, running)))
+
     async def previews(self, cluster: Cluster, services: str) -> None:
         """Export services that are scaled to zero."""
         self._deploy(cluster, int(services), 0)

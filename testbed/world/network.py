@@ -65,6 +65,13 @@ class Fault:
         return self.scope == "all" or self.target in places
 
 
+class NamespaceFault(Fault):
+    """A fault of all the schedule's own pods in a cluster, which spares those of neighbours."""
+
+    def _includes(self, pod: Pod) -> bool:
+        return pod.service in PROFILES
+
+
 class Overload(Fault):
     """A period in which a service has full pods in a cluster."""
 

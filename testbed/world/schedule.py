@@ -79,6 +79,8 @@ class Schedule:
     """Whether each leader has a standby on another node, which repeats probes for it."""
     members: dict[str, str] = field(default_factory=dict)
     """Like ``services``, for headless Services. Only their pods' DNS names are judged."""
+    machines: tuple[str, ...] = ()
+    """Hosts such as ``west/b1`` whose endpoints name no node or pod, as in hand-written slices."""
 
     @classmethod
     def parse(cls, text: str) -> Self:

@@ -46,6 +46,9 @@ class Balancer:
 
     async def __aexit__(self, *_):
         self._server.close()
+        self.close_connections()
+
+    def close_connections(self):
         for writer in self._writers:
             writer.close()
 
@@ -136,6 +139,7 @@ async def test_a_lagging_api_server_is_reported_while_it_gets_connections_and_th
 
         # The lagging server still has the deleted pod.
         clusters.balancer.target = lagging
+        clusters.balancer.close_connections()
         log = clusters.agents["mesa"].log
         start = len(log.read_text())
         report = "endpointslices: the API server did not confirm"

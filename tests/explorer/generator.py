@@ -11,6 +11,7 @@ steps interact. The seed's remainder selects a style:
 - Each of the ``stories`` holds one obligation for longer than its bound. The first round of seeds
   plays it alone, and later rounds add operations and faults.
 - The ``load_stories`` do the same with pods that can be full. Half of them stay alone later too.
+- The ``environment_stories`` vary west's API server, hosts and tenants.
 
 After the first round, the other styles may have a load, a standby or an impaired node.
 """
@@ -18,6 +19,7 @@ After the first round, the other styles may have a load, a standby or an impaire
 from random import Random
 
 from testbed.world.schedule import CLUSTERS, Schedule, Step
+from tests.explorer.environment_stories import ENVIRONMENT_STORIES, MACHINES, EnvironmentStories
 from tests.explorer.load_stories import LOAD_STORIES, LoadStories
 from tests.explorer.stories import STORIES, Stories
 
@@ -28,6 +30,7 @@ STYLES = (
     "layered",
     "members",
     *LOAD_STORIES,
+    *ENVIRONMENT_STORIES,
 )
 _OPERATIONS = (
     *("rollout", "scale", "unready", "port", "recreate"),
@@ -70,8 +73,10 @@ class _Generator:
         rng = self._rng
         if self._style == "members":
             return self._members()
+        if self._style in ENVIRONMENT_STORIES:
+            return self._environment()
         if self._style in {*STORIES, *LOAD_STORIES}:
-            services, lines = self._story()
+            services, lines = self._story(Stories if self._style in STORIES else LoadStories)
         else:
             services = {name: self._initial_pods() for name in self._services}
             lines = *self._policies(), *self._steps()
@@ -103,6 +108,21 @@ class _Generator:
             reuse_addresses=self._rng.random() < 0.5,
         )
 
+    def _environment(self):
+        services, lines = self._story(EnvironmentStories)
+        steps = sorted(map(Step.parse, lines), key=lambda step: step.at)
+        # An agent that starts or loses its watches needs new connections and lists, without bound.
+        limited = {step.cluster for step in steps if step.action == "limit"}
+        excluded = {(action, cluster) for action in ("leader", "api") for cluster in limited}
+        return Schedule(
+            services=services,
+            steps=tuple(step for step in steps if (step.action, step.cluster) not in excluded),
+            seed=self._seed,
+            fallback=self._rng.random() < 0.6,
+            standby=self._rng.random() < 0.6,
+            machines=MACHINES.get(self._style, ()),
+        )
+
     def _strain(self, services):
         rng = self._rng
         for service, placement in services.items() if rng.random() < 0.2 else ():
@@ -114,15 +134,14 @@ class _Generator:
             how = self._pick("timeout", "lossy", "unreachable", "error")
             yield f"{rng.randint(_FIRST_STEP, 50)} impair east {agent} {cluster} {place} {how} 30"
 
-    def _story(self):
+    def _story(self, stories):
         rng = self._rng
-        stories = Stories if self._style in STORIES else LoadStories
         services, lines = getattr(stories(rng), self._style)()
         self._services, self._favoured_service = list(services), next(iter(services))
-        if not self._is_first_round and (stories is Stories or rng.random() < 0.5):
+        if not self._is_first_round and (stories is not LoadStories or rng.random() < 0.5):
             lines += self._policies()
             # Goodput is judged only if the condition lasts after the added steps.
-            latest, durations = (60, (1, 4, 8, 15)) if stories is Stories else (24, (1, 4, 8))
+            latest, durations = (24, (1, 4, 8)) if stories is LoadStories else (60, (1, 4, 8, 15))
             for action in rng.choices((*_OPERATIONS, "leader", *_FAULTS), k=rng.randint(1, 4)):
                 at, seconds = rng.uniform(_FIRST_STEP, latest), self._pick(*durations)
                 lines.append(self._step(at, action, self._cluster(action), seconds))

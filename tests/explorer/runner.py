@@ -14,6 +14,7 @@ from testbed.virtual.virtual_loop import PROCESS
 from testbed.world.actions import Actions
 from testbed.world.loop import SocketFreeLoop
 from testbed.world.world import World
+from tests.explorer.oracle.alarms import Alarms
 from tests.explorer.oracle.clients import ClientOracle
 from tests.explorer.oracle.names import Names
 from tests.explorer.oracle.recovered import Recovered
@@ -66,6 +67,7 @@ class _Run:
         self._world, self._until, self._violations = world, until, {}
         self._oracles = [ClientOracle(world, name, self._report, excused) for name in world.nodes]
         self._names = [Names(world, name, self._report) for name in world.nodes]
+        self._alarms = Alarms(world, self._report)
         self._recovered = Recovered(world, self._report)
 
     def _report(self, rule, detail):
@@ -113,7 +115,7 @@ class _Run:
         for name, node in self._world.nodes.items():
             self._world.network.expose_impairments(name)
             node.connect()
-        for oracle in (*self._oracles, *self._names):
+        for oracle in (*self._oracles, *self._names, self._alarms):
             oracle.tick()
         if self._until and any(rule.startswith(self._until) for rule in self._violations):
             raise _FoundError

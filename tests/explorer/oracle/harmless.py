@@ -48,5 +48,5 @@ class Harmless:
         return pod.changed_at < sent_at - latency and truth.is_visibly_alive(pod)
 
     def _probed(self, source, backend, pod, accepted):
-        if source == self._truth.name and PROFILES[pod.service].skipped:
+        if source == self._truth.name and pod.service in PROFILES and PROFILES[pod.service].skipped:
             self._report("harmless/skipped-port-probed", f"{pod} at {backend}")

@@ -206,7 +206,7 @@ class Outages:
         return not set(map(port, pods)).isdisjoint(map(port, survey.answering))
 
     def _is_node_detectable(self, pod, survey):
-        witnesses = [one for one in survey.proven if one.node == pod.node]
+        witnesses = [one for one in survey.proven if one.node == pod.node and not one.is_machine]
         return len({one.service for one in witnesses}) >= 2 and self._has_contrast(
             witnesses, survey
         )

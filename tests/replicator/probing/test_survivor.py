@@ -21,11 +21,12 @@ def crowd_of(services, nodes):
     }
 
 
-def darken(crowd, in_two_zones):
-    """Return a path and the scope of its verdict, once the survivor has answered there."""
+def darken_and_add_survivor(crowd, in_two_zones, *, has_nodes=False):
+    """Return a path and the scope of its verdict, once the survivor is published there.
+
+    ``has_nodes`` says whether the survivor and the endpoints of zone b name a node.
+    """
     services = dict(crowd)
-    # Beside endpoints with nodes, one without a node would count as served elsewhere.
-    has_nodes = next(iter(crowd.values()))[0].node is not None
     for n, key in enumerate(list(crowd)[:in_two_zones]):
         node = f"node-b{n % 50}" if has_nodes else None
         services[key] = crowd[key] + pods(2, f"10.{61 + n // 250}.{n % 250}.", zone="b", node=node)
@@ -34,6 +35,12 @@ def darken(crowd, in_two_zones):
     path.fail(lambda one: one.zone == "a" and one.kind.service != SURVIVOR)
     run_until(path, lambda found: scope in found.set_aside)
     path.publish(SURVIVOR, pods(1, "10.9.0.", zone="a", node="spare" if has_nodes else None))
+    return path, scope
+
+
+def darken(crowd, in_two_zones, *, has_nodes=False):
+    """Return a path and the scope of its verdict, once the survivor has answered there."""
+    path, scope = darken_and_add_survivor(crowd, in_two_zones, has_nodes=has_nodes)
     run_until(path, lambda found: scope in found.unchecked)
     return path, scope
 
@@ -56,15 +63,22 @@ def without_verdict(crowd, found):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("services", "nodes", "in_two_zones"),
-    [(400, 0, 0), (700, 0, 0), (700, 50, 0), (700, 0, 1), (700, 50, 700), (300, 0, 300)],
-    ids=["smaller-cluster", "cluster", "cluster-with-nodes", "zone", "spread-with-nodes", "spread"],
+    ("services", "nodes", "in_two_zones", "has_nodes"),
+    [
+        pytest.param(400, 0, 0, False, id="smaller-cluster"),
+        pytest.param(700, 0, 0, False, id="cluster"),
+        pytest.param(700, 50, 0, False, id="cluster-with-nodes"),
+        pytest.param(700, 50, 0, True, id="cluster-of-pods"),
+        pytest.param(700, 0, 1, False, id="zone"),
+        pytest.param(700, 50, 700, True, id="spread-of-pods"),
+        pytest.param(300, 0, 300, False, id="spread"),
+    ],
 )
 def test_a_place_with_one_survivor_returns_only_when_its_dead_pods_have_verdicts(
-    services, nodes, in_two_zones
+    services, nodes, in_two_zones, has_nodes
 ):
     crowd = crowd_of(services, nodes)
-    path, scope = darken(crowd, in_two_zones)
+    path, scope = darken(crowd, in_two_zones, has_nodes=has_nodes)
     # Routing can use a place as soon as its retest ends, even before its recovery delay does.
     run_until(path, lambda found: scope not in found.unchecked or scope not in found.set_aside)
     # The last few services are not awaited. Here, that can be the only one that spans two zones.
@@ -87,3 +101,11 @@ def test_a_place_returns_after_40_seconds_if_the_rate_limit_prevents_the_verdict
 def test_a_place_in_which_everything_answers_again_returns_after_the_usual_delay():
     path, scope = darken(crowd_of(300, 0), 0)
     assert scope not in path.heal().run(11).monitor.path.set_aside
+
+
+@pytest.mark.slow
+def test_a_survivor_without_a_node_leaves_a_zone_of_dead_pods_off_and_its_cluster_on():
+    """It may be served elsewhere. ``tests/explorer/test_machines.py`` checks its clients."""
+    path, zone = darken_and_add_survivor(crowd_of(700, 50), 700)
+    assert all(set(path.run(1).monitor.path.set_aside) == {zone} for _ in range(60))
+    assert path.states == ["reachable"]
