@@ -1,4 +1,4 @@
-"""Runs the tests that CI leaves out, except those that have passed on this product code."""
+"""Runs the tests that CI leaves out, except those that have passed for this release."""
 
 import argparse
 import io
@@ -17,8 +17,19 @@ from bench import pages
 from bench.outage_report import FROM_TESTS
 from bench.results import RECORDED
 from tests.gate import requirements
-from tests.gate.journal import Result, append, elapsed, latest, read
+from tests.gate.journal import (
+    Result,
+    append,
+    complete_run,
+    complete_run_key,
+    current_product,
+    elapsed,
+    latest,
+    note_if_complete,
+    read,
+)
 from tests.gate.parts import IN_RELEASE_CHECK, parts_of_item
+from tests.gate.targets import report_misses
 
 
 def collect(selection: list[str]) -> dict[str, list[str]]:
@@ -93,6 +104,31 @@ def report(part: str, tests: list[str], journal: Path) -> bool:
     return all(map(_is_acceptable, last.values()))
 
 
+def report_later_fixes(results: dict[str, Result], journal: Path) -> None:
+    """If the product has changed since the complete run, print the tests that have run since."""
+    if not (whole := complete_run(journal)) or whole.product == current_product():
+        return
+    later = [
+        f"  {result.outcome} at {result.commit}: {test}"
+        for test, result in results.items()
+        if result.commit and result.product != whole.product
+    ]
+    lines = [
+        f"The product has changed since the complete run at {whole.commit}. Tests run since:",
+        *(later or ["  none"]),
+        "Each change needs CI, and --again with the paths of the tests that concern it.",
+    ]
+    sys.stdout.write("\n".join(lines) + "\n")
+
+
+def report_all(selected: dict[str, list[str]], journal: Path) -> bool:
+    """Print the results of these parts, and return whether they pass the check."""
+    passed = [report(part, tests, journal) for part, tests in selected.items()]
+    results = latest(journal, sorted(chain(*selected.values())))
+    report_later_fixes(results, journal)
+    return report_misses(results.items()) and all(passed)
+
+
 def _is_acceptable(result: Result) -> bool:
     if result.outcome == "skipped":
         return requirements.excuse_of(result.reason) is not None
@@ -130,17 +166,20 @@ def main() -> int:
     if not options.report:
         unfinished = [part for part in selected if pending_of(selected[part], options.journal)]
         require(list(selected) if options.again else unfinished)
+    names = sorted(chain(*selected.values()))
+    is_whole = not (options.part or options.paths or options.k)
     if options.again:
-        for test in chain(*selected.values()):
+        for test in [*names, complete_run_key()] if is_whole else names:
             append(options.journal, test, Result())
     succeeded = True
     if not options.report:
         with suppress(KeyboardInterrupt):
             for part, tests in selected.items():
                 succeeded &= run(part, tests, options.journal)
-    for part, tests in selected.items():
-        succeeded &= report(part, tests, options.journal)
-    if options.part or options.paths or options.k:
+    if is_whole:
+        note_if_complete(options.journal, names)
+    succeeded &= report_all(selected, options.journal)
+    if not is_whole:
         sys.stdout.write("This is only a selection; --report alone shows the whole check.\n")
     elif succeeded:
         record_figures(selected["install"], options.journal, RECORDED)

@@ -4,6 +4,7 @@ import hashlib
 import json
 import re
 import subprocess
+import tomllib
 from collections.abc import Iterable
 from math import inf
 from pathlib import Path
@@ -65,12 +66,37 @@ def current_product() -> str:
     return hashlib.sha256("\n".join(lines).encode()).hexdigest()[:16] if lines else ""
 
 
+def complete_run_key() -> str:
+    """Return the name under which the journal notes that every test has run on this version."""
+    project = Path("pyproject.toml")
+    settings = tomllib.loads(project.read_text("utf-8"))["project"] if project.exists() else {}
+    return f"the complete run of {settings.get('version')}"
+
+
+def complete_run(journal: Path) -> Result | None:
+    """Return the commit and product of this version's complete run, if there was one."""
+    note = read(journal).get(complete_run_key(), [Result()])[-1]
+    return note if note.outcome == "complete" else None
+
+
+def note_if_complete(journal: Path, tests: list[str]) -> None:
+    """Note the first time that all tests have a result for the same product code."""
+    product = current_product()
+    is_complete = all(one.product == product for one in latest(journal, tests).values())
+    if is_complete and not complete_run(journal):
+        append(journal, complete_run_key(), Result("complete", current_commit(), product=product))
+
+
 def latest(journal: Path, tests: list[str]) -> dict[str, Result]:
-    """Return each test's last result. A pass or a skip of other product code is ``outdated``."""
+    """Return each test's last result.
+
+    Until a run is complete, a pass or a skip of other product code is ``outdated``.
+    """
     results, product, found = read(journal), current_product(), {}
+    expiring = () if complete_run(journal) else ("passed", "skipped")
     for test in tests:
         result = results.get(test, [Result()])[-1]
-        is_outdated = result.outcome in {"passed", "skipped"} and result.product != product
+        is_outdated = result.outcome in expiring and result.product != product
         found[test] = result._replace(outcome="outdated") if is_outdated else result
     return found
 

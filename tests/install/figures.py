@@ -1,6 +1,6 @@
 """Records how long clients fail or take to move during a test's fault, for the results pages.
 
-No test asserts on these times. The release check keeps them in its journal.
+No test asserts on these times. The release check compares them with their targets.
 """
 
 import time
