@@ -40,3 +40,10 @@ def test_the_estimate_without_headroom_covers_the_peak_memory_at_every_size(path
     assert runs
     for endpoints, run in runs.items():
         assert run["peak_mebibytes"] <= estimate(int(endpoints), terms), f"{endpoints} endpoints"
+
+
+@pytest.mark.parametrize(("size", "term"), [("large", "not shared"), ("filtered", "filter")])
+def test_the_estimate_covers_the_memory_that_unshared_endpoints_add(size, term):
+    [run] = Results(RECORDED, "benchmarks").runs["unshared"]
+    added = run[size]["peak_mebibytes"] - run["small"]["peak_mebibytes"]
+    assert added <= estimate(run["endpoints"], [term])
