@@ -49,6 +49,12 @@ def write_slices(store: ObjectStore, pods: Sequence[Pod]) -> None:
             store.remove(*key_of(one))
 
 
+def slice_of(service: Manifest, pods: Sequence[Pod], main_port: int) -> Manifest:
+    """Return the IPv4 slice of a Service that selects these pods."""
+    endpoints = [_endpoint(pod, "IPv4", always_ready=False) for pod in pods]
+    return _slice(service, "IPv4", main_port) | {"endpoints": endpoints}
+
+
 def _slice(service: Manifest, family: str, main_port: int) -> Manifest:
     name, uid = service["metadata"]["name"], service["metadata"]["uid"]
     owner = {"apiVersion": "v1", "kind": "Service", "name": name, "uid": uid, "controller": True}
