@@ -23,6 +23,7 @@ Code = Literal[
     "packet_loss",  # About 10% or more of the probes to a cluster time out. Traffic moves from 30%. Check the links.
     "leader_node_impaired",  # The leader fails to connect to pods that its standby reaches. No traffic moves, and clients on the leader's node may be failing. See the [runbook](../operations/runbooks.md#replicatorleadernodeimpaired).
     "leader_probes_alone",  # Warning: for two minutes, no standby has been connected, or only one on the leader's node although the cluster has others. See [Keep the replicas apart](../operations/high-availability.md#keep-the-replicas-apart).
+    "probes_discarded",  # The leader keeps stalling, usually for lack of CPU time, and discards failed probes. See the [runbook](../operations/runbooks.md#replicatorprobesdiscarded).
     "probes_not_sent",  # The leader's probes keep failing with local errors, such as too many open files. See the [runbook](../operations/runbooks.md#replicatorprobesnotsent).
     "path_mtu",  # Full-size packets to or from a cluster's pods are dropped silently, so large requests hang. No traffic moves. See the [runbook](../operations/runbooks.md#large-requests-hang).
     "path_mtu_unknown",  # Notice: the agent cannot test one or both directions of a path for `path_mtu`, usually because ICMP is blocked.

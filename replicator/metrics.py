@@ -283,6 +283,9 @@ class Metrics(Registry):
             "Beyond the first 20, the subject `others` has their number.",
             subject=(),
         )
+        self.probes_discarded = self._gauge(
+            "probes_discarded", "1 if the leader keeps stalling, and so discards failed probes."
+        )
         self.probes_not_sent = self._gauge(
             "probes_not_sent", "1 if the leader's probes keep failing with local errors."
         )

@@ -95,13 +95,26 @@ class PlanCache:
     def _update_slices(self, manifests: Mapping[str, Manifest]) -> None:
         for name, one in list(self._read.items()):
             if manifests.get(name) is not one.manifest:
-                del self._read[name]
-                self._unsettle(name)
-                self.batches.discard(name)
+                self._drop(name)
         for name, manifest in manifests.items():
             if name not in self._read:
                 self._read[name] = self._observe(name, manifest)
         self._expected = {}
+
+    def _drop(self, name: str) -> None:
+        del self._read[name]
+        self._unsettle(name)
+        self.batches.discard(name)
+
+    def confirm(self, manifest: Manifest) -> bool:
+        """Take in an updated slice, and return whether it is as the last plan intended."""
+        name = manifest["metadata"]["name"]
+        if name not in self._expected or name not in self._read:
+            return False
+        self._drop(name)
+        self._read[name] = self._observe(name, manifest)
+        del self._expected[name]
+        return name in self._settled
 
     def expect(self, written: Manifest, desired: Desired, wanted: Mapping[str, Endpoint]) -> None:
         """Record a planned write, so that the next plan need not parse a matching slice."""

@@ -169,7 +169,9 @@ class Agent:
         self.recorder.keep(effect)
 
     def notify(self, effect: Changed) -> None:
-        self._local.imports.committed(effect.origin, effect.services, bulk=effect.seconds is None)
+        self._local.imports.committed(
+            effect.origin, effect.services, bulk=effect.seconds is None, changes=effect.changes
+        )
         if effect.origin != self.replica.own.origin:
             self._metrics.changes.labels(origin=effect.origin).inc(len(effect.changes))
             if effect.delay is not None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, cast
 
@@ -14,6 +14,7 @@ from clusters.defects import Defects
 from clusters.model import Endpoints, ExportValidity, Priority, ServiceKey, SliceChange
 from clusters.settings import NamespaceFilter
 from clusters.work_queue import WorkQueue
+from crdt import Change
 from replicator.agent.cilium import CiliumCheck
 from replicator.agent.failover_log import FailoverLog
 from replicator.agent.leader_election import Leadership
@@ -22,6 +23,7 @@ from replicator.checkpoint.keeper import Store
 from replicator.companions.controller import Companions, companion_in
 from replicator.config import Config
 from replicator.controllers.assembly import build_planner
+from replicator.controllers.changed_copies import LocalSpecs
 from replicator.controllers.exporter import Exporter
 from replicator.controllers.inventory import InventorySettings
 from replicator.controllers.own_slices import OwnSlices
@@ -31,6 +33,8 @@ from replicator.controllers.renderers import Renderer
 from replicator.controllers.shadow import Shadow
 from replicator.late import Late
 from replicator.metrics import Metrics
+from replicator.origins.elements import endpoint_prefix
+from replicator.origins.service_index import touched
 from replicator.replication.replica import Replica
 
 if TYPE_CHECKING:
@@ -84,6 +88,7 @@ class ImportPipeline:
         """Written services whose Service may be in a file that has been invalid since startup."""
         self._listed: dict[ServiceKey, None] = {}
         """Local services of the first lists. Only all lists together show which are shared."""
+        self._specs = LocalSpecs()
         files = config.target_directory is not None
         settings = InventorySettings(
             cluster=config.cluster,
@@ -182,14 +187,24 @@ class ImportPipeline:
 
     def local_changed(self, key: ServiceKey) -> None:
         """Reroute a service whose local endpoints or annotations changed."""
-        if self._mode == "mcs" or (self._target is not None and self.router.sets_clusters_aside):
-            if not self.started:
-                self._listed[key] = None
-            elif self._is_shared(key):
-                endpoints = self._source.local(key).endpoints
-                empty = self.inventory.listed and not Endpoints.of(endpoints).ready
+        own_copy = (self.router.local_cluster,)
+        if not self.started:
+            self._listed[key] = None
+            self.router.touch((key,))
+        elif self._is_shared(key):
+            local = self._source.local(key)
+            self.router.touch((key,), None if self._specs.has_changed(local) else own_copy)
+            if self._follows_local_changes:
+                empty = self.inventory.listed and not Endpoints.of(local.endpoints).ready
                 self.queue.add(key, priority=Priority.RESTORE if empty else Priority.LIVE)
-        self.router.touch((key,))
+        else:
+            self._specs.forget(key)
+            self.router.touch((key,), own_copy)
+
+    @property
+    def _follows_local_changes(self) -> bool:
+        """Whether local endpoints can affect what is written."""
+        return self._mode == "mcs" or (self._target is not None and self.router.sets_clusters_aside)
 
     async def _queue_listed(self) -> None:
         """Queue the shared services among those that changed before the first plan."""
@@ -202,7 +217,9 @@ class ImportPipeline:
 
     def _queue_if_shared(self, key: ServiceKey) -> None:
         if self._is_shared(key):
-            self.queue.add(key, priority=Priority.LIVE)
+            self._specs.has_changed(self._source.local(key))
+            if self._follows_local_changes:
+                self.queue.add(key, priority=Priority.LIVE)
 
     def _is_shared(self, key: ServiceKey) -> bool:
         """Whether any cluster shares a service, or an earlier plan has left something to undo."""
@@ -217,8 +234,7 @@ class ImportPipeline:
 
     def owned_changed(self, key: ServiceKey) -> None:
         """Check a service again because one of our objects changed."""
-        self.router.touch((key,))
-        self.queue.notice(key)
+        self.planner.owned_changed(key)
 
     def write(self, services: Collection[ServiceKey], whose: str = "") -> None:
         """Update every output of these services. ``whose`` is the cluster that caused it."""
@@ -229,17 +245,27 @@ class ImportPipeline:
         self.planner.reroute(services, "", Priority.REROUTE)
 
     def committed(
-        self, origin: str, services: Collection[ServiceKey], *, bulk: bool = False
+        self,
+        origin: str,
+        services: Collection[ServiceKey],
+        *,
+        bulk: bool = False,
+        changes: Iterable[Change] = (),
     ) -> None:
         """Reroute the services that a remote cluster changed.
 
         ``bulk`` marks a snapshot or part of a large commit, which must not delay live changes.
         """
+        # Other elements, such as exports, can affect how every cluster's endpoints are imported.
+        prefix = endpoint_prefix(origin)
+        if redefined := touched(one for one in changes if not one.element.startswith(prefix)):
+            self.router.touch(redefined)
         if unreadable := self._others.update_unreadable(origin):
             services = {*services, *unreadable}
+            self.router.touch(unreadable)
         if self.inventory.staleness.unconfirmed or not self.router.current:
             self.router.review_clusters()
-        self.planner.reroute(services, origin, Priority.BULK if bulk else None)
+        self.planner.reroute(services, origin, Priority.BULK if bulk else None, (origin,))
 
     def write_all(self) -> None:
         """Reroute every service that has remote state or managed objects."""

@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 import structlog
 
 from clusters.clock import Clock, give_way, race
+from clusters.pacer import Pacer
 from replicator.agent.recorder import Recorder
 from replicator.agent.redial import REDIAL_SECONDS, Redial
 from replicator.config import Peer
@@ -115,6 +116,7 @@ class Links:
         self.draining = False
         self.overlay = Overlay(replica.me.cluster, others)
         self.load = Load()
+        self._pacer = Pacer(clock)
         self.shares = CpuShares()
         self._log_limiter = LogRateLimiter()
         self._overlay_changed = asyncio.Event()
@@ -255,6 +257,7 @@ class Links:
         session, opened, size = self._replica.sessions[number], False, 0
         while True:
             frame = await link.receive()
+            await self._pacer.turn()
             now, wall_ns = self._clock.monotonic(), self._clock.wall_ns()
             self._perform(self._replica.receive(number, frame, now, wall_ns))
             cluster, ended = link.identity.cluster, self._clock.monotonic()

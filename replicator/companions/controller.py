@@ -107,7 +107,7 @@ class Companions:
         self._started = False
         self._health_inputs: object = None
         self._cidrs_checked: tuple[object, float] = None, -inf
-        router.subscribe(self._routes_changed)
+        router.subscribe_to_outputs(self._routes_changed)
 
     def _republish(self, key: ServiceKey) -> None:
         self._exporter.get().queue.add(key)

@@ -73,7 +73,7 @@ class Dispatcher:
         self.nodes = 0
         """The number of node agents, which the census sets and the next write passes on."""
         self._agents = frozenset[str]()
-        router.subscribe(self._note, first_requests=True)
+        router.subscribe_to_outputs(self._note)
 
     @property
     def has_new_orders(self) -> bool:

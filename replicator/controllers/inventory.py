@@ -10,16 +10,16 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Literal
+from typing import Literal, NamedTuple
 
 from clusters.addresses import ANYWHERE, AllowLists
 from clusters.base import Cluster
 from clusters.clock import Clock
 from clusters.defects import Defects, Uncontained
-from clusters.model import Manifest, ServiceKey
+from clusters.model import ExportedService, Manifest, ServiceKey
 from clusters.multicluster.conditions import instant
 from clusters.multicluster.held_import import as_written
-from clusters.multicluster.merge import merge
+from clusters.multicluster.merge import Merged, merge
 from clusters.multicluster.plan import is_held, observed_of
 from clusters.names import exporters_since, is_joined
 from clusters.settings import NamespaceFilter
@@ -48,6 +48,12 @@ class InventorySettings:
     """The target is a directory, which holds nothing but EndpointSlices."""
     source_directory: bool = False
     """The local endpoints come from a directory."""
+
+
+class _Merge(NamedTuple):
+    exports: Mapping[str, ExportedService]
+    manifest: Manifest
+    merged: Merged
 
 
 class Inventory:
@@ -92,6 +98,7 @@ class Inventory:
         self.staleness = Staleness(settings.stale, clock.monotonic(), others.heard_at())
         self.withdrawals = Withdrawals(settings.guard, self.staleness.silence)
         self._slices = slices
+        self._merges: dict[ServiceKey, _Merge] = {}
         self._complete: set[str] = set()
         """The clusters whose state was complete before the whole replica was current."""
 
@@ -111,6 +118,7 @@ class Inventory:
         if not owned:
             # A failover needs written services at once, but most remote services are not imported.
             self.others.release(key)
+            self._merges.pop(key, None)
         # A cluster that was down returns with new pods, so its old addresses must not be kept.
         exempt = unconfirmed | self.unreachable
         slices = self._slices.update(key, owned)
@@ -158,16 +166,22 @@ class Inventory:
             return True
         return self.source.local(key).joined is not None or bool(self.owned(key))
 
+    def exports_of(self, view: ServiceView) -> Mapping[str, ExportedService]:
+        """Return a service's remote exports by cluster."""
+        if view.exports is None:
+            view.exports = self.others.exports(view.key)
+        return view.exports
+
     def _import_of(self, view: ServiceView) -> ImportView:
-        published = self.others.exports(view.key)
+        published = self.exports_of(view)
         exports = {name: published[name] for name in published if name not in view.unconfirmed}
         if view.local.export is not None:
             exports[view.cluster] = view.local.export
         objects = [one for one in view.owned if one["kind"] != "EndpointSlice"]
         objects += [one.manifest for one in view.slices_of(Output.IMPORT)]
         observed = observed_of(view.key, objects)
-        manifest, now = observed.service_import, instant(self._clock.wall_ns())
-        effective = merged = merge(exports, exporters_since(manifest), now)
+        manifest = observed.service_import
+        effective = merged = self._merge(view.key, exports, manifest)
         held = manifest is not None and is_held(
             observed, view.may_change_import, self.others.member
         )
@@ -176,6 +190,21 @@ class Inventory:
         confirmed = view.unconfirmed.isdisjoint(published)
         unexported = manifest is not None and merged is None and not held
         return ImportView(manifest, merged, effective, confirmed, unexported)
+
+    def _merge(
+        self, key: ServiceKey, exports: Mapping[str, ExportedService], manifest: Manifest | None
+    ) -> Merged | None:
+        """Merge the exports again only if they or the import changed, and not for every pod."""
+        last = self._merges.pop(key, None)
+        if last is not None and last.manifest is manifest and last.exports == exports:
+            self._merges[key] = last
+            return last.merged
+        since = exporters_since(manifest)
+        merged = merge(exports, since, instant(self._clock.wall_ns()))
+        # The rank of an exporter that the import does not record yet depends on the time.
+        if manifest is not None and merged is not None and merged.since == since:
+            self._merges[key] = _Merge(exports, manifest, merged)
+        return merged
 
     def stale_policy(self, key: ServiceKey) -> Policy:
         """Return a service's stale policy: an operator's decision, or else the setting."""

@@ -34,6 +34,7 @@ from clusters.errors import (
 )
 from clusters.model import ChangeOp, Manifest, Priority, ServiceKey, SliceChange
 from clusters.names import ANNOTATION_SINCE, owners
+from clusters.pacer import Pacer
 from clusters.problem import Problem
 from clusters.work_queue import WorkQueue
 from replicator.controllers.gap_guard import GRACE_SECONDS, guarded
@@ -44,6 +45,8 @@ _WRITE_SECONDS = 30.0
 """Allows for a mutating and a validating webhook that each use their default timeout of 10 s."""
 _URGENT_BATCH, _BATCH = 16, 8
 """Services planned in a row. Larger batches delay other tasks; smaller ones fall behind them."""
+_URGENT_SECONDS = 0.2
+"""Cuts a slow agent's urgent batch short, because a stall would suspend its writes."""
 _REVERT_WINDOW_SECONDS = 300.0
 """A service's revert count resets after this long without a reverted write."""
 _REVERT_THRESHOLD = 3
@@ -154,6 +157,7 @@ class PlanWriter:
         self._queue = queue
         self._plan = plan
         self._clock = clock
+        self._routine, self._urgent = Pacer(clock), Pacer(clock, _URGENT_SECONDS)
         self._may_write = writes
         self._timed = timed
         self._defects = defects or Defects(clock)
@@ -226,6 +230,7 @@ class PlanWriter:
 
     async def reconcile(self, key: ServiceKey) -> None:
         """Plan and write ``key``, and requeue it if work remains."""
+        await self._turn(self._queue.flow(key).priority)
         self.waiting.pop(key, None)
         event, began = self.events.pop(key, None), self._clock.monotonic()
         previous = self._failed_attempts.get(key)
@@ -241,6 +246,9 @@ class PlanWriter:
                 self._timed(self._clock.monotonic() - began)
         if attempt.failed or not attempt.preempted:
             self._conclude(key, attempt)
+
+    async def _turn(self, priority: Priority) -> None:
+        await (self._urgent if priority < Priority.LIVE else self._routine).turn()
 
     def _conclude(self, key: ServiceKey, attempt: _Attempt) -> None:
         self.failing.pop(key, None)
@@ -292,6 +300,8 @@ class PlanWriter:
     ) -> None:
         flow = self._queue.flow(key)
         for planned, priority in zip(changes, _priorities(changes, flow.priority), strict=True):
+            if planned is not changes[0]:
+                await self._turn(priority)  # The service may have to be planned again.
             if not self._may_write():
                 return
             # A new plan would start with the failed write again and never get past it.

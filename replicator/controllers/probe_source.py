@@ -76,7 +76,7 @@ class ProbeSource:
         outputs = view.outputs or tuple(self._router.summaries.get(view.key, ()))
         local = cluster == view.cluster
         for output in outputs if self._inventory.target is not None else (Output.DISCOVERY,):
-            found = view.endpoints(output).get(cluster)
+            found = view.endpoints(output, only=cluster).get(cluster)
             if found and (local or self._router.inputs.permits(view, output, cluster)):
                 # A local pod might answer in place of a remote one.
                 if not local and (inside := self._inventory.in_pod_cidr):
@@ -89,12 +89,12 @@ class ProbeSource:
 
     def skipped_ports(self, view: ServiceView) -> frozenset[str]:
         """Return the names of the ports that a Service in any cluster declares as SSH or MySQL."""
-        return declared_as_skipped(view, self._inventory.others.exports(view.key).values())
+        return declared_as_skipped(view, self._inventory.exports_of(view).values())
 
     def opts_out(self, view: ServiceView, cluster: str) -> bool:
         """Whether an annotation forbids probes of one cluster's endpoints of a service."""
         # Only the endpoints' owner and this cluster can opt out. A third cluster has no say.
-        exports = self._inventory.others.exports(view.key).get(cluster), view.local.export
+        exports = self._inventory.exports_of(view).get(cluster), view.local.export
         if any(one and (PROBE_PROPERTY, False) in one.properties for one in exports):
             return True
         manifest = view.imported.manifest if view.imported else None

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Protocol
 
 from clusters.immutable import immutable
@@ -36,6 +36,8 @@ class RoutedService:
     """Requests another plan, which lets this one defer some slices."""
     keep_import: bool = False
     """The ServiceImport stays although no cluster exports the service."""
+    impaired: Collection[str] = ()
+    """The clusters that have an unreachable zone."""
 
     @property
     def key(self) -> ServiceKey:
@@ -52,6 +54,10 @@ class Renderer(Protocol):
 
     def writes(self, key: ServiceKey) -> bool:
         """Whether anything may be written for a service, Events included."""
+        ...
+
+    def confirm(self, key: ServiceKey, manifest: Manifest) -> bool:
+        """Whether a stored slice is the result of an update in the service's last plan."""
         ...
 
 
@@ -79,6 +85,11 @@ class ObjectRenderer:
     def writes(self, key: ServiceKey) -> bool:
         """See :class:`Renderer`."""
         return self._namespaces.admits_service(key)
+
+    def confirm(self, key: ServiceKey, manifest: Manifest) -> bool:
+        """See :class:`Renderer`."""
+        caches = self._slice_memories.get(key), self._import_memories.get(key)
+        return any(one is not None and one.confirm(manifest) for one in caches)
 
     def render(self, routed: RoutedService) -> Sequence[SliceChange]:
         """See :class:`Renderer`. All our objects are deleted from an excluded namespace."""
@@ -182,7 +193,9 @@ def _ordered(
     if not changes or output not in routed.routes:
         return list(changes)
     slices, local = routed.view.slices_of(output), moves_local_clients(routed.view.local, output)
-    return ordered(changes, routed.routes[output], slices, writes_local=local)
+    return ordered(
+        changes, routed.routes[output], slices, writes_local=local, impaired=routed.impaired
+    )
 
 
 def _deletes(manifests: Sequence[Manifest]) -> list[SliceChange]:

@@ -16,13 +16,22 @@ import structlog
 from clusters.clock import Clock
 from clusters.defects import Defects
 from clusters.model import Priority, Remark, ServiceKey
+from replicator.controllers.changed_copies import Copies
 from replicator.controllers.inventory import Inventory
 from replicator.controllers.node_index import NodeIndex
 from replicator.controllers.probe_results import NO_RESULTS, ProbeResults
 from replicator.controllers.route_inputs import RouteInputs
 from replicator.controllers.service_view import ServiceView
 from replicator.routing.decide import route
-from replicator.routing.model import DataPath, Inputs, Output, Route, RouteOutcome, Summary
+from replicator.routing.model import (
+    DataPath,
+    Inputs,
+    Output,
+    Reachability,
+    Route,
+    RouteOutcome,
+    Summary,
+)
 
 STARTUP_SECONDS = 30.0
 """The longest wait for missing clusters before routes are served to discovery clients."""
@@ -34,8 +43,9 @@ On a busy node, a much longer step counts as a stall, after which the Lease fenc
 """
 _log = structlog.get_logger()
 
-Reroute = Callable[[Collection[ServiceKey], str, Priority | None], None]
+Reroute = Callable[[Collection[ServiceKey], str, Priority | None, Copies], None]
 """Takes services to write again, the cluster that caused it ("" for none) and a priority hint."""
+CopiesChanged = Callable[[Collection[ServiceKey], Copies], None]
 
 
 class Preview(NamedTuple):
@@ -63,8 +73,11 @@ class Router:
         self.summaries: dict[ServiceKey, dict[Output, Summary]] = {}
         """The latest route of every output that is written or was requested."""
         self.nodes = NodeIndex()
+        self.discards_probes: Callable[[], bool] = lambda: False
+        """Whether the prober is unable to find outages. An agent sets this."""
         self._subscribers: list[Callable[[Collection[ServiceKey]], None]] = []
-        self._request_subscribers: list[Callable[[Collection[ServiceKey]], None]] = []
+        self._copy_subscribers: list[CopiesChanged] = []
+        self._output_subscribers: list[Callable[[Collection[ServiceKey]], None]] = []
         self._due: dict[ServiceKey, float] = {}
         self._outdated: dict[ServiceKey, None] = {}
         self._overlaps: dict[ServiceKey, set[str]] = {}
@@ -125,8 +138,8 @@ class Router:
         complete = output in view.outputs or self.current
         if complete and (result.clusters or output in {Output.GLOBAL, Output.IMPORT}):
             summaries[output] = result.summary
-            for changed in self._request_subscribers if is_new and output in _PULLED else ():
-                changed((key,))
+            if is_new and output in _PULLED:
+                self.touch((key,), () if view.outputs else None, rerouted=False)
         if summaries:
             self.summaries[key] = summaries
         if summaries.keys() & _PULLED == {output}:
@@ -134,48 +147,54 @@ class Router:
         review_at = min(result.summary.review_at, view.names_review_at)
         if review_at < self._due.get(key, inf):
             self._due[key] = review_at
-        if view.overlaps:
-            self._overlaps.setdefault(key, set()).update(view.overlaps)
+        if new := view.overlaps.keys() - self._overlaps.get(key, ()):
+            self._overlaps.setdefault(key, set()).update(new)
+            self._announce_copies((key,), None)
         return result, warnings
 
-    def subscribe(
-        self, changed: Callable[[Collection[ServiceKey]], None], *, first_requests: bool = False
-    ) -> None:
-        """Call ``changed`` with services whose routes may have changed.
-
-        ``first_requests`` adds those that an xDS or discovery client requests for the first time.
-        """
+    def subscribe(self, changed: Callable[[Collection[ServiceKey]], None]) -> None:
+        """Call ``changed`` with services whose routes may have changed."""
         self._subscribers.append(changed)
-        if first_requests:
-            self._request_subscribers.append(changed)
 
-    def touch(self, keys: Collection[ServiceKey]) -> None:
-        """Announce that inputs of these services changed."""
-        known = self.summaries
+    def subscribe_to_outputs(self, changed: Callable[[Collection[ServiceKey]], None]) -> None:
+        """Also call ``changed`` after each write, and when a client first requests a service."""
+        self._subscribers.append(changed)
+        self._output_subscribers.append(changed)
+
+    def subscribe_to_copies(self, changed: CopiesChanged) -> None:
+        """Call ``changed`` with services, and the clusters whose endpoints may have changed."""
+        self._copy_subscribers.append(changed)
+
+    def touch(
+        self, keys: Collection[ServiceKey], copies: Copies = None, *, rerouted: bool = True
+    ) -> None:
+        """Announce that inputs of these services changed, or if not ``rerouted``, only slices."""
+        known = self.summaries if rerouted else {}
         pulled = (key for key in keys if key in known and known[key].keys() & _PULLED)
         self._outdated |= dict.fromkeys(sorted(pulled))
-        for key in keys:
-            if key not in known:
-                # A service without a route may never be read again, so drop what a query has left.
-                self.nodes.discard(key)
-                self.inventory.others.forget_deleted(key)
-        for changed in self._subscribers:
+        for changed in self._subscribers if rerouted else self._output_subscribers:
             changed(keys)
+        self._announce_copies(keys, copies)
+
+    def _announce_copies(self, keys: Collection[ServiceKey], copies: Copies) -> None:
+        for changed in self._copy_subscribers:
+            changed(keys, copies)
 
     def review(self) -> None:
         """Apply the changes that time causes; call several times a second."""
         inventory, now = self.inventory, self._clock.monotonic()
         self.review_clusters()
         due = set(inventory.withdrawals.review(now))
-        for key in [key for key, at in self._due.items() if at <= now]:
-            del self._due[key]
-            due.add(key)
         pods = inventory.source.pods().keys()
         for key in [key for key, addresses in self._overlaps.items() if not pods >= addresses]:
             del self._overlaps[key]
             due.add(key)
+        self._announce_copies(due, None)
+        for key in [key for key, at in self._due.items() if at <= now]:
+            del self._due[key]
+            due.add(key)
         if due:
-            self._reroute(due, "", None)
+            self._reroute(due, "", None, ())
         for _ in range(min(len(self._outdated), _REFRESHES)):
             del self._outdated[key := next(iter(self._outdated))]
             self.defects.attempt("routing", key, partial(self._refresh, key))
@@ -190,10 +209,13 @@ class Router:
         inventory, now = self.inventory, self._clock.monotonic()
         for cluster in inventory.review(now):
             _log.info("cluster_staleness_changed", cluster=cluster)
+            services = inventory.services_of(cluster)
+            # The cluster's export may start or cease to count for the ports of an import.
+            self._announce_copies(services, None)
             if cluster in (stale := inventory.staleness.silent_since):
-                self._reroute_urgently(inventory.services_of(cluster), cluster, stale)
+                self._reroute_urgently(services, cluster, stale)
             else:
-                self._reroute(inventory.services_of(cluster), cluster, None)
+                self._reroute(services, cluster, None, ())
         if not self.current and self.loaded:
             known = {*inventory.others.heard_at(), *inventory.written_clusters()}
             # Slices and the journal do not cover every service that a client may request.
@@ -216,6 +238,14 @@ class Router:
         """The latest probe results. A cluster that is left out is unverified."""
         return self.inputs.paths
 
+    def reported_path(self, cluster: str) -> DataPath | None:
+        """Return a cluster's probe results as far as operators can rely on them."""
+        path = self.paths.get(cluster)
+        if path is not None and path.state is Reachability.REACHABLE and self.discards_probes():
+            detail = "this agent keeps stalling, and discards failed probes"
+            return replace(path, state=Reachability.UNVERIFIED, since_ns=0, detail=detail)
+        return path
+
     def set_paths(self, paths: Mapping[str, DataPath]) -> None:
         """Replace all probe results and reroute the services that they affect."""
         before, former = self.paths, self.inputs.results
@@ -228,9 +258,9 @@ class Router:
                 if old.acts or new.acts:
                     self._reroute_urgently(affected, cluster)
                 else:
-                    self._reroute(affected, cluster, None)
+                    self._reroute(affected, cluster, None, ())
             if before.get(cluster, DataPath()).band != paths.get(cluster, DataPath()).band:
-                self._reroute(self.inputs.by_distance(), cluster, None)
+                self._reroute(self.inputs.by_distance(), cluster, None, ())
 
     def _reroute_urgently(
         self, services: set[ServiceKey], cluster: str, stale: Collection[str] = ()
@@ -242,10 +272,10 @@ class Router:
         """
         suspect = self.inventory.unreachable | {cluster, *stale}
         served = {key for key in services if self._is_served_outside(key, suspect)}
-        self._reroute(services - served, cluster, Priority.RESTORE)
+        self._reroute(services - served, cluster, Priority.RESTORE, ())
         using = {key for key in served if self._wants(key, cluster)}
-        self._reroute(using, cluster, Priority.REROUTE)
-        self._reroute(served - using, cluster, Priority.LIVE)
+        self._reroute(using, cluster, Priority.REROUTE, ())
+        self._reroute(served - using, cluster, Priority.LIVE, ())
 
     def _wants(self, key: ServiceKey, cluster: str) -> bool:
         """Whether a service sends traffic to a cluster, or would but for a fault."""
@@ -276,7 +306,7 @@ class Router:
         """Replace the distances that are used where probes have measured none."""
         if bands != self.inputs.link_bands:
             self.inputs.link_bands = bands
-            self._reroute(self.inputs.by_distance(), "", None)
+            self._reroute(self.inputs.by_distance(), "", None, ())
 
     @property
     def local_cluster(self) -> str:

@@ -12,6 +12,7 @@ from clusters.immutable import immutable
 from clusters.model import (
     Endpoint,
     Endpoints,
+    ExportedService,
     GlobalService,
     LocalService,
     Manifest,
@@ -84,6 +85,8 @@ class ServiceView:
     """When that record may change without any change to the service."""
     current: bool = True
     """Whether the initial sync is complete."""
+    exports: Mapping[str, ExportedService] | None = None
+    """The remote exports, once :meth:`Inventory.exports_of` has decoded them."""
 
     def may_change_import(self, exporter: str) -> bool:
         """Whether an exporter's state may change or delete the ServiceImport.
@@ -95,14 +98,20 @@ class ServiceView:
     def slices_of(self, output: Output) -> Sequence[OwnSlice]:
         """Return the slices that hold the last known state for an output."""
         if output in {Output.GLOBAL, Output.IMPORT}:
-            return [one for one in self.slices if one.joined == (output is Output.GLOBAL)]
+            joined = output is Output.GLOBAL
+            return [one for one in self.slices if one.joined == joined]
         if output is Output.SLICES or not self.outputs:
             return self.slices
         return self.slices_of(self.outputs[0])
 
-    def endpoints(self, output: Output) -> dict[str, Endpoints]:
-        """Return the endpoints that an output may use, by cluster, the local one included."""
+    def endpoints(self, output: Output, only: str | None = None) -> dict[str, Endpoints]:
+        """Return the endpoints that an output may use, by cluster, the local one included.
+
+        With ``only``, those of other clusters may be incomplete.
+        """
         found, slices = dict(self.remote), self.slices_of(output)
+        if only is not None:
+            slices = [one for one in slices if one.cluster == only]
         sources = {one.cluster for one in slices}
         withheld = self.unconfirmed if output in self.outputs else frozenset()
         for cluster in withheld | (self.unheard & sources):

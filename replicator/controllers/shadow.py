@@ -132,6 +132,11 @@ class Shadow:
         canary = self._canary
         return self.ended is None and canary is not None and canary.admits_service(key)
 
+    def confirm(self, key: ServiceKey, manifest: Manifest) -> bool:
+        """Confirm no write, so that every write to the canary is checked by another plan."""
+        del key, manifest
+        return False
+
     def owned(self, key: ServiceKey) -> Sequence[Manifest]:
         """Return a service's managed objects, or its planned objects if it is shadowed."""
         if not self.writes(key):

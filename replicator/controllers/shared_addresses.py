@@ -7,7 +7,6 @@ copy. Such a copy moves to an annotation, where a new agent can still recover it
 
 from __future__ import annotations
 
-from itertools import combinations
 from operator import attrgetter
 
 from clusters.model import Endpoint, Endpoints, Fallback, TurnedOff, omitted
@@ -23,7 +22,10 @@ def without_masking_copies(route: Route) -> dict[str, Endpoints]:
     if all(part.endpoints is part.published for part in parts.values()):
         return {}
     addresses = {name: set(map(_ADDRESS, part.endpoints)) for name, part in parts.items()}
-    shared = set[str]().union(*(one & other for one, other in combinations(addresses.values(), 2)))
+    seen, shared = set[str](), set[str]()
+    for own in addresses.values():
+        shared |= seen & own
+        seen |= own
     if not shared:
         return {}
     best: dict[_Socket, int] = {}

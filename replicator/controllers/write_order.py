@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from enum import Enum, auto
 
 from clusters.model import ChangeOp, Manifest, Priority, SliceChange
@@ -25,6 +25,10 @@ class _Effect(Enum):
     """The effect of a slice write on the traffic."""
 
     TURNS_ON = auto()
+    REPLACES_PODS = auto()
+    """Turns endpoints on, but adds no capacity, in a slice that keeps serving without the write."""
+    MOVES_WITHIN = auto()
+    """Both turns endpoints on and moves traffic off others, as for a new pod and a dead zone."""
     MOVES_OFF = auto()
     """Takes endpoints that are in use away from a cluster or a part of it that is set aside."""
     ADDS_FALLBACK = auto()
@@ -32,13 +36,20 @@ class _Effect(Enum):
 
 
 def ordered(
-    changes: Sequence[SliceChange], route: Route, slices: Sequence[OwnSlice], *, writes_local: bool
+    changes: Sequence[SliceChange],
+    route: Route,
+    slices: Sequence[OwnSlice],
+    *,
+    writes_local: bool,
+    impaired: Collection[str] = (),
 ) -> list[SliceChange]:
     """Put the writes that turn endpoints on before all other slice writes, and set priorities.
 
     ``slices`` are the output's existing slices. ``writes_local`` is false if Kubernetes supplies
     the local endpoints. Writes of other kinds keep their places. A new fallback is written before
     the old one is removed; neither write is urgent while clients have a ready endpoint.
+    A failover does not wait for the rollouts of other clusters, of which there may be many.
+    The ``impaired`` clusters have a dead zone, whose former pods an outdated slice may still list.
     """
     if not slices or not changes:
         return list(changes)
@@ -47,12 +58,19 @@ def ordered(
     by_effect: dict[_Effect, list[SliceChange]] = {effect: [] for effect in _Effect}
     for change in changes:
         if change.kind == "EndpointSlice":
-            effect = _effect(change, existing.get(change.name, {}), route, served=served)
+            source = _source(change)
+            avoided = source in impaired or _is_set_aside(route, source)
+            effect = _effect(change, existing.get(change.name, {}), served=served, avoided=avoided)
             by_effect[effect].append(change)
     gains, moves = by_effect[_Effect.TURNS_ON], by_effect[_Effect.MOVES_OFF]
+    within, replacements = by_effect[_Effect.MOVES_WITHIN], by_effect[_Effect.REPLACES_PODS]
+    gains += within
+    if not served or not (moves or within):
+        gains, replacements = gains + replacements, []
     if len(gains) > 1:
         gains.sort(key=lambda change: spread(route.key, _source(change)))
     rest = [change.with_priority(Priority.REROUTE) for change in reversed(moves)]
+    rest += replacements
     if served:
         rest += by_effect[_Effect.ADDS_FALLBACK]
     else:
@@ -60,7 +78,7 @@ def ordered(
     rest += by_effect[_Effect.OTHER]
     # A slice may be the last record of its endpoints, so its replacement is created first.
     rest.sort(key=lambda change: change.op is ChangeOp.DELETE)
-    if moves:
+    if moves or within:
         gains = [change.with_priority(Priority.REROUTE) for change in gains]
     if gains and not served:
         gains[0] = gains[0].with_priority(Priority.RESTORE)
@@ -68,14 +86,18 @@ def ordered(
     return [next(in_order) if one.kind == "EndpointSlice" else one for one in changes]
 
 
-def _effect(change: SliceChange, old: Manifest, route: Route, *, served: bool) -> _Effect:
+def _effect(change: SliceChange, old: Manifest, *, served: bool, avoided: bool) -> _Effect:
+    """``avoided`` says that the slice's cluster, or a part of it, is set aside."""
     new = {} if change.op is ChangeOp.DELETE else change.manifest
     before, after = ready_addresses(old), ready_addresses(new)
     if after - before:
-        return _Effect.TURNS_ON
+        if before - after and avoided:
+            return _Effect.MOVES_WITHIN
+        is_rollout = len(after) <= len(before) and not before.isdisjoint(after)
+        return _Effect.REPLACES_PODS if is_rollout else _Effect.TURNS_ON
     if not served:  # kube-proxy is using the fallback
         before, after = serving_addresses(old), serving_addresses(new)
-    if before - after and _is_set_aside(route, _source(change)):
+    if before - after and avoided:
         return _Effect.MOVES_OFF
     adds = serving_addresses(new) - serving_addresses(old)
     return _Effect.ADDS_FALLBACK if adds else _Effect.OTHER

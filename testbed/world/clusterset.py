@@ -7,7 +7,7 @@ The others cost little: unless they relay, they link only to the clusters with c
 from __future__ import annotations
 
 import asyncio
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from contextlib import nullcontext
 from dataclasses import dataclass
@@ -20,7 +20,8 @@ from typing import Any, TypeVar
 
 import orjson
 
-from clusters.model import Manifest
+from clusters.model import Manifest, ServiceKey
+from clusters.names import derived_name
 from replicator.agent.leader_takeover import Lifecycle
 from replicator.agent.surroundings import Surroundings
 from replicator.config import parse_config
@@ -74,6 +75,9 @@ class Clusterset(AgentHarness):
         self.stores = {name: self._new_store(name) for name in self.names}
         self._apis = {n: ApiServer(store, self.clock, self.rng) for n, store in self.stores.items()}
         self._proxies = {name: KubeProxy(self.stores[name]) for name in layout.clients}
+        self._proxied: dict[str, str] = {}
+        self.probes = Counter[str]()
+        """The number of probes that each address has got."""
         self._leases, self._candidates = defaultdict(MemoryLease), {}
         self._pod_at, self._serials = {}, defaultdict(count)
 
@@ -156,6 +160,7 @@ class Clusterset(AgentHarness):
     async def _probe(
         self, source: str, address: str, port: int, seconds: float
     ) -> tuple[Result, float]:
+        self.probes[address] += 1
         cluster = self._pod_at[address].cluster
         answers = self.reaches(source, address) and cluster not in self.unprobed
         delay = self.round_trip(source, cluster) if answers else inf
@@ -179,17 +184,31 @@ class Clusterset(AgentHarness):
         self, service: str, pods: Mapping[str, int], annotations: Mapping[str, str] | None = None
     ) -> None:
         """Create a global Service wherever it has pods or clients, with that many pods."""
-        notes = {"global": "true", **(annotations or {})}
+        for cluster in dict.fromkeys([*pods, *self.layout.clients]):
+            self.declare(cluster, service, {"global": "true", **(annotations or {})})
+            self.scale(cluster, service, pods.get(cluster, 0))
+
+    def export_service(self, service: str, pods: Mapping[str, int]) -> None:
+        """Create a Service and its ServiceExport wherever it has pods. Clients use the import."""
+        self._proxied[service] = derived_name(ServiceKey(NAMESPACE, service))
+        for cluster, replicas in pods.items():
+            metadata = {"namespace": NAMESPACE, "name": service}
+            self.declare(cluster, service, {})
+            self.stores[cluster].put({"kind": "ServiceExport", "metadata": metadata})
+            self.scale(cluster, service, replicas)
+
+    def declare(
+        self, cluster: str, service: str, annotations: Mapping[str, str], port: int = 80
+    ) -> None:
+        """Apply a Service. The annotations are given without their prefix."""
         metadata = {
             "namespace": NAMESPACE,
             "name": service,
-            "annotations": {f"replicator.dev/{key}": value for key, value in notes.items()},
+            "annotations": {f"replicator.dev/{key}": value for key, value in annotations.items()},
         }
-        ports = [{"name": MAIN_PORT, "port": 80, "targetPort": _PORT}]
+        ports = [{"name": MAIN_PORT, "port": port, "targetPort": _PORT}]
         spec: Manifest = {"selector": {"app": service}, "ports": ports}
-        for cluster in dict.fromkeys([*pods, *self.layout.clients]):
-            self.stores[cluster].put({"kind": "Service", "metadata": metadata, "spec": spec})
-            self.scale(cluster, service, pods.get(cluster, 0))
+        self.stores[cluster].put({"kind": "Service", "metadata": metadata, "spec": spec})
 
     def scale(self, cluster: str, service: str, replicas: int) -> None:
         pods, store = self.pods[cluster, service], self.stores[cluster]
@@ -230,7 +249,8 @@ class Clusterset(AgentHarness):
 
     def used(self, service: str, at: str = HOME) -> set[str]:
         """Return the addresses to which kube-proxy sends new connections."""
-        return {address for address, _ in self._proxies[at].backends(service, "IPv4")}
+        backends = self._proxies[at].backends(self._proxied.get(service, service), "IPv4")
+        return {address for address, _ in backends}
 
     def goes_to(self, service: str, at: str = HOME) -> set[str]:
         return {self._pod_at[address].cluster for address in self.used(service, at)}

@@ -16,7 +16,7 @@ class MeteredLoop(SocketFreeLoop):
     def __init__(self, agent: str) -> None:
         super().__init__()
         self.meter: Callable[[], float] = time.thread_time
-        """Returns the work of this thread so far. A count instead of a time makes runs repeatable."""
+        """Returns the work so far. A count instead of a time makes runs repeatable."""
         self.spent = 0.0
         self.seconds_per_unit = 0.0
         """The time that a unit of work takes. With CPU seconds, 4 imitates a quarter of a core."""
@@ -27,6 +27,10 @@ class MeteredLoop(SocketFreeLoop):
         if self.seconds_per_unit:
             self._charge()
         return self._now
+
+    def stall(self, seconds: float) -> None:
+        """Let time pass while nothing runs."""
+        self._now += seconds
 
     def _charge(self) -> None:
         if self._reading is not None:

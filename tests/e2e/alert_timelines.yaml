@@ -118,6 +118,22 @@ tests:
               command: replicator doctor
       - {eval_time: 3m, alertname: ReplicatorProbesNotSent, exp_alerts: []}
 
+  - name: a leader that keeps stalling alerts after a minute
+    interval: 1m
+    input_series:
+      - series: replicator_probes_discarded{instance="a"}
+        values: 0 1 1 0
+    alert_rule_test:
+      - {eval_time: 1m, alertname: ReplicatorProbesDiscarded, exp_alerts: []}
+      - eval_time: 2m
+        alertname: ReplicatorProbesDiscarded
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: Agent a keeps stalling and discards failed probes; traffic may not leave dead pods.
+              command: replicator doctor
+      - {eval_time: 3m, alertname: ReplicatorProbesDiscarded, exp_alerts: []}
+
   - name: a checkpoint alerts only while it keeps failing
     interval: 1m
     input_series:

@@ -29,3 +29,19 @@ def measure_work():
         sys.setprofile(former)
         work.peak_bytes = tracemalloc.get_traced_memory()[1]
         tracemalloc.stop()
+
+
+@contextmanager
+def counting_calls():
+    """Yield a function that returns the number of Python calls in the block so far."""
+    calls, former = 0, sys.getprofile()
+
+    def count(_frame, event, _argument):
+        nonlocal calls
+        calls += event == "call"
+
+    sys.setprofile(count)
+    try:
+        yield lambda: calls
+    finally:
+        sys.setprofile(former)

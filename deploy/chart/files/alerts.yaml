@@ -45,6 +45,13 @@ groups:
         annotations:
           summary: Agent {{ $labels.instance }} misses pods that its standby reaches; clients on its node may be failing.
           command: replicator doctor
+      - alert: ReplicatorProbesDiscarded
+        expr: replicator_probes_discarded == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: Agent {{ $labels.instance }} keeps stalling and discards failed probes; traffic may not leave dead pods.
+          command: replicator doctor
       - alert: ReplicatorProbesNotSent
         expr: replicator_probes_not_sent == 1
         for: 1m

@@ -65,7 +65,7 @@ class DrainViews:
         local = what.cluster == self.imports.inventory.settings.cluster
         if local and what.scenario == OUTAGE:
             keys = []  # the clients go down with their cluster
-        path = router.paths.get(what.cluster)
+        path = router.reported_path(what.cluster)
         return {
             "items": [row for key in keys for row in self._prediction(what, key)],
             "next": str(keys[-1]) if len(keys) == PAGE else None,

@@ -174,7 +174,7 @@ class RoutingReport:
 
     def path(self, cluster: str) -> DataPath:
         """Return the probe verdict on a remote cluster."""
-        path = self.planner.router.paths.get(cluster, _NOT_PROBED)
+        path = self.planner.router.reported_path(cluster) or _NOT_PROBED
         return _NOT_PROBED if path == DataPath() else path
 
     def current_path(self, cluster: str) -> DataPath:
