@@ -6,6 +6,7 @@
 delay       replication latency, CPU and bytes, compared with etcd and Serf
 sustained   sustained throughput, compared with etcd
 regions     CPU use with 2 to 20 clusters
+clustersets failover, CPU and memory with 3, 12 and 30 busy clusters (needs nft)
 scale       an empty agent joins ten clusters with up to 1,000,000 endpoints
 xds         latency of an endpoint change to 200 xDS streams
 kubernetes  latency, CPU and memory between two real API servers
@@ -43,9 +44,10 @@ from bench import (
     sustained,
     xds,
 )
+from bench.clustersets import runs as clustersets
 from bench.network import namespaces
 from bench.results import RECORDED, Results
-from bench.targets import REGION_COUNTS, SCALE_SIZES, SLICE_SIZES
+from bench.targets import CLUSTER_COUNTS, REGION_COUNTS, SCALE_SIZES, SLICE_SIZES
 
 _SEED = 1
 
@@ -68,6 +70,7 @@ _ROWS: dict[str, Callable[[Run], dict[str, Any]]] = {
     "delay": _delay,
     "sustained": lambda _: asyncio.run(sustained.measure(20.0, _SEED)),
     "regions": lambda _: asyncio.run(regions.measure(REGION_COUNTS, 30.0)),
+    "clustersets": lambda run: clustersets.measure(CLUSTER_COUNTS[: 1 if run.quick else None]),
     "scale": lambda run: scale.measure(SCALE_SIZES[: 2 if run.quick else None]),
     "xds": lambda _: asyncio.run(xds.measure(200, 200)),
     "kubernetes": lambda _: kubernetes.measure(_SEED),

@@ -21,7 +21,7 @@ from uuid import UUID
 
 import yaml
 
-from bench import kube_agent
+from bench import kube_agent, machine
 from bench.kube_pair import SOURCE, TARGET, Pair, use_service_account
 from bench.kubernetes import concurrently, numbered_endpoints
 from testbed import objects
@@ -197,10 +197,8 @@ async def _measure(
 def measure(services: int = 3000, rounds: int = 3) -> dict[str, Any]:
     """Measure ``rounds`` times with unshared ``services``, and once without and with a filter."""
     checkouts = {"large": ROOT}
-    if baseline := os.environ.get("REPLICATOR_BENCH_BASELINE"):
-        checkouts["baseline"] = Path(baseline).resolve()
-        if not (checkouts["baseline"] / "replicator").is_dir():
-            raise FileNotFoundError(f"set REPLICATOR_BENCH_BASELINE to a checkout, not {baseline}")
+    if baseline := machine.baseline():
+        checkouts["baseline"] = baseline
     with tempfile.TemporaryDirectory(prefix="replicator-bench-") as folder:
         kept = os.environ.get("REPLICATOR_BENCH_LOGS")
         return asyncio.run(_measure(Path(kept or folder), checkouts, services, rounds))

@@ -108,3 +108,12 @@ def describe() -> dict[str, Any]:
             **{name: version(name) for name in _LIBRARIES},
         },
     }
+
+
+def baseline() -> Path | None:
+    """Return the checkout of another release that ``REPLICATOR_BENCH_BASELINE`` names."""
+    if not (given := os.environ.get("REPLICATOR_BENCH_BASELINE")):
+        return None
+    if not Path(given, "replicator").is_dir():
+        raise FileNotFoundError(f"set REPLICATOR_BENCH_BASELINE to a checkout, not {given}")
+    return Path(given).resolve()

@@ -25,6 +25,8 @@ def _repetitions(figure: Figure, run: Run) -> tuple[int, Sequence[float]]:
             return len(singles), [one[key] for one in singles if one.get(key) is not None]
         case ["unshared", size, key]:
             return len(run[size]["runs"]), [one[key] for one in run[size]["runs"]]
+        case ["clustersets", size, "model", "change_ms"]:
+            return 1, run[size]["model"]["windows"]
         case ["nodeports", "publishing", key]:
             singles = run["publishing"]["ratios"]
             return len(singles), singles if key == "ratio" else ()

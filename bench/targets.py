@@ -25,6 +25,7 @@ class Figure:
 
 
 REGION_COUNTS = (2, 5, 10, 20)
+CLUSTER_COUNTS = (3, 12, 30)
 WRITE_RUNS = {1000: 5, 2000: 3}
 """Runs per number of services in the ``writes`` part."""
 SCALE_SIZES = (0, 10_000, 100_000, 1_000_000)
@@ -64,6 +65,22 @@ def _unshared(size: str, column: str) -> Iterator[Figure]:
         ("peak_mebibytes", "Peak memory", "MiB"),
     ):
         yield Figure(f"unshared.{size}.{key}", label, unit, column=column)
+
+
+def _clusterset(size: object, column: str) -> Iterator[Figure]:
+    for key, label, unit in (
+        ("model.slices", "Written EndpointSlices", ""),
+        ("model.start_cpu_seconds", "First start", "s of CPU"),
+        ("model.idle_percent", "Idle", "% of a core"),
+        ("model.busy_percent", "At 30 changes a second", "% of a core"),
+        ("model.change_ms", "One changed pod", "ms of CPU"),
+        ("model.full_core_seconds", "Dark region, on a full core", "s"),
+        ("model.quarter_core_seconds", "Dark region, on a quarter core", "s"),
+        ("processes.full_core_seconds", "Real processes: dark region, on a full core", "s"),
+        ("processes.quarter_core_seconds", "Real processes: dark region, on a quarter core", "s"),
+        ("processes.peak_mebibytes", "Real processes: peak memory", "MiB"),
+    ):
+        yield Figure(f"clustersets.{size}.{key}", label, unit, column=column)
 
 
 FIGURES = (
@@ -135,6 +152,12 @@ FIGURES = (
     Figure("nodeports.changed_pod.cpu_ms.500", "One changed pod of 500: exporter CPU", "ms"),
     Figure("nodeports.changed_pod.cpu_ms.5000", "One changed pod of 5,000: exporter CPU", "ms"),
     Figure("nodeports.changed_pod.ratio", "One pod of 5,000 relative to one of 500", "x", 1),
+    *(one for size in CLUSTER_COUNTS for one in _clusterset(size, f"{size} clusters")),
+    *(
+        one
+        for n in CLUSTER_COUNTS
+        for one in _clusterset(f"baseline_{n}", f"Baseline, {n} clusters")
+    ),
     *_unshared("small", "No unshared Services"),
     *_unshared("large", "30,000 unshared endpoints"),
     *_unshared("filtered", "With the namespace filter"),

@@ -36,10 +36,10 @@ _SETTLE_SECONDS = 30
 _READY_SECONDS = 120
 _ROOT = Path(__file__).parents[2]
 _NETWORK = 'ip link set lo up && ip route add local 10.0.0.0/8 dev lo && exec "$@"'
-_ISOLATED = "unshare", "--net", "--map-root-user", "sh", "-c", _NETWORK, "sh"
+ISOLATED = "unshare", "--net", "--map-root-user", "sh", "-c", _NETWORK, "sh"
 
 
-def _nft(command: str) -> bytes:
+def nft(command: str) -> bytes:
     return subprocess.check_output(["nft", "--json", command])  # noqa: S603, S607 - fixed commands
 
 
@@ -47,16 +47,16 @@ def _count_probes(port: int) -> None:
     """Count the SYNs to a port from now on, because the listener does not see probes."""
     rule = f"tcp dport {port} tcp flags == syn counter name probes"
     chain = f"chain in {{ type filter hook input priority 0; {rule}; }}"
-    _nft(f"table ip port{port} {{ counter probes {{}}; {chain}; }}")
+    nft(f"table ip port{port} {{ counter probes {{}}; {chain}; }}")
 
 
 def _probes(port: int) -> int:
-    listed = json.loads(_nft(f"list counter ip port{port} probes"))
+    listed = json.loads(nft(f"list counter ip port{port} probes"))
     return int(listed["nftables"][-1]["counter"]["packets"])
 
 
 @contextmanager
-def _listening() -> Iterator[int]:
+def listening() -> Iterator[int]:
     """Accept connections to any local address, and yield the port."""
     with socket.socket() as test:
         test.bind(("10.255.255.254", 0))  # Outside the namespace, fail before any probe is sent.
@@ -138,7 +138,7 @@ class _Agents(World):
 
 @asynccontextmanager
 async def _running(fleet: Fleet) -> AsyncIterator[tuple[_Agents, int]]:
-    with tempfile.TemporaryDirectory() as folder, _listening() as port:
+    with tempfile.TemporaryDirectory() as folder, listening() as port:
         agents = _Agents(Path(folder), fleet, port)
         try:
             await agents.start(datetime.now(UTC))
@@ -168,7 +168,7 @@ async def _measure(size: str) -> dict[str, Any]:
 
 def measure(size: str) -> dict[str, Any]:
     """Run a fleet in a network namespace, and return its figures."""
-    command = [*_ISOLATED, sys.executable, "-m", __name__, size]
+    command = [*ISOLATED, sys.executable, "-m", __name__, size]
     done = subprocess.run(command, cwd=_ROOT, stdout=subprocess.PIPE, check=False)  # noqa: S603 - a fixed script
     if done.returncode:
         raise OSError("see the error above; this scenario needs iproute2, nft and user namespaces")

@@ -1,0 +1,38 @@
+"""Runs each size in processes of its own, in turn with the baseline release if there is one."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+import tempfile
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+from bench import machine
+from bench.fleet.sockets import ISOLATED
+from testbed.agent_programs import ROOT
+
+
+def _run(module: str, clusters: int, checkout: Path) -> dict[str, Any]:
+    """Run a module of this checkout's benchmark with the product of ``checkout``."""
+    command = [*ISOLATED, sys.executable, "-P", "-m", f"{__package__}.{module}", str(clusters)]
+    with tempfile.TemporaryDirectory() as product:
+        for package in ("clusters", "crdt", "replicator"):
+            Path(product, package).symlink_to(checkout / package)
+        environ = os.environ | {"PYTHONPATH": f"{product}{os.pathsep}{ROOT}"}
+        return json.loads(subprocess.check_output(command, env=environ))  # noqa: S603 - a fixed script
+
+
+def measure(sizes: Sequence[int]) -> dict[str, Any]:
+    """Return the figures by size. The baseline runs only in the model, at the outer sizes."""
+    figures: dict[str, Any] = {}
+    baseline = machine.baseline()
+    for size in sizes:
+        figures[str(size)] = {"model": _run("model", size, ROOT)}
+        if baseline is not None and size in {sizes[0], sizes[-1]}:
+            figures[f"baseline_{size}"] = {"model": _run("model", size, baseline)}
+        figures[str(size)]["processes"] = _run("processes", size, ROOT)
+    return figures
