@@ -43,7 +43,7 @@ On a busy node, a much longer step counts as a stall, after which the Lease fenc
 """
 _log = structlog.get_logger()
 
-Reroute = Callable[[Collection[ServiceKey], str, Priority | None, Copies], None]
+Reroute = Callable[[Collection[ServiceKey], str, Priority | None], None]
 """Takes services to write again, the cluster that caused it ("" for none) and a priority hint."""
 CopiesChanged = Callable[[Collection[ServiceKey], Copies], None]
 
@@ -169,9 +169,9 @@ class Router:
         self, keys: Collection[ServiceKey], copies: Copies = None, *, rerouted: bool = True
     ) -> None:
         """Announce that inputs of these services changed, or if not ``rerouted``, only slices."""
-        known = self.summaries if rerouted else {}
+        known = self.summaries
         pulled = (key for key in keys if key in known and known[key].keys() & _PULLED)
-        self._outdated |= dict.fromkeys(sorted(pulled))
+        self._outdated |= dict.fromkeys(sorted(pulled) if rerouted else ())
         for changed in self._subscribers if rerouted else self._output_subscribers:
             changed(keys)
         self._announce_copies(keys, copies)
@@ -194,7 +194,7 @@ class Router:
             del self._due[key]
             due.add(key)
         if due:
-            self._reroute(due, "", None, ())
+            self._reroute(due, "", None)
         for _ in range(min(len(self._outdated), _REFRESHES)):
             del self._outdated[key := next(iter(self._outdated))]
             self.defects.attempt("routing", key, partial(self._refresh, key))
@@ -215,7 +215,7 @@ class Router:
             if cluster in (stale := inventory.staleness.silent_since):
                 self._reroute_urgently(services, cluster, stale)
             else:
-                self._reroute(services, cluster, None, ())
+                self._reroute(services, cluster, None)
         if not self.current and self.loaded:
             known = {*inventory.others.heard_at(), *inventory.written_clusters()}
             # Slices and the journal do not cover every service that a client may request.
@@ -258,9 +258,9 @@ class Router:
                 if old.acts or new.acts:
                     self._reroute_urgently(affected, cluster)
                 else:
-                    self._reroute(affected, cluster, None, ())
+                    self._reroute(affected, cluster, None)
             if before.get(cluster, DataPath()).band != paths.get(cluster, DataPath()).band:
-                self._reroute(self.inputs.by_distance(), cluster, None, ())
+                self._reroute(self.inputs.by_distance(), cluster, None)
 
     def _reroute_urgently(
         self, services: set[ServiceKey], cluster: str, stale: Collection[str] = ()
@@ -272,10 +272,10 @@ class Router:
         """
         suspect = self.inventory.unreachable | {cluster, *stale}
         served = {key for key in services if self._is_served_outside(key, suspect)}
-        self._reroute(services - served, cluster, Priority.RESTORE, ())
+        self._reroute(services - served, cluster, Priority.RESTORE)
         using = {key for key in served if self._wants(key, cluster)}
-        self._reroute(using, cluster, Priority.REROUTE, ())
-        self._reroute(served - using, cluster, Priority.LIVE, ())
+        self._reroute(using, cluster, Priority.REROUTE)
+        self._reroute(served - using, cluster, Priority.LIVE)
 
     def _wants(self, key: ServiceKey, cluster: str) -> bool:
         """Whether a service sends traffic to a cluster, or would but for a fault."""
@@ -306,7 +306,7 @@ class Router:
         """Replace the distances that are used where probes have measured none."""
         if bands != self.inputs.link_bands:
             self.inputs.link_bands = bands
-            self._reroute(self.inputs.by_distance(), "", None, ())
+            self._reroute(self.inputs.by_distance(), "", None)
 
     @property
     def local_cluster(self) -> str:

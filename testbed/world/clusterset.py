@@ -66,7 +66,7 @@ class Clusterset(AgentHarness):
         }
         self.round_trip: Callable[[str, str], float] = _round_trip
         self.dark: set[object] = set()
-        """The clusters, pairs of a cluster and a zone, and pods that drop all packets."""
+        """The clusters, and pairs of a cluster and its zone or node, that drop all packets."""
         self.unrouted: set[tuple[str, str]] = set()
         """Pairs of a cluster, and another whose pods it cannot reach."""
         self.unprobed: set[str] = set()
@@ -155,7 +155,7 @@ class Clusterset(AgentHarness):
         pod = self._pod_at.get(address)
         if pod is None or (source, pod.cluster) in self.unrouted:
             return False
-        return self.dark.isdisjoint((pod, pod.cluster, (pod.cluster, pod.zone)))
+        return self.dark.isdisjoint((pod.cluster, (pod.cluster, pod.zone), (pod.cluster, pod.node)))
 
     async def _probe(
         self, source: str, address: str, port: int, seconds: float

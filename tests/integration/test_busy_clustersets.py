@@ -117,6 +117,17 @@ async def test_slice_that_is_edited_after_a_routine_write_is_repaired(world):
     assert world.used("web") == addresses(world, *world.names)
 
 
+@on_clusters(2)
+async def test_unprobed_service_leaves_a_dead_node_after_a_routine_write(world):
+    for service in ("api", "pay", "web"):
+        world.deploy(service, {"c1": 6}, {"probe": str(service != "web").lower()})
+    await world.begin()
+    world.replace_pod("c1", "web")
+    await world.clock.sleep(1)
+    world.dark.add(("c1", "b2"))
+    assert await world.failover_seconds(["web"]) < 10
+
+
 @pytest.mark.parametrize("place", ["region", pytest.param("zone", marks=pytest.mark.slow)])
 @pytest.mark.parametrize(
     "policy",
