@@ -54,6 +54,7 @@ nav:
       - guides/networks.md
       - guides/certificates.md
       - guides/add-remove-cluster.md
+      - guides/hubs-and-edge-sites.md
       - guides/migrate.md
       - guides/inspect-state.md
       - guides/directory-mode.md

@@ -265,7 +265,7 @@ class ImportPipeline:
             self.router.touch(unreadable)
         if self.inventory.staleness.unconfirmed or not self.router.current:
             self.router.review_clusters()
-        self.planner.reroute(services, origin, Priority.BULK if bulk else None, (origin,))
+        self.planner.reroute(services, origin, Priority.BULK if bulk else None)
 
     def write_all(self) -> None:
         """Reroute every service that has remote state or managed objects."""
@@ -284,6 +284,7 @@ class ImportPipeline:
             self.defects.step("judging the canary", self._judge_canary)
         self.inventory.staleness.silence.note_running(now)
         self.inventory.staleness.suspend(self._others.sharing_a_fault(now), now)
+        self.inventory.staleness.acquaintance.add(self._others.linked())
         self.planner.review()
         self.defects.step("logging failovers", self._failovers.review)
         if self.companions is not None:

@@ -16,8 +16,16 @@ from replicator.controllers.router import Router
 from replicator.errors import ProtocolError
 from replicator.origins.decisions import DRAIN, Decision, Subject, Table, counting, holding
 from replicator.probing.prober import Prober
+from replicator.probing.saved_state import UNANSWERED
 from replicator.replication.decisions import Decisions
 from replicator.replication.identities import Pin
+
+
+def _heard_by(checkpoint: Checkpoint) -> frozenset[str]:
+    """Without a record, every known cluster counts as heard, so an upgrade moves no traffic."""
+    if checkpoint.heard is not None:
+        return checkpoint.heard
+    return frozenset({*checkpoint.pins, *checkpoint.link_bands, *checkpoint.stale_since})
 
 
 @dataclass(slots=True)
@@ -64,6 +72,8 @@ class AgentState:
             link_bands=self.router.inputs.link_bands,
             pins=self.pins(),
             annotations=self.annotations.saved(),
+            unanswered=frozenset(n for n, path in self.prober.paths.items() if path.unanswered),
+            heard=self.router.inventory.staleness.acquaintance.heard,
         )
 
     def merge(self, checkpoint: Checkpoint, *, health: bool) -> None:
@@ -82,15 +92,19 @@ class AgentState:
         if health:
             self.restore_pins(checkpoint.pins)
             self.annotations.restore(checkpoint.annotations)
+            self.router.inventory.staleness.acquaintance.add(_heard_by(checkpoint))
             self._restore_paths(checkpoint)
             self.router.set_link_bands({**checkpoint.link_bands, **self.router.inputs.link_bands})
             if checkpoint.stale_since:
                 self.router.restore_stale({**checkpoint.stale_since, **self.router.stale_since()})
 
     def _restore_paths(self, checkpoint: Checkpoint) -> None:
+        unanswered = dict.fromkeys(sorted(checkpoint.unanswered), UNANSWERED)
         self.router.defects.salvage(
             "restoring probe results",
-            lambda left_out: self.prober.restore(checkpoint.without(left_out).paths),
+            lambda left_out: self.prober.restore(
+                {**unanswered, **checkpoint.without(left_out).paths}
+            ),
             checkpoint.services,
             partial(self._restore_paths, checkpoint),
         )

@@ -226,6 +226,7 @@ class Inventory:
             name: None for name in remembered if not self.others.dropped(name)
         }
         heard_at.update(self.others.heard_at())
+        self.staleness.acquaintance.note(heard_at, self.others.dropped)
         policies = self.stale_policies()
         changed = self.staleness.review(heard_at, now, policies, current=self.others.current)
         if self.others.current:

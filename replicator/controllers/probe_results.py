@@ -33,6 +33,7 @@ class ProbeResults:
             loss_percent=loss.highest if lossy else 0,
             responsive=path.cause is Cause.REFUSED or path.recovering,
             doubted=path.cause is Cause.NO_ANSWER,
+            unanswered=path.unanswered,
         )
         """The condition of a service that has no verdict of its own."""
 

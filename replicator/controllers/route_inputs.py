@@ -214,6 +214,8 @@ class RouteInputs:
         addresses = found.unreachable_addresses
         if found.unreachable_nodes and base.weight == FULL_WEIGHT:
             addresses |= _off_on_unknown_nodes(view, output, name)
+        if found.unanswered and not base.stale and name in self._inventory.staleness.strangers:
+            base = replace(base, stale=True, withdraw=False)
         return replace(
             base,
             unreachable=found.unreachable,
@@ -228,6 +230,7 @@ class RouteInputs:
             unchecked=found.unchecked,
             responsive=found.responsive,
             doubted=found.doubted,
+            unanswered=found.unanswered,
             always_listed=listed,
         )
 

@@ -89,6 +89,8 @@ def entries_of(reports: Reports, found: Mapping[Finding, list[str]], now_ns: int
         findings = [seen.finding for seen in one.members]
         status = max(finding.exit_status for finding in findings)
         scope, clusters = _place(one)
+        # Blocked probes are only a warning, but the services that depend on the path may fail.
+        has_impact = (status and not one.traces) or (one.kind is Kind.BLOCKED and impact)
         entry = Entry(
             code=one.evidence[0].code,
             scope=scope,
@@ -98,7 +100,7 @@ def entries_of(reports: Reports, found: Mapping[Finding, list[str]], now_ns: int
             message=words.message,
             since=_since(one, now_ns),
             details=list(words.details),
-            impact=_impact_text(one, impact, groups) if status and not one.traces else "",
+            impact=_impact_text(one, impact, groups) if has_impact else "",
             services={
                 h.name.lower(): impact[h].services.size if h in impact else 0 for h in _HARMS
             },

@@ -181,14 +181,18 @@ def _of_blocked_path(path: PathRow) -> Finding:
     if path.get("refused"):
         cure = f"{refusal_cure(f'in {name}')} ({NODE_PORT_HINT})"
     cure += f"; if only the agent is blocked, allow it or list {name} in probes.exclude"
+    facts = Facts(name)
+    if (served := Sample.of(path.get("serves"))).size:
+        facts = Facts(name, harm=Harm.AT_RISK, services=served)
     if at_risk and at_risk["count"]:
         message = f"{named(at_risk)}: clients depend on {name}, but none of its endpoints has "
         message += "accepted a probe, so requests may be failing"
-        facts = Facts(name, harm=Harm.AT_RISK, services=Sample.of(at_risk))
         return Symptom("traffic_to_unverified_cluster", message, cure, key=message, facts=facts)
     message = f"automatic failover is off for {name}: {path['detail']}"
+    if served.size:
+        message += f"; it gets traffic of {named(path['serves'])}, which may be failing"
     cure += "; until a probe succeeds, an outage there moves no traffic"
-    return Symptom("path_unverified", message, cure, facts=Facts(name))
+    return Symptom("path_unverified", message, cure, key=name, facts=facts)
 
 
 def _of_unreachable_path(path: PathRow) -> Finding:

@@ -14,7 +14,7 @@ from replicator.probing.groups import Group, Place, Service, ServicePort
 from replicator.probing.levels import NODE, PORT
 from replicator.probing.recovery import Status
 from replicator.probing.table import Table
-from replicator.routing.model import DataPath, Reachability, Verdict, VerdictScope
+from replicator.routing.model import DETAILS, Cause, DataPath, Reachability, Verdict, VerdictScope
 
 ACCEPTED = Verdict(Reachability.REACHABLE)
 """The saved verdict of a scope that has accepted a probe and has had no outage."""
@@ -62,6 +62,12 @@ class PathState:
             anchors=tuple(one for one in self.anchors if one.service not in services),
             verdicts={s: one for s, one in self.verdicts.items() if s.service not in services},
         )
+
+
+UNANSWERED = PathState(
+    DataPath(detail=DETAILS[Cause.NO_ANSWER], cause=Cause.NO_ANSWER, unanswered=True)
+)
+"""The state of a cluster that a previous leader has probed in vain."""
 
 
 def capture(table: Table, path: DataPath) -> PathState:

@@ -180,6 +180,8 @@ class DataPath:
     """The services whose working pods time out, or did when they got another cluster's traffic."""
     unchecked: frozenset[VerdictScope] = frozenset()
     """The recovering scopes whose parts probes are still testing."""
+    unanswered: bool = False
+    """Probes have been sent for a while, and the cluster has never accepted one."""
 
     @property
     def set_aside(self) -> frozenset[VerdictScope]:
@@ -211,7 +213,7 @@ class Condition:
 
     unreachable: bool = False
     stale: bool = False
-    """The cluster is silent, and the service's stale policy is not ``keep``."""
+    """The cluster is silent, and the stale policy is not ``keep`` or it was never seen to work."""
     withdraw: bool = False
     """The stale policy deletes the slices of a stale cluster."""
     withdraw_last: bool = False
@@ -243,6 +245,8 @@ class Condition:
     """The :attr:`Loss.highest` of a lossy cluster."""
     removes_members: bool = False
     """A drain of this service or a withdrawal applies, so members are routed like other pods."""
+    unanswered: bool = False
+    """See :attr:`DataPath.unanswered`."""
 
 
 HEALTHY = Condition()

@@ -117,15 +117,33 @@ def tiers_of(inputs: Inputs) -> list[list[str]]:
     remote = [name for name in inputs.endpoints if name != inputs.local and failover.permits(name)]
     if inputs.policy.affinity is Affinity.NONE:
         return [local + remote]
-    if failover.nearest:
-        bands = {name: inputs.conditions.get(name, HEALTHY).band for name in remote}
-        measured = [name for name in remote if bands[name] is not None]
-        measured.sort(key=lambda name: (bands[name], spread(inputs.key, name)))
-        tiers = [*([name] for name in measured), [name for name in remote if bands[name] is None]]
-    else:
-        rest = [name for name in remote if name not in failover.order]
-        tiers = [rest if n == REST else [n] for n in failover.order if n != inputs.local]
+    rest = _unnamed_tiers(inputs, [name for name in remote if name not in failover.order])
+    named = (name for name in failover.order if name != inputs.local)
+    tiers = [tier for name in named for tier in (rest if name == REST else [[name]])]
     return [local, *tiers] if inputs.policy.affinity is Affinity.LOCAL else [*tiers, local]
+
+
+def _unnamed_tiers(inputs: Inputs, clusters: list[str]) -> list[list[str]]:
+    """Order the clusters that the failover list leaves to us.
+
+    A cluster that has never answered may have no route, or may only block probes. It thus comes
+    last in a failover, but keeps its share of a service that always uses remote clusters.
+    """
+    late = [name for name in clusters if inputs.conditions.get(name, HEALTHY).unanswered]
+    if not late or inputs.policy.affinity is not Affinity.LOCAL:
+        return _by_distance(inputs, clusters)
+    others = [name for name in clusters if name not in late]
+    return _by_distance(inputs, others) + _by_distance(inputs, late)
+
+
+def _by_distance(inputs: Inputs, clusters: list[str]) -> list[list[str]]:
+    """Apply ``nearest``. Each client cluster orders equally near clusters in its own way."""
+    if not inputs.policy.failover.nearest:
+        return [clusters]
+    bands = {name: inputs.conditions.get(name, HEALTHY).band for name in clusters}
+    measured = [name for name in clusters if bands[name] is not None]
+    measured.sort(key=lambda name: (bands[name], spread(inputs.key, f"{name} {inputs.local}")))
+    return [*([name] for name in measured), [name for name in clusters if bands[name] is None]]
 
 
 def select(

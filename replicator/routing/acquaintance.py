@@ -1,0 +1,30 @@
+"""Remembers which clusters' agents this cluster has ever heard alive.
+
+Relays keep serving a dead cluster's last state and heartbeat, so receiving those proves nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+
+_RELAYED_SECONDS = 10.0
+"""Relays may hold different last heartbeats, but all of those arrive soon after the first."""
+
+
+class Acquaintance:
+    """The clusters that have had a direct link, or whose relayed heartbeats have continued."""
+
+    def __init__(self) -> None:
+        self.heard = frozenset[str]()
+        self._first_at: dict[str, float] = {}
+
+    def add(self, clusters: Iterable[str]) -> None:
+        """Record clusters that are linked, or that a previous leader has heard."""
+        self.heard = self.heard.union(clusters)
+
+    def note(self, heard_at: Mapping[str, float | None], dropped: Callable[[str], bool]) -> None:
+        """Record each cluster's last heartbeat. A ``dropped`` cluster starts as a stranger."""
+        times = {name: at for name, at in heard_at.items() if at is not None}
+        self._first_at = {name: self._first_at.get(name, at) for name, at in times.items()}
+        self.add(name for name in times if times[name] - self._first_at[name] >= _RELAYED_SECONDS)
+        self.heard -= {name for name in self.heard if name not in heard_at and dropped(name)}
