@@ -9,6 +9,8 @@ quarters of the limit that the others see, and its errors lower only its own lim
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from enum import Enum, auto
 from math import ceil
 from typing import NamedTuple
 
@@ -36,6 +38,29 @@ class Flow(NamedTuple):
     priority: Priority
     cluster: str
     namespace: str
+
+
+class Refusal(Enum):
+    """The rules that keep a key waiting, in the order in which they are checked."""
+
+    FLOW_SHARE = auto()
+    """One source cluster leaves a quarter of a namespace's limit to the others."""
+    CEILING = auto()
+    """Every slot is in use."""
+    HOLDS_TOO_MANY = auto()
+    """Competing namespaces each leave some slots free, in case their writes all hang."""
+    RESERVED_FOR_FAILOVERS = auto()
+    """The routine work of several namespaces leaves the last slots free."""
+    RESERVED_FOR_NAMESPACES = auto()
+    """One namespace leaves the last slots to the others."""
+    NAMESPACE_LIMIT = auto()
+    """A namespace's errors lower its limit, however many source clusters it has."""
+    SHARED_LIMIT = auto()
+    """The keys that are at least as urgent fill the adaptive limit."""
+    RESERVED_FOR_URGENT = auto()
+    """Each priority leaves some slots to every more urgent one."""
+    BULK_SHARE = auto()
+    """Bulk work fills its part of the limit."""
 
 
 class _Failing(NamedTuple):
@@ -86,31 +111,39 @@ class Slots:
         while failing and now - failing[oldest := next(iter(failing))].failed_at > _FAILING_SECONDS:
             del failing[oldest]
 
-    def admits(self, flow: Flow, now: float) -> bool:
-        """Whether a flow may start another key."""
+    def refusal(self, flow: Flow, now: float) -> Refusal | None:
+        """Return the first rule that keeps a flow from starting another key, if any."""
         priority, _, namespace = flow
-        most = _share(self._limit(priority, now, namespace))
-        return self._in_flight.get(flow, 0) < most and self.has_room(priority, now, namespace)
+        if self._in_flight.get(flow, 0) >= _share(self._limit(priority, now, namespace)):
+            return Refusal.FLOW_SHARE
+        return next(self._refusals(priority, now, namespace), None)
 
-    def has_room(self, priority: Priority, now: float, namespace: str | None = None) -> bool:
-        """Whether a namespace may start a key; by default, one without keys or errors."""
+    def has_room(self, priority: Priority, now: float) -> bool:
+        """Whether a namespace without keys or errors may start a key."""
+        return not any(self._refusals(priority, now, None))
+
+    def _refusals(self, priority: Priority, now: float, namespace: str | None) -> Iterator[Refusal]:
         ceiling, limit = self._shared.ceiling, self._limit(priority, now, None)
         if (free := ceiling - sum(self._in_flight.values())) <= 0:
-            return False
+            yield Refusal.CEILING
         held, urgent, bulk = self._held(priority)
         own, own_urgent = held.get(namespace, 0), urgent.get(namespace, 0)
-        if len(held) > 1 and own_urgent and own >= _HELD_PER_FREE * free:
-            return False
-        if len(held) > 1 and self._is_reserved(priority, is_first=not own_urgent):
-            return False
-        step = min(ceil(ceiling * _RESERVED), ceiling // 2)
-        return (
-            (own < ceiling - step or not own_urgent)
-            and own_urgent < self._limit(priority, now, namespace)
-            and self._fits(urgent, limit, namespace)
-            and self._fits(held, ceiling - min(step * priority, ceiling // 2), namespace)
-            and self._fits(bulk, max(limit // 4, _BULK_FLOOR), namespace)
-        )
+        is_contested, is_first = len(held) > 1, not own_urgent
+        reserve = min(ceil(ceiling * _RESERVED), ceiling // 2)
+        if is_contested and not is_first and own >= _HELD_PER_FREE * free:
+            yield Refusal.HOLDS_TOO_MANY
+        if is_contested and self._is_reserved(priority, is_first=is_first):
+            yield Refusal.RESERVED_FOR_FAILOVERS
+        if not is_first and own >= ceiling - reserve:
+            yield Refusal.RESERVED_FOR_NAMESPACES
+        if own_urgent >= self._limit(priority, now, namespace):
+            yield Refusal.NAMESPACE_LIMIT
+        if not self._fits(urgent, limit, namespace):
+            yield Refusal.SHARED_LIMIT
+        if not self._fits(held, ceiling - min(reserve * priority, ceiling // 2), namespace):
+            yield Refusal.RESERVED_FOR_URGENT
+        if not self._fits(bulk, max(limit // 4, _BULK_FLOOR), namespace):
+            yield Refusal.BULK_SHARE
 
     def _is_reserved(self, priority: Priority, *, is_first: bool) -> bool:
         """Whether routine work has all the slots that it may have, in all namespaces together.

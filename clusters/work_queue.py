@@ -320,7 +320,7 @@ class WorkQueue(Generic[K]):
         for queue in rest + starved if self._turn % _STARVED_TURN else starved + rest:
             for flow, key in queue.heads(self._processing):
                 overtakes = waiting.get(flow.namespace, flow.priority) < flow.priority
-                if (queue in starved or not overtakes) and self.slots.admits(flow, now):
+                if (queue in starved or not overtakes) and not self.slots.refusal(flow, now):
                     return flow, key
                 if not overtakes:
                     waiting[flow.namespace] = flow.priority
