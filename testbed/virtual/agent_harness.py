@@ -14,7 +14,7 @@ import contextlib
 import json
 import os
 import random
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextvars import Context, copy_context
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -33,7 +33,7 @@ from replicator.agent.run import run
 from replicator.agent.surroundings import Surroundings
 from replicator.api.address import parse_address
 from replicator.api.client import AgentClient
-from replicator.config import parse_config
+from replicator.config import Config, parse_config
 from replicator.origins.decisions import Decision, Setting, Subject, described, outdoing, parse
 from replicator.origins.remote_origin import RemoteOrigin
 from replicator.protocol.identity import PeerIdentity
@@ -52,7 +52,9 @@ from replicator.transport.overload.load import Load
 from replicator.transport.tls import LiveTls
 from testbed.virtual.memory_lease import MemoryLease
 from testbed.virtual.memory_transport import MemoryLink, MemoryListener, MemoryNetwork
+from testbed.virtual.probe_dialer import ProbeDialer
 from testbed.virtual.virtual_loop import PROCESS, VirtualClock, VirtualLoop
+from testbed.world.api_server import ApiServer, open_clusters
 
 CLUSTERS = ("fjord", "mesa", "tundra")
 WITH_STANDBY = ("fjord-a", "fjord-b", "mesa-a")
@@ -223,6 +225,19 @@ class AgentHarness:
         pair = issue(self.authority, cluster, ["127.0.0.1"], self.now, days)
         self._save(pair, cluster)
         return pair
+
+    def simulate_probes(self, rtt: float | Mapping[str, float] = 0.01) -> ProbeDialer:
+        """Answer the probes of the agents that start next, and return the means to fail them."""
+        self.surroundings = replace(self.surroundings, dial=(dialer := ProbeDialer(rtt)))
+        return dialer
+
+    def use_api_servers(self, servers: Mapping[str, ApiServer]) -> None:
+        """Give the agents that start next a modelled API server for each cluster."""
+
+        def opened(config: Config, *arguments: Any) -> Any:
+            return open_clusters(servers[config.cluster], config, *arguments)
+
+        self.surroundings = replace(self.surroundings, open_clusters=opened)
 
     # Starting and stopping
 

@@ -20,7 +20,7 @@ from clusters.errors import ClusterUnavailableError
 from clusters.kubernetes.cluster import KubernetesCluster
 from clusters.lease.steps import REFUSED, Answer
 from clusters.lease.store import Contact, LeaseClaim, LeaseRecord
-from replicator.agent.clusters import kubernetes_settings, open_node_agents
+from replicator.agent.clusters import open_node_agents
 from replicator.agent.leader_takeover import Lifecycle
 from replicator.agent.surroundings import Surroundings
 from replicator.checkpoint.keeper import Store
@@ -32,7 +32,7 @@ from replicator.transport.base import Listener
 from replicator.transport.tls import LiveTls
 from testbed.virtual.agent_harness import AgentHarness, RunningAgent, _context_of
 from testbed.virtual.memory_lease import MemoryLease
-from testbed.world.api_server import ORDERS, ApiServer, MemorySession
+from testbed.world.api_server import ORDERS, open_clusters
 from testbed.world.network import round_trip
 from testbed.world.schedule import CLUSTERS
 from testbed.world.standby import node_name, probe_for
@@ -71,23 +71,6 @@ class _NoReports:
 def _open_node_agents(*arguments: Any) -> tuple[Store, _NoReports] | None:
     opened = open_node_agents(*arguments)
     return opened and (opened[0], _NoReports())
-
-
-async def open_clusters(
-    api: ApiServer, config: Config, clock: Clock, rng: Random, environ: Mapping[str, str]
-) -> tuple[KubernetesCluster, KubernetesCluster]:
-    """Return the source and the target of an agent that uses a modelled API server."""
-    cluster = KubernetesCluster(
-        cluster=config.cluster,
-        connection=api,
-        export=config.source.export,
-        namespaces=config.source.namespaces,
-        clock=clock,
-        rng=rng,
-        settings=kubernetes_settings(config),
-        session_class=MemorySession,
-    )
-    return cluster, cluster
 
 
 class Agents(AgentHarness):

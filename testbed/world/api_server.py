@@ -11,9 +11,13 @@ from typing import NoReturn, Self
 import orjson
 from multidict import CIMultiDict
 
+from clusters.clock import Clock
 from clusters.kubernetes.client import ApiSession, ApiUnreachableError, _Request
+from clusters.kubernetes.cluster import KubernetesCluster
 from clusters.kubernetes.connection_settings import ConnectionSettings
 from clusters.model import ChangeOp, Manifest
+from replicator.agent.clusters import kubernetes_settings
+from replicator.config import Config
 from testbed.virtual.object_store import KINDS, ObjectStore
 from testbed.virtual.write_rules import WriteRejectedError
 from testbed.world.loop import LoopClock
@@ -195,6 +199,23 @@ class ApiServer:
         for response, kind in self._watches.items():
             if kind == manifest["kind"] and not response.closed:
                 loop.call_later(_WATCH_LATENCY, response.chunks.put_nowait, line)
+
+
+async def open_clusters(
+    api: ApiServer, config: Config, clock: Clock, rng: Random, environ: Mapping[str, str]
+) -> tuple[KubernetesCluster, KubernetesCluster]:
+    """Return the source and the target of an agent that uses a modelled API server."""
+    cluster = KubernetesCluster(
+        cluster=config.cluster,
+        connection=api,
+        export=config.source.export,
+        namespaces=config.source.namespaces,
+        clock=clock,
+        rng=rng,
+        settings=kubernetes_settings(config),
+        session_class=MemorySession,
+    )
+    return cluster, cluster
 
 
 def _parse(path: str) -> tuple[str, str, str, str]:

@@ -19,6 +19,7 @@ from replicator.probing.prober import Scope
 from replicator.probing.reachability import Result
 from replicator.transport.certificate_authority import create_ca, issue, save_pair
 from testbed.virtual.agent_harness import AgentHarness
+from testbed.virtual.probe_dialer import ProbeDialer
 
 Fault = Callable[[AgentHarness], Awaitable[None]]
 
@@ -34,12 +35,8 @@ async def peer_killed(agents: AgentHarness) -> None:
 
 def probes_return(agents: AgentHarness, result: Result) -> None:
     """Enable fjord's probes with a dialer that opens no connection."""
-
-    async def dial(*_: object) -> tuple[Result, float]:
-        return result, 0.01
-
     prober = agents["fjord-a"].failover.prober
-    prober._dial, prober._scope = dial, Scope
+    prober._dial, prober._scope = ProbeDialer(waits=False).fail(result=result), Scope
 
 
 async def pod_network_cut(agents: AgentHarness) -> None:
@@ -67,10 +64,7 @@ async def zone_cut(agents: AgentHarness) -> None:
     (source / "pay.yaml").write_text(yaml.safe_dump(document))
     probes_return(agents, Result.ACCEPTED)
     await agents.clock.sleep(15)
-
-    async def dial(address: str, *_: object) -> tuple[Result, float]:
-        return Result.TIMEOUT if address == "10.41.0.1" else Result.ACCEPTED, 0.01
-
+    dial = ProbeDialer(waits=False).fail(lambda probe: probe.address == "10.41.0.1")
     agents["fjord-a"].failover.prober._dial = dial
 
 

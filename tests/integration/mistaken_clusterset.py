@@ -1,20 +1,17 @@
 """Whole agents on modelled Kubernetes clusters, in which a test makes and corrects mistakes."""
 
 import contextlib
-from dataclasses import replace
 from random import Random
 
 from structlog.testing import capture_logs
 
-from clusters.kubernetes.cluster import KubernetesCluster
 from clusters.model import ServiceKey
 from clusters.names import derived_name
-from replicator.agent.clusters import kubernetes_settings
 from replicator.probing.result import Result
 from testbed.virtual.agent_harness import AgentHarness
 from testbed.virtual.object_store import ObjectStore
-from testbed.virtual.virtual_loop import PROCESS, VirtualClock
-from testbed.world.api_server import ApiServer, MemorySession
+from testbed.virtual.virtual_loop import VirtualClock
+from testbed.world.api_server import ApiServer
 from testbed.world.kubernetes import KubeProxy, family_of
 from tests.replicator.cli.command import run
 
@@ -40,7 +37,10 @@ class MistakenClusterset(AgentHarness):
         """The clusters whose probes still reach those addresses."""
         self.stores = {name: ObjectStore(number) for number, name in enumerate(names, 1)}
         self.apis = {name: ApiServer(self.stores[name], _ApiClock(), Random(0)) for name in names}
-        self.surroundings = replace(self.surroundings, open_clusters=self._open, dial=self._dial)
+        self.use_api_servers(self.apis)
+        probes = self.simulate_probes()
+        probes.fail(lambda one: one.address in self.dropped and one.agent not in self.unaffected)
+        probes.fail(lambda one: one.port != LISTENING, Result.REFUSED)
         for store in self.stores.values():
             for namespace in ("kube-system", "shop", "replicator-system"):
                 store.put({"kind": "Namespace", "metadata": {"name": namespace}})
@@ -55,26 +55,6 @@ class MistakenClusterset(AgentHarness):
         for key, value in self.overrides[name].items():
             config[key] = config.get(key, {}) | value if isinstance(value, dict) else value
         return config
-
-    async def _open(self, config, clock, rng, _environ):
-        cluster = KubernetesCluster(
-            cluster=config.cluster,
-            connection=self.apis[config.cluster],
-            export=config.source.export,
-            namespaces=config.source.namespaces,
-            clock=clock,
-            rng=rng,
-            settings=kubernetes_settings(config),
-            session_class=MemorySession,
-        )
-        return cluster, cluster
-
-    async def _dial(self, address, port, seconds):
-        if address in self.dropped and PROCESS.get("") not in self.unaffected:
-            await self.clock.sleep(seconds)
-            return Result.TIMEOUT, seconds
-        await self.clock.sleep(0.01)
-        return Result.ACCEPTED if port == LISTENING else Result.REFUSED, 0.01
 
     def deploy(self, cluster, name="cart", pod="ready", annotations=GLOBAL, **fields):
         """Apply a Service with the slices for one pod, which is ``ready``, ``unready`` or None."""

@@ -1,8 +1,6 @@
 """Whole agents in any number of clusters that all probe each other, with faults by path."""
 
-import asyncio
 import contextlib
-from dataclasses import replace
 from random import Random
 from typing import NamedTuple
 
@@ -11,7 +9,6 @@ from structlog.testing import capture_logs
 
 from replicator.probing.result import Result
 from testbed.virtual.agent_harness import AgentHarness
-from testbed.virtual.virtual_loop import PROCESS
 from tests.replicator.cli.command import run
 
 NODES = ("a1", "a2", "b1", "b2")
@@ -33,9 +30,8 @@ class ProbedClusterset(AgentHarness):
     def __init__(self, folder, names, capsys):
         super().__init__(folder, names)
         self.settings = {"probes": {"enabled": True}}
-        self.surroundings = replace(self.surroundings, dial=self._dial)
-        self.pods, self._faults, self._rng, self._capsys = {}, [], Random(0), capsys
-        self._refusing = []
+        self._probes = self.simulate_probes()
+        self.pods, self._rng, self._capsys = {}, Random(0), capsys
 
     def run_service(self, cluster, service, nodes=NODES, port=8080):
         """Publish a service with one pod on each node."""
@@ -67,7 +63,9 @@ class ProbedClusterset(AgentHarness):
 
     def drop(self, covers, share=1.0):
         """Let a share of the probes time out for which ``covers(source, pod)`` holds."""
-        self._faults.append((covers, share))
+        self._probes.fail(
+            lambda one: covers(one.agent, self.pods[one.address]) and self._rng.random() < share
+        )
 
     def drop_pods(self, **place):
         """Drop the probes of the pods that have these attributes."""
@@ -75,10 +73,10 @@ class ProbedClusterset(AgentHarness):
 
     def refuse_pods(self, **place):
         """Let the pods that have these attributes refuse connections."""
-        self._refusing.append(place)
+        self._probes.fail(lambda one: self.pods[one.address].is_in(place), Result.REFUSED)
 
     def repair(self):
-        self._faults, self._refusing = [], []
+        self._probes.repair()
 
     def drop_uplink(self, cluster, share=1.0):
         self.drop(lambda source, pod: (source == cluster) != (pod.cluster == cluster), share)
@@ -86,17 +84,6 @@ class ProbedClusterset(AgentHarness):
     def cut_links(self, cluster):
         for other in set(self.names) - {cluster}:
             self.network.cut(cluster, other)
-
-    async def _dial(self, address, _port, seconds):
-        source, pod = PROCESS.get(), self.pods[address]
-        lost = any(
-            self._rng.random() < share for covers, share in self._faults if covers(source, pod)
-        )
-        delay = seconds if lost else 0.01
-        await asyncio.sleep(delay)
-        if not lost and any(map(pod.is_in, self._refusing)):
-            return Result.REFUSED, delay
-        return Result.TIMEOUT if lost else Result.ACCEPTED, delay
 
     async def doctor(self, at, *words):
         return await self.command_at(at, "doctor", *words)

@@ -10,6 +10,7 @@ import yaml
 from replicator.agent.surroundings import Surroundings
 from replicator.probing.result import Result
 from testbed.virtual.agent_harness import AgentHarness, manifest
+from testbed.virtual.probe_dialer import ProbeDialer
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.test_diagnostic_commands import run_cli
 
@@ -32,13 +33,8 @@ def export(agents, nodes):
 
 @asynccontextmanager
 async def running(folder, dead, nodes=3, **probes):
-    async def dial(address, _port, seconds):
-        lost = address.split(".")[2] in dead
-        await asyncio.sleep(seconds if lost else 0.02)
-        return Result.TIMEOUT if lost else Result.ACCEPTED, 0.02
-
     async with AgentHarness(folder, AGENTS) as agents:
-        agents.surroundings = Surroundings(dial=dial)
+        agents.simulate_probes(0.02).fail(lambda one: one.address.split(".")[2] in dead)
         agents.settings = {"probes": {"enabled": True, "exclude": ["fjord"], **probes}}
         export(agents, nodes)
         await agents.start_all(*AGENTS)
@@ -92,8 +88,8 @@ async def test_status_and_the_metric_give_the_visit_time_at_the_rate_limit(tmp_p
 async def test_leader_whose_probes_alone_fail_reports_its_own_node(tmp_path, capsys, fault, code):
     async with AgentHarness(tmp_path, AGENTS) as agents:
         agents.surroundings = Surroundings(
-            dial=lambda *_: asyncio.sleep(0.001, (fault, 0.001)),
-            second_dial=lambda *_: asyncio.sleep(0.02, (Result.ACCEPTED, 0.02)),
+            dial=ProbeDialer(0.001).fail(result=fault),
+            second_dial=ProbeDialer(0.02),
         )
         agents.settings = {"probes": {"enabled": True, "exclude": ["fjord"]}}
         export(agents, 3)

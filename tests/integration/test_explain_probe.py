@@ -12,7 +12,7 @@ from replicator.cli.explain_probe import check_probes, show_probes
 from replicator.console.output import Format
 from replicator.errors import CheckFailedError
 from replicator.probing.prober import Scope
-from replicator.probing.reachability import Result
+from testbed.virtual.probe_dialer import ProbeDialer
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.test_client_impact import two_clusters
 from tests.integration.test_diagnostic_commands import run_cli
@@ -27,10 +27,11 @@ def dialed(monkeypatch):
     """The dialed addresses. Only 10.40.1.1 accepts."""
     addresses = []
 
-    async def dial(address, *_):
-        addresses.append(address)
-        return Result.ACCEPTED if address == "10.40.1.1" else Result.TIMEOUT, 0.012
+    def is_lost(probe):
+        addresses.append(probe.address)
+        return probe.address != "10.40.1.1"
 
+    dial = ProbeDialer(0.012, waits=False).fail(is_lost)
     monkeypatch.setattr("replicator.agent.views.explain.dial_tcp", dial)
     # Virtual time stands still while the CLI runs in its thread.
     monkeypatch.setattr("replicator.api.probe_limiter.PAUSE_SECONDS", 0.0)

@@ -12,10 +12,10 @@ from clusters.errors import ClusterError
 from replicator.agent.surroundings import Surroundings
 from replicator.checkpoint.document import KEY, Checkpoint, decode, encode
 from replicator.origins.decisions import Decision, Subject
-from replicator.probing.reachability import Result
 from replicator.protocol.signatures import CertificateSigner, der
 from replicator.transport.certificate_authority import issue_operator
 from testbed.virtual.agent_harness import WITH_STANDBY, AgentHarness
+from testbed.virtual.probe_dialer import ProbeDialer
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.support.memory_config_map import MemoryConfigMap
 
@@ -35,16 +35,11 @@ class FailoverHarness:
     def open_checkpoint(self, config, _):
         return self.checkpoint.client() if config.cluster == "mesa" else None
 
-    async def dial(self, address, port, seconds):
-        lost = self.dark or address in self.dead
-        await asyncio.sleep(seconds if lost else 0.02)
-        return Result.TIMEOUT if lost else Result.ACCEPTED, 0.02
-
     @asynccontextmanager
     async def running(self, folder, **settings):
         async with AgentHarness(folder, WITH_STANDBY) as self.agents:
             self.agents.surroundings = Surroundings(
-                dial=self.dial,
+                dial=ProbeDialer(0.02).fail(lambda one: self.dark or one.address in self.dead),
                 open_checkpoint=self.open_checkpoint,
             )
             self.agents.settings = {"probes": {"enabled": True}, **settings}

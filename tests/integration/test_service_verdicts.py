@@ -7,8 +7,8 @@ import yaml
 
 from clusters.model import ServiceKey
 from replicator.probing.prober import Scope
-from replicator.probing.reachability import Result
 from replicator.routing.model import Output
+from testbed.virtual.probe_dialer import ProbeDialer
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.test_client_impact import run_cli, two_clusters
 
@@ -25,9 +25,7 @@ def export_pay(agents, *more_in_mesa):
 
 
 def probe(agents, *blocked, **scope):
-    async def dial(address, *_):
-        return Result.TIMEOUT if address in blocked else Result.ACCEPTED, 0.01
-
+    dial = ProbeDialer(waits=False).fail(lambda one: one.address in blocked)
     prober = agents["fjord-a"].failover.prober
     prober._dial, prober._scope = dial, lambda: Scope(**scope)
 
@@ -103,11 +101,8 @@ async def test_impact_names_a_service_that_never_accepted_a_probe_where_it_would
 @in_virtual_time
 async def test_heavy_packet_loss_moves_traffic_and_is_named_until_it_ends(tmp_path, capsys):
     rng = Random(0)
-
-    async def dial(address, *_):
-        lost = address.startswith("10.4") and rng.random() < 0.5
-        return Result.TIMEOUT if lost else Result.ACCEPTED, 0.01
-
+    dial = ProbeDialer(waits=False)
+    dial.fail(lambda one: one.address.startswith("10.4") and rng.random() < 0.5)
     async with two_clusters(tmp_path) as agents:
         export_pay(agents)
         probe(agents)

@@ -1,29 +1,22 @@
 """Whole agents keep the channel between leader and standby, over real TLS on loopback."""
 
-import asyncio
 
 import pytest
 from structlog.testing import capture_logs
 
 from clusters.lease.store import Contact
-from replicator.agent.surroundings import Surroundings
 from replicator.probing.result import Result
 from replicator.routing.model import Reachability
 from replicator.transport.dialer import TlsDialer
 from replicator.transport.listener import TlsListener
 from testbed.kube.ports import free_ports
 from testbed.virtual.agent_harness import WITH_STANDBY, AgentHarness
-from testbed.virtual.virtual_loop import PROCESS
 from tests.support.certificates import now
 
 HOSTS = {"fjord-a": "127.0.0.2", "fjord-b": "127.0.0.3", "mesa-a": "127.0.0.1"}
 POD = "10.40.1.4"
 RTTS = {"fjord-a": 0.001, "fjord-b": 0.002, "mesa-a": 0.003}
 """The round-trip time of a result shows which agent probed."""
-
-
-async def dial(_address, _port, _seconds):
-    return Result.ACCEPTED, RTTS[PROCESS.get()]
 
 
 class Pods(AgentHarness):
@@ -35,7 +28,7 @@ class Pods(AgentHarness):
         super().__init__(folder, WITH_STANDBY)
         [self.port] = free_ports(1)
         self.ports["mesa"] = self.port
-        self.surroundings = Surroundings(dial=dial)
+        self.probes = self.simulate_probes(RTTS)
         self.settings = {"probes": {"enabled": True}, "networks": {"*": ["10.40.0.0/16"]}}
 
     def config(self, name):
@@ -107,16 +100,13 @@ async def test_the_channel_returns_quietly_after_a_restart_a_renewal_and_a_takeo
 async def test_a_cluster_that_only_the_leader_misses_stays_reachable_while_a_standby_runs(tmp_path):
     blind, standby_probes = set(), []
 
-    async def dial_unless_blind(address, _port, seconds):
-        if PROCESS.get() in blind:
-            await asyncio.sleep(seconds)
-            return Result.TIMEOUT, seconds
-        if PROCESS.get() == "fjord-b":
-            standby_probes.append(address)
-        return Result.ACCEPTED, RTTS[PROCESS.get()]
+    def is_lost(probe):
+        if probe.agent == "fjord-b" and probe.agent not in blind:
+            standby_probes.append(probe.address)
+        return probe.agent in blind
 
     async with Pods(tmp_path) as agents:
-        agents.surroundings = Surroundings(dial=dial_unless_blind)
+        agents.probes.fail(is_lost)
         await agents.start_pair()
         await agents.expect_channel("fjord-a", "fjord-b")
         prober = agents["fjord-a"].failover.prober

@@ -1,23 +1,18 @@
 """The same three agents on directories and on API servers, in virtual time."""
 
-import asyncio
 import json
 from contextlib import nullcontext
-from dataclasses import replace
 from itertools import combinations, count
 from random import Random
 
 import yaml
 
-from clusters.kubernetes.cluster import KubernetesCluster
-from replicator.agent.clusters import kubernetes_settings
 from replicator.agent.surroundings import Surroundings
 from replicator.api.queries import Queries
 from replicator.origins.decisions import Decision, Subject
-from replicator.probing.result import Result
 from testbed.virtual.agent_harness import AgentHarness
 from testbed.virtual.object_store import ObjectStore
-from testbed.world.api_server import ApiServer, MemorySession
+from testbed.world.api_server import ApiServer
 from testbed.world.loop import LoopClock
 from tests.modes.history import CLUSTERS, HOME, WITH_BACKEND, cluster_of
 
@@ -26,17 +21,11 @@ class _Clusterset(AgentHarness):
     def __init__(self, folder, facts):
         super().__init__(folder, CLUSTERS)
         self.facts, self._orders = facts, count(1)
-        self.surroundings = Surroundings(
-            dial=self._dial, serving=lambda *_: nullcontext(), cpu_seconds=lambda: 0.0
-        )
+        self.surroundings = Surroundings(serving=lambda *_: nullcontext(), cpu_seconds=lambda: 0.0)
+        self.simulate_probes().fail(lambda one: cluster_of(one.address) in self.facts.dark)
 
     def config(self, name):
         return super().config(name) | {"probes": {"enabled": name == HOME}}
-
-    async def _dial(self, address, _port, seconds):
-        is_lost = cluster_of(address) in self.facts.dark
-        await asyncio.sleep(delay := seconds if is_lost else 0.01)
-        return Result.TIMEOUT if is_lost else Result.ACCEPTED, delay
 
     async def apply(self, kind, cluster):
         if kind in {"stop", "kill"}:
@@ -104,8 +93,8 @@ class OnDirectories(_Clusterset):
 class OnApiServers(_Clusterset):
     def __init__(self, folder, facts):
         super().__init__(folder, facts)
-        self.surroundings = replace(self.surroundings, open_clusters=self._open_clusters)
         self._stores, self._servers = {}, {}
+        self.use_api_servers(self._servers)
         for number, name in enumerate(CLUSTERS):
             store = self._stores[name] = ObjectStore(number)
             self._servers[name] = ApiServer(store, LoopClock(), Random(number))
@@ -114,19 +103,6 @@ class OnApiServers(_Clusterset):
 
     def config(self, name):
         return super().config(name) | {"source": {"kind": "kubernetes"}, "target": {"mode": "mcs"}}
-
-    async def _open_clusters(self, config, clock, rng, _environ):
-        cluster = KubernetesCluster(
-            cluster=config.cluster,
-            connection=self._servers[config.cluster],
-            export=config.source.export,
-            namespaces=config.source.namespaces,
-            clock=clock,
-            rng=rng,
-            settings=kubernetes_settings(config),
-            session_class=MemorySession,
-        )
-        return cluster, cluster
 
     def publish(self, cluster):
         for manifest in self.facts.manifests(cluster):
