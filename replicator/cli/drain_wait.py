@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Collection
 
+from replicator.cli.all_agents import ask_each
 from replicator.cli.impact import is_too_old, why_unanswered
 from replicator.console.output import connect, show_note
 from replicator.errors import ReplicatorError
 from replicator.formats import Json
-from replicator.units import plural
+from replicator.units import listed, plural
 
 _POLL_SECONDS = 0.2
 _PROGRESS_SECONDS = 1.0
@@ -31,16 +33,13 @@ def wait_for(agent: str, drain: Json, seconds: float) -> Json:
     confirmed, skipped = list[str](), dict[str, str]()
     deadline, print_at, shown = time.monotonic() + seconds, 0.0, ""
     while True:
-        for name in list(waiting):
-            try:
-                progress = connect(agent, name).drain_progress(query)
-            except ReplicatorError as error:
-                if name == relay and not is_too_old(error):
-                    waiting[name] = error.message
-                    break  # All queries pass through this agent, so the others would fail too.
-                if not waiting[name] or is_too_old(error):
+        for name, progress in _poll(agent, query, waiting, relay).items():
+            if isinstance(progress, ReplicatorError):
+                if name == relay and not is_too_old(progress):
+                    waiting[name] = progress.message
+                elif not waiting[name] or is_too_old(progress):
                     del waiting[name]
-                    skipped[name] = why_unanswered(error)
+                    skipped[name] = why_unanswered(progress)
                 continue
             waiting[name] = _remaining(progress)
             if not waiting[name] and progress.get("shadowed"):
@@ -54,7 +53,7 @@ def wait_for(agent: str, drain: Json, seconds: float) -> Json:
         now = time.monotonic()
         if not waiting or now >= deadline:
             break
-        line = "waiting for " + ", ".join(f"{name} ({why})" for name, why in waiting.items() if why)
+        line = "waiting for " + listed([f"{name} ({why})" for name, why in waiting.items() if why])
         if line != shown and now >= print_at:
             print_at, shown = now + _PROGRESS_SECONDS, line
             show_note(line)
@@ -65,6 +64,20 @@ def wait_for(agent: str, drain: Json, seconds: float) -> Json:
         "unconfirmed": [{"cluster": name, "reason": reason} for name, reason in missing],
         "timed_out": bool(waiting),
     }
+
+
+def _poll(
+    agent: str, query: Json, clusters: Collection[str], relay: str | None
+) -> dict[str, Json | ReplicatorError]:
+    """Ask ``relay`` first. All queries pass through its agent, so they fail if that one does."""
+
+    def ask(name: str) -> Json:
+        return connect(agent, name).drain_progress(query)
+
+    first = ask_each((name for name in clusters if name == relay), ask)
+    if any(isinstance(one, ReplicatorError) and not is_too_old(one) for one in first.values()):
+        return first
+    return first | ask_each((name for name in clusters if name != relay), ask)
 
 
 def _remaining(progress: Json) -> str:

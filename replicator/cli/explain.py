@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from ipaddress import ip_address
 from typing import Annotated
 
 import typer
 
 from replicator.cli import open_connections
+from replicator.cli.all_agents import ask_each
 from replicator.cli.explain_cause import complete_cause, show_cause
 from replicator.cli.explain_probe import check_probes, show_probes
 from replicator.console import tables
@@ -82,11 +82,12 @@ def _name_skipped_addresses(agent: str, document: Json) -> None:
     if not cause or cause["step"] != Step.NO_PODS:
         return
     heard = {row["cluster"] for row in connect(agent).items("clusters") if row["state"] == "fresh"}
-    for cluster in sorted(heard.intersection(cause["clusters"]) - {document["cluster"]}):
-        with suppress(ReplicatorError):
-            answer = connect(agent, cluster).explain(
-                document["namespace"], document["service"], None
-            )
+    answers = ask_each(
+        sorted(heard.intersection(cause["clusters"]) - {document["cluster"]}),
+        lambda name: connect(agent, name).explain(document["namespace"], document["service"], None),
+    )
+    for cluster, answer in answers.items():
+        if not isinstance(answer, ReplicatorError):
             theirs = answer.get("cause") or {}
             if (theirs.get("step"), theirs.get("clusters")) == (Step.ADDRESSES, [cluster]):
                 cause |= {key: theirs[key] for key in ("step", "clusters", "message", "cure")}

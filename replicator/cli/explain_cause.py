@@ -65,13 +65,12 @@ def _explanations(agent: str, document: Json, clusters: list[str]) -> dict[str, 
 
 
 def _silences(agent: str) -> dict[str, float]:
-    """Return the seconds since the agent heard from each peer, and 0 for its own cluster."""
+    """Return the seconds since each cluster's link was last heard, and 0 for the agent's own."""
     client = connect(agent)
-    found = {str(row["cluster"]): 0.0 for row in client.items("clusters") if row["self"]}
+    found = {str(row["cluster"]): 0.0 if row["self"] else inf for row in client.items("clusters")}
     for row in client.items("peers"):
-        if row["state"] != "not_chosen":
-            is_linked = row["state"] == "connected"
-            found[row["cluster"]] = (row["last_beat_age_seconds"] or 0) if is_linked else inf
+        is_linked = row["state"] == "connected"
+        found[row["cluster"]] = (row["last_beat_age_seconds"] or 0) if is_linked else inf
     return found
 
 

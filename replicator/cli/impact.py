@@ -11,6 +11,7 @@ import typer
 
 from replicator.api.client import nonsense
 from replicator.api.schema.impact import LOAD_BALANCER, LOAD_BALANCER_CAUSE, OUTAGE, WhatIf
+from replicator.cli.all_agents import ask_each
 from replicator.cli.impact_policies import check_moves, show_moves
 from replicator.console.output import (
     DEFAULT_ADDRESS,
@@ -106,6 +107,23 @@ def _let_writes_finish(agent: str, cluster: str, what: WhatIf) -> None:
         time.sleep(_POLL_SECONDS)
 
 
+def _predictions(
+    agent: str, what: WhatIf, *, decided: bool
+) -> dict[str, tuple[list[Json], bool] | ReplicatorError]:
+    """Ask the agent itself, whose error is raised, and then the other clusters with clients."""
+
+    def ask(name: str) -> tuple[list[Json], bool]:
+        if decided:
+            _let_writes_finish(agent, name, what)
+        return impact_at(agent, name, what)
+
+    rows = connect(agent).items("clusters")
+    local = {str(row["cluster"]): ask(row["cluster"]) for row in rows if row["self"]}
+    down = what.cluster if what.scenario == OUTAGE else None
+    others = (str(row["cluster"]) for row in rows if not row["self"] and row["cluster"] != down)
+    return {**local, **ask_each(others, ask)}
+
+
 def predict(agent: str, what: WhatIf, *, decided: bool = False) -> Json:
     """Collect the impact on the clients of every cluster that responds.
 
@@ -113,19 +131,11 @@ def predict(agent: str, what: WhatIf, *, decided: bool = False) -> Json:
     """
     selection(what.service or None, what.cluster)
     items, checked, manual, unchecked = list[Json](), list[str](), list[str](), list[Json]()
-    for row in sorted(connect(agent).items("clusters"), key=lambda row: not row["self"]):
-        name = str(row["cluster"])
-        if name == what.cluster and what.scenario == OUTAGE and not row["self"]:
+    for name, answer in _predictions(agent, what, decided=decided).items():
+        if isinstance(answer, ReplicatorError):
+            unchecked.append({"cluster": name, "reason": why_unanswered(answer)})
             continue
-        try:
-            if decided:
-                _let_writes_finish(agent, name, what)
-            rows, automatic = impact_at(agent, name, what)
-        except ReplicatorError as error:
-            if row["self"]:
-                raise
-            unchecked.append({"cluster": name, "reason": why_unanswered(error)})
-            continue
+        rows, automatic = answer
         items += rows
         checked += [] if name == what.cluster and what.scenario == OUTAGE else [name]
         manual += [name] if rows and not automatic and what.scenario == OUTAGE else []
@@ -316,6 +326,9 @@ def _print_doubts(found: Json) -> None:
         say(f"Probes from {manual} have not verified {cluster}, so failover may need a drain.")
     for one in found["unchecked"]:
         say(f"Could not check {one['cluster']}: {one['reason']}")
+    if found["unchecked"] and (checked := len(found["checked"])):
+        total = checked + len(found["unchecked"])
+        say(f"This covers only {checked} of {total} clusters; the others may lose services.")
 
 
 def impact(

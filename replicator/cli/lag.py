@@ -6,10 +6,12 @@ pair's last 1,000 arrivals since the receiving agent started.
 
 from __future__ import annotations
 
+from math import inf
 from typing import Annotated
 
 import typer
 
+from clusters.fairness import in_turns
 from replicator.cli.all_agents import query_all
 from replicator.console import tables as c
 from replicator.console.numbers import minutes
@@ -19,6 +21,7 @@ from replicator.console.output import (
     AgentOption,
     Format,
     FormatOption,
+    say,
     show_document,
     show_note,
     show_rows,
@@ -26,7 +29,10 @@ from replicator.console.output import (
 from replicator.diagnosis.coverage import coverage_of
 from replicator.errors import ReplicatorError
 from replicator.formats import Json
+from replicator.units import plural
 
+_MOST_PAIRS = 30
+"""The default table has room for all pairs of six clusters."""
 _SINCE = typer.Option(
     "--since",
     metavar="MINUTES",
@@ -56,8 +62,38 @@ def _latency_rows(clusters: list[Json]) -> list[Json]:
         for row in clusters
         if not row["self"]
     ]
-    c.cells(_LAG, rows, wide=True)  # raises if a value is malformed
-    return rows
+    # Formatting and sorting raise here if a value is malformed.
+    c.cells(_LAG, rows, wide=True)
+    return sorted(rows, key=lambda row: (_p99(row), _silence(row)))
+
+
+def _p99(row: Json) -> float:
+    return float(row.get("p99") or 0)
+
+
+def _silence(row: Json) -> float:
+    return inf if row["behind_seconds"] is None else float(row["behind_seconds"])
+
+
+def _is_late(row: Json) -> bool:
+    return bool(row["state"] != "fresh")
+
+
+def _show_worst(rows: list[Json]) -> None:
+    """Print the pairs with late heartbeats, then the slowest, and count the rest.
+
+    One lost cluster is late in all others, so lateness decides only half of the table.
+    """
+    late = sorted(filter(_is_late, rows), key=_silence, reverse=True)
+    first = in_turns(late, lambda row: row["from"])[: _MOST_PAIRS // 2]
+    ranked = first + sorted((row for row in rows if row not in first), key=_p99, reverse=True)
+    show_rows(_LAG, ranked[:_MOST_PAIRS], Format.TABLE)
+    rest = ranked[_MOST_PAIRS:]
+    slowest = _p99(rest[0])
+    bound = f"a P99 of at most {c.milliseconds(slowest)}" if slowest else "no measured delay"
+    say(f"Add -o wide for {plural(len(rest), 'more pair')}, with {bound}.")
+    if count := sum(map(_is_late, rest)):
+        say(f"Heartbeats are late in {count} of them.")
 
 
 def lag(
@@ -65,7 +101,11 @@ def lag(
     agent: AgentOption = DEFAULT_ADDRESS,
     output: FormatOption = Format.TABLE,
 ) -> None:
-    """Show the replication latency and the last heartbeat for each pair of clusters."""
+    """Show the replication latency and the last heartbeat for each pair of clusters.
+
+    With more than 30 pairs, show those with late heartbeats and the slowest, and count the rest.
+    -o wide lists every pair.
+    """
     within = None if since is None else 60 * since
     rows: list[Json] = []
     answers = query_all(agent, lambda client: _latency_rows(client.clusters(within)))
@@ -75,7 +115,9 @@ def lag(
         else:
             rows += (row | {"to": cluster} for row in result)
     rows.sort(key=lambda row: (row["from"], row["to"]))
-    if output in PEOPLE:
+    if output is Format.TABLE and len(rows) > _MOST_PAIRS:
+        _show_worst(rows)
+    elif output in PEOPLE:
         show_rows(_LAG, rows, output)
     else:
         show_document({"items": rows, **coverage_of(answers)}, output)

@@ -9,7 +9,8 @@ from __future__ import annotations
 import asyncio
 from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
-from contextlib import nullcontext
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, nullcontext
 from dataclasses import dataclass
 from functools import partial
 from itertools import count
@@ -24,6 +25,8 @@ from clusters.model import Manifest, ServiceKey
 from clusters.names import derived_name
 from replicator.agent.leader_takeover import Lifecycle
 from replicator.agent.surroundings import Surroundings
+from replicator.api.address import TcpAddress
+from replicator.api.server import OperatorServer
 from replicator.config import parse_config
 from replicator.probing.result import Result
 from replicator.protocol.identity import PeerIdentity
@@ -44,6 +47,7 @@ HOME = "c0"
 """The cluster whose agent's work is measured, and by default the only one with clients."""
 _PORT = 8080
 _STEP_SECONDS = 0.1
+_TURN_SECONDS = 0.005
 
 
 @dataclass(frozen=True)
@@ -147,6 +151,27 @@ class Clusterset(AgentHarness):
                 heed(session, advert, now) if advert.origin in clients else []
             )
         return super().listener(name, *arguments)
+
+    async def operate(self, client: Callable[[str], T], at: str = HOME) -> T:
+        """Call a blocking client, such as the CLI, with the address of an agent's operator API.
+
+        The API needs sockets, so it runs on a real event loop that takes turns with this one.
+        """
+
+        async def serve() -> T:
+            server = OperatorServer(self[at].views, TcpAddress("127.0.0.1", 0))
+            await server.start()
+            try:
+                return await asyncio.to_thread(client, str(server.address))
+            finally:
+                await server.stop()
+
+        with closing(asyncio.SelectorEventLoop()) as real, ThreadPoolExecutor(1) as thread:
+            serving = real.create_task(serve())
+            while not serving.done():
+                thread.submit(real.run_until_complete, asyncio.sleep(_TURN_SECONDS)).result()
+                await self.clock.sleep(_TURN_SECONDS)
+            return serving.result()
 
     # The network
 

@@ -6,10 +6,9 @@ from itertools import permutations
 from pathlib import Path
 
 import yaml
-from prometheus_client.parser import text_string_to_metric_families
 
 from replicator.diagnosis.findings import assess
-from tests.support.clustersets import on_clusters
+from tests.support.clustersets import firing, on_clusters
 
 ROOT = Path(__file__).parents[2]
 GUIDE = (ROOT / "docs/guides/hubs-and-edge-sites.md").read_text()
@@ -18,7 +17,6 @@ VALUES, ANNOTATIONS = (
     for block in re.findall(r"```yaml\n(.*?)```", GUIDE, re.DOTALL)
 )
 HUBS = [peer["cluster"] for peer in VALUES["config"]["peers"]]
-_THRESHOLD = re.compile(r"(\w+)(?:\{(.*)\})? (==|>=?) ([\d.]+)")
 
 
 def connect_through_hubs(world):
@@ -27,21 +25,6 @@ def connect_through_hubs(world):
     world.unrouted |= set(permutations(sites, 2))
     world.round_trip = lambda *_: 0.02
     return sites
-
-
-def firing(world, cluster):
-    """Yield the name and labels of each alert that compares one series with a number."""
-    families = text_string_to_metric_families(world[cluster].views.metrics().decode())
-    samples = [sample for family in families for sample in family.samples]
-    [group] = yaml.safe_load((ROOT / "deploy/chart/files/alerts.yaml").read_text())["groups"]
-    for rule in group["rules"]:
-        if found := _THRESHOLD.fullmatch(rule["expr"]):
-            name, selector, operator, limit = found.groups()
-            wanted = set(re.findall(r'(\w+)="(\w+)"', selector or ""))
-            for one in samples:
-                sign = "=" if one.value == float(limit) else "<>"[one.value > float(limit)]
-                if one.name == name and sign in operator and wanted <= one.labels.items():
-                    yield rule["alert"], one.labels
 
 
 @on_clusters(4, clients=("c0", "c1"), relays=True)

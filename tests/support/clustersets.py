@@ -1,9 +1,18 @@
 """Runs a test on a modelled clusterset of any size."""
 
 import inspect
+import re
 from functools import wraps
+from pathlib import Path
 
-from testbed.world.clusterset import Layout, play
+import yaml
+from prometheus_client.parser import text_string_to_metric_families
+
+from testbed.world.clusterset import HOME, Layout, play
+from tests.replicator.cli.command import run
+
+ROOT = Path(__file__).parents[2]
+_THRESHOLD = re.compile(r"(\w+)(?:\{(.*)\})? (==|>=?) ([\d.]+)")
 
 
 def on_clusters(number, **layout):
@@ -20,3 +29,23 @@ def on_clusters(number, **layout):
         return test
 
     return decorate
+
+
+async def command(world, capsys, *arguments, at=HOME):
+    """Run ``replicator ARGUMENTS`` against the agent of ``at``."""
+    return await world.operate(lambda agent: run(capsys, *arguments, "--agent", agent), at)
+
+
+def firing(world, cluster):
+    """Yield the name and labels of each alert that compares one series with a number."""
+    families = text_string_to_metric_families(world[cluster].views.metrics().decode())
+    samples = [sample for family in families for sample in family.samples]
+    [group] = yaml.safe_load((ROOT / "deploy/chart/files/alerts.yaml").read_text())["groups"]
+    for rule in group["rules"]:
+        if found := _THRESHOLD.fullmatch(rule["expr"]):
+            name, selector, operator, limit = found.groups()
+            wanted = set(re.findall(r'(\w+)="(\w+)"', selector or ""))
+            for one in samples:
+                sign = "=" if one.value == float(limit) else "<>"[one.value > float(limit)]
+                if one.name == name and sign in operator and wanted <= one.labels.items():
+                    yield rule["alert"], one.labels
