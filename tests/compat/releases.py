@@ -12,6 +12,7 @@ COMMITS = {
     "1.7": "9fc5b7bc",
     "1.8": "009b695b",
     "1.9": "1c0d453c",
+    "1.10": "d968945b",
 }
 """The commit of each version, oldest first."""
 RELEASES = tuple(COMMITS.values())

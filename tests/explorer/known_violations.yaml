@@ -1,3 +1,4 @@
 # The rules that the agent is known to violate, by history or seed.
 # A test fails if an entry is missing, and also if its violation no longer occurs.
 swamped-last-pod: [harmless/dead-turned-on, harmless/live-turned-off, served/dead-service]
+terminating-survivor: [harmless/live-turned-off]

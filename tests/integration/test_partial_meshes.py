@@ -1,9 +1,12 @@
 """Clustersets in which not every cluster reaches every other."""
 
 import shutil
+from dataclasses import replace
 
 import pytest
 
+from replicator.checkpoint import keeper
+from replicator.checkpoint.document import decode
 from replicator.diagnosis.entries import entries_of
 from replicator.diagnosis.reports import diagnosis_of, examine
 from testbed.virtual.object_store import clone
@@ -149,4 +152,14 @@ async def test_heard_agent_that_goes_silent_moves_no_traffic_where_probes_are_bl
     await world.begin(settle=35)
     await world.kill("c1")
     await world.clock.sleep(80)
+    assert await replace_leader(world) == {frozenset({"c1"})}
+
+
+@on_clusters(4, relays=True)
+async def test_checkpoint_without_a_record_of_heard_agents_moves_no_traffic(world, monkeypatch):
+    world.unprobed.add("c1")
+    world.deploy("web", REMOTE, {"failover": "c1,*"})
+    await world.begin()
+    await world.kill("c1")
+    monkeypatch.setattr(keeper, "decode", lambda *stored: replace(decode(*stored), heard=None))
     assert await replace_leader(world) == {frozenset({"c1"})}

@@ -1,6 +1,5 @@
 """Whole agents keep the channel between leader and standby, over real TLS on loopback."""
 
-
 import pytest
 from structlog.testing import capture_logs
 
