@@ -134,6 +134,11 @@ def missing() -> str | None:
     return None
 
 
+def kube_proxy_chain(ips: Addresses = IPV4) -> str:
+    """Return an nft script for the chain by which a node agent recognizes kube-proxy."""
+    return f"add table {ips.nft} kube-proxy; add chain {ips.nft} kube-proxy services"
+
+
 class LoneNode:
     """The namespaces of a node, a pod, the backends and a client outside the cluster."""
 
@@ -186,6 +191,35 @@ class LoneNode:
                 {"ct status dnat masquerade fully-random" if self._masquerade else ""}
               }}
               chain forward {{ type filter hook forward priority 0; ct state invalid drop; }}
+            }}""")
+
+    def bypass_conntrack(self, service: str) -> None:
+        """Translate a Service outside the node's conntrack table, as Calico's eBPF mode does.
+
+        Its connect-time load balancer applies to the pod's sockets and to the node's own.
+        """
+        ip, backend, pod = self.ips.nft, self.ips.backend, self.ips.at(_PODS, 2)
+        target = f"[{backend}]" if ":" in backend else backend
+        request = f"{ip} daddr {service} tcp dport {PORT}"
+        reply = f"{ip} saddr {backend} tcp sport {BACKEND_PORT}"
+        self.pod.nft(f"""
+            table {ip} felix {{
+              chain out {{
+                type nat hook output priority -100; {request} dnat to {target}:{BACKEND_PORT}
+              }}
+            }}""")
+        self.node.nft(f"""
+            table {ip} felix {{
+              chain pre {{
+                type filter hook prerouting priority raw
+                {ip} saddr {pod} notrack accept
+                {ip} daddr {pod} notrack accept
+                {reply} notrack {ip} saddr set {service} tcp sport set {PORT}
+              }}
+              chain out {{
+                type route hook output priority raw
+                {request} notrack {ip} daddr set {backend} tcp dport set {BACKEND_PORT}
+              }}
             }}""")
 
     def firewall_like_gke(self) -> None:

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import NamedTuple
 
 from clusters.problem import Problem
+from replicator.node_agent.data_plane import BYPASS, BYPASS_CURE
 from replicator.node_agent.report import Report
 from replicator.units import listed, plural
 
@@ -16,7 +17,7 @@ _KEPT_SECONDS = 2.0
 """kube-proxy normally catches up within this time."""
 _COVER = (
     "check the node agents' pods and logs; their namespace must allow privileged pods, and "
-    "kube-proxy must run in iptables or nftables mode"
+    "kube-proxy must run in iptables or nftables mode; without it, give clients keepalives"
 )
 _FAULTS = {
     "backend_answers": (
@@ -96,7 +97,8 @@ class Coverage:
         for reason in sorted(set(self.uncovered.values())):
             nodes = [node for node in self.uncovered if self.uncovered[node] == reason]
             message = f"open connections are not closed on {named_nodes(nodes)}: {reason}"
-            yield Problem("node_not_covered", message, _COVER, nodes=tuple(nodes))
+            cure = BYPASS_CURE if BYPASS in reason else _COVER
+            yield Problem("node_not_covered", message, cure, nodes=tuple(nodes))
         for (cluster, reason), by_node in sorted(self._kept.items()):
             why, cure = _FAULTS[reason]
             count = plural(by_node.total(), "connection")

@@ -10,7 +10,8 @@ from contextlib import closing, suppress
 from itertools import takewhile
 
 from replicator.node_agent import firewall, local_clients, netlink, system
-from replicator.node_agent.flows import REMOVE_RULES, RULE_SECONDS, Flow, parse, rules, zone
+from replicator.node_agent.data_plane import DataPlane
+from replicator.node_agent.flows import REMOVE_RULES, RULE_SECONDS, Flow, Socket, parse, rules, zone
 from replicator.node_agent.kube_proxy import KubeProxy, Sync
 from replicator.node_agent.liveness import Liveness
 from replicator.node_agent.packets import blind_acks, client_prompt, server_prompt
@@ -20,20 +21,6 @@ from replicator.node_agent.tap import Tap
 
 __all__ = ["Host", "HostError"]
 
-_OTHER_PROXIES = {
-    "kube-ipvs0": "kube-proxy's IPVS mode",
-    "kube-dummy-if": "kube-router's IPVS proxy",
-    "cilium_host": "Cilium",
-    "bpfin.cali": "Calico's eBPF mode",
-    "antrea-gw0": "Antrea",
-    "ovn-k8s-mp0": "OVN-Kubernetes",
-    "ovn0": "Kube-OVN",
-}
-"""By the network interface that reveals them.
-
-A healthy kube-proxy proves nothing on such a node: by default Cilium and Antrea translate the
-connections of pods before kube-proxy's rules see them. kube-router without its proxy is covered.
-"""
 _BATCH = 50
 """Other tasks run after this many connections."""
 _RULES_BATCH = 500
@@ -46,7 +33,8 @@ _CHUNK_BYTES = 1 << 16
 class Host:
     """Reads and changes the network namespace of this process."""
 
-    def __init__(self, proxy: KubeProxy) -> None:
+    def __init__(self, proxy: KubeProxy, api_service: Socket | None = None) -> None:
+        self._data_plane = DataPlane(proxy, api_service)
         self._proxy, self._tap, self._refusals = proxy, Tap(), Refusals()
         self._rules_until = 0.0
         self._nft = asyncio.Lock()
@@ -58,19 +46,9 @@ class Host:
 
     async def check(self) -> None:
         """Test the prerequisites, or raise :class:`HostError`."""
-        for _, name in socket.if_nameindex():
-            if name in _OTHER_PROXIES:
-                message = (
-                    f"the interface {name} belongs to {_OTHER_PROXIES[name]}, "
-                    "whose connections can bypass kube-proxy's iptables or nftables rules"
-                )
-                cure = "use client keepalives instead, or delete the interface if it is a leftover"
-                raise HostError(message, cure=cure)
-        if await self.proxy_sync() is None:
-            message = f"kube-proxy is not healthy at {self._proxy.health_url}"
-            raise HostError(message, cure="check kube-proxy and its healthzBindAddress")
         await system.finish(await system.start("conntrack", "--count"), "conntrack")
         system.raw_socket(socket.AF_INET).close()
+        await self.check_data_plane()
         try:
             await nft(rules(()))
         except HostError as error:
@@ -82,6 +60,10 @@ class Host:
         finally:
             await self._tap.tidy()
         await self.check_firewall()
+
+    async def check_data_plane(self) -> None:
+        """Raise :class:`HostError` unless conntrack shows the connections to Services."""
+        await self._data_plane.check()
 
     async def check_firewall(self) -> None:
         """Repeat the last step of :meth:`check`, which is possible during a closing."""

@@ -11,6 +11,7 @@ import re
 import time
 from datetime import datetime
 from typing import NamedTuple
+from urllib.parse import urljoin
 
 import aiohttp
 import orjson
@@ -84,6 +85,14 @@ class KubeProxy:
             return self._from_metrics(metrics or "") or self._from_health(health)
         except (ValueError, LookupError, TypeError, AttributeError):
             return None
+
+    async def is_healthy(self) -> bool:
+        """Whether the health endpoint answers with success. Other proxies serve it too."""
+        return await self._get(self.health_url) is not None
+
+    async def mode(self) -> str | None:
+        """Return the proxy mode, or None without the metrics port."""
+        return await self._get(urljoin(self._metrics_url, "proxyMode"))
 
     async def _get(self, url: str) -> str | None:
         """Read a page from either loopback address. In IPv6 clusters, kube-proxy may bind ::1."""

@@ -33,6 +33,8 @@ _NUMBER, _SOURCE_PORT, _DESTINATION_PORT = 1, 2, 3
 _TCP_INFO = _TCP_STATE = 1
 _ADDRESS_TYPES = {socket.AF_INET: (1, 2), socket.AF_INET6: (3, 4)}
 _PROTOCOLS = {"TCP": socket.IPPROTO_TCP, "UDP": socket.IPPROTO_UDP}
+# From linux/netfilter/nf_tables.h.
+_GET_CHAIN, _CHAIN_TABLE, _CHAIN_NAME = 0xA04, 1, 3
 # From linux/netfilter/nfnetlink_log.h.
 _LOG_PACKET, _LOG_CONFIG, _PAYLOAD = 0x400, 0x401, 9
 _COMMAND, _MODE, _THRESHOLD, _BIND, _COPY_PACKET = 1, 2, 5, 1, 2
@@ -90,6 +92,17 @@ def is_local(address: str) -> bool:
     except OSError:  # The address has no route.
         return False
     return route[7] == _LOCAL_ROUTE
+
+
+def has_chain(version: socket.AddressFamily, table: str, chain: str) -> bool:
+    """Whether nftables has a chain. ``nft list`` would also read the rules of every Service."""
+    query = struct.pack("=B3x", version) + _attribute(_CHAIN_TABLE, table.encode() + b"\0")
+    try:
+        with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETFILTER) as link:
+            _ask(link, _GET_CHAIN, query + _attribute(_CHAIN_NAME, chain.encode() + b"\0"))
+    except OSError:
+        return False
+    return True
 
 
 def conntrack() -> socket.socket:

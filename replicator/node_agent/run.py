@@ -19,6 +19,7 @@ from clusters.kubernetes.connection import ApiConnection
 from replicator.node_agent.api import OrderWatch, ready_endpoints
 from replicator.node_agent.closer import Closer
 from replicator.node_agent.connects import Connects
+from replicator.node_agent.data_plane import api_service
 from replicator.node_agent.firewall import FirewallError
 from replicator.node_agent.host import Host, HostError
 from replicator.node_agent.kube_proxy import KubeProxy
@@ -40,6 +41,8 @@ class NodeAgent:
         self._host, self._closer, self._watch = host, closer, watch
         self._clock, self._metrics = clock, metrics
         self._obstacle = "its node agent is starting"
+        self._proxy_obstacle = ""
+        """What the data plane's last check found, after the node had met the prerequisites."""
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -66,12 +69,33 @@ class NodeAgent:
         self._metrics.covered.set(1)
         return None
 
+    async def monitor(self) -> None:
+        """Check the data plane until cancelled, because it can change on a running node."""
+        while True:
+            await self._clock.sleep(_RECHECK_SECONDS)
+            await self._check_data_plane()
+
+    async def _check_data_plane(self) -> None:
+        if self._obstacle:
+            return
+        try:
+            await self._host.check_data_plane()
+        except HostError as error:
+            if error.message != self._proxy_obstacle:
+                _log.warning(error.code, why=error.message, cure=error.cure)
+            self._proxy_obstacle = error.message
+        else:
+            self._proxy_obstacle = ""
+        self._metrics.covered.set(int(not self._proxy_obstacle))
+
     async def report(self, count: bool, agents: Container[str] | None = None) -> Report:  # noqa: FBT001 - a callback
         """Describe the node agent, and scan the conntrack table only if ``count`` is set.
 
         :func:`count_open` describes ``agents``.
         """
-        obstacle = self._obstacle or self._watch.obstacle
+        if count:
+            await self._check_data_plane()
+        obstacle = self._obstacle or self._proxy_obstacle or self._watch.obstacle
         if obstacle:
             return Report(self._clock.wall_ns(), obstacle)
         try:
@@ -91,7 +115,8 @@ async def run(namespace: str, config_map: str, address: str, port: int) -> None:
     async with AsyncExitStack() as stack:
         session = ApiSession(connection, clock, response_timeout=10, warnings=WarningLog())
         await stack.enter_async_context(session)
-        host = Host(KubeProxy(await stack.enter_async_context(aiohttp.ClientSession())))
+        proxy = KubeProxy(await stack.enter_async_context(aiohttp.ClientSession()))
+        host = Host(proxy, api_service(os.environ))
         ready = partial(ready_endpoints, session)
         closer = Closer(host, ready, clock, Random(), metrics)  # noqa: S311 - spreading
         watch = OrderWatch(namespace, config_map, closer.update, clock)
@@ -99,7 +124,7 @@ async def run(namespace: str, config_map: str, address: str, port: int) -> None:
         connects = Connects(lambda: watch.permitted, dial_tcp, clock)
         app = application(metrics, lambda: watch.token, agent.report, connects.connect)
         await stack.enter_async_context(serving(app, address, port))
-        tasks = [asyncio.create_task(watch.run(session)), asyncio.create_task(agent.run())]
+        tasks = list(map(asyncio.create_task, (watch.run(session), agent.run(), agent.monitor())))
         await race(stop.wait(), *tasks)
         with suppress(HostError):
             await host.tidy(now=True)

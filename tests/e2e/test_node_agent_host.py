@@ -25,6 +25,7 @@ from testbed.lone_node import (
     OTHER_PORT,
     PORT,
     LoneNode,
+    kube_proxy_chain,
     missing,
 )
 
@@ -343,6 +344,7 @@ async def test_every_address_of_the_node_is_local_and_no_other(start, ips):
 async def covered(start, request):
     """A node whose kube-proxy is healthy, and its Host."""
     net, host = start(getattr(request, "param", IPV4))
+    net.node.nft(kube_proxy_chain(net.ips))
 
     async def livez(_):
         return web.json_response({})

@@ -17,7 +17,7 @@ from aiohttp import web
 
 from replicator.connections import survey
 from replicator.connections.nodes import NodeAgents
-from testbed.lone_node import Namespace, missing
+from testbed.lone_node import kube_proxy_chain, Namespace, missing
 from testbed.virtual.agent_harness import AgentHarness
 from testbed.waiting import eventually
 from tests.replicator.cli.command import run
@@ -117,6 +117,7 @@ async def fleet(tmp_path_factory, monkeypatch):
         await serve(stack, pods, 8080, healthy)
         for name, network in NODES.items():
             node = attach(stack, router, network)
+            node.nft(kube_proxy_chain())
             await serve(stack, node, 10256, healthy)
             await serve(stack, node, 8001, api_server(config_map))
             start_node_agent(stack, node, addresses[name][0])

@@ -47,6 +47,9 @@ class Node:
         if self.error:
             raise self.error
 
+    async def check_data_plane(self):
+        pass
+
     async def flows(self, wanted):
         await self.check()
         self.scans += 1
@@ -237,6 +240,17 @@ async def test_a_node_whose_firewall_refuses_is_reported_until_it_admits_and_sti
     east.region.clock.advance(15)
     await task
     assert not (await agent.report(count=False)).obstacle
+
+
+async def test_the_advice_for_another_data_plane_names_keepalives_and_no_privileges(east):
+    east.nodes["a"].obstacle = (  # As release 1.10 words it.
+        "the interface bpfin.cali belongs to Calico's eBPF mode, "
+        "whose connections can bypass kube-proxy's iptables or nftables rules"
+    )
+    await east.problems(0)
+    await east.problems(11)
+    [problem] = east.coverage.problems()
+    assert ("keepalives" in problem.cure, "privileged" in problem.cure) == (True, False)
 
 
 async def test_a_node_without_a_pod_is_a_problem_only_once_that_lasts(east):
