@@ -19,8 +19,9 @@ _CONDITIONS = {"batch": "deltas are joined with each other", "pauses": "a long t
 class AssumptionWarning(UserWarning):
     """A law is broken only by joined deltas or by a pause, and ``batch`` or ``pauses`` is unset.
 
-    The message has the type's name and the shrunk history. A general filter such as ``-W error``
-    shows this warning without raising it; an error filter that names this class raises it.
+    The message has the type's name and the shrunk history. An invariant that returns an iterator,
+    or a collection that holds False, also causes this warning. A general filter such as
+    ``-W error`` shows it without raising it; an error filter that names this class raises it.
     """
 
 
@@ -48,12 +49,22 @@ def warn(reports: Iterable[Report]) -> None:
             f"{report.name}: {caveat(report)}; pass Crdt({option}=True) to fail the check, "
             f"or Crdt({option}=False) if your system rules that out\n\n{report.text()}"
         )
-        try:
-            warnings.warn(text, AssumptionWarning, stacklevel=3)
-        except AssumptionWarning:
-            filters = [(action, category) for action, _, category, _, _ in warnings.filters]
-            if ("error", AssumptionWarning) in filters:
-                raise
-            # The type may be correct, and an upgrade of the kit must not fail its unchanged test.
-            with warnings.catch_warnings(action="always", category=AssumptionWarning):
-                warnings.warn(text, AssumptionWarning, stacklevel=3)
+        _issue(text)
+
+
+def warn_of_doubts(name: str, doubts: Iterable[str]) -> None:
+    """Issue a warning for each doubt about a type, at the line that called the caller."""
+    for doubt in doubts:
+        _issue(f"{name}: {doubt}")
+
+
+def _issue(text: str) -> None:
+    try:
+        warnings.warn(text, AssumptionWarning, stacklevel=4)
+    except AssumptionWarning:
+        filters = [(action, category) for action, _, category, _, _ in warnings.filters]
+        if ("error", AssumptionWarning) in filters:
+            raise
+        # The type may be correct, and an upgrade of the kit must not fail its unchanged test.
+        with warnings.catch_warnings(action="always", category=AssumptionWarning):
+            warnings.warn(text, AssumptionWarning, stacklevel=4)

@@ -21,7 +21,7 @@ from hypothesis.strategies import SearchStrategy
 
 from crdt.testing import wiring
 from crdt.testing.arguments import Pools, drawn, search
-from crdt.testing.assumptions import caveat, is_assumed, warn
+from crdt.testing.assumptions import caveat, is_assumed, warn, warn_of_doubts
 from crdt.testing.catalogue import (
     NAMES,
     coverage,
@@ -33,6 +33,7 @@ from crdt.testing.catalogue import (
 from crdt.testing.failures import Stopped
 from crdt.testing.generator import generated
 from crdt.testing.interim import Interim
+from crdt.testing.invariants import noting
 from crdt.testing.laws import Contrast, Law, StateLaw, Statement, ends_with_drain, guard, raised
 from crdt.testing.lifetimes import check_released, scope, tracked
 from crdt.testing.long_runs import LongRuns
@@ -261,6 +262,7 @@ def examine(
     interim = Interim(prints=False)
     findings = _examined(crdt, schedule, laws, budget, interim)
     warn(interim.assumed)
+    warn_of_doubts(crdt.name, interim.doubts)
     return findings
 
 
@@ -281,7 +283,7 @@ def _examined(
     if laws is not None and crdt.batch is None:  # to name the law is to ask for it
         crdt = replace(crdt, batch=True)
     reports = interim.reports
-    with interim.attached(), checking(crdt) as subject:
+    with interim.attached(), noting(interim.doubts), checking(crdt) as subject:
         try:
             sampled = replace(budget, examples=1) if schedule else budget
             pools, mistakes = prepared(subject, chosen, sampled)
@@ -489,7 +491,9 @@ def check_laws(
         raise LawBroken(reports)  # a mistake in the description needs no summary
     with interim.attached():
         warn(interim.assumed)
-    notes = [f"  warning: {caveat(report)}" for report in interim.assumed] + interim.notes
+        warn_of_doubts(crdt.name, interim.doubts)
+    caveats = *map(caveat, interim.assumed), *interim.doubts
+    notes = [f"  warning: {text}" for text in caveats] + interim.notes
     if weakest and not interim.stopped:
         with interim.attached():
             notes.append(_weakest(crdt, budget))

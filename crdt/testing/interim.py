@@ -16,6 +16,8 @@ class Interim:
         self.reports: dict[str, Report] = {}
         self.assumed: list[Report] = []
         """The violations that are only warnings."""
+        self.doubts: list[str] = []
+        """The warnings about the invariant's results."""
         self.notes: list[str] = []
         """Lines about what weakened the checks."""
         self._prints = prints

@@ -18,6 +18,7 @@ from hypothesis.strategies import DataObject
 from crdt.testing.arguments import Pools, Unpooled, are_plain, refilled
 from crdt.testing.copies import clone, snapshot
 from crdt.testing.failures import Caught
+from crdt.testing.invariants import holds
 from crdt.testing.lifetimes import scope
 from crdt.testing.meanings import reads_views
 from crdt.testing.network import by_deltas
@@ -235,7 +236,7 @@ class _Run(Generic[S]):
             return False
         if crdt.invariant is not None and "invariant" in self.laws:
             results = map(crdt.invariant, states)
-            if not all(result is None or result for result in results):
+            if not all(map(holds, results)):
                 return False
         if done is None or crdt.meaning is None:
             return True

@@ -16,9 +16,10 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, precondition, rule
 
 from crdt.testing.arguments import Pools
-from crdt.testing.assumptions import is_assumed, warn
+from crdt.testing.assumptions import is_assumed, warn, warn_of_doubts
 from crdt.testing.catalogue import run_laws
 from crdt.testing.check import Budget, LawBroken, checking, prepared, shrunk
+from crdt.testing.invariants import noting
 from crdt.testing.laws import RunLaw
 from crdt.testing.lifetimes import check_released
 from crdt.testing.pauses import pause_limit, within_limit
@@ -123,15 +124,19 @@ class _Judge(Generic[S]):
         self.crdt, self.laws, self.pools = crdt, laws, pools
         self.failures: dict[str, LawBroken] = {}
         self.warned: set[str] = set()
+        self.doubts: list[str] = []
         self.stopped: LawBroken | None = None
 
     def breach(self, schedule: Schedule) -> LawBroken | None:
         if self.stopped is None:
+            known = len(self.doubts)
             try:
-                with checking(self.crdt, self.laws):
+                with noting(self.doubts), checking(self.crdt, self.laws):
                     return self._first(within_limit(self.crdt, schedule))
             except LawBroken as stopped:
                 self.stopped = stopped
+            finally:
+                warn_of_doubts(self.crdt.name, self.doubts[known:])
         return self.stopped
 
     def _first(self, drawn: Schedule) -> LawBroken | None:

@@ -10,6 +10,7 @@ from dataclasses import replace
 from typing import Any, TypeVar
 
 from crdt.testing.copies import UNKNOWN, snapshot
+from crdt.testing.invariants import holds
 from crdt.testing.laws import Contrast, Watch, contrast, guard, with_states
 from crdt.testing.network import Network, by_deltas, view_of
 from crdt.testing.render import render, short
@@ -212,7 +213,7 @@ def validity(network: Network[S]) -> Watch:
         except AssertionError as error:
             failure = f"failed an assertion: {error}".partition("\n")[0].removesuffix(": ")
         else:
-            if result is None or result:
+            if holds(result):
                 return None
             failure = f"returned {short(result)}"
         name = network.names[replica]
