@@ -16,6 +16,10 @@ from clusters.model import Endpoint
 from replicator.formats.mtu import MtuResult
 from replicator.mtu.echo import Method, Packets, Reply
 
+RETRY_SECONDS = 6.0
+"""Linux saves up six ICMP errors for each client, at one a second. A test can use them all."""
+_NO_ANSWER = "pings get no answer"
+_FORBIDDEN = "net.ipv4.ping_group_range does not let the agent send pings"
 _CONNECT_SECONDS = 3.5
 _ROUND_SECONDS = 0.15
 _EMPTY = 0
@@ -78,7 +82,11 @@ async def measure(packets: Packets, address: str, port: int) -> Measurement:
     udp = await _Test(packets, Method.UDP, address, patience).run(connection.size)
     if udp.outcome is Outcome.OK:
         return replace(udp, outcome=Outcome.OUTBOUND_OK, detail=ping.detail)
-    return udp if udp.outcome is Outcome.BLACK_HOLE else ping
+    if udp.outcome is Outcome.BLACK_HOLE:
+        return udp
+    if udp.detail in {_NO_ANSWER, _FORBIDDEN, ping.detail}:
+        return ping
+    return replace(ping, detail=f"{ping.detail}; over UDP, {udp.detail}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,10 +100,9 @@ class _Test:
         # For UDP, the answer to an empty datagram also shows that no server has the port.
         replies = await self._send([[_EMPTY]]) or await self._send([[_EMPTY]] * 2)
         if (_EMPTY, Reply.FORBIDDEN) in replies:
-            why = "net.ipv4.ping_group_range does not let the agent send pings"
-            return Measurement(Outcome.UNKNOWN, size, detail=why)
+            return Measurement(Outcome.UNKNOWN, size, detail=_FORBIDDEN)
         if not replies:
-            return Measurement(Outcome.UNKNOWN, size, detail="pings get no answer")
+            return Measurement(Outcome.UNKNOWN, size, detail=_NO_ANSWER)
         for _ in range(_DISCOVERIES):
             size = min(size, self.packets.known_mtu(self.address))
             if found := await self._at(size):

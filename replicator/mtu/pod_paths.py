@@ -12,7 +12,7 @@ import structlog
 from clusters.clock import Clock
 from replicator.formats.mtu import MtuRow
 from replicator.mtu.echo import Packets, packets_with_handshake
-from replicator.mtu.path_test import Measurement, Outcome, measure
+from replicator.mtu.path_test import RETRY_SECONDS, Measurement, Outcome, measure
 from replicator.mtu.turns import SMALL_ROUND, Path, Target, Turns, path_of
 from replicator.probing.ports import probed_numbers
 from replicator.probing.prober import Scope
@@ -131,6 +131,11 @@ class PodPaths:
             packets = packets_with_handshake(self._packets, full=scope.full_handshake)
             port = self._rng.choice(probed_numbers(target[0].ports))
             result = target, await measure(packets, target[0].address, port)
+            if result[1].outcome is Outcome.UNKNOWN and target == self._black_hole(name):
+                # `explain --probe` may just have used up the pod's ICMP rate limit.
+                await self._clock.sleep(RETRY_SECONDS)
+                if not self._scope().why_not(name):
+                    result = target, await measure(packets, target[0].address, port)
         first = result[1].outcome is Outcome.BLACK_HOLE and self._black_hole(name) is None
         if first and self._clusters.get(name) is cluster:
             self._record(name, result)  # The report does not wait for slower tests.

@@ -17,7 +17,7 @@ from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.test_client_impact import two_clusters
 from tests.integration.test_diagnostic_commands import run_cli
 from tests.replicator.api.test_client import answering, response
-from tests.support.fake_packets import FakePackets
+from tests.support.fake_packets import FakePackets, RateLimitedPackets
 
 PROBE = "explain", "shop/cart", "--probe"
 
@@ -152,3 +152,20 @@ async def test_explain_probe_shows_the_mtu_test_and_fails_only_for_a_black_hole(
     assert report["ok"] is not bool(status)
     with pytest.raises(CheckFailedError, match="MTU") if status else nullcontext():
         check_probes(report, "shop/cart")
+
+
+@pytest.mark.parametrize("busy_for", [0, 1, 2])
+@pytest.mark.usefixtures("dialed")
+@in_virtual_time
+async def test_explain_probe_finds_a_black_hole_after_another_test_used_up_the_icmp_limit(
+    tmp_path, monkeypatch, busy_for
+):
+    packets = RateLimitedPackets()
+    packets.limits = {"10.40.1.1": 1400}
+    surroundings = Surroundings(packets=packets)
+    monkeypatch.setattr("testbed.virtual.agent_harness.Surroundings", lambda: surroundings)
+    async with two_clusters(tmp_path) as agents:
+        allow_probes(agents)
+        packets.use_up(after=busy_for)
+        report = await agents["fjord-a"].views.explanations.probe(ServiceKey("shop", "cart"), None)
+    assert [(one["result"], one["passes"]) for one in report["mtu"]] == [("black_hole", 1400)]

@@ -39,3 +39,28 @@ class FakePackets:
             await asyncio.sleep(seconds)
             return Reply.LOST
         return self.replies.get(method, Reply.ANSWERED)
+
+
+class RateLimitedPackets(FakePackets):
+    """A pod that gets no pings. Like Linux, it saves up six ICMP errors at one a second."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.ping_limit, self.empty_at = -1, float("-inf")
+
+    def use_up(self, *, after=0.0):
+        """Let another test take all replies until ``after`` seconds from now."""
+        self.empty_at = asyncio.get_running_loop().time() + after
+
+    async def send(self, method, address, size, seconds):
+        reply, now = (
+            await super().send(method, address, size, seconds),
+            asyncio.get_running_loop().time(),
+        )
+        if reply is not Reply.ANSWERED:
+            return reply
+        if now - self.empty_at < 1:
+            await asyncio.sleep(seconds)
+            return Reply.LOST
+        self.empty_at = max(self.empty_at, now - 6) + 1
+        return reply

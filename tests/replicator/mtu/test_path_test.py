@@ -5,7 +5,7 @@ import pytest
 from replicator.mtu.echo import Method, Reply
 from replicator.mtu.path_test import Outcome, measure
 from testbed.virtual.virtual_loop import in_virtual_time
-from tests.support.fake_packets import FakePackets
+from tests.support.fake_packets import FakePackets, RateLimitedPackets
 
 POD = "10.2.0.1"
 NO_SOCKET = {Method.PING: Reply.FORBIDDEN}
@@ -45,3 +45,12 @@ async def test_random_loss_is_no_black_hole(loss):
     outcomes = {(await measure(packets, POD, 80)).outcome for _ in range(200)}
     assert Outcome.OK in outcomes
     assert Outcome.BLACK_HOLE not in outcomes
+
+
+@in_virtual_time
+async def test_an_inconclusive_test_gives_the_reasons_of_both_methods():
+    packets = RateLimitedPackets()
+    packets.limits = {POD: 1400}
+    packets.use_up()
+    found = await measure(packets, POD, 80)
+    assert found.detail == "pings get no answer; over UDP, too many small packets are lost"

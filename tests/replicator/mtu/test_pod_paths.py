@@ -12,7 +12,7 @@ from replicator.mtu.echo import Method, Reply
 from replicator.mtu.pod_paths import INTERVAL_SECONDS, PodPaths
 from replicator.probing.prober import Scope
 from testbed.virtual.virtual_loop import VirtualClock, in_virtual_time
-from tests.support.fake_packets import FakePackets
+from tests.support.fake_packets import FakePackets, RateLimitedPackets
 
 WEB = (Port(name="http", port=8080, protocol="TCP"),)
 PODS = [Endpoint(f"10.2.0.{n}", WEB, node=f"node{n}") for n in range(1, 7)]
@@ -21,8 +21,8 @@ PODS = [Endpoint(f"10.2.0.{n}", WEB, node=f"node{n}") for n in range(1, 7)]
 class Mesa:
     """One remote cluster with one service, and the tests of its paths."""
 
-    def __init__(self, endpoints):
-        self.endpoints, self.packets, self.scope = endpoints, FakePackets(), Scope()
+    def __init__(self, endpoints, packets=None):
+        self.endpoints, self.packets, self.scope = endpoints, packets or FakePackets(), Scope()
         self.failing_over, self.reads = False, 0
         arguments = self, lambda: self.scope, self.packets, VirtualClock(), Random(0)
         self.paths = PodPaths(*arguments, is_failing_over=lambda: self.failing_over)
@@ -45,8 +45,8 @@ class Mesa:
 
 
 @asynccontextmanager
-async def running(endpoints):
-    mesa = Mesa(endpoints)
+async def running(endpoints, packets=None):
+    mesa = Mesa(endpoints, packets)
     task = asyncio.create_task(mesa.paths.run())
     yield mesa
     assert not task.done()
@@ -147,3 +147,13 @@ async def test_each_of_45_nodes_is_tested_within_five_minutes_also_after_others_
             mesa.packets.connected.clear()
             await mesa.after(19)
             assert len(set(mesa.packets.connected)) == 45
+
+
+@in_virtual_time
+async def test_a_black_hole_stays_reported_when_another_test_uses_up_the_icmp_limit():
+    async with running(PODS[:1], RateLimitedPackets()) as mesa:
+        mesa.packets.limits = {PODS[0].address: 1400}
+        await mesa.after(1)
+        mesa.packets.use_up(after=4)  # The next round starts in 3 s.
+        for _ in range(20):
+            assert [one.code for one in await mesa.after(0.2)] == ["path_mtu"]
