@@ -41,6 +41,7 @@ Code = Literal[
     "failover_off",  # Notice: probes are disabled. See `probes.enabled`.
     "fallback_unset",  # Notice: global Services fail over only while an agent runs. Set `target.fallback` to `auto`, or to `false` to hide the notice.
     "fallback_off",  # Notice: `target.fallback: auto` found [Cilium](consumers.md#cilium), so global Services fail over only while an agent runs.
+    "fallback_on_calico",  # Notice: `target.fallback: auto` found [Calico](consumers.md#calico), whose eBPF mode ignores fallback endpoints.
     "fallback_on_cilium",  # Warning: `target.fallback` is `true` on [Cilium](consumers.md#cilium).
     "fallback_undecided",  # Warning: API discovery fails, so `target.fallback: auto` keeps its previous effect.
     "open_connections_stay",  # Notice: traffic has moved in a cluster without [node agents](../guides/open-connections.md).
@@ -139,6 +140,7 @@ Code = Literal[
     "kube_dns_in_use",  # Warning: kube-dns serves no remote pod of a headless global Service, except on GKE 1.36 or later. Use CoreDNS.
     "dns_cache_not_configured",  # Warning: NodeLocal DNSCache needs [a block for `clusterset.local`](../guides/service-export.md#configure-coredns).
     "network_policy_blocks",  # Warning: a NetworkPolicy keeps local clients from remote endpoints, or remote clients from exported pods. Review and apply the printed rule or policy.
+    "policies_not_read",  # Notice: the API server serves [kinds of network policy](../guides/networks.md#other-kinds-of-policy) that `doctor` does not read.
     "setup_unchecked",  # Advice: `doctor` could not check the CRDs, DNS, pod CIDRs or NetworkPolicies.
 
     # ## Node ports

@@ -352,6 +352,8 @@ class GlobalService:
     headless: bool = False
     families: tuple[str, ...] = ()
     frontends: tuple[Frontend, ...] = ()
+    hinted_by: str = ""
+    """The field or annotation that asks Kubernetes for topology hints, if there is one."""
 
 
 @immutable

@@ -37,6 +37,10 @@ TARGETS_BACKEND_PODS = Remark(
     "Service.",
 )
 _ENDPOINTS_MANAGED_BY = "endpoints.kubernetes.io/managed-by"
+_TOPOLOGY_ANNOTATIONS = (
+    "service.kubernetes.io/topology-aware-hints",
+    "service.kubernetes.io/topology-mode",
+)
 _AWS_TARGET_TYPES = (
     "service.beta.kubernetes.io/aws-load-balancer-nlb-target-type",
     "alb.ingress.kubernetes.io/target-type",
@@ -79,7 +83,15 @@ def read_global_service(
         headless=spec.get("clusterIP") == "None",
         families=tuple(map(str, families)) if isinstance(families, list) else (),
         frontends=frontends_of(manifest),
+        hinted_by=_hinted_by(spec, annotations),
     )
+
+
+def _hinted_by(spec: Manifest, annotations: Mapping[str, str]) -> str:
+    for name in _TOPOLOGY_ANNOTATIONS:
+        if annotations.get(name) in {"Auto", "auto"}:
+            return name
+    return "trafficDistribution" if spec.get("trafficDistribution") else ""
 
 
 def _obstacles(spec: Manifest, annotations: Mapping[str, str]) -> Iterator[Remark]:

@@ -2,11 +2,14 @@
 
 Every authenticated client may use API discovery, so detection needs no further RBAC. It cannot
 tell Cilium's version, whether Cilium replaces kube-proxy, or whether only its CRDs remain.
+
+The same poll notices Calico, whose eBPF mode ignores fallback endpoints. That changes only reports.
 """
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterator
+from contextlib import suppress
 
 from clusters.clock import Clock
 from clusters.errors import ClusterError
@@ -20,6 +23,7 @@ _ALSO_WITHOUT_CILIUM = frozenset({"ciliumendpoints", "ciliumidentities"})
 withholds the policies, and Cilium can run without CiliumNodes."""
 _GKE_API_VERSION = "networking.gke.io/v1"
 """GKE serves an unknown subset of Cilium's resources, so each of them counts there."""
+_CALICO_API_VERSIONS = "crd.projectcalico.org/v1", "projectcalico.org/v3"
 _INTERVAL_SECONDS = 60.0
 _RETRY_SECONDS = 5.0
 
@@ -59,7 +63,14 @@ class CiliumCheck:
             if self._automatic and self._inventory.fallback != safe:
                 self._inventory.fallback = safe
                 self._reroute()
+            await self._look_for_calico(api_resources)
             await self._clock.sleep(_INTERVAL_SECONDS)
+
+    async def _look_for_calico(self, api_resources: _Discovery) -> None:
+        for version in _CALICO_API_VERSIONS:
+            if not self._inventory.has_calico:
+                with suppress(ClusterError):  # The next poll asks again.
+                    self._inventory.has_calico = bool(await api_resources(version))
 
     def problems(self) -> Iterator[Problem]:
         """Yield the warnings for ``status``, ``doctor`` and the log."""

@@ -179,7 +179,7 @@ def doctor(
     if namespace:
         setup = _check_setup(context, namespace, agent, statuses, policies)
         found |= dict.fromkeys(setup, local)
-    notices = notices_in(statuses)
+    notices = notices_in(statuses) | dict.fromkeys(policies.notices() if policies else (), local)
     entries = entries_of(statuses, found, time.time_ns())
     if output not in PEOPLE:
         causes = [asdict(one) for one in entries]

@@ -19,6 +19,7 @@ from replicator.console.garbage import collection_paused
 from replicator.console.output import connect, say
 from replicator.console.suggestions import service_name
 from replicator.console.tables import tag_cluster
+from replicator.diagnosis.policies.other_kinds import other_kinds
 from replicator.diagnosis.policies.report import PolicyReport
 from replicator.errors import ReplicatorError, UnreachableError
 from replicator.formats import Json
@@ -66,7 +67,17 @@ def check_policies(
         return PolicyReport(cluster)
     if not has_context:
         return PolicyReport(cluster, unchecked=NEEDS_CONTEXT)
-    return _check(ctx.meta["kube_context"], agent, config, scope)
+    context = ctx.meta["kube_context"]
+    return _check(context, agent, config, scope)._replace(unread_kinds=_unread_kinds(context))
+
+
+def _unread_kinds(context: str | None) -> tuple[str, ...] | None:
+    try:
+        return other_kinds(
+            lambda path: json.loads(kubectl(context, "get", "--raw", path, _TIMEOUT))
+        )
+    except (ReplicatorError, ValueError, LookupError, TypeError):
+        return None
 
 
 @collection_paused()
@@ -172,3 +183,6 @@ def show_policies(report: PolicyReport, *, complete: bool) -> None:
         say(f"    {finding.cure}")
     if report.unchecked:
         say(f"Note: {not_checked(report)}.")
+    for notice in report.notices():
+        say(f"Note: {notice.message}.")
+        say(f"    {notice.cure}")

@@ -86,6 +86,8 @@ class Inventory:
         """Whether the target has the ServiceImport CRD."""
         self.has_cilium = False
         """Whether API discovery has found Cilium's resources."""
+        self.has_calico = False
+        """The same for Calico's, which do not tell whether it runs in eBPF mode."""
         self.fallback = settings.fallback is True
         """Whether to write fallback endpoints. Until API discovery resolves ``auto``, the existing
         slices decide, so that a new leader neither removes nor introduces them."""

@@ -177,6 +177,7 @@ DECLARED: dict[tuple[Code, ...], Rule] = {
         step="restart the clients that keep connections open, unless they follow xDS; "
         "if target.mode is mcs, you can set nodeAgent.enabled to true instead",
     ),
+    ("fallback_on_calico", "policies_not_read"): Rule(Trait.WARNING | Trait.SUGGESTION),
     ("fallback_off", "fallback_unset", "path_mtu_unknown"): Rule(Trait.WARNING | Trait.SUGGESTION),
 }
 _RULES = {code: rule for codes, rule in DECLARED.items() for code in codes}

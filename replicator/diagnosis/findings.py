@@ -387,17 +387,27 @@ def notices_of(status: Status) -> list[Finding]:
         clusters = "every remote cluster" if len(names) == len(paths) else ", ".join(names)
         message = f"automatic failover is off for {clusters}: {detail}"
         found.append(Finding("failover_off", message))
+    found += _of_fallback(status)
+    return [_keyed(one, status) for one in found]
+
+
+def _of_fallback(status: Status) -> Iterator[Finding]:
+    routing = routing_of(status)
     if service := routing.get("fallback_candidate"):
         message = f"global Services such as {service} fail over only while an agent is running"
         hide = "or to false to hide this note"
         if routing.get("cilium"):
             message += ", because target.fallback is auto and the cluster has Cilium's CRDs"
             cure = "set it to true if Cilium is uninstalled or has the fix named in consumers.md"
-            found.append(Finding("fallback_off", message, f"{cure}, {hide}"))
+            yield Finding("fallback_off", message, f"{cure}, {hide}")
         else:
             cure = "set target.fallback to auto so that kube-proxy fails over by itself"
-            found.append(Finding("fallback_unset", message, f"{cure}, {hide}"))
-    return [_keyed(one, status) for one in found]
+            yield Finding("fallback_unset", message, f"{cure}, {hide}")
+    if service := routing.get("fallback_on_calico"):
+        message = f"if Calico runs in eBPF mode, global Services such as {service} fail over only "
+        message += "while an agent is running, because that mode ignores fallback endpoints"
+        cure = "to hide this note, set target.fallback to false in eBPF mode, and otherwise to true"
+        yield Finding("fallback_on_calico", message, cure)
 
 
 def with_findings(status: Status) -> Json:

@@ -220,6 +220,7 @@ class RoutingStatus(TypedDict):
 
     ``fallback_candidate`` is a service that would gain from ``target.fallback``, if that is unset,
     or is ``auto`` and API discovery has found ``cilium``.
+    ``fallback_on_calico`` is a service that gets fallback endpoints from ``auto`` on Calico.
     ``probe_visit_seconds`` is the time in which probes visit every endpoint in use; 0 without any.
     """
 
@@ -237,3 +238,4 @@ class RoutingStatus(TypedDict):
     fallback_candidate: str | None
     probe_visit_seconds: NotRequired[float]
     cilium: NotRequired[bool]
+    fallback_on_calico: NotRequired[str | None]

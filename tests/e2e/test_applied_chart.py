@@ -4,6 +4,7 @@ Probes are off and there are no nodes, so nothing connects to the invented addre
 """
 
 import asyncio
+import os
 import subprocess
 from base64 import b64decode
 from contextlib import AsyncExitStack
@@ -12,6 +13,7 @@ import pytest
 import pytest_asyncio
 
 from replicator.connections.dispatcher import TIMERS_KEY
+from replicator.console import policy_check
 from replicator.node_agent import orders
 from replicator.node_agent.report import TOKEN_KEY
 from testbed.agent_programs import Agents, change_config
@@ -27,6 +29,7 @@ from testbed.objects import (
     service,
     versions,
 )
+from testbed.waiting import eventually
 
 from .multicluster import by_name
 from .node_port_clusters import SYSTEM, entries
@@ -181,3 +184,42 @@ async def test_automatic_fallback_survives_forbidden_discovery_and_ends_with_cil
     await installation.restart(fallback=True)
     await installation.remote_slices("cart", FALLBACK)
     assert "1.18.15" in (await installation.doctor_reports("fallback_on_cilium")).stdout
+
+
+def crd(name, version):
+    plural, _, group = name.partition(".")
+    approval = {"api-approved.kubernetes.io": "unapproved, for a test"}
+    spec = {
+        "group": group,
+        "scope": "Cluster",
+        "names": {"plural": plural, "kind": plural.title()[:-1]},
+        "versions": [{"name": version, "served": True, "storage": True, "schema": SCHEMA}],
+    }
+    return {"metadata": {"name": name, "annotations": approval}, "spec": spec}
+
+
+async def test_calico_and_other_policy_kinds_are_discovered_without_further_rbac(
+    installation, monkeypatch
+):
+    api = installation.api
+    await installation.export("cart", "local")
+    await api.create(CRDS, crd("felixconfigurations.crd.projectcalico.org", "v1"))
+    await api.create(CRDS, crd("tracingpolicies.cilium.io", "v1alpha1"))
+    await installation.restart(fallback="auto")
+    await installation.doctor_reports("fallback_on_calico")
+    await installation.remote_slices("cart", FALLBACK)
+
+    kubeconfig = await installation.planes["a"].service_account_kubeconfig(SYSTEM, "replicator")
+    monkeypatch.setenv("KUBECONFIG", str(kubeconfig))
+    monkeypatch.setenv("PATH", str(tools.kubectl().parent), prepend=os.pathsep)
+    assert policy_check._unread_kinds(None) == ()
+    kinds = {
+        "adminnetworkpolicies.policy.networking.k8s.io": "v1alpha1",
+        "ciliumnetworkpolicies.cilium.io": "v2",
+        "clusternetworkpolicies.crd.antrea.io": "v1beta1",
+        "clusternetworkpolicies.policy.networking.k8s.io": "v1alpha2",
+        "globalnetworkpolicies.crd.projectcalico.org": "v1",
+    }
+    for name, version in kinds.items():
+        await api.create(CRDS, crd(name, version))
+    await eventually(lambda: policy_check._unread_kinds(None) == tuple(kinds))

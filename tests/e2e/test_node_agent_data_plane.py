@@ -21,7 +21,16 @@ from replicator.node_agent.metrics import NodeMetrics
 from testbed.kube.build import selected_version
 from testbed.kube.control_plane import ControlPlane
 from testbed.kube.processes import Program
-from testbed.lone_node import BACKEND_PORT, IPV4, IPV6, OTHER_PORT, PORT, LoneNode, kube_proxy_chain, missing
+from testbed.lone_node import (
+    BACKEND_PORT,
+    IPV4,
+    IPV6,
+    OTHER_PORT,
+    PORT,
+    LoneNode,
+    kube_proxy_chain,
+    missing,
+)
 from testbed.nodes.programs import kubernetes
 from testbed.waiting import eventually
 

@@ -505,3 +505,20 @@ async def test_check_needs_exactly_the_two_capabilities_of_the_chart(
         env=os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)},
     )
     assert (await process.communicate())[0].decode().startswith(outcome)
+
+
+async def test_check_reads_iptables_legacy_with_the_capabilities_and_programs_of_the_image(
+    covered, tmp_path
+):
+    if not (shutil.which("setpriv") and shutil.which("iptables-legacy")):
+        pytest.skip("setpriv or iptables-legacy is not installed")
+    covered[0].node.nft("delete table ip kube-proxy")
+    covered[0].node.run("iptables-legacy", "-N", "KUBE-SERVICES")
+    for name in ("nft", "conntrack", "setpriv"):
+        (tmp_path / name).symlink_to(shutil.which(name))
+    process = await asyncio.create_subprocess_exec(
+        *("setpriv", "--bounding-set=-all,+net_admin,+net_raw", sys.executable, "-c", CHECK),
+        stdout=asyncio.subprocess.PIPE,
+        env={"PATH": str(tmp_path), "PYTHONPATH": os.pathsep.join(sys.path)},
+    )
+    assert (await process.communicate())[0] == b"covered\n"

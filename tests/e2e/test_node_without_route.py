@@ -17,7 +17,7 @@ from aiohttp import web
 
 from replicator.connections import survey
 from replicator.connections.nodes import NodeAgents
-from testbed.lone_node import kube_proxy_chain, Namespace, missing
+from testbed.lone_node import Namespace, kube_proxy_chain, missing
 from testbed.virtual.agent_harness import AgentHarness
 from testbed.waiting import eventually
 from tests.replicator.cli.command import run

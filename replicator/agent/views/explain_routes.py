@@ -97,6 +97,20 @@ class ServiceRoutes:
             for row in self._report.failing_services(name, self.key):
                 yield f"{of_services(name, row)}."
         yield from dict.fromkeys(one.message for one in self._warnings)
+        if setting := self._hinted_by(Output.GLOBAL):
+            yield (
+                f"With {setting}, Calico's eBPF mode sends nothing to other clusters while a "
+                "nearby local pod is ready, despite min-ready and affinity none. kube-proxy is "
+                f"not affected. In that mode, remove {setting}."
+            )
+
+    def _hinted_by(self, output: Output) -> str:
+        """Return the setting that gives topology hints to local pods that should share traffic."""
+        service, route = self.view.global_service(output), self.routes.get(output)
+        if not (service and route and service.selects) or service.headless:
+            return ""
+        shares = len(route.active) > 1 or route.policy.min_ready > 1
+        return service.hinted_by if shares and self.view.cluster in route.active else ""
 
     def out_of_use(self) -> str:
         """Say which ready pods get no traffic because of their ports; empty if there are none."""
@@ -211,8 +225,7 @@ class ServiceRoutes:
             message += f"; {unreachable_nodes(name, part.unreachable_nodes)}"
         if part.unreachable_addresses:
             message += f"; probes fail at {len(part.unreachable_addresses)} of its endpoints"
-        if part.fallback:
-            message += f"; kube-proxy falls back to {part.fallback} of its endpoints"
+        message += self._proxy_clause(output, name, part)
         if part.members:
             message += self._members(name, part)
         path: Reachability | None = None
@@ -233,6 +246,18 @@ class ServiceRoutes:
             "weight": part.weight,
             "message": message,
         }
+
+    def _proxy_clause(self, output: Output, cluster: str, part: ClusterRoute) -> str:
+        """Say what depends on the Service proxy, which the agent cannot identify."""
+        text = ""
+        if part.state is State.ACTIVE and cluster != self.view.cluster and self._hinted_by(output):
+            text += "; it gets traffic unless the Service proxy follows the local topology hints"
+        if part.fallback:
+            text += "; if the Service proxy is kube-proxy, "
+            text += f"it falls back to {plural(part.fallback, 'endpoint')} there"
+            if self._report.planner.inventory.has_calico:
+                text += ", but Calico's eBPF mode does not"
+        return text
 
     def _members(self, cluster: str, part: ClusterRoute) -> str:
         """Say what happens to the DNS names of a cluster's members, as a further clause."""

@@ -137,6 +137,7 @@ class RoutingReport:
             "restrictions": [self._restriction(one) for one in restrictions[:MAX_GROUPS]],
             "restrictions_omitted": len(restrictions[MAX_GROUPS:]),
             "fallback_candidate": self._fallback_candidate(groups),
+            "fallback_on_calico": self._fallback_on_calico(groups),
             "cilium": self.planner.inventory.has_cilium,
         }
 
@@ -235,6 +236,16 @@ class RoutingReport:
         withheld = inventory.settings.fallback == "auto" and inventory.has_cilium
         if inventory.settings.fallback is not None and not withheld:
             return None
+        return self._first_with_fallback(groups)
+
+    def _fallback_on_calico(self, groups: list[_Group]) -> str | None:
+        inventory = self.planner.inventory
+        is_automatic = inventory.settings.fallback == "auto" and inventory.fallback
+        return self._first_with_fallback(groups) if is_automatic and inventory.has_calico else None
+
+    def _first_with_fallback(self, groups: list[_Group]) -> str | None:
+        """Return a service that gets fallback endpoints while they are on."""
+        inventory = self.planner.inventory
         keys = {key for one in groups if Output.GLOBAL in one.outputs for key in one.keys}
         for key in sorted(keys):
             local = inventory.source.local(key)

@@ -149,6 +149,20 @@ class PolicyReport(NamedTuple):
         "see that the policies admit the other clusters' addresses, or run doctor as a user who "
         "may list NetworkPolicies, pods, namespaces, Services and EndpointSlices"
     )
+    unread_kinds: tuple[str, ...] | None = ()
+    """The other kinds of policy that the API server serves; None if API discovery failed."""
+
+    def notices(self) -> Iterator[Finding]:
+        """Say which kinds of policy were not read."""
+        message = f"other kinds of policy in {self.cluster} were not read, and can block a failover"
+        cure = "check that they admit traffic to and from the other clusters"
+        if self.unread_kinds:
+            if any(kind.endswith("projectcalico.org") for kind in self.unread_kinds):
+                cure += "; in Calico's egress rules, name the Service in destination.services"
+            yield Finding("policies_not_read", f"{message}: {', '.join(self.unread_kinds)}", cure)
+        elif self.unread_kinds is None and not self.unchecked:
+            message += ": API discovery failed, so it is unknown whether there are any"
+            yield Finding("policies_not_read", message, "check `kubectl get --raw /apis`")
 
     def findings(self, *, complete: bool = False) -> Iterator[Finding]:
         """Yield warnings for the first few blocking policies, or for all if ``complete``."""
@@ -169,6 +183,7 @@ class PolicyReport(NamedTuple):
             "cluster": self.cluster,
             "checked": not self.unchecked,
             "reason": self.unchecked or None,
+            "unread_kinds": None if self.unread_kinds is None else list(self.unread_kinds),
             "other_clusters": list(self.others),
             "blocking": list(map(_row_json, self.blocking)),
             "closed": list(map(_row_json, self.closed)),

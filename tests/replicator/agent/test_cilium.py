@@ -9,9 +9,11 @@ from pydantic import ValidationError
 
 from clusters.errors import ClusterUnavailableError
 from replicator.agent.cilium import CiliumCheck
+from replicator.agent.views.explain_routes import ServiceRoutes
 from replicator.agent.views.routing_report import RoutingReport
 from replicator.config.settings import Target
 from replicator.diagnosis.findings import assess, notices_of
+from tests.clusters.makers import CART
 from tests.support.routing_harness import RoutingHarness
 
 PLAIN = {}
@@ -21,6 +23,7 @@ CILIUM = {"cilium.io/v2": RETINA["cilium.io/v2"] | {"ciliumnodes", "ciliumnetwor
 GKE = {"networking.gke.io/v1": {"managedcertificates"}}
 WITHOUT_POLICIES = {"cilium.io/v2": CILIUM["cilium.io/v2"] - {"ciliumnetworkpolicies"}}
 WITHOUT_NODES = {"cilium.io/v2": CILIUM["cilium.io/v2"] - {"ciliumnodes"}}
+CALICO = {"crd.projectcalico.org/v1": {"felixconfigurations"}}
 FAILURE = ClusterUnavailableError("GET /apis: no response")
 
 
@@ -71,6 +74,7 @@ def fails_over_without_an_agent(east):
         ("auto", [WITHOUT_POLICIES], False, []),
         ("auto", [WITHOUT_NODES], False, []),
         ("auto", [TETRAGON | RETINA], True, []),
+        ("auto", [CALICO], True, []),
         ("auto", [GKE], True, []),
         ("auto", [GKE | RETINA], False, []),
         (True, [TETRAGON | RETINA], True, []),
@@ -144,3 +148,21 @@ def test_an_invalid_setting_gets_one_error_that_lists_the_values():
     with pytest.raises(ValidationError, match="must be auto, true or false") as raised:
         Target(fallback="automatic")
     assert raised.value.error_count() == 1
+
+
+@pytest.mark.parametrize(
+    ("setting", "answer", "notices"),
+    [("auto", CALICO, ["fallback_on_calico"]), (True, CALICO, []), ("auto", PLAIN, [])],
+)
+async def test_doctor_and_explain_say_that_calico_may_ignore_fallback_endpoints(
+    setting, answer, notices
+):
+    east = cluster_with_a_local_pod(setting)
+    await discover(east, answer)
+    report = RoutingReport(east.planner, SimpleNamespace(holding={}), east.clock)
+    found = notices_of({"routing": report.status()})
+    assert [one.code for one in found if "fallback" in one.code] == notices
+    [route] = ServiceRoutes(report, CART).documents()
+    message = next(row["message"] for row in route["clusters"] if row["fallback"])
+    assert "if the Service proxy is kube-proxy" in message
+    assert ("eBPF" in message) == (answer is CALICO)

@@ -29,6 +29,8 @@ class Kubectl:
 
     def __init__(self, agents, monkeypatch):
         self.agents, self.denied, self.policy_endpoints = agents, "", None
+        self.served = {}
+        """The resources of each further API version, or None if its discovery fails."""
         self.rules = [{"to": [to_namespace("shop", app="cart")]}]
         agents.deploy("fjord", pod=None, annotations=GLOBAL | {"replicator.dev/failover": "mesa,*"})
         agents.deploy("tundra")
@@ -46,6 +48,8 @@ class Kubectl:
         resource, _, query = url.rpartition("/")[2].partition("?")
         if resource == self.denied:
             raise UnreachableError(f"kubectl get failed: {resource} is forbidden")
+        if not query:
+            return json.dumps(self.discovery(url))
         items = {
             "networkpolicies": [policy("front/out", egress=self.rules)],
             "namespaces": [namespace("front"), namespace("shop")],
@@ -54,6 +58,17 @@ class Kubectl:
         start = int(parse_qs(query).get("continue", ["0"])[0])
         token = {"continue": str(start + 2)} if items[start + 2 :] else {}
         return json.dumps({"items": items[start : start + 2], "metadata": token})
+
+    def discovery(self, url):
+        if url == "/apis":
+            groups = [
+                {"name": one.partition("/")[0], "versions": [{"groupVersion": one}]}
+                for one in self.served
+            ]
+            return {"groups": groups}
+        if (names := self.served[url.removeprefix("/apis/")]) is None:
+            raise UnreachableError("kubectl get failed: service unavailable")
+        return {"resources": [{"name": name} for name in names]}
 
     async def run(self, *words):
         return await self.agents.command("--context=fjord", *words)
@@ -165,3 +180,29 @@ async def test_doctor_prints_no_egress_rule_if_the_aws_cni_enforces_it(folder, c
         kubectl.policy_endpoints = [{"metadata": {"name": "out-abcde"}}]
         out = (await kubectl.run("doctor")).out
         assert ("ipBlock" in out, "admit its ClusterIP" in out) == (False, True)
+
+
+@pytest.mark.parametrize("words", COMMANDS.values(), ids=COMMANDS)
+@in_virtual_time
+async def test_a_command_names_the_policy_kinds_that_it_did_not_read(
+    folder, capsys, monkeypatch, words
+):
+    async with mistaken_clusterset(folder, capsys, THREE) as agents:
+        kubectl = Kubectl(agents, monkeypatch)
+        kubectl.rules = [{}]
+        await agents.settle()
+        kubectl.served = {"cilium.io/v1alpha1": ["tracingpolicies"], "metrics.k8s.io/v1": None}
+        assert "were not read" not in (await kubectl.run(*words)).out
+        kubectl.served |= {"cilium.io/v2": ["ciliumnetworkpolicies"], "projectcalico.org/v3": None}
+        kinds = [
+            "ciliumnetworkpolicies.cilium.io",
+            "globalnetworkpolicies.projectcalico.org",
+            "networkpolicies.projectcalico.org",
+        ]
+        done = await kubectl.run(*words)
+        assert (done.status, ", ".join(kinds) in done.out) == (0, True), done.out
+        assert "destination.services" in done.out
+        report = (await kubectl.run(*words, "-o", "json")).document["network_policies"]
+        assert report["unread_kinds"] == kinds
+        kubectl.denied = "apis"
+        assert "API discovery failed" in (await kubectl.run(*words)).out

@@ -49,3 +49,33 @@ def test_explain_marks_the_policy_value_that_is_used_in_place_of_an_invalid_anno
     policy = explained(1, **annotation)["policy"]
     assert marked in policy
     assert policy.count("fallback") == 1
+
+
+CLOSE = {"trafficDistribution": "PreferClose"}
+
+
+@pytest.mark.parametrize(
+    ("service", "pods", "warns"),
+    [
+        ({"spec": CLOSE, "affinity": "none"}, 1, True),
+        ({"spec": CLOSE, "min-ready": "2"}, 1, True),
+        ({"spec": CLOSE, "min-ready": "2"}, 2, True),
+        ({"extra": {"service.kubernetes.io/topology-mode": "Auto"}, "affinity": "none"}, 1, True),
+        ({"spec": CLOSE}, 1, False),
+        ({"spec": CLOSE, "affinity": "none"}, 0, False),
+        ({"spec": CLOSE | {"clusterIP": "None"}, "affinity": "none"}, 1, False),
+        ({"affinity": "none"}, 1, False),
+    ],
+)
+def test_explain_promises_no_share_beside_local_pods_with_topology_hints(service, pods, warns):
+    east = RoutingHarness()
+    east.others.staleness = lambda _: 0.0
+    east.service(**service)
+    east.pods(pods)
+    east.settle()
+    report = RoutingReport(east.planner, SimpleNamespace(holding={}), east.clock)
+    routes = ServiceRoutes(report, CART)
+    assert any("Calico's eBPF mode" in one for one in routes.warnings()) == warns
+    for row in routes.documents()[0]["clusters"]:
+        shares = row["cluster"] != "east" and row["state"] == "active"
+        assert ("unless the Service proxy" in row["message"]) == (warns and shares)

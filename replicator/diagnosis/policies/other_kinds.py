@@ -1,0 +1,37 @@
+"""Finds the kinds of network policy that an API server serves and the check does not read."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from replicator.errors import UnreachableError
+from replicator.formats import Json
+
+_CALICO = "networkpolicies", "globalnetworkpolicies"
+_KINDS = {
+    "crd.projectcalico.org": _CALICO,
+    "projectcalico.org": _CALICO,
+    "cilium.io": ("ciliumnetworkpolicies", "ciliumclusterwidenetworkpolicies"),
+    "crd.antrea.io": ("networkpolicies", "clusternetworkpolicies"),
+    "policy.networking.k8s.io": (
+        "adminnetworkpolicies",
+        "baselineadminnetworkpolicies",
+        "clusternetworkpolicies",
+    ),
+}
+"""By API group. A group alone proves nothing: Tetragon and Retina use Cilium's on any CNI."""
+
+
+def other_kinds(get: Callable[[str], Json]) -> tuple[str, ...]:
+    """Return their names as kubectl takes them. ``get`` reads a path of API discovery."""
+    found: set[str] = set()
+    for group in get("/apis")["groups"]:
+        kinds = set(_KINDS.get(group["name"], ()))
+        for version in group["versions"] if kinds else ():
+            try:
+                resources = get(f"/apis/{version['groupVersion']}")["resources"]
+                served = kinds.intersection(one["name"] for one in resources)
+            except UnreachableError:  # Policies still apply while an aggregated API is down.
+                served = kinds
+            found.update(f"{kind}.{group['name']}" for kind in served)
+    return tuple(sorted(found))
