@@ -253,10 +253,9 @@ class ServiceRoutes:
         if part.state is State.ACTIVE and cluster != self.view.cluster and self._hinted_by(output):
             text += "; it gets traffic unless the Service proxy follows the local topology hints"
         if part.fallback:
-            text += "; if the Service proxy is kube-proxy, "
-            text += f"it falls back to {plural(part.fallback, 'endpoint')} there"
-            if self._report.planner.inventory.has_calico:
-                text += ", but Calico's eBPF mode does not"
+            text += f"; kube-proxy falls back to {part.fallback} of its endpoints, but "
+            has_calico = self._report.planner.inventory.has_calico
+            text += "Calico's eBPF mode does not" if has_calico else "not every proxy does"
         return text
 
     def _members(self, cluster: str, part: ClusterRoute) -> str:

@@ -164,5 +164,4 @@ async def test_doctor_and_explain_say_that_calico_may_ignore_fallback_endpoints(
     assert [one.code for one in found if "fallback" in one.code] == notices
     [route] = ServiceRoutes(report, CART).documents()
     message = next(row["message"] for row in route["clusters"] if row["fallback"])
-    assert "if the Service proxy is kube-proxy" in message
-    assert ("eBPF" in message) == (answer is CALICO)
+    assert message.endswith("eBPF mode does not" if answer is CALICO else "not every proxy does")
