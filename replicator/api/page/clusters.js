@@ -2,6 +2,8 @@
 "use strict";
 
 const DENSE = 12; // with more clusters, each gets one line of text below its name
+const MAX_MAPPED = 40; // with more clusters, the map would not fit on a screen
+const LABEL_HEIGHT = 38; // of a name and that line
 // By finding code.
 const STATES = { never_connected: "not connected", unreachable: "disconnected", cluster_unreachable: "pods unreachable" };
 
@@ -22,8 +24,13 @@ function links() {
       found.set(key, link);
     }
   }
-  return found;
+  if (map.places.size <= DENSE) return found;
+  // Hundreds of healthy links between other clusters would hide the faulty ones.
+  return new Map([...found].filter(([, link]) => link.ours || link.fault));
 }
+
+/** Returns the height of the ellipse, which grows so that each cluster has room for its label. */
+const spanOf = (names) => Math.max(310, (LABEL_HEIGHT * names.length) / 2);
 
 /** Positions clusters on an ellipse, with the local one on top. */
 function places(names) {
@@ -32,7 +39,7 @@ function places(names) {
     const angle = number * turn;
     if (names.length > DENSE) { // equal vertical steps keep the labels apart
       const down = 1 - 2 * Math.abs(angle / Math.PI - 1), right = Math.sign(Math.sin(angle)) * Math.sqrt(1 - down ** 2);
-      return [name, { x: 390 + 200 * right, y: 200 + 155 * down, right, down }];
+      return [name, { x: 390 + 170 * right, y: 48 + (spanOf(names) * (1 + down)) / 2, right, down }];
     }
     const [right, down] = [Math.sin(angle), -Math.cos(angle)];
     return [name, { x: 390 + 200 * right, y: 208 + 138 * down, right, down }];
@@ -48,6 +55,9 @@ function layOut(names) {
   map.wires = draw(svg, "g", {});
   const flows = draw(svg, "g", {});
   const dense = names.length > DENSE;
+  svg.setAttribute("viewBox", `0 0 780 ${dense ? spanOf(names) + 102 : 402}`);
+  svg.classList.toggle("dense", dense);
+  svg.parentNode.classList.toggle("unmapped", names.length > MAX_MAPPED);
   for (const name of names) {
     const { x, y, right, down } = map.places.get(name);
     const node = draw(svg, "g", {});
@@ -122,6 +132,12 @@ function stateOf(row) {
   return { bad: Boolean(fault), restriction, text: words.join(", ") };
 }
 
+/** Ranks the rows of a long table: faults, then drains and weights, then this cluster. */
+function urgencyOf(row) {
+  const { bad, restriction } = stateOf(row);
+  return bad ? 3 : restriction ? 2 : row.self ? 1 : 0;
+}
+
 const drainOf = (cluster) => known.decisions.find(
   (one) => one.holds && one.kind === "drain" && one.cluster === cluster && !one.service && one.setting !== "undrained");
 
@@ -144,6 +160,7 @@ function showClusters() {
   }
   const body = $("clusters");
   while (body.children.length > clusters.length) body.lastChild.remove();
+  if (clusters.length > DENSE) clusters.sort((a, b) => urgencyOf(b) - urgencyOf(a));
   clusters.forEach((row, number) => {
     const state = stateOf(row);
     const routed = trafficOf(row.cluster);

@@ -18,19 +18,30 @@ function command(text) {
   return make("div", { className: "command" }, shown, copy);
 }
 
+/** Renders the agents' findings about a cluster. Those that many agents share are folded. */
+function reportsAbout(name) {
+  const groups = new Map();
+  for (const one of findings().filter(({ about, by }) => (about || by) === name)) {
+    groups.set(one.key, [...(groups.get(one.key) ?? []), one]);
+  }
+  return [...groups.values()].flatMap((group) => {
+    const lines = group.map((one) => make("p", {}, `In ${one.by}: ${one.message}${one.cure ? `; ${one.cure}` : ""}.`));
+    if (lines.length <= MAX_NAMES) return lines;
+    return [lines[0], make("details", {}, make("summary", {}, plural(lines.length - 1, "similar report")), ...lines.slice(1))];
+  });
+}
+
 function showCluster(name) {
   const drained = drainOf(name);
   const how = `--operator mesh/operator --agent ${location.host}`;
-  const reports = statuses().flatMap((status) => status.findings
-    .filter((one) => one.about === name || (status.agent.cluster === name && !one.about))
-    .map((one) => make("p", {}, `In ${status.agent.cluster}: ${one.message}${one.cure ? `; ${one.cure}` : ""}.`)));
+  const reports = reportsAbout(name);
   const wanted = drained
     ? [`Drained by ${drained.by}${drained.reason ? `: ${drained.reason}` : ""}. To end the drain:`,
       `replicator undrain ${name} ${how}`]
     : ["To move its traffic to the other clusters, run:",
       `replicator drain ${name} --reason "…" ${how}`];
   const path = pathOf(name);
-  open(name, ...(reports.length ? reports : [make("p", {}, `No fault in this cluster is reported by ${statuses().map((one) => one.agent.cluster).join(", ")}.`)]),
+  open(name, ...(reports.length ? reports : [make("p", {}, `No fault in this cluster is reported by ${listed(statuses().map((one) => one.agent.cluster))}.`)]),
     path ? make("p", {}, `Data path: ${path.state}${path.detail && ` (${path.detail})`}.`) : "",
     make("h3", {}, `What if ${name} goes down?`), whatIf(name),
     make("h3", {}, drained ? "Drained" : "Drain"), make("p", {}, wanted[0]), command(wanted[1]),
@@ -140,18 +151,35 @@ function renderRoute(route) {
 const EFFECTS = { lost: "no endpoints", below_min_ready: "below min-ready", moved: "moves" };
 const MAX_IMPACT_ROWS = 50; // per client cluster
 const MAX_IMPACT_PAGES = 1000;
+const IMPACT_REQUESTS = 3; // a browser opens six connections, and queued requests would time out
 
 /** Returns an element that fills with the prediction of every other cluster's agent. */
 function whatIf(cluster) {
   const clients = known.status.clusters.map((row) => row.cluster).filter((name) => name !== cluster);
   if (!clients.length) return make("p", {}, "There is no other cluster.");
-  return make("div", { id: "what-if" }, ...clients.map((name) => {
-    const part = make("div", {}, make("p", { className: "quiet" }, `Checking ${name} …`));
-    fetchImpact(cluster, name, () => part.isConnected && $("detail").open)
-      .then((impact) => part.replaceChildren(...renderImpact(cluster, name, impact)))
-      .catch((error) => part.replaceChildren(make("p", { className: "bad" }, `Could not check ${name}: ${error.message}`)));
-    return part;
-  }));
+  const queue = clients.map((name) => ({ name, part: make("div", {}, make("p", { className: "quiet" }, `Checking ${name} …`)) }));
+  const parts = make("div", { id: "what-if" }, ...queue.map((one) => one.part));
+  const total = make("p"), lost = new Set();
+  const stillWanted = () => parts.isConnected && $("detail").open;
+  let checked = 0;
+
+  async function check({ name, part }) {
+    try {
+      const impact = await fetchImpact(cluster, name, stillWanted);
+      part.replaceChildren(...renderImpact(cluster, name, impact));
+      for (const row of impact.items.filter((one) => one.effect === "lost")) lost.add(`${row.namespace}/${row.service}`);
+      checked++;
+    } catch (error) {
+      part.replaceChildren(make("p", { className: "bad" }, `Could not check ${name}: ${error.message}`));
+    }
+    part.className = part.querySelector(".bad") ? "urgent" : "";
+    const losses = lost.size ? ` ${plural(lost.size, "service")} would be lost: ${listed([...lost].sort())}.` : "";
+    put(total, `Checked ${checked} of ${plural(clients.length, "cluster")}.${losses}`);
+    if (queue.length && stillWanted()) await check(queue.shift());
+  }
+
+  queue.splice(0, IMPACT_REQUESTS).forEach(check);
+  return make("div", {}, total, parts);
 }
 
 async function fetchImpact(cluster, clientsIn, stillWanted) {
@@ -191,7 +219,7 @@ function renderImpact(cluster, clientsIn, { items, automatic }) {
   const totals = `${plural(count("lost"), "service")} lost, ${count("below_min_ready")} below min-ready, ${count("moved")} moved`;
   const more = items.length - rows.length;
   return [
-    make("details", { open: count("lost") > 0 },
+    make("details", { open: count("lost") > 0 && known.status.clusters.length <= DENSE },
       make("summary", { className: count("lost") ? "bad" : "" }, `Clients in ${clientsIn}: ${totals}`),
       make("div", { className: "wide" }, make("table", {}, make("tr", {}, ...titles), ...rows)),
       more ? make("p", { className: "quiet" }, `${more} more: replicator impact ${cluster}`) : ""),

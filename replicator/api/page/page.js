@@ -13,6 +13,7 @@ const TRACED = ["services_affected", "clients_without_endpoints", "service_warni
 const CLIENT_IMPACT = ["services_affected", "traffic_to_silent_cluster"];
 const OPENED = Date.now();
 const EVENTS = 200;
+const MAX_NAMES = 5; // in a sentence; the rest are counted
 
 const $ = (id) => document.getElementById(id);
 const pause = (ms) => new Promise((go) => setTimeout(go, ms));
@@ -82,6 +83,7 @@ const trip = (ms) => (ms === null || ms === undefined ? "–" : `${ms < 10 ? ms.
 const clock = (at) => new Date(at).toLocaleTimeString([], { hour12: false });
 const sentence = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 const plural = (count, noun) => `${count} ${noun}${count === 1 ? "" : "s"}`;
+const listed = (names) => names.slice(0, MAX_NAMES).join(", ") + (names.length > MAX_NAMES ? ` and ${names.length - MAX_NAMES} more` : "");
 const nanotime = (text) => Number(BigInt(text) / 1000000n);
 
 // ---- findings -----------------------------------------------------------------------------------
@@ -89,7 +91,8 @@ const nanotime = (text) => Number(BigInt(text) / 1000000n);
 /** Returns this agent's status, then the recent statuses of remote agents. */
 function statuses() {
   const now = Date.now();
-  const recent = [...known.others.values()].filter((one) => now - one.at < MAX_AGE_MS);
+  const maxAge = Math.max(MAX_AGE_MS, 2 * REMOTE_POLL_MS * known.others.size); // a round of polls must fit
+  const recent = [...known.others.values()].filter((one) => now - one.at < maxAge);
   return [known.status, ...recent.map((one) => one.status)];
 }
 
@@ -174,7 +177,7 @@ function showVerdict() {
   }
   put($("sentence"), headline);
   put($("cure"), cure);
-  const missing = known.failed || isStandby() ? "" : known.unchecked.join(", ");
+  const missing = known.failed || isStandby() ? "" : listed(known.unchecked);
   put($("partial"), missing && `No answer from ${missing}, so this diagnosis may miss a fault or its extent.`);
   $("verdict").className = state;
   document.querySelector("main").classList.toggle("old", Boolean(known.failed));
