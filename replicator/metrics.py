@@ -177,7 +177,9 @@ class Metrics(Registry):
             direction=("received", "sent"),
         )
         self.peer_connected = self._gauge(
-            "peer_connected", "1 if the peer is connected, otherwise 0.", peer=()
+            "peer_connected",
+            "1 if the peer is connected, or 0 if the agent needs a link to it.",
+            peer=(),
         )
         self.peer_rtt_seconds = self._gauge(
             "peer_rtt_seconds", "Minimum round-trip time of recent heartbeats.", peer=()

@@ -145,6 +145,11 @@ class Links:
         sessions = self._replica.sessions.values()
         return any(s.cluster == cluster and s.peer is not None for s in sessions)
 
+    def is_left_out(self, cluster: str) -> bool:
+        """Return whether the overlay leaves out a configured peer, whose link may then be down."""
+        is_needed = cluster in self.overlay.chosen or cluster == self._replica.me.cluster
+        return cluster in self.peers and not is_needed
+
     def round_trips(self) -> dict[str, float]:
         """Return the round-trip time in seconds of each cluster whose link has measured one."""
         sessions = self._replica.sessions.values()
@@ -236,6 +241,10 @@ class Links:
                 status.state, status.error = "connecting", None
             if status is not None and session.rejected is not None:
                 status.state, status.error = "refused", session.rejected
+            elif status is not None and self.is_left_out(cluster):
+                status.state, status.error = "not_chosen", None
+            elif status is not None and status.state == "not_chosen":
+                status.state = "never_connected"
             self._perform(self._replica.close_session(number, now))
             self._wake_dialers()
         if not self.connected(cluster):  # do not log the closing of a duplicate link
@@ -312,12 +321,11 @@ class Links:
             await race(self._links_changed.wait(), self._clock.sleep(status.rest_until - now))
         elif self._replica.decisions.forgotten(cluster):
             await self._clock.sleep(REDIAL_SECONDS)
-        elif cluster not in self.overlay.chosen and cluster != self._replica.me.cluster:
+        elif self.is_left_out(cluster):
             status.state, status.error = "not_chosen", None
             await self._overlay_changed.wait()
         else:
-            if status.state == "not_chosen":
-                status.state = "never_connected"
+            # A newly selected peer stays ``not_chosen``, and is no fault, until an attempt fails.
             return False
         return True
 

@@ -184,16 +184,16 @@ class Subscriptions:
     def release(self, number: int, now: float) -> list[Effect]:
         """Find new sources for the origins that a closed session supplied."""
         effects: list[Effect] = []
+        offers = [one.adverts for one in self._sessions.values() if one.peer is not None]
         for origin, remote in self._all():
             if remote.source == number:
                 remote.source = None
                 effects += self.assign(remote, now)
                 if remote.source is None:
                     remote.intake.clear()
-            candidates = self._candidates(origin)
-            if origin in self.claimed and not candidates:
+            if origin in self.claimed and not self._candidates(origin):
                 del self.claimed[origin]
-            remote.told(candidate.version for candidate in candidates)
+            remote.told(adverts[origin].version for adverts in offers if origin in adverts)
         return effects
 
     def _all(self) -> list[tuple[Origin, RemoteOrigin]]:

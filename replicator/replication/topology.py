@@ -1,10 +1,10 @@
 """Select the peers to connect to: a full mesh in small clustersets, an overlay in large ones.
 
-Up to 32 clusters form a full mesh. Above that, an agent connects to the eight peers with the lowest
-round-trip time, two peers chosen by a hash of both names, and its successor on a hash ring. Links
-are bidirectional, so the ring alone connects all clusters that share a peer list. The other links
-keep paths short when clusters fail. Unmeasured peers are tried one at a time until all round-trip
-times are known.
+Up to 100 clusters form a full mesh, in which a command can query every agent. Above that, an agent
+connects to the eight peers with the lowest round-trip time, two peers chosen by a hash of both
+names, and its successor on a hash ring. Links are bidirectional, so the ring alone connects all
+clusters that share a peer list. The other links keep paths short when clusters fail. Unmeasured
+peers are tried one at a time until all round-trip times are known.
 
 No I/O; :mod:`replicator.agent.links` connects and measures.
 """
@@ -16,7 +16,7 @@ from hashlib import blake2b
 
 from replicator.replication.session import Session
 
-MESH_CLUSTERS = 32
+MESH_CLUSTERS = 100
 """Largest clusterset, including the local cluster, that uses a full mesh."""
 NEAR, FAR = 8, 2
 _HYSTERESIS = 0.8

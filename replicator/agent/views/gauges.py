@@ -118,7 +118,9 @@ class Gauges:
         for cluster, measured in offsets.items():
             metrics.clock_offset_seconds.labels(cluster=cluster).set(measured.offset_ns * _NS)
             metrics.clock_skew_seconds.labels(cluster=cluster).set(measured.offset_ns * _NS)
-        for peer in connected | self.others.expected():
+        needed = {peer for peer in self.others.expected() if not self.links.is_left_out(peer)}
+        metrics.peer_connected.clear()
+        for peer in connected | needed:
             metrics.peer_connected.labels(peer=peer).set(float(peer in connected))
 
     def _bytes(self, number: int, cluster: str, before: Mapping[int, tuple[int, int]]) -> None:

@@ -90,6 +90,9 @@ class PeerViews:
             return row
         closing = (one for one in self.replica.sessions.values() if one.cluster == cluster)
         heard = [one.heard_at for one in closing if one.beat_heard_at is not None]
+        if heard and self.links.is_left_out(cluster):
+            row["state"] = "not_chosen"
+            return row
         if heard:
             row["state"], row["unreachable_seconds"] = "connecting", round(now - max(heard), 3)
             return row

@@ -29,6 +29,7 @@ from replicator.replication.session import Self
 from replicator.transport.base import Link, LinkClosed
 from testbed.signers import FakeSigner, FakeVerifier
 from tests.support.clock import FakeClock
+from tests.support.overlay import small_mesh  # noqa: F401
 
 PEERS = [Peer(f"c{number}", f"https://c{number}") for number in range(40)]
 NAMES = [peer.cluster for peer in PEERS]

@@ -1,4 +1,4 @@
-"""Which peers an agent dials: all of them up to 32 clusters, and a connected subset beyond."""
+"""Which peers an agent dials: all of them in a full mesh, and a connected subset beyond."""
 
 from __future__ import annotations
 
@@ -13,7 +13,8 @@ from hypothesis import strategies as st
 from replicator.protocol import messages as m
 from replicator.replication.clocks import Exchange
 from replicator.replication.session import Session
-from replicator.replication.topology import FAR, MESH_CLUSTERS, NEAR, Overlay, chosen
+from replicator.replication.topology import FAR, NEAR, Overlay, chosen
+from tests.support.overlay import MESH_CLUSTERS, small_mesh  # noqa: F401
 
 MOST = NEAR + FAR + 2
 """The most links that a cluster dials: near, far, its ring successor and one to measure."""

@@ -10,7 +10,7 @@ from replicator.lab.simulation.faults import perform
 from replicator.lab.simulation.plan import READY_BIT, Plan, Step, names_of
 from replicator.lab.simulation.run import rested, run
 from replicator.lab.simulation.world import World
-from replicator.replication.topology import MESH_CLUSTERS
+from tests.support.overlay import MESH_CLUSTERS, small_mesh  # noqa: F401
 
 REGIONS = names_of(50)
 SECONDS = 6.0
