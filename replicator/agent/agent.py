@@ -16,12 +16,12 @@ from clusters.clock import Clock, give_way
 from clusters.defects import fatal
 from clusters.model import ServiceKey
 from crdt import Change
-from replicator.agent.journal import Journal
-from replicator.agent.leader_election import Leadership
+from replicator.agent.leader.election import Leadership
 from replicator.agent.links import Links
 from replicator.agent.local_cluster import LocalCluster
 from replicator.agent.publisher import Publisher
-from replicator.agent.recorder import Recorder
+from replicator.agent.storage.journal import Journal
+from replicator.agent.storage.recorder import Recorder
 from replicator.agent.views.remote_query import Answering, RemoteQueries
 from replicator.api.feed import Feed
 from replicator.metrics import Metrics

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 from clusters.clock import Clock
 from replicator.agent.agent import Agent
 from replicator.agent.failover import Failover
-from replicator.agent.ignored_inputs import IgnoredInputs
 from replicator.agent.local_cluster import LocalCluster
 from replicator.agent.mtu_tests import MtuTests
 from replicator.agent.open_connections import OpenConnections
@@ -18,6 +17,7 @@ from replicator.agent.views.drains import DrainViews
 from replicator.agent.views.explain import Explanations
 from replicator.agent.views.gauges import Gauges
 from replicator.agent.views.health import Health
+from replicator.agent.views.ignored_inputs import IgnoredInputs
 from replicator.agent.views.peers import PeerViews
 from replicator.agent.views.service_facts import FactReader
 from replicator.agent.views.status import Views

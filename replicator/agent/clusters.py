@@ -17,7 +17,7 @@ from clusters.folder.cluster import DirectoryCluster
 from clusters.kubernetes import KubernetesSettings
 from clusters.lease.store import LeaseStore
 from clusters.simulated import SimulatedCluster
-from replicator.agent.leader_labels import LEADER, LabelPod
+from replicator.agent.leader.labels import LEADER, LabelPod
 from replicator.checkpoint.file_store import FileStore
 from replicator.checkpoint.keeper import Store
 from replicator.config import Config

@@ -17,8 +17,8 @@ from clusters.work_queue import WorkQueue
 from crdt import Change
 from replicator.agent.cilium import CiliumCheck
 from replicator.agent.failover_log import FailoverLog
-from replicator.agent.leader_election import Leadership
-from replicator.agent.leader_fence import fenced_write
+from replicator.agent.leader.election import Leadership
+from replicator.agent.leader.fence import fenced_write
 from replicator.checkpoint.keeper import Store
 from replicator.companions.controller import Companions, companion_in
 from replicator.config import Config

@@ -24,9 +24,9 @@ from clusters.problem import Code
 from replicator.agent.build import Parts, build, new_instance, unless
 from replicator.agent.expiry_notices import ExpiryNotices
 from replicator.agent.failover import ProbeSettings
-from replicator.agent.leader_check import ask_leader, own_contact
-from replicator.agent.leader_election import Ask, Leadership
-from replicator.agent.leader_labels import LEADER, STANDBY, LabelPod, Roles
+from replicator.agent.leader.check import ask_leader, own_contact
+from replicator.agent.leader.election import Ask, Leadership
+from replicator.agent.leader.labels import LEADER, STANDBY, LabelPod, Roles
 from replicator.agent.run import run
 from replicator.agent.standby_probes.connection import LeaderConnection
 from replicator.agent.standby_probes.standby import ProbeResponder

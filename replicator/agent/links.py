@@ -16,8 +16,8 @@ import structlog
 
 from clusters.clock import Clock, give_way, race
 from clusters.pacer import Pacer
-from replicator.agent.recorder import Recorder
 from replicator.agent.redial import REDIAL_SECONDS, Redial
+from replicator.agent.storage.recorder import Recorder
 from replicator.config import Peer
 from replicator.errors import RefusedError, ReplicatorError, TransportError
 from replicator.protocol.identity import PeerIdentity

@@ -13,7 +13,7 @@ from clusters.work_queue import WorkQueue
 from crdt import Change
 from replicator import __version__
 from replicator.agent.import_pipeline import ImportPipeline
-from replicator.agent.leader_election import Leadership
+from replicator.agent.leader.election import Leadership
 from replicator.checkpoint.keeper import Store
 from replicator.config import Config
 from replicator.controllers.exporter import Exporter

@@ -15,8 +15,8 @@ import structlog
 from clusters.clock import Clock
 from clusters.problem import Problem
 from crdt import Change
-from replicator.agent.journal import Journal
-from replicator.agent.journal import OwnBatch as StoredBatch
+from replicator.agent.storage.journal import Journal
+from replicator.agent.storage.journal import OwnBatch as StoredBatch
 from replicator.errors import JournalError
 from replicator.protocol.codec import encode_head
 from replicator.replication.loop import Loop

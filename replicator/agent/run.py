@@ -14,8 +14,8 @@ from functools import partial
 import structlog
 
 from replicator.agent.build import Parts
-from replicator.agent.journal import OwnBatch
 from replicator.agent.local_cluster import Works
+from replicator.agent.storage.journal import OwnBatch
 from replicator.api.listeners import HealthServer
 from replicator.errors import JournalError
 from replicator.origins.own_origin import OwnOrigin

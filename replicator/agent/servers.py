@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from replicator.agent.leader_election import Leadership
+from replicator.agent.leader.election import Leadership
 from replicator.agent.views.status import Views
 from replicator.api.discovery import DiscoveryServer
 from replicator.api.listeners import HealthServer, Site

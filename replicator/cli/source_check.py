@@ -14,8 +14,8 @@ from clusters.model import LocalService, Remark
 from clusters.policy import GLOBAL_DEFAULT, read_policy
 from clusters.reading.catalog import ServiceCatalog
 from clusters.reading.opt_in import BAD_ANNOTATION, IGNORED_EXPORT
-from replicator.agent.ignored_manifests import ignored_objects, ignored_policy, keys_of
-from replicator.agent.journal import OWN_FILE, peek
+from replicator.agent.storage.journal import OWN_FILE, peek
+from replicator.agent.views.ignored_manifests import ignored_objects, ignored_policy, keys_of
 from replicator.config import Config
 from replicator.controllers.service_warnings import declaration_warnings
 from replicator.diagnosis.without_kubernetes import reworded

@@ -10,10 +10,10 @@ from aiohttp.test_utils import TestServer as Server
 from pydantic import TypeAdapter
 
 from replicator.node_agent.metrics import NodeMetrics
-from tests.replicator.connections import test_census
-from tests.replicator.connections.test_census import WEST, flow
+from tests.replicator.connections import census_fixtures
+from tests.replicator.connections.census_fixtures import WEST, flow
 
-cluster_of, east = test_census.cluster_of, test_census.east
+cluster_of, east = census_fixtures.cluster_of, census_fixtures.east
 
 
 @pytest.fixture

@@ -10,8 +10,8 @@ from clusters.clock import SystemClock
 from clusters.kubernetes.watch_decoder import Op
 from replicator.node_agent.api import OrderWatch
 from replicator.node_agent.orders import Document, encode
-from tests.replicator.connections.test_dispatcher import Region
-from tests.replicator.node_agent.test_orders import ALL, NOW, OUTAGE, WITHOUT_NARROW
+from tests.replicator.connections.dispatching import Region
+from tests.replicator.node_agent.example_orders import ALL, NOW, OUTAGE, WITHOUT_NARROW
 from tests.support.routing_harness import unreachable_in
 
 

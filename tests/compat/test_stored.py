@@ -12,7 +12,7 @@ import pytest
 
 from clusters.clock import SystemClock
 from crdt import pack
-from replicator.agent.journal import Journal
+from replicator.agent.storage.journal import Journal
 from replicator.cli.compat import lock_source
 from replicator.cli.main import main
 from replicator.config import parse_config, unknown_variables

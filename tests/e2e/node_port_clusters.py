@@ -13,9 +13,9 @@ from testbed.kube.control_plane import COLLECTIONS, ControlPlane
 from testbed.kube.ports import free_ports
 from testbed.objects import NAMESPACE, NODES, PODS, SERVICES, SLICES, SOURCE_LABEL, pod
 
+from .chart import objects, render
 from .consumers.cluster import Cluster
 from .multicluster import apply_crds, by_name
-from .test_chart import objects, render
 
 SYSTEM = "replicator-system"
 NODE_ADDRESSES = {"n1": ("172.18.0.1", "fd18::1"), "n2": ("172.18.0.2", "fd18::2")}

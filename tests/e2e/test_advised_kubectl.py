@@ -14,8 +14,8 @@ from testbed.kube.control_plane import ControlPlane
 from testbed.nodes.programs import kubernetes
 from testbed.waiting import wait_for
 
-from .test_chart import render
-from .test_installation import crd_state, kubectl, run
+from .chart import render
+from .kubectl import crd_state, kubectl, run
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(300, func_only=True)]
 

@@ -17,7 +17,7 @@ from tests.integration.advised_clusterset import (
     run_on_node,
 )
 
-from .test_chart import objects, only, render
+from .chart import objects, only, render
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 

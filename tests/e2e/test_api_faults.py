@@ -24,7 +24,7 @@ from testbed.agents import ACCOUNT
 from testbed.objects import SERVICES, SLICES, SOURCE_LABEL, change, offer, readiness, service
 from testbed.waiting import eventually
 
-from .test_chart import objects, render
+from .chart import objects, render
 
 pytestmark = [
     pytest.mark.e2e,

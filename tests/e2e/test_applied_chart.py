@@ -31,10 +31,10 @@ from testbed.objects import (
 )
 from testbed.waiting import eventually
 
+from .chart import render
 from .multicluster import by_name
 from .node_port_clusters import SYSTEM, entries
-from .test_chart import render
-from .test_checkpoint import command
+from .operator_commands import command
 
 pytestmark = [
     pytest.mark.e2e,

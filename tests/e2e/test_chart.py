@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 import shutil
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -14,16 +13,14 @@ import yaml
 from kubernetes_asyncio import client
 
 from replicator.cli.main import main
-from testbed.kube import helm
 from testbed.kube.control_plane import COLLECTIONS
 from testbed.kube.crds import multicluster_crds
 
+from .chart import CHART, DEPLOY, EXAMPLE, Objects, objects, only, render, run
 from .conftest import Planes
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(900, func_only=True)]
 
-DEPLOY = Path(__file__).parents[2] / "deploy"
-CHART, EXAMPLE = DEPLOY / "chart", DEPLOY / "example.yaml"
 TESTED_RBAC = Path(__file__).parents[2] / "testbed" / "kube" / "rbac.yaml"
 KINDS = {
     "": "ConfigMap Deployment PodDisruptionBudget Service ServiceAccount "
@@ -39,32 +36,6 @@ KINDS = {
     "config.source.kind=simulated,config.target.mode=none,config.lease.enabled=false": "Service",
 }
 """The chart variants, as Helm values, and kinds that each must render."""
-Objects = list[dict[str, Any]]
-
-
-def run(*arguments: object) -> subprocess.CompletedProcess[str]:
-    """Run Helm."""
-    command = [str(helm.helm()), *map(str, arguments)]
-    return subprocess.run(command, capture_output=True, text=True, check=False)
-
-
-def render(values: str = "", *more: str) -> str:
-    """The manifests for ``values`` (``key=value,...``), on top of the example's."""
-    where = "--namespace", "replicator-system", "--values", EXAMPLE
-    done = run("template", "replicator", CHART, *where, "--set", values, *more)
-    assert done.returncode == 0, done.stderr
-    return done.stdout
-
-
-def objects(text: str) -> Objects:
-    """The objects in ``text``."""
-    return [one for one in yaml.safe_load_all(text) if one]
-
-
-def only(kind: str, found: Objects) -> dict[str, Any]:
-    """The one object of a kind."""
-    [one] = [one for one in found if one["kind"] == kind]
-    return one
 
 
 def unknown_fields(value: Any, kind: str, place: str) -> Iterator[str]:

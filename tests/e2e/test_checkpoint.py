@@ -3,34 +3,22 @@
 import asyncio
 import json
 import shutil
-import subprocess
 
 import pytest
 
 from replicator.checkpoint.document import KEY, MAX_BYTES
 from replicator.config import load_config
-from testbed.agent_programs import COMMAND, ENVIRONMENT
 from testbed.agents import ACCOUNT, Mesh
 from testbed.kube.control_plane import ControlPlane
 from testbed.objects import NAMESPACE, offer, versions
 
+from .api_client import cluster_of
 from .multicluster import RBAC
-from .test_lease import cluster_of
+from .operator_commands import command
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(600, func_only=True)]
 
 ROLE = f"/apis/rbac.authorization.k8s.io/v1/namespaces/{ACCOUNT[0]}/roles/{ACCOUNT[1]}"
-
-
-async def command(folder, *words):
-    address = load_config(folder / "a" / "agent.yaml", {}).operator
-    return await asyncio.to_thread(
-        subprocess.run,
-        [*COMMAND, *words, f"--agent={address}", "--output=json"],
-        env=ENVIRONMENT | {"REPLICATOR_OPERATOR": str(folder / "operator")},
-        capture_output=True,
-        text=True,
-    )
 
 
 @pytest.mark.filterwarnings("ignore:Sending a large body:ResourceWarning")

@@ -23,6 +23,7 @@ from testbed.objects import (
 )
 from testbed.waiting import eventually
 
+from .chart import objects, only, render
 from .node_port_clusters import (
     NODE_ADDRESSES,
     SYSTEM,
@@ -31,7 +32,6 @@ from .node_port_clusters import (
     node_ports,
     node_status,
 )
-from .test_chart import objects, only, render
 
 pytestmark = [pytest.mark.e2e, pytest.mark.asyncio(loop_scope="session")]
 N1, N2 = "172.18.0.1", "172.18.0.2"

@@ -2,7 +2,6 @@
 
 import json
 import os
-import shlex
 import shutil
 import subprocess
 
@@ -16,28 +15,12 @@ from testbed.kube import tools
 from testbed.kube.control_plane import ControlPlane
 from testbed.kube.crds import multicluster_crds
 
+from .chart import CHART, DEPLOY, EXAMPLE
+from .kubectl import crd_state, kubectl, run
 from .multicluster import remove_crds
-from .test_chart import CHART, DEPLOY, EXAMPLE
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(300, func_only=True)]
 PREVIOUS_RELEASE = "fbdcfeb"
-
-
-def run(*command, given=None):
-    done = subprocess.run(
-        command, input=given, cwd=DEPLOY.parent, capture_output=True, text=True, check=False
-    )
-    assert done.returncode == 0, done.stderr
-    return done.stdout
-
-
-def kubectl(arguments, given=None):
-    return run("kubectl", *shlex.split(arguments), given=given and json.dumps(given))
-
-
-def crd_state():
-    kubectl("wait --for=condition=Established crds --all")
-    return json.loads(kubectl("get crds -o json"))["items"]
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="session")

@@ -18,7 +18,7 @@ from testbed.kube.processes import Program
 from testbed.lone_node import BACKEND_PORT, IPV6, NODE_PORT, PORT, LoneNode, missing
 from testbed.nodes.programs import kubernetes
 from testbed.objects import service
-from tests.e2e.test_node_agent_kube_proxy import CORE, SLICES, add_node, kube_proxy, node_agent
+from tests.e2e.node_programs import CORE, SLICES, add_node, kube_proxy, node_agent
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(400)]
 CLUSTER_IP = "fd00:200::10"

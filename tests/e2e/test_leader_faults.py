@@ -20,8 +20,7 @@ from testbed.objects import SERVICES, SLICES, endpoint, pod, readiness, service
 from testbed.waiting import eventually
 
 from .multicluster import RBAC
-from .test_xds import get
-from .xds_testbed import PODS, XdsTestbed, isolated, output
+from .xds_testbed import PODS, XdsTestbed, get, isolated, output
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(900, func_only=True)]
 FIRST, WEST, SECOND = 7480, 7482, 7484

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import random
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
@@ -12,12 +11,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from clusters.clock import SystemClock
 from clusters.errors import ClusterUnavailableError, LeaseConflictError
-from clusters.kubernetes import KubernetesSettings
-from clusters.kubernetes.cluster import KubernetesCluster
 from clusters.lease.store import Contact, LeaseClaim
-from clusters.settings import ExportMode, NamespaceFilter
 from replicator.api.address import parse_address
 from replicator.api.client import AgentClient
 from testbed.agent_programs import agent_of, change_config, init
@@ -28,6 +23,7 @@ from testbed.kube.ports import free_ports
 from testbed.kube.processes import Program
 from testbed.objects import change, offer
 
+from .api_client import cluster_of
 from .conftest import Planes
 
 pytestmark = [
@@ -38,21 +34,6 @@ pytestmark = [
 ]
 
 LEASES = f"/apis/coordination.k8s.io/v1/namespaces/{ACCOUNT[0]}/leases"
-
-
-async def cluster_of(plane: ControlPlane) -> KubernetesCluster:
-    """Connect to the cluster with the agent's service account."""
-    return await KubernetesCluster.from_kubeconfig(
-        str(await plane.service_account_kubeconfig(*ACCOUNT)),
-        None,
-        cluster="a",
-        export=ExportMode.ALL,
-        namespaces=NamespaceFilter(include=("*",), exclude=()),
-        clock=SystemClock(),
-        rng=random.Random(1),
-        settings=KubernetesSettings(),
-        environ={},
-    )
 
 
 async def test_a_lease_changes_by_compare_and_swap_only(planes: Planes, agent_account: str) -> None:

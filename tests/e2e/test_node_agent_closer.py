@@ -12,20 +12,15 @@ import pytest
 from clusters.clock import SystemClock
 from replicator.node_agent.closer import Closer
 from replicator.node_agent.host import Host
-from replicator.node_agent.kube_proxy import Sync
 from replicator.node_agent.metrics import NodeMetrics
 from replicator.node_agent.orders import Document, Order, Target
 from testbed.lone_node import BACKEND_PORT, IPV4, PORT, LoneNode, missing
 from testbed.waiting import eventually
-from tests.e2e.test_node_agent_host import is_reset, works
+from tests.e2e.node_connections import is_reset, synced, works
 
 pytestmark = pytest.mark.e2e
 
 FRONTEND = IPV4.service, PORT
-
-
-async def synced():
-    return Sync("1", 0.0)
 
 
 async def ready(*_):

@@ -22,8 +22,7 @@ from replicator.probing.dialer import dial_tcp
 from replicator.probing.result import Result
 from testbed.lone_node import BACKEND_PORT, IPV4, IPV6, PORT, LoneNode, missing
 from testbed.waiting import eventually
-from tests.e2e.test_node_agent_closer import synced
-from tests.e2e.test_node_agent_host import is_reset, works
+from tests.e2e.node_connections import is_reset, synced, works
 
 pytestmark = pytest.mark.e2e
 

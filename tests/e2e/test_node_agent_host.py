@@ -2,7 +2,6 @@
 
 import asyncio
 import os
-import select
 import shutil
 import socket
 import sys
@@ -28,6 +27,7 @@ from testbed.lone_node import (
     kube_proxy_chain,
     missing,
 )
+from tests.e2e.node_connections import is_reset, works
 
 pytestmark = pytest.mark.e2e
 
@@ -74,13 +74,6 @@ def ours(flow):
     return flow.frontend[1] in {PORT, NODE_PORT}
 
 
-def is_reset(end):
-    """Whether a reset has arrived, without sending or reading anything."""
-    poll = select.poll()
-    poll.register(end, select.POLLERR)
-    return bool(poll.poll(0))
-
-
 async def survivors(host, ends):
     """Tidy as the closer does until these sockets are reset, and return the keys of the rest."""
     for _ in range(500):
@@ -89,12 +82,6 @@ async def survivors(host, ends):
             break
         await asyncio.sleep(0.02)
     return [name for name, end in ends.items() if not is_reset(end)]
-
-
-def works(client, server):
-    client.sendall(b"?")
-    server.sendall(b"!")
-    return (server.recv(1), client.recv(1)) == (b"?", b"!")
 
 
 def fill(end):

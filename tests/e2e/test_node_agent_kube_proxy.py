@@ -4,7 +4,6 @@ import asyncio
 import select
 import shutil
 import socket
-import sys
 import time
 from base64 import b64encode
 from contextlib import AsyncExitStack, suppress
@@ -14,29 +13,25 @@ import pytest
 
 from replicator.node_agent import orders
 from replicator.node_agent.kube_proxy import METRICS_URL, KubeProxy, _gauge
-from testbed.kube.build import selected_version
-from testbed.kube.control_plane import COLLECTIONS, ControlPlane
-from testbed.kube.processes import Program
+from testbed.kube.control_plane import ControlPlane
 from testbed.lone_node import BACKEND_PORT, IPV4, PORT, LoneNode, missing
 from testbed.nodes.programs import kubernetes
 from testbed.waiting import eventually
+from tests.e2e.node_programs import (
+    CORE,
+    SLICES,
+    USER,
+    VERSION,
+    add_node,
+    kube_proxy,
+    node_agent,
+)
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(300)]
 
-VERSION = tuple(map(int, selected_version().split(".")))
 KEEPS_UDP_FLOWS = VERSION < (1, 30, 6) or (1, 31) <= VERSION < (1, 31, 2)
 """These releases lack the fix kubernetes/kubernetes#127780."""
-CORE = "/api/v1/namespaces/shop"
-SLICES = "/apis/discovery.k8s.io/v1/namespaces/shop/endpointslices"
-USER = "system:serviceaccount:shop:default"
 SERVICES = {f"s{number}": f"10.200.0.{number}" for number in range(10, 30)}
-OUTSIDE_A_POD = """
-import asyncio, sys
-from replicator.node_agent.run import ApiConnection, run
-connect, path = ApiConnection.from_kubeconfig, sys.argv[1]
-ApiConnection.from_kubeconfig = lambda _, context, **rest: connect(path, context, **rest)
-asyncio.run(run("shop", "orders", "127.0.0.1", 7483))
-"""
 
 
 def endpoints(ready):
@@ -50,19 +45,6 @@ def ports(number):
     return [{"name": one.lower(), "protocol": one, "port": number} for one in ("TCP", "UDP")]
 
 
-async def add_node(plane, address):
-    create = plane.admin.create
-    await plane.create_namespace("shop")
-    status = {"addresses": [{"type": "InternalIP", "address": address}]}
-    await create("/api/v1/nodes", {"metadata": {"name": "lone"}, "status": status})
-    binding = {
-        "metadata": {"name": "node-agent"},
-        "roleRef": {"kind": "ClusterRole", "name": "system:aggregate-to-view"},
-        "subjects": [{"kind": "User", "name": USER}],
-    }
-    await create(COLLECTIONS["ClusterRoleBinding"], binding)
-
-
 async def populate(plane):
     create = plane.admin.create
     await add_node(plane, IPV4.node)
@@ -72,36 +54,6 @@ async def populate(plane):
         await create(f"{CORE}/services", {"metadata": metadata, "spec": spec})
         fields = {"endpoints": endpoints(IPV4.backend), "ports": ports(BACKEND_PORT)}
         await create(SLICES, {"metadata": metadata, "addressType": "IPv4", **fields})
-
-
-def kube_proxy(plane, http, mode, *options):
-    async def is_ready():
-        sync = await KubeProxy(http).sync()
-        return sync is not None and sync.lag == 0 and float(sync.mark) > 0
-
-    command = [
-        str(kubernetes() / "kube-proxy"),
-        f"--kubeconfig={plane.admin_kubeconfig}",
-        f"--proxy-mode={mode}",
-        "--hostname-override=lone",
-        "--iptables-min-sync-period=10s",
-        "--conntrack-max-per-core=0",  # kube-proxy would set the limit for the whole machine.
-        *options,
-    ]
-    if VERSION < (1, 31):
-        command.append("--feature-gates=NFTablesProxyMode=true")
-    return Program("kube-proxy", command, log=plane.folder / "logs/proxy.log", ready=is_ready)
-
-
-async def node_agent(plane, http):
-    async def is_ready():
-        async with http.get("http://127.0.0.1:7483/metrics") as response:
-            return "\nreplicator_node_covered 1" in await response.text()
-
-    kubeconfig = await plane.service_account_kubeconfig("shop", "default")
-    command = ["setpriv", "--bounding-set=-all,+net_admin,+net_raw", sys.executable, "-c"]
-    command += [OUTSIDE_A_POD, str(kubeconfig)]
-    return Program("node agent", command, log=plane.folder / "logs/node.log", ready=is_ready)
 
 
 @pytest.fixture(params=["iptables", "nftables"])

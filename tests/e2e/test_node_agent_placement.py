@@ -13,10 +13,10 @@ from clusters.settings import ExportMode, NamespaceFilter
 from replicator.connections.nodes import EXCLUDED, NodeAgents
 from testbed.kube.control_plane import ControlPlane
 from tests.compat.record import extract
-from tests.replicator.connections.test_placement import CASES, NODES, node
+from tests.replicator.connections.placement_cases import CASES, NODES, node
 
+from .chart import CHART, EXAMPLE, objects, only, render, run
 from .releases import former_commit
-from .test_chart import CHART, EXAMPLE, objects, only, render, run
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(600, func_only=True)]
 

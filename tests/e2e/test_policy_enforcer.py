@@ -17,7 +17,7 @@ from testbed.objects import slices_in
 from testbed.policy_node import Node, connects, listen, missing, policies_in
 from testbed.policy_objects import block, endpoint_slice, namespace, pod, policy, to_namespace
 
-from .test_chart import objects, render
+from .chart import objects, render
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(1200)]
 

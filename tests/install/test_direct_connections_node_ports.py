@@ -4,7 +4,7 @@ import pytest
 
 from testbed.install.stock.scenarios import Site
 
-from .test_direct_connections import CHECKS
+from .direct_checks import CHECKS
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(900, func_only=True)]
 

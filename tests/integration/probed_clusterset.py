@@ -108,3 +108,7 @@ async def probed_clusterset(folder, capsys, names, *services):
         agents.run_everywhere(*services)
         await agents.settle()
         yield agents
+
+
+def blamed(causes):
+    return [(one["code"], one["scope"], *one["clusters"]) for one in causes]

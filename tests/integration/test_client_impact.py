@@ -1,6 +1,5 @@
 """``status``, ``doctor`` and ``explain`` lead with the effect of a fault on clients."""
 
-import contextlib
 import json
 import shutil
 from pathlib import Path
@@ -12,23 +11,9 @@ from replicator.diagnosis.findings import assess, notices_of
 from replicator.origins.decisions import DRAIN
 from replicator.probing.reachability import Result
 from replicator.routing.model import Output, Reason, RouteOutcome, Summary
-from testbed.virtual.agent_harness import WITH_STANDBY, AgentHarness
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration import faults
-from tests.integration.test_diagnostic_commands import run_cli
-
-CART = ServiceKey("shop", "cart")
-
-
-@contextlib.asynccontextmanager
-async def two_clusters(directory, **settings):
-    async with AgentHarness(directory, WITH_STANDBY) as agents:
-        agents.settings = settings
-        agents.export("fjord", "10.20.1.1")
-        agents.export("mesa", "10.40.1.1")
-        await agents.start_all("fjord-a", "mesa-a")
-        await agents.wait_written("fjord", "mesa", "10.40.1.1")
-        yield agents
+from tests.integration.agent_pair import CART, run_cli, two_clusters
 
 
 @in_virtual_time

@@ -5,7 +5,7 @@ import pytest
 from replicator.api import queries
 from replicator.cli import drain_connections, signing
 from replicator.errors import InputError
-from tests.integration.test_drain_commands import cli  # noqa: F401 - a fixture
+from tests.integration.drain_fixtures import cli  # noqa: F401 - a fixture
 
 CLOSING = "drain", "fjord", "--wait", "--close-connections-after=0s"
 NO_DELAY = "no closing delay is set"

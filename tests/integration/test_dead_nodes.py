@@ -12,7 +12,7 @@ from replicator.probing.result import Result
 from testbed.virtual.agent_harness import AgentHarness, manifest
 from testbed.virtual.probe_dialer import ProbeDialer
 from testbed.virtual.virtual_loop import in_virtual_time
-from tests.integration.test_diagnostic_commands import run_cli
+from tests.integration.agent_pair import run_cli
 
 AGENTS = ("fjord-a", "mesa-a")
 PORTS = {"cart": 8080, "pay": 8080, "orders": 3306}

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import json
 from collections.abc import AsyncIterator
@@ -16,7 +15,7 @@ from replicator.diagnosis.findings import assess
 from replicator.errors import InputError, RefusedError
 from testbed.virtual.agent_harness import WITH_STANDBY, AgentHarness
 from testbed.virtual.virtual_loop import in_virtual_time
-from tests.replicator.cli.command import CommandResult, run
+from tests.integration.agent_pair import run_cli
 
 NAMES = ("fjord-a", "mesa-a")
 
@@ -131,14 +130,6 @@ async def test_queries_other_than_config_can_be_relayed_to_a_known_cluster(tmp_p
             await agents.query("fjord-a", "config", at="mesa")
         with pytest.raises(InputError, match=r"no cluster mesa-a is known; did you mean mesa\?"):
             await agents.query("fjord-a", "status", at="mesa-a")
-
-
-async def run_cli(
-    agents: AgentHarness, capsys: pytest.CaptureFixture[str], *arguments: str
-) -> CommandResult:
-    """Run a command against fjord's agent."""
-    agent = agents.address("fjord-a")
-    return await asyncio.to_thread(run, capsys, *arguments, "--agent", agent)
 
 
 @in_virtual_time

@@ -11,8 +11,8 @@ from structlog.testing import capture_logs
 from replicator.transport.certificate_authority import issue
 from testbed.virtual.virtual_loop import in_virtual_time
 from testbed.waiting import eventually
-from tests.integration.probed_clusterset import NODES, ProbedClusterset, probed_clusterset
-from tests.integration.test_agent_certificate_rotation import TlsClusterset
+from tests.integration.probed_clusterset import NODES, ProbedClusterset, blamed, probed_clusterset
+from tests.integration.rotating_clusterset import TlsClusterset
 from tests.replicator.cli.command import run
 from tests.support.certificates import now
 from tests.support.slow_cases import slow_after_first
@@ -20,10 +20,6 @@ from tests.support.slow_cases import slow_after_first
 TWO, THREE = ("oslo", "lima"), ("c1", "c2", "c3")
 FOUR = ("zeta", "alpha", "mid", "beta")
 MAX_LINES = 10
-
-
-def blamed(causes):
-    return [(one["code"], one["scope"], *one["clusters"]) for one in causes]
 
 
 async def short_output(agents, at):

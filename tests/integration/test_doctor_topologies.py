@@ -4,8 +4,7 @@ import pytest
 
 from replicator.replication import topology
 from testbed.virtual.virtual_loop import in_virtual_time
-from tests.integration.probed_clusterset import ProbedClusterset, probed_clusterset
-from tests.integration.test_doctor_causes import blamed
+from tests.integration.probed_clusterset import ProbedClusterset, blamed, probed_clusterset
 
 
 class Spokes(ProbedClusterset):

@@ -14,9 +14,8 @@ from replicator.errors import CheckFailedError
 from replicator.probing.prober import Scope
 from testbed.virtual.probe_dialer import ProbeDialer
 from testbed.virtual.virtual_loop import in_virtual_time
-from tests.integration.test_client_impact import two_clusters
-from tests.integration.test_diagnostic_commands import run_cli
-from tests.replicator.api.test_client import answering, response
+from tests.integration.agent_pair import run_cli, two_clusters
+from tests.replicator.api.canned_server import answering, response
 from tests.support.fake_packets import FakePackets, RateLimitedPackets
 
 PROBE = "explain", "shop/cart", "--probe"

@@ -10,8 +10,7 @@ from replicator.routing.model import Inputs
 from testbed.virtual.agent_harness import manifest
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration import faults
-from tests.integration.test_client_impact import CART, two_clusters
-from tests.integration.test_diagnostic_commands import run_cli
+from tests.integration.agent_pair import CART, run_cli, two_clusters
 
 
 def _affected(agents):

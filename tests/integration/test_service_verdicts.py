@@ -10,7 +10,7 @@ from replicator.probing.prober import Scope
 from replicator.routing.model import Output
 from testbed.virtual.probe_dialer import ProbeDialer
 from testbed.virtual.virtual_loop import in_virtual_time
-from tests.integration.test_client_impact import run_cli, two_clusters
+from tests.integration.agent_pair import run_cli, two_clusters
 
 PAY = {"mesa": "10.41.0.1", "fjord": "10.21.0.1"}
 

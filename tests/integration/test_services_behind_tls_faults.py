@@ -8,8 +8,8 @@ from replicator.diagnosis.findings import with_findings
 from replicator.replication.session import LAGGING_RELAYED_SECONDS
 from replicator.routing.model import DataPath
 from testbed.world.kubernetes import KubeProxy
+from tests.integration.balancers import add_balancer, bypass_balancers
 from tests.integration.mistaken_clusterset import LISTENING, MistakenClusterset
-from tests.integration.test_tls_causes import add_balancer, bypass_balancers
 from tests.integration.tls_clusterset import LoopbackClusterset
 from tests.support import certificates
 

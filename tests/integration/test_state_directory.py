@@ -5,41 +5,16 @@ import gzip
 
 import pytest
 
-from replicator.api.views import Selection
-from replicator.errors import JournalError
 from testbed.virtual.virtual_loop import in_virtual_time
+from tests.integration.failing_disks import PAIR, break_disk, in_use
 from tests.integration.probed_clusterset import ProbedClusterset, probed_clusterset
 from tests.support.slow_cases import slow_after_first
-
-PAIR = ("iad", "sin")
-
-
-def in_use(agents, at="sin", service="cart"):
-    items = agents[at].views.state.routed(Selection("shop", service))
-    return {item["cluster"] for item in items if item["ready"]}
 
 
 def standing(agents, at):
     """Return iad's state, and whether the agent says that it has converged."""
     status = agents[at].views.status()
     return status["clusters"][0]["state"], status["converged"]
-
-
-def break_disk(agents, name, *, hangs=False):
-    """Fail the journal's writes, with a change pending, until the returned event is set."""
-    journal, repaired = agents[name].journal, asyncio.Event()
-    persist = journal.persist_own
-
-    async def broken(batch):
-        if hangs:
-            await repaired.wait()
-        if not repaired.is_set():
-            raise JournalError("the disk is full", cure="free up space", code="journal_full")
-        return await persist(batch)
-
-    journal.persist_own = broken
-    agents.run_service(name, "new")
-    return repaired
 
 
 @pytest.mark.parametrize("mode", slow_after_first(["directory", "shadow", "none"]))

@@ -11,8 +11,7 @@ from replicator.probing.reachability import Result
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.clusters.makers import CART
 from tests.integration import faults
-from tests.integration.test_client_impact import two_clusters
-from tests.integration.test_diagnostic_commands import run_cli
+from tests.integration.agent_pair import run_cli, two_clusters
 from tests.support.routing_harness import RoutingHarness
 
 

@@ -3,8 +3,8 @@
 import asyncio
 
 from testbed.virtual.virtual_loop import in_virtual_time
+from tests.integration.failing_disks import PAIR, break_disk, in_use
 from tests.integration.probed_clusterset import ProbedClusterset
-from tests.integration.test_state_directory import PAIR, break_disk, in_use
 
 
 @in_virtual_time

@@ -87,3 +87,11 @@ def test_every_lint_suppression_in_the_product_has_a_reason_on_its_line() -> Non
         if bare.search(line)
     ]
     assert found == []
+
+
+def test_no_test_imports_from_another_test_module():
+    tests = ROOT / "tests"
+    importing = re.compile(r"^\s*from (tests|\.)[\w.]*( import .*)?\btest_", re.MULTILINE)
+    found = [path.name for path in tests.rglob("*.py") if importing.search(path.read_text())]
+    # This script runs in the trees of earlier releases, which keep their scenario in a test module.
+    assert found == ["outage_leader.py"]

@@ -6,9 +6,9 @@ import random
 from typing import cast
 
 from crdt import OriginSet, StampClock
-from replicator.agent.journal import Journal
 from replicator.agent.links import Links
-from replicator.agent.recorder import Recorder
+from replicator.agent.storage.journal import Journal
+from replicator.agent.storage.recorder import Recorder
 from replicator.origins.elements import elements_of
 from replicator.origins.own_origin import OwnOrigin
 from replicator.protocol.identity import PeerIdentity

@@ -10,7 +10,7 @@ from copy import deepcopy
 from dataclasses import dataclass, field
 
 from crdt import Entry
-from replicator.agent.journal import Journal, OwnBatch, OwnState, RemoteState
+from replicator.agent.storage.journal import Journal, OwnBatch, OwnState, RemoteState
 from replicator.errors import JournalError
 from replicator.replication.effects import Store
 

@@ -10,7 +10,7 @@ from math import inf
 import structlog
 
 from clusters.clock import Clock, race
-from replicator.agent.leader_election import Leadership
+from replicator.agent.leader.election import Leadership
 from replicator.agent.standby_probes.standby import ProbeResponder
 from replicator.errors import ReplicatorError
 from replicator.transport.base import STANDBY_PATH, PeerRefusedError

@@ -18,11 +18,11 @@ from clusters.names import source_cluster_of
 from clusters.slices.plan import MOST_PORT_SETS
 from crdt import Stamp, Version
 from replicator.agent.failover import ProbeSettings
-from replicator.agent.ignored_inputs import manifest_problems
 from replicator.agent.local_cluster import LocalCluster
 from replicator.agent.mtu_tests import MtuTests
 from replicator.agent.views.explain_probe import probe_service
 from replicator.agent.views.explain_routes import ServiceRoutes
+from replicator.agent.views.ignored_inputs import manifest_problems
 from replicator.agent.views.probe_failures import current_failures
 from replicator.agent.views.routing_report import RoutingReport
 from replicator.agent.views.service_facts import FactReader

@@ -12,12 +12,12 @@ from clusters.clock import Clock
 from clusters.fairness import in_turns, names_in_turns, namespaces_of
 from clusters.problem import Code, Problem
 from replicator.agent.failover import Failover
-from replicator.agent.ignored_inputs import IgnoredInputs
-from replicator.agent.leader_election import Leadership
+from replicator.agent.leader.election import Leadership
 from replicator.agent.links import Links
 from replicator.agent.local_cluster import LocalCluster
 from replicator.agent.publisher import Publisher
-from replicator.agent.recorder import Recorder
+from replicator.agent.storage.recorder import Recorder
+from replicator.agent.views.ignored_inputs import IgnoredInputs
 from replicator.diagnosis.compat import is_new_warning
 from replicator.formats.errors import ErrorText
 from replicator.origins.quota import OVER_QUOTA

@@ -13,8 +13,8 @@ from clusters.policy import BACKEND, REST
 from clusters.reading.global_service import NODE_LOCAL
 from clusters.reading.opt_in import BAD_ANNOTATION, EXPORT_ANNOTATION, GLOBAL_ANNOTATION
 from clusters.settings import ExportMode
-from replicator.agent.failed_opt_ins import REASONS, FailedOptIns
 from replicator.agent.local_cluster import LocalCluster
+from replicator.agent.views.failed_opt_ins import REASONS, FailedOptIns
 from replicator.api.schema.explain import OptInKeys
 from replicator.config import Config
 from replicator.controllers.coverage_gaps import uses_of

@@ -8,8 +8,8 @@ from typing import Any, Never, Self
 from clusters.clock import Clock
 from clusters.defects import Defects
 from replicator import __version__
-from replicator.agent.leader_election import Leadership
-from replicator.agent.leader_labels import STANDBY
+from replicator.agent.leader.election import Leadership
+from replicator.agent.leader.labels import STANDBY
 from replicator.agent.views.gauges import set_certificate, set_defects
 from replicator.agent.views.health import problem_rows
 from replicator.config import Config

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, cast
 
 from clusters.base import Cluster
 from replicator import __version__
-from replicator.agent.leader_election import Leadership
+from replicator.agent.leader.election import Leadership
 from replicator.agent.local_cluster import LocalCluster
 from replicator.agent.mtu_tests import MtuTests
 from replicator.agent.views.clusters import ClusterViews

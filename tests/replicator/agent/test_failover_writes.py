@@ -12,8 +12,8 @@ from clusters.lease.election import Elector
 from clusters.lease.store import LeaseClaim
 from clusters.model import ChangeOp, Priority, SliceChange
 from replicator.agent.failover_log import FailoverLog
-from replicator.agent.leader_election import Leadership
-from replicator.agent.leader_fence import fenced_write
+from replicator.agent.leader.election import Leadership
+from replicator.agent.leader.fence import fenced_write
 from testbed.virtual.memory_lease import MemoryLease
 from testbed.virtual.virtual_loop import VirtualClock, in_virtual_time
 

@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from crdt import Entry
-from replicator.agent.journal import Journal, OwnBatch, OwnState, RemoteState
+from replicator.agent.storage.journal import Journal, OwnBatch, OwnState, RemoteState
 from replicator.errors import JournalError
 from replicator.replication.effects import Store
 from tests.support.memory_journal import Disk, MemoryJournal

@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from replicator.agent.journal import Journal
+from replicator.agent.storage.journal import Journal
 
 _WRITER = """
 import asyncio, sys
 from pathlib import Path
-from replicator.agent.journal import Journal, OwnBatch
+from replicator.agent.storage.journal import Journal, OwnBatch
 from replicator.replication.effects import Store
 
 SIZE = 20

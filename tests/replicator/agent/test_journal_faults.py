@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from replicator.agent.database import explain
-from replicator.agent.journal import Journal, OwnBatch
+from replicator.agent.storage.database import explain
+from replicator.agent.storage.journal import Journal, OwnBatch
 from replicator.errors import JournalError
 from replicator.replication.effects import Store
 
@@ -292,7 +292,7 @@ async def test_a_database_locked_by_another_program_is_named_in_the_error(tmp_pa
 _HOLD = """
 import asyncio, sys
 from pathlib import Path
-from replicator.agent.journal import Journal
+from replicator.agent.storage.journal import Journal
 async def main():
     await Journal.open(Path(sys.argv[1]))
     print("open", flush=True)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from replicator.agent.database import Database
+from replicator.agent.storage.database import Database
 from replicator.errors import JournalError
 
 FIRST = "CREATE TABLE pods (name TEXT); INSERT INTO pods VALUES ('cart');"

@@ -17,10 +17,10 @@ from clusters.lease.election import Elector
 from clusters.lease.steps import REFUSED, Answer
 from clusters.lease.store import Contact, LeaseClaim, LeaseRecord
 from clusters.model import ChangeOp, SliceChange
-from replicator.agent.leader_check import ask_leader, own_contact
-from replicator.agent.leader_election import Leadership
-from replicator.agent.leader_fence import FencedStore, fenced_write
-from replicator.agent.leader_labels import Roles
+from replicator.agent.leader.check import ask_leader, own_contact
+from replicator.agent.leader.election import Leadership
+from replicator.agent.leader.fence import FencedStore, fenced_write
+from replicator.agent.leader.labels import Roles
 from replicator.agent.views.standby import StandByViews
 from replicator.api.address import TcpAddress
 from replicator.api.listeners import HealthServer

@@ -14,9 +14,9 @@ from typing import cast
 import pytest
 
 from crdt import OriginSet, StampClock
-from replicator.agent.journal import Journal
 from replicator.agent.links import Links
-from replicator.agent.recorder import Recorder
+from replicator.agent.storage.journal import Journal
+from replicator.agent.storage.recorder import Recorder
 from replicator.config import Peer
 from replicator.errors import ProtocolError, TransportError
 from replicator.origins.own_origin import OwnOrigin

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 import pytest
 
 from crdt import Entry, Origin, OriginSet
-from replicator.agent.recorder import GATHER_SECONDS, Recorder
+from replicator.agent.storage.recorder import GATHER_SECONDS, Recorder
 from replicator.errors import JournalError
 from replicator.origins.remote_origin import ChunkOutcome, RemoteOrigin
 from replicator.protocol import messages as m

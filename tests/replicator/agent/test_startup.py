@@ -10,8 +10,8 @@ import pytest
 from clusters.errors import ClusterUnavailableError
 from crdt import ZERO
 from replicator.agent.build import Parts, unless
-from replicator.agent.journal import Journal, RemoteState
-from replicator.agent.restore import restore_remotes, uid_of
+from replicator.agent.storage.journal import Journal, RemoteState
+from replicator.agent.storage.restore import restore_remotes, uid_of
 from replicator.origins.remote_origin import RemoteOrigin
 from replicator.protocol.codec import encode_head, encode_record
 from tests.support.replica_mesh import ReplicaMesh

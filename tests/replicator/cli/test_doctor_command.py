@@ -11,7 +11,8 @@ from replicator.cli.doctor import Diagnosis, diagnosis_of, examine
 from replicator.diagnosis.findings import with_findings
 from replicator.errors import ReplicatorError, UnreachableError
 from tests.replicator.cli.command import run
-from tests.support.fake_views import FakeViews, ServedViews, good_status, peer
+from tests.replicator.cli.invalid_views import InvalidTundraViews
+from tests.support.fake_views import ServedViews, good_status, peer
 
 NO_LINK = UnreachableError("there is no link to mesa", cure="ask it itself")
 
@@ -43,17 +44,6 @@ def test_an_agent_that_cannot_be_queried_is_a_finding_if_no_peer_explains_it() -
     }
     ((finding, seen),) = examine(statuses).items()
     assert (finding.message, seen) == ("no answer: there is no link to mesa", ["mesa"])
-
-
-class InvalidTundraViews(FakeViews):
-    """An agent that relays an arbitrary response from tundra."""
-
-    def __init__(self, body: bytes) -> None:
-        super().__init__()
-        self.body = body
-
-    async def ask(self, cluster: str, path: str) -> tuple[int, bytes]:
-        return (200, self.body) if cluster == "tundra" else await super().ask(cluster, path)
 
 
 CLUSTER = {"cluster": "fjord", "self": False, "state": "fresh", "staleness_seconds": 1}

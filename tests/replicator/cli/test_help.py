@@ -1,6 +1,5 @@
 """Help text: command groups, examples that parse, and the bounds of settings."""
 
-import shlex
 from pathlib import Path
 
 import pytest
@@ -13,6 +12,7 @@ from replicator.cli.main import GROUPS, build
 from replicator.config.loading import keys
 from replicator.units import plural
 from tests.replicator.cli.command import run
+from tests.replicator.cli.parsing import parse
 
 
 def walk(group, prefix=""):
@@ -20,19 +20,6 @@ def walk(group, prefix=""):
         _, command, _ = group.resolve_command(Context(group), [name])
         yield prefix + name, command
         yield from walk(command, f"{prefix}{name} ")
-
-
-def parse(line):
-    """Parse a command line without running it, and return the command's path."""
-    name, *arguments = shlex.split(line.partition(" > ")[0])
-    command, path = get_command(build()), [name]
-    while hasattr(command, "commands"):
-        ctx = Context(command)
-        _, arguments, _ = command.make_parser(ctx).parse_args(arguments)
-        name, command, arguments = command.resolve_command(ctx, arguments)
-        path.append(name)
-    command.make_context(name, arguments)
-    return " ".join(path)
 
 
 def test_every_command_shows_examples_and_describes_its_parameters(capsys):

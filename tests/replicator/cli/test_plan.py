@@ -30,24 +30,16 @@ from tests.clusters.makers import (
     slice_of,
 )
 from tests.replicator.cli.offline import run, run_both, run_json
-
-HTTP = (Port("http", 8080),)
-Capture = pytest.CaptureFixture[str]
-
-
-def item(number: int = 4, cluster: str = "mesa", at: int = 1, **fields: Any) -> dict[str, Any]:
-    found = Endpoint(f"10.40.1.{number}", HTTP, **fields)
-    return item_of(CART, found, Stamp(at, cluster))
-
-
-def write(folder: Path, name: str, document: object) -> str:
-    path = folder / name
-    path.write_text(document if isinstance(document, str) else json.dumps(document), "utf-8")
-    return str(path)
-
-
-def document(*items: dict[str, Any]) -> dict[str, Any]:
-    return {"cluster": "mesa", "items": list(items), "skipped": []}
+from tests.replicator.cli.plan_inputs import (
+    DECLARED,
+    HTTP,
+    Capture,
+    document,
+    item,
+    mcs,
+    snapshot_entries,
+    write,
+)
 
 
 @pytest.mark.covers("EC78", "EC24")
@@ -229,28 +221,6 @@ def test_unwritable_endpoints_are_reported_on_stderr(tmp_path: Path, capsys: Cap
         "warning: shop/cart of mesa: '2001:DB8::1' is not an importable address",
         "warning: shop/cart of mesa: 1 endpoint not written: duplicate_port_name",
     ]
-
-
-def mcs(capsys: Capture, path: str, *arguments: str) -> Any:
-    return run_json(capsys, "plan", path, "--cluster", "fjord", "--mode", "mcs", *arguments)
-
-
-def snapshot_entries(**exports: dict[str, Any]) -> dict[str, Any]:
-    """Entries of a snapshot: each cluster exports the service and has one endpoint."""
-    rows: list[dict[str, Any]] = []
-    for number, (cluster, properties) in enumerate(exports.items()):
-        tag = f"{cluster}:{number + 1}"
-        created = f"2026-03-01T10:00:0{number}Z"
-        value = {"created_at": created, "properties": {"type": "ClusterSetIP", **properties}}
-        element = ["export", cluster, "shop", "cart"]
-        rows.append({"element": element, "op": "add", "tag": tag, "value": value})
-        ports = [["http", 8080, "TCP", None]]
-        element = ["endpoint", cluster, "shop", "cart", f"10.40.{number}.4", ports]
-        rows.append({"element": element, "op": "add", "tag": tag, "value": {}})
-    return {"entries": rows}
-
-
-DECLARED = {"ports": [{"name": "http", "port": 80, "protocol": "TCP"}]}
 
 
 def test_mcs_mode_plans_ownerless_slices_for_all_clusters_from_encode_output(

@@ -4,7 +4,7 @@ import pytest
 
 from tests.clusters.makers import entry, object_of, slice_of
 from tests.replicator.cli.offline import run_both
-from tests.replicator.cli.test_plan import DECLARED, document, item, mcs, snapshot_entries, write
+from tests.replicator.cli.plan_inputs import DECLARED, document, item, mcs, snapshot_entries, write
 
 
 def addresses(objects):

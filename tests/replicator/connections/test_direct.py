@@ -12,13 +12,13 @@ from replicator.node_agent.report import Kept
 from replicator.origins.decisions import Subject
 from replicator.routing.model import Output
 from tests.clusters.makers import CART, object_of
-from tests.replicator.connections import test_census
-from tests.replicator.connections.test_census import flow
-from tests.replicator.connections.test_dispatcher import DRAIN, WEST, Region
-from tests.replicator.node_agent.test_orders import OUTAGE
+from tests.replicator.connections import census_fixtures
+from tests.replicator.connections.census_fixtures import flow
+from tests.replicator.connections.dispatching import DRAIN, WEST, Region
+from tests.replicator.node_agent.example_orders import OUTAGE
 from tests.support.routing_harness import WEB, annotations
 
-cluster_of, east = test_census.cluster_of, test_census.east
+cluster_of, east = census_fixtures.cluster_of, census_fixtures.east
 PEERS, POD = ServiceKey("shop", "peers"), ("10.2.0.1", 8080)
 CLOSING = DRAIN, ("close-connections", Subject("west"), "0s")
 IN_USE, MEMBER = "the route uses the endpoint", "members of a database keep their connections"

@@ -7,39 +7,12 @@ import pytest
 from clusters.errors import ClusterError
 from clusters.model import Frontend, Port, Priority
 from clusters.reading.frontends import frontends_of
-from clusters.work_queue import WorkQueue
-from replicator.connections.dispatcher import TIMERS_KEY, Dispatcher
+from replicator.connections.dispatcher import TIMERS_KEY
 from replicator.node_agent import orders
 from replicator.origins.decisions import Subject
 from tests.clusters.makers import CART
-from tests.support.memory_config_map import MemoryConfigMap
-from tests.support.routing_harness import RoutingHarness, unreachable_in
-
-WEST = {"10.2.0.1", "10.2.0.2"}
-DRAIN = "drain", Subject("west"), "drained"
-
-
-class Region(RoutingHarness):
-    """East with a dispatcher and its ConfigMap."""
-
-    def __init__(self, **values):
-        super().__init__()
-        self.config_map = MemoryConfigMap("replicator-connections")
-        self.service({"clusterIP": "10.96.0.5"}, affinity="none", **values)
-        self.pods(1)
-        self.elect()
-
-    def elect(self):
-        self.queue = WorkQueue(self.clock)
-        self.dispatcher = Dispatcher(self.router, self.config_map.client(), self.clock, self.queue)
-
-    async def closed(self, seconds=0.0, *, settle=True):
-        if settle:
-            self.settle(seconds)
-        self.router.touch((CART,))
-        await self.dispatcher.step()
-        self.document = orders.decode(self.config_map.entries)
-        return {address for order in self.document.orders for address in order.addresses}
+from tests.replicator.connections.dispatching import DRAIN, WEST, Region
+from tests.support.routing_harness import unreachable_in
 
 
 async def test_an_outage_is_ordered_only_once_its_failover_is_written():

@@ -8,7 +8,7 @@ from clusters.model import Endpoint
 from replicator.connections.dispatcher import WEIGHTS_KEY
 from replicator.origins.decisions import Subject
 from tests.clusters.makers import CART
-from tests.replicator.connections.test_dispatcher import DRAIN, Region
+from tests.replicator.connections.dispatching import DRAIN, Region
 from tests.support.routing_harness import WEB
 
 

@@ -15,7 +15,7 @@ from replicator.probing.result import Result
 from replicator.routing.model import DataPath, Loss, Reachability, Verdict, VerdictScope
 from testbed.virtual.virtual_loop import VirtualClock, in_virtual_time
 from tests.clusters.makers import CART
-from tests.replicator.connections.test_dispatcher import Region
+from tests.replicator.connections.dispatching import Region
 from tests.support.routing_harness import WEB
 
 ACCEPTED, TIMEOUT = Result.ACCEPTED, Result.TIMEOUT

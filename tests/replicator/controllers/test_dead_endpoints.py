@@ -5,7 +5,7 @@ import pytest
 from replicator.routing.closing import Stay
 from replicator.routing.model import DataPath, Loss, Output, Reachability, Verdict, VerdictScope
 from tests.clusters.makers import CART
-from tests.replicator.controllers.test_partial_outages import (
+from tests.replicator.controllers.regions import (
     NORTH,
     WEST,
     closings,

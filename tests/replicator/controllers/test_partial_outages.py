@@ -1,17 +1,13 @@
 """Routes, closings and findings for a blocked service, a dark local zone and a missing family."""
 
 from dataclasses import replace
-from types import SimpleNamespace
 
 import pytest
 
 from clusters.model import Endpoint, Port, ServiceKey
 from replicator.agent.views.explain_routes import ServiceRoutes
-from replicator.agent.views.routing_report import RoutingReport
-from replicator.diagnosis.findings import assess
 from replicator.origins.decisions import Subject
-from replicator.routing.closing import Closing, Stay, usable_backends, verdicts
-from replicator.routing.decide import route
+from replicator.routing.closing import Closing, Stay
 from replicator.routing.model import (
     DETAILS,
     Cause,
@@ -22,12 +18,20 @@ from replicator.routing.model import (
     VerdictScope,
 )
 from replicator.units import moment
-from tests.clusters.makers import CART, entry, object_of, slice_of
+from tests.clusters.makers import CART, entry, slice_of
+from tests.replicator.controllers.regions import (
+    DELAY,
+    NORTH,
+    WEST,
+    closings,
+    findings,
+    proxied,
+    report_of,
+    with_backend,
+)
 from tests.support.routing_harness import CONTROLLER, WEB, RoutingHarness, unreachable_in
 
-WEST, NORTH = {"10.2.0.1", "10.2.0.2"}, {"10.3.0.1", "10.3.0.2"}
 BLOCKED = unreachable_in(service=CART)
-DELAY = {"close_connections_after": "0s"}
 DUAL = {"ipFamilies": ["IPv4", "IPv6"]}
 
 
@@ -36,34 +40,6 @@ def east():
     region = RoutingHarness()
     region.others.staleness = lambda _: 0.0
     return region
-
-
-def proxied(region, seconds=0.0):
-    region.settle(seconds)
-    return region.proxied()
-
-
-def report_of(region):
-    region.settle()
-    return RoutingReport(region.planner, SimpleNamespace(holding={}), region.clock)
-
-
-def findings(region):
-    return {one.code: one for one in assess({"routing": report_of(region).status()})}
-
-
-def closings(region, cluster, output=Output.GLOBAL):
-    inputs, _ = region.router.inputs.of(region.router.read(CART), output)
-    result = route(inputs)
-    found = verdicts(inputs, result, usable_backends(inputs, result))
-    return {backend.address: one for backend, one in found[cluster].items()}
-
-
-def with_backend(region, zones, **values):
-    spec = {"selector": {"app": "cart"}, "ports": [{"name": "http", "port": 80}]}
-    region.store.put(object_of("Service", "cart-pods", spec=spec))
-    region.service({"selector": None}, backend="cart-pods", **values)
-    region.pods(len(zones), "cart-pods", zones=zones)
 
 
 def test_blocked_service_leaves_that_cluster_and_doctor_names_the_opt_out(east):

@@ -10,6 +10,7 @@ from clusters.model import Endpoint, Port, ServiceKey
 from replicator.controllers.probe_source import ProbeSource
 from replicator.origins.decisions import Subject
 from replicator.routing.staleness import Policy
+from tests.replicator.controllers.regions import restarted
 from tests.support.writer_harness import CART, WriterHarness, running_writer
 
 
@@ -219,14 +220,6 @@ async def test_a_stale_cluster_requeues_only_its_own_services() -> None:
     made.clock.set_wall_ns(0)
     made.planner.review()
     assert touched == [CART]
-
-
-async def restarted(harness: WriterHarness) -> WriterHarness:
-    """Return a restarted agent that has fjord in its journal but no heartbeat from it."""
-    successor = WriterHarness(cluster=harness.cluster, stored=("fjord",))
-    successor.known.clear()
-    successor.fresh_at = {"fjord": None}
-    return successor
 
 
 @pytest.mark.covers("P22")

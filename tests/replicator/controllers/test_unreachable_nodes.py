@@ -12,7 +12,7 @@ from replicator.origins.decisions import Subject
 from replicator.routing.closing import Closing, Stay
 from replicator.routing.model import DataPath, Loss, Output, Reachability, Verdict, VerdictScope
 from tests.clusters.makers import CART
-from tests.replicator.controllers.test_partial_outages import (
+from tests.replicator.controllers.regions import (
     DELAY,
     NORTH,
     closings,

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from typer import Exit, TyperException
 
-from tests.replicator.cli.test_help import parse
+from tests.replicator.cli.parsing import parse
 
 ROOT = Path(__file__).parents[3]
 WITHOUT_FINDINGS = {"cli", "formats", "lab", "offline", "caveats.py"}

@@ -6,47 +6,17 @@ import aiohttp
 import pytest
 
 from replicator.diagnosis.attribution import attribute
-from replicator.diagnosis.entries import entries_of
-from replicator.diagnosis.findings import with_findings
-from replicator.diagnosis.reports import diagnosis_of, examine
+from replicator.diagnosis.reports import examine
 from replicator.diagnosis.steps import Step, Trace
-from replicator.errors import UnreachableError
-from tests.replicator.cli.test_doctor_command import InvalidTundraViews
-from tests.support.fake_views import FakeViews, ServedViews, cluster, good_status, peer
+from tests.replicator.cli.invalid_views import InvalidTundraViews
+from tests.replicator.diagnosis.reports import DOWN, MISSING, entries, nodes, sample, view
+from tests.support.fake_views import FakeViews, ServedViews
 
-NOW = 1000 * 10**9
-MISSING = UnreachableError("there is no link", cure="", code="no_link")
-DOWN = {"state": "unreachable", "unreachable_seconds": 30.0}
 DARK = {"state": "unreachable", "since": "5", "detail": "connections time out"}
-
-
-def sample(*names):
-    return {"count": len(names), "names": list(names)}
 
 
 def loss(percent=20):
     return {"percent": percent, "since": "5", "set_aside": percent >= 30, "only": sample()}
-
-
-def view(name, clusters="abc", *, peers=(), paths=(), stale="", routing=(), **changes):
-    """Return an agent's view. ``peers`` and ``paths`` have the changes by cluster."""
-    others = [other for other in clusters if other != name]
-    path = {"state": "reachable", "blocked": False, "serves": sample("shop/web")}
-    path["without_alternative"] = sample()
-    rows = [{"cluster": one, **path, **dict(paths).get(one, {})} for one in others]
-    status = good_status() | {
-        "peers": [peer(one, **dict(peers).get(one, {})) for one in others],
-        "clusters": [cluster(one, state="stale" if one in stale else "fresh") for one in others],
-        "routing": {"paths": rows, **dict(routing)},
-    }
-    return diagnosis_of(with_findings(status | changes))
-
-
-def entries(**reports):
-    found = examine(reports)
-    result = entries_of(reports, found, NOW)
-    assert {number for one in result for number in one.items} == set(range(len(found)))
-    return result
 
 
 def problem(code, message="it fails"):
@@ -60,10 +30,6 @@ def refused(code, message):
 def failing(state, *services, **places):
     row = {"state": state, "in_use": True, "since": "5", "ports": [], "services": sample(*services)}
     return {"failing_services": [row | places]}
-
-
-def nodes(*names, zone="z1"):
-    return sample(*names) | {"since": "5", "services": sample("shop/web"), "zones": sample(zone)}
 
 
 @pytest.mark.parametrize(

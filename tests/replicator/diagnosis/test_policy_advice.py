@@ -9,7 +9,7 @@ import pytest
 from replicator.diagnosis.policies.check import check
 from testbed.policy_objects import block, endpoint_slice, pod, policy, service, to_namespace
 from testbed.policy_oracle import allows
-from tests.replicator.diagnosis.test_policies import SHOP, WEST, Cluster, egress, expression, ports
+from tests.replicator.diagnosis.policy_objects import SHOP, WEST, Cluster, egress, expression, ports
 
 APPS = {"web": 80, "job": 9000, "db": 5432, "cart": 50051}
 REMOTE, STRANGER = "10.2.0.7", "10.9.0.7"

@@ -18,10 +18,10 @@ from replicator.replication.clocks import Exchange, clock_problems
 from replicator.transport.segments import Exchange as Padding
 from testbed.virtual.agent_harness import AgentHarness
 from testbed.virtual.virtual_loop import in_virtual_time
-from tests.replicator.agent.views.test_routing_report import status_of
-from tests.replicator.controllers.test_stale_policies_and_drains import restarted
-from tests.replicator.diagnosis.test_diagnosis import DOWN, MISSING, entries, nodes, sample, view
-from tests.replicator.mtu import test_peer_paths
+from tests.replicator.agent.views.reports import status_of
+from tests.replicator.controllers.regions import restarted
+from tests.replicator.diagnosis.reports import DOWN, MISSING, entries, nodes, sample, view
+from tests.replicator.mtu import peer_harness
 from tests.support.fake_views import good_status
 from tests.support.routing_harness import RoutingHarness
 from tests.support.writer_harness import CART, WriterHarness, running_writer
@@ -124,7 +124,7 @@ async def test_a_missing_namespace_is_a_warning_that_stays_in_problems():
 
 @in_virtual_time
 async def test_a_black_hole_on_a_link_risks_the_services_of_that_cluster():
-    async with test_peer_paths.running() as mesa:
+    async with peer_harness.running() as mesa:
         mesa.outcome = lambda full_size: Padding.STALLED if full_size else Padding.COMPLETED
         await mesa.after(600)
         (entry,) = entries(a=view("a", ["mesa"], mtu=list(mesa.paths.rows())))

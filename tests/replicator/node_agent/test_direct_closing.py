@@ -6,10 +6,10 @@ import pytest
 
 from replicator.node_agent.orders import Document, Order
 from replicator.node_agent.refusals import Refused
-from tests.replicator.node_agent import test_closer
-from tests.replicator.node_agent.test_closer import ANSWERS, BACKEND, OUTAGE, PLANNED, flow
+from tests.replicator.node_agent import closer_fixtures
+from tests.replicator.node_agent.closer_fixtures import ANSWERS, BACKEND, OUTAGE, PLANNED, flow
 
-node = test_closer.node
+node = closer_fixtures.node
 SIBLING, AGENT = ("10.2.0.2", 8080), "10.1.0.7"
 BOTH = frozenset([BACKEND[0], SIBLING[0]])
 

@@ -19,30 +19,22 @@ from replicator.node_agent.orders import (
     encode,
     encode_fitting,
 )
+from tests.replicator.node_agent.example_orders import (
+    ALL,
+    NARROW,
+    NOW,
+    OUTAGE,
+    PLANNED,
+    WITHOUT_NARROW,
+)
 
 RECORDED = Path(__file__).parents[2] / "data" / "orders"
-NOW = 1_797_500_000_000_000_000
-OUTAGE = Order(
-    Target("shop", "cart", "west", "http", "TCP", 8080, outage=True, probe=False, since_ns=NOW - 1),
-    (("10.96.0.5", 80), ("", 30080)),
-    frozenset({"10.2.0.1", "10.2.0.2"}),
-)
-PLANNED = Order(
-    Target("infra", "dns", "north", "", "UDP", 5353, outage=False, probe=True, since_ns=NOW - 2),
-    (("fd00:96::a", 53),),
-    frozenset({"fd00:3::1"}),
-)
-NARROW = Order(
-    OUTAGE.target._replace(cluster="south", narrow=True), OUTAGE.frontends, frozenset({"10.4.0.1"})
-)
-ALL = Document(NOW, (OUTAGE, NARROW, PLANNED), nodes=12)
 WITH_DIRECT = Document(
     NOW,
     (OUTAGE._replace(direct=frozenset({"10.2.0.1"})), NARROW, PLANNED),
     nodes=12,
     agents=frozenset({"10.1.0.7"}),
 )
-WITHOUT_NARROW = Document(NOW, (OUTAGE, PLANNED))
 
 
 def recorded(key):

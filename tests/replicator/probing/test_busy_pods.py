@@ -8,14 +8,14 @@ import pytest
 from replicator.probing.congestion import Congestion
 from replicator.probing.reachability import Result
 from replicator.routing.model import VerdictScope
-from tests.replicator.probing.test_local_cluster import local
-from tests.replicator.probing.test_service_reachability import (
+from tests.replicator.probing.local_path import local
+from tests.replicator.probing.service_paths import (
     new_leader,
     of_cart,
     others,
     simulated,
 )
-from tests.replicator.probing.test_zone_reachability import services
+from tests.replicator.probing.zone_layouts import services
 from tests.support.probing import CART, SimulatedPath, losing, pods
 from tests.support.slow_cases import slow_after_first
 

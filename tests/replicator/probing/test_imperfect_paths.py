@@ -6,8 +6,8 @@ from random import Random
 import pytest
 
 from replicator.probing.result import Result
-from tests.replicator.probing.test_node_reachability import NODES, fleet, on
-from tests.replicator.probing.test_zone_reachability import in_zones, spread
+from tests.replicator.probing.node_layouts import NODES, fleet, on
+from tests.replicator.probing.zone_layouts import in_zones, spread
 from tests.support.probing import CART, VAULT, SimulatedPath, pods
 from tests.support.slow_cases import slow_after_first
 

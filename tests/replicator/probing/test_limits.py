@@ -11,7 +11,7 @@ from replicator.probing.prober import MOST_SOCKETS, Prober, Scope
 from replicator.probing.result import Result
 from replicator.routing.model import VerdictScope
 from testbed.virtual.virtual_loop import VirtualClock, in_virtual_time
-from tests.replicator.probing.test_node_reachability import fleet, pod
+from tests.replicator.probing.node_layouts import fleet, pod
 from tests.support.probing import CART, VAULT, FakeProbeTargets, SimulatedPath, pods
 
 

@@ -7,33 +7,23 @@ from random import Random
 import pytest
 
 from replicator.probing.prober import Prober, Scope
-from replicator.probing.reachability import PathMonitor, Result
+from replicator.probing.reachability import Result
 from replicator.routing.model import VerdictScope
 from testbed.virtual.virtual_loop import VirtualClock, in_virtual_time
-from tests.replicator.probing.test_service_reachability import FAILURES, disturb
-from tests.replicator.probing.test_zone_reachability import in_zones, services, spread
+from tests.replicator.probing.local_path import local
+from tests.replicator.probing.service_paths import FAILURES, disturb
+from tests.replicator.probing.zone_layouts import in_zones, services, spread
 from tests.support.probing import (
     CART,
     RETURN_SECONDS,
     VAULT,
     FakeProbeTargets,
-    SimulatedPath,
     pods,
     zones_of,
 )
 from tests.support.slow_cases import slow_after_first
 
 DETECTION_SECONDS = 5
-
-
-def local(published, seed=0, saved=None):
-    """Return a path to the local cluster. Other clusters answer until ``path.cut_at``."""
-    path = SimulatedPath(published, rtt=0.001)
-    path.source.local_cluster, path.cut_at = "west", inf
-    path.monitor = PathMonitor(
-        "west", path.source, seed, saved, contact=lambda: min(path.now, path.cut_at)
-    )
-    return path
 
 
 def isolate(path, unreachable):

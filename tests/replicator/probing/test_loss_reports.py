@@ -3,7 +3,7 @@
 from random import Random
 
 from testbed.virtual.virtual_loop import in_virtual_time
-from tests.replicator.probing.test_second_node import Replicas, losing
+from tests.replicator.probing.replicas import Replicas, losing
 from tests.support.probing import CART, VAULT, SimulatedPath, pods
 
 

@@ -1,39 +1,18 @@
 """Node verdicts on a simulated path, in a cluster with dozens of nodes."""
 
 from dataclasses import replace
-from random import Random
 
 import pytest
 
-from clusters.model import Endpoint, Port, ServiceKey
 from replicator.probing.result import Result
 from replicator.routing.model import VerdictScope
-from tests.replicator.probing.test_service_reachability import new_leader
+from tests.replicator.probing.node_layouts import NODES, fleet, on, pod
+from tests.replicator.probing.service_paths import new_leader
 from tests.support.probing import CART, VAULT, SimulatedPath
-
-NODES = [f"{zone}{number}" for number in range(8) for zone in "abc"]
-
-
-def pod(address, node, port=8080):
-    return Endpoint(address, (Port("", port),), zone=node[0], node=node)
-
-
-def fleet(services=30, size=8, nodes=NODES):
-    rng = Random(0)
-    return {
-        ServiceKey("shop", f"s{n}"): [
-            pod(f"10.{n // 250}.{n % 250}.{m}", rng.choice(nodes)) for m in range(size)
-        ]
-        for n in range(services)
-    }
 
 
 def running(published=None, seed=0):
     return SimulatedPath(published or fleet(), seed=seed, probe_services=True).run(5 + seed / 4)
-
-
-def on(nodes):
-    return lambda target: target.node in nodes
 
 
 def scopes(nodes):

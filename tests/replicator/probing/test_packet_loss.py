@@ -8,13 +8,13 @@ import pytest
 from clusters.model import Port
 from replicator.probing.result import Result
 from replicator.routing.model import Loss
-from tests.replicator.probing.test_service_reachability import (
+from tests.replicator.probing.service_paths import (
     new_leader,
     of_cart,
     others,
     simulated,
 )
-from tests.replicator.probing.test_zone_reachability import services
+from tests.replicator.probing.zone_layouts import services
 from tests.support.probing import CART, VAULT, SimulatedPath, losing, pods
 from tests.support.slow_cases import slow_after_first
 

@@ -5,7 +5,7 @@ import pytest
 from clusters.model import ServiceKey
 from replicator.probing.reachability import Result
 from replicator.routing.model import Reachability, VerdictScope
-from tests.replicator.probing.test_service_reachability import aside, simulated
+from tests.replicator.probing.service_paths import aside, simulated
 from tests.support.probing import CART, SimulatedPath, pods
 from tests.support.slow_cases import slow_after_first
 

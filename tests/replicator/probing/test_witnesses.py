@@ -6,13 +6,13 @@ import pytest
 
 from clusters.model import ServiceKey
 from replicator.probing.result import Result
-from tests.replicator.probing.test_service_reachability import (
+from tests.replicator.probing.service_paths import (
     FAILURES,
     WHOLE,
     new_leader,
     two_ports,
 )
-from tests.replicator.probing.test_zone_reachability import in_zones, spread
+from tests.replicator.probing.zone_layouts import in_zones, spread
 from tests.support.probing import CART, RETURN_SECONDS, VAULT, SimulatedPath, pods
 
 DB = ServiceKey("shop", "db")

@@ -30,6 +30,7 @@ from replicator.origins.own_origin import DECISIONS
 from replicator.protocol import messages as m
 from replicator.replication.decisions import REPLACED_LIMIT
 from testbed.signers import FakeSigner, operator
+from tests.replicator.replication.meshes import started
 from tests.support.decisions import decision, submit_decision
 from tests.support.replica_mesh import CART, Node, ReplicaMesh, settle
 from tests.support.scripted_peers import ScriptedOrigin, ScriptedPeer
@@ -47,18 +48,6 @@ def membership_of(cluster: str) -> Topic:
 def decide(node: Node, setting: str, cluster: str) -> Decision:
     """Forget or admit a cluster at ``node``."""
     return submit_decision(node, MEMBER, Subject(cluster), setting, by=f"at-{node.name}")
-
-
-def started(*clusters: str, meshed: bool = True) -> ReplicaMesh:
-    """Return clusters with one endpoint each that expect each other as members."""
-    mesh = ReplicaMesh(*clusters, tick=0.25)
-    for at, node in enumerate(mesh.nodes.values()):
-        node.replica.expect_members(set(clusters) - {node.name}, 0.0)
-        node.publish(f"10.{at}.0.1")
-    if meshed:
-        mesh.connect_all()
-    settle(mesh)
-    return mesh
 
 
 def isolate_until_stale(mesh: ReplicaMesh, cluster: str) -> None:

@@ -15,7 +15,7 @@ from replicator.origins.decisions import (
     Subject,
 )
 from replicator.protocol.signatures import Span
-from tests.replicator.replication.test_decisions import started
+from tests.replicator.replication.meshes import started
 from tests.support.decisions import decision, submit_decision
 from tests.support.replica_mesh import settle
 

@@ -8,19 +8,15 @@ from hypothesis import strategies as st
 
 from clusters.model import Endpoint, Endpoints, Port, ServiceKey
 from clusters.policy import CLOSE_AFTER, GLOBAL_DEFAULT, IMPORT_DEFAULT, read_policy
-from replicator.routing.closing import Closing, Stay, usable_backends, verdicts
+from replicator.routing.closing import Closing, Stay
 from replicator.routing.decide import route
 from replicator.routing.model import Condition, Inputs, RouteOutcome
-from tests.replicator.routing.test_properties import NAMES, inputs, zoned
+from tests.replicator.routing.closings import decide
+from tests.replicator.routing.strategies import NAMES, inputs, zoned
 
 HTTP, DNS = Port("http", 80), Port("dns", 53, "UDP")
 OUTAGE = Closing(0, outage=True)
 DELAYS = st.none() | st.sampled_from([0.0, 30.0])
-
-
-def decide(case):
-    result = route(case)
-    return verdicts(case, result, usable_backends(case, result))
 
 
 def west(condition=None, delay=None, *, default=IMPORT_DEFAULT, port=HTTP, east=1, **endpoint):

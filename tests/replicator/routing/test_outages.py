@@ -10,7 +10,7 @@ from clusters.policy import Affinity, FailoverOrder, ServicePolicy
 from replicator.routing.closing import Closing, Stay
 from replicator.routing.decide import route
 from replicator.routing.model import HEALTHY, Condition, Inputs, VerdictScope
-from tests.replicator.routing.test_closing import decide
+from tests.replicator.routing.closings import decide
 from tests.support.probing import CART
 
 WEST = Endpoint("10.2.0.1", (Port("http", 80),), zone="a")

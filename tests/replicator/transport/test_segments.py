@@ -9,11 +9,11 @@ from replicator.errors import TransportError
 from replicator.transport import segments
 from replicator.transport.dialer import TlsDialer
 from replicator.transport.segments import Exchange
-from tests.integration.test_mutual_tls import (
+from tests.integration.tls_harness import (
     harness,  # noqa: F401 - a fixture
-    now,
-    url_of,
 )
+from tests.support.certificates import now
+from tests.support.transports import url_of
 
 pytestmark = pytest.mark.linux("TCP_INFO")
 

@@ -1,20 +1,12 @@
 """The routing part of the status document, and the notices derived from it."""
 
-from types import SimpleNamespace
-
 import pytest
 
 from clusters.model import Endpoint, Port
-from replicator.agent.views.routing_report import RoutingReport
 from replicator.cli.status import summary
-from replicator.diagnosis.findings import assess, notices_of, with_findings
+from replicator.diagnosis.findings import assess, notices_of
+from tests.replicator.agent.views.reports import status_of
 from tests.support.routing_harness import RoutingHarness
-
-
-def status_of(region):
-    region.settle()
-    report = RoutingReport(region.planner, SimpleNamespace(holding={}), region.clock)
-    return with_findings({"routing": report.status()})
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ import structlog
 
 from clusters.clock import Clock
 from clusters.errors import ClusterError
-from replicator.agent.leader_election import Leadership
+from replicator.agent.leader.election import Leadership
 
 LEADER, STANDBY = "leader", "standby"
 _FIRST_SECONDS, _MAX_SECONDS = 2.0, 60.0

@@ -16,10 +16,10 @@ from clusters.folder.cluster import DirectoryCluster
 from clusters.folder.walk import IGNORED_CURE
 from clusters.model import ServiceKey
 from clusters.problem import Problem
-from replicator.agent.failed_opt_ins import FailedOptIns
 from replicator.agent.failover import ProbeSettings
-from replicator.agent.ignored_manifests import ignored_objects, ignored_policy, keys_of
 from replicator.agent.local_cluster import LocalCluster
+from replicator.agent.views.failed_opt_ins import FailedOptIns
+from replicator.agent.views.ignored_manifests import ignored_objects, ignored_policy, keys_of
 from replicator.config import Config
 from replicator.config.edits import unapplied_edits
 from replicator.config.references import unmatched_settings

@@ -8,7 +8,7 @@ from contextlib import AbstractContextManager, nullcontext
 from clusters.base import Apply
 from clusters.errors import ClusterUnavailableError, WriteError
 from clusters.model import Priority, SliceChange
-from replicator.agent.leader_election import Leadership
+from replicator.agent.leader.election import Leadership
 from replicator.checkpoint.keeper import Store
 
 _WAIT_SECONDS = 1.0

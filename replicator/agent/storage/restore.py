@@ -14,7 +14,7 @@ from clusters.clock import Clock
 from clusters.errors import ClusterUnavailableError
 from crdt import Origin, OriginSet, StampClock, pack
 from replicator import __version__
-from replicator.agent.journal import Journal, OwnState, RemoteState
+from replicator.agent.storage.journal import Journal, OwnState, RemoteState
 from replicator.config import Config
 from replicator.errors import JournalError, ProtocolError
 from replicator.origins import compat

@@ -23,8 +23,8 @@ from pathlib import Path
 from zlib import crc32
 
 from crdt import Entry
-from replicator.agent.compat import migrate
-from replicator.agent.database import Database, check_of, corrupt, explain_os
+from replicator.agent.storage.compat import migrate
+from replicator.agent.storage.database import Database, check_of, corrupt, explain_os
 from replicator.errors import JournalError
 from replicator.replication.effects import Store
 

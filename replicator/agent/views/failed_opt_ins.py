@@ -12,7 +12,7 @@ from clusters.model import ExportValidity, LocalService, ServiceKey
 from clusters.problem import Code, Problem
 from clusters.reading.opt_in import BAD_ANNOTATION, IGNORED_EXPORT
 from replicator.agent.local_cluster import LocalCluster
-from replicator.agent.similar_names import similar
+from replicator.agent.views.similar_names import similar
 from replicator.units import listed
 
 _DESCRIBED = 5

@@ -20,7 +20,7 @@ import structlog
 
 from clusters.clock import Clock, Timer
 from crdt import Origin
-from replicator.agent.journal import Journal
+from replicator.agent.storage.journal import Journal
 from replicator.errors import JournalError
 from replicator.origins.remote_origin import RemoteOrigin
 from replicator.replication.effects import Drop, Remember, Store

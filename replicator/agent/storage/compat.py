@@ -2,7 +2,7 @@
 
 That release also recorded schema version 1, so its files are recognized by the ``shard`` column.
 Both files are backed up first, and the table is converted in one transaction. Heads keep their
-bytes; :mod:`replicator.agent.restore` reads both formats.
+bytes; :mod:`replicator.agent.storage.restore` reads both formats.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from pathlib import Path
 
 import structlog
 
-from replicator.agent.database import Database, check_of, corrupt
+from replicator.agent.storage.database import Database, check_of, corrupt
 
 _BACKUP_SUFFIX = "152549c"
 _IS_LEGACY = "SELECT 1 FROM pragma_table_info('origins') WHERE name = 'shard'"

@@ -1,0 +1,1 @@
+"""Stores an agent's replica in its journal, and restores it."""

@@ -1,0 +1,20 @@
+"""An example of a checkpoint."""
+
+from replicator.checkpoint.document import (
+    Checkpoint,
+)
+from replicator.origins.decisions import Decision, Subject
+from replicator.probing.groups import ServicePort
+from replicator.probing.saved_state import PathState
+from replicator.routing.model import DataPath, Reachability, VerdictScope
+from tests.support.probing import CART
+
+OWNER = "prod/east"
+DRAIN = Decision("drain", Subject("west"), "drained", 2, "kim", 5, signature=b"s", chain=(b"c",))
+
+
+def example(**zones):
+    path = DataPath(Reachability.UNREACHABLE, 7, 2, "why")
+    verdicts = {VerdictScope(zone=name): one for name, one in zones.items()}
+    paths = {"west": PathState(path, (ServicePort(CART, 80, "IPv4"),), 1, verdicts)}
+    return Checkpoint((DRAIN,), (), paths, {"west": 9}, {"north": 0})
