@@ -1,4 +1,4 @@
-"""The manual's table of levels agrees with the detector's."""
+"""The manual's tables of levels agree with the detector's."""
 
 import re
 from math import inf
@@ -6,22 +6,26 @@ from pathlib import Path
 
 from replicator.probing.levels import LEVELS
 
-PAGE = Path(__file__).parents[3] / "docs/concepts/failure-detection.md"
+DOCS = Path(__file__).parents[3] / "docs"
 
 
-def test_manual_lists_the_times_of_every_level():
-    rows = re.findall(
-        r"^\| (\w+) \|((?: [^|]+ \|){4}) `\w+_unreachable` \|$",
-        PAGE.read_text("utf-8"),
-        re.MULTILINE,
-    )
-    listed = [
+def listed_times(page):
+    text = (DOCS / page).read_text("utf-8")
+    rows = re.findall(r"^\| (\w+) \|((?: (?:[\d.]+ s|\N{EN DASH}) \|)+)", text, re.MULTILINE)
+    return [
         (
             name.lower(),
-            *(float(cell.split()[0]) if "s" in cell else inf for cell in cells.split("|")[:4]),
+            *(float(cell.split()[0]) if "s" in cell else inf for cell in cells.split("|")[:-1]),
         )
         for name, cells in rows
     ]
-    assert listed == [
-        (one.name, one.outage, one.in_use, one.standby, one.failing) for one in LEVELS
-    ]
+
+
+def test_manual_lists_how_long_every_level_must_fail():
+    expected = [(one.name, one.outage) for one in LEVELS]
+    assert listed_times("concepts/failure-detection.md") == expected
+
+
+def test_manual_lists_the_probe_intervals_of_every_level():
+    expected = [(one.name, one.in_use, one.standby, one.failing) for one in LEVELS]
+    assert listed_times("development/detector.md") == expected
