@@ -67,6 +67,7 @@ nav:
       - operations/high-availability.md
       - operations/sizing.md
       - operations/upgrade.md
+      - operations/earlier-releases.md
       - operations/uninstall.md
   - Concepts:
       - concepts/failure-behaviour.md
@@ -108,9 +109,7 @@ nav:
       - results/failover.md
       - results/fleet.md
       - results/open-connections.md
-      - results/takeover.md
       - results/benchmarks.md
       - results/benchmarks-kubernetes.md
       - results/release-check.md
       - results/conformance.md
-      - results/soak.md

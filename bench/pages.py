@@ -15,6 +15,8 @@ from .results import RECORDED, Results
 
 DOCS = Path(__file__).parents[1] / "docs" / "results"
 _TABLE = re.compile(r"(<!-- table: (\S+) -->).*?(<!-- end -->)", re.DOTALL)
+_DIAGNOSTIC = {"floor-cpu"}
+"""Tables that help to profile the agent. Their benchmark prints them, but the manual omits them."""
 
 
 def add_options(parser: argparse.ArgumentParser, default: str) -> None:
@@ -31,7 +33,7 @@ def files() -> dict[Path, str]:
     )
     cells = [*report.cells(parts), *outage_report.cells(outages), *fleet_report.cells(fleets)]
     cells += outage_report.cells_of_tests(Results(RECORDED, outage_report.FROM_TESTS).runs)
-    tables = render.tables(cells)
+    tables = render.tables(cell for cell in cells if cell.table not in _DIAGNOSTIC)
     pages = {path: path.read_text(encoding="utf-8") for path in DOCS.glob("*.md")}
     marked = {found[2] for page in pages.values() for found in _TABLE.finditer(page)}
     if unmatched := marked ^ tables.keys():

@@ -15,7 +15,7 @@ class Shape(NamedTuple):
     name: str
     size: int
     in_use: bool
-    """Whether clients use the remote clusters. Otherwise those are on standby."""
+    """Whether clients use the remote clusters. Otherwise those are in reserve."""
     blind: bool
     """Whether a NetworkPolicy drops the agent's probes."""
 

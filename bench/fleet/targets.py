@@ -43,10 +43,10 @@ def _faults(size: str) -> Iterator[Figure]:
     for scenario, title, failover, recovery in _outages(size):
         yield Figure(scenario, "failover", title, "s", failover)
         yield Figure(scenario, "recovery", title, "s", recovery)
-    half, pod = "Half a region returns", "A pod on standby dies"
+    half, pod = "Half a region returns", "A pod in reserve dies"
     yield Figure("partial-return", "turned_on", f"{half}: dead pods used again", "", 0)
     yield Figure("partial-return", "live_used", f"{half}: all live pods used", "s")
-    yield Figure("standby-service", "verdict", "Services on standby are blocked: verdict", "s", 90)
+    yield Figure("standby-service", "verdict", "Services in reserve are blocked: verdict", "s", 90)
     yield Figure("standby-pod", "verdict", f"{pod}: verdict", "s")
     yield Figure("standby-pod", "probes", f"{pod}: probes in the next minute", "", 6)
     yield Figure("no-fault", "turned_off", "No fault: working pods turned off", "", 0)
