@@ -23,6 +23,7 @@ from pathlib import Path
 from typing import Any, Self
 
 import yaml
+from structlog.testing import capture_logs
 
 from clusters.errors import ClusterUnavailableError
 from clusters.lease.steps import REFUSED, Answer
@@ -50,6 +51,7 @@ from replicator.transport.certificate_authority import (
 from replicator.transport.overload.link_limiter import Bounds
 from replicator.transport.overload.load import Load
 from replicator.transport.tls import LiveTls
+from testbed.virtual import commands
 from testbed.virtual.memory_lease import MemoryLease
 from testbed.virtual.memory_transport import MemoryLink, MemoryListener, MemoryNetwork
 from testbed.virtual.probe_dialer import ProbeDialer
@@ -158,6 +160,8 @@ class AgentHarness:
     """A clusterset whose agents a test starts, stops, kills and freezes."""
 
     host = "memory"
+    capsys: Any = None
+    """The pytest fixture that captures the output of commands."""
 
     def __init__(self, folder: Path, names: Sequence[str] = CLUSTERS) -> None:
         self.folder, self.names = folder, tuple(names)
@@ -450,6 +454,13 @@ class AgentHarness:
     async def run_client(self, client: Callable[..., Any], *arguments: Any) -> Any:
         """Run a blocking client that waits for the agents to make progress, such as the CLI."""
         return await _virtual_loop().run_client(client, *arguments)
+
+    async def command_at(self, name: str, *words: str) -> commands.CommandResult:
+        """Run ``replicator WORDS`` against an agent. :attr:`capsys` must be set."""
+        with capture_logs():  # The agents would log to the command's standard output.
+            return await self.run_client(
+                commands.run, self.capsys, *words, "--agent", self.address(name)
+            )
 
     async def decide(self, name: str, kind: str, subject: str, setting: Setting) -> Any:
         """Sign a decision as the operator, submit it to an agent, and return the response."""

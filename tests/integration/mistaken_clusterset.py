@@ -13,7 +13,6 @@ from testbed.virtual.object_store import ObjectStore
 from testbed.virtual.virtual_loop import VirtualClock
 from testbed.world.api_server import ApiServer
 from testbed.world.kubernetes import KubeProxy, family_of
-from tests.replicator.cli.command import run
 
 GLOBAL = {"replicator.dev/global": "true"}
 LISTENING = 8080
@@ -29,7 +28,7 @@ class MistakenClusterset(AgentHarness):
 
     def __init__(self, folder, names, capsys=None):
         super().__init__(folder, names)
-        self._capsys, self._hosts = capsys, {}
+        self.capsys, self._hosts = capsys, {}
         self.overrides = {name: {} for name in names}
         self.dropped = set()
         """The addresses at which probes time out."""
@@ -130,7 +129,7 @@ class MistakenClusterset(AgentHarness):
             await self.stop(name)
 
     async def command(self, *words, at="fjord"):
-        return await self.run_client(run, self._capsys, *words, "--agent", self.address(at))
+        return await self.command_at(at, *words)
 
 
 @contextlib.asynccontextmanager

@@ -5,11 +5,9 @@ from random import Random
 from typing import NamedTuple
 
 import orjson
-from structlog.testing import capture_logs
 
 from replicator.probing.result import Result
 from testbed.virtual.agent_harness import AgentHarness
-from tests.replicator.cli.command import run
 
 NODES = ("a1", "a2", "b1", "b2")
 """A node's zone is its letter."""
@@ -31,7 +29,7 @@ class ProbedClusterset(AgentHarness):
         super().__init__(folder, names)
         self.settings = {"probes": {"enabled": True}}
         self._probes = self.simulate_probes()
-        self.pods, self._rng, self._capsys = {}, Random(0), capsys
+        self.pods, self._rng, self.capsys = {}, Random(0), capsys
 
     def run_service(self, cluster, service, nodes=NODES, port=8080):
         """Publish a service with one pod on each node."""
@@ -87,11 +85,6 @@ class ProbedClusterset(AgentHarness):
 
     async def doctor(self, at, *words):
         return await self.command_at(at, "doctor", *words)
-
-    async def command_at(self, at, *words):
-        command = *words, "--agent", self.address(at)
-        with capture_logs():  # The agents would log to the command's standard output.
-            return await self.run_client(run, self._capsys, *command)
 
     async def causes(self, at):
         """Return the JSON entries, after checking that they cover each finding."""
