@@ -9,6 +9,7 @@ Source: discovery.k8s.io/v1 EndpointSlice, v1 Endpoints, KEP-1645.
 
 from __future__ import annotations
 
+import sys
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import field, fields
@@ -25,6 +26,7 @@ Manifest = dict[str, Any]
 
 MANAGED_BY = "crdt-replicator"
 """The value of ``endpointslice.kubernetes.io/managed-by`` on every managed slice."""
+_NODE = attrgetter("node")
 _ADDRESS, _KIND = attrgetter("address"), attrgetter("ports", "family", "ready")
 
 
@@ -239,7 +241,12 @@ class Endpoints(tuple[Endpoint, ...]):  # noqa: SLOT001 - cached properties need
         """The distinct port sets."""
         return dict.fromkeys([ports for ports, _, _ in self.census]).keys()
 
-    @property
+    @cached_property
+    def nodes(self) -> tuple[str, ...]:
+        """The distinct nodes. Their names are interned, because many services share them."""
+        return tuple(map(sys.intern, filter(None, set(map(_NODE, self)))))
+
+    @cached_property
     def ready(self) -> int:
         """The number of ready endpoints."""
         return sum(count for (_, _, ready), count in self.census.items() if ready)

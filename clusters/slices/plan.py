@@ -138,6 +138,7 @@ def full_plan(
     if not found.others and not any(found.rest.values()):
         return Plan()
     wanted, refused = _wanted(key, found.rest)
+    unsettled = set(wanted)
     settled: dict[GroupKey, dict[int, Settled]] = {}
     for one in found.settled:
         wanted.setdefault(one.group, (one.observed.ports, []))
@@ -145,7 +146,7 @@ def full_plan(
     name_of = partial(belonging.slice_name, key)
     placed, extra = _place(name_of, partial(_shards, wanted, memory.read, limit), found.others)
     changes: list[SliceChange] = []
-    for group_key in sorted({*wanted, *placed}):
+    for group_key in sorted({*unsettled, *placed}):
         ports, endpoints = wanted.get(group_key, (None, []))
         holders = placed.get(group_key, {})
         usable = {shard: item for shard, item in holders.items() if item.family == group_key.family}
@@ -197,7 +198,7 @@ def _wanted(
     """Group the endpoints and set aside the groups that the API server would reject."""
     groups: dict[GroupKey, tuple[PortSet, list[Endpoint]]] = {}
     refused: list[Refused] = []
-    for cluster in sorted(remote):
+    for cluster in sorted(filter(remote.get, remote)):
         digests: dict[PortSet, str] = {}
         for (ports, family), alike in groupby(remote[cluster], attrgetter("ports", "family")):
             if ports not in digests:

@@ -86,8 +86,9 @@ class PlanCache:
         self._update_slices({one["metadata"]["name"]: one for one in observed})
         for cluster in sorted({*self._endpoints, *remote}):
             before, after = self._endpoints.get(cluster), Endpoints.of(remote.get(cluster, ()))
-            self._endpoints[cluster] = after
-            self._apply(cluster, after.changes_since(before or Endpoints()))
+            if after is not before:
+                self._endpoints[cluster] = after
+                self._apply(cluster, after.changes_since(before or Endpoints()))
         settled = list(self._settled.values())
         others = [one for name, one in self._read.items() if name not in self._settled]
         return Found(settled, others, {name: list(self._rest[name].values()) for name in remote})

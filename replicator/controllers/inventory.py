@@ -210,7 +210,8 @@ class Inventory:
 
     def stale_policy(self, key: ServiceKey) -> Policy:
         """Return a service's stale policy: an operator's decision, or else the setting."""
-        return Policy(self.others.rules.stale_policy(key) or self.settings.stale.policy)
+        decided = self.others.rules.stale_policy(key)
+        return Policy(decided) if decided else self.settings.stale.policy
 
     def stale_policies(self) -> set[Policy]:
         """Return the stale policies in use, other than ``keep``."""

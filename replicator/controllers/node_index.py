@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterable
-from operator import attrgetter
 
-from clusters.model import ServiceKey
+from clusters.model import Endpoints, ServiceKey
 from replicator.controllers.service_view import ServiceView
-
-_NODE = attrgetter("node")
 
 
 class NodeIndex:
@@ -25,7 +21,7 @@ class NodeIndex:
         """Record the nodes of a service."""
         self.discard(view.key)
         for cluster, endpoints in (*view.remote.items(), (view.cluster, view.local.endpoints)):
-            if nodes := tuple(map(sys.intern, filter(None, set(map(_NODE, endpoints))))):
+            if nodes := Endpoints.of(endpoints).nodes:
                 self._nodes.setdefault(cluster, {})[view.key] = nodes
         if clusters := view.incomplete(view.slices):
             self._unknown[view.key] = clusters

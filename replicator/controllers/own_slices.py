@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import cached_property
+from operator import attrgetter, is_
 
 from clusters.addresses import AllowLists
 from clusters.model import Endpoint, Manifest, ServiceKey
@@ -12,6 +13,8 @@ from clusters.reading.pod_addresses import entries_of
 from clusters.slices.observed import observe
 from clusters.slices.published import ANNOTATION_OMITTED
 from replicator.origins.elements import may_be_visible
+
+_MANIFEST = attrgetter("manifest")
 
 
 def ready_addresses(manifest: Manifest) -> set[str]:
@@ -90,13 +93,16 @@ class OwnSlices:
 
     def update(self, key: ServiceKey, owned: Sequence[Manifest]) -> list[OwnSlice]:
         """Index the objects that a service has now, and return its slices."""
+        last = self._slices.get(key, [])
+        manifests = [one for one in owned if one["kind"] == "EndpointSlice"]
+        if len(last) == len(manifests) and all(map(is_, map(_MANIFEST, last), manifests)):
+            return last
         before = {one.name: one for one in self._slices.pop(key, ())}
         slices = []
-        for manifest in owned:
-            if manifest["kind"] == "EndpointSlice":
-                known = before.get(manifest["metadata"]["name"])
-                current = known is not None and known.manifest is manifest
-                slices.append(known if known and current else OwnSlice(manifest, self._allowed))
+        for manifest in manifests:
+            known = before.get(manifest["metadata"]["name"])
+            current = known is not None and known.manifest is manifest
+            slices.append(known if known and current else OwnSlice(manifest, self._allowed))
         slices = [one for one in slices if one.cluster]
         if slices:
             self._slices[key] = slices

@@ -172,6 +172,11 @@ class Router:
         known = self.summaries
         pulled = (key for key in keys if key in known and known[key].keys() & _PULLED)
         self._outdated |= dict.fromkeys(sorted(pulled) if rerouted else ())
+        for key in keys:
+            if key not in known:
+                # A service without a route may never be read again, so drop what a query has left.
+                self.nodes.discard(key)
+                self.inventory.others.forget_deleted(key)
         for changed in self._subscribers if rerouted else self._output_subscribers:
             changed(keys)
         self._announce_copies(keys, copies)

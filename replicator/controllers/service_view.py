@@ -21,7 +21,7 @@ from clusters.model import (
 )
 from clusters.multicluster.merge import Merged, carried_by_all
 from clusters.names import Reference
-from clusters.reading.combining import under_ports
+from clusters.reading.combining import port_sets, under_ports
 from replicator.controllers.own_slices import OwnSlice
 from replicator.routing.members import clusters_with_members, with_unmatched_members
 from replicator.routing.model import DeclaredPorts, Output
@@ -176,6 +176,9 @@ class ServiceView:
         if self.local.joined is None:
             return self._under_import_ports(found)
         carried = partial(matching_ports, self.local.joined)
+        offered = {ports for endpoints in found.values() for ports in port_sets(endpoints)}
+        if all(ports != () and carried(ports) == ports for ports in offered):
+            return dict(found)
         return {cluster: under_ports(found[cluster], carried) for cluster in found}
 
     def _under_import_ports(

@@ -6,6 +6,7 @@ An endpoint has the number of the pod's port or of a node port, so it does not s
 from __future__ import annotations
 
 from collections.abc import Iterable
+from itertools import groupby
 
 from clusters.model import ExportedService
 from clusters.reading.exports import SKIPPED_PORTS_PROPERTY
@@ -20,8 +21,10 @@ def declared_as_skipped(view: ServiceView, remote: Iterable[ExportedService]) ->
     specs = [dict(one.properties) for one in (*remote, view.local.export) if one is not None]
     if view.imported is not None:
         specs.append(view.imported.spec)
+    # Most clusters declare the same ports.
+    for ports, _ in groupby(spec.get("ports") or None for spec in specs):
+        names |= skipped_names(read_ports(ports, "", []) or ())
     for spec in specs:
-        names |= skipped_names(read_ports(spec.get("ports") or None, "", []) or ())
         if isinstance(listed := spec.get(SKIPPED_PORTS_PROPERTY), list):
             names.update(name for name in listed if isinstance(name, str))
     return frozenset(names)

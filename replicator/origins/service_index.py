@@ -39,7 +39,7 @@ is planned in one step, so this limit bounds the time that the event loop is blo
 _UNREAD = (b"",)
 _STALE = 2
 """The endpoint cache is pruned when it exceeds this multiple of the live endpoint count."""
-_LAYERED = ("_endpoints", "_exports", "_hidden", "_rejected", "decisions")
+_LAYERED = ("_endpoints", "_exports", "_hidden", "_rejected", "_revisions", "decisions")
 
 
 @dataclass(slots=True)
@@ -59,6 +59,9 @@ class Read:
     """Elements added, removed or updated since the last read."""
     whole: bool = False
     """True if no element was omitted as a duplicate or for exceeding the limit."""
+    export: ExportedService | None = None
+    revision: object = None
+    """The commit that had last changed the Service."""
 
     def has_room(self, place: int, address: str) -> bool:
         """Return whether inserting at ``place`` cannot create a duplicate or exceed the limit."""
@@ -110,6 +113,8 @@ class ServiceIndex:
         tracked by the garbage collector.
         """
         self._exports: MutableMapping[ServiceKey, bytes] = {}
+        self._revisions: MutableMapping[ServiceKey, object] = {}
+        """Identifies the last commit that changed each Service, so that readers skip the others."""
         self._cluster: bytes | None = None
         self.decisions: MutableMapping[Topic, Decision] = {}
         """The operator decisions that the origin publishes. Signatures are not verified here."""
@@ -166,7 +171,7 @@ class ServiceIndex:
         # Clearing the index removes its decisions, which counts as a change.
         self.decisions_moved += bool(self.decisions)
         self._endpoints, self._exports, self._cluster, self._hidden = {}, {}, None, {}
-        self._rejected = {}
+        self._rejected, self._revisions = {}, {}
         self.decisions, self.tally, self._read = {}, Tally(), {}
 
     def _detach(self) -> None:
@@ -200,7 +205,20 @@ class ServiceIndex:
             elif after is None:
                 self._discard(element, key)
         self._insert_endpoints(last, added)
+        self._revise(found)
         return found
+
+    def _revise(self, keys: Iterable[ServiceKey]) -> None:
+        revision = object()
+        for key in keys:
+            if self.has(key):
+                self._revisions[key] = revision
+            else:
+                self._revisions.pop(key, None)
+
+    def is_current(self, key: ServiceKey, last: Read) -> bool:
+        """Return whether a Service is unchanged since :meth:`recall` filled ``last``."""
+        return last.revision is self._revisions.get(key)
 
     def _invalidate(self, key: ServiceKey, element: bytes, *, stays: bool) -> None:
         """Invalidate one cached element, or the Service's whole cached read."""
@@ -360,8 +378,11 @@ class ServiceIndex:
         Unchanged endpoints keep their object identity. For a large Service only changed elements
         are read, and the same collection is returned if nothing changed.
         """
+        if self.is_current(key, last):
+            return last.endpoints
         if self._read.pop(key, None) is not last or not self._refresh(last):
             self._read_all(key, last)
+        last.export, last.revision = self.export(key), self._revisions.get(key)
         if len(last.elements) > LARGE:
             self._read[key] = last
         return last.endpoints
