@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from itertools import permutations
 
 from bench import plots
+from bench.clustersets import LIMIT_SECONDS
 from bench.render import Cell, number, with_unit
 from bench.results import Run, Runs
 from bench.sightings import spread
@@ -33,6 +34,14 @@ def _repetitions(figure: Figure, run: Run) -> tuple[int, Sequence[float]]:
     return 1, ()
 
 
+def _has_timed_out(figure: Figure, run: Run) -> bool:
+    """Whether a figure without a value is a failover that was measured, and did not end."""
+    match figure.path.split("."):
+        case ["clustersets", size, method, key]:
+            return key in run.get(size, {}).get(method, {})
+    return False
+
+
 def _figures(part: str, run: Run) -> Iterator[Cell]:
     for figure in (one for one in FIGURES if one.part == part):
         target = "" if figure.target is None else with_unit(number(figure.target), figure.unit)
@@ -44,6 +53,8 @@ def _figures(part: str, run: Run) -> Iterator[Cell]:
                 measured += f" ({number(min(singles))} to {number(max(singles))})"
             met = None if figure.target is None else value <= figure.target
             yield cell._replace(measured=measured, met=met, repetitions=count)
+        elif _has_timed_out(figure, run):
+            yield cell._replace(measured=f"none in {LIMIT_SECONDS} s")
         elif target:
             yield cell
 
