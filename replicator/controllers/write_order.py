@@ -49,6 +49,7 @@ def ordered(
     the local endpoints. Writes of other kinds keep their places. A new fallback is written before
     the old one is removed; neither write is urgent while clients have a ready endpoint.
     A failover does not wait for the rollouts of other clusters, of which there may be many.
+    A drain does, because it would move clients from working pods to deleted ones.
     The ``impaired`` clusters have a dead zone, whose former pods an outdated slice may still list.
     """
     if not slices or not changes:
@@ -65,7 +66,7 @@ def ordered(
     gains, moves = by_effect[_Effect.TURNS_ON], by_effect[_Effect.MOVES_OFF]
     within, replacements = by_effect[_Effect.MOVES_WITHIN], by_effect[_Effect.REPLACES_PODS]
     gains += within
-    if not served or not (moves or within):
+    if not served or all(_is_drained(route, _source(one)) for one in moves + within):
         gains, replacements = gains + replacements, []
     if len(gains) > 1:
         gains.sort(key=lambda change: spread(route.key, _source(change)))
@@ -126,6 +127,12 @@ def _is_set_aside(route: Route, cluster: str) -> bool:
     if part is None:
         return False
     return part.state is State.EXCLUDED or part.reason in _LAST_RESORT or part.partly_unreachable
+
+
+def _is_drained(route: Route, cluster: str) -> bool:
+    """Whether traffic leaves a cluster by an operator's decision, and not for a fault."""
+    part = route.clusters.get(cluster)
+    return part is not None and part.reason in {Reason.DRAINED, Reason.ZERO_WEIGHT}
 
 
 def _is_served(route: Route, slices: Sequence[OwnSlice], *, writes_local: bool) -> bool:
