@@ -21,13 +21,6 @@ from replicator.replication.decisions import Decisions
 from replicator.replication.identities import Pin
 
 
-def _heard_by(checkpoint: Checkpoint) -> frozenset[str]:
-    """Without a record, every known cluster counts as heard, so an upgrade moves no traffic."""
-    if checkpoint.heard is not None:
-        return checkpoint.heard
-    return frozenset({*checkpoint.pins, *checkpoint.link_bands, *checkpoint.stale_since})
-
-
 @dataclass(slots=True)
 class AgentState:
     """Implements :class:`~replicator.checkpoint.keeper.Subject`."""
@@ -92,11 +85,20 @@ class AgentState:
         if health:
             self.restore_pins(checkpoint.pins)
             self.annotations.restore(checkpoint.annotations)
-            self.router.inventory.staleness.acquaintance.add(_heard_by(checkpoint))
+            self._restore_heard(checkpoint)
             self._restore_paths(checkpoint)
             self.router.set_link_bands({**checkpoint.link_bands, **self.router.inputs.link_bands})
             if checkpoint.stale_since:
                 self.router.restore_stale({**checkpoint.stale_since, **self.router.stale_since()})
+
+    def _restore_heard(self, checkpoint: Checkpoint) -> None:
+        acquaintance = self.router.inventory.staleness.acquaintance
+        if checkpoint.heard is None:
+            acquaintance.presume(
+                (*checkpoint.pins, *checkpoint.link_bands, *checkpoint.stale_since)
+            )
+        else:
+            acquaintance.restore(checkpoint.heard)
 
     def _restore_paths(self, checkpoint: Checkpoint) -> None:
         unanswered = dict.fromkeys(sorted(checkpoint.unanswered), UNANSWERED)

@@ -224,6 +224,7 @@ class Inventory:
             self.listed = True
             for key in () if self.target is None else self.target.owned_services():
                 self.defects.attempt("indexing slices", key, partial(self._index_slices, key))
+            self.staleness.acquaintance.presume(self.written_clusters())
         remembered = (*self.written_clusters(), *self.staleness.silent_since)
         heard_at: dict[str, float | None] = {
             name: None for name in remembered if not self.others.dropped(name)

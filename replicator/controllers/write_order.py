@@ -13,6 +13,7 @@ from replicator.routing.reasons import UNREACHABLE_REASONS
 from replicator.routing.selection import spread
 
 _LAST_RESORT = UNREACHABLE_REASONS | {Reason.ZERO_WEIGHT, Reason.DRAINED, Reason.STALE}
+_UNTESTED = {Reason.DRAINED, Reason.ZERO_WEIGHT, Reason.STALE, Reason.WITHDRAWN, Reason.NOT_LISTED}
 _DEAD = UNREACHABLE_REASONS | {
     Reason.STALE,
     Reason.WITHDRAWN,
@@ -49,7 +50,7 @@ def ordered(
     the local endpoints. Writes of other kinds keep their places. A new fallback is written before
     the old one is removed; neither write is urgent while clients have a ready endpoint.
     A failover does not wait for the rollouts of other clusters, of which there may be many.
-    A drain does, because it would move clients from working pods to deleted ones.
+    A drain or stale policy does, because it could move clients from working pods to deleted ones.
     The ``impaired`` clusters have a dead zone, whose former pods an outdated slice may still list.
     """
     if not slices or not changes:
@@ -66,7 +67,7 @@ def ordered(
     gains, moves = by_effect[_Effect.TURNS_ON], by_effect[_Effect.MOVES_OFF]
     within, replacements = by_effect[_Effect.MOVES_WITHIN], by_effect[_Effect.REPLACES_PODS]
     gains += within
-    if not served or all(_is_drained(route, _source(one)) for one in moves + within):
+    if not served or all(_may_still_work(route, _source(one)) for one in moves + within):
         gains, replacements = gains + replacements, []
     if len(gains) > 1:
         gains.sort(key=lambda change: spread(route.key, _source(change)))
@@ -129,10 +130,10 @@ def _is_set_aside(route: Route, cluster: str) -> bool:
     return part.state is State.EXCLUDED or part.reason in _LAST_RESORT or part.partly_unreachable
 
 
-def _is_drained(route: Route, cluster: str) -> bool:
-    """Whether traffic leaves a cluster by an operator's decision, and not for a fault."""
+def _may_still_work(route: Route, cluster: str) -> bool:
+    """Whether traffic leaves a cluster although no probe has failed there."""
     part = route.clusters.get(cluster)
-    return part is not None and part.reason in {Reason.DRAINED, Reason.ZERO_WEIGHT}
+    return part is not None and part.reason in _UNTESTED
 
 
 def _is_served(route: Route, slices: Sequence[OwnSlice], *, writes_local: bool) -> bool:

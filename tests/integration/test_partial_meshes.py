@@ -2,11 +2,12 @@
 
 import shutil
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
 from replicator.checkpoint import keeper
-from replicator.checkpoint.document import decode
+from replicator.checkpoint.document import Checkpoint, decode
 from replicator.diagnosis.entries import entries_of
 from replicator.diagnosis.reports import diagnosis_of, examine
 from testbed.virtual.object_store import clone
@@ -155,11 +156,16 @@ async def test_heard_agent_that_goes_silent_moves_no_traffic_where_probes_are_bl
     assert await replace_leader(world) == {frozenset({"c1"})}
 
 
+@pytest.mark.parametrize(
+    "change", [partial(replace, heard=None), lambda _: Checkpoint()], ids=["older", "lost"]
+)
 @on_clusters(4, relays=True)
-async def test_checkpoint_without_a_record_of_heard_agents_moves_no_traffic(world, monkeypatch):
+async def test_checkpoint_without_a_record_of_heard_agents_moves_no_traffic(
+    world, monkeypatch, change
+):
     world.unprobed.add("c1")
     world.deploy("web", REMOTE, {"failover": "c1,*"})
     await world.begin()
     await world.kill("c1")
-    monkeypatch.setattr(keeper, "decode", lambda *stored: replace(decode(*stored), heard=None))
+    monkeypatch.setattr(keeper, "decode", lambda *stored: change(decode(*stored)))
     assert await replace_leader(world) == {frozenset({"c1"})}

@@ -32,3 +32,9 @@ def test_unreachable_cluster_is_left_before_another_clusters_rollout_is_written(
     east = during_a_rollout_in_north()
     east.set_unreachable("west")
     assert written(east) == ["west", "north"]
+
+
+def test_forbidden_cluster_is_left_only_after_the_others_list_their_current_pods():
+    east = during_a_rollout_in_north()
+    east.service(affinity="none", failover="north")
+    assert written(east) == ["north", "west"]
