@@ -160,8 +160,8 @@ def beside_unmanaged(service: GlobalService, leftovers: Sequence[str]) -> Global
     closed = service.backend is None
     effect = "no remote endpoints are added" if closed else "routing cannot turn those off"
     message = (
-        f"This Service has no selector and another controller manages its endpoints, so {effect}. "
-        f"Move those endpoints to a second Service and name it in {BACKEND}."
+        f"This Service has no selector and another controller or a manifest lists its endpoints, "
+        f"so {effect}. Move those endpoints to a second Service and name it in {BACKEND}."
     )
     return replace(with_remark(service, Remark("SlicesOfOthers", message)), closed=closed)
 

@@ -98,7 +98,9 @@ def build_views(  # noqa: PLR0913 - one argument per collaborator
             failover.prober,
         ),
         drains=DrainViews(imports, replica.decisions),
-        census=NoCensus() if connections is None else connections.census,
+        census=NoCensus(source_directory=config.source.kind == "directory")
+        if connections is None
+        else connections.census,
         operations=Operations(
             replica,
             others,

@@ -14,7 +14,13 @@ from replicator.diagnosis.coverage import Coverage, coverage_of
 from replicator.diagnosis.document import as_status
 from replicator.diagnosis.entries import Entry, entries_of
 from replicator.diagnosis.findings import with_findings
-from replicator.diagnosis.reports import Diagnosis, cross_checked, diagnosis_of, examine
+from replicator.diagnosis.reports import (
+    Diagnosis,
+    cross_checked,
+    diagnosis_of,
+    examine,
+    with_unasked,
+)
 from replicator.errors import ReplicatorError, UnreachableError
 
 _TIMEOUT_SECONDS = 2.0
@@ -38,10 +44,7 @@ async def causes(views: AgentViews) -> Causes:
     reports = dict(cross_checked(reports))
     # Unlike `doctor`, the page does not count a missing view as a fault.
     found = examine({name: one for name, one in reports.items() if isinstance(one, Diagnosis)})
-    unasked = UnreachableError("there is no link", cure="", code="no_link")
-    reports |= {
-        row["cluster"]: unasked for row in status["clusters"] if row["cluster"] not in reports
-    }
+    reports = dict(with_unasked(reports, (row["cluster"] for row in status["clusters"])))
     return {"items": entries_of(reports, found, time.time_ns()), **coverage_of(reports)}
 
 

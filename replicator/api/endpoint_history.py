@@ -1,4 +1,4 @@
-"""Joins a service's recent endpoint changes with the operator decisions that affect them."""
+"""Joins a service's recent endpoint changes with the decisions, verdicts and routes around them."""
 
 from __future__ import annotations
 
@@ -30,6 +30,7 @@ def endpoint_history(views: AgentViews, key: ServiceKey, address: str | None) ->
         if address in {None, item["address"]} and _identity(item) not in changed
     ]
     clusters = {change["origin"] for change in changes} | {item["cluster"] for item in unchanged}
+    routes, verdicts = views.explanations.timelines(key)
     return {
         "items": changes[::-1],
         "unchanged": unchanged[:_MOST_UNCHANGED],
@@ -37,6 +38,8 @@ def endpoint_history(views: AgentViews, key: ServiceKey, address: str | None) ->
         "decisions": [row for row in views.operations.history() if _affects(row, key, clusters)],
         "since": since,
         "truncated": truncated,
+        "routes": routes,
+        "verdicts": verdicts,
     }
 
 

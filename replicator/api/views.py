@@ -19,7 +19,7 @@ if TYPE_CHECKING:  # keeps CLI startup fast
     from replicator.api.schema.common import Page
     from replicator.api.schema.connections import ConnectionCount
     from replicator.api.schema.decisions import DecisionRow, FormerDecision, TakenDecision
-    from replicator.api.schema.endpoints import ServiceRow, StatedChanges
+    from replicator.api.schema.endpoints import RouteTimeline, ServiceRow, StatedChanges
     from replicator.api.schema.explain import Explanation
     from replicator.api.schema.explain_probe import ProbeReport
     from replicator.api.schema.impact import DrainProgress, Impact, WhatIf
@@ -76,6 +76,7 @@ class ExplainQueries(Protocol):
 
     def explain(self, key: ServiceKey, address: str | None) -> Explanation: ...
     async def probe(self, key: ServiceKey, address: str | None) -> ProbeReport: ...
+    def timelines(self, key: ServiceKey) -> tuple[RouteTimeline, RouteTimeline]: ...
     def shadow(self) -> Iterator[Difference]: ...
 
 

@@ -62,7 +62,7 @@ class FileStore:
             except OSError as error:
                 self._discard(f"it cannot be read ({error.strerror})")
             except CheckpointError as error:
-                self._discard(error.message.replace(KEY, "it"))
+                self._discard(error.message)
             else:
                 return entries
         return {}

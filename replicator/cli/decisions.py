@@ -15,6 +15,7 @@ import typer
 
 from replicator.api.schema.impact import WhatIf
 from replicator.cli import drain_connections
+from replicator.cli.cluster_names import recognizing_zones, similar_cluster
 from replicator.cli.drain_wait import wait_for
 from replicator.cli.impact import (
     impact_at,
@@ -35,6 +36,7 @@ from replicator.console.output import (
     Format,
     FormatOption,
     ServiceOption,
+    connect,
     known_clusters,
     say,
     show_document,
@@ -84,6 +86,7 @@ OperatorOption = Annotated[
 ReasonOption = Annotated[
     str, typer.Option("--reason", metavar="TEXT", help="Reason to show in `replicator history`.")
 ]
+YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Skip the confirmation prompt.")]
 ForOption = Annotated[
     str | None,
     typer.Option(
@@ -142,7 +145,7 @@ def _check_moves(ctx: typer.Context, result: Json, agent: str, what: WhatIf) -> 
         result["notes"].append(f"could not check which clients move: {error.message}")
         found = {"items": [], "unmoved": [], "unchecked": [], "checked": []}
     unmoved, named = found["unmoved"], {one["cluster"] for one in result.get("unconfirmed", ())}
-    result |= {"unmoved": unmoved, "unchecked": found["unchecked"]}
+    result |= {"unmoved": unmoved, "unchecked": found["unchecked"], "checked": found["checked"]}
     result["notes"] += unmoved_notes(unmoved, what.cluster)
     result["notes"] += lost_name_notes(losing_names(found), what.cluster)
     result["notes"] += blocked_now(ctx, agent)
@@ -177,7 +180,7 @@ def forget(
     reason: ReasonOption = "",
     duration: ForOption = None,
     *,
-    yes: Annotated[bool, typer.Option("--yes", "-y", help="Skip the confirmation prompt.")] = False,
+    yes: YesOption = False,
 ) -> None:
     """Remove a cluster from the clusterset.
 
@@ -209,12 +212,23 @@ def admit(
     operator: OperatorOption = None,
     reason: ReasonOption = "",
     duration: ForOption = None,
+    *,
+    yes: YesOption = False,
 ) -> None:
     """Allow a forgotten cluster to rejoin, or announce a new one.
 
     A forgotten cluster's earlier state is not restored. A new cluster needs this command only if
     you want to drain or weight it before it connects.
+
+    A new name that is one letter away from a known one needs confirmation: at the prompt on a
+    terminal, and otherwise with --yes.
     """
+    subject_of(MEMBER, cluster, None)
+    if not yes and (similar := similar_cluster(connect(agent), cluster)):
+        if not sys.stdin.isatty():
+            cure = f"did you mean {similar}? To admit {cluster} as a new cluster, pass --yes"
+            raise InputError(f"no cluster {cluster} is known", cure=cure, code="unknown_cluster")
+        typer.confirm(f"Admit {cluster} as a new cluster beside {similar}?", abort=True, err=True)
     options = Options(agent, operator, reason, duration, output)
     outcome = submit(MEMBER, cluster, None, ADMITTED, options)
     still = [row for row in outcome.before if row["kind"] != MEMBER]
@@ -241,7 +255,7 @@ def drain(  # noqa: PLR0913 - the options of a command
         bool, typer.Option("--dry-run", help="Only show the effect; exit 1 if a service is lost.")
     ] = False,
     wait: Annotated[
-        bool, typer.Option("--wait", help="Wait for every cluster's writes, and for closings.")
+        bool, typer.Option("--wait", help="Wait for reachable clusters' writes and closings.")
     ] = False,
     timeout: Annotated[
         str, typer.Option(metavar="DURATION", help="With --wait: exit 1 after this long.")
@@ -257,6 +271,9 @@ def drain(  # noqa: PLR0913 - the options of a command
     --evacuate also moves the cluster's own clients of ServiceImports, xDS and global Services with
     a backend. Lists the services whose clients cannot be moved. The members of a StatefulSet keep
     their DNS names, unless --service names their headless Service.
+
+    --wait exits 1 if the drain reaches none of the remaining clusters. If it reaches only some, the
+    output names the others.
     """
     subject_of(DRAIN, cluster, service)
     what = WhatIf(cluster, EVACUATE if evacuate else DRAIN, service or "", last)
@@ -271,7 +288,8 @@ def drain(  # noqa: PLR0913 - the options of a command
         return
     options = Options(agent, operator, reason, duration, output)
     if evacuate:
-        require_evacuation(agent, cluster)
+        with recognizing_zones(connect(agent), cluster):
+            require_evacuation(agent, cluster)
     setting = DRAINED_LAST if last else DRAINED
     outcome = submit(
         DRAIN,
@@ -291,8 +309,12 @@ def drain(  # noqa: PLR0913 - the options of a command
     else:
         result["notes"] += drain_connections.forecast(agent, spared, delayed=outcome.delayed)
     complete = _check_moves(ctx, result, agent, what) and not result.get("timed_out")
-    partly = "" if complete and not (wait and unclosed) else "only partly "
-    _show(outcome, f"{cluster} is {partly}{'evacuated' if evacuate else 'drained'}", options)
+    extent = _extent(result, spared) if complete and not (wait and unclosed) else "is only partly"
+    _show(outcome, f"{cluster} {extent} {'evacuated' if evacuate else 'drained'}", options)
+    if wait and result["reached_nobody"]:
+        message = "the drain applies here, but no remaining cluster has confirmed receiving it"
+        cure = "repeat the command with another cluster's agent, or run `replicator doctor`"
+        raise CheckFailedError(message, cure=cure, code="not_told")
     if wait and result["timed_out"]:
         message = f"the drain applies, but not every cluster has written it after {timeout}"
         raise CheckFailedError(message, cure="run `replicator doctor`", code="drain_timeout")
@@ -300,6 +322,12 @@ def drain(  # noqa: PLR0913 - the options of a command
         message = f"the drain applies, but connections to {cluster} may still be open"
         cure = "see the notes; restart the clients whose connections stay"
         raise CheckFailedError(message, cure=cure, code="connections_remain")
+
+
+def _extent(result: Json, spared: str | None) -> str:
+    """Return the verb of a drain's heading, which is definite only if all clients were checked."""
+    unknown = {one["cluster"] for one in (*result["unchecked"], *result.get("unconfirmed", ()))}
+    return "is" if result["checked"] and unknown <= {spared} else "may be only partly"
 
 
 def _wait(result: Json, agent: str, spared: str | None, seconds: float, *, delayed: bool) -> bool:
@@ -338,7 +366,22 @@ def undrain(
     summary = "was not drained" if still == drains else "is no longer drained"
     if service is not None and any(row["service"] is None for row in still):
         summary = "stays drained, because the whole cluster is drained"
+    outcome.response["notes"] += _remaining_weights(outcome.before, service)
     _show(outcome, f"{cluster} {summary}", options, still)
+
+
+def _remaining_weights(decisions: Sequence[Json], service: str | None) -> list[str]:
+    """Name the weights that still reduce the traffic after an undrain, and how to end each."""
+    notes: list[str] = []
+    for row in decisions:
+        applies = service is None or row["service"] in {None, service}
+        if row["kind"] == WEIGHT and row["setting"] != FULL_WEIGHT and applies:
+            option = f" --service {row['service']}" if row["service"] else ""
+            command = f"replicator weight {row['cluster']} {FULL_WEIGHT}{option}"
+            notes += (
+                f"still in force: {line}; to end it, run `{command}`" for line in in_force([row])
+            )
+    return notes
 
 
 def weight(  # noqa: PLR0913 - the options of a command

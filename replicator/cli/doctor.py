@@ -113,7 +113,7 @@ def _show_faults(entries: list[Entry], notices: Mapping[Finding, list[str]]) -> 
         helpful = [notice for notice in helpful if not notice.has(Trait.SUGGESTION)]
     others = [
         *(notes[notice] for notice in helpful),
-        *(one.lines()[0] for one in entries if one not in faults),
+        *(one.headline() for one in entries if one not in faults),
     ][:_MAX_BESIDE_FAULTS]
     for line in others:
         say(line)

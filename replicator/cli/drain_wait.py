@@ -20,7 +20,9 @@ def wait_for(agent: str, drain: Json, seconds: float) -> Json:
     """Wait for every reachable cluster, printing progress to standard error.
 
     A cluster that has responded once is awaited until the timeout, for example through a leader
-    change. Returns the ``confirmed`` and ``unconfirmed`` clusters, and whether it ``timed_out``.
+    change. So are all others while the drain has reached no cluster but the agent's own and the
+    drained one. Returns the ``confirmed`` and ``unconfirmed`` clusters, and whether the drain
+    ``reached_nobody`` or ``timed_out``.
     """
     query = {
         "cluster": drain["cluster"],
@@ -30,17 +32,24 @@ def wait_for(agent: str, drain: Json, seconds: float) -> Json:
     rows = sorted(connect(agent).items("clusters"), key=lambda row: not row["self"])
     waiting = {str(row["cluster"]): "" for row in rows}
     relay = next(iter(waiting), None)
+    remaining = waiting.keys() - {relay, drain["cluster"]}
+    has_spread = not remaining or not remaining.isdisjoint(drain["told"])
+    responded = set[str]()
     confirmed, skipped = list[str](), dict[str, str]()
     deadline, print_at, shown = time.monotonic() + seconds, 0.0, ""
     while True:
-        for name, progress in _poll(agent, query, waiting, relay).items():
+        answers = _poll(agent, query, waiting, relay)
+        has_spread |= any(_has_received(answers.get(name)) for name in remaining)
+        for name, progress in answers.items():
             if isinstance(progress, ReplicatorError):
-                if name == relay and not is_too_old(progress):
+                is_needed = name == relay or (name in remaining and not has_spread)
+                if is_needed and not is_too_old(progress):
                     waiting[name] = progress.message
-                elif not waiting[name] or is_too_old(progress):
+                elif name not in responded or is_too_old(progress):
                     del waiting[name]
                     skipped[name] = why_unanswered(progress)
                 continue
+            responded.add(name)
             waiting[name] = _remaining(progress)
             if not waiting[name] and progress.get("shadowed"):
                 del waiting[name]
@@ -63,7 +72,12 @@ def wait_for(agent: str, drain: Json, seconds: float) -> Json:
         "confirmed": sorted(confirmed),
         "unconfirmed": [{"cluster": name, "reason": reason} for name, reason in missing],
         "timed_out": bool(waiting),
+        "reached_nobody": not has_spread,
     }
+
+
+def _has_received(progress: Json | ReplicatorError | None) -> bool:
+    return isinstance(progress, dict) and progress.get("received") is True
 
 
 def _poll(

@@ -12,7 +12,6 @@ from replicator.console import tables as c
 from replicator.console.output import Format, say, show_rows
 from replicator.diagnosis.mtu_findings import black_hole, mtu_cure
 from replicator.diagnosis.probe_findings import NODE_PORT_HINT
-from replicator.diagnosis.without_kubernetes import reworded
 from replicator.errors import CheckFailedError
 from replicator.formats import Json
 
@@ -102,17 +101,16 @@ def check_probes(report: Json, subject: str, *, kubernetes: bool = True) -> None
     if failed := [one for one in results if one["result"] != _ACCEPTED]:
         clusters = ", ".join(sorted({one["cluster"] for one in failed}))
         message = f"{len(failed)} of {len(results)} connections failed, in {clusters}"
-        cure = (
-            "check routes, firewalls and NetworkPolicies, which must also admit the agent; if the "
-            "pod networks are not connected, set source.advertise to nodes in the remote cluster; "
-            f"{NODE_PORT_HINT}"
-        )
+        cure = "check routes, firewalls and network policies, which must also admit the agent"
+        if kubernetes:
+            cure += "; if the pod networks are not connected, set source.advertise to nodes in "
+            cure += "the remote cluster"
         if all(result["result"] == "refused" for result in failed):
             cure = "check the Service's targetPort there, and on which port and address the pods "
-            cure += f"listen; a firewall or policy may also reject connections; {NODE_PORT_HINT}"
-        raise CheckFailedError(
-            message, cure=cure if kubernetes else reworded(cure), code="probe_failed"
-        )
+            cure += "listen; a firewall or policy may also reject connections"
+        if kubernetes:
+            cure += f"; {NODE_PORT_HINT}"
+        raise CheckFailedError(message, cure=cure, code="probe_failed")
     if holes := [one for one in report.get("mtu") or [] if one["result"] == "black_hole"]:
         clusters = ", ".join(sorted({one["cluster"] for one in holes}))
         cure = mtu_cure(min(one["passes"] or 0 for one in holes))

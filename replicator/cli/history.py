@@ -98,12 +98,41 @@ def _decision_row(row: Json) -> Json:
     return {"at": row["at"], "cluster": row["cluster"], "event": event}
 
 
+def _routing_row(change: Json) -> Json:
+    label = "verdict"
+    if change["output"]:
+        shadow = ", shadow, not applied" if change["shadow"] else ""
+        label = f"{change['outcome'].replace('_', ' ')} ({change['output']}{shadow})"
+    return {"at": change["at"], "event": f"{label}: {change['message']}"}
+
+
+def _show_routing_extent(found: Json) -> None:
+    """Say how far back the routes and verdicts go."""
+    if "routes" not in found:
+        say("This agent is too old to list failovers and verdicts; see its log and the Events.")
+        return
+    if found["routes"]["since"] is None:
+        say("This agent has no route for the service, so it lists no failovers or verdicts.")
+        return
+    for key, subject in (
+        ("routes", "Failovers of this cluster's clients"),
+        ("verdicts", "Verdicts"),
+    ):
+        timeline = found[key]
+        limit = ", when this agent began routing the service"
+        if timeline["truncated"]:
+            limit = "; for earlier ones, see the agent's log and the Events"
+        say(f"{subject} are listed since {c.moment(timeline['since'])}{limit}.")
+
+
 def _show_timeline(found: Json, output: Format) -> None:
     earlier = [
         _endpoint_row(item, None, item["tag"], f"unchanged, {c.state(item)}")
         for item in found["unchanged"]
     ]
     rows = [*map(_decision_row, found["decisions"]), *map(_change_row, found["items"])]
+    if "routes" in found:
+        rows += map(_routing_row, (*found["verdicts"]["items"], *found["routes"]["items"]))
     if earlier or rows:
         show_rows(_TIMELINE, earlier + sorted(rows, key=lambda row: int(row["at"])), output)
     if omitted := found["unchanged_total"] - len(earlier):
@@ -111,6 +140,7 @@ def _show_timeline(found: Json, output: Format) -> None:
     limit = "; earlier ones do not fit" if found["truncated"] else ", when this agent started"
     say(f"Changes are listed since {c.moment(found['since'])}{limit}.")
     say("AT is their arrival here. After a disconnection, only the net change arrives.")
+    _show_routing_extent(found)
 
 
 def _show_history(client: AgentClient, subject: str | None, output: Format, *, line: bool) -> None:
@@ -146,8 +176,9 @@ def history(
 ) -> None:
     """List operator decisions, oldest first, with their author, time, reason and expiry.
 
-    With a service or an address, list the changes to its endpoints beside the decisions that affect
-    them. An agent remembers recent changes until it restarts; --at asks another cluster's agent.
+    With a service or an address, list the changes to its endpoints beside the service's failovers
+    and the verdicts and decisions that affect it. An agent remembers recent changes until it
+    restarts; --at asks another cluster's agent.
     """
     client = connect(agent, at)
 

@@ -12,6 +12,7 @@ import typer
 from replicator.api.client import nonsense
 from replicator.api.schema.impact import LOAD_BALANCER, LOAD_BALANCER_CAUSE, OUTAGE, WhatIf
 from replicator.cli.all_agents import ask_each
+from replicator.cli.cluster_names import recognizing_zones
 from replicator.cli.impact_policies import check_moves, show_moves
 from replicator.console.output import (
     DEFAULT_ADDRESS,
@@ -221,7 +222,8 @@ def _cells(row: Json) -> list[str]:
 
 def report(ctx: typer.Context, agent: str, what: WhatIf, output: Format) -> None:
     """Print the prediction. Exits 1 if a service would be lost, or 3 if nothing was checked."""
-    with suggesting_services(connect(agent), what.service):
+    client = connect(agent)
+    with suggesting_services(client, what.service), recognizing_zones(client, what.cluster):
         found = predict(agent, what)
     policies = check_moves(ctx, agent, found["items"])
     if output in PEOPLE:

@@ -13,6 +13,7 @@ from replicator.errors import ReplicatorError
 from replicator.formats import Json
 
 NO_NODE_AGENTS = "it has no node agents"
+NO_KUBERNETES = "directory mode closes no connections"
 TOO_OLD = "its agent is too old to close connections"
 _NO_DIRECT = "its agent is too old to count those of ingress controllers and headless clients"
 _COUNT_SECONDS = 12.0
@@ -23,11 +24,17 @@ _POLL_SECONDS = 0.1
 def why_unable(client: AgentClient) -> str:
     """Return why a cluster cannot close connections, or an empty string. This starts no count."""
     try:
-        return "" if client.connections({})["node_agents"] else NO_NODE_AGENTS
+        return _obstacle(client.connections({}))
     except ReplicatorError as error:
         if is_too_old(error):
             return TOO_OLD
         raise
+
+
+def _obstacle(found: Json) -> str:
+    if found["node_agents"]:
+        return ""
+    return NO_KUBERNETES if found.get("source_directory") else NO_NODE_AGENTS
 
 
 def count(client: AgentClient, cluster: str = "", service: str = "") -> Json:
@@ -41,7 +48,7 @@ def count(client: AgentClient, cluster: str = "", service: str = "") -> Json:
             old = is_too_old(error)
             return _unknown(TOO_OLD if old else error.message, node_agents=False if old else None)
         if not found["node_agents"]:
-            return _unknown(NO_NODE_AGENTS, node_agents=False)
+            return _unknown(_obstacle(found), node_agents=False)
         if found["age_seconds"] is not None and found["age_seconds"] <= time.monotonic() - began:
             if not found.get("counts_direct"):
                 found["uncounted"].append(_gap(_NO_DIRECT))

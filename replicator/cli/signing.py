@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from replicator.api.client import AgentClient
+from replicator.cli.cluster_names import recognizing_zones
 from replicator.console.output import (
     Format,
     connect,
@@ -177,7 +178,7 @@ def submit(
     last = _verified(known.get(wanted.topic), operator)
     rows += [row for row in client.items("history") if not row["chain"]]  # unsigned ones
     wanted = outdoing(wanted, last)
-    with suggesting_services(client, service):
+    with suggesting_services(client, service), recognizing_zones(client, cluster):
         delayed = close_after is not None and _delay_closing(client, wanted, operator, close_after)
         if evacuate:
             _extend(client, wanted, operator, EVACUATE, EVACUATED)

@@ -18,7 +18,6 @@ from replicator.agent.storage.journal import OWN_FILE, peek
 from replicator.agent.views.ignored_manifests import ignored_objects, ignored_policy, keys_of
 from replicator.config import Config
 from replicator.controllers.service_warnings import declaration_warnings
-from replicator.diagnosis.without_kubernetes import reworded
 from replicator.routing.applicability import applicable_policy
 from replicator.routing.model import Output
 
@@ -42,7 +41,7 @@ def source_warnings(config: Config, directory: Path) -> Iterator[str]:
             if item.reason in {BAD_ANNOTATION, IGNORED_EXPORT}:
                 yield f"{item.object}: {item.detail}"
         if config.target.mode == "mcs":
-            yield from (f"{key}: {reworded(one.message)}" for one in _policy_warnings(service))
+            yield from (f"{key}: {one.message}" for one in _policy_warnings(service))
 
 
 def _policy_warnings(service: LocalService) -> Iterator[Remark]:

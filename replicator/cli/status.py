@@ -1,11 +1,14 @@
 """``replicator status``: client impact, then the state of one agent and its clusters.
 
-Findings set the exit status. Those that the summary does not show go to standard error.
+Findings set the exit status. Their causes, as ``doctor`` groups and words them, go to standard
+error unless the summary shows them.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import time
+from collections.abc import Sequence
+from typing import NamedTuple
 
 import typer
 
@@ -31,23 +34,46 @@ from replicator.console.output import (
 )
 from replicator.diagnosis.codes import Trait
 from replicator.diagnosis.document import as_status
+from replicator.diagnosis.entries import entries_of
 from replicator.diagnosis.findings import (
     Finding,
     exit_status,
     findings_of,
     notices_of,
 )
+from replicator.diagnosis.reports import diagnosis_of, examine, with_unasked
 from replicator.formats import Json
 from replicator.units import plural, spoken
 
 
-def show_findings(findings: Iterable[Finding]) -> None:
-    """Print each finding as a line on standard error."""
-    for finding in findings:
-        show_note(str(finding))
+class _Cause(NamedTuple):
+    """One of ``doctor``'s entries on one line, and the findings that it explains."""
+
+    text: str
+    findings: list[Finding]
+
+    @property
+    def is_impact(self) -> bool:
+        """Whether it only describes the effect on clients, and so belongs in the summary."""
+        return all(one.has(Trait.CLIENT_IMPACT) for one in self.findings)
 
 
-def summary(status: Json) -> list[tuple[str, str]]:
+def _causes(status: Json) -> list[_Cause]:
+    """Group one agent's findings by cause, without querying other agents."""
+    own = {str(status["agent"]["cluster"]): diagnosis_of(as_status(status))}
+    found = examine(own)
+    findings = list(found)
+    reports = with_unasked(own, (row["cluster"] for row in status.get("clusters") or []))
+    return [
+        _Cause(
+            "; ".join(filter(None, (entry.headline(), *entry.details, entry.cure))),
+            [findings[number] for number in entry.items],
+        )
+        for entry in entries_of(reports, found, time.time_ns())
+    ]
+
+
+def summary(status: Json, causes: Sequence[_Cause] = ()) -> list[tuple[str, str]]:
     """Return the labelled lines above the cluster table."""
     agent, peers = status.get("agent") or {}, status.get("peers") or []
     peers = [peer for peer in peers if peer.get("state") != "not_chosen"]
@@ -55,7 +81,7 @@ def summary(status: Json) -> list[tuple[str, str]]:
     clusterset = f"clusterset {c.text(agent.get('clusterset'))}"
     region = f", region {agent['region']}" if agent.get("region") else ""
     return [
-        *_traffic_lines(status),
+        *_traffic_lines(status, causes),
         ("cluster", f"{c.text(agent.get('cluster'))} ({clusterset}{region})"),
         ("agent", _agent_line(agent)),
         *_role_line(agent),
@@ -74,7 +100,7 @@ def _probes_line(routing: Json) -> list[tuple[str, str]]:
     return [("probes", f"visit every endpoint in use within {spoken(seconds)}")] if seconds else []
 
 
-def _traffic_lines(status: Json) -> list[tuple[str, str]]:
+def _traffic_lines(status: Json, causes: Sequence[_Cause]) -> list[tuple[str, str]]:
     """Describe client impact. Standby agents and older releases report none."""
     if not (routing := status.get("routing")):
         return []
@@ -82,10 +108,12 @@ def _traffic_lines(status: Json) -> list[tuple[str, str]]:
     omitted = Trait.RESTRICTION | Trait.SUGGESTION  # shown under DECIDED, and by `doctor`
     typed = as_status(status)
     notices = [one for one in notices_of(typed) if not one.has(omitted)]
-    impact = [one for one in (*findings_of(typed), *notices) if one.has(Trait.CLIENT_IMPACT)]
+    effects = dict.fromkeys(one for each in causes if not each.is_impact for one in each.findings)
+    impact = [one for one in (*effects, *notices) if one.has(Trait.CLIENT_IMPACT)]
     return [
         ("routes", ", ".join(counts) or "none"),
-        *(("impact", one.message if one in notices else str(one)) for one in impact),
+        *(("impact", cause.text) for cause in causes if cause.is_impact),
+        *(("impact", one.message) for one in impact),
         *(("note", one.message) for one in notices if one not in impact),
     ]
 
@@ -149,8 +177,8 @@ def _shadow_line(shadow: Json | None) -> list[tuple[str, str]]:
     return [("shadow", text)]
 
 
-def _show(status: Json, decisions: list[Json], form: Format) -> None:
-    lines = [*summary(status), *(("decided", line) for line in c.in_force(decisions))]
+def _show(status: Json, causes: list[_Cause], decisions: list[Json], form: Format) -> None:
+    lines = [*summary(status, causes), *(("decided", line) for line in c.in_force(decisions))]
     width = max(len(name) for name, _ in lines)
     for name, text in lines:
         say_wrapped(f"{name.upper():<{width}}  {text}", width + 2)
@@ -171,6 +199,8 @@ def status(
 ) -> None:
     """Show affected services and the state of the agent and its clusters.
 
+    Problems are grouped by cause, as far as this agent can tell. -o wide adds each finding.
+
     Exits 1 on a fault and 4 if a peer rejects the agent. With --watch -o json, each poll prints one
     line, and the last poll sets the exit status.
     """
@@ -180,16 +210,19 @@ def status(
     def poll() -> None:
         document = client.status()
         findings[:] = findings_of(as_status(document))
+        causes = _causes(document) if findings else []
         if output in PEOPLE:
             standby = (document.get("agent") or {}).get("role") == "standby"
-            _show(document, [] if standby else client.items("decisions"), output)
-            is_shown = bool(document.get("routing"))
-            show_findings(
-                one for one in findings if not (is_shown and one.has(Trait.CLIENT_IMPACT))
-            )
+            _show(document, causes, [] if standby else client.items("decisions"), output)
         else:
             show_document(document, output, line=watch and output is Format.JSON)
-            show_findings(findings)
+        has_summary = output in PEOPLE and document.get("routing")
+        for cause in causes:
+            if not (has_summary and cause.is_impact):
+                show_note(cause.text)
+        if output is Format.WIDE:
+            for one in findings:
+                say(f"FINDING  {one.message}")
 
     if watch:
         repeat(poll, interval, count)

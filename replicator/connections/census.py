@@ -73,8 +73,17 @@ class NoCensus:
 
     has_node_agents = False
 
+    def __init__(self, *, source_directory: bool = False) -> None:
+        self._source_directory = source_directory
+
     def count(self, cluster: str, service: str, within: float | None) -> ConnectionCount:  # noqa: ARG002 - the interface
-        return {"node_agents": False, "age_seconds": None, "items": [], "uncounted": []}
+        return {
+            "node_agents": False,
+            "age_seconds": None,
+            "items": [],
+            "uncounted": [],
+            "source_directory": self._source_directory,
+        }
 
 
 class Census:

@@ -215,7 +215,7 @@ class RouteInputs:
         if found.unreachable_nodes and base.weight == FULL_WEIGHT:
             addresses |= _off_on_unknown_nodes(view, output, name)
         if found.unanswered and not base.stale and name in self._inventory.staleness.strangers:
-            base = replace(base, stale=True, withdraw=False)
+            base = replace(base, stale=True, withdraw=False, never_worked=True)
         return replace(
             base,
             unreachable=found.unreachable,

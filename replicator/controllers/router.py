@@ -23,6 +23,7 @@ from replicator.controllers.probe_results import NO_RESULTS, ProbeResults
 from replicator.controllers.route_inputs import RouteInputs
 from replicator.controllers.service_view import ServiceView
 from replicator.routing.decide import route
+from replicator.routing.history import RouteHistory
 from replicator.routing.model import (
     DataPath,
     Inputs,
@@ -72,6 +73,7 @@ class Router:
         self._restored = restored
         self.summaries: dict[ServiceKey, dict[Output, Summary]] = {}
         """The latest route of every output that is written or was requested."""
+        self.history = RouteHistory(clock.wall_ns)
         self.nodes = NodeIndex()
         self.discards_probes: Callable[[], bool] = lambda: False
         """Whether the prober is unable to find outages. An agent sets this."""
@@ -115,6 +117,7 @@ class Router:
             self.nodes.update(view)
         else:
             self.nodes.discard(key)
+            self.history.discard(key)
         return view
 
     def preview(self, view: ServiceView, output: Output) -> Preview:
@@ -131,15 +134,20 @@ class Router:
     def evaluate(self, view: ServiceView, output: Output) -> tuple[Route, list[Remark]]:
         """Route one output and record the result. Also returns warnings about the policy."""
         key = view.key
-        result, _, warnings = self.preview(view, output)
+        result, inputs, warnings = self.preview(view, output)
         summaries = self.summaries.pop(key, {})
-        is_new = summaries.pop(output, None) is None
+        previous = summaries.pop(output, None)
         # Routes from incomplete inputs must not become history, or a restart would cause failovers.
         complete = output in view.outputs or self.current
         if complete and (result.clusters or output in {Output.GLOBAL, Output.IMPORT}):
             summaries[output] = result.summary
-            if is_new and output in _PULLED:
+            if previous is None and output in _PULLED:
                 self.touch((key,), () if view.outputs else None, rerouted=False)
+        if output in summaries or (complete and previous is not None):
+            # The outputs of a service would otherwise repeat each other's verdicts.
+            if output is min(view.outputs or summaries, default=output):
+                self.history.note_verdicts(result, inputs.conditions)
+            self.history.note_route(result, output, previous)
         if summaries:
             self.summaries[key] = summaries
         if summaries.keys() & _PULLED == {output}:

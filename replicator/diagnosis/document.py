@@ -36,3 +36,9 @@ def as_status(document: Mapping[str, Any]) -> StatusResponse:
 def routing_of(status: Status) -> RoutingStatus:
     """Return a status document's ``routing`` section; empty if a standby or old agent sent none."""
     return status.get("routing") or cast("RoutingStatus", {})
+
+
+def has_source_directory(status: Status) -> bool:
+    """Whether the agent of a status document reads a directory, and so has no Kubernetes."""
+    source = status.get("source")
+    return bool(source and source.get("kind") == "directory")

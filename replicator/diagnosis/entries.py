@@ -64,14 +64,18 @@ class Entry:
     seen_in: list[str]
     items: list[int]
 
-    def lines(self) -> list[str]:
-        """Return what is wrong, the effect on clients, the evidence and the next step."""
+    def headline(self) -> str:
+        """Say what is wrong, where and since when."""
         label = "" if self.exit_status else "warning: "
         since = f" since {moment(int(self.since))}" if self.since else ""
         if since and self.code in {"services_affected", "clients_without_endpoints"}:
             since = f"; failing{since}"  # The message ends with the cause, which may be older.
+        return f"{self.subject}: {label}{self.message}{since}"
+
+    def lines(self) -> list[str]:
+        """Return what is wrong, the effect on clients, the evidence and the next step."""
         rest = filter(None, (self.impact, *self.details, self.cure))
-        return [f"{self.subject}: {label}{self.message}{since}", *(f"    {one}" for one in rest)]
+        return [self.headline(), *(f"    {one}" for one in rest)]
 
 
 def entries_of(reports: Reports, found: Mapping[Finding, list[str]], now_ns: int) -> list[Entry]:

@@ -14,22 +14,21 @@ from typing import TYPE_CHECKING
 from clusters.problem import Code, Problem
 from replicator.diagnosis.codes import Trait, rule_of
 from replicator.diagnosis.compat import problem_of
-from replicator.diagnosis.document import as_status, routing_of
+from replicator.diagnosis.document import as_status, has_source_directory, routing_of
 from replicator.diagnosis.finding import CHECK_FAILED, Facts, Harm, Sample, Symptom, named
 from replicator.diagnosis.finding import Finding as Finding  # noqa: PLC0414 - re-exported
 from replicator.diagnosis.member_findings import of_members
 from replicator.diagnosis.mtu_findings import of_mtu, untested_mtu
 from replicator.diagnosis.probe_findings import of_local_cluster, of_path
 from replicator.diagnosis.services import TRACED_WARNINGS, of_traces
-from replicator.diagnosis.undrain_advice import TO_END, without_undrain
-from replicator.diagnosis.without_kubernetes import has_source_directory, reworded
+from replicator.diagnosis.undrain_advice import without_undrain
 from replicator.formats import Json
-from replicator.routing.reasons import UNREACHABLE_REASONS, wording_of
-from replicator.units import moment, spoken
+from replicator.routing.reasons import NEVER_WORKED, UNREACHABLE_REASONS, wording_of
+from replicator.units import listed, moment, spoken
 
 if TYPE_CHECKING:
     from replicator.diagnosis.document import StatusResponse
-    from replicator.formats.routing import AffectedServices, Restriction, RoutingStatus
+    from replicator.formats.routing import AffectedServices, Restriction
     from replicator.formats.status import AgentRow, ClusterRow, PeerRow, SideRow, Status
 
 
@@ -120,7 +119,9 @@ def _of_peer(peer: PeerRow) -> Iterator[Finding]:
         yield Finding("late", f"peer {name}: {delay}")
 
 
-def _of_cluster(cluster: ClusterRow, explained: set[object]) -> Iterator[Finding]:
+def _of_cluster(
+    cluster: ClusterRow, explained: set[object], never_worked: set[str]
+) -> Iterator[Finding]:
     name, state = cluster.get("cluster"), cluster.get("state")
     if cluster.get("self"):
         return
@@ -128,7 +129,9 @@ def _of_cluster(cluster: ClusterRow, explained: set[object]) -> Iterator[Finding
         age = cluster.get("staleness_seconds")
         since = "" if age is None else f", no heartbeat for {age:.0f} s"
         cure = rule_of("stale").step
-        if effect := _STALE_EFFECTS.get(cluster.get("policy") or ""):
+        if name in never_worked:
+            cure += f"; it is {NEVER_WORKED}"
+        elif effect := _STALE_EFFECTS.get(cluster.get("policy") or ""):
             cure += f"; stale.policy is {cluster['policy']}, so by default {effect}"
         facts = Facts(str(name), seconds=float(age or 0))
         yield Symptom("stale", f"cluster {name}: stale{since}", cure, facts=facts)
@@ -166,8 +169,10 @@ def _all(status: Status) -> Iterator[Finding]:
             explained.add(peer.get("cluster"))
             named = named or finding.code in {"digests_differ", "late", "silent", "not_publishing"}
             yield replace(finding, about=peer.get("cluster"))
+    paths = routing_of(status).get("paths") or []
+    never_worked = {path["cluster"] for path in paths if path.get("never_worked")}
     for cluster in status.get("clusters") or []:
-        for finding in _of_cluster(cluster, explained):
+        for finding in _of_cluster(cluster, explained, never_worked):
             yield replace(finding, about=cluster.get("cluster"))
     if status.get("converged") is False and not named:
         yield Finding("digests_differ", "digests differ between connected clusters")
@@ -203,7 +208,7 @@ def _route_facts(group: AffectedServices, *, complete: bool) -> Facts:
         harm = Harm.FAILING if UNREACHABLE_REASONS.intersection(used) else Harm.AT_RISK
     return Facts(
         since_ns=int(group["since"]),
-        detail="Kubernetes still lists the local pods there" if group.get("still_listed") else "",
+        detail="the Service still lists the local pods there" if group.get("still_listed") else "",
         harm=harm,
         services=Sample.of(group["services"])._replace(exact=complete),
         reasons=reasons,
@@ -211,12 +216,32 @@ def _route_facts(group: AffectedServices, *, complete: bool) -> Facts:
     )
 
 
-def _of_routes(routing: RoutingStatus, *, fault: bool) -> Iterator[Finding]:
+def _route_cure(group: AffectedServices, lost: dict[str, str], *, kubernetes: bool) -> str:
+    """Return the next step for rerouted services. ``lost`` has each failed cluster's reason."""
+    what = listed([wording_of(reason).lost.format(name) for name, reason in lost.items()])
+    what = what or "the unreachable pods"
+    if group.get("still_listed"):
+        other = "mark its endpoints as not ready in the source; to automate that"
+        if kubernetes:
+            other = "wait until Kubernetes marks its pods unready; to avoid this wait"
+        backend = "replace the Service's selector with replicator.dev/backend"
+        return f"restore {what}, or {other}, {backend}"
+    if not group["fault"]:
+        return ""
+    if group["outcome"] == "failover":
+        verb = "recovers" if len(lost) == 1 else "recover"
+        return f"traffic returns automatically when {what} {verb}"
+    where = "zone or cluster" if "zone_unreachable" in lost.values() else "cluster"
+    return f"requests may be failing: restore {what}, or start pods in another {where}"
+
+
+def _of_routes(status: Status, *, fault: bool) -> Iterator[Finding]:
     """Report services whose traffic is not routed as usual, for example after a failover.
 
     ``fault`` selects either the changes that a failure caused, or the others, such as after a
     drain. Services with no endpoint at all are reported elsewhere.
     """
+    routing = routing_of(status)
     groups = routing.get("affected") or []
     for group in groups:
         if group["fault"] != fault or group["outcome"] == "no_endpoints":
@@ -225,19 +250,9 @@ def _of_routes(routing: RoutingStatus, *, fault: bool) -> Iterator[Finding]:
         if any(one["outputs"] != group["outputs"] for one in groups):
             names += f" ({', '.join(group['outputs'])})"
         subject = f"{names}: {text[:1].lower()}{text[1:]}"
-        lost = (name for name, cause in group["causes"].items() if wording_of(cause).lost)
-        about, cure = next(lost, None), ""
-        reason = "" if about is None else group["causes"][about]
-        partly = reason == "zone_unreachable"
-        what = (wording_of(reason).lost or "{}").format(about)
-        if group.get("still_listed"):
-            cure = f"restore {what}, or wait until Kubernetes marks its pods unready; to avoid "
-            cure += "this wait, replace the Service's selector with replicator.dev/backend"
-        elif fault and group["outcome"] == "failover":
-            cure = f"traffic returns automatically when {what} recovers"
-        elif fault:
-            where = "zone or cluster" if partly else "cluster"
-            cure = f"requests may be failing: restore {what}, or start pods in another {where}"
+        lost = {name: cause for name, cause in group["causes"].items() if wording_of(cause).lost}
+        about = next(iter(lost), None)
+        cure = _route_cure(group, lost, kubernetes=not has_source_directory(status))
         message = f"{subject} (since {moment(int(group['since']))})"
         if dated := group.get("dated_message"):
             message = f"{names}: {dated[:1].lower()}{dated[1:].removesuffix('.')}"
@@ -245,7 +260,8 @@ def _of_routes(routing: RoutingStatus, *, fault: bool) -> Iterator[Finding]:
         yield Symptom("services_affected", message, cure, int(fault), about, subject, facts)
 
 
-def _of_paths(routing: RoutingStatus, silent: set[str | None]) -> Iterator[Finding]:
+def _of_paths(status: Status, silent: set[str | None]) -> Iterator[Finding]:
+    routing = routing_of(status)
     for path in routing.get("paths") or []:
         name, state = path["cluster"], path["state"]
         if name in silent and path["serves"]["count"]:
@@ -258,7 +274,7 @@ def _of_paths(routing: RoutingStatus, silent: set[str | None]) -> Iterator[Findi
                 facts = facts._replace(harm=Harm.OUTDATED)
             code: Code = "traffic_to_silent_cluster"
             yield Symptom(code, message, cure, about=name, key=message, facts=facts)
-        yield from of_path(path)
+        yield from of_path(path, kubernetes=not has_source_directory(status))
     yield from of_local_cluster(routing)
     yield from of_members(routing, silent)
 
@@ -278,8 +294,8 @@ def _of_routing(status: Status, others: list[Finding]) -> Iterator[Finding]:
     routing = routing_of(status)
     silent = {one.about for one in others if one.exit_status}.difference(_still_heard(status))
     yield from of_traces(status)
-    yield from _of_routes(routing, fault=True)
-    yield from _of_paths(routing, silent)
+    yield from _of_routes(status, fault=True)
+    yield from _of_paths(status, silent)
     yield from of_mtu(status)
     for one in routing.get("warnings") or []:
         if one["reason"] in TRACED_WARNINGS and "traces" in status:
@@ -298,9 +314,7 @@ def _of_routing(status: Status, others: list[Finding]) -> Iterator[Finding]:
             yield Finding("service_warning", message, services=facts.services.names)
 
 
-def _keyed(finding: Finding, status: Status) -> Finding:
-    if has_source_directory(status):
-        finding = reworded(finding)
+def _keyed(finding: Finding) -> Finding:
     kind = "gone" if finding.has(Trait.GONE) else finding.code
     return replace(finding, key=f"{kind} {finding.key or finding.about or finding.message}")
 
@@ -308,7 +322,7 @@ def _keyed(finding: Finding, status: Status) -> Finding:
 def assess(status: Status) -> list[Finding]:
     """Return the distinct faults and warnings in a ``/v1/status`` document, most severe first."""
     others = list(_all(status))
-    found = {one.message: _keyed(one, status) for one in (*_of_routing(status, others), *others)}
+    found = {one.message: _keyed(one) for one in (*_of_routing(status, others), *others)}
     return sorted(found.values(), key=lambda finding: -finding.exit_status)
 
 
@@ -333,12 +347,13 @@ def _of_restriction(row: Restriction) -> Finding:
     reason = f" ({row['reason']})" if row["reason"] else ""
     message = f"{subject} {state} by {row['by']} since {moment(int(row['at']))}{until}{reason}"
     option = f" --service {service}" if service else ""
-    cure = f"{TO_END} `replicator {undo}{option}`"
+    cure = f"to end this, run `replicator {undo}{option}`"
     if row["kind"] == "weight" and setting:
-        return Finding("cluster_weighted", message, cure, about=cluster, key=message)
+        return Symptom("cluster_weighted", message, cure, about=cluster, key=message)
     use = "never use it" if setting == "drained-last" else "use it only as a last resort"
-    cure = f"other clusters {use}; {cure}"
-    return Finding("cluster_excluded", message, cure, about=cluster, key=message)
+    facts = Facts(detail=f"other clusters {use}")
+    cure = f"{facts.detail}; {cure}"
+    return Symptom("cluster_excluded", message, cure, about=cluster, key=message, facts=facts)
 
 
 def _of_restrictions(status: Status) -> Iterator[Finding]:
@@ -366,7 +381,7 @@ def _needs_node_agents(status: Status, *, drained: bool) -> bool:
 def notices_of(status: Status) -> list[Finding]:
     """Return notes that are not faults: planned reroutes, drains, and failover that is off."""
     routing = routing_of(status)
-    found = list(_of_routes(routing, fault=False))
+    found = list(_of_routes(status, fault=False))
     if omitted := routing.get("affected_omitted"):
         message = f"affected services that are not listed: {omitted}"
         found.append(
@@ -388,7 +403,7 @@ def notices_of(status: Status) -> list[Finding]:
         message = f"automatic failover is off for {clusters}: {detail}"
         found.append(Finding("failover_off", message))
     found += _of_fallback(status)
-    return [_keyed(one, status) for one in found]
+    return [_keyed(one) for one in found]
 
 
 def _of_fallback(status: Status) -> Iterator[Finding]:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from clusters.problem import Code
 from replicator.diagnosis.codes import RETURNS, rule_of
 from replicator.diagnosis.finding import CHECK_FAILED, Facts, Finding, Harm, Sample, Symptom, named
+from replicator.routing.reasons import NEVER_WORKED
 from replicator.units import moment
 
 if TYPE_CHECKING:
@@ -111,7 +112,7 @@ def of_services(cluster: str, row: FailingServices) -> Finding:
         harm = Harm.AT_RISK
     pods = "the pods at those addresses" if endpoints else f"its pods in {cluster}"
     cure = (
-        f"check that {pods} listen, and the firewalls and NetworkPolicies on the "
+        f"check that {pods} listen, and the firewalls and network policies on the "
         "way; if a policy blocks only the agent, allow the agent, or annotate the Service with "
         'replicator.dev/probe: "false"'
     )
@@ -167,20 +168,25 @@ def of_packet_loss(cluster: str, loss: PacketLoss, serves: ServiceSample | None 
     return Symptom("packet_loss", message, cure, key=subject, facts=facts)
 
 
-def _of_blocked_path(path: PathRow) -> Finding:
+def _of_blocked_path(path: PathRow, *, kubernetes: bool) -> Finding:
     """Report a remote cluster in which no pod has ever accepted a probe from this agent.
 
     A NetworkPolicy that blocks only the agent looks the same as a missing route, so the finding is
     a fault only while some clients have nowhere else to go.
     """
     name, at_risk = path["cluster"], path.get("at_risk")
-    cure = (
-        f"if clients cannot reach {name} either, add routes or set source.advertise to nodes "
-        f"there, which headless Services cannot use ({NODE_PORT_HINT})"
-    )
+    cure = f"if clients cannot reach {name} either, add routes"
     if path.get("refused"):
-        cure = f"{refusal_cure(f'in {name}')} ({NODE_PORT_HINT})"
+        cure = refusal_cure(f"in {name}")
+    elif kubernetes:
+        cure += " or set source.advertise to nodes there, which headless Services cannot use"
+    if kubernetes:
+        cure += f" ({NODE_PORT_HINT})"
     cure += f"; if only the agent is blocked, allow it or list {name} in probes.exclude"
+    if path.get("never_worked"):
+        cure += f"; {name} is {NEVER_WORKED}"
+    elif path.get("unanswered"):
+        cure += f"; under affinity local, {name} comes last unless a failover list names it"
     facts = Facts(name)
     if (served := Sample.of(path.get("serves"))).size:
         facts = Facts(name, harm=Harm.AT_RISK, services=served)
@@ -191,11 +197,12 @@ def _of_blocked_path(path: PathRow) -> Finding:
     message = f"automatic failover is off for {name}: {path['detail']}"
     if served.size:
         message += f"; it gets traffic of {named(path['serves'])}, which may be failing"
-    cure += "; until a probe succeeds, an outage there moves no traffic"
+    if not path.get("never_worked"):
+        cure += "; until a probe succeeds, an outage there moves no traffic"
     return Symptom("path_unverified", message, cure, key=name, facts=facts)
 
 
-def _of_unreachable_path(path: PathRow) -> Finding:
+def _of_unreachable_path(path: PathRow, *, kubernetes: bool) -> Finding:
     name = path["cluster"]
     since = f" since {moment(int(path['since']))}" if path["since"] else ""
     message = f"cluster {name}: pods unreachable{since}: {path['detail']}"
@@ -203,7 +210,7 @@ def _of_unreachable_path(path: PathRow) -> Finding:
     if path.get("recovering"):
         cure = "no action is needed; repeated outages lengthen this delay"
     elif path.get("cause") == "refused":
-        cure = f"{refusal_cure(f'in {name}')}; {NODE_PORT_HINT}"
+        cure = refusal_cure(f"in {name}") + (f"; {NODE_PORT_HINT}" if kubernetes else "")
     facts = Facts(name, int(path["since"] or 0), detail=str(path["detail"]))
     reason = str(path.get("cause") or "")
     facts = facts._replace(recovering=bool(path.get("recovering")), refused=reason == "refused")
@@ -218,12 +225,12 @@ def _of_unprobed(cluster: str, services: Sample) -> Finding:
     return Symptom("traffic_to_suspect_cluster", message, cure, key=message, facts=facts)
 
 
-def of_path(path: PathRow) -> Iterator[Finding]:
+def of_path(path: PathRow, *, kubernetes: bool) -> Iterator[Finding]:
     """Report what probes found in a remote cluster: outages, packet loss and blocked pods."""
     if path["state"] == "unreachable":
-        yield _of_unreachable_path(path)
+        yield _of_unreachable_path(path, kubernetes=kubernetes)
     elif path["blocked"]:
-        yield _of_blocked_path(path)
+        yield _of_blocked_path(path, kubernetes=kubernetes)
     if loss := path.get("packet_loss"):
         yield of_packet_loss(path["cluster"], loss, path.get("serves"))
     if (unprobed := Sample.of(path.get("unprobed"))).size:

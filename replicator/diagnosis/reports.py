@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, NamedTuple
 
-from replicator.diagnosis.document import routing_of
+from replicator.diagnosis.document import has_source_directory, routing_of
 from replicator.diagnosis.finding import Finding, Sample
 from replicator.diagnosis.findings import assess, findings_of, notices_of
 from replicator.diagnosis.services import unexported_of
@@ -14,8 +14,7 @@ from replicator.diagnosis.steps import Trace
 from replicator.diagnosis.tls_causes import differing_bundles
 from replicator.diagnosis.tls_facts import TlsFacts, tls_facts
 from replicator.diagnosis.undrain_advice import without_undrain
-from replicator.diagnosis.without_kubernetes import has_source_directory
-from replicator.errors import ReplicatorError
+from replicator.errors import ReplicatorError, UnreachableError
 from replicator.units import listed, natural_order
 
 if TYPE_CHECKING:
@@ -108,6 +107,12 @@ def diagnosis_of(status: StatusResponse) -> Diagnosis:
 def answered(reports: Reports) -> dict[str, Diagnosis]:
     """Return the reports of the agents that answered the status query of ``doctor``, by cluster."""
     return {name: one for name, one in reports.items() if isinstance(one, Diagnosis)}
+
+
+def with_unasked(reports: Reports, clusters: Iterable[str]) -> Reports:
+    """Add the clusters that were not queried, so that no advice assumes a complete view."""
+    unasked = UnreachableError("there is no link", cure="", code="no_link")
+    return {**reports, **{name: unasked for name in clusters if name not in reports}}
 
 
 def cross_checked(reports: Reports) -> Reports:

@@ -58,6 +58,8 @@ class RootCause:
     effects: list[Observation] = field(default_factory=list)
     """The findings that follow from it."""
     tls: TlsCause | None = None
+    has_kubernetes: bool = True
+    """False if all agents involved read directories."""
 
     @property
     def traces(self) -> list[Trace]:

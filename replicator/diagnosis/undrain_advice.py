@@ -9,17 +9,17 @@ from replicator.diagnosis.codes import Trait
 from replicator.diagnosis.finding import Finding, Symptom
 from replicator.diagnosis.steps import Step
 
-TO_END = "to end this, run"
 RESTORE_FIRST = "{} may be down; restore it, or repeat the drain without --last"
 
 
 def without_undrain(finding: Finding, down: AbstractSet[str | None]) -> Finding:
     """Replace a finding's command if it would send clients back to a cluster in ``down``."""
-    effect, offered, _ = finding.cure.partition(TO_END)
-    if offered and finding.has(Trait.RESTRICTION) and finding.about in down:
+    if not isinstance(finding, Symptom):
+        return finding
+    if finding.has(Trait.RESTRICTION) and finding.about in down:
         caution = f"{finding.about} may be down, so check its pods before you end this"
-        return replace(finding, cure=effect + caution)
-    if not isinstance(finding, Symptom) or not (trace := finding.facts.trace):
+        return replace(finding, cure="; ".join(filter(None, (finding.facts.detail, caution))))
+    if not (trace := finding.facts.trace):
         return finding
     if trace.step != Step.DRAINED or not (names := [one for one in trace.clusters if one in down]):
         return finding

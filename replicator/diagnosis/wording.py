@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
+from dataclasses import replace
 from typing import NamedTuple
 
 from clusters.fairness import in_turns, names_in_turns, namespaces_of
@@ -14,7 +15,6 @@ from replicator.diagnosis.probe_findings import NODE_PORT_HINT, refusal_cure
 from replicator.diagnosis.reports import Reports, answered
 from replicator.diagnosis.root_causes import Observation, RootCause, has_expired, union_of
 from replicator.diagnosis.steps import Step
-from replicator.diagnosis.without_kubernetes import reworded
 from replicator.protocol.renewal_advice import renewal_commands
 from replicator.units import listed, plural
 
@@ -112,7 +112,7 @@ def _pods_unreachable(cause: RootCause) -> Words:
         cure = rule_of(lead.code).step.format(blamed)
     if _is_refused(cause):
         cure = refusal_cure(f"in {names_of(sorted(one.facts.cluster for one in cause.evidence))}")
-    if lead.facts.refused:
+    if lead.facts.refused and cause.has_kubernetes:
         cure += f"; {NODE_PORT_HINT}"
     if all(one.facts.recovering for one in cause.evidence):
         cure = lead.finding.cure
@@ -170,7 +170,7 @@ def _link(cause: RootCause) -> Words:
         cure = f"check the network of the agent in {blamed}; {_COMPARE}"
     elif blamed:
         message = "its agents are down or disconnected"
-        cure = f"check the agent pods in {blamed}, and the network to their peer port"
+        cure = f"check the agents in {blamed}, and the network to their peer port"
     both_ways = cause.suspect.paths | {(target, source) for source, target in cause.suspect.paths}
     quoted = (f"{lead.observer}: {lead.finding.message}",)
     return Words(_subject(cause.suspect._replace(paths=both_ways)), message, cure, quoted)
@@ -228,7 +228,7 @@ def _service(cause: RootCause) -> Words:
     names = services.listed(MAX_NAMES)
     which = f" ({parts.listed(MAX_NAMES)})" if parts.size else ""
     message = f"{names} no longer {'accepts' if services.size == 1 else 'accept'} probes"
-    cure = "check that the pods listen, and the firewalls and NetworkPolicies on the way"
+    cure = "check that the pods listen, and the firewalls and network policies on the way"
     if evidence[0].code == "service_port_unreachable":
         message = f"a port of {names} no longer accepts probes{which}"
     elif evidence[0].code == "service_endpoint_unreachable":
@@ -237,7 +237,7 @@ def _service(cause: RootCause) -> Words:
     if nodes.size == 1 and (node := _counted("node", nodes)):
         message += f" on {node}"
         if not _is_refused(cause):
-            cure = f"check that the pods listen, the route to {node}, and NetworkPolicies"
+            cure = f"check that the pods listen, the route to {node}, and network policies"
     return Words(_subject(cause.suspect), message, cure)
 
 
@@ -247,9 +247,9 @@ def _unverified(cause: RootCause) -> Words:
     count = f"{'' if services.exact else 'at least '}{plural(services.size, 'service')}"
     message = f"{count} never accepted a probe there and cannot fail over alone: "
     message += services.listed(MAX_NAMES)
-    cure = "if clients can connect, let NetworkPolicies admit the agent, or annotate the Service "
-    cure += 'with replicator.dev/probe: "false"; if they cannot, check its targetPort, and '
-    cure += "that the pods' ingress rules admit other clusters"
+    cure = "if clients can connect, let firewalls and network policies admit the agent, or "
+    cure += 'annotate the Service with replicator.dev/probe: "false"; if they cannot, check its '
+    cure += "targetPort, and that the ingress rules admit other clusters"
     return Words(f"cluster{'s' * (len(clusters) > 1)} {names_of(clusters)}", message, cure)
 
 
@@ -375,11 +375,10 @@ def _consequences(cause: RootCause, reports: Reports) -> Iterator[str]:
 
 def words_of(cause: RootCause, reports: Reports) -> Words:
     """Return the subject, message, advice and details that ``doctor`` shows for a root cause."""
-    words = _WORDS.get(cause.kind, _other)(cause)
-    texts = [words.message, words.cure, *words.details, *_consequences(cause, reports)]
     views = answered(reports)
     involved = views.keys() & {name for one in cause.evidence for name in one.path}
     if involved and all(views[name].has_source_directory for name in involved):
-        texts = reworded(texts)
-    message, cure, *details = texts
-    return Words(words.subject, message, cure, tuple(filter(None, details)))
+        cause = replace(cause, has_kubernetes=False)
+    words = _WORDS.get(cause.kind, _other)(cause)
+    details = *words.details, *_consequences(cause, reports)
+    return words._replace(details=tuple(filter(None, details)))

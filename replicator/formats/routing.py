@@ -161,6 +161,10 @@ class PathRow(TypedDict):
     detail: str
     cause: NotRequired[str]
     blocked: bool
+    unanswered: NotRequired[bool]
+    """The cluster has never accepted a probe, so failover prefers those that have."""
+    never_worked: NotRequired[bool]
+    """It is also stale and was never heard alive, so it is a last resort under any stale policy."""
     refused: NotRequired[bool]
     recovering: bool
     serves: ServiceSample

@@ -17,7 +17,7 @@ from replicator.routing.model import HEALTHY, Condition, Output
 
 _CANNOT_PREFER_REMOTE = Remark(
     "AffinityNeedsBackend",
-    f"{AFFINITY} is remote, but kube-proxy always uses the local pods of a Service with a "
+    f"{AFFINITY} is remote, but routing cannot turn off the local pods of a Service with a "
     f"selector, so its clients use local. Replace the selector with {BACKEND}.",
 )
 _HEADLESS = Remark(

@@ -3,10 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from itertools import takewhile
 
 from clusters.model import Endpoint, Fallback
-from replicator.routing.model import ClusterRoute, KeptLossy, RouteOutcome, State, Summary
+from replicator.routing.model import (
+    ClusterRoute,
+    Condition,
+    Inputs,
+    KeptLossy,
+    Need,
+    Reason,
+    Route,
+    RouteOutcome,
+    State,
+    Summary,
+)
 from replicator.routing.reasons import WORDING
+from replicator.routing.selection import tiers_of
 from replicator.units import listed
 
 _MOST_NAMES = 3
@@ -65,6 +78,44 @@ def _cause(summary: Summary, cluster: str) -> str:
     return f"{text} but is still needed" if is_needed else text
 
 
+def verdicts_on(cluster: str, part: ClusterRoute, condition: Condition) -> str:
+    """Name the verdicts that cover a service's endpoints in a cluster; empty if there are none."""
+    if condition.unreachable:
+        return f"{cluster} {WORDING[Reason.UNREACHABLE].state}"
+    found = []
+    if condition.stale:
+        found.append(f"{cluster} {WORDING[Reason.STALE].state}")
+    if condition.service_unreachable:
+        found.append(f"{cluster} {WORDING[Reason.SERVICE_UNREACHABLE].state}")
+    if condition.lossy:
+        found.append(f"{cluster} {WORDING[Reason.PACKET_LOSS].state}")
+    if part.unreachable_zones:
+        found.append(unreachable_zones(cluster, part.unreachable_zones))
+    if part.unreachable_nodes:
+        found.append(unreachable_nodes(cluster, part.unreachable_nodes))
+    if addresses := part.unreachable_addresses:
+        found.append(f"probes fail at {listed(addresses, _MOST_NAMES)} in {cluster}")
+    return "; ".join(found)
+
+
+def why_added(cluster: str, route: Route, inputs: Inputs) -> str | None:
+    """Say why a cluster serves together with preferred ones; None if it does not."""
+    tiers = takewhile(lambda tier: cluster not in tier, tiers_of(inputs))
+    earlier = route.clusters.keys() & {name for tier in tiers for name in tier}
+    preferred = sorted(name for name in earlier if route.clusters[name].addition)
+    addition = route.clusters[cluster].addition
+    if addition is None or not preferred:
+        return None
+    if addition.need is Need.RELIEF:
+        impaired = ", ".join(sorted(addition.clusters)) or "other clusters"
+        why = f"because probes fail or failed lately in {impaired}"
+    elif earlier.isdisjoint(addition.clusters):
+        why = "for some ports or address families"
+    else:
+        why = f"to reach min-ready {route.policy.min_ready}"
+    return f"{cluster} serves alongside {', '.join(preferred)} {why}"
+
+
 def why_kept(cluster: str, kept: KeptLossy, min_ready: int) -> str:
     """Say why a cluster with severe packet loss still gets a service's traffic."""
     why = f"the others have {kept.others} of {kept.total} endpoints"
@@ -88,7 +139,7 @@ def describe(summary: Summary, since: Mapping[str, str] | None = None) -> str:
     if summary.still_listed:
         in_zone = summary.zones and not summary.nodes
         pods = "local pods in that zone" if in_zone else "unreachable local pods"
-        text += f" Kubernetes still lists the {pods}, so their connections fail."
+        text += f" The Service still lists the {pods}, so their connections fail."
     return text
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import field
 from enum import StrEnum
 from math import inf
@@ -83,7 +83,7 @@ DETAILS: Mapping[Cause, str] = {
     Cause.REFUSED: "connections to its endpoints are refused",
     Cause.NO_ROUTE: "there is no route to its endpoints",
     Cause.NO_ANSWER: (
-        "no current endpoint has accepted a probe; check routes, firewalls and NetworkPolicies"
+        "no current endpoint has accepted a probe; check routes, firewalls and network policies"
     ),
     Cause.NO_TARGETS: "no imported service has a ready TCP endpoint that may be probed",
 }
@@ -247,6 +247,8 @@ class Condition:
     """A drain of this service or a withdrawal applies, so members are routed like other pods."""
     unanswered: bool = False
     """See :attr:`DataPath.unanswered`."""
+    never_worked: bool = False
+    """It is stale under any policy, because neither its agent nor its pods ever answered."""
 
 
 HEALTHY = Condition()
@@ -355,6 +357,23 @@ class Summary:
         return min(self.holds.values(), default=inf)
 
 
+class Need(StrEnum):
+    """The rule by which routing added a cluster."""
+
+    POLICY = "policy"
+    """The preferred clusters have fewer than ``min-ready`` endpoints for a port."""
+    RELIEF = "relief"
+    """It takes load from endpoints that fail probes or have just recovered."""
+
+
+class Addition(NamedTuple):
+    """Why routing added a cluster. The clusters that one step adds share one instance."""
+
+    need: Need
+    clusters: Collection[str]
+    """All clusters that the policy chose for that port, or the clusters that need relief."""
+
+
 @immutable
 class ClusterRoute:
     """Whether and why one cluster gets a service's traffic, with its endpoints as routed."""
@@ -379,6 +398,8 @@ class ClusterRoute:
     """The number of ready pods that have DNS names of their own."""
     keeps_members: bool = False
     """Those pods stay ready, whatever the state is."""
+    addition: Addition | None = field(default=None, compare=False)
+    """Why routing selected ready endpoints of this cluster; None if it selected none."""
 
     @property
     def partly_unreachable(self) -> bool:

@@ -58,6 +58,10 @@ PARTIAL_REASONS = frozenset(
 )
 """The outages that can leave some of a service's endpoints in a cluster in use."""
 UNREACHABLE_REASONS = PARTIAL_REASONS | {Reason.UNREACHABLE, Reason.SERVICE_UNREACHABLE}
+NEVER_WORKED = (
+    "a last resort under any stale policy, because it has never accepted a probe and its agent "
+    "was never heard alive"
+)
 
 
 class Wording(NamedTuple):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from enum import IntEnum
 from hashlib import blake2b
 from typing import NamedTuple
@@ -123,14 +123,21 @@ def tiers_of(inputs: Inputs) -> list[list[str]]:
     return [local, *tiers] if inputs.policy.affinity is Affinity.LOCAL else [*tiers, local]
 
 
-def _unnamed_tiers(inputs: Inputs, clusters: list[str]) -> list[list[str]]:
-    """Order the clusters that the failover list leaves to us.
+def put_last(inputs: Inputs, clusters: Iterable[str]) -> list[str]:
+    """Return those of the clusters that come last in a failover for lack of an answered probe.
 
-    A cluster that has never answered may have no route, or may only block probes. It thus comes
-    last in a failover, but keeps its share of a service that always uses remote clusters.
+    Such a cluster may have no route, or may only block probes. It thus keeps its place in a
+    failover list, and its share of a service that always uses remote clusters.
     """
-    late = [name for name in clusters if inputs.conditions.get(name, HEALTHY).unanswered]
-    if not late or inputs.policy.affinity is not Affinity.LOCAL:
+    if inputs.policy.affinity is not Affinity.LOCAL:
+        return []
+    unanswered = (name for name in clusters if inputs.conditions.get(name, HEALTHY).unanswered)
+    return [name for name in unanswered if name not in inputs.policy.failover.order]
+
+
+def _unnamed_tiers(inputs: Inputs, clusters: list[str]) -> list[list[str]]:
+    """Order the clusters that the failover list leaves to us."""
+    if not (late := put_last(inputs, clusters)):
         return _by_distance(inputs, clusters)
     others = [name for name in clusters if name not in late]
     return _by_distance(inputs, others) + _by_distance(inputs, late)

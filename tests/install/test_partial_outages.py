@@ -59,7 +59,7 @@ def test_imports_backends_and_xds_leave_a_dark_local_zone_before_kubernetes_noti
             assert pod_status(east, "web", READY) == ["True", "True"]
             assert supplied.failures(start), "the fault did not affect the client"
             asked = time.monotonic()
-            diagnosed(east, zone_unreachable(east, lost), "Kubernetes still lists")
+            diagnosed(east, zone_unreachable(east, lost), "Service still lists")
             assert "local" in {one.service for one in traffic.failures(asked - 2)}
         supplied.settles(healthy, within=RECOVERY)
 

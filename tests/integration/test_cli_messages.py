@@ -1,5 +1,6 @@
 """CLI messages about active decisions and common mistakes, against running agents."""
 
+import io
 import shutil
 from datetime import UTC, datetime
 
@@ -181,3 +182,50 @@ async def test_impact_groups_services_with_the_same_outcome_except_in_wide_and_j
     ]
     assert (await cli("impact", "fjord", "-o", "wide")).out.count(" moved ") == 4
     assert len((await cli("impact", "fjord", "-o", "json")).document["items"]) == 4
+
+
+async def test_admit_takes_a_near_miss_only_with_confirmation(agents, cli, monkeypatch):
+    await start(agents)
+    await cli("forget", "fjord", "--yes")
+    for name in ("msea", "mes", "messa", "nesa", "fjrod"):
+        done = await cli("admit", name)
+        assert (done.status, "did you mean" in done.err, "--yes" in done.err) == (2, True, True)
+    assert "`replicator admit mesb`" in (await cli("weight", "mesb", "0")).err
+    for words in ("admit mesb --yes", "weight mesb 0", "admit mesb", "admit mesa2"):
+        assert (await cli(*words.split())).status == 0
+    for answer, admitted in (("n", False), ("y", True)):
+        terminal = io.StringIO(f"{answer}\n")
+        terminal.isatty = lambda: True
+        monkeypatch.setattr("sys.stdin", terminal)
+        assert "Admit tundrb as a new cluster beside tundra?" in (await cli("admit", "tundrb")).err
+        assert ("tundrb" in (await cli("history")).out) == admitted
+
+
+async def test_admit_does_not_take_the_correction_of_a_typo_for_one(agents, cli):
+    await start(agents)
+    assert [(await cli("admit", name)).status for name in ("nroth", "north")] == [0, 0]
+
+
+async def test_undrain_names_a_weight_that_still_keeps_traffic_away(agents, cli):
+    text = manifest("10.20.9.1", name="pay-1", service="pay")
+    (agents.folder / "fjord/source/pay.yaml").write_text(text)
+    await agents.start_all()
+    await agents.until(
+        lambda: agents.is_synced("mesa") and "10.20.9.1" in str(agents.written("mesa"))
+    )
+    assert "--last" in (await cli("weight", "fjord", "0")).err
+    note = (await cli("undrain", "fjord")).error
+    assert note.startswith("still in force: fjord weight 0 by admin")
+    assert note.endswith("run `replicator weight fjord 100`")
+
+
+async def test_commands_that_get_a_zone_say_that_zones_cannot_be_drained(agents, cli):
+    zoned = yaml.safe_load(manifest("10.21.9.1", name="pay-1", service="pay"))
+    zoned["endpoints"][0]["zone"] = "mesa-2a"
+    (agents.folder / "mesa/source/pay.yaml").write_text(yaml.safe_dump(zoned))
+    await start(agents)
+    for line in ("drain {}", "drain {} --evacuate", "undrain {}", "weight {} 0", "impact {}"):
+        done = await cli(*line.format("mesa-2a").split())
+        assert done.status == 2
+        assert done.error.startswith("mesa-2a is a zone of mesa, and zones cannot be drained")
+    assert "no cluster mesa-2b is known" in (await cli("drain", "mesa-2b")).error

@@ -4,7 +4,9 @@ import pytest
 
 from replicator.api import queries
 from replicator.cli import drain_connections, signing
+from replicator.connections.census import NoCensus
 from replicator.errors import InputError
+from replicator.node_agent.data_plane import BYPASS
 from tests.integration.drain_fixtures import cli  # noqa: F401 - a fixture
 
 CLOSING = "drain", "fjord", "--wait", "--close-connections-after=0s"
@@ -58,6 +60,7 @@ async def test_a_drain_without_node_agents_says_that_open_connections_stay(run, 
     done = await run("drain", "fjord", *words)
     assert done.status == 0
     assert "only new connections move in mesa, tundra, and open ones stay" in done.err
+    assert "node agents" not in done.err, "these agents read directories"
 
 
 async def test_explain_and_doctor_say_that_open_connections_stay_in_kubernetes(run, monkeypatch):
@@ -179,3 +182,16 @@ async def test_a_drain_reports_the_connections_to_members_without_waiting_for_th
     done = await run(*CLOSING)
     assert (done.status, "tundra still have 4 open connections" in done.err) == (0, True)
     assert "no connection to fjord remains open in mesa\n" in done.err
+
+
+async def test_a_drain_names_the_missing_node_agents_only_of_kubernetes_clusters(run, counts):
+    counts(tundra=NoCensus())
+    done = await run("drain", "fjord")
+    assert "move in tundra, and open ones stay: no node agents run there" in done.err
+
+
+async def test_a_closing_drain_says_unknown_and_exits_1_if_a_node_lacks_kube_proxy(run, counts):
+    counts(mesa=Census(0), tundra=Census(0, uncounted=[NODE | {"reason": BYPASS}]))
+    done = await run(*CLOSING, "--service=shop/cart")
+    assert (done.status, "is drained" in done.out) == (1, False)
+    assert f"open connections on node n1 of tundra are unknown: {BYPASS}" in done.err

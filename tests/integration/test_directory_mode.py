@@ -3,21 +3,17 @@
 import asyncio
 import json
 import re
-from pathlib import Path
 
 import pytest
 import yaml
 from structlog.testing import capture_logs
 
 from clusters.reading.catalog import ServiceCatalog
-from replicator.diagnosis.probe_findings import NODE_PORT_HINT
-from replicator.diagnosis.without_kubernetes import PHRASES
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.probed_clusterset import ProbedClusterset
 from tests.modes.history import endpoints_of, service_of, slice_of
 from tests.replicator.cli.command import run
 
-ADVISING_PACKAGES = "agent", "cli", "diagnosis", "routing"
 ONLY_MESA = service_of("cart", {"global": "true", "failover": "mesa"})
 CART = slice_of("cart", {"10.1.0.1": True})
 
@@ -172,15 +168,6 @@ async def test_advice_without_kubernetes_names_none_of_its_parts(tmp_path, capsy
         for command in commands:
             text = await output_of(agents, capsys, *command, "-o", "json")
             assert not re.findall(".{50}(?:kube-proxy|NetworkPolic|nodeAgent|agent pods)", text)
-
-
-def test_each_reworded_phrase_still_occurs_in_a_message():
-    root, texts = Path(__file__).parents[2], []
-    for package in ("clusters/reading", *(f"replicator/{name}" for name in ADVISING_PACKAGES)):
-        paths = (one for one in (root / package).rglob("*.py") if one.stem != "without_kubernetes")
-        texts += (re.sub(r'"\n\s*(cure \+= )?f?"', "", path.read_text("utf-8")) for path in paths)
-    source = "".join(texts).replace("{NODE_PORT_HINT}", NODE_PORT_HINT)
-    assert [phrase for phrase in PHRASES if phrase not in source] == []
 
 
 @in_virtual_time

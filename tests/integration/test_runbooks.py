@@ -53,8 +53,6 @@ async def assert_shown(heading, agents, capsys):
     words = *command.split(), "--agent", agents.address("east")
     with capture_logs():  # The agents would log to the command's standard output.
         printed = (await agents.run_client(run, capsys, *words)).out
-    # The runbooks show Kubernetes, and most of these agents read a directory.
-    printed = printed.replace("the source directory still lists", "Kubernetes still lists")
     for part in shown.split("...\n"):
         assert wording(part) in wording(printed), f"it prints:\n{printed}"
 

@@ -203,6 +203,10 @@ class FakeViews:
         about |= {"address": address, "told": short}
         return about | {"endpoints": told, "notes": ["all is well"]}
 
+    def timelines(self, _: ServiceKey) -> tuple[Json, Json]:
+        empty = {"items": [], "since": "0", "truncated": False}
+        return empty, empty
+
     def shadow(self) -> Iterator[Json]:
         return iter(copy.deepcopy(self.difference_rows))
 

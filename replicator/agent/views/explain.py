@@ -24,15 +24,16 @@ from replicator.agent.views.explain_probe import probe_service
 from replicator.agent.views.explain_routes import ServiceRoutes
 from replicator.agent.views.ignored_inputs import manifest_problems
 from replicator.agent.views.probe_failures import current_failures
+from replicator.agent.views.route_history import timelines_of
 from replicator.agent.views.routing_report import RoutingReport
 from replicator.agent.views.service_facts import FactReader
 from replicator.agent.views.traces import failover_obstacle, trace_of
 from replicator.api.feed import Committed, Feed, Removed
+from replicator.api.schema.endpoints import RouteTimeline
 from replicator.api.schema.explain import ExplainedEndpoint, Explanation
 from replicator.api.schema.explain_probe import ProbeReport
 from replicator.config import Config
 from replicator.controllers.shadow import OURS, ShadowDifference
-from replicator.diagnosis.without_kubernetes import reworded
 from replicator.formats.items import item_of
 from replicator.formats.status import Difference
 from replicator.origins.elements import (
@@ -103,7 +104,11 @@ class Explanations:
                     f"An internal error keeps {cluster} from publishing {key}, so its last written "
                     f"endpoints stay in use. Run `replicator doctor` for the error."
                 )
-        return reworded(found) if self.config.source.kind == "directory" else found
+        return found
+
+    def timelines(self, key: ServiceKey) -> tuple[RouteTimeline, RouteTimeline]:
+        """Return a service's past routes, and the past verdicts on its endpoints."""
+        return timelines_of(self.local.imports.planner, key)
 
     def _unexplained(self, key: ServiceKey, address: str | None) -> Explanation:
         return {

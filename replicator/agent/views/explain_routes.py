@@ -2,30 +2,35 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from itertools import takewhile
+from collections.abc import Iterator
 
-from clusters.model import Endpoint, Endpoints, ServiceKey
+from clusters.model import Endpoint, ServiceKey
 from replicator.agent.views.routing_report import DECISION_KINDS, RoutingReport
 from replicator.api.schema.explain import ExplainedRoute, RoutedCluster
 from replicator.controllers.unused_pods import OUT_OF_USE
 from replicator.diagnosis.probe_findings import of_packet_loss, of_services
 from replicator.origins.decisions import DRAIN, FULL_WEIGHT, WEIGHT
 from replicator.replication.session import LAGGING_RELAYED_SECONDS
-from replicator.routing.describe import unreachable_nodes, unreachable_zones, why_kept, zone_states
+from replicator.routing.describe import (
+    unreachable_nodes,
+    unreachable_zones,
+    why_added,
+    why_kept,
+    zone_states,
+)
 from replicator.routing.members import member_names
 from replicator.routing.model import (
     HEALTHY,
     ClusterRoute,
-    Condition,
+    Inputs,
     Output,
     Reachability,
     Reason,
     Route,
     State,
 )
-from replicator.routing.reasons import WORDING
-from replicator.routing.selection import tiers_of
+from replicator.routing.reasons import NEVER_WORKED, WORDING
+from replicator.routing.selection import put_last
 from replicator.units import moment, plural, spoken
 
 _TITLES = {
@@ -53,17 +58,14 @@ class ServiceRoutes:
         router = report.planner.router
         self.view = router.inventory.read(key)
         self.routes: dict[Output, Route] = {}
-        self._tiers: dict[Output, list[list[str]]] = {}
-        self._conditions: dict[Output, Mapping[str, Condition]] = {}
-        self._usable: dict[Output, Mapping[str, Endpoints]] = {}
+        self._inputs: dict[Output, Inputs] = {}
         self._reasons: dict[Output, list[str]] = {}
         """The reasons of the warnings about each output's policy."""
         self._warnings = list(report.planner.warnings.get(key, ()))
         for output in router.outputs(self.view) or (Output.DISCOVERY,):
             self.routes[output], inputs, warnings = router.preview(self.view, output)
-            self._tiers[output], self._conditions[output] = tiers_of(inputs), inputs.conditions
+            self._inputs[output] = inputs
             self._reasons[output] = [one.reason for one in warnings]
-            self._usable[output] = inputs.endpoints
             self._warnings += warnings
 
     def documents(self) -> list[ExplainedRoute]:
@@ -118,7 +120,7 @@ class ServiceRoutes:
 
     def has_no_port(self, cluster: str) -> bool:
         """Whether none of a cluster's endpoints has a port of any written output."""
-        usable = (self._usable.get(output, {}).get(cluster) for output in self.view.outputs)
+        usable = (self._inputs[output].endpoints.get(cluster) for output in self.view.outputs)
         return all(endpoints == () for endpoints in usable)
 
     def silence(self, cluster: str) -> str:
@@ -188,35 +190,21 @@ class ServiceRoutes:
             for name, value in values.items()
         )
 
-    def _supplement(self, output: Output, cluster: str) -> str | None:
-        """Say why a failover cluster serves together with preferred ones; None if none serves."""
-        one = self.routes[output]
-        earlier = takewhile(lambda tier: cluster not in tier, self._tiers[output])
-        preferred = sorted(name for tier in earlier for name in tier if name in one.active)
-        if not preferred:
-            return None
-        ready = sum(one.clusters[name].published.ready for name in preferred)
-        why = "for some ports or address families"
-        if ready < one.policy.min_ready:
-            why = f"to reach min-ready {one.policy.min_ready}"
-        elif impaired := self._impaired(output, cluster):
-            why = f"because probes fail or failed lately in {', '.join(impaired)}"
-        return f"{cluster} serves alongside {', '.join(preferred)} {why}"
-
-    def _impaired(self, output: Output, cluster: str) -> list[str]:
-        """Return the clusters preferred to this one that lose packets or serve a recovery delay."""
-        conditions = self._conditions[output]
-        earlier = takewhile(lambda tier: cluster not in tier, self._tiers[output])
-        found = {name: conditions.get(name, HEALTHY) for tier in earlier for name in tier}
-        return sorted(name for name, one in found.items() if one.lossy or one.recovering)
+    def _why(self, output: Output, name: str, part: ClusterRoute) -> str:
+        """Say why a cluster does or does not get traffic."""
+        whole, inputs = self.routes[output], self._inputs[output]
+        if kept := whole.summary.kept_lossy.get(name):
+            return why_kept(name, kept, whole.policy.min_ready)
+        added = why_added(name, whole, inputs) if part.reason is Reason.FAILOVER else None
+        message = added or self._reason(name, part.reason)
+        if inputs.conditions.get(name, HEALTHY).never_worked:
+            return f"{message}; it is {NEVER_WORKED}"
+        if part.reason in {Reason.NOT_NEEDED, Reason.FAILOVER} and put_last(inputs, [name]):
+            return f"{message}; it has never accepted a probe, so failover prefers those that have"
+        return message
 
     def _cluster(self, output: Output, name: str, part: ClusterRoute) -> RoutedCluster:
-        message = self._reason(name, part.reason)
-        if part.reason is Reason.FAILOVER:
-            message = self._supplement(output, name) or message
-        whole = self.routes[output]
-        if kept := whole.summary.kept_lossy.get(name):
-            message = why_kept(name, kept, whole.policy.min_ready)
+        message = self._why(output, name, part)
         if (part.state is State.ACTIVE or part.fallback) and part.weight < FULL_WEIGHT:
             message += f"; {self._weight(name, part.weight)}"
         if part.unreachable_zones:
@@ -252,7 +240,9 @@ class ServiceRoutes:
         text = ""
         if part.state is State.ACTIVE and cluster != self.view.cluster and self._hinted_by(output):
             text += "; it gets traffic unless the Service proxy follows the local topology hints"
-        if part.fallback:
+        if part.fallback and self._report.planner.inventory.settings.source_directory:
+            text += f"; a reader of the files can fall back to {part.fallback} of its endpoints"
+        elif part.fallback:
             text += f"; kube-proxy falls back to {part.fallback} of its endpoints, but "
             has_calico = self._report.planner.inventory.has_calico
             text += "Calico's eBPF mode does not" if has_calico else "not every proxy does"

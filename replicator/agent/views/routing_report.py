@@ -270,9 +270,15 @@ class RoutingReport:
             inventory = self.planner.inventory
             heard = self.planner.router.stale_since().get(cluster, 0)
             limit = inventory.settings.stale.limit(inventory.stale_policy(key))
+            if reason is Reason.STALE and self._never_worked(cluster):
+                limit = min(limit, inventory.settings.stale.after)
             return heard and min(heard + int(limit * 1e9), self.clock.wall_ns())
         decision = self.decision(DECISION_KINDS.get(reason, ""), cluster, key)
         return 0 if decision is None else decision.at
+
+    def _never_worked(self, cluster: str) -> bool:
+        strangers = self.planner.inventory.staleness.strangers
+        return cluster in strangers and self.path(cluster).unanswered
 
     def _served(self) -> Iterator[tuple[ServiceKey, Output, Summary]]:
         """Yield the routes that have clients. Slices that shadow mode does not write have none."""
@@ -318,6 +324,8 @@ class RoutingReport:
             "detail": path.detail,
             "cause": path.cause.value,
             "blocked": path.cause is Cause.NO_ANSWER,
+            "unanswered": path.unanswered,
+            "never_worked": self._never_worked(cluster),
             "refused": self._refuses(cluster, [VerdictScope()]),
             "recovering": path.recovering,
             "serves": _sample(serves),

@@ -23,7 +23,6 @@ from replicator.agent.views.traces import traces
 from replicator.api.feed import Feed
 from replicator.api.views import CensusQueries
 from replicator.config import Config
-from replicator.diagnosis.without_kubernetes import reworded
 from replicator.formats import Json
 from replicator.formats.status import (
     AgentRow,
@@ -89,7 +88,7 @@ class Views:
             "source": source,
             "target": target,
             "shadow": self._shadow(),
-            "routing": reworded(routing) if source["kind"] == "directory" else routing,
+            "routing": routing,
             "traces": traced or self._untraced(),
             "tls": tls_row(self.health.tls),
             "mtu": mtu or [],

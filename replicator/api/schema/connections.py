@@ -44,5 +44,7 @@ class ConnectionCount(TypedDict):
     age_seconds: float | None
     items: list[OpenConnections]
     uncounted: list[Uncounted]
+    source_directory: NotRequired[bool]
+    """The agent reads a directory, so it cannot have node agents."""
     counts_direct: NotRequired[bool]
     excluded_nodes: NotRequired[ServiceSample]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Literal
+from typing import Any, Literal, NotRequired
 
 from typing_extensions import TypedDict
 
@@ -36,6 +36,25 @@ class PastChange(ChangeEvent):
     """The `cluster:nanotime` of a published change."""
 
 
+class RouteChange(TypedDict):
+    """A new route or a change of verdicts. Only a route has an ``output`` and an ``outcome``."""
+
+    at: str
+    message: str
+    output: str | None
+    outcome: str | None
+    shadow: bool
+    """Whether shadow mode keeps the route from being applied."""
+
+
+class RouteTimeline(Rows[RouteChange]):
+    """The changes after ``since``, oldest first. If ``truncated``, earlier ones were dropped."""
+
+    since: str | None
+    """Null if this agent has no route for the service."""
+    truncated: bool
+
+
 class EndpointHistory(Rows[PastChange]):
     """The changes that arrived after ``since``, oldest first."""
 
@@ -46,6 +65,9 @@ class EndpointHistory(Rows[PastChange]):
     since: str
     truncated: bool
     """Whether earlier changes are left out. Otherwise `since` is the agent's start."""
+    routes: NotRequired[RouteTimeline]
+    verdicts: NotRequired[RouteTimeline]
+    """Agents before 1.11 record neither routes nor verdicts."""
 
 
 class Offer(TypedDict):

@@ -13,6 +13,7 @@ from replicator.lab.demo.workload import CART, zones_of
 from replicator.lab.demo.world import READINESS_SECONDS
 from replicator.lab.harness.relay import PLACES
 from replicator.probing.recovery import RECOVERY_SECONDS
+from replicator.routing.decide import FAILBACK_SECONDS
 from replicator.units import plural
 
 _ACTS = ("pods die", "goes dark", "returns", "drain")
@@ -113,7 +114,10 @@ class Story:
             f"{RECOVERY_SECONDS:.0f} s.",
         )
         await self._users_of_backup()
-        stage.narrate(f"Clients use {place} again.")
+        stage.narrate(
+            f"Clients use {place} again. To avoid flapping, the region that took over shares "
+            f"their requests for a failback delay of {FAILBACK_SECONDS:.0f} s."
+        )
 
     async def _drain(self) -> None:
         backup = self._backup

@@ -121,7 +121,7 @@ def test_no_agent_at_the_default_address_suggests_a_context(capsys, tmp_path, mo
 
 def test_a_certificate_rejected_by_a_peer_exits_4(capsys: Capture, served: ServedViews) -> None:
     error = {
-        "code": "certificate_expired",
+        "code": "certificate_refused",
         "message": "own certificate expired",
         "cure": "renew it",
     }
@@ -130,9 +130,9 @@ def test_a_certificate_rejected_by_a_peer_exits_4(capsys: Capture, served: Serve
     served.views.status_document["clusters"][2]["state"] = "stale"
     done = status(capsys, served)
     assert done.status == 4
-    assert done.err.splitlines()[0] == (
-        "replicator: peer fjord: refused: own certificate expired; renew it"
-    )
+    first = done.err.splitlines()[0]
+    assert first.startswith("replicator: cluster mesa: its agent's certificate has expired")
+    assert "peer fjord: refused: own certificate expired; issue mesa a new certificate" in first
 
 
 def test_permission_denied_on_the_socket_exits_4(capsys: Capture, tmp_path: Path) -> None:
@@ -361,3 +361,21 @@ def test_shadow_mode_is_summarized_in_one_line(capsys: Capture, served: ServedVi
         "written: dev-*"
     )
     assert done.status == 0
+
+
+@pytest.mark.parametrize(
+    "path",
+    sorted(ROOT.glob("tests/data/releases/*/status.json")),
+    ids=lambda path: path.parent.name,
+)
+def test_status_gives_the_cause_of_a_fault_that_an_earlier_release_reports(
+    capsys, served, monkeypatch, path
+):
+    document = json.loads(path.read_text())
+    problem = {"code": "journal_failing", "message": "the disk is full", "cure": "free space"}
+    document["problems"] = [problem]
+    if "findings" in document:
+        document["findings"].append(problem | {"exit_status": 1, "about": None, "key": "disk"})
+    monkeypatch.setattr("replicator.api.client.AgentClient.status", lambda _: document)
+    done = status(capsys, served)
+    assert (done.status, done.err.count("the disk is full; free space")) == (1, 1)

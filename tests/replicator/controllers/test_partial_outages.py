@@ -158,7 +158,7 @@ def test_selector_service_counts_a_dark_zone_as_unready_and_doctor_says_it_is_li
     assert proxied(east) == {"10.1.0.1", "10.1.0.2"} | WEST
     assert set(closings(east, "east").values()) == {Stay.IN_USE}
     finding = findings(east)["services_affected"]
-    assert "Kubernetes still lists" in finding.message
+    assert "Service still lists" in finding.message
     assert (finding.exit_status, "replicator.dev/backend" in finding.cure) == (1, True)
     xds = east.router.route(CART, Output.XDS).clusters["east"]
     assert [one.address for one in xds.endpoints if one.ready] == ["10.1.0.1"]

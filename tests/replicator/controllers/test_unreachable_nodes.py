@@ -180,7 +180,7 @@ def test_a_selector_service_counts_a_dead_local_node_as_not_ready_and_says_it_is
     assert proxied(east) == {"10.1.0.1", "10.1.0.2"} | NORTH
     assert east.events[-1][1].endswith(
         "node x of east is unreachable. "
-        "Kubernetes still lists the unreachable local pods, so their connections fail."
+        "The Service still lists the unreachable local pods, so their connections fail."
     )
     assert set(closings(east, "east").values()) == {Stay.IN_USE}
 

@@ -686,7 +686,6 @@ def test_decision_about_an_unknown_or_forgotten_subject_is_rejected() -> None:
     fjord = mesh["fjord"]
     for kind, subject, setting, code in (
         (MEMBER, Subject("atoll"), FORGOTTEN, "unknown_cluster"),
-        (MEMBER, Subject("msea"), ADMITTED, "unknown_cluster"),
         (DRAIN, Subject("atoll"), DRAINED, "unknown_cluster"),
         (DRAIN, Subject("mesa", "shop", "nothing"), DRAINED, "unknown_service"),
         (STALE, Subject("", "shop", "nothing"), "keep", "unknown_service"),

@@ -15,7 +15,7 @@ def fjord():
     return mesh["fjord"]
 
 
-@pytest.mark.parametrize("name", ["green", "mesa2", "mesa-b", "east-2", "west-1"])
+@pytest.mark.parametrize("name", ["green", "mesa2", "mesa-b", "east-2", "west-1", "mesb"])
 def test_a_new_cluster_takes_a_weight_after_the_advised_admit(fjord, name):
     with pytest.raises(NotFoundError, match=f"first run `replicator admit {name}`"):
         submit_decision(fjord, WEIGHT, Subject(name), 0)
@@ -24,16 +24,6 @@ def test_a_new_cluster_takes_a_weight_after_the_advised_admit(fjord, name):
     assert fjord.replica.decisions.rules.settings == {weight.topic: 0}
     with pytest.raises(NotFoundError, match=f"did you mean {name}"):
         submit_decision(fjord, WEIGHT, Subject(f"{name}x"), 0)
-
-
-@pytest.mark.parametrize("name", ["msea", "mes", "messa", "nesa", "fjrod", "east1"])
-def test_admit_refuses_a_near_miss_unless_it_is_a_configured_peer(fjord, name):
-    submit_decision(fjord, MEMBER, Subject("mesa"), FORGOTTEN, epoch=1)  # It had connected.
-    with pytest.raises(NotFoundError, match=r"did you mean .*config\.peers"):
-        submit_decision(fjord, MEMBER, Subject(name), ADMITTED)
-    fjord.replica.expect_members([name], fjord.mesh.now)
-    submit_decision(fjord, WEIGHT, Subject(name), 0)
-    submit_decision(fjord, MEMBER, Subject(name), ADMITTED)
 
 
 @pytest.mark.parametrize("then", [ADMITTED, FORGOTTEN])

@@ -102,6 +102,7 @@ async def test_demo_reports_the_duration_and_failed_requests_of_each_act(tmp_pat
     assert re.match(r"V+x+ ", rows["local only"])
     assert rows[THIRD].endswith(" 100.0%")
     assert all(len(line) <= 80 and line.isascii() and line.isprintable() for line in lines)
+    assert "failback delay of 10 s" in " ".join(out.getvalue().split())
     assert "| goes dark" in (tmp_path / "demo.svg").read_text()
 
 

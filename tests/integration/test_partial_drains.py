@@ -1,0 +1,81 @@
+"""What `drain --wait` and the guide for removing a cluster do when clusters do not answer."""
+
+import asyncio
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from replicator.cli import drain_wait
+from tests.install.guides import shell_blocks
+from tests.integration.drain_fixtures import cli  # noqa: F401 - a fixture
+
+GUIDE = Path(__file__).parents[2] / "docs/guides/add-remove-cluster.md"
+DRAIN = "drain", "fjord", "--wait", "--service=shop/cart"
+
+
+@pytest.fixture
+def run(cli, monkeypatch):  # noqa: F811
+    monkeypatch.setattr("replicator.agent.views.decisions._CONFIRM_SECONDS", 0.2)
+    return cli
+
+
+async def stop(agents, *names):
+    for name in names:
+        await agents.stop(name)
+    await agents.until(lambda: not any(map(agents["mesa"].agent.links.connected, names)))
+
+
+@pytest.mark.parametrize("down", [("tundra",), ("tundra", "fjord")])
+async def test_drain_wait_exits_1_if_no_remaining_cluster_received_the_drain(agents, run, down):
+    await stop(agents, *down)
+    done = await run(*DRAIN, "--timeout=1s")
+    assert (done.status, "is drained" in done.out) == (1, False)
+    assert "no remaining cluster has confirmed receiving it" in done.err
+
+
+async def test_drain_wait_succeeds_once_the_only_remaining_cluster_returns(
+    agents, run, monkeypatch
+):
+    notes = []
+    monkeypatch.setattr(drain_wait, "show_note", notes.append)
+    await stop(agents, "tundra")
+    draining = asyncio.ensure_future(run(*DRAIN))
+    await agents.until(lambda: "mesa has written the drain" in notes)
+    await agents.start("tundra")
+    assert (await draining).status == 0
+    assert "tundra has written the drain" in notes
+
+
+@pytest.mark.parametrize("wait", [(), ("--wait",)])
+@pytest.mark.parametrize(
+    ("drained", "heading"),
+    [("mesa", "mesa may be only partly drained"), ("tundra", "tundra is drained")],
+)
+async def test_a_drain_that_misses_clients_exits_0_but_is_not_called_complete(
+    agents, run, drained, heading, wait
+):
+    await stop(agents, "tundra")
+    done = await run("drain", drained, *wait)
+    assert (done.status, heading in done.out) == (0, True)
+
+
+@pytest.mark.parametrize(
+    ("impact", "drain", "proceeds"),
+    [
+        ("answer [] [] 0", "answer [] [] 0", True),
+        ("answer [] [] 1", "answer [] [] 0", False),
+        ("answer [{}] [] 0", "answer [] [] 0", False),
+        ("answer [] [] 0", "answer [] [] 1", False),
+        ("answer [] [] 0", "answer [{}] [] 0", False),
+        ("answer [] [] 0", "answer [] [{}] 0", False),
+    ],
+)
+def test_the_removal_guide_stops_at_an_error_or_a_partial_answer(tmp_path, impact, drain, proceeds):
+    block = shell_blocks(GUIDE.read_text("utf-8").partition("## Remove a cluster")[2])[0]
+    commands = f"""
+        answer() {{ printf '{{"unchecked": %s, "unconfirmed": %s}}' "$1" "$2"; return "$3"; }}
+        replicator() {{ if [ "$3" = impact ]; then {impact}; else {drain}; fi; }}
+    """
+    done = subprocess.run(["/bin/sh", "-c", commands + block], cwd=tmp_path, check=False)
+    assert (done.returncode == 0) == proceeds

@@ -1,0 +1,88 @@
+"""The record of past routes and verdicts, and its limits."""
+
+from dataclasses import replace
+
+import pytest
+
+from clusters.model import ServiceKey
+from replicator.routing.history import MOST_CHANGES
+from replicator.routing.model import DataPath, Loss, Output, Reachability, Verdict, VerdictScope
+from tests.clusters.makers import CART
+from tests.support.routing_harness import RoutingHarness, unreachable_in
+
+FAILOVER = "New connections go to west because east has no ready endpoints."
+
+
+@pytest.fixture
+def east():
+    region = RoutingHarness()
+    region.service(failover="west,north")
+    region.pods(1)
+    region.settle()
+    return region
+
+
+def messages(timeline):
+    return [change.message for change in timeline.changes]
+
+
+def fail_over(east):
+    east.pods(0)
+    east.settle(1)
+    return east.router.route(CART, Output.GLOBAL)
+
+
+def test_a_failover_without_a_verdict_and_its_end_are_recorded(east):
+    assert messages(east.router.history.of(CART).routes) == []
+    fail_over(east)
+    east.pods(1)
+    east.settle(1)
+    east.settle(11)
+    first, _, last = messages(east.router.history.of(CART).routes)
+    assert (first, last) == (FAILOVER, "New connections go to east.")
+
+
+@pytest.mark.parametrize("changes", [MOST_CHANGES, MOST_CHANGES + 1])
+def test_a_flapping_standby_displaces_only_verdicts_and_the_record_says_so(east, changes):
+    start = east.clock.wall_ns()
+    fail_over(east)
+    for number in range(changes):
+        east.set_unreachable(*([] if number % 2 else ["north"]))
+        east.settle(1)
+    history, overflows = east.router.history.of(CART), changes > MOST_CHANGES
+    assert (messages(history.routes), history.routes.since_ns) == ([FAILOVER], start)
+    assert (len(history.verdicts.changes), history.verdicts.truncated) == (MOST_CHANGES, overflows)
+    assert history.verdicts.since_ns == start + overflows * 2 * 10**9
+
+
+def test_a_flapping_and_then_deleted_neighbour_leaves_a_services_record_whole(east):
+    route, history, other = fail_over(east), east.router.history, ServiceKey("preview", "web")
+    for _ in range(100 * MOST_CHANGES):
+        history.note_route(replace(route, key=other), Output.GLOBAL, None)
+    assert len(history.of(other).routes.changes) == MOST_CHANGES
+    history.discard(other)
+    own, gone = history.of(CART).routes, history.of(other).routes
+    assert (messages(own), own.truncated) == ([FAILOVER], False)
+    assert (gone.changes, gone.since_ns) == ([], 0)
+
+
+DEAD_POD = {VerdictScope(service=CART, address="10.2.0.1"): Verdict(Reachability.UNREACHABLE)}
+
+
+@pytest.mark.parametrize(
+    ("path", "expected"),
+    [
+        (unreachable_in("a"), ["zone a of west is unreachable"]),
+        (unreachable_in(nodes=["a"]), ["node a of west is unreachable"]),
+        (unreachable_in(service=CART), ["west fails the probes of this service"]),
+        (DataPath(verdicts=DEAD_POD), ["probes fail at 10.2.0.1 in west"]),
+        (DataPath(loss=Loss(50, severe=True)), ["west has heavy packet loss"]),
+        (unreachable_in("c", nodes=["c"], service=ServiceKey("shop", "pay")), []),
+    ],
+)
+def test_only_verdicts_that_cover_a_services_endpoints_are_recorded(east, path, expected):
+    east.publish_zones("west", "a", "b")
+    east.remote["west"] = [replace(one, node=one.zone) for one in east.remote["west"]]
+    east.router.set_paths({"west": path})
+    east.settle()
+    assert messages(east.router.history.of(CART).verdicts) == expected
