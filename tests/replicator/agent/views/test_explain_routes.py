@@ -10,6 +10,7 @@ from replicator.agent.views.routing_report import RoutingReport
 from replicator.diagnosis.findings import assess
 from replicator.origins.decisions import Subject
 from replicator.probing.saved_state import UNANSWERED
+from replicator.routing.acquaintance import Acquaintance
 from replicator.routing.model import DataPath, Loss, Reachability
 from tests.clusters.makers import CART
 from tests.support.routing_harness import WEB, RoutingHarness
@@ -147,7 +148,9 @@ def test_explain_and_status_say_why_a_stale_cluster_is_a_last_resort_under_keep(
     east = without_local_pods(affinity="none")
     east.heard["west"] = east.clock.monotonic()
     east.router.set_paths({"west": UNANSWERED.path})
-    east.planner.inventory.staleness.acquaintance.heard = frozenset(["west"] * was_heard)
+    staleness = east.planner.inventory.staleness
+    staleness.acquaintance = Acquaintance()
+    staleness.acquaintance.restore(["west"] * was_heard)
     for _ in range(70):
         report = report_of(east, 1)
     assert ("west" in east.active_clusters()) == was_heard
