@@ -132,6 +132,8 @@ async def test_imports_return_after_the_crds_are_removed_and_reinstalled(
     west = mcs.planes["west"]
     await mcs.offer("east", name, {"10.3.23.1": True})
     before = await mcs.expect_everywhere(name, {"east"})
+    await mcs.offer("west", withdrawn := f"{name}-west", {"10.3.23.2": True})
+    await mcs.expect_everywhere(withdrawn, {"west"})
 
     await remove_crds(west)
     await mcs.expect_import("east", name, {"east"})
@@ -143,3 +145,5 @@ async def test_imports_return_after_the_crds_are_removed_and_reinstalled(
         again.service_import["metadata"]["uid"] != before["west"].service_import["metadata"]["uid"]
     )
     assert (await mcs.expect_import("east", name, {"east"})).written == before["east"].written
+    # West's exports went with the CRDs. Their imports must not expire during a later test.
+    await mcs.expect_nowhere(withdrawn)
