@@ -39,7 +39,7 @@ class LocalSpecs:
 
 
 class ObjectChange(NamedTuple):
-    """What a change of the agent's own objects means."""
+    """The effect of a change of the agent's own objects."""
 
     copies: Copies
     is_expected: bool

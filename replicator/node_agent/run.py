@@ -42,7 +42,7 @@ class NodeAgent:
         self._clock, self._metrics = clock, metrics
         self._obstacle = "its node agent is starting"
         self._proxy_obstacle = ""
-        """What the data plane's last check found, after the node had met the prerequisites."""
+        """The error of the last data plane check, after the node had met the prerequisites."""
 
     async def run(self) -> None:
         """Run until cancelled."""
